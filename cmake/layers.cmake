@@ -5,7 +5,7 @@
 #             FACE <headers> SOURCES <c> TESTS <c>)
 #
 # TESTS: one program per file, with the layer's own sight plus TEST_USES. Inside a layer, its other headers are
-# included by file name alone ("wal_int.h"); a face header always with its layer ("storage/wal.h").
+# included by their path in its folder ("wal_int.h"); a face header always with its layer ("storage/wal.h").
 function(add_layer name)
   cmake_parse_arguments(L "" "" "USES;TEST_USES;LINKS;TEST_LINKS;FACE;SOURCES;TESTS" ${ARGN})
   if(L_UNPARSED_ARGUMENTS)
@@ -29,13 +29,14 @@ function(add_layer name)
     list(APPEND sees ${face})
     target_link_libraries(${me} PUBLIC layer_${below})
   endforeach()
-  target_include_directories(${me} PRIVATE ${sees}) # PRIVATE: USES is not inherited
+  target_include_directories(${me} PRIVATE ${sees} ${CMAKE_CURRENT_SOURCE_DIR}) # PRIVATE: USES is not inherited
   target_link_libraries(${me} PRIVATE ${L_LINKS})
   if(NOT PROJECT_IS_TOP_LEVEL) # cmake/fetched.cmake
     return()
   endif()
   foreach(test IN LISTS L_TESTS)
-    get_filename_component(t ${test} NAME_WE)
+    string(REGEX REPLACE "\\.c$" "" t ${test})
+    string(REPLACE "/" "_" t ${t})
     add_executable(${name}_${t} ${test})
     target_include_directories(${name}_${t} PRIVATE ${sees} ${CMAKE_CURRENT_SOURCE_DIR})
     target_link_libraries(${name}_${t} PRIVATE ${me} layer_test ${L_TEST_LINKS} Threads::Threads)

@@ -45,7 +45,7 @@ try() {
     file=$layer/$(sed -n 's/^file: //p' "$mutation")
     for test in "$@"; do programs+=("$(program_of "${test% *}")"); done
     luajit tools/mutate.lua "$mutation" "$layer" "$copy/build/mutated" || return 1
-    cp "$copy/build/mutated/$(basename "$file")" "$copy/$file"
+    cp "$copy/build/mutated/${file#"$layer"/}" "$copy/$file"
     if ! build "${programs[@]}"; then
         verdict="does not compile: $(grep -m1 "error:" "$copy/build/mutation.log")"
     elif fails "$@"; then

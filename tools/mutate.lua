@@ -35,9 +35,10 @@ local function parse(path)
   return mutation
 end
 
+-- Returns the files in `dir` and its subfolders whose paths match `pattern`, sorted. The paths are relative to `dir`.
 local function files(dir, pattern)
   local list = {}
-  local pipe = io.popen(('ls %q'):format(dir))
+  local pipe = io.popen(('find %q -type f -printf "%%P\\n" | sort'):format(dir))
   for name in pipe:lines() do
     if name:match(pattern) then list[#list + 1] = name end
   end
@@ -53,7 +54,6 @@ if arg[1] == '--list' then
 end
 
 local mutation, from, to = parse(arg[1]), arg[2], arg[3]
-os.execute(('mkdir -p %q'):format(to))
 for _, name in ipairs(files(from, '%.[ch]$')) do
   local text = read(from .. '/' .. name)
   for _, part in ipairs(mutation) do
@@ -65,7 +65,9 @@ for _, name in ipairs(files(from, '%.[ch]$')) do
       text = text:sub(1, at - 1) .. part.new .. text:sub(last + 1)
     end
   end
-  local out = assert(io.open(to .. '/' .. name, 'wb'))
+  local path = to .. '/' .. name
+  os.execute(('mkdir -p %q'):format(path:match('^(.*)/')))
+  local out = assert(io.open(path, 'wb'))
   out:write(text)
   out:close()
 end

@@ -46,7 +46,7 @@ static void release_entries(struct region *r, bool log_is_long)
          * dropped. */
         (void)!raft_compacted(r->raft, 1);
     /* The region came with a snapshot, whose record SNAPSHOT is still in the log. No entries are released until
-     * snapshot_install.c has removed this record. */
+     * snapshot/install.c has removed this record. */
     if (r->merge.snapshot_hlc != 0)
         return;
     if (index == 0 || !raft_term_of(r->raft, index, &term) ||

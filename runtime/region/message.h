@@ -32,7 +32,7 @@ enum {
 };
 
 /* The region layer's own message types, with numbers after those of Raft. raft_step() never gets them. FETCH and PART
- * transfer snapshots (snapshot.h). */
+ * transfer snapshots (snapshot/snapshot.h). */
 enum region_message_type {
     /* requests part `part.number` of a snapshot; with raft.reject: refuses the offered snapshot */
     REGION_MSG_FETCH = RAFT_MSG_TYPES,

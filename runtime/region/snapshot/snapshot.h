@@ -1,11 +1,11 @@
-/* Snapshots between stores: a leader offers and sends a snapshot (snapshot_send.c). The receiver fetches it into a file
- * (snapshot_fetch.c), and makes a replica of it (snapshot_install.c). */
+/* Snapshots between stores: a leader offers and sends a snapshot (send.c). The receiver fetches it into a file
+ * (fetch.c), and makes a replica of it (install.c). */
 #pragma once
 
 #include "region/message.h"
 #include "region/meta.h"
 #include "region/region.h"
-#include "snapshot_offer.h"
+#include "offer.h"
 
 struct region;
 

@@ -1,5 +1,5 @@
-/* A file with the parts of a snapshot (snapshot_file.h). */
-#include "snapshot_file.h"
+/* A file with the parts of a snapshot (file.h). */
+#include "file.h"
 
 #include <inttypes.h>
 #include <stdio.h>

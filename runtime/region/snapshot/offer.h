@@ -1,9 +1,9 @@
-/* A snapshot that was offered to this store: fetched by snapshot_fetch.c, then installed by
- * snapshot_install.c. */
+/* A snapshot that was offered to this store: fetched by fetch.c, then installed by
+ * install.c. */
 #pragma once
 
 #include "region/meta.h"
-#include "snapshot_file.h"
+#include "file.h"
 
 struct region_snapshot_offer {
     struct region_meta meta; /* as of the snapshot */
