@@ -36,7 +36,8 @@ static void note_missing_right(struct region *left, uint64_t right)
 {
     struct region_store *rs = left->rs;
     left->merge.waits_for_right = true;
-    if (rs->recovering || region_install_is_busy(rs, right) || left->merge.lost_right == right)
+    if (rs->recovery.running || region_install_is_busy(rs, right) ||
+        left->merge.lost_right == right)
         return;
     left->merge.lost_right = right;
     /* counts only regions that are missing for an unknown reason */
@@ -316,7 +317,7 @@ static void peers_applied(struct region_store *rs, struct region_admin *s)
     (void)!raft_apply_conf(r->raft, &s->peers, NULL);
     adopt_meta(r, &s->meta);
     r->refusals = (struct region_refusals){ 0 }; /* `by` is a mask over the former members */
-    rs->members_changed = true;
+    rs->links.members_changed = true;
     region_schedule(r);
 }
 

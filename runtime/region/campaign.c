@@ -25,8 +25,8 @@ static bool is_undecided(const struct region *r)
  * this store was started a short time ago. */
 static bool some_store_is_starting(const struct region_store *rs)
 {
-    for (size_t i = 0; i < rs->link_count; i++)
-        if (rs->links[i]->shared && !rs->links[i]->has_received)
+    for (size_t i = 0; i < rs->links.count; i++)
+        if (rs->links.items[i]->shared && !rs->links.items[i]->has_received)
             return rs->ticks < START_TICKS;
     return false;
 }
@@ -36,7 +36,7 @@ void region_campaign_tick(struct region_store *rs)
     unsigned undecided = 0;
     list_for_each(node, &rs->awake)
         undecided += is_undecided(container_of(node, struct region, awake));
-    rs->campaigns_left =
+    rs->ticker.campaigns_left =
         some_store_is_starting(rs) || undecided + CAMPAIGNS_PER_TICK > UNDECIDED_MAX
             ? CAMPAIGNS_PER_TICK
             : UNDECIDED_MAX - undecided;
@@ -47,9 +47,9 @@ bool region_campaign_is_allowed(struct region *r)
     struct region_store *rs = r->rs;
     bool had_requests =
         r->ticks.last_request != 0 && rs->ticks - r->ticks.last_request < rs->config.election_ticks;
-    if (!had_requests && rs->campaigns_left == 0)
+    if (!had_requests && rs->ticker.campaigns_left == 0)
         return false;
-    rs->campaigns_left -= !had_requests;
+    rs->ticker.campaigns_left -= !had_requests;
     list_remove(&r->awake); /* so that other regions come first in the next tick */
     list_push_back(&rs->awake, &r->awake);
     return true;

@@ -224,7 +224,7 @@ static void watch_fire(struct env_timer *timer)
     set_suspect(rs, has_jumped(rs, ms) && ms > steady_ms(rs) ? "it has jumped ahead"
                     : rs->clock.disagrees                    ? "most other stores have another time"
                                                              : NULL);
-    if (rs->clock.checks_left > 0 && !rs->recovering)
+    if (rs->clock.checks_left > 0 && !rs->recovery.running)
         rs->clock.checks_left--;
     env_timer_start(rs->env, &rs->clock.watch, rs->clock.watch_ns);
 }

@@ -114,8 +114,8 @@ struct region_clock_survey region_offset_survey(const struct region_store *rs, u
     struct region_clock_survey c = { .stores = 1, .clocks = 1 };
     int64_t ours = (int64_t)ms * 1000 - steady_us(rs),
             most = (int64_t)rs->config.max_offset_ms * 1000;
-    for (size_t i = 0; i < rs->link_count; i++) {
-        const struct region_link *link = rs->links[i];
+    for (size_t i = 0; i < rs->links.count; i++) {
+        const struct region_link *link = rs->links.items[i];
         c.stores += is_counted(rs, link);
         if (!is_compared(rs, link))
             continue;
@@ -132,8 +132,8 @@ bool region_offset_is_far(const struct region_store *rs, uint64_t store)
 {
     int64_t most = (int64_t)rs->config.max_offset_ms * 1000,
             stamps = (int64_t)region_clock_ms(rs) * 1000 - steady_us(rs);
-    for (size_t i = 0; i < rs->link_count && most != 0; i++) {
-        const struct region_link *link = rs->links[i];
+    for (size_t i = 0; i < rs->links.count && most != 0; i++) {
+        const struct region_link *link = rs->links.items[i];
         if (link->store == store && has_recent_clock(rs, link))
             return llabs(recent_max(&link->clock) - own_offset_us(rs)) > most &&
                    llabs(recent_max(&link->clock) - stamps) > most;
@@ -146,8 +146,8 @@ bool region_offset_is_far(const struct region_store *rs, uint64_t store)
 static unsigned count_up_to(const struct region_store *rs, int64_t own_us, int64_t us)
 {
     unsigned n = own_us <= us;
-    for (size_t i = 0; i < rs->link_count; i++) {
-        const struct region_link *link = rs->links[i];
+    for (size_t i = 0; i < rs->links.count; i++) {
+        const struct region_link *link = rs->links.items[i];
         n += is_compared(rs, link) && recent_max(&link->certain) <= us;
     }
     return n;
@@ -158,8 +158,8 @@ uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms)
     int64_t limit_us = (int64_t)(ms + rs->config.max_offset_ms) * 1000 - steady_us(rs);
     int64_t own_us = (int64_t)hlc_physical(region_hlc_certain(rs)) * 1000 - steady_us(rs);
     unsigned stores = 1, ahead = own_us > limit_us;
-    for (size_t i = 0; i < rs->link_count; i++) {
-        const struct region_link *link = rs->links[i];
+    for (size_t i = 0; i < rs->links.count; i++) {
+        const struct region_link *link = rs->links.items[i];
         stores += is_counted(rs, link);
         ahead += is_compared(rs, link) && recent_max(&link->certain) > limit_us;
     }
@@ -168,9 +168,9 @@ uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms)
         return 0;
     /* the lowest value of `certain` that most stores do not exceed */
     int64_t best_us = 2 * count_up_to(rs, own_us, own_us) > stores ? own_us : INT64_MAX;
-    for (size_t i = 0; i < rs->link_count; i++) {
-        int64_t us = recent_max(&rs->links[i]->certain);
-        if (is_compared(rs, rs->links[i]) && us < best_us &&
+    for (size_t i = 0; i < rs->links.count; i++) {
+        int64_t us = recent_max(&rs->links.items[i]->certain);
+        if (is_compared(rs, rs->links.items[i]) && us < best_us &&
             2 * count_up_to(rs, own_us, us) > stores)
             best_us = us;
     }
@@ -199,9 +199,9 @@ static struct region_offset offset_of(const struct region_store *rs, const struc
 void region_offsets(const struct region_store *rs,
                     void (*each)(void *user, const struct region_offset *offset), void *user)
 {
-    for (size_t i = 0; i < rs->link_count; i++) {
-        struct region_offset o = offset_of(rs, rs->links[i]);
-        if (has_recent_clock(rs, rs->links[i]))
+    for (size_t i = 0; i < rs->links.count; i++) {
+        struct region_offset o = offset_of(rs, rs->links.items[i]);
+        if (has_recent_clock(rs, rs->links.items[i]))
             each(user, &o);
     }
 }
@@ -232,7 +232,7 @@ static void warn_if_off(struct region_store *rs, struct region_link *link)
 
 void region_offset_check(struct region_store *rs)
 {
-    for (size_t i = 0; i < rs->link_count; i++)
-        if (has_recent_clock(rs, rs->links[i]))
-            warn_if_off(rs, rs->links[i]);
+    for (size_t i = 0; i < rs->links.count; i++)
+        if (has_recent_clock(rs, rs->links.items[i]))
+            warn_if_off(rs, rs->links.items[i]);
 }

@@ -171,7 +171,7 @@ void region_compare_reached(struct region *r)
     d->asked_by = r->compare.asked_by;
     d->job = (struct env_job){ .run = digest_run, .done = digest_done };
     r->reads.running++;
-    region_run_job(r->rs, r->rs->bulk_lane, &d->job);
+    region_run_job(r->rs, r->rs->lanes.bulk, &d->job);
 }
 
 /* Prepares a digest of this replica's rows for the leader, peer `asked_by`. The digest is computed when the replica has

@@ -222,8 +222,8 @@ static inline void show_all(struct cluster *c)
             print_message("store %u: region %llu is uninitialized\n", i + 1,
                           (unsigned long long)entry->id);
         print_message("store %u: retired %d, installs %d, removals %d, snapshots %d\n", i + 1,
-                      !list_empty(&rs->retired), !list_empty(&rs->installs),
-                      !list_empty(&rs->removals), !list_empty(&rs->snapshots));
+                      !list_empty(&rs->retired), !list_empty(&rs->snapshots.installs),
+                      !list_empty(&rs->removals), !list_empty(&rs->snapshots.outgoing));
     }
 }
 

@@ -19,12 +19,12 @@
 
 void region_heartbeat_find_stores(struct region_store *rs)
 {
-    if (!rs->members_changed)
+    if (!rs->links.members_changed)
         return;
-    rs->members_changed = false;
+    rs->links.members_changed = false;
     bool shares = false;
-    for (size_t i = 0; i < rs->link_count; i++)
-        rs->links[i]->shared = rs->links[i]->asks_time = false;
+    for (size_t i = 0; i < rs->links.count; i++)
+        rs->links.items[i]->shared = rs->links.items[i]->asks_time = false;
     list_for_each(node, &rs->regions) {
         const struct region_meta *m = &container_of(node, struct region, node)->meta;
         for (unsigned k = 0; k < m->conf.n; k++)
@@ -41,7 +41,7 @@ void region_store_set_others(struct region_store *rs, const uint64_t *stores, un
     if (count > 0)
         memcpy(rs->clock.others, stores, count * sizeof *stores);
     rs->clock.other_count = count;
-    rs->members_changed = true;
+    rs->links.members_changed = true;
     region_heartbeat_find_stores(rs);
 }
 
@@ -89,8 +89,8 @@ static void wake_those_led_by(struct region_store *rs, uint64_t store)
 void region_heartbeat_tick(struct region_store *rs)
 {
     uint64_t silent = 3 * (uint64_t)rs->config.election_ticks / 2;
-    for (size_t i = 0; i < rs->link_count; i++) {
-        struct region_link *link = rs->links[i];
+    for (size_t i = 0; i < rs->links.count; i++) {
+        struct region_link *link = rs->links.items[i];
         if ((link->shared || link->asks_time) &&
             rs->ticks - link->sent >= rs->config.heartbeat_ticks)
             region_send_empty_batch(rs, link);

@@ -69,9 +69,9 @@ void region_idle_tick(struct region_store *rs)
         if (has_saved_commit(r) && may_idle(r))
             list_remove(node);
     }
-    if (rs->flushed == rs->maintenance_stats.flushed)
+    if (rs->maintenance.flushed_seen == rs->maintenance.storage.flushed)
         return;
-    rs->flushed = rs->maintenance_stats.flushed;
+    rs->maintenance.flushed_seen = rs->maintenance.storage.flushed;
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         if (r->log.released < r->applied)

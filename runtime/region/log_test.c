@@ -83,7 +83,7 @@ TEST(log_nothing_is_written_after_a_batch_that_waits_for_space)
         for (int k = 0; k < 100 && !big.done; k++)
             run_for(c, 10 * MS);
     }
-    CHECK(!big.done && f->regions->no_segment && f->regions->log_writer.syncing);
+    CHECK(!big.done && f->regions->preallocation.no_room && f->regions->log_writer.syncing);
     for (int i = 0; i < 3; i++) {
         put_start(m, &small[i], "k", "w", 100 * SECOND);
         run_for(c, 50 * MS);

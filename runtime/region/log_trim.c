@@ -62,11 +62,11 @@ static bool log_is_long(struct region_store *rs)
     uint64_t holder = 0, now = env_now(rs->env);
     if (!storage_log_is_long(rs->store, &holder))
         return false;
-    if (now >= rs->next_length_warning_ns)
+    if (now >= rs->maintenance.next_length_warning_ns)
         logger_warn(rs->log, "the log is long: members that are behind will get snapshots",
-                    logger_u64("segments", rs->maintenance_stats.segments),
+                    logger_u64("segments", rs->maintenance.storage.segments),
                     logger_u64("region", holder));
-    rs->next_length_warning_ns = now + LENGTH_WARNING_INTERVAL_NS;
+    rs->maintenance.next_length_warning_ns = now + LENGTH_WARNING_INTERVAL_NS;
     return true;
 }
 

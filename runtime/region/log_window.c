@@ -91,7 +91,7 @@ static void read_done(struct env_job *job)
     buf_free(&w->bytes);
     bool is_temporary = w->rc == ERR_NOT_FOUND || err_is_shortage(w->rc);
     /* While the store starts, even a temporary error stops it. Otherwise region_recover() would retry for ever. */
-    if (w->rc != ERR_OK && (!is_temporary || r->rs->recovering)) {
+    if (w->rc != ERR_OK && (!is_temporary || r->rs->recovery.running)) {
         region_fail(r->rs, w->rc, &w->error);
         return;
     }
@@ -131,7 +131,7 @@ void region_window_read(struct region *r)
     for (unsigned i = 0; i < REGION_WINDOWS; i++)
         if (r->log.windows[i] != NULL && r->log.windows[i]->reading && r->log.windows[i]->lo == lo)
             return;
-    struct region_window *w = lo < hi && r->rs->read_lane != NULL ? window_to_fill(r) : NULL;
+    struct region_window *w = lo < hi && r->rs->lanes.read != NULL ? window_to_fill(r) : NULL;
     if (w == NULL)
         return; /* region_payload() will request the entries again */
     window_clear(w);
@@ -142,7 +142,7 @@ void region_window_read(struct region *r)
     w->hi = hi;
     w->reading = true;
     w->error = (struct err){ 0 };
-    region_run_job(r->rs, r->rs->read_lane, &w->job);
+    region_run_job(r->rs, r->rs->lanes.read, &w->job);
 }
 
 void region_window_trim(struct region *r)

@@ -22,9 +22,9 @@ static struct machine *install_left_slowly(struct cluster *c, uint64_t ns)
     CHECK_OK(storage_flush(m->store, &e), e);
     run_for(c, 2 * SECOND);
     late->isolated = false;
-    for (int i = 0; i < 3000 && list_empty(&late->regions->installs); i++)
+    for (int i = 0; i < 3000 && list_empty(&late->regions->snapshots.installs); i++)
         run_for(c, MS);
-    if (list_empty(&late->regions->installs) || info_of(m, 20).id == 0)
+    if (list_empty(&late->regions->snapshots.installs) || info_of(m, 20).id == 0)
         return NULL;
     sim_world_stall_lane(late->world, ENV_LANE_BULK, ns);
     return late;

@@ -422,7 +422,7 @@ TEST(change_snapshots_respect_the_rate_limit)
     machine_boot(away);
     machine_open(away);
     away->regions->config.copy_bytes_per_s = 256 << 10;
-    for (int i = 0; i < 1000 && list_empty(&away->regions->fetches); i++)
+    for (int i = 0; i < 1000 && list_empty(&away->regions->snapshots.fetches); i++)
         run_for(c, 10 * MS);
     run_for(c, 3 * SECOND);
     CHECK_EQ(region_stats(away->regions)->snapshots_received, 0);

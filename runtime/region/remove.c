@@ -133,7 +133,7 @@ static void start_clearing(struct region_removal *l)
     l->rs->bulk_writes++;
     l->error = (struct err){ 0 };
     l->job = (struct env_job){ .run = clear_run, .done = clear_done };
-    region_run_job(l->rs, l->rs->bulk_lane, &l->job);
+    region_run_job(l->rs, l->rs->lanes.bulk, &l->job);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
@@ -172,7 +172,7 @@ static void start_logging(struct region_removal *l)
 {
     l->error = (struct err){ 0 };
     l->job = (struct env_job){ .run = log_run, .done = log_done };
-    region_run_job(l->rs, l->rs->log_lane, &l->job);
+    region_run_job(l->rs, l->rs->lanes.log, &l->job);
 }
 
 /* Called when nothing uses the replica any more. Closes it, and begins to log that it is removed. */
@@ -193,7 +193,7 @@ void region_remove(struct region *r, uint64_t conf_ver)
     /* If the region came with a snapshot, it may have merged with its right neighbour without this store noticing. The
      * tombstone records that as conf_ver REGION_ENDED. While the store starts, region_merge_may_be_missed() does not
      * see all regions, so every region that came with a snapshot counts. */
-    bool starts = rs->recovering && r->merge.snapshot_hlc != 0;
+    bool starts = rs->recovery.running && r->merge.snapshot_hlc != 0;
     if (ended && (starts || region_merge_may_be_missed(r)))
         conf_ver = REGION_ENDED;
     struct region_tombstone gone = { ended ? REGION_ENDED : r->peer, conf_ver, r->meta.version };

@@ -21,6 +21,17 @@ struct region_tombstone {
     uint64_t version;
 };
 
+/* A flush of the engine, for which a retired region waits (retire.c). */
+struct region_flush {
+    struct env_job job;
+    bool running;
+    bool ended_this_second; /* the next flush must wait for the next second */
+    /* Results of the job. */
+    uint64_t durable_batch; /* the last engine batch that is durable after the flush */
+    err_t rc;
+    struct err error;
+};
+
 /* Records that a peer was removed from this store, or that the region was merged. Keeps only the newest tombstone of a
  * region. */
 void region_tombstone_add(struct region_store *rs, uint64_t region,

@@ -25,22 +25,22 @@ static const char undetermined_text[] =
 /* Flushes the engine, and finds out which of its batches are durable now. */
 static void flush_run(struct env_job *job)
 {
-    struct region_store *rs = container_of(job, struct region_store, flush_job);
-    rs->flush_rc = storage_flush(rs->store, &rs->flush_error);
-    if (rs->flush_rc == ERR_OK)
-        rs->flush_rc = storage_durable_batch(rs->store, &rs->flushed_batch, &rs->flush_error);
+    struct region_store *rs = container_of(job, struct region_store, flush.job);
+    rs->flush.rc = storage_flush(rs->store, &rs->flush.error);
+    if (rs->flush.rc == ERR_OK)
+        rs->flush.rc = storage_durable_batch(rs->store, &rs->flush.durable_batch, &rs->flush.error);
 }
 
 static void flush_done(struct env_job *job)
 {
-    struct region_store *rs = container_of(job, struct region_store, flush_job);
-    rs->flushing = false;
-    rs->flushed_this_second = true;
+    struct region_store *rs = container_of(job, struct region_store, flush.job);
+    rs->flush.running = false;
+    rs->flush.ended_this_second = true;
     rs->bulk_writes--;
-    if (rs->flush_rc != ERR_OK)
-        region_fail(rs, rs->flush_rc, &rs->flush_error);
+    if (rs->flush.rc != ERR_OK)
+        region_fail(rs, rs->flush.rc, &rs->flush.error);
     else
-        rs->durable_batch = rs->flushed_batch;
+        rs->durable_batch = rs->flush.durable_batch;
 }
 
 /* Returns true if no crash can undo the region's last administrative entry. Otherwise lets the engine flush, at most
@@ -50,11 +50,11 @@ static bool last_admin_entry_is_durable(struct region *r)
     struct region_store *rs = r->rs;
     if (r->apply.admin_batch <= rs->durable_batch)
         return true;
-    if (!rs->flushing && !rs->flushed_this_second && !rs->closing) {
-        rs->flushing = true;
+    if (!rs->flush.running && !rs->flush.ended_this_second && !rs->closing) {
+        rs->flush.running = true;
         rs->bulk_writes++;
-        rs->flush_job = (struct env_job){ .run = flush_run, .done = flush_done };
-        region_run_job(rs, rs->bulk_lane, &rs->flush_job);
+        rs->flush.job = (struct env_job){ .run = flush_run, .done = flush_done };
+        region_run_job(rs, rs->lanes.bulk, &rs->flush.job);
     }
     return false;
 }
@@ -119,5 +119,5 @@ void region_retire_turn(struct region_store *rs)
 
 void region_retire_tick(struct region_store *rs)
 {
-    rs->flushed_this_second = false;
+    rs->flush.ended_this_second = false;
 }

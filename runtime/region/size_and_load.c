@@ -149,7 +149,7 @@ static void start_measurement(struct region *r)
     }
     r->reads.running++;
     m->job = (struct env_job){ .run = measure_run, .done = measure_done };
-    env_work(r->rs->bulk_lane, &m->job);
+    env_work(r->rs->lanes.bulk, &m->job);
 }
 
 /* Starts to measure the next region in rs->unmeasured, unless another measurement runs, or measurements have used up

@@ -1,14 +1,9 @@
-/* Size and load of regions (size_and_load.c), statistics and periodic work of the store (stats.c), and regions
- * without work (idle.c). */
+/* Size and load of regions. */
 #pragma once
 
 #include "env/env.h"
 #include "region/region.h"
 #include "storage/rows.h"
-
-enum {
-    REGION_SAMPLE_BYTES = 256, /* of a longer key only the first bytes are sampled */
-};
 
 struct region_load {
     /* counters since this replica was opened; `last_*`: their values when the rates were last updated */
@@ -40,12 +35,6 @@ struct region_measurement {
     struct err error;
 };
 
-/* A key that was read or written lately: namespace and user key. */
-struct region_sample {
-    uint8_t key[REGION_SAMPLE_BYTES];
-    uint32_t len;
-};
-
 /* every second: measures the next regions that need it */
 void region_load_tick(struct region_store *rs);
 uint64_t region_load_bytes(const struct region_load *l); /* estimated size now */
@@ -54,23 +43,3 @@ void region_load_rates(struct region_store *rs, double seconds);
 /* Set estimates until the regions are measured again: a split halves the size, a merge adds the sizes. */
 void region_load_split(struct region *r, struct region *right);
 void region_load_merged(struct region *r, struct region *right);
-
-/* Called while the store opens. Reads some rows, so that the statistics are not empty, and starts the periodic work. */
-MUST_USE err_t region_stats_open(struct region_store *rs, struct err *e);
-void region_stats_stop(struct region_store *rs);
-void region_stats_close(struct region_store *rs);
-/* Called for each key that is read or written, in namespace `ns`. Some of these keys become samples
- * (region_samples()). */
-void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key);
-/* Called for each row that is read or written: updates the mean size of rows. `key`, `value`: lengths in bytes. */
-void region_stats_row(struct region_store *rs, size_t key, size_t value);
-/* Returns the new value of a decayed mean of events per second. `mean`: the old value; `count`: number of events in the
- * last `seconds`. */
-double region_stats_decay(double mean, uint64_t count, double seconds);
-
-/* Called when a region gets work. From now on the store checks the region every second, until nothing is left to do. */
-void region_idle_end(struct region *r);
-/* Called every second, after all other periodic work: updates rs->busy, the list of regions that need this work. */
-void region_idle_tick(struct region_store *rs);
-/* Frees memory that only a working region needs. */
-void region_idle_shrink(struct region *r);

@@ -9,24 +9,24 @@
 
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job)
 {
-    if (!rs->recovering) {
+    if (!rs->recovery.running) {
         env_work(lane, job);
         return;
     }
     job->next = NULL;
-    *rs->jobs_end = job;
-    rs->jobs_end = &job->next;
+    *rs->recovery.jobs_end = job;
+    rs->recovery.jobs_end = &job->next;
 }
 
 /* Runs all waiting jobs, also those that are added meanwhile. Returns false if there were none. */
 static bool run_jobs(struct region_store *rs)
 {
-    bool any = rs->jobs != NULL;
-    while (rs->jobs != NULL) {
-        struct env_job *job = rs->jobs;
-        rs->jobs = job->next;
-        if (rs->jobs == NULL)
-            rs->jobs_end = &rs->jobs;
+    bool any = rs->recovery.jobs != NULL;
+    while (rs->recovery.jobs != NULL) {
+        struct env_job *job = rs->recovery.jobs;
+        rs->recovery.jobs = job->next;
+        if (rs->recovery.jobs == NULL)
+            rs->recovery.jobs_end = &rs->recovery.jobs;
         job->run(job);
         job->done(job);
     }
@@ -35,7 +35,7 @@ static bool run_jobs(struct region_store *rs)
 
 void region_recover_to(struct region *r, raft_index index)
 {
-    if (r->rs->recovering && index > r->apply.recover_to)
+    if (r->rs->recovery.running && index > r->apply.recover_to)
         r->apply.recover_to = index;
 }
 
@@ -157,7 +157,7 @@ bool region_right_is_superseded(struct region_store *rs, struct region_meta *rig
 static err_t end_recovery(struct region_store *rs, struct err *e)
 {
     if (rs->stats.store_failed) {
-        *e = rs->recover_error;
+        *e = rs->recovery.error;
         return e->code;
     }
     list_for_each(node, &rs->regions) {
@@ -173,14 +173,14 @@ static err_t end_recovery(struct region_store *rs, struct err *e)
 
 err_t region_recover(struct region_store *rs, struct err *e)
 {
-    assert(rs->recovering);
+    assert(rs->recovery.running);
     while (!rs->stats.store_failed && (work_once(rs) || commit_proven_entries(rs)))
         continue;
     err_t rc = end_recovery(rs, e);
     if (rc != ERR_OK)
         return rc;
     region_install_give_up(rs);
-    rs->recovering = false;
+    rs->recovery.running = false;
     list_for_each(node, &rs->regions)
         region_start(container_of(node, struct region, node));
     return ERR_OK;

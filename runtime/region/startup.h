@@ -18,6 +18,12 @@
 
 struct region;
 
+struct region_recovery {
+    bool running;                     /* the store does not serve yet */
+    struct env_job *jobs, **jobs_end; /* jobs of all lanes, in the order in which they run */
+    struct err error;                 /* the first failure of the store during recovery */
+};
+
 /* Called while the store opens: finishes what a crash has interrupted, and applies the log of each region up to its
  * last administrative entry that is known to be committed. Afterwards the regions may serve. */
 MUST_USE err_t region_recover(struct region_store *rs, struct err *e);

@@ -114,7 +114,7 @@ TEST(recover_store_starts_after_a_stop_during_changes)
         for (int i = 0; i < 2000 && !both; i++) {
             run_for(c, 10 * MS);
             both = late->regions->applier.batch.admin.kind == REGION_ADMIN_SPLIT &&
-                   !list_empty(&late->regions->installs);
+                   !list_empty(&late->regions->snapshots.installs);
         }
         reached += both;
         region_store_stop(late->regions, /* clean */ true);
@@ -195,7 +195,7 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
     while (region_stats(f->regions)->snapshots_received == 0)
         run_for(c, MS);
     settle(c, 30, STORES_1_TO_3);
-    f->regions->flushing = true; /* no flush can begin, so the crash undoes all that follows */
+    f->regions->flush.running = true; /* no flush can begin, so the crash undoes all that follows */
     merge(c, 1, 30);
     for (int i = 0; i < WAIT_STEPS && info_of(f, 30).id != 0; i++)
         run_for(c, 10 * MS);

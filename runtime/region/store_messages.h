@@ -9,7 +9,7 @@ struct region;
 
 /* Another store: the messages for it, and what this store knows about it. */
 struct region_link {
-    struct list node; /* rs->links_out, while `out` is not empty */
+    struct list node; /* rs->links.sending, while `out` is not empty */
     uint64_t store;
     struct buf out; /* messages of this turn: one batch */
     /* rs->ticks when the last batch was sent to the other store, and when its last batch arrived */
@@ -28,6 +28,16 @@ struct region_link {
     uint64_t synced;    /* the last batch of the other store's log that it has reported as synced */
     uint64_t off_since; /* env_now() since when the wall clocks differ; 0: they agree */
     uint64_t off_logged_ns; /* env_now() when the difference was logged; 0: it was not */
+};
+
+/* The links to all stores with which this one has exchanged messages. */
+struct region_links {
+    struct region_link **items;
+    size_t count;
+    struct list sending;  /* struct region_link: those with messages to send */
+    bool members_changed; /* of any region, since the last region_heartbeat_find_stores() */
+    struct region_batch_reader reader; /* decodes the batches that arrive */
+    uint64_t next_refused_log_ns;      /* env_now() until which no other refused batch is logged */
 };
 
 /* Returns the link to a store. Creates it if there is none. */

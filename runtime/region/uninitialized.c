@@ -154,7 +154,7 @@ static void write_vote(struct region_store *rs, uint64_t store, uint64_t region,
                                .answer = *yes,
                                .job = { .run = vote_run, .done = vote_done } };
     u->votes++;
-    region_run_job(rs, rs->log_lane, &v->job);
+    region_run_job(rs, rs->lanes.log, &v->job);
 }
 
 static bool candidate_is_up_to_date(const struct region_log_state *logged, const struct raft_msg *m)

@@ -28,7 +28,7 @@ enum {
 #define SECOND_NS UINT64_C(1000000000)
 
 struct region_fetch {
-    struct list node; /* rs->fetches */
+    struct list node; /* rs->snapshots.fetches */
     struct region_store *rs;
     struct region_snapshot_offer offer;
     uint64_t parts, asked; /* parts in the file; rs->ticks of the last request */
@@ -63,7 +63,7 @@ static void run_job(struct region_fetch *f, void (*run)(struct env_job *job),
     f->busy = true;
     f->error = (struct err){ 0 };
     f->job = (struct env_job){ .run = run, .done = done };
-    region_run_job(f->rs, f->rs->bulk_lane, &f->job);
+    region_run_job(f->rs, f->rs->lanes.bulk, &f->job);
 }
 
 /* Called when a job has ended; logs its error, which does not make the store fail. Returns false if no other job may
@@ -101,7 +101,7 @@ static void give_up(struct region_fetch *f)
 
 static struct region_fetch *find_fetch(struct region_store *rs, uint64_t region)
 {
-    list_for_each(node, &rs->fetches) {
+    list_for_each(node, &rs->snapshots.fetches) {
         struct region_fetch *f = container_of(node, struct region_fetch, node);
         if (f->offer.meta.id == region && !f->over)
             return f;
@@ -142,10 +142,10 @@ bool region_fetch_is_stuck(const struct region_store *rs, uint64_t moved)
 
 void region_fetch_keep_all_alive(struct region_store *rs)
 {
-    if (rs->ticks - rs->fetch_kept_alive_at < rs->config.election_ticks)
+    if (rs->ticks - rs->snapshots.kept_alive_at < rs->config.election_ticks)
         return;
-    rs->fetch_kept_alive_at = rs->ticks;
-    list_for_each(node, &rs->fetches) {
+    rs->snapshots.kept_alive_at = rs->ticks;
+    list_for_each(node, &rs->snapshots.fetches) {
         const struct region_fetch *f = container_of(node, struct region_fetch, node);
         if (!f->over && !region_fetch_is_stuck(rs, f->asked))
             region_fetch_keep_alive(rs, &f->offer);
@@ -175,11 +175,11 @@ static void fetch_next(struct region_fetch *f)
 {
     struct region_store *rs = f->rs;
     uint64_t now = env_now(rs->env);
-    if (rs->fetch_due < now)
-        rs->fetch_due = now;
-    rs->fetch_due += f->rows.len * SECOND_NS / rs->config.copy_bytes_per_s;
+    if (rs->snapshots.fetch_due < now)
+        rs->snapshots.fetch_due = now;
+    rs->snapshots.fetch_due += f->rows.len * SECOND_NS / rs->config.copy_bytes_per_s;
     f->asked = rs->ticks;
-    env_timer_start(rs->env, &f->pace, rs->fetch_due - now);
+    env_timer_start(rs->env, &f->pace, rs->snapshots.fetch_due - now);
 }
 
 /* Returns true if this replica's log has the snapshot's last entry by now, and makes sure that the log is committed up
@@ -276,7 +276,7 @@ void region_fetch_part(struct region_store *rs, uint64_t store, const struct reg
  * connection, and the next part would never arrive in time. */
 void region_fetch_tick(struct region_store *rs)
 {
-    list_for_each_safe(node, &rs->fetches) {
+    list_for_each_safe(node, &rs->snapshots.fetches) {
         struct region_fetch *f = container_of(node, struct region_fetch, node);
         if (f->busy || env_timer_active(&f->pace) || rs->ticks - f->asked < f->patience)
             continue;
@@ -323,7 +323,7 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
     const struct region *r = region_find(rs, o->meta.id);
     if (r != NULL && r->merge.lost_right != 0 && is_before_merge(r, o))
         return false; /* a later snapshot is needed */
-    list_for_each(node, &rs->fetches)
+    list_for_each(node, &rs->snapshots.fetches)
         n++;
     return !rs->stats.disk_full && n < rs->config.limits.snapshots_in &&
            !region_uninit_is_ahead(rs, o->meta.id, o->index) &&
@@ -390,13 +390,14 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
     }
     region_snapshot_file_init(&f->offer.file, rs->env, rs->config.path, m->region_id,
                               f->offer.snapshot_id);
-    list_push_back(&rs->fetches, &f->node);
+    list_push_back(&rs->snapshots.fetches, &f->node);
 }
 
 void region_fetch_close(struct region_store *rs)
 {
-    while (!list_empty(&rs->fetches)) {
-        struct region_fetch *f = container_of(rs->fetches.next, struct region_fetch, node);
+    while (!list_empty(&rs->snapshots.fetches)) {
+        struct region_fetch *f =
+            container_of(rs->snapshots.fetches.next, struct region_fetch, node);
         f->busy = false; /* the lanes are closed */
         fetch_free(f);
     }

@@ -36,7 +36,7 @@ enum step { DELETE_REPLACED, DELETE_OLD, WRITE_ROWS, WRITE_META, DONE };
 enum { ID_AND_STAMP_BYTES = 16 };
 
 struct region_install {
-    struct list node; /* rs->installs */
+    struct list node; /* rs->snapshots.installs */
     struct region_store *rs;
     enum stage stage;
     enum step step;
@@ -75,7 +75,7 @@ static struct region_install *install_new(struct region_store *rs)
     i->moved = rs->ticks;
     i->records = storage_records_new(rs->store);
     list_init(&i->node);
-    list_push_back(&rs->installs, &i->node);
+    list_push_back(&rs->snapshots.installs, &i->node);
     return i;
 }
 
@@ -120,7 +120,7 @@ static bool job_ended(struct region_install *i)
 static struct region_install *find_install(const struct region_store *rs, uint64_t region,
                                            enum stage up_to)
 {
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->offer.meta.id == region && i->stage <= up_to)
             return i;
@@ -166,13 +166,13 @@ static void cleanup_done(struct env_job *job)
 
 void region_install_forget(struct region_store *rs, uint64_t region)
 {
-    list_for_each_safe(node, &rs->installs) {
+    list_for_each_safe(node, &rs->snapshots.installs) {
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->offer.meta.id != region || (i->stage != SERVING && i->stage != SUSPENDED))
             continue;
         i->stage = OVER;
         if (!i->busy && !rs->closing)
-            run_job(i, rs->bulk_lane, remove_run, cleanup_done);
+            run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
     }
 }
 
@@ -377,7 +377,7 @@ static void start_writing(struct region_install *i)
 {
     i->stage = WRITING;
     i->rs->bulk_writes++;
-    run_job(i, i->rs->bulk_lane, write_run, write_done);
+    run_job(i, i->rs->lanes.bulk, write_run, write_done);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
@@ -473,7 +473,7 @@ static void start_logging(struct region_install *i)
     };
     keep_log(i);
     i->stage = LOGGING;
-    run_job(i, i->rs->log_lane, log_run, log_done);
+    run_job(i, i->rs->lanes.log, log_run, log_done);
 }
 
 /* ---- RETIRING ----------------------------------------------------------------------------- */
@@ -636,24 +636,24 @@ static void advance_install(struct region_install *i)
     if (i->busy)
         return;
     if (i->stage == LOGGING)
-        run_job(i, rs->log_lane, log_run, log_done);
+        run_job(i, rs->lanes.log, log_run, log_done);
     else if (i->stage == WRITING)
         start_writing(i);
     else if (i->stage == SERVING && may_compact(i))
-        run_job(i, rs->log_lane, compact_run, cleanup_done);
+        run_job(i, rs->lanes.log, compact_run, cleanup_done);
     else if (i->stage == OVER)
-        run_job(i, rs->bulk_lane, remove_run, cleanup_done);
+        run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
 }
 
 void region_install_tick(struct region_store *rs)
 {
-    list_for_each_safe(node, &rs->installs)
+    list_for_each_safe(node, &rs->snapshots.installs)
         advance_install(container_of(node, struct region_install, node));
 }
 
 void region_install_keep_all_alive(struct region_store *rs)
 {
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *i = container_of(node, struct region_install, node);
         if (i->stage < SERVING && !region_fetch_is_stuck(rs, i->moved))
             region_fetch_keep_alive(rs, &i->offer);
@@ -712,7 +712,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
 static bool is_wanted(void *user, const char *name)
 {
     const struct region_store *rs = user;
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *i = container_of(node, struct region_install, node);
         if (strcmp(region_snapshot_file_name(&i->offer.file), name) == 0)
             return true;
@@ -728,7 +728,7 @@ err_t region_install_remove_files(struct region_store *rs, struct err *e)
 bool region_install_recover(struct region_store *rs)
 {
     bool any = false;
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->stage != WAITING || !reserve_keys(i))
             continue;
@@ -740,7 +740,7 @@ bool region_install_recover(struct region_store *rs)
 
 bool region_install_waits(const struct region_store *rs)
 {
-    list_for_each(node, &rs->installs)
+    list_for_each(node, &rs->snapshots.installs)
         if (container_of(node, struct region_install, node)->stage == WAITING)
             return true;
     return false;
@@ -749,7 +749,7 @@ bool region_install_waits(const struct region_store *rs)
 bool region_install_waits_for(const struct region_store *rs, const struct storage_range *keys,
                               uint64_t version)
 {
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *i = container_of(node, struct region_install, node);
         struct storage_range wanted = region_meta_keys(&i->offer.meta);
         if (i->stage == WAITING && i->offer.meta.version > version &&
@@ -761,7 +761,7 @@ bool region_install_waits_for(const struct region_store *rs, const struct storag
 
 static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
 {
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->offer.meta.id == region && (i->stage == WAITING || i->stage == SUSPENDED))
             return i;
@@ -799,7 +799,7 @@ bool region_install_replaces(struct region_store *rs, struct region_meta *right)
 
 void region_install_give_up(struct region_store *rs)
 {
-    list_for_each(node, &rs->installs) {
+    list_for_each(node, &rs->snapshots.installs) {
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->stage == WAITING)
             suspend(i, "another region still had some of its keys at the end of recovery");
@@ -808,8 +808,9 @@ void region_install_give_up(struct region_store *rs)
 
 void region_install_close(struct region_store *rs)
 {
-    while (!list_empty(&rs->installs)) {
-        struct region_install *i = container_of(rs->installs.next, struct region_install, node);
+    while (!list_empty(&rs->snapshots.installs)) {
+        struct region_install *i =
+            container_of(rs->snapshots.installs.next, struct region_install, node);
         i->busy = false; /* the lanes are closed */
         install_free(i);
     }

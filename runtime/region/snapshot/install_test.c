@@ -39,7 +39,7 @@ TEST(install_refuses_a_snapshot_of_a_half_that_is_being_split_off)
             run_for(c, MS / 20);
             if (late->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT)
                 continue;
-            CHECK(list_empty(&late->regions->installs));
+            CHECK(list_empty(&late->regions->snapshots.installs));
             offered = offered || is_sent(leader_of(c, 30), late->id, 30, RAFT_MSG_SNAP, &offer);
         }
         reached += offered;
@@ -178,7 +178,7 @@ TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
         for (int i = 0; i < 20000 && !between; i++) {
             run_for(c, MS);
             between = info_of(late, 20).id == 0 && info_of(late, 1).id == 0 &&
-                      !list_empty(&late->regions->installs) &&
+                      !list_empty(&late->regions->snapshots.installs) &&
                       list_empty(&late->regions->removals) && list_empty(&late->regions->retired);
         }
         reached += between;

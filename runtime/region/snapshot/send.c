@@ -23,7 +23,7 @@ enum {
 };
 
 struct region_snapshot {
-    struct list node; /* rs->snapshots */
+    struct list node; /* rs->snapshots.outgoing */
     struct region_store *rs;
     uint64_t id, region_id;
     uint64_t store; /* the receiver's */
@@ -64,7 +64,7 @@ static void snapshot_end(struct region_snapshot *s)
 
 static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t region, raft_id peer)
 {
-    list_for_each(node, &rs->snapshots) {
+    list_for_each(node, &rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
         if (!s->over && s->region_id == region && s->peer == peer)
             return s;
@@ -78,7 +78,7 @@ static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t r
 static bool may_send_to(const struct region_store *rs, uint64_t store)
 {
     unsigned all = 0, same = 0;
-    list_for_each(node, &rs->snapshots) {
+    list_for_each(node, &rs->snapshots.outgoing) {
         all++;
         same += container_of(node, struct region_snapshot, node)->store == store;
     }
@@ -152,23 +152,23 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
     if (rs->applier.running) {
         /* The running job writes rows, so they do not match the applied index now. On a busy store, each heartbeat
          * could come at such a moment. So region_snapshot_retry() tries again when the job has ended. */
-        rs->next_snapshot = (struct region_snapshot_wish){ r->meta.id, to };
+        rs->snapshots.next = (struct region_snapshot_target){ r->meta.id, to };
         return false;
     }
     struct region_snapshot *s = snapshot_new(r);
     if (s == NULL)
         return false;
     s->store = store;
-    list_push_back(&rs->snapshots, &s->node);
+    list_push_back(&rs->snapshots.outgoing, &s->node);
     *ret = s->snap;
     return true;
 }
 
 void region_snapshot_retry(struct region_store *rs)
 {
-    struct region *r = region_find(rs, rs->next_snapshot.region);
-    raft_id peer = rs->next_snapshot.peer;
-    rs->next_snapshot = (struct region_snapshot_wish){ 0 };
+    struct region *r = region_find(rs, rs->snapshots.next.region);
+    raft_id peer = rs->snapshots.next.peer;
+    rs->snapshots.next = (struct region_snapshot_target){ 0 };
     if (r == NULL || rs->closing || rs->stats.store_failed)
         return;
     region_update_time(r);
@@ -308,7 +308,7 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
     s->reading = true;
     s->error = (struct err){ 0 };
     s->job = (struct env_job){ .run = read_run, .done = read_done };
-    env_work(rs->bulk_lane, &s->job);
+    env_work(rs->lanes.bulk, &s->job);
 }
 
 /* ---- The end ------------------------------------------------------------------------------ */
@@ -330,7 +330,7 @@ bool region_snapshot_is_used(const struct region *r, raft_id peer)
 raft_index region_snapshot_floor(const struct region *r)
 {
     raft_index floor = UINT64_MAX;
-    list_for_each(node, &r->rs->snapshots) {
+    list_for_each(node, &r->rs->snapshots.outgoing) {
         const struct region_snapshot *s = container_of(node, struct region_snapshot, node);
         if (!s->over && s->region_id == r->meta.id && s->snap.index < floor)
             floor = s->snap.index;
@@ -340,7 +340,7 @@ raft_index region_snapshot_floor(const struct region *r)
 
 void region_snapshot_end(struct region *r)
 {
-    list_for_each_safe(node, &r->rs->snapshots) {
+    list_for_each_safe(node, &r->rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
         if (!s->over && s->region_id == r->meta.id)
             snapshot_end(s);
@@ -350,7 +350,7 @@ void region_snapshot_end(struct region *r)
 void region_snapshot_tick(struct region_store *rs)
 {
     uint64_t most = SILENT_ELECTIONS * (uint64_t)rs->config.election_ticks;
-    list_for_each_safe(node, &rs->snapshots) {
+    list_for_each_safe(node, &rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
         if (!s->over && !s->reading && rs->ticks - s->used > most)
             give_up(s);
@@ -359,6 +359,6 @@ void region_snapshot_tick(struct region_store *rs)
 
 void region_snapshot_close(struct region_store *rs)
 {
-    while (!list_empty(&rs->snapshots))
-        snapshot_free(container_of(rs->snapshots.next, struct region_snapshot, node));
+    while (!list_empty(&rs->snapshots.outgoing))
+        snapshot_free(container_of(rs->snapshots.outgoing.next, struct region_snapshot, node));
 }

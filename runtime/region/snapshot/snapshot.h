@@ -9,6 +9,20 @@
 
 struct region;
 
+/* All snapshots that a store sends or receives. */
+struct region_snapshots {
+    struct list outgoing; /* struct region_snapshot: snapshots of our regions for other stores */
+    /* a member that gets a snapshot when the running batch is applied (send.c); region 0: none */
+    struct region_snapshot_target {
+        uint64_t region;
+        raft_id peer;
+    } next;
+    struct list fetches;    /* struct region_fetch */
+    struct list installs;   /* struct region_install */
+    uint64_t kept_alive_at; /* rs->ticks when region_fetch_keep_all_alive() last sent something */
+    uint64_t fetch_due;     /* env_now() at which the next part may be requested */
+};
+
 /* ---- On the leader ------------------------------------------------------------------------ */
 
 /* An offer's `snap_data` begins with the snapshot's id and newest stamp, 8 bytes each. The meta follows. */

@@ -1,0 +1,115 @@
+/* The store's periodic work. Every second:
+ *
+ *   1. LOG lane      storage_maintain(); measures the free disk space; gets the statistics of log and engine
+ *   2. loop thread   sets or lifts DISK_FULL, updates the statistics, and does the periodic work of all regions
+ *   3. BULK lane     creates log segments in advance */
+#include "region_int.h"
+
+#include "base/container.h"
+
+#define TICK_NS (1000 * UINT64_C(1000000))
+
+/* Runs in the LOG lane every second: maintains the store, and measures the free disk space. maintenance_done() uses the
+ * results. */
+static void maintenance_run(struct env_job *job)
+{
+    struct region_store *rs = container_of(job, struct region_store, maintenance.job);
+    struct err ignored = { 0 };
+    rs->maintenance.rc = storage_maintain(rs->store, &rs->maintenance.error);
+    if (rs->maintenance.rc == ERR_OK)
+        rs->maintenance.rc = storage_durable_batch(rs->store, &rs->maintenance.durable_batch,
+                                                   &rs->maintenance.error);
+    if (env_disk_free(rs->env, rs->config.path, &rs->maintenance.disk_available,
+                      &rs->maintenance.disk_total, &ignored) != ERR_OK)
+        rs->maintenance.disk_total = 0; /* unknown */
+    storage_stats(rs->store, &rs->maintenance.storage);
+}
+
+static void preallocate_run(struct env_job *job)
+{
+    struct region_store *rs = container_of(job, struct region_store, preallocation.job);
+    rs->preallocation.rc = storage_preallocate(rs->store, &rs->preallocation.error);
+}
+
+/* Called when log segments were prepared, or there was no room for one. Starts the timer for the next second. */
+static void preallocate_done(struct env_job *job)
+{
+    struct region_store *rs = container_of(job, struct region_store, preallocation.job);
+    rs->preallocation.running = false;
+    if (rs->preallocation.rc != ERR_OK && rs->preallocation.rc != ERR_DISK_FULL)
+        region_fail(rs, rs->preallocation.rc, &rs->preallocation.error);
+    rs->preallocation.no_room = rs->preallocation.rc == ERR_DISK_FULL;
+    if (rs->preallocation.rc == ERR_OK || rs->preallocation.rc == ERR_DISK_FULL)
+        if (!rs->closing)
+            env_timer_start(rs->env, &rs->maintenance.timer, TICK_NS);
+}
+
+/* Updates the free disk space, and whether writes are refused because of it. */
+static void update_disk(struct region_store *rs)
+{
+    rs->stats.disk_available = rs->maintenance.disk_available;
+    rs->stats.disk_total = rs->maintenance.disk_total;
+    bool full = rs->maintenance.disk_total > 0 &&
+                rs->maintenance.disk_available <
+                    rs->maintenance.disk_total / 100 * rs->config.disk_reserve_percent;
+    full = full || rs->preallocation.no_room;
+    if (full && !rs->stats.disk_full)
+        logger_warn(rs->log,
+                    "the disk is nearly full: writes are refused, deletes and reads served",
+                    logger_u64("available_bytes", rs->maintenance.disk_available),
+                    logger_u64("total_bytes", rs->maintenance.disk_total));
+    if (!full && rs->stats.disk_full)
+        logger_info(rs->log, "the disk has room again: writes are served",
+                    logger_u64("available_bytes", rs->maintenance.disk_available));
+    rs->stats.disk_full = full;
+}
+
+/* Called every second, after maintenance_run(): updates the statistics, and does the periodic work of all regions. */
+static void maintenance_done(struct env_job *job)
+{
+    struct region_store *rs = container_of(job, struct region_store, maintenance.job);
+    if (rs->maintenance.rc != ERR_OK) {
+        region_fail(rs, rs->maintenance.rc, &rs->maintenance.error);
+        return;
+    }
+    if (rs->maintenance.durable_batch > rs->durable_batch)
+        rs->durable_batch = rs->maintenance.durable_batch;
+    update_disk(rs);
+    region_stats_update(rs);
+    if (rs->closing)
+        return;
+    region_log_trim_tick(rs);
+    region_heartbeat_find_stores(rs);
+    region_offset_check(rs);
+    region_merge_tick(rs);
+    region_retire_tick(rs);
+    region_receive_tick(rs);
+    region_snapshot_tick(rs);
+    region_fetch_tick(rs);
+    region_install_tick(rs);
+    region_remove_tick(rs);
+    region_compare_tick(rs);
+    region_load_tick(rs);
+    region_idle_tick(rs);
+    rs->preallocation.running = true;
+    env_work(rs->lanes.bulk, &rs->preallocation.job);
+}
+
+static void tick_fire(struct env_timer *timer)
+{
+    struct region_store *rs = container_of(timer, struct region_store, maintenance.timer);
+    env_work(rs->lanes.log, &rs->maintenance.job);
+}
+
+void region_maintenance_start(struct region_store *rs)
+{
+    rs->maintenance.job = (struct env_job){ .run = maintenance_run, .done = maintenance_done };
+    rs->preallocation.job = (struct env_job){ .run = preallocate_run, .done = preallocate_done };
+    rs->maintenance.timer.fire = tick_fire;
+    env_timer_start(rs->env, &rs->maintenance.timer, 0);
+}
+
+void region_maintenance_stop(struct region_store *rs)
+{
+    env_timer_stop(rs->env, &rs->maintenance.timer);
+}

@@ -1,0 +1,41 @@
+/* The periodic work of the store (maintenance.c), and which regions need it (idle.c). */
+#pragma once
+
+#include "env/env.h"
+#include "region/region.h"
+
+struct region;
+
+/* The job that maintains the storage every second, in the LOG lane. */
+struct region_maintenance {
+    struct env_timer timer;
+    struct env_job job;
+    /* Results of the job. */
+    err_t rc;
+    struct err error;
+    struct storage_stats storage;
+    uint64_t durable_batch;              /* the last engine batch that is durable */
+    uint64_t disk_available, disk_total; /* in bytes; a total of 0: not known */
+
+    uint64_t flushed_seen;           /* storage.flushed when idle.c last read it */
+    uint64_t next_length_warning_ns; /* env_now() from which a long log is reported again */
+};
+
+/* The job that creates log segments in advance, in the BULK lane. */
+struct region_preallocation {
+    struct env_job job;
+    bool running; /* the job may block apply on the loop thread */
+    bool no_room; /* the last job found no room for a segment */
+    err_t rc;
+    struct err error;
+};
+
+void region_maintenance_start(struct region_store *rs);
+void region_maintenance_stop(struct region_store *rs);
+
+/* Called when a region gets work. From now on the store checks the region every second, until nothing is left to do. */
+void region_idle_end(struct region *r);
+/* Called every second, after all other periodic work: updates rs->busy, the list of regions that need this work. */
+void region_idle_tick(struct region_store *rs);
+/* Frees memory that only a working region needs. */
+void region_idle_shrink(struct region *r);
