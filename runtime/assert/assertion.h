@@ -128,3 +128,10 @@ void assertion_id_print(const struct assertion_id *id, char out[ASSERTION_ID_TEX
 bool assertion_id_parse(struct bytes text, struct assertion_id *ret);
 /* Sorts ids and removes repeated ones, as `supersedes` requires. Returns how many are left. */
 size_t assertion_id_sort(struct assertion_id *ids, size_t count);
+
+/* Returns the field `from` of a query, for the stamp `at` that a user has named. In this field 0 means "any stamp".
+ * Every assertion has a stamp above 1, so 1 selects what the user means by 0. */
+static inline uint64_t assertion_query_from(uint64_t at)
+{
+    return at > 0 ? at : 1;
+}

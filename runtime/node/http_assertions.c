@@ -107,18 +107,21 @@ static unsigned make_append(const struct http_request *r, struct buf *out)
     return f == ASSERTION_NONE ? 0 : fault_response(f, e.msg, out);
 }
 
-/* Appends the URL's argument `name`, if there is one, as a field. Returns false if it is not a number. */
-static bool append_number(const struct value *arguments, const char *name, uint32_t field,
-                          struct buf *out)
+/* Reads the URL's argument `name` into `ret`, if there is one. Returns false if it is not a number. */
+static bool read_number(const struct value *arguments, const char *name, uint64_t *ret)
 {
-    uint64_t n;
     const struct value *v = value_get(arguments, name);
-    if (v == NULL)
-        return true;
-    if (!units_decimal(buf_bytes(&v->bytes), &n))
-        return false;
-    pb_append_u64(out, field, n);
-    return true;
+    return v == NULL || units_decimal(buf_bytes(&v->bytes), ret);
+}
+
+/* Appends the URL's argument `name`, if there is one, as a field. Returns false if it is empty: an empty field would
+ * select every subject or predicate. */
+static bool append_text(const struct value *arguments, const char *name, uint32_t field,
+                        struct buf *out)
+{
+    struct bytes text = value_get_bytes(arguments, name, (struct bytes){ 0 });
+    pb_append_bytes(out, field, text);
+    return text.len > 0 || value_get(arguments, name) == NULL;
 }
 
 /* Returns true if all arguments of the request are valid for it, and none is repeated. Without this check a misspelt
@@ -147,24 +150,27 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
     const struct bytes none = { 0 };
     struct bytes order = value_get_bytes(r->arguments, "order", none);
     struct buf after = { 0 };
+    uint64_t limit = 0, at = 0;
     bool good = has_known_arguments(r) &&
-                hex_decode(value_get_bytes(r->arguments, "after", none), &after) == ERR_OK;
-    pb_append_bytes(out, 4, value_get_bytes(r->arguments, "subject", none));
-    pb_append_bytes(out, 5, value_get_bytes(r->arguments, "predicate", none));
+                hex_decode(value_get_bytes(r->arguments, "after", none), &after) == ERR_OK &&
+                read_number(r->arguments, "limit", &limit) &&
+                read_number(r->arguments, "at", &at) &&
+                append_text(r->arguments, "subject", 4, out) &&
+                append_text(r->arguments, "predicate", 5, out);
     pb_append_u64(out, 6, bytes_equal(order, BYTES("oldest")));
     good = good && (order.len == 0 || bytes_equal(order, BYTES("oldest")) ||
                     bytes_equal(order, BYTES("newest")));
-    good = good && append_number(r->arguments, "limit", 7, out) &&
-           append_number(r->arguments, "at", 8, out);
+    pb_append_u64(out, 7, limit);
+    if (value_get(r->arguments, "at") != NULL)
+        pb_append_u64(out, 8, assertion_query_from(at));
     pb_append_bytes(out, 9, buf_bytes(&after));
     buf_free(&after);
     if (good)
         return 0;
     return http_assertions_error(
         ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
-        "arguments are namespace, subject, predicate, order (newest, oldest), limit and at "
-        "(numbers), "
-        "and after (the `next` of the page before), each once",
+        "arguments are namespace, subject and predicate (not empty), order (newest, oldest), "
+        "limit and at (numbers), and after (the `next` of the page before), each once",
         out);
 }
 

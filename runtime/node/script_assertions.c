@@ -127,17 +127,60 @@ static struct value *convert_query(struct bytes in, struct err *e)
     return ret;
 }
 
+/* Checks the arguments of a query. A misspelt or unreadable one must not be ignored: the script would get other
+ * assertions than it has asked for. */
+static err_t check_query(const struct value *arguments, struct err *e)
+{
+    static const struct argument {
+        const char *name;
+        enum value_kind kind; /* VALUE_U64: all that value_get_u64() accepts */
+        const char *what;
+    } known[] = {
+        { "subject", VALUE_BYTES, "a text" },
+        { "predicate", VALUE_BYTES, "a text" },
+        { "namespace", VALUE_BYTES, "a text" },
+        { "after", VALUE_BYTES, "the `next` of the page before" },
+        { "oldest_first", VALUE_BOOL, "true or false" },
+        { "limit", VALUE_NUMBER, "a number" },
+        { "at", VALUE_U64, "a stamp in quotes, because a Lua number cannot hold all its digits" },
+        { "who", VALUE_BYTES, "a text" }, /* script/api.c adds these two to commands */
+        { "trace", VALUE_BYTES, "a text" },
+    };
+    const struct argument *end = known + sizeof known / sizeof *known;
+    for (size_t i = 0; i < arguments->count; i++) {
+        struct bytes name = buf_bytes(&arguments->keys[i]);
+        const struct argument *a = known;
+        while (a < end && !bytes_equal(name, BYTES(a->name)))
+            a++;
+        if (a == end)
+            return err_set(e, ERR_INVALID_ARGUMENT, "a query has no argument \"%.*s\": see help()",
+                           name.len < 100 ? (int)name.len : 100, (const char *)name.data);
+        bool fits = a->kind == VALUE_U64
+                        ? value_get_u64(arguments, a->name, UINT64_MAX) != UINT64_MAX
+                        : arguments->items[i].kind == a->kind;
+        if (!fits)
+            return err_set(e, ERR_INVALID_ARGUMENT, "%s must be %s", a->name, a->what);
+    }
+    return ERR_OK;
+}
+
 void node_script_query_assertions(struct node *n, const struct value *arguments,
                                   struct script_call *call)
 {
     const struct bytes none = { 0 };
     struct buf message = { 0 };
+    struct err e = { 0 };
+    if (check_query(arguments, &e) != ERR_OK) {
+        script_call_reply(call, e.code, e.msg, NULL);
+        return;
+    }
     double limit = value_get_number(arguments, "limit", 0);
     pb_append_bytes(&message, 4, value_get_bytes(arguments, "subject", none));
     pb_append_bytes(&message, 5, value_get_bytes(arguments, "predicate", none));
     pb_append_u64(&message, 6, value_get_bool(arguments, "oldest_first", false));
     pb_append_u64(&message, 7, limit >= 1 && limit < UINT32_MAX ? (uint64_t)limit : 0);
-    pb_append_u64(&message, 8, value_get_u64(arguments, "at", 0));
+    if (value_get(arguments, "at") != NULL)
+        pb_append_u64(&message, 8, assertion_query_from(value_get_u64(arguments, "at", 0)));
     pb_append_bytes(&message, 9, value_get_bytes(arguments, "after", none));
     ask(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_query);
 }
