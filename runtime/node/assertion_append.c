@@ -110,6 +110,9 @@ static const char *error_text(err_t rc)
                "merge)";
     case ERR_UPGRADE_REQUIRED:
         return "the store that leads the assertion's shard is of an earlier version: upgrade it";
+    case ERR_HLC_REFUSED:
+        return "the request's stamp is too far ahead of the clock of the store that leads the "
+               "assertion's shard: check the clocks";
     case ERR_UNAVAILABLE:
     case ERR_NOT_LEADER:
         return "the assertion's shard has no leader, or it cannot be reached: submit the "
