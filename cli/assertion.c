@@ -9,6 +9,7 @@
 #include "show.h"
 
 enum { INPUT_MAX = 256 << 20 };
+#define PAGE_HEAD "{\"assertions\":[" /* how a response to GET /assertions begins */
 
 static int run_keygen(struct cli *cli, int argc, char **argv)
 {
@@ -179,8 +180,8 @@ static size_t element_length(struct bytes in)
 }
 
 /* Checks the assertions of a JSON list that is too long for value_from_json(): parses one at a time. `text` begins
- * after the "[". */
-static int verify_list(struct cli *cli, struct verdicts *v, struct bytes text)
+ * after the "[". `rest` gets what follows the "]". */
+static int verify_list(struct cli *cli, struct verdicts *v, struct bytes text, struct bytes *rest)
 {
     struct value *parsed = NULL;
     struct err e = { 0 };
@@ -197,9 +198,31 @@ static int verify_list(struct cli *cli, struct verdicts *v, struct bytes text)
         ended = text.data[len] == ']';
         text = bytes_from(text.data + len + 1, text.len - len - 1);
     }
-    while (text.len > 0 && strchr(" \t\r\n", text.data[0]) != NULL && text.data[0] != 0)
-        text = bytes_from(text.data + 1, text.len - 1);
-    return text.len == 0 ? CLI_OK : cli_fail(cli, CLI_NO, "text follows after the end of the list");
+    *rest = text;
+    return CLI_OK;
+}
+
+/* Checks a list, or a response with a list, that is too long for value_from_json(). `head`: the text up to and
+ * including the list's "[". Without the list's elements, the text must still be such a document. */
+static int verify_long_document(struct cli *cli, struct verdicts *v, struct bytes text,
+                                const char *head)
+{
+    struct value *parsed = NULL;
+    struct buf emptied = { 0 };
+    struct bytes rest = { 0 };
+    struct err e = { 0 };
+    size_t len = strlen(head);
+    int code = verify_list(cli, v, bytes_from(text.data + len, text.len - len), &rest);
+    if (code != CLI_OK)
+        return code;
+    if (buf_printf(&emptied, "%s]", head) != ERR_OK || buf_append(&emptied, rest) != ERR_OK)
+        abort(); /* no memory for a copy of the input */
+    if (assertion_json_parse(buf_bytes(&emptied), &parsed, &e) != ASSERTION_NONE ||
+        (parsed->kind != VALUE_LIST && list_of_page(parsed) == NULL))
+        code = cli_fail(cli, CLI_NO, "text follows after the end of the list");
+    value_free(parsed);
+    buf_free(&emptied);
+    return code;
 }
 
 /* Checks all assertions of a text: a single JSON document, or a JSON document on each line. */
@@ -216,9 +239,13 @@ static int verify_text(struct cli *cli, struct verdicts *v, struct bytes text)
         return CLI_OK;
     }
     if (fault == ASSERTION_RECORD_TOO_LONG && text.data[0] == '[')
-        return verify_list(cli, v, bytes_from(text.data + 1, text.len - 1));
+        return verify_long_document(cli, v, text, "[");
     const uint8_t *newline = text.len > 0 ? memchr(text.data, '\n', text.len) : NULL;
-    if (newline == NULL || newline == text.data + text.len - 1)
+    bool is_one_line = newline == NULL || newline == text.data + text.len - 1;
+    if (is_one_line && fault == ASSERTION_RECORD_TOO_LONG &&
+        bytes_starts_with(text, BYTES(PAGE_HEAD)))
+        return verify_long_document(cli, v, text, PAGE_HEAD);
+    if (is_one_line)
         return cli_fail(cli, CLI_NO, "%s", e.msg);
     for (size_t at = 0, line = 1; at < text.len; line++) {
         newline = memchr(text.data + at, '\n', text.len - at);

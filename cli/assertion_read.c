@@ -12,6 +12,9 @@
 #include "text.h"
 
 enum { CHAIN_MAX = 10000, IDS_AT_ONCE = 256 };
+/* Time limit of each further page of a query once a shard has not answered, unless --timeout is given. A node waits for
+ * such a shard until the limit. */
+enum { INCOMPLETE_PAGE_MS = 1000 };
 
 /* The output of a command: one row for each assertion. */
 struct listing {
@@ -128,6 +131,16 @@ static int end_listing(struct listing *f, uint32_t shards, uint32_t missing, int
     return code;
 }
 
+/* Refuses an empty subject or predicate, with which a query would select all of them. NULL is allowed. */
+static int check_not_empty(struct cli *cli, const char *subject, const char *predicate)
+{
+    if (subject != NULL && subject[0] == '\0')
+        return cli_usage(cli, "%s", assertion_fault_text(ASSERTION_SUBJECT_EMPTY));
+    if (predicate != NULL && predicate[0] == '\0')
+        return cli_usage(cli, "%s", assertion_fault_text(ASSERTION_PREDICATE_EMPTY));
+    return CLI_OK;
+}
+
 /* ---- query ---- */
 
 static int run_query(struct cli *cli, int argc, char **argv)
@@ -141,9 +154,13 @@ static int run_query(struct cli *cli, int argc, char **argv)
         return code;
     if (argc == 0 && predicate == NULL)
         return cli_usage(cli, "say what to look for: SUBJECT, --predicate TEXT, or both");
+    if ((code = check_not_empty(cli, argc > 0 ? argv[0] : NULL, predicate)) != CLI_OK)
+        return code;
     if (at != NULL && !text_stamp(at, (uint64_t)time(NULL) * 1000, &q.from))
         return cli_usage(
             cli, "--at must be a stamp or a time like 2026-01-02T03:04:05Z, not \"%s\"", at);
+    if (at != NULL)
+        q.from = assertion_query_from(q.from);
     if (argc > 0)
         q.subject = FLOTILLA_TEXT(argv[0]);
     if (predicate != NULL)
@@ -168,6 +185,8 @@ static int run_query(struct cli *cli, int argc, char **argv)
                 add_row(&f, &page.items[i], &a);
         }
         missing = page.missing_count > missing ? (uint32_t)page.missing_count : missing;
+        if (missing > 0 && cli->timeout_ms == 0)
+            flotilla_set_timeout(cli->db, INCOMPLETE_PAGE_MS);
         flotilla_assertion_page_free(&previous);
         previous = page; /* kept during the next query, because q.after points into it */
         q.after = page.next;
@@ -310,7 +329,9 @@ static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
 {
     struct flotilla_assertion_page page = { 0 };
     struct assertion a;
-    int code = author_connect(cli);
+    int code = check_not_empty(cli, subject, predicate);
+    if (code == CLI_OK)
+        code = author_connect(cli);
     if (code == CLI_OK)
         code = find_newest(cli, subject, predicate, &page);
     if (code == CLI_OK && page.count == 0)
@@ -406,7 +427,7 @@ static const struct cli_option query_options[] = {
     { "ids", 0, NULL, "show the ids too; the other formats always have them" },
     { 0 },
 };
-static const struct cli_option chain_options[] = {
+static const struct cli_option id_options[] = {
     { "ids", 0, NULL, "show the ids too; the other formats always have them" },
     { 0 },
 };
@@ -436,6 +457,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .detail = "Exits with 1 if one of them is not there.\n",
       .examples =
           "flotilla assert get 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de\n",
+      .options = id_options,
       .columns = "subject predicate object since superseded id",
       .least = 1,
       .most = -1,
@@ -452,7 +474,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .examples =
           "flotilla assert chain sensor:7 temperature\n"
           "flotilla assert chain 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de\n",
-      .options = chain_options,
+      .options = id_options,
       .columns = "subject predicate object since superseded id",
       .least = 1,
       .most = 2,

@@ -148,8 +148,8 @@ static bool parse_valid_from(struct cli *cli, const char *text, int64_t *ret)
     }
     if (!text_stamp(text, 0, &stamp)) {
         cli_usage(cli,
-                  "--valid-from is a time like 2026-01-02T03:04:05Z, or milliseconds since "
-                  "1970, and \"%s\" is neither",
+                  "--valid-from is a time since 1970 like 2026-01-02T03:04:05Z, or milliseconds "
+                  "since 1970 (negative: before), and \"%s\" is neither",
                   text);
         return false;
     }

@@ -167,6 +167,27 @@ errs 'is for signed assertions'
 run 1 "$f" console --eval "assertions.show '01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de'"
 errs 'there is no such assertion'
 
+case_of 'no condition of a query is ignored'
+stamp=$("$f" assert get "$id" -o raw | cut -f7)
+run 0 "$f" console --eval "return #assertions.find { subject = 'urn:sensor/7', at = '$stamp' }"
+is 1
+run 1 "$f" console --eval "assertions.find { subject = 'urn:sensor/7', at = $stamp }"
+errs 'a stamp in quotes'
+run 1 "$f" console --eval "assertions.find { subject = 'urn:sensor/7', predicat = 'colour' }"
+errs 'no argument "predicat"'
+run 1 "$f" console --eval "assertions.find { subject = 7, predicate = 'temperature' }"
+run 0 "$f" console --eval "return #assertions.find { subject = 'urn:sensor/7', at = 0 }"
+is 0
+run 0 "$f" assert query urn:sensor/7 --at 0
+errs 'no such assertions'
+run 0 "$f" assert query urn:sensor/7 --at 0 --oldest-first --ids
+says "$id"
+http 200 "$url?predicate=temperature&at=0"
+says '"assertions":[]'
+http 400 "$url?subject=&predicate=temperature"
+run 2 "$f" assert query '' --predicate temperature
+run 2 "$f" assert chain urn:sensor/7 ''
+
 case_of 'metrics and traces'
 run 0 "$f" log level trace
 run 0 "$f" assert new --key "$tmp/me.key" urn:sensor/7 temperature 22 -o json
@@ -187,6 +208,12 @@ for ((i = 0; i < 80; i++)); do
 done
 run 0 "$f" assert get "${ids[@]}"
 [ "$(grep -c '^large/' "$tmp/out")" = 80 ] || failed "not all 80 assertions: $out"
+http 200 "$url?predicate=has" # longer than the JSON parser accepts
+cp "$tmp/out" "$tmp/page.json"
+run 0 "$f" assert verify "$tmp/page.json"
+[ "$(grep -c good "$tmp/out")" -gt 60 ] || failed "not all assertions of the page are checked: $out"
+sed 's/}$/,"subject":"unsigned"}/' "$tmp/page.json" >"$tmp/forged.json"
+run 1 "$f" assert verify "$tmp/forged.json"
 node_stop || failed 'the node did not stop cleanly'
 
 finish
