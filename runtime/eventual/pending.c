@@ -177,7 +177,7 @@ void eventual_pending_remove(struct eventual_pending *p, struct eventual_write *
     p->count--;
     p->bytes -= size_of(w);
     w->current = false;
-    list_remove(&w->unsent);
+    list_remove(&w->link);
     list_remove(&w->in_file);
     if (w->holds == 0)
         free(w);
@@ -227,7 +227,7 @@ static struct eventual_write *write_new(struct eventual_pending *p, struct bytes
                                    &w->row);
     assert(sound); /* eventual_pending_add() has checked the body */
     (void)sound;
-    list_init(&w->unsent);
+    list_init(&w->link);
     list_init(&w->in_file);
     return w;
 }

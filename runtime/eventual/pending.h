@@ -17,8 +17,8 @@ struct eventual_write {
     struct bytes body; /* of a COMMAND_EVENTUAL */
     struct eventual_row row;
     /* for the caller */
-    struct list unsent; /* position in the caller's list of unsent writes */
-    err_t refused;      /* error of the last failed attempt to send it; ERR_OK: none failed */
+    struct list link; /* in one of the caller's lists; a removed or replaced write leaves it */
+    err_t refused;    /* error of the last failed attempt to send it; ERR_OK: none failed */
 
     /* Changed only by pending.c. `file`: number of the journal file that has the write */
     struct list in_file;

@@ -145,7 +145,7 @@ static err_t load_pending(void *user, uint64_t file, struct bytes body)
     struct eventual_write *w;
     err_t rc = eventual_pending_add(v->pending, body, file, &w);
     if (w != NULL) {
-        list_push_back(&v->unsent, &w->unsent);
+        list_push_back(&v->unsent, &w->link);
         v->last_stamp = w->row.stamp > v->last_stamp ? w->row.stamp : v->last_stamp;
     }
     return rc;

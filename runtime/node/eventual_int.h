@@ -61,7 +61,7 @@ struct node_eventual {
     /* eventual_send.c */
     struct list unsent;  /* struct eventual_write */
     struct list flights; /* struct flight: waits for the leader's response */
-    struct list sent; /* struct flight: acknowledged by the leader, not applied on this store yet */
+    struct list sent;    /* struct sent_writes: acknowledged by the leader, not applied here yet */
     unsigned flight_count;
     /* By region: how many writes its next flight may have. This is halved when the leader refuses a flight, and doubled
      * when it acknowledges one. A region that is not in the map has the usual limit. */

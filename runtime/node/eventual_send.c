@@ -58,7 +58,14 @@ struct flight {
     struct command *commands;
     struct bytes *bodies;
     struct net_peer_call call; /* used if another store leads the region */
-    uint64_t hlc;              /* stamp of the writes' log entry, set when they are acknowledged */
+};
+
+/* The writes of an acknowledged flight, until this store has applied them. That may take long, so there are no
+ * references: a replaced write no longer counts for the limit of pending writes, and must not stay in memory. */
+struct sent_writes {
+    struct list link;
+    struct list writes; /* struct eventual_write */
+    uint64_t hlc;       /* stamp of their log entry */
 };
 
 static void flight_free(struct flight *f)
@@ -102,13 +109,14 @@ static void set_writes_max(struct node_eventual *v, uint64_t region, uint32_t ma
 
 /* ---- The end of a flight ------------------------------------------------------------------ */
 
-/* Ends an acknowledged flight. Its writes are no longer pending: this store has applied them, or has no replica of the
- * region any more. */
-static void flight_applied(struct flight *f)
+/* Frees `s`, and removes its writes from the pending ones. */
+static void sent_writes_end(struct node_eventual *v, struct sent_writes *s)
 {
-    for (uint32_t i = 0; i < f->count; i++)
-        eventual_pending_remove(f->owner->pending, f->writes[i]);
-    flight_free(f);
+    while (!list_empty(&s->writes))
+        eventual_pending_remove(v->pending,
+                                container_of(s->writes.next, struct eventual_write, link));
+    list_remove(&s->link);
+    free(s);
 }
 
 /* Called when the leader has accepted the flight; `hlc` is the stamp of its log entry. The writes stay pending until
@@ -121,9 +129,17 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     v->pause_ns = PAUSE_MIN_NS;
     set_writes_max(v, f->region, f->writes_max * 2);
     v->send_due = true;
-    f->hlc = hlc;
-    list_remove(&f->link);
-    list_push_back(&v->sent, &f->link);
+    struct sent_writes *s = calloc(1, sizeof *s);
+    if (s == NULL)
+        abort(); /* no memory for a small struct */
+    s->hlc = hlc;
+    list_init(&s->link);
+    list_init(&s->writes);
+    list_push_back(&v->sent, &s->link);
+    for (uint32_t i = 0; i < f->count; i++)
+        if (f->writes[i]->current)
+            list_push_back(&s->writes, &f->writes[i]->link);
+    flight_free(f);
 }
 
 /* Returns the advice that is logged when a leader refuses a write with this error. */
@@ -180,7 +196,7 @@ static void flight_failed(struct flight *f, err_t rc)
     for (uint32_t i = 0; i < f->count; i++) {
         f->writes[i]->refused = rc;
         if (f->writes[i]->current)
-            list_push_back(&v->unsent, &f->writes[i]->unsent);
+            list_push_back(&v->unsent, &f->writes[i]->link);
     }
     flight_free(f);
 }
@@ -192,7 +208,7 @@ static void keep_first(struct flight *f, uint32_t count)
     while (f->count > count) {
         struct eventual_write *w = f->writes[--f->count];
         if (w->current)
-            list_push_front(&f->owner->unsent, &w->unsent);
+            list_push_front(&f->owner->unsent, &w->link);
         eventual_pending_release(w);
     }
 }
@@ -433,12 +449,12 @@ static bool send_round(struct node_eventual *v, bool only_deletes)
     list_init(&later);
     for (unsigned i = 0; i < ROUND_WRITES && !list_empty(&v->unsent); i++) {
         struct eventual_write *w =
-            container_of(list_pop_front(&v->unsent), struct eventual_write, unsent);
+            container_of(list_pop_front(&v->unsent), struct eventual_write, link);
         struct flight *f = only_deletes && !w->row.deleted ? NULL : flight_for(v, &begun, w);
         if (f != NULL)
             flight_add(f, w);
         else
-            list_push_back(&later, &w->unsent);
+            list_push_back(&later, &w->link);
     }
     list_splice(&v->unsent, &later);
     bool has_flights = false;
@@ -461,16 +477,23 @@ static void send_unsent(struct node_eventual *v, uint64_t now)
         (void)send_round(v, /* only_deletes */ false);
 }
 
+/* Returns true if this store has applied the writes, or has no replica of their region any more. `s` has a write. */
+static bool is_applied(const struct node_eventual *v, const struct sent_writes *s)
+{
+    const struct eventual_write *w = container_of(s->writes.next, struct eventual_write, link);
+    struct region_info here;
+    err_t rc = region_info_at(v->node->regions, w->key, &here);
+    /* UNAVAILABLE: the replica is installing a snapshot, which may be older than the writes */
+    return rc != ERR_UNAVAILABLE && (rc != ERR_OK || here.applied_hlc >= s->hlc);
+}
+
 /* Removes the sent writes whose log entries this store's replicas have applied. */
 static void check_applied(struct node_eventual *v)
 {
-    struct region_info here;
     list_for_each_safe(node, &v->sent) {
-        struct flight *f = container_of(node, struct flight, link);
-        err_t rc = region_info_at(v->node->regions, f->writes[0]->key, &here);
-        /* UNAVAILABLE: the replica is installing a snapshot, which may be older than the writes */
-        if (rc != ERR_UNAVAILABLE && (rc != ERR_OK || here.applied_hlc >= f->hlc))
-            flight_applied(f);
+        struct sent_writes *s = container_of(node, struct sent_writes, link);
+        if (list_empty(&s->writes) || is_applied(v, s))
+            sent_writes_end(v, s);
     }
 }
 
@@ -521,7 +544,7 @@ uint64_t eventual_oldest_stamp(const struct node_eventual *v)
     unsigned count = 0;
     uint64_t oldest = 0;
     list_for_each(node, &v->unsent) {
-        const struct eventual_write *w = container_of(node, struct eventual_write, unsent);
+        const struct eventual_write *w = container_of(node, struct eventual_write, link);
         oldest = oldest == 0 || w->row.stamp < oldest ? w->row.stamp : oldest;
         if (++count == COMPARED)
             break;
@@ -558,7 +581,7 @@ bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_event
         return false;
     /* no leader has accepted a write for GIVE_UP_NS: the backup is made without the remaining ones */
     list_for_each(node, &v->unsent)
-        add_to_rest(ret, container_of(node, struct eventual_write, unsent));
+        add_to_rest(ret, container_of(node, struct eventual_write, link));
     list_for_each(node, &v->flights) {
         const struct flight *f = container_of(node, struct flight, link);
         for (uint32_t i = 0; i < f->count; i++)
@@ -584,7 +607,7 @@ void eventual_send_free(struct node_eventual *v)
     assert(list_empty(&v->flights));
     map_free(&v->writes_max);
     while (!list_empty(&v->sent))
-        flight_free(container_of(v->sent.next, struct flight, link));
+        sent_writes_end(v, container_of(v->sent.next, struct sent_writes, link));
 }
 
 /* ---- Writes from other stores ------------------------------------------------------------- */

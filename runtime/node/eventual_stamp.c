@@ -96,7 +96,7 @@ static void renew(struct node_eventual *v, struct eventual_write *w, uint64_t st
     /* the body is valid, and the key has no other write now */
     assert(rc == ERR_OK && renewed != NULL);
     (void)rc;
-    list_push_back(&v->unsent, &renewed->unsent);
+    list_push_back(&v->unsent, &renewed->link);
     if (eventual_journal_add(&v->next_batch.writes, buf_bytes(&body)) != ERR_OK)
         abort(); /* no memory for at most RENEWED_BYTES */
     buf_free(&body);

@@ -283,7 +283,7 @@ static void add_pending(struct node_eventual *v)
         assert(rc == ERR_OK); /* this store has encoded the write itself */
         (void)rc;
         if (w != NULL)
-            list_push_back(&v->unsent, &w->unsent);
+            list_push_back(&v->unsent, &w->link);
     }
     eventual_send_soon(v);
 }

@@ -2,6 +2,7 @@
  * connected again, all replicas become equal, and have every acknowledged write, or one that wins against it. */
 #include "sim_cluster/cluster.h"
 
+#include <malloc.h>
 #include <stdlib.h>
 
 #include "base/codec.h"
@@ -592,6 +593,41 @@ TEST(eventual_journal_stays_short_under_load)
                           &files, &e),
              e);
     CHECK(files < FILES_MAX);
+    free(large);
+    sim_cluster_free(c);
+}
+
+/* Returns the bytes that this process has allocated; 0 with the address sanitizer. */
+static size_t heap_bytes(void)
+{
+    struct mallinfo2 heap = mallinfo2();
+    return heap.uordblks + heap.hblkhd;
+}
+
+/* The replica of a store applies nothing, while the leader acknowledges the store's writes. A client overwrites one
+ * key again and again. The store must keep only the last value in memory. */
+TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
+{
+    enum { SIZE = 150000, WRITES = 400 };
+    struct sim_cluster_config config = { .seed = 25, .nodes = NODES, .clients = NODES };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct err e = { 0 };
+    for (unsigned i = 0; i < NODES; i++)
+        sim_cluster_node_config(c, i)->memory_bytes = 64 << 20; /* few log entries in memory */
+    start_nodes(c, "eventual");
+    unsigned store = (wait_for_leader(c) + 1) % NODES;
+    char *large = calloc(1, SIZE);
+    memset(large, 'v', SIZE - 1);
+    sim_world_stall_lane(sim_cluster_world(c, store), ENV_LANE_APPLY, 60 * SECOND);
+    for (unsigned i = 0; i < WRITES; i++) {
+        CHECK_EQ(put(c, store, "k", large), ERR_OK);
+        sim_cluster_run(c, 10 * MS);
+    }
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 1);
+    size_t with_store = heap_bytes();
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    CHECK_OK(sim_cluster_write(c, store, "/file", BYTES(""), &e), e); /* frees the crashed node */
+    CHECK(with_store < heap_bytes() + WRITES * SIZE / 2);
     free(large);
     sim_cluster_free(c);
 }
