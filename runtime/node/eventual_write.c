@@ -368,12 +368,24 @@ static size_t files_max(const struct node_eventual *v)
 }
 
 /* Returns true if the pending writes of the oldest file must be written again, so that the file can be removed: it
- * still has stamps that were replaced later (eventual_stamp.c), or there are too many files. */
+ * still has stamps that were replaced later (eventual_stamp.c), or there are too many files. While stamps are replaced,
+ * the second reason does not count: a write that still has its old stamp must not get into a later file. */
 static bool must_write_again(const struct node_eventual *v)
 {
     uint64_t first = eventual_pending_first_file(v->pending);
-    bool replaced = first != 0 && first <= v->replaced_file && v->next_batch.writes.len == 0;
-    return replaced || eventual_pending_files(v->pending) > files_max(v);
+    if (v->replaced_file != 0)
+        return first != 0 && first <= v->replaced_file && v->next_batch.writes.len == 0;
+    return eventual_pending_files(v->pending) > files_max(v);
+}
+
+/* Returns the lowest number of the files that must stay even if none of their writes is pending. That is the current
+ * file. While stamps are replaced, files are removed in order: an earlier write of a key must not outlast the last one,
+ * because after a restart its old stamp would win against the new stamp of the last one. */
+static uint64_t first_kept_file(const struct node_eventual *v)
+{
+    uint64_t current = v->journal_file != 0 ? v->journal_file : UINT64_MAX;
+    uint64_t after_oldest = eventual_pending_first_file(v->pending) + 1;
+    return v->replaced_file != 0 && after_oldest < current ? after_oldest : current;
 }
 
 /* Called in each turn of the event loop: begins to write the next batch to the journal, unless the last one is still
@@ -392,8 +404,7 @@ void eventual_journal_turn(struct node_eventual *v)
     }
     if (!v->stopped) {
         eventual_renew_stamps(v);
-        v->unused_file = eventual_pending_take_unused_file(
-            v->pending, v->journal_file != 0 ? v->journal_file : UINT64_MAX);
+        v->unused_file = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
         struct rewriting r = { &v->next_batch.writes, v->next_batch.writes.len + REWRITE_BYTES };
         if (v->journal_rc == ERR_OK && must_write_again(v))
             eventual_pending_each_oldest(v->pending, rewrite, &r);

@@ -195,6 +195,52 @@ TEST(eventual_writer_at_a_store_that_starts_ahead_can_write_to_others)
     use_a_store_that_starts_ahead(SIM_CLIENT_PUT);
 }
 
+/* Kills a node, and starts it again with this offset of its wall clock. */
+static void restart_with_clock(struct sim_cluster *c, unsigned node, int64_t offset_ns)
+{
+    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    sim_cluster_set_wall_offset(c, node, offset_ns);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 10 * SECOND);
+}
+
+static bool has_journal_file(struct sim_cluster *c, unsigned node, unsigned number)
+{
+    char path[64];
+    bool is_dir;
+    uint64_t size;
+    snprintf(path, sizeof path, "/store/eventual/%016x.log", number);
+    return env_stat(sim_world_env(sim_cluster_world(c, node)), path, &is_dir, &size, NULL) ==
+           ERR_OK;
+}
+
+/* A separated store's clock is two minutes ahead, and two files of its journal have values of "k". The store is killed
+ * while it replaces the stamps. The first file stays longer in use, because the stamp of "kept" is right by now. It
+ * must not outlast the second file: its value of "k" would win against the later one, whose new stamp is lower. */
+TEST(eventual_last_write_wins_after_a_crash_while_stamps_are_replaced)
+{
+    struct sim_cluster *c = start(24);
+    separate(c);
+    restart_with_clock(c, 2, 120 * (int64_t)SECOND);
+    CHECK_EQ(put(c, 2, "kept", "v"), ERR_OK);
+    sim_cluster_run(c, 120 * SECOND);
+    CHECK_EQ(put(c, 2, "k", "first"), ERR_OK);
+    restart_with_clock(c, 2, 120 * (int64_t)SECOND);
+    CHECK_EQ(put(c, 2, "k", "last"), ERR_OK);
+    restart_with_clock(c, 2, 0);
+    sim_world_set_lane_time(sim_cluster_world(c, 2), ENV_LANE_LOG, 20 * MS, 20 * MS);
+    sim_cluster_restore_links(c);
+    for (unsigned ms = 0; has_journal_file(c, 2, 2); ms++) {
+        CHECK(ms < 30000);
+        sim_cluster_run(c, MS);
+    }
+    restart_with_clock(c, 2, 0);
+    sim_cluster_run(c, 10 * SECOND);
+    check_value(c, 0, "k", "last");
+    check_value(c, 0, "kept", "v");
+    sim_cluster_free(c);
+}
+
 /* A store restarts with a wall clock that is an hour behind. A client without earlier stamps writes to it at once. The
  * write must win against older ones of the other stores. */
 TEST(eventual_write_at_a_store_that_starts_behind_is_not_lost)
