@@ -198,6 +198,15 @@ static err_t issuer_parse(const struct tls_pair *authority, struct issuer *ret, 
                    "that is no certificate of an authority with its private key");
 }
 
+err_t tls_check_authority(const struct tls_pair *authority, struct err *e)
+{
+    struct issuer issuer;
+    err_t rc = issuer_parse(authority, &issuer, e);
+    if (rc == ERR_OK)
+        issuer_free(&issuer);
+    return rc;
+}
+
 err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
                int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
 {

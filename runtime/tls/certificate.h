@@ -32,6 +32,8 @@ enum {
  * a certificate expires `days` days after `now`. */
 MUST_USE err_t tls_make_authority(const char *name, int64_t now, unsigned days,
                                   struct tls_pair *ret, struct err *e);
+/* ERR_INVALID_ARGUMENT: the first certificate in `authority` is not that of an authority, or the key is not its own. */
+MUST_USE err_t tls_check_authority(const struct tls_pair *authority, struct err *e);
 /* Makes a key and its certificate, signed by `authority`. `name`: the certificate's common name, by which the cluster
  * recognizes a user. ERR_INVALID_ARGUMENT: `authority` has no valid certificate and key, or `name` does not have 1 to
  * 64 bytes. */

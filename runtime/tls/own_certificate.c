@@ -88,6 +88,8 @@ err_t tls_directory_authority(struct env *env, const struct tls_directory *d, st
     if (rc == ERR_OK)
         rc = env_read_file(env, d->authority_key, FILE_MAX, &pair.key, e);
     if (rc == ERR_OK)
+        rc = tls_check_authority(&pair, e);
+    if (rc == ERR_OK)
         *ret = pair;
     else
         tls_pair_free(&pair);

@@ -100,6 +100,21 @@ TEST(expired_missing_and_damaged_certificates_are_made_anew)
     sim_world_close(f.world);
 }
 
+/* An administrator copies the two files of a new authority one after the other. A node that joins in between must not
+ * get the new key together with the old certificate. */
+TEST(an_authority_that_is_half_replaced_is_not_read)
+{
+    struct fixture f = begin();
+    struct err e = { 0 };
+    struct tls_pair new, none;
+    CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
+    CHECK_OK(tls_make_authority("new", 1800000000, 30, &new, &e), e);
+    CHECK_OK(env_write_file(f.env, f.d.authority_key, buf_bytes(&new.key), &e), e);
+    CHECK_EQ(tls_directory_authority(f.env, &f.d, &none, &e), ERR_INVALID_ARGUMENT);
+    tls_pair_free(&new);
+    sim_world_close(f.world);
+}
+
 TEST(a_gateway_signs_nothing)
 {
     struct fixture f = begin();
