@@ -178,12 +178,11 @@ err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct dige
                    const struct digest *authority, bool gateway, uint32_t version,
                    uint64_t *store_id, struct err *e)
 {
-    static const struct digest unknown = { 0 };
     err_t rc = pd_token_check(pd, secret, key, gateway, e);
     if (rc != ERR_OK)
         return rc;
     struct pd_token *token = pd_tokens_find(&pd->tokens, secret);
-    if (!digest_equal(&token->authority, authority) && !digest_equal(&token->authority, &unknown))
+    if (!digest_equal(&token->authority, authority))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "the cluster's authority was replaced after the join token was made: make "
                        "another one with flotilla cluster token");

@@ -17,7 +17,7 @@ struct pd_token {
     uint64_t expires_ms;  /* on the hybrid logical clock */
     uint64_t store;       /* id of the store that has joined with it; 0: not used yet */
     struct digest key;    /* hash of the request that has used it */
-    /* fingerprint of the authority for which it was made; {0}: made by an earlier version, for any authority */
+    /* fingerprint of the authority for which it was made */
     struct digest authority;
     bool gateway; /* only gateways may use it */
     /* `saved`: its row is written, or is being written; `removed`: its row is to be deleted */

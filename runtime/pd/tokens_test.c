@@ -125,4 +125,18 @@ TEST(a_token_ends_when_the_authority_is_replaced)
     fixture_free(r);
 }
 
+/* The thief of a store's disk can write rows of the system region, so a token's row may name no authority. */
+TEST(a_token_without_an_authority_is_refused)
+{
+    struct fixture *r = fixture_new(3, 3);
+    struct digest secret = hash("one"), none = { 0 };
+    struct err e = { 0 };
+    uint64_t store, expires;
+    fixture_run(r, 2 * SECOND);
+    CHECK_OK(pd_token_add(r->pd, &secret, &none, /* gateway */ false, HOUR_MS, &expires, &e), e);
+    change_leader(r);
+    CHECK_EQ(use(r, "one", "key", &store, &e), ERR_PERMISSION_DENIED);
+    fixture_free(r);
+}
+
 TEST_MAIN()
