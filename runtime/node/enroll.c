@@ -483,7 +483,7 @@ static err_t make_renewed(struct node_enroll *x, const struct net_call *net, str
 
 /* Called when this store has proved that it leads region 1, or cannot prove it. A revocation by name does not cover
  * certificates that are made later, so a revoked node must not get a new one. Therefore only the PD leader renews
- * certificates, and only when its list of revocations is from its own term. */
+ * certificates, and only when its connections use the latest revocations: a revoked node then gets no response. */
 static void leadership_proof_done(struct region_barrier *b)
 {
     struct renewing *r = container_of(b, struct renewing, barrier);
@@ -492,8 +492,8 @@ static void leadership_proof_done(struct region_barrier *b)
     struct err e = { 0 };
     err_t rc = b->rc != ERR_OK || !pd_is_leader(n->pd)
                    ? err_set(&e, ERR_NOT_LEADER, "another store is the PD leader")
-               : node_pd_client_metadata(n->pd_client)->term != b->term
-                   ? err_set(&e, ERR_SERVER_IS_BUSY, "this store has just become the PD leader")
+               : node_pd_client_metadata(n->pd_client)->revoked.version != pd_revoked_version(n->pd)
+                   ? err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed")
                    : make_renewed(r->owner, r->call.net, &answer, &e);
     if (rc == ERR_OK)
         node_pd_reply(&r->call, &answer);

@@ -160,6 +160,11 @@ err_t pd_revoke(struct pd *pd, const struct pd_revocation *one, struct err *e)
     return rc == ERR_OK ? change_list(pd, one, pd_revoked_add, e) : rc;
 }
 
+uint64_t pd_revoked_version(const struct pd *pd)
+{
+    return pd->revoked.version;
+}
+
 err_t pd_unrevoke(struct pd *pd, const struct pd_revocation *one, struct err *e)
 {
     return change_list(pd, one, pd_revoked_remove, e);

@@ -43,3 +43,7 @@ void pd_revoked_put(struct buf *out, const struct pd_revoked *r);
 MUST_USE err_t pd_revoked_read(struct bytes in, struct pd_revoked *ret, struct err *e);
 /* Adds the row !pd|revoked to `rows`, if the list has changed since the last save. */
 void pd_revoked_save(struct pd_revoked *r, struct pd_rows *rows);
+
+struct pd;
+/* Returns the version of the PD leader's list, with changes that are not durable yet. */
+uint64_t pd_revoked_version(const struct pd *pd);

@@ -312,4 +312,22 @@ TEST(a_bad_revocation_list_does_not_readmit_a_revoked_user)
     pair_free(p);
 }
 
+/* The user of a stream learns of a revocation in the next turn, or when it resumes the stream. Until then it may answer
+ * requests of the peer. */
+TEST(nothing_is_sent_after_a_revocation)
+{
+    struct buf certificate = { 0 };
+    struct pair *p = pair_of_user(&certificate);
+    struct tls_revocation r = { .name = "test", .until = seconds(p->server.env) };
+    struct bytes late = BYTES(", and more");
+    exchange_messages(p);
+    env_stream_pause(p->server.stream);
+    tls_revoke(p->server.tls, &r, 1);
+    env_stream_write(p->server.stream, &late, 1, &p->server.write);
+    (void)sim_world_run_for(p->client.world, UINT64_C(1000000000));
+    CHECK_STR(p->client.got, "from the server");
+    buf_free(&certificate);
+    pair_free(p);
+}
+
 TEST_MAIN()

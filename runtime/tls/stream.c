@@ -189,7 +189,8 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
     }
     struct tls_write *w = write_new(write);
     if (s->state == OPEN) {
-        encrypt_pieces(s, iov, n);
+        if (s->end_rc != ERR_PERMISSION_DENIED) /* a peer that was refused gets no more data */
+            encrypt_pieces(s, iov, n);
         w->bytes = buf_take(&s->out);
         write_under(s, w);
         return;
@@ -395,7 +396,6 @@ static void end_if_refused(struct tls_stream *s)
     env_timer_start(tls->env, &s->advance_timer, 0);
 }
 
-/* Continues the handshake as far as the received bytes allow. */
 /* If the peer is a client with a certificate, passes it to tls_note_client(). */
 static void note_client(const struct tls_stream *s)
 {
@@ -405,6 +405,7 @@ static void note_client(const struct tls_stream *s)
         tls_note_client(s->tls, certificate);
 }
 
+/* Continues the handshake as far as the received bytes allow. */
 static void step_handshake(struct tls_stream *s)
 {
     ERR_clear_error();

@@ -70,8 +70,8 @@ struct tls_revocation {
     int64_t until; /* seconds since 1970 */
 };
 /* Refuses the certificates that `items` names, instead of those of the last call. Copies `items`. Certificates in the
- * file tls_config.revoked are refused in any case. Open connections with revoked certificates end at once: their last
- * `read` gets ERR_PERMISSION_DENIED.
+ * file tls_config.revoked are refused in any case. Open connections with revoked certificates end at once: later
+ * writes are not sent, and their last `read` gets ERR_PERMISSION_DENIED.
  *
  * A node never refuses its own certificate. If all nodes use the same one, and it is revoked by mistake, they can still
  * connect to each other. */
