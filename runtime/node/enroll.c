@@ -651,7 +651,8 @@ struct node_enroll *node_enroll_new(struct node *n)
 void node_enroll_start(struct node_enroll *x)
 {
     const struct config *c = &x->node->config;
-    if (config_has_tls(c) && strcmp(c->tls.ca_file, x->directory.authority) == 0)
+    if (strcmp(c->tls.ca_file, x->directory.authority) == 0 &&
+        strcmp(c->tls.cert_file, x->directory.node) == 0)
         env_timer_start(x->node->env, &x->timer, FIRST_NS);
 }
 
