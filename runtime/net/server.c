@@ -177,12 +177,13 @@ static void tick(struct env_timer *timer)
 /* ---- Limit of connections ---- */
 
 /* Returns true for a client that has no running requests and no unsent responses. An incomplete frame counts as
- * activity, until no byte has arrived for NET_INCOMPLETE_FRAME_MS. */
+ * activity, until no byte has arrived for NET_INCOMPLETE_FRAME_MS. For a stranger (net_int.h) only running requests
+ * count: otherwise anybody could keep all places, without a certificate or a password. */
 static bool is_idle(const struct net_conn *c, uint64_t now)
 {
-    return c->state == NET_CONN_OPEN && c->store == 0 && c->inflight == 0 && c->unsent == 0 &&
-           !c->paused &&
-           (c->in == NULL || now - c->last >= NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000));
+    bool receives = c->in != NULL && now - c->last < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
+    return c->state == NET_CONN_OPEN && c->store == 0 && c->inflight == 0 &&
+           (c->stranger || (c->unsent == 0 && !c->paused && !receives));
 }
 
 static void evict(struct net_conn *c)

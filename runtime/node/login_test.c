@@ -8,6 +8,7 @@
 #include "base/pb.h"
 #include "base/test.h"
 #include "net/ask.h"
+#include "net/frame.h"
 #include "net/status.h"
 #include "node_int.h"
 #include "sim_world/disk.h"
@@ -17,7 +18,7 @@
 #include "tls/tls.h"
 
 #define SECOND UINT64_C(1000000000)
-enum { MACHINES = 3 };
+enum { MACHINES = 3, CONNECTIONS = 20 /* limits.connections_max */ };
 
 /* The machine of a client. */
 struct machine {
@@ -123,6 +124,7 @@ static struct fixture *fixture_new(void)
     strcpy(f->config.address, "127.0.0.1:7700");
     f->config.http.address[0] = 0;
     f->config.storage.ballast_bytes = 8 << 10;
+    f->config.limits.connections_max = CONNECTIONS;
     encrypt(f);
     f->options = (struct node_options){ .env = sim_world_env(f->world),
                                         .engine = &engine_mem,
@@ -268,6 +270,74 @@ TEST(login_with_the_same_wrong_password_counts_once)
         buf_free(&programs[i].body);
     }
     CHECK_EQ(log_in(&f->machines[2], "anna", "right"), ERR_OK);
+    fixture_free(f);
+}
+
+/* ---- Connections that do not log in ---------------------------------------------------------- */
+
+/* A connection over TLS without a certificate. It sends a hello, and the first byte of another frame. */
+struct squatter {
+    struct env_connect connect;
+    struct env_stream *stream;
+    struct env_write write;
+    uint8_t room[512];
+};
+
+static struct env_room squatter_room(void *user, size_t suggested)
+{
+    struct squatter *s = user;
+    (void)suggested;
+    return (struct env_room){ s->room, sizeof s->room };
+}
+
+static void ignore_read(void *user, size_t len, err_t rc)
+{
+    (void)user, (void)len, (void)rc;
+}
+
+static void ignore_close(void *user)
+{
+    (void)user;
+}
+
+static void ignore_write(struct env_write *write, err_t rc)
+{
+    (void)write, (void)rc;
+}
+
+static void squatter_connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    static const struct env_stream_ops ops = { squatter_room, ignore_read, ignore_close };
+    struct squatter *s = container_of(connect, struct squatter, connect);
+    struct net_frame hello = { .kind = NET_FRAME_REQUEST,
+                               .method = NET_HELLO,
+                               .body = BYTES("\x08\x01\x10\x01") }; /* protocols 1 to 1 */
+    struct buf frame = { 0 };
+    CHECK_EQ(rc, ERR_OK);
+    CHECK_EQ(net_frame_append(&frame, &hello), ERR_OK);
+    s->stream = stream;
+    s->write.done = ignore_write;
+    env_stream_start(stream, &ops, s);
+    env_stream_write(stream, (struct bytes[]){ buf_bytes(&frame), BYTES("\x40") }, 2, &s->write);
+    buf_free(&frame); /* an encrypted stream has copied it */
+}
+
+/* Anybody can open such connections, and keep them busy with single bytes. */
+TEST(strangers_cannot_take_all_places_of_clients)
+{
+    struct fixture *f = fixture_new();
+    struct squatter squatters[CONNECTIONS] = { 0 };
+    struct err e = { 0 };
+    add_user(f, "anna", "right");
+    for (struct squatter *s = squatters; s < squatters + CONNECTIONS; s++) {
+        s->connect.done = squatter_connected;
+        CHECK_OK(
+            env_connect(sim_world_env(f->machines[1].world), "127.0.0.1:7700", &s->connect, &e), e);
+    }
+    sim_world_run_for(f->world, SECOND / 4);
+    CHECK_EQ(log_in(&f->machines[0], "anna", "right"), ERR_OK);
+    for (struct squatter *s = squatters; s < squatters + CONNECTIONS; s++)
+        env_stream_close(s->stream);
     fixture_free(f);
 }
 
