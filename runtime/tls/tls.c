@@ -182,6 +182,18 @@ static bool is_for_clients(const struct tls_credentials *c)
     return own != NULL && X509_check_purpose(own, X509_PURPOSE_SSL_SERVER, 0) != 1;
 }
 
+/* Logs a warning if this node does not trust its own certificate. Other nodes usually have the same authorities. */
+static void warn_if_not_signed(const struct tls *tls)
+{
+    if (!tls->is_pinned && !tls->credentials.fits)
+        logger_warn(
+            tls->log,
+            "this node's certificate is not signed by an authority in tls.ca_file, so nodes "
+            "and clients with that file refuse it: check both files. Intermediate "
+            "certificates must follow the node's own in tls.cert_file",
+            logger_text("cert_file", tls->paths[0]), logger_text("ca_file", tls->paths[2]));
+}
+
 /* Reads the certificates again. If they have changed, new connections use them, and an open connection ends if the
  * certificate of its peer is no longer accepted. */
 static err_t reload_credentials(struct tls *tls, struct err *e)
@@ -208,6 +220,7 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
     *old = new;
     logger_info(tls->log, "new connections use the changed certificates",
                 logger_i64("expires", new.expires));
+    warn_if_not_signed(tls);
     tls_streams_check(tls);
     return ERR_OK;
 }
@@ -228,7 +241,6 @@ err_t tls_reload(struct tls *tls, struct err *e)
     return rc == ERR_OK ? lists_rc : rc;
 }
 
-/* Timer callback, every REFRESH_NS. */
 /* Logs a warning if less than `days` are left until `expires`, in seconds since 1970; 0: not known. `whose`: whose
  * certificate expires. `how`: how to replace it. Returns true if it was logged. */
 static bool warn_before(const struct tls *tls, int64_t expires, int days, const char *whose,
@@ -266,6 +278,7 @@ static void warn_of_expiry(struct tls *tls)
         tls->expiry_logged = now;
 }
 
+/* Timer callback, every REFRESH_NS. */
 static void refresh(struct env_timer *timer)
 {
     struct tls *tls = container_of(timer, struct tls, refresh);
@@ -341,6 +354,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
         tls_release(tls);
         return rc;
     }
+    warn_if_not_signed(tls);
     tls->refresh.fire = refresh;
     env_timer_start(env, &tls->refresh, REFRESH_NS);
     env->filter = &tls->filter;

@@ -155,6 +155,23 @@ TEST(a_certificate_of_another_authority_is_refused)
     pair_free(p);
 }
 
+TEST(a_node_warns_if_no_authority_of_its_file_has_signed_its_certificate)
+{
+    struct pair *p = pair_new();
+    struct tls_pair other;
+    struct err e = { 0 };
+    CHECK_OK(tls_make_authority("other", seconds(p->client.env), 30, &other, &e), e);
+    open_tls(&p->client, &other, TLS_NODE, seconds(p->client.env));
+    CHECK_CONTAINS(p->client.logged, "is not signed by an authority in tls.ca_file");
+    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    CHECK_STR(p->server.logged, "");
+    write_file(p->server.env, "/test", "ca.crt", &other.certificate);
+    CHECK_OK(tls_reload(p->server.tls, &e), e);
+    CHECK_CONTAINS(p->server.logged, "is not signed by an authority in tls.ca_file");
+    tls_pair_free(&other);
+    pair_free(p);
+}
+
 TEST(an_expired_certificate_is_refused)
 {
     static const int64_t two_months = 60 * 24 * 3600;
