@@ -339,9 +339,9 @@ static err_t open_tls(struct process *p, struct err *e)
     return rc;
 }
 
-/* Checks that the node encrypts its connections if other machines can reach it. With allow_remote, missing encryption
- * is only logged. Also refuses a certificate in data_dir that has expired, a certificate that is only for clients, and
- * on a store the certificate of a gateway. */
+/* Checks that the node encrypts its connections if other machines can reach it. With allow_remote, only logs a
+ * warning. Also refuses a certificate in data_dir that has expired, a certificate that is only for clients, and on a
+ * store the certificate of a gateway. */
 static err_t check_encryption(const struct process *p, struct err *e)
 {
     const struct config *c = p->config;
@@ -349,6 +349,10 @@ static err_t check_encryption(const struct process *p, struct err *e)
         logger_warn(p->log,
                     "allow_remote is set: other machines connect without encryption and "
                     "certificates. docs/deploy.md says how a running cluster begins to encrypt");
+    else if (c->allow_remote)
+        logger_warn(p->log,
+                    "allow_remote is set: other machines may still connect without encryption and "
+                    "certificates. Remove it when all nodes and clients have certificates");
     if (p->renews_certificates && tls_expires(p->tls) < (int64_t)(env_wall(p->env) / 1000000000))
         return err_set(
             e, ERR_UNAVAILABLE, /* another start helps if the clock of the machine was wrong */
