@@ -1,5 +1,6 @@
 # Flotilla inside another CMake project, by FetchContent or add_subdirectory: its client libraries alone, under the names
 # that they have after find_package(flotilla). docs/c-client.md shows how.
+include(GNUInstallDirs)
 foreach(dir runtime/base runtime/assert runtime/env proto runtime/net client)
   add_subdirectory(${dir} EXCLUDE_FROM_ALL)
 endforeach()
@@ -14,6 +15,8 @@ endforeach()
 foreach(library flotilla flotilla_uv flotilla_assertion)
   target_include_directories(lib${library} INTERFACE $<BUILD_INTERFACE:${headers}>)
   add_library(flotilla::${library} ALIAS lib${library})
+  # CMake ignores the install rules of the folders above. OPTIONAL: only the libraries that the project uses are built.
+  install(TARGETS lib${library} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} OPTIONAL)
 endforeach()
 target_link_libraries(libflotilla_uv INTERFACE $<BUILD_INTERFACE:PkgConfig::libuv>) # programs call it themselves
 

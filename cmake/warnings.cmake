@@ -1,8 +1,11 @@
-# One set of warnings for every target. Asserts are promises and stay on: no build type defines NDEBUG.
+# One set of warnings for every target. Asserts are promises and stay on in every build type.
 add_compile_definitions(_GNU_SOURCE)
-# Warnings are errors with the compilers of Debian 12. A newer one may have warnings that nobody here has seen: it builds.
+add_compile_options(-UNDEBUG) # also if it comes from CFLAGS, or from a project that has fetched this one
+# Warnings are errors with the compilers of Debian 12. A newer one, or the flags of another project, may cause warnings that
+# nobody here has seen: it builds.
 set(werror -Werror)
-if((CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 13) OR
+if(NOT PROJECT_IS_TOP_LEVEL OR
+   (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 13) OR
    (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 15))
   set(werror)
 endif()

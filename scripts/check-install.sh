@@ -70,10 +70,14 @@ project(app LANGUAGES C)
 include(FetchContent)
 FetchContent_Declare(flotilla SOURCE_DIR "$PWD" OVERRIDE_FIND_PACKAGE)
 add_subdirectory("$PWD/examples/c" examples)
+install(TARGETS quickstart)
 CMAKE
-cmake -S "$work/fetch" -B "$work/fetched" >"$work/cmake.log" &&
+# MinSizeRel defines NDEBUG.
+cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel >"$work/cmake.log" &&
     cmake --build "$work/fetched" -j"$(nproc)" --target quickstart event_loop agent >>"$work/cmake.log" 2>&1 ||
     fail "the examples do not build with FetchContent: $(tail -5 "$work/cmake.log")"
+cmake --install "$work/fetched" --prefix "$work/app" >"$work/cmake.log" && [ -n "$(find "$work/app" -name libflotilla.so.0)" ] ||
+    fail "a program that has fetched the library is installed without it"
 say "built by pkg-config, by CMake, and from the sources by FetchContent"
 
 program=$work/usr/bin/flotilla
