@@ -4,7 +4,6 @@
 function(add_protos name)
   set(faces ${PROJECT_BINARY_DIR}/faces/${name})
   set(out ${faces}/${name})
-  file(REMOVE_RECURSE ${faces})
   file(MAKE_DIRECTORY ${out})
   set(sources)
   set(inputs)
@@ -40,6 +39,12 @@ ${rows}};
 const size_t ${name}_all_count = sizeof ${name}_all / sizeof *${name}_all;
 ")
   string(REPLACE ".pb-c.c" ".pb-c.h" headers "${sources}")
+  # Removes what was generated from files that are no longer listed. The rest stays, or every configure run would rebuild it.
+  file(GLOB stale ${out}/*.pb-c.[ch])
+  list(REMOVE_ITEM stale ${sources} ${headers})
+  if(stale)
+    file(REMOVE ${stale})
+  endif()
   add_custom_command(OUTPUT ${sources} ${headers}
     COMMAND ${PROTOC_C} --proto_path=${CMAKE_CURRENT_SOURCE_DIR} --c_out=${out} ${inputs}
     DEPENDS ${inputs} VERBATIM COMMENT "protoc-c ${name}")
