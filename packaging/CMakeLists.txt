@@ -9,6 +9,9 @@ set(here ${CMAKE_CURRENT_SOURCE_DIR})
 install(FILES ${here}/node.lua DESTINATION /etc/flotilla COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/flotilla.service DESTINATION /usr/lib/systemd/system COMPONENT server EXCLUDE_FROM_ALL)
 install(FILES ${here}/sysusers.conf DESTINATION /usr/lib/sysusers.d RENAME flotilla.conf COMPONENT server EXCLUDE_FROM_ALL)
+install(FILES ../LICENSE DESTINATION share/doc/flotilla RENAME copyright COMPONENT server EXCLUDE_FROM_ALL)
+install(FILES ../LICENSE DESTINATION share/doc/libflotilla0 RENAME copyright COMPONENT client EXCLUDE_FROM_ALL)
+install(FILES ../LICENSE DESTINATION share/doc/libflotilla-dev RENAME copyright COMPONENT dev EXCLUDE_FROM_ALL)
 
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_NAME flotilla)
@@ -33,6 +36,7 @@ set(CPACK_DEBIAN_CLIENT_PACKAGE_RECOMMENDS libssl3) # loaded when a program uses
 set(CPACK_DEBIAN_DEV_PACKAGE_NAME libflotilla-dev)
 set(CPACK_DEBIAN_DEV_PACKAGE_SECTION libdevel)
 set(CPACK_DEBIAN_DEV_PACKAGE_DEPENDS "libflotilla0 (= ${PROJECT_VERSION})")
+set(CPACK_DEBIAN_DEV_PACKAGE_SUGGESTS libuv1-dev) # for flotilla-uv
 
 set(CPACK_COMPONENT_SERVER_DESCRIPTION
   "distributed ordered key-value store with Lua policies\n The program flotilla: a node, its command line, and a service.")
