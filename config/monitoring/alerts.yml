@@ -29,7 +29,8 @@ groups:
           summary: "The cluster has no PD leader: nothing is repaired or balanced."
           help: "More than half of the stores must run and reach each other."
       - alert: FlotillaRegionsWithoutLeader
-        expr: count(max by (region) (raft_leader_id) == 0) > 0
+        # The PD leader also knows regions of which no replica runs. While there is no PD leader, the replicas tell.
+        expr: max(flotilla_pd_regions_without_leader) > 0 or count(max by (region) (raft_leader_id) == 0)
         for: 2m
         labels: { severity: critical }
         annotations:
