@@ -18,7 +18,7 @@
 #include "net/trace.h"
 #include "config/config.h"
 
-/* If the loop has published nothing for STALE_NS, /healthz and /readyz fail. */
+/* If the loop has published nothing for STALE_NS, /metrics, /healthz and /readyz fail. */
 #define STALE_NS (10 * UINT64_C(1000000000))
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
 #define SILENT_NS (3 * UINT64_C(1000000000))
@@ -149,34 +149,31 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
 
 /* ---- Metrics and health -------------------------------------------------------------------- */
 
-static enum MHD_Result answer_metrics(struct node_http *h, struct MHD_Connection *c)
+/* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for a while: its last metrics would
+ * show a node that is ready. /readyz also fails while the node is not ready. */
+static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection *c,
+                                      const char *path)
 {
-    env_lock_enter(h->lock);
-    enum MHD_Result ok =
-        answer(c, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8", buf_bytes(&h->metrics));
-    env_lock_leave(h->lock);
-    return ok;
-}
-
-/* Answers /healthz, or /readyz if `readiness` is set. Both fail if the loop has published nothing for a while, and
- * /readyz also while the node is not ready. */
-static enum MHD_Result answer_health(struct node_http *h, struct MHD_Connection *c, bool readiness)
-{
+    static const char plain[] = "text/plain; charset=utf-8";
     char text[640];
-    unsigned code = MHD_HTTP_SERVICE_UNAVAILABLE;
+    enum MHD_Result ok;
     env_lock_enter(h->lock);
     uint64_t age = env_now(h->env) - h->published;
-    if (age > STALE_NS)
+    if (age > STALE_NS) {
         snprintf(text, sizeof text, "the loop has been silent for %llu s\n",
                  (unsigned long long)(age / 1000000000));
-    else if (readiness && h->not_ready[0] != 0)
+        ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain, BYTES(text));
+    } else if (strcmp(path, "/metrics") == 0) {
+        ok = answer(c, MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8",
+                    buf_bytes(&h->metrics));
+    } else if (strcmp(path, "/readyz") == 0 && h->not_ready[0] != 0) {
         snprintf(text, sizeof text, "%s\n", h->not_ready);
-    else {
-        code = MHD_HTTP_OK;
-        snprintf(text, sizeof text, "ok\n");
+        ok = answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, plain, BYTES(text));
+    } else {
+        ok = answer(c, MHD_HTTP_OK, plain, BYTES("ok\n"));
     }
     env_lock_leave(h->lock);
-    return answer(c, code, "text/plain; charset=utf-8", BYTES(text));
+    return ok;
 }
 
 /* ---- Assertions --------------------------------------------------------------------------- */
@@ -615,12 +612,8 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
             "assertions never change: use GET to read them, and POST /assertions to add one");
     if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0)
         return answer(c, MHD_HTTP_METHOD_NOT_ALLOWED, "text/plain", BYTES("use GET\n"));
-    if (strcmp(url, "/metrics") == 0)
-        return answer_metrics(h, c);
-    if (strcmp(url, "/healthz") == 0)
-        return answer_health(h, c, /* readiness */ false);
-    if (strcmp(url, "/readyz") == 0)
-        return answer_health(h, c, /* readiness */ true);
+    if (strcmp(url, "/metrics") == 0 || strcmp(url, "/healthz") == 0 || strcmp(url, "/readyz") == 0)
+        return answer_monitor(h, c, url);
     return handle_page(h, c, url, size, state);
 }
 

@@ -3,7 +3,7 @@
  *   loop, once a second --publish--> metrics, and whether the node is ready (under a lock) <--read-- HTTP thread
  *
  * The HTTP thread answers /metrics, /healthz and /readyz without the loop, so a slow scrape does not delay the node.
- * /healthz and /readyz fail when the loop has not published for ten seconds. */
+ * All three fail when the loop has not published for ten seconds. */
 #pragma once
 
 #include "base/buf.h"

@@ -83,7 +83,7 @@ static void put_slow_requests(struct value *list, const struct web_view *view)
         struct value *v = value_add(list);
         struct buf text = { 0 };
         value_put_copy(v, &slow->items[i]);
-        web_key_text(web_namespaces(view), value_get_bytes(v, "key", BYTES("")), &text);
+        web_request_key_text(web_namespaces(view), value_get_bytes(v, "key", BYTES("")), &text);
         value_put_bytes(value_set(v, "key"), buf_bytes(&text));
         buf_free(&text);
     }

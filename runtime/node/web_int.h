@@ -41,6 +41,8 @@ void web_alerts(const struct web_view *view, struct value *ret);
  * namespace with buckets. A backslash, or a byte that is no visible text, becomes \xNN. A long key is cut off and ends
  * with "...". */
 void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
+/* The same for the key of a slow request (slow.h), which is as the client has sent it: without a bucket. */
+void web_request_key_text(const struct value *namespaces, struct bytes key, struct buf *ret);
 /* The encoded keys that a search text stands for: those that begin with `start`. */
 struct web_key_range {
     uint8_t start[4 + 4096]; /* namespace, key */

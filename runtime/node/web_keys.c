@@ -68,19 +68,33 @@ static void append_visible(struct buf *ret, struct bytes key)
         append(ret, BYTES("..."));
 }
 
-void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+/* Removes the id of the namespace from `key`, and appends "NAME:". Returns the namespace; NULL: it is not known, or the
+ * key is too short to have one. */
+static const struct value *append_namespace(const struct value *namespaces, struct bytes *key,
+                                            struct buf *ret)
 {
     char text[32];
-    if (key.len < NAMESPACE_SIZE) {
-        append_visible(ret, key);
-        return;
-    }
-    uint32_t id = load_u32_be(key.data);
+    if (key->len < NAMESPACE_SIZE)
+        return NULL;
+    uint32_t id = load_u32_be(key->data);
     const struct value *ns = find_id(namespaces, id);
     snprintf(text, sizeof text, "%u", (unsigned)id);
     append(ret, id == 0 ? BYTES("system") : value_get_bytes(ns, "name", BYTES(text)));
     append(ret, BYTES(":"));
-    key = bytes_from(key.data + NAMESPACE_SIZE, key.len - NAMESPACE_SIZE);
+    *key = bytes_from(key->data + NAMESPACE_SIZE, key->len - NAMESPACE_SIZE);
+    return ns;
+}
+
+void web_request_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    append_namespace(namespaces, &key, ret);
+    append_visible(ret, key);
+}
+
+void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    char text[32];
+    const struct value *ns = append_namespace(namespaces, &key, ret);
     if (key.len >= BUCKET_SIZE && buckets_of(ns) != 0) {
         snprintf(text, sizeof text, "#%u%s", (unsigned)load_u16_be(key.data),
                  key.len > BUCKET_SIZE ? ":" : "");

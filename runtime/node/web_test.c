@@ -1,9 +1,14 @@
 /* The JSON of the web page, from made-up clusters. */
 #include "web_int.h"
 
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
 #include "base/test.h"
 #include "cluster_commands.h"
 #include "heat.h"
+#include "http.h"
 #include "pd/policy.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
@@ -208,6 +213,21 @@ TEST(web_keys_are_text)
     CHECK_BYTES(text_of(&list->items[0], "start"), BYTES(""));
     CHECK_BYTES(text_of(&list->items[0], "end"), BYTES("default:<b>"));
     CHECK(value_get(&list->items[2], "end") == NULL);
+    fixture_free(&f);
+}
+
+TEST(web_slow_requests_have_keys_without_a_bucket)
+{
+    struct fixture f = fixture_new();
+    struct value *node = parse(node_json), *slow = value_set(node, "slow");
+    value_put_list(slow);
+    struct value *request = value_add(slow);
+    value_put_map(request);
+    value_put_bytes(value_set(request, "key"), bytes_from("\0\0\0\2user:7", 10));
+    show_regions(&f, 3, 0);
+    web_put(f.web, WEB_NODE, node);
+    ask(&f, "/api/cluster");
+    CHECK_BYTES(text_of(&value_get(f.answer, "slow")->items[0], "key"), BYTES("events:user:7"));
     fixture_free(&f);
 }
 
@@ -454,6 +474,45 @@ TEST(web_serves_its_files)
     CHECK_EQ(web_answer(f.web, "/nothing", f.arguments).code, 404);
     CHECK(!web_is_outdated(f.web, "/"));
     CHECK(web_is_outdated(f.web, "/api/cluster"));
+    fixture_free(&f);
+}
+
+/* ---- The server --------------------------------------------------------------------------- */
+
+/* Requests `path`, and returns the HTTP status. */
+static int status_of(const struct node_http *http, const char *path)
+{
+    char text[100];
+    const char *port = strchr(node_http_address(http), ':') + 1;
+    struct sockaddr_in to = { .sin_family = AF_INET,
+                              .sin_port = htons((uint16_t)atoi(port)),
+                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    int len = snprintf(text, sizeof text, "GET %s HTTP/1.0\r\n\r\n", path);
+    CHECK_EQ(connect(fd, (struct sockaddr *)&to, sizeof to), 0);
+    CHECK_EQ(write(fd, text, (size_t)len), len);
+    CHECK_EQ(recv(fd, text, 13, MSG_WAITALL), 13); /* "HTTP/1.1 200 " */
+    close(fd);
+    return atoi(text + 9);
+}
+
+/* The last metrics of such a node say that it is ready, so no alert would fire. */
+TEST(metrics_and_health_fail_while_the_loop_hangs)
+{
+    static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
+    struct fixture f = fixture_new();
+    struct node_http_pages pages = { .names = { "", "" } };
+    struct node_http *http;
+    struct buf metrics = { 0 };
+    struct err e = { 0 };
+    CHECK_OK(node_http_open(sim_world_env(f.world), "127.0.0.1:0", &pages, &http, &e), e);
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        node_http_publish(http, &metrics, "");
+        CHECK_EQ(status_of(http, paths[i]), 200);
+        sim_world_run_for(f.world, 11 * UINT64_C(1000000000));
+        CHECK_EQ(status_of(http, paths[i]), 503);
+    }
+    node_http_close(http);
     fixture_free(&f);
 }
 

@@ -168,6 +168,10 @@ async function showRegions() {
   const query = new URLSearchParams({ sort: order.sort, order: order.descending ? 'descending' : 'ascending', offset: order.offset, limit: LIMIT })
   for (const [name, value] of form) if (value !== '') query.set(name, value)
   const list = await ask('api/regions?' + query)
+  if (list.regions.length === 0 && list.offset > 0) { // the list has become shorter
+    order.offset = 0
+    return showRegions()
+  }
   const most = Object.fromEntries(['bytes', 'keys', 'reads_per_s', 'writes_per_s'].map((key) => [key, largest(list.regions, key)]))
   fillTable($('regions'), list.regions, (r) => [
     { text: String(r.id), className: 'number' },
