@@ -33,7 +33,7 @@ browser_start() {
     [ -n "$port" ] || return 1
     browser_url=http://127.0.0.1:$port/session
     answer=$(browser_ask '' '{"capabilities":{"alwaysMatch":{"browserName":"chrome","goog:loggingPrefs":{"browser":"ALL","performance":"ALL"},
-        "goog:chromeOptions":{"args":["--headless=new","--no-sandbox","--disable-gpu","--disable-dev-shm-usage","--no-first-run",
+        "goog:chromeOptions":{"args":["--headless","--no-sandbox","--disable-gpu","--disable-quic","--disable-dev-shm-usage","--no-first-run",
         "--disable-background-networking","--disable-component-update","--disable-sync","--disable-default-apps","--disable-extensions",
         "--no-proxy-server","--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1","--window-size=1280,900"]}}}}')
     browser_url+=/$(sed -n 's/.*"sessionId":"\([0-9a-f]*\)".*/\1/p' <<<"$answer")
