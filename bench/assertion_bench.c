@@ -27,9 +27,9 @@ struct worker {
     pthread_t thread;
     const char *endpoint;
     uint32_t ns;
-    const char *only; /* subject of all assertions; NULL: sensor:0 to sensor:9999 */
-    uint32_t shards;  /* number of shards of the namespace; 0: subjects may be in any shard */
-    uint32_t avoided; /* if `shards` is not 0: no subject is in this shard */
+    const char *only;       /* subject of all assertions; NULL: sensor:0 to sensor:9999 */
+    uint32_t shards;        /* number of shards of the namespace; 0: subjects may be in any shard */
+    uint32_t avoided_shard; /* if `shards` is not 0: no subject is in this shard */
     /* `batch`: records in a request; `count`: all records of the worker; `refused`: how many of them were refused,
      * already stored or wrongly signed */
     unsigned id, batch, count, refused;
@@ -51,10 +51,10 @@ static struct flotilla_bytes make_record(const struct worker *w, unsigned i,
 {
     char subject[64], object[64];
     struct buf record = { 0 };
-    unsigned sensor = w->id * 7919 + i;
+    unsigned sensor = w->id * 7919 + i; /* each worker begins at another sensor */
     do
         snprintf(subject, sizeof subject, "sensor:%u", sensor++ % 10000);
-    while (w->shards != 0 && assertion_row_bucket(BYTES(subject), w->shards) == w->avoided);
+    while (w->shards != 0 && assertion_row_bucket(BYTES(subject), w->shards) == w->avoided_shard);
     if (w->only != NULL)
         snprintf(subject, sizeof subject, "%s", w->only);
     snprintf(object, sizeof object, "%u.%u.%.6f", w->id, i, now_s());
@@ -161,14 +161,14 @@ static void measure_checks(void)
         CHECKS / one_core_s, cores * (CHECKS / all_cores_s), cores, cpu / CHECKS * 1e6);
 }
 
-static int compare(const void *a, const void *b)
+static int compare_double(const void *a, const void *b)
 {
     double x = *(const double *)a, y = *(const double *)b;
     return x < y ? -1 : x > y;
 }
 
-/* Parses the argument SUBJECTS (see the top of this file) into `only`, `shards` and `avoided` of `ret`. `text` is NULL
- * if the argument was not given. Returns false if it is malformed. */
+/* Parses the argument SUBJECTS (see the top of this file) into `only`, `shards` and `avoided_shard` of `ret`. `text`
+ * is NULL if the argument was not given. Returns false if it is malformed. */
 static bool choose_subjects(const char *text, struct worker *ret)
 {
     char *subject;
@@ -183,7 +183,7 @@ static bool choose_subjects(const char *text, struct worker *ret)
     ret->shards = (uint32_t)strtoul(text + 8, &subject, 10);
     if (ret->shards < 2 || ret->shards > ASSERTION_BUCKETS_MAX || *subject != ':')
         return false;
-    ret->avoided = assertion_row_bucket(BYTES(subject + 1), ret->shards);
+    ret->avoided_shard = assertion_row_bucket(BYTES(subject + 1), ret->shards);
     return true;
 }
 
@@ -197,9 +197,9 @@ static int measure_node(char **argv)
     struct flotilla_error e;
     struct flotilla_options o = { .size = sizeof o, .endpoint = argv[1] };
     uint32_t ns;
-    struct worker chosen = { 0 };
+    struct worker subjects = { 0 };
     if (connections < 1 || connections > THREADS_MAX || batch < 1 || batch > 4096 ||
-        !choose_subjects(argv[6], &chosen) || flotilla_open(&o, &db, &e) != FLOTILLA_OK ||
+        !choose_subjects(argv[6], &subjects) || flotilla_open(&o, &db, &e) != FLOTILLA_OK ||
         flotilla_namespace_find(db, argv[2], &ns, &e) != FLOTILLA_OK) {
         fprintf(stderr, "assertion_bench: no node, no such namespace, or invalid numbers\n");
         return 1;
@@ -209,9 +209,9 @@ static int measure_node(char **argv)
         all[i] = (struct worker){ .id = i,
                                   .endpoint = argv[1],
                                   .ns = ns,
-                                  .only = chosen.only,
-                                  .shards = chosen.shards,
-                                  .avoided = chosen.avoided,
+                                  .only = subjects.only,
+                                  .shards = subjects.shards,
+                                  .avoided_shard = subjects.avoided_shard,
                                   .batch = batch,
                                   .count = total / connections / batch * batch };
     run_all(all, connections, sign_records);
@@ -233,7 +233,7 @@ static int measure_node(char **argv)
                 sent);
         return 1;
     }
-    qsort(ms, batches, sizeof *ms, compare);
+    qsort(ms, batches, sizeof *ms, compare_double);
     printf("%u connections, batches of %u: %.0f assertions/s, p50 %.1f ms, p99 %.1f ms\n",
            connections, batch, sent / seconds, ms[batches / 2], ms[batches * 99 / 100]);
     return 0;

@@ -44,7 +44,7 @@ static void on_read(void *user, size_t len, err_t rc)
 {
     (void)rc;
     struct conn *c = user;
-    if (len == 0) {
+    if (len == 0) { /* the connection has ended */
         env_stream_close(c->stream);
         return;
     }

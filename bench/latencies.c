@@ -36,10 +36,10 @@ void latencies_add(struct latencies *to, const struct latencies *from)
 
 double latencies_ms(const struct latencies *l, double percent)
 {
-    uint64_t want = (uint64_t)((double)l->count * percent / 100), seen = 0;
+    uint64_t rank = (uint64_t)((double)l->count * percent / 100), seen = 0;
     for (unsigned b = 0; b < LATENCIES_BUCKETS; b++) {
         seen += l->buckets[b];
-        if (seen > want)
+        if (seen > rank)
             return (double)bucket_end(b) / 1e6;
     }
     return (double)l->max / 1e6;

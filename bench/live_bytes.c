@@ -26,10 +26,10 @@ static uint64_t row_bytes(rocksdb_t *db, rocksdb_column_family_handle_t *family)
     uint64_t bytes = 0;
     char *error = NULL;
     for (rocksdb_iter_seek_to_first(iter); rocksdb_iter_valid(iter); rocksdb_iter_next(iter)) {
-        size_t key, value;
-        rocksdb_iter_key(iter, &key);
-        rocksdb_iter_value(iter, &value);
-        bytes += key + value;
+        size_t key_len, value_len;
+        rocksdb_iter_key(iter, &key_len);
+        rocksdb_iter_value(iter, &value_len);
+        bytes += key_len + value_len;
     }
     rocksdb_iter_get_error(iter, &error);
     check(error);

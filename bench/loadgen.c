@@ -106,7 +106,7 @@ static struct flotilla_bytes random_value(struct load *l)
     return flotilla_bytes(l->values + random_u64(l) % VALUES_SIZE, l->value_size);
 }
 
-static void start_op(struct caller *c, uint64_t at);
+static void start_op(struct caller *c, uint64_t start_ns);
 
 /* Counts the rows that a scan has received, and closes it. Returns false if there are fewer than SCAN_ROWS. */
 static bool read_rows(struct caller *c)
@@ -174,19 +174,21 @@ static int submit(struct caller *c, struct flotilla_error *e)
     return flotilla_submit(c->db, &op, op_done, c, e);
 }
 
-/* Starts a random operation of a caller. Its latency counts from the time `at`. */
-static void start_op(struct caller *c, uint64_t at)
+/* Starts a random operation of a caller. Its latency counts from `start_ns`. */
+static void start_op(struct caller *c, uint64_t start_ns)
 {
     struct load *l = c->load;
     struct flotilla_error e;
     unsigned roll = (unsigned)(random_u64(l) >> 32) % 100;
+    /* chooses each kind with the probability l->percent[kind] */
     for (c->kind = PUT; roll >= l->percent[c->kind]; c->kind++)
         roll -= l->percent[c->kind];
+    /* a scan begins early enough to find SCAN_ROWS rows */
     c->key =
         (uint32_t)((random_u64(l) >> 32) % (c->kind == SCAN ? l->keys - SCAN_ROWS + 1 : l->keys));
     if (c->kind == CAS) /* each caller has its own keys, so callers never conflict */
         c->key = c->key / l->callers * l->callers + (unsigned)(c - l->all);
-    c->start_ns = at;
+    c->start_ns = start_ns;
     if (submit(c, &e) == FLOTILLA_OK)
         return;
     if (l->errors++ == 0)
@@ -212,17 +214,17 @@ static int64_t start_due(struct load *l)
     return (int64_t)(l->next_start_ns - now);
 }
 
-/* Processes all connections. Then sleeps, for at most `wait_ns`, until a connection has work or the next operation is
- * due. */
+/* Processes all connections. Then sleeps, for at most `wait_ns` (negative: no limit), until a connection has work or
+ * the next operation is due. */
 static void process_connections(struct load *l, int64_t wait_ns)
 {
     struct pollfd p[CONNECTIONS_MAX];
     for (unsigned i = 0; i < l->connections; i++) {
         flotilla_process(l->db[i]);
         p[i] = (struct pollfd){ flotilla_fd(l->db[i]), flotilla_events(l->db[i]), 0 };
-        int due = flotilla_timeout(l->db[i]);
-        if (due >= 0 && (wait_ns < 0 || due < wait_ns / 1000000))
-            wait_ns = (int64_t)due * 1000000;
+        int timeout_ms = flotilla_timeout(l->db[i]);
+        if (timeout_ms >= 0 && (wait_ns < 0 || timeout_ms < wait_ns / 1000000))
+            wait_ns = (int64_t)timeout_ms * 1000000;
     }
     /* flotilla_process() may have freed a caller: sleep only until the next operation is due. */
     if (l->rate > 0 && l->free_count > 0 && !l->stopping) {
@@ -262,12 +264,13 @@ static bool open_all(struct load *l)
         }
     l->all = calloc(l->callers, sizeof *l->all);
     l->free_callers = calloc(l->callers, sizeof *l->free_callers);
+    /* the key that start_op() chooses for a CAS may exceed l->keys by less than l->callers */
     l->versions = calloc(l->keys + l->callers, sizeof *l->versions);
-    size_t values = VALUES_SIZE + l->value_size;
-    l->values = malloc(values);
+    size_t values_size = VALUES_SIZE + l->value_size;
+    l->values = malloc(values_size);
     if (l->all == NULL || l->free_callers == NULL || l->versions == NULL || l->values == NULL)
         return false;
-    for (size_t i = 0; i < values; i++)
+    for (size_t i = 0; i < values_size; i++)
         l->values[i] = (uint8_t)(random_u64(l) >> 56);
     for (unsigned i = 0; i < l->callers; i++) {
         l->all[i] = (struct caller){ .load = l, .db = l->db[i % l->connections] };
@@ -328,7 +331,7 @@ static bool fill(struct load *l)
 static bool read_versions(struct load *l)
 {
     struct flotilla_range range = { .start = FLOTILLA_TEXT("version:"),
-                                    .end = FLOTILLA_TEXT("version;"),
+                                    .end = FLOTILLA_TEXT("version;"), /* ';' follows ':' */
                                     .keys_only = true };
     struct flotilla_scan *scan;
     struct flotilla_row row;
@@ -359,6 +362,7 @@ static double cpu_seconds(pid_t pid)
     fclose(f);
     text[n] = '\0';
     const char *at = strrchr(text, ')'); /* the process name may contain any character */
+    /* reads utime and stime, fields 14 and 15, which are in clock ticks */
     if (at != NULL &&
         sscanf(at + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system) != 2)
         return 0;
@@ -381,9 +385,10 @@ static double own_cpu_seconds(void)
            1e-6 * (double)(r.ru_utime.tv_usec + r.ru_stime.tv_usec);
 }
 
-static void run_until(struct load *l, uint64_t end)
+/* Keeps the load running until the time `end_ns`, or until an operation cannot be submitted. */
+static void run_until(struct load *l, uint64_t end_ns)
 {
-    while (!l->stopping && now_ns() < end) {
+    while (!l->stopping && now_ns() < end_ns) {
         int64_t max_ns = 100000000, wait = max_ns;
         if (l->rate > 0)
             wait = start_due(l);
@@ -396,10 +401,10 @@ static void print_results(const struct load *l, double seconds, double server_cp
     struct latencies all = { 0 };
     for (int k = 0; k < KINDS; k++)
         latencies_add(&all, &l->latencies[k]);
-    double n = all.count > 0 ? (double)all.count : 1;
+    double ops = all.count > 0 ? (double)all.count : 1;
     if (l->brief) {
-        printf("%.0f %.3f %.3f %.3f %.1f\n", n / seconds, latencies_ms(&all, 50),
-               latencies_ms(&all, 99), latencies_ms(&all, 99.9), server_cpu / n * 1e6);
+        printf("%.0f %.3f %.3f %.3f %.1f\n", ops / seconds, latencies_ms(&all, 50),
+               latencies_ms(&all, 99), latencies_ms(&all, 99.9), server_cpu / ops * 1e6);
         return;
     }
     printf("%u callers, %u connections, %u bytes, %s loop, %.1f s\n", l->callers, l->connections,
@@ -415,9 +420,9 @@ static void print_results(const struct load *l, double seconds, double server_cp
                    (double)one->max / 1e6);
     }
     if (l->pids[0] != 0)
-        printf("server CPU %.1f us per operation, %.2f cores\n", server_cpu / n * 1e6,
+        printf("server CPU %.1f us per operation, %.2f cores\n", server_cpu / ops * 1e6,
                server_cpu / seconds);
-    printf("generator CPU %.1f us per operation, %.2f cores\n", own_cpu / n * 1e6,
+    printf("generator CPU %.1f us per operation, %.2f cores\n", own_cpu / ops * 1e6,
            own_cpu / seconds);
     printf("errors %" PRIu64 ", conflicts %" PRIu64 ", misses %" PRIu64 "\n", l->errors,
            l->conflicts, l->misses);
@@ -435,21 +440,22 @@ static int run(struct load *l)
         return 1;
     uint64_t start = now_ns();
     l->next_start_ns = start;
+    /* closed loop: all callers start now; in an open loop run_until() starts them */
     while (l->rate <= 0 && l->free_count > 0 && !l->stopping)
         start_op(l->free_callers[--l->free_count], start);
     run_until(l, start + (uint64_t)(l->warm_seconds * 1e9));
     l->measuring = true;
-    uint64_t from = now_ns();
-    double server = servers_cpu_seconds(l), own = own_cpu_seconds();
-    run_until(l, from + (uint64_t)l->seconds * 1000000000u);
-    double seconds = (double)(now_ns() - from) / 1e9;
-    server = servers_cpu_seconds(l) - server;
-    own = own_cpu_seconds() - own;
+    uint64_t measure_start = now_ns();
+    double server_cpu = servers_cpu_seconds(l), own_cpu = own_cpu_seconds();
+    run_until(l, measure_start + (uint64_t)l->seconds * 1000000000u);
+    double seconds = (double)(now_ns() - measure_start) / 1e9;
+    server_cpu = servers_cpu_seconds(l) - server_cpu;
+    own_cpu = own_cpu_seconds() - own_cpu;
     l->measuring = false;
     l->stopping = true;
-    while (l->free_count < l->callers)
+    while (l->free_count < l->callers) /* waits for the operations that are still running */
         process_connections(l, 100000000);
-    print_results(l, seconds, server, own);
+    print_results(l, seconds, server_cpu, own_cpu);
     for (unsigned i = 0; i < l->connections; i++)
         flotilla_close(l->db[i]);
     if (l->errors > 0)

@@ -47,7 +47,7 @@ static void check_ok(err_t rc, const struct err *e)
     exit(1);
 }
 
-static double now(void)
+static double cpu_seconds(void)
 {
     struct timespec t;
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
@@ -83,14 +83,14 @@ static void finish_write(struct env_timer *timer)
     struct pd_write *w = b->write;
     struct arena arena;
     struct mvcc_batch batch;
-    double t = now();
+    double t = cpu_seconds();
     arena_init(&arena, SIZE_MAX, NULL, 0);
     check_ok(mvcc_batch_decode(w->batch, &arena, &batch, &w->error), &w->error);
     check_ok(mvcc_mem_apply(b->mem, &batch, NULL, &w->error), &w->error);
     arena_free(&arena);
     b->writes++;
     b->bytes += w->batch.len;
-    b->apply_seconds += now() - t;
+    b->apply_seconds += cpu_seconds() - t;
     w->rc = ERR_OK;
     w->done(w);
 }
@@ -109,12 +109,13 @@ static err_t observe(void *self, uint64_t seen, struct err *e)
 }
 
 /* The list of namespaces is empty and never changes: appends nothing, and returns its only version. */
-static uint64_t namespaces(void *self, uint64_t known, uint32_t region_id, struct buf *out)
+static uint64_t namespaces(void *self, uint64_t known, uint32_t field_number, struct buf *out)
 {
-    (void)self, (void)known, (void)region_id, (void)out;
+    (void)self, (void)known, (void)field_number, (void)out;
     return 2;
 }
 
+/* Creates the placement driver in a new term of region 1, as after a change of the leader. */
 static void start_pd(struct bench *b)
 {
     struct pd_system system = { .leads = leads,
@@ -168,10 +169,10 @@ static void put_region(const struct bench *b, size_t i, uint64_t version, struct
 static double send_heartbeat(struct bench *b, struct buf *heartbeat, struct buf *answer)
 {
     struct err e = { 0 };
-    double t = now();
+    double t = cpu_seconds();
     buf_clear(answer);
     check_ok(pd_handle_heartbeat(b->pd, buf_bytes(heartbeat), answer, &e), &e);
-    return now() - t;
+    return cpu_seconds() - t;
 }
 
 /* Replaces the content of `out` with a heartbeat that has no reports on regions yet: put_region() appends them. */
@@ -195,7 +196,7 @@ static double report_all_regions(struct bench *b)
         size_t n = 0;
         begin_heartbeat(b, s, &out);
         for (size_t i = s; i < b->regions; i += b->stores) {
-            put_region(b, i, 1, &out);
+            put_region(b, i, /* version */ 1, &out);
             if (++n % REPORTS_PER_HEARTBEAT != 0)
                 continue;
             sum += send_heartbeat(b, &out, &answer);
@@ -212,24 +213,26 @@ static double report_all_regions(struct bench *b)
  * The metadata comes in the responses to several heartbeats. */
 static void send_all_metadata(struct bench *b)
 {
-    struct buf out = { 0 }, back = { 0 };
+    struct buf out = { 0 }, encoded_answer = { 0 };
     struct pd_response answer = { .more = true };
     struct err e = { 0 };
     double leader_seconds = 0, store_seconds = 0, bytes = 0;
-    bool stores;
+    bool stores_changed;
     while (answer.more) {
-        begin_heartbeat(b, 0, &out);
-        leader_seconds += send_heartbeat(b, &out, &back);
-        bytes += (double)back.len;
-        double t = now();
-        check_ok(pd_metadata_apply(&b->metadata, buf_bytes(&back), &answer, &stores, &e), &e);
-        store_seconds += now() - t;
+        begin_heartbeat(b, /* store */ 0, &out);
+        leader_seconds += send_heartbeat(b, &out, &encoded_answer);
+        bytes += (double)encoded_answer.len;
+        double t = cpu_seconds();
+        check_ok(pd_metadata_apply(&b->metadata, buf_bytes(&encoded_answer), &answer,
+                                   &stores_changed, &e),
+                 &e);
+        store_seconds += cpu_seconds() - t;
     }
     print_row("a store receives all metadata: PD leader", leader_seconds * 1e3, "ms");
     print_row("  store", store_seconds * 1e3, "ms");
     print_row("  all responses", bytes / 1e6, "MB");
     buf_free(&out);
-    buf_free(&back);
+    buf_free(&encoded_answer);
 }
 
 /* ---- Measurements ---- */
@@ -244,9 +247,9 @@ static double run_until_saved(struct bench *b, double *longest_pause)
     for (unsigned idle_steps = 0; idle_steps < 2000; idle_steps++) {
         uint64_t writes = b->writes;
         b->apply_seconds = 0;
-        double t = now();
+        double t = cpu_seconds();
         sim_world_run_for(b->world, 2000000);
-        t = now() - t - b->apply_seconds;
+        t = cpu_seconds() - t - b->apply_seconds;
         sum += t;
         *longest_pause = t > *longest_pause ? t : *longest_pause;
         idle_steps = b->writes != writes ? 0 : idle_steps;
@@ -271,7 +274,7 @@ static void save_one(struct bench *b)
     double longest_pause;
     size_t i = b->regions / 2;
     begin_heartbeat(b, i % b->stores, &out);
-    put_region(b, i, 2, &out);
+    put_region(b, i, /* version */ 2, &out);
     (void)send_heartbeat(b, &out, &answer);
     (void)run_until_saved(b, &longest_pause);
     print_row("saving one region: longest pause", longest_pause * 1e3, "ms");
@@ -284,22 +287,23 @@ static void run_policy(struct bench *b)
 {
     struct pd_view view;
     struct err e = { 0 };
-    enum { MAX = 64, RUNS = 10 };
-    static struct pd_proposal proposals[MAX];
+    enum { PROPOSALS_MAX = 64, RUNS = 10 };
+    static struct pd_proposal proposals[PROPOSALS_MAX];
     struct pd_repair_config config = { .replicas = REPLICAS, .down_ms = 300000 };
-    double t = now();
+    double t = cpu_seconds();
     for (int i = 0; i < RUNS; i++)
         check_ok(pd_get_view(b->pd, &view, &e), &e);
-    print_row("a view", (now() - t) * 1e3 / RUNS, "ms");
+    print_row("a view", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
+    /* pd_repair() changes the stores, so it gets a copy */
     struct pd_store_view *stores = malloc(view.store_count * sizeof *stores);
     if (stores == NULL)
         abort();
     memcpy(stores, view.stores, view.store_count * sizeof *stores);
-    t = now();
+    t = cpu_seconds();
     for (int i = 0; i < RUNS; i++)
-        (void)pd_repair(&view, stores, &config, proposals, MAX);
+        (void)pd_repair(&view, stores, &config, proposals, PROPOSALS_MAX);
     free(stores);
-    print_row("the built-in policy", (now() - t) * 1e3 / RUNS, "ms");
+    print_row("the built-in policy", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
 }
 
 int main(int argc, char **argv)
@@ -329,9 +333,9 @@ int main(int argc, char **argv)
     pd_stop(b.pd);
     pd_close(b.pd);
     start_pd(&b);
-    double t = now();
+    double t = cpu_seconds();
     (void)pd_is_leader(b.pd); /* begins the PD session, which reads all rows */
-    print_row("start of the next PD leader", (now() - t) * 1e3, "ms");
+    print_row("start of the next PD leader", (cpu_seconds() - t) * 1e3, "ms");
     pd_stop(b.pd);
     pd_close(b.pd);
     pd_metadata_close(&b.metadata);

@@ -123,7 +123,7 @@ static void deliver(struct member *from, const struct raft_msg *out)
     struct member *to = &from->g->m[m.to - 1];
     for (uint32_t i = 0; i < m.nents; i++) {
         const struct slot *s = from->log != NULL ? &from->log[(m.first + i) % RING] : NULL;
-        raft_term term = 0;
+        raft_term term = 0; /* without a stored log, the Raft core knows the entry's term */
         if (s == NULL && !raft_term_of(from->r, m.first + i, &term))
             die("an entry is missing");
         ents[i] = (struct raft_ent){ .index = m.first + i, .term = s != NULL ? s->term : term };
@@ -219,11 +219,12 @@ static void measure_commits(unsigned batch, double seconds)
     struct group *g = calloc(1, sizeof *g);
     if (g == NULL)
         die("no memory");
-    group_open(g, 1, /* payloads */ true);
-    for (int warm = 1; warm >= 0; warm--) {
+    group_open(g, /* seed */ 1, /* payloads */ true);
+    /* two rounds: a short one to warm up, then the one that is printed */
+    for (int warming_up = 1; warming_up >= 0; warming_up--) {
         double start = cpu_seconds(), now = start;
         uint64_t before = g->m[0].applied;
-        while (now - start < (warm ? seconds / 4 : seconds)) {
+        while (now - start < (warming_up ? seconds / 4 : seconds)) {
             for (unsigned i = 0; i < 1024; i += batch) {
                 struct raft_ent ents[BATCH];
                 for (unsigned k = 0; k < batch; k++)
@@ -235,7 +236,7 @@ static void measure_commits(unsigned batch, double seconds)
             now = cpu_seconds();
         }
         uint64_t n = g->m[0].applied - before;
-        if (!warm)
+        if (!warming_up)
             printf("%-6s %10.0f entries committed/s of %d bytes\n", batch == 1 ? "one" : "batch",
                    (double)n / (now - start), PAYLOAD);
     }
@@ -252,7 +253,7 @@ static void measure_commits(unsigned batch, double seconds)
 static void wheel_add(struct member *m, struct member *wheel[WHEEL])
 {
     uint32_t deadline = raft_deadline(m->r);
-    if (deadline == UINT32_MAX)
+    if (deadline == UINT32_MAX) /* no deadline: the member sleeps */
         return;
     struct member **slot = &wheel[(m->g->now + deadline) % WHEEL];
     m->next = *slot;
@@ -334,6 +335,8 @@ static void measure_idle(double seconds)
            GROUPS);
 
     wheel_run(groups, seconds, "due");
+
+    /* Puts all groups to sleep, and measures the timer wheel again. */
     unsigned asleep = 0;
     for (unsigned i = 0; i < GROUPS; i++) {
         /* sends a heartbeat: a group sleeps only if all members have responded recently */

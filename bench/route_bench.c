@@ -47,7 +47,7 @@ static void check_ok(err_t rc, const struct err *e)
     exit(1);
 }
 
-static double now(void)
+static double cpu_seconds(void)
 {
     struct timespec t;
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
@@ -83,16 +83,16 @@ static void *run_lookups(void *user)
     uint64_t sum = 0;
     struct err e = { 0 };
     check_ok(catalog_reader_open(b->engine, &r, &e), &e);
-    prng_seed(&p, (uint64_t)(uintptr_t)&r);
+    prng_seed(&p, (uint64_t)(uintptr_t)&r); /* a stack address: each thread gets another seed */
     for (unsigned i = 0; i < RANDOM_KEYS; i++)
         snprintf(keys[i], sizeof keys[i], "0001user%012" PRIu64, prng_below(&p, b->count * 1000));
-    double start = now();
+    double start = cpu_seconds();
     for (unsigned i = 0; i < LOOKUPS; i++) {
         struct catalog_table *t = catalog_reader_enter(r);
         sum += catalog_table_find(t, bytes_from(keys[i % RANDOM_KEYS], KEY_SIZE))->group_id;
         catalog_reader_leave(r);
     }
-    b->reading_ns += (uint64_t)((now() - start) * 1e9);
+    b->reading_ns += (uint64_t)((cpu_seconds() - start) * 1e9);
     catalog_reader_close(r);
     free(keys);
     return (void *)(uintptr_t)(sum > 0); /* uses `sum`, so that the compiler keeps the lookups */
@@ -105,7 +105,9 @@ static void *swap_tables(void *user)
     struct bench *b = user;
     struct err e = { 0 };
     while (!b->done) {
-        check_ok(catalog_engine_update_route(b->engine, BYTES("0002"), NULL, 1, &e), &e);
+        check_ok(catalog_engine_update_route(b->engine, BYTES("0002"), /* end */ NULL,
+                                             /* group_id */ 1, &e),
+                 &e);
         b->swaps++;
     }
     return NULL;
@@ -140,28 +142,30 @@ static void print_row(const char *what, double value, const char *unit)
 static void bench_catalog(struct bench *b)
 {
     struct err e = { 0 };
-    double t = now();
-    check_ok(catalog_save(&b->catalog, 0, b->routes, b->count, NULL, &e), &e);
-    print_row("save, the first", (now() - t) * 1e3, "ms");
+    double t = cpu_seconds();
+    check_ok(catalog_save(&b->catalog, /* expected version */ 0, b->routes, b->count, NULL, &e),
+             &e);
+    print_row("save, the first", (cpu_seconds() - t) * 1e3, "ms");
     struct catalog_snapshot s;
-    t = now();
+    t = cpu_seconds();
     check_ok(catalog_snapshot(&b->catalog, &s, &e), &e);
-    print_row("read of a snapshot", (now() - t) * 1e3, "ms");
-    t = now();
+    print_row("read of a snapshot", (cpu_seconds() - t) * 1e3, "ms");
+    t = cpu_seconds();
     check_ok(catalog_engine_apply(b->engine, &s, &e), &e);
-    print_row("apply of a snapshot", (now() - t) * 1e3, "ms");
+    print_row("apply of a snapshot", (cpu_seconds() - t) * 1e3, "ms");
     catalog_snapshot_free(&s);
     struct catalog_plan plan;
     b->routes[b->count / 2].state = ROUTE_WRITE_FENCED;
-    t = now();
-    check_ok(catalog_plan(&b->catalog, 1, b->routes, b->count, &plan, &e), &e);
-    print_row("plan of a save that changes one route", (now() - t) * 1e3, "ms");
-    t = now();
+    t = cpu_seconds();
+    check_ok(catalog_plan(&b->catalog, /* expected version */ 1, b->routes, b->count, &plan, &e),
+             &e);
+    print_row("plan of a save that changes one route", (cpu_seconds() - t) * 1e3, "ms");
+    t = cpu_seconds();
     check_ok(b->rows.apply(b->rows.self, &plan.batch, &e), &e);
-    print_row("its batch, applied to the store", (now() - t) * 1e3, "ms");
-    t = now();
+    print_row("its batch, applied to the store", (cpu_seconds() - t) * 1e3, "ms");
+    t = cpu_seconds();
     check_ok(catalog_engine_apply_delta(b->engine, &plan.delta, &e), &e);
-    print_row("apply of its delta", (now() - t) * 1e3, "ms");
+    print_row("apply of its delta", (cpu_seconds() - t) * 1e3, "ms");
     catalog_plan_free(&plan);
 }
 
@@ -171,13 +175,13 @@ static void bench_store(struct bench *b)
     struct err e = { 0 };
     struct buf image = { 0 };
     struct mvcc_mem *copy;
-    double t = now();
+    double t = cpu_seconds();
     check_ok(mvcc_mem_encode(b->mem, &image, &e), &e);
-    print_row("image of the store, out", (now() - t) * 1e3, "ms");
+    print_row("image of the store, out", (cpu_seconds() - t) * 1e3, "ms");
     print_row("its size, per route", (double)image.len / (double)b->count, "bytes");
-    t = now();
+    t = cpu_seconds();
     check_ok(mvcc_mem_decode(buf_bytes(&image), &copy, &e), &e);
-    print_row("image of the store, in", (now() - t) * 1e3, "ms");
+    print_row("image of the store, in", (cpu_seconds() - t) * 1e3, "ms");
     mvcc_mem_free(copy);
     buf_free(&image);
 }

@@ -50,7 +50,7 @@ static void *run_other_region(void *arg)
     while (!atomic_load(&other->done)) {
         struct raft_ent ent = { .term = 1, .index = ++other->index };
         uint32_t slot;
-        check_ok(storage_apply_entry(apply, OTHER_REGION, &ent, 1, &slot), &e);
+        check_ok(storage_apply_entry(apply, OTHER_REGION, &ent, /* version */ 1, &slot), &e);
         uint64_t start = env_now(other->env);
         check_ok(storage_apply_run(other->store, apply, &e), &e);
         other->us[other->count++ % (sizeof other->us / sizeof other->us[0])] =
@@ -87,6 +87,7 @@ static void import_rows(struct bench *b)
     for (uint64_t i = 0; i < b->rows;) {
         buf_clear(&b->chunk);
         for (; i < b->rows && b->chunk.len < CHUNK_SIZE; i++) {
+            /* a row: family u8 | key length | value length | key: namespace 1, then i | value */
             uint8_t *at = buf_reserve(&b->chunk, 3 + KEY_SIZE + VALUE_SIZE), *begin = at;
             put_u8(&at, ENGINE_DEFAULT);
             put_u8(&at, KEY_SIZE);
@@ -103,17 +104,17 @@ static void import_rows(struct bench *b)
 
 static void export_rows(struct bench *b)
 {
-    struct storage_export *from;
+    struct storage_export *export;
     struct err e = { 0 };
-    check_ok(storage_export_open(b->store, &range, &from, &e), &e);
+    check_ok(storage_export_open(b->store, &range, &export, &e), &e);
     for (bool end = false; !end;) {
         buf_clear(&b->chunk);
-        check_ok(storage_export_next(from, CHUNK_SIZE, &b->chunk, &end, &e), &e);
+        check_ok(storage_export_next(export, CHUNK_SIZE, &b->chunk, &end, &e), &e);
     }
-    storage_export_close(from);
+    storage_export_close(export);
 }
 
-static void measure_rows(struct bench *b)
+static void compute_size(struct bench *b)
 {
     struct storage_size size;
     struct err e = { 0 };
@@ -179,7 +180,7 @@ int main(int argc, char **argv)
            (unsigned long long)b.rows);
     fflush(stdout);
     measure_operation(&b, "write", import_rows);
-    measure_operation(&b, "measure", measure_rows);
+    measure_operation(&b, "measure", compute_size);
     measure_operation(&b, "digest", digest_rows);
     measure_operation(&b, "read", export_rows);
     measure_operation(&b, "clear", delete_rows);

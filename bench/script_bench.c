@@ -64,7 +64,7 @@ static int compare_u64(const void *a, const void *b)
 }
 
 /* Sorts the times and returns their median. */
-static double median_us(uint64_t *times)
+static double sort_for_median_us(uint64_t *times)
 {
     qsort(times, PLANS, sizeof *times, compare_u64);
     return (double)times[PLANS / 2] / 1e3;
@@ -79,10 +79,10 @@ static void measure(struct bench *b, struct world *world, size_t regions)
     world_run(world);
     if (b->failed)
         return;
-    double lane_us = median_us(b->lane_ns); /* sorts them, for the p99 below */
+    double lane_us = sort_for_median_us(b->lane_ns); /* the p99 below needs them sorted */
     printf("%8zu %6d %12.1f %12.1f %12.1f %14.1f %12" PRIu64 "\n", regions, PLANS, lane_us,
-           (double)b->lane_ns[PLANS * 99 / 100] / 1e3, median_us(b->copy_ns),
-           median_us(b->round_trip_ns), b->instructions);
+           (double)b->lane_ns[PLANS * 99 / 100] / 1e3, sort_for_median_us(b->copy_ns),
+           sort_for_median_us(b->round_trip_ns), b->instructions);
 }
 
 /* Makes the regions, and fills `samples` and `peers`, to which they point. The region at index i has replicas on all

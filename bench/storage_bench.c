@@ -109,31 +109,31 @@ static int remove_one(const char *path, const struct stat *st, int flag, struct 
     return remove(path);
 }
 
-/* Runs one side (the storage library, or plain RocksDB) in a child process, on an empty directory. Returns its
- * result. */
+/* Runs one side (the storage library, or plain RocksDB) in a child process, and returns its result. Deletes `dir`
+ * with all its contents before and afterwards. */
 static struct bench_result measure(bench_side *side, const struct bench_case *what, const char *dir,
                                    double seconds)
 {
     struct bench_result result = { 0 };
     struct rusage use = { 0 };
-    int ends[2], status = 0;
+    int pipe_fds[2], status = 0;
     nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
-    if (mkdir(dir, 0700) != 0 || pipe(ends) != 0) {
+    if (mkdir(dir, 0700) != 0 || pipe(pipe_fds) != 0) {
         snprintf(result.error, sizeof result.error, "%s: %s", dir, strerror(errno));
         return result;
     }
     pid_t child = fork();
     if (child == 0) {
-        close(ends[0]);
+        close(pipe_fds[0]);
         side(what, dir, seconds, &result);
-        _exit(write(ends[1], &result, sizeof result) == sizeof result ? 0 : 1);
+        _exit(write(pipe_fds[1], &result, sizeof result) == sizeof result ? 0 : 1);
     }
-    close(ends[1]);
-    if (child < 0 || read(ends[0], &result, sizeof result) != sizeof result) {
+    close(pipe_fds[1]);
+    if (child < 0 || read(pipe_fds[0], &result, sizeof result) != sizeof result) {
         result.ok = false;
         snprintf(result.error, sizeof result.error, "the measuring process ended early");
     }
-    close(ends[0]);
+    close(pipe_fds[0]);
     if (child > 0 && wait4(child, &status, 0, &use) == child)
         result.peak_mib = (double)use.ru_maxrss / 1024;
     nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
@@ -180,22 +180,24 @@ static double figure_of(const struct bench_result *r, enum figure figure)
 static void print_row(const struct bench_case *what, const struct bench_result *ours,
                       const struct bench_result *bare, int reps)
 {
-    double a[FIGURES], b[FIGURES], ratio[FIGURES], values[REPS_MAX];
+    double ours_median[FIGURES], bare_median[FIGURES], ratio[FIGURES], values[REPS_MAX];
     for (enum figure f = OPS; f < FIGURES; f++) {
         for (int i = 0; i < reps; i++)
             values[i] = figure_of(&ours[i], f);
-        a[f] = median(values, reps);
+        ours_median[f] = median(values, reps);
         for (int i = 0; i < reps; i++)
             values[i] = figure_of(&bare[i], f);
-        b[f] = median(values, reps);
+        bare_median[f] = median(values, reps);
         for (int i = 0; i < reps; i++)
             values[i] = figure_of(&ours[i], f) / figure_of(&bare[i], f);
         ratio[f] = median(values, reps);
     }
-    printf("%-25s ours %9.0f %8.1f %8.1f %7.2f %6.2f %6.0f\n", what->name, a[OPS], a[P50], a[P99],
-           a[CPU], a[LOG], a[PEAK]);
-    printf("%-25s bare %9.0f %8.1f %8.1f %7.2f %6.2f %6.0f\n", "", b[OPS], b[P50], b[P99], b[CPU],
-           b[LOG], b[PEAK]);
+    printf("%-25s ours %9.0f %8.1f %8.1f %7.2f %6.2f %6.0f\n", what->name, ours_median[OPS],
+           ours_median[P50], ours_median[P99], ours_median[CPU], ours_median[LOG],
+           ours_median[PEAK]);
+    printf("%-25s bare %9.0f %8.1f %8.1f %7.2f %6.2f %6.0f\n", "", bare_median[OPS],
+           bare_median[P50], bare_median[P99], bare_median[CPU], bare_median[LOG],
+           bare_median[PEAK]);
     printf("%-24s ratio %9.2f %8.2f %8.2f %7.2f %6.2f %6.2f   %s%s\n", "", ratio[OPS], ratio[P50],
            ratio[P99], ratio[CPU], ratio[LOG], ratio[PEAK], what->goal[0] ? "goal: ops " : "",
            what->goal);
@@ -229,7 +231,7 @@ int main(int argc, char **argv)
     double seconds = 3;
     int reps = 3, failed = 0, option;
     const char *dir = NULL, *only = "";
-    char made[] = "/tmp/flotilla-bench-XXXXXX";
+    char temp_dir[] = "/tmp/flotilla-bench-XXXXXX";
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
         if (option == 's')
             seconds = atof(optarg);
@@ -246,7 +248,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "storage_bench: --seconds above 0, --reps from 1 to %d\n", REPS_MAX);
         return 2;
     }
-    if (dir == NULL && (dir = mkdtemp(made)) == NULL) {
+    if (dir == NULL && (dir = mkdtemp(temp_dir)) == NULL) {
         perror("storage_bench: no temporary directory");
         return 1;
     }

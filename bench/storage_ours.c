@@ -20,8 +20,8 @@ struct ours {
     const struct bench_case *spec;
     struct storage *store;
     uint64_t end_ns;
-    raft_index last;    /* last log index */
-    uint64_t *versions; /* version of every key; each caller has its own keys */
+    raft_index last_index; /* of the log */
+    uint64_t *versions;    /* version of every key; each caller has its own keys */
     _Atomic bool stopping;
     err_t maintain_rc; /* result of maintain(); valid when its thread has ended */
 };
@@ -49,6 +49,7 @@ static uint8_t *put_varint(uint8_t *to, uint64_t n)
     return to;
 }
 
+/* Writes a protobuf field with a length (wire type 2). Returns the position after it. */
 static uint8_t *put_bytes(uint8_t *to, uint8_t field, const uint8_t *from, size_t len)
 {
     *to++ = (uint8_t)(field << 3 | 2);
@@ -63,11 +64,11 @@ static size_t encode(const struct bench_case *spec, const uint8_t *key, uint64_t
                      const uint8_t *value, uint8_t out[BODY_MAX])
 {
     uint8_t *to = out;
-    *to++ = 2 << 3;
+    *to++ = 2 << 3; /* namespace_id */
     to = put_varint(to, NAMESPACE);
     to = put_bytes(to, 3, key, BENCH_KEY_SIZE);
     if (spec->op == BENCH_CAS) {
-        *to++ = 4 << 3;
+        *to++ = 4 << 3; /* expected_version */
         to = put_varint(to, expected);
     }
     to = put_bytes(to, spec->op == BENCH_CAS ? 5 : 4, value, BENCH_VALUE_SIZE);
@@ -93,15 +94,15 @@ static err_t fill_turn(struct ours *ours, struct turn *turn, uint32_t first, uin
     turn->start_ns = bench_now();
     turn->count = count;
     buf_clear(&turn->entry);
-    err_t rc = storage_entry_begin(&turn->entry, turn->start_ns << 16, 1);
+    err_t rc = storage_entry_begin(&turn->entry, /* hlc */ turn->start_ns << 16, /* version */ 1);
     for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
         uint8_t key[BENCH_KEY_SIZE], value[BENCH_VALUE_SIZE], body[BODY_MAX];
-        uint32_t number = (first + i) % BENCH_KEYS;
+        uint32_t key_number = (first + i) % BENCH_KEYS;
         struct command command;
         enum command_kind kind = ours->spec->op == BENCH_CAS ? COMMAND_CAS : COMMAND_RAW_PUT;
-        bench_key(number, key);
+        bench_key(key_number, key);
         bench_value(random, value);
-        size_t len = encode(ours->spec, key, ours->versions[number]++, value, body);
+        size_t len = encode(ours->spec, key, ours->versions[key_number]++, value, body);
         rc = command_decode(kind, bytes_from(body, len), &command, NULL);
         if (rc == ERR_OK)
             rc = storage_entry_add(&turn->entry, kind, bytes_from(body, len));
@@ -114,7 +115,7 @@ static err_t fill_turn(struct ours *ours, struct turn *turn, uint32_t first, uin
 /* Appends the log entry of the turn, and syncs the log. */
 static err_t log_turn(struct ours *ours, struct turn *turn, struct err *e)
 {
-    raft_index index = ++ours->last;
+    raft_index index = ++ours->last_index;
     struct raft_hs hs = { .term = 1, .vote = 1, .commit = index - 1 };
     turn->ent = (struct raft_ent){
         .term = 1, .index = index, .len = (uint32_t)turn->entry.len, .data = turn->entry.data
@@ -129,7 +130,7 @@ static err_t apply_turn(struct ours *ours, struct turn *turn, struct err *e)
 {
     uint32_t slot;
     storage_apply_reset(turn->apply);
-    err_t rc = storage_apply_entry(turn->apply, REGION, &turn->ent, 1, &slot);
+    err_t rc = storage_apply_entry(turn->apply, REGION, &turn->ent, /* version */ 1, &slot);
     if (rc == ERR_OK)
         rc = storage_apply_run(ours->store, turn->apply, e);
     for (uint32_t i = 0; rc == ERR_OK && i < turn->count; i++) {
@@ -204,7 +205,7 @@ enum { TURNS = 3 };
 struct lanes {
     struct ours *ours;
     pthread_mutex_t mutex;
-    pthread_cond_t moved;      /* `logged`, `applied` or `stopping` has changed */
+    pthread_cond_t changed;    /* `logged`, `applied` or `stopping` has changed */
     struct turn *turns[TURNS]; /* turn number n is at n % TURNS */
     uint64_t logged, applied;  /* number of turns logged and applied */
     bool stopping;
@@ -220,7 +221,7 @@ static void *apply_lane(void *argument)
     pthread_mutex_lock(&lanes->mutex);
     for (;;) {
         while (lanes->applied == lanes->logged && !lanes->stopping)
-            pthread_cond_wait(&lanes->moved, &lanes->mutex);
+            pthread_cond_wait(&lanes->changed, &lanes->mutex);
         if (lanes->applied == lanes->logged || lanes->rc != ERR_OK)
             break;
         struct turn *turn = lanes->turns[lanes->applied % TURNS];
@@ -230,7 +231,7 @@ static void *apply_lane(void *argument)
         pthread_mutex_lock(&lanes->mutex);
         lanes->applied++;
         lanes->rc = rc;
-        pthread_cond_broadcast(&lanes->moved);
+        pthread_cond_broadcast(&lanes->changed);
     }
     pthread_mutex_unlock(&lanes->mutex);
     return NULL;
@@ -242,7 +243,7 @@ static err_t run_lanes(struct ours *ours, struct bench_result *ret, struct err *
 {
     struct lanes lanes = { .ours = ours,
                            .mutex = PTHREAD_MUTEX_INITIALIZER,
-                           .moved = PTHREAD_COND_INITIALIZER };
+                           .changed = PTHREAD_COND_INITIALIZER };
     pthread_t lane;
     uint64_t random = 88172645463325252u;
     err_t rc = ERR_OK;
@@ -251,8 +252,9 @@ static err_t run_lanes(struct ours *ours, struct bench_result *ret, struct err *
     pthread_create(&lane, NULL, apply_lane, &lanes);
     while (bench_now() < ours->end_ns && rc == ERR_OK) {
         pthread_mutex_lock(&lanes.mutex);
+        /* the log may be at most TURNS - 1 turns ahead of apply_lane() */
         while (lanes.logged - lanes.applied >= TURNS - 1 && lanes.rc == ERR_OK)
-            pthread_cond_wait(&lanes.moved, &lanes.mutex);
+            pthread_cond_wait(&lanes.changed, &lanes.mutex);
         rc = lanes.rc;
         struct turn *turn = lanes.turns[lanes.logged % TURNS];
         pthread_mutex_unlock(&lanes.mutex);
@@ -263,12 +265,12 @@ static err_t run_lanes(struct ours *ours, struct bench_result *ret, struct err *
             rc = log_turn(ours, turn, e);
         pthread_mutex_lock(&lanes.mutex);
         lanes.logged += rc == ERR_OK;
-        pthread_cond_broadcast(&lanes.moved);
+        pthread_cond_broadcast(&lanes.changed);
         pthread_mutex_unlock(&lanes.mutex);
     }
     pthread_mutex_lock(&lanes.mutex);
     lanes.stopping = true;
-    pthread_cond_broadcast(&lanes.moved);
+    pthread_cond_broadcast(&lanes.changed);
     pthread_mutex_unlock(&lanes.mutex);
     pthread_join(lane, NULL);
     ret->ops = lanes.applied * ours->spec->batch;
@@ -298,18 +300,19 @@ struct caller {
 static err_t run_operation(struct caller *caller, uint64_t *random)
 {
     struct ours *ours = caller->ours;
-    uint32_t share = BENCH_KEYS / ours->spec->threads;
-    uint32_t number = caller->index * share + (uint32_t)(bench_random(random) % share);
+    uint32_t keys_per_caller = BENCH_KEYS / ours->spec->threads;
+    uint32_t key_number =
+        caller->index * keys_per_caller + (uint32_t)(bench_random(random) % keys_per_caller);
     uint8_t key[BENCH_KEY_SIZE], value[BENCH_VALUE_SIZE];
     struct storage_result result = { 0 };
-    bench_key(number, key);
+    bench_key(key_number, key);
     bench_value(random, value);
     if (ours->spec->op == BENCH_PUT)
         return storage_put_raw(ours->store, NAMESPACE, bytes_from(key, sizeof key),
                                bytes_from(value, sizeof value), &caller->e);
-    err_t rc =
-        storage_cas(ours->store, NAMESPACE, bytes_from(key, sizeof key), ours->versions[number]++,
-                    bytes_from(value, sizeof value), /* want_current */ false, &result, &caller->e);
+    err_t rc = storage_cas(ours->store, NAMESPACE, bytes_from(key, sizeof key),
+                           ours->versions[key_number]++, bytes_from(value, sizeof value),
+                           /* want_current */ false, &result, &caller->e);
     storage_result_free(&result);
     return rc;
 }
@@ -321,9 +324,9 @@ static void *run_caller(void *argument)
     uint64_t random = 88172645463325252u + caller->index, now = bench_now();
     while (now < caller->ours->end_ns && caller->rc == ERR_OK) {
         caller->rc = run_operation(caller, &random);
-        uint64_t then = now;
+        uint64_t began = now;
         now = bench_now();
-        bench_samples_add(&caller->samples, now - then);
+        bench_samples_add(&caller->samples, now - began);
         caller->ops++;
     }
     return NULL;

@@ -68,11 +68,11 @@ static void store_u64(uint64_t n, uint8_t *out)
 }
 
 /* Adds one operation to the batch. A CAS first reads the current version, as a user of RocksDB would. */
-static void add_operation(struct bare *bare, rocksdb_writebatch_t *batch, uint32_t number,
+static void add_operation(struct bare *bare, rocksdb_writebatch_t *batch, uint32_t key_number,
                           uint64_t *random, char **error)
 {
-    uint8_t key[BENCH_KEY_SIZE], record[8 + BENCH_VALUE_SIZE];
-    bench_key(number, key);
+    uint8_t key[BENCH_KEY_SIZE], record[8 + BENCH_VALUE_SIZE]; /* version u64 | value */
+    bench_key(key_number, key);
     bench_value(random, record + 8);
     if (bare->spec->op == BENCH_PUT) {
         rocksdb_writebatch_put(batch, (char *)key, BENCH_KEY_SIZE, (char *)record + 8,
@@ -99,21 +99,22 @@ static void *run_caller(void *argument)
     const struct bench_case *spec = bare->spec;
     rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
     uint64_t random = 88172645463325252u + caller->index, now = bench_now();
-    uint32_t share = BENCH_KEYS / spec->threads; /* each caller has its own keys */
+    uint32_t keys_per_caller = BENCH_KEYS / spec->threads; /* each caller has its own keys */
     while (now < bare->end_ns && caller->error == NULL) {
         size_t size;
-        uint32_t first = (uint32_t)(bench_random(&random) % share);
+        uint32_t first = (uint32_t)(bench_random(&random) % keys_per_caller);
         rocksdb_writebatch_clear(batch);
         for (uint32_t i = 0; i < spec->batch; i++)
-            add_operation(bare, batch, caller->index * share + (first + i) % share, &random,
+            add_operation(bare, batch,
+                          caller->index * keys_per_caller + (first + i) % keys_per_caller, &random,
                           &caller->error);
         (void)rocksdb_writebatch_data(batch, &size);
         if (caller->error == NULL)
             rocksdb_write(bare->db, bare->synced_write, batch, &caller->error);
         atomic_fetch_add(&bare->log_bytes, size);
-        uint64_t then = now;
+        uint64_t began = now;
         now = bench_now();
-        bench_samples_add(&caller->samples, now - then);
+        bench_samples_add(&caller->samples, now - began);
         caller->ops += spec->batch;
     }
     rocksdb_writebatch_destroy(batch);
@@ -125,9 +126,9 @@ static char *write_all_keys(struct bare *bare)
     rocksdb_writebatch_t *batch = rocksdb_writebatch_create();
     uint64_t random = 1;
     char *error = NULL;
-    for (uint32_t number = 0; number < BENCH_KEYS && error == NULL; number++) {
-        add_operation(bare, batch, number, &random, &error);
-        if (number % BENCH_BATCH_MAX == BENCH_BATCH_MAX - 1 && error == NULL) {
+    for (uint32_t key_number = 0; key_number < BENCH_KEYS && error == NULL; key_number++) {
+        add_operation(bare, batch, key_number, &random, &error);
+        if (key_number % BENCH_BATCH_MAX == BENCH_BATCH_MAX - 1 && error == NULL) {
             rocksdb_write(bare->db, bare->synced_write, batch, &error);
             rocksdb_writebatch_clear(batch);
         }

@@ -13,7 +13,7 @@ static void check_rows(const struct assertion *a)
     uint64_t stamp;
     uint16_t bucket = assertion_row_bucket(a->subject, ASSERTION_BUCKETS_MAX);
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
-        assertion_row_index((enum assertion_index)i, bucket, a, 77, &id, &key);
+        assertion_row_index((enum assertion_index)i, bucket, a, /* stamp */ 77, &id, &key);
         FUZZ_CHECK(assertion_row_take((enum assertion_index)i, bytes_from(key.data, key.len),
                                       &stamp, &got));
         FUZZ_CHECK(stamp == 77 && memcmp(&id, &got, sizeof id) == 0);

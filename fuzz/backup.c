@@ -72,7 +72,8 @@ static void check_file(struct bytes file)
 /* The kinds of blocks, as in runtime/backup/file.c. */
 enum { HEAD = 1, ROWS = 2, END = 3, SUMS = 4 };
 
-/* Appends a block with a correct header. `number`: its position in the file. */
+/* Appends a block with a correct header, which has 36 bytes (backup/file.h). `number`: the block's position in the
+ * file. */
 static void add_block(struct buf *file, uint32_t kind, uint32_t number, struct bytes content)
 {
     uint8_t block[36 + ZSTD_COMPRESSBOUND(65536)], *at = block;
@@ -85,7 +86,7 @@ static void add_block(struct buf *file, uint32_t kind, uint32_t number, struct b
     put_u32(&at, number);
     put_u32(&at, (uint32_t)content.len);
     put_u64(&at, len);
-    put_u32(&at, 0);
+    put_u32(&at, 0); /* the checksum, which is computed with zeros in its place */
     store_u32(block + 32, crc32c(0, bytes_from(block, 36 + len)));
     FUZZ_CHECK(buf_append(file, bytes_from(block, 36 + len)) == ERR_OK);
 }

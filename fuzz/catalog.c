@@ -5,7 +5,7 @@
 
 /* How much memory the decoder of a delta may use, in bytes per byte of input. That is generous: a row change takes 40
  * bytes in memory and 5 in the input, which is 8 per byte. */
-enum { COST = 64 };
+enum { MEMORY_PER_BYTE = 64 };
 
 static void check_same(const struct buf *again, struct bytes in)
 {
@@ -41,6 +41,7 @@ static void fuzz_records(struct bytes in)
     if (record_version_decode(in, &u, NULL) == ERR_OK) {
         record_version_encode(u, number);
         FUZZ_CHECK(bytes_equal(bytes_from(number, sizeof number), in));
+        /* the record of the next route id has the same encoding, but must not be 0 */
         FUZZ_CHECK((record_next_route_id_decode(in, &u, NULL) == ERR_OK) == (u != 0));
     }
     if (record_identity_decode(in, &identity, NULL) == ERR_OK) {
@@ -59,7 +60,7 @@ static void fuzz_delta(struct bytes in)
     struct catalog_delta d;
     struct err e = { 0 };
     struct buf again = { 0 };
-    arena_init(&arena, 64 + COST * in.len, NULL, 0);
+    arena_init(&arena, 64 + MEMORY_PER_BYTE * in.len, NULL, 0);
     err_t rc = catalog_delta_decode(in, &arena, &d, &e);
     FUZZ_CHECK(!arena.refused);
     FUZZ_CHECK(rc == ERR_OK || e.msg[0] != '\0');

@@ -117,8 +117,8 @@ static volatile uint8_t sum; /* so that the compiler does not remove the reads *
  * memory. */
 static void check_result(void *user, const struct flotilla_result *r)
 {
-    unsigned *times = user;
-    ++*times;
+    unsigned *end_count = user;
+    ++*end_count;
     FUZZ_CHECK(r->code == 0 || err_is_wire((unsigned)r->code));
     FUZZ_CHECK(r->message != NULL && (r->code == 0 || strlen(r->message) > 0));
     FUZZ_CHECK(r->value.data != NULL || r->value.len == 0);
@@ -126,8 +126,8 @@ static void check_result(void *user, const struct flotilla_result *r)
         sum = (uint8_t)(sum + ((const uint8_t *)r->value.data)[i]);
 }
 
-/* Opens a client and submits one operation of each kind. times[i] counts how often operation i has ended. */
-static struct flotilla *submit_all(unsigned times[OPS], struct flotilla_batch *batch)
+/* Opens a client and submits one operation of each kind. end_counts[i] counts how often operation i has ended. */
+static struct flotilla *submit_all(unsigned end_counts[OPS], struct flotilla_batch *batch)
 {
     char endpoint[120];
     struct flotilla *db = NULL;
@@ -150,7 +150,7 @@ static struct flotilla *submit_all(unsigned times[OPS], struct flotilla_batch *b
                                   .want_current = true,
                                   .batch = batch,
                                   .count = 3 };
-        FUZZ_CHECK(flotilla_submit(db, &op, check_result, &times[i], &e) == 0);
+        FUZZ_CHECK(flotilla_submit(db, &op, check_result, &end_counts[i], &e) == 0);
     }
     return db;
 }
@@ -168,18 +168,20 @@ static void check_batch(const struct flotilla_batch *batch)
 /* Sends the responses. `flags` is the first byte of the input, `in` the rest. */
 static void send_responses(struct flotilla *db, struct server *s, uint8_t flags, struct bytes in)
 {
+    /* a HelloResponse: OK, protocol 1, node_id 7, frame_max 1 MiB, inflight_max 64, idle_ms 60000 */
     static const uint8_t hello[] = { 0x0a, 0,    0x10, 1,  0x20, 7,    0x38, 0x80,
                                      0x80, 0x40, 0x40, 64, 0x48, 0xe0, 0xd4, 3 };
     struct bytes body;
     uint8_t which, len;
     read_requests(s);
+    /* answers the hello, after which the client sends its requests */
     if (flags & 1 && s->count > 0) {
         send_response(s, 0, bytes_from(hello, sizeof hello));
         flotilla_process(db);
         flotilla_process(db);
         read_requests(s);
     }
-    if (!(flags & 2)) {
+    if (!(flags & 2)) { /* the input is not put into frames */
         send_all(s, in);
         return;
     }
@@ -195,11 +197,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     if (len == 0)
         return 0;
-    unsigned times[OPS] = { 0 };
+    unsigned end_counts[OPS] = { 0 };
     int listening = listener();
     struct flotilla_batch *batch = flotilla_batch_new();
-    struct flotilla *db = submit_all(times, batch);
-    flotilla_process(db);
+    struct flotilla *db = submit_all(end_counts, batch);
+    flotilla_process(db); /* connects */
     struct server s = { .fd = accept4(listening, NULL, NULL, SOCK_NONBLOCK) };
     FUZZ_CHECK(s.fd >= 0);
     flotilla_process(db);
@@ -212,7 +214,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         flotilla_process(db);
     flotilla_close(db);
     for (unsigned i = 0; i < OPS; i++)
-        FUZZ_CHECK(times[i] == 1);
+        FUZZ_CHECK(end_counts[i] == 1);
     check_batch(batch);
     flotilla_batch_free(batch);
     buf_free(&s.in);

@@ -50,6 +50,7 @@ static const ProtobufCMessageDescriptor *type_of(enum command_kind kind)
 /* Checks that command_decode() and protobuf-c have read the same fields. */
 static void check_fields(const struct command *c, const ProtobufCMessage *m)
 {
+    /* `m` as each possible type; only the one for c->kind is used */
     const Flotilla__Kv__RawPutRequest *put = (const void *)m;
     const Flotilla__Kv__RawDeleteRequest *del = (const void *)m;
     const Flotilla__Kv__CasRequest *cas = (const void *)m;

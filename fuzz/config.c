@@ -39,7 +39,7 @@ static void fuzz_file(struct bytes text)
 }
 
 /* Checks the options in the input against the schema of the config. */
-static void fuzz_tree(struct bytes json)
+static void fuzz_options(struct bytes json)
 {
     static struct value *schema; /* loaded once and never changed */
     struct err e = { 0 };
@@ -68,7 +68,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         fuzz_file(in);
         break;
     case 2:
-        fuzz_tree(in);
+        fuzz_options(in);
         break;
     }
     return 0;

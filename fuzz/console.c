@@ -65,7 +65,7 @@ static void run_line(struct sim_world *world, struct script_session *session, un
     static const char *const formats[] = { "table", "lua", "json" };
     struct answer a = { 0 };
     if (mode < 3) {
-        script_session_eval(session, line, formats[mode], 0, on_eval, &a);
+        script_session_eval(session, line, formats[mode], /* budget_ms */ 0, on_eval, &a);
         wait_for(world, &a);
         FUZZ_CHECK(a.rc == ERR_OK || a.rc == ERR_SCRIPT || a.rc == ERR_BUDGET ||
                    a.rc == ERR_TOO_LARGE || a.rc == ERR_DEADLINE_EXCEEDED);
@@ -76,7 +76,7 @@ static void run_line(struct sim_world *world, struct script_session *session, un
     }
     /* The session must still work, unless the line has filled the memory that the session may use (ERR_BUDGET). */
     a = (struct answer){ 0 };
-    script_session_eval(session, BYTES("1 + 1"), "table", 0, on_eval, &a);
+    script_session_eval(session, BYTES("1 + 1"), "table", /* budget_ms */ 0, on_eval, &a);
     wait_for(world, &a);
     FUZZ_CHECK((a.rc == ERR_OK && a.len == 2 && memcmp(a.text, "2\n", 2) == 0) ||
                a.rc == ERR_BUDGET);

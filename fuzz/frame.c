@@ -74,13 +74,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (len == 0)
         return 0;
     struct bytes copy = fuzz_copy(bytes_from(data + 1, len - 1));
-    uint8_t *mine = (uint8_t *)(uintptr_t)copy.data;
+    uint8_t *writable = (uint8_t *)(uintptr_t)copy.data;
     switch (data[0] % 4) {
     case 0:
         fuzz_stream(copy, NET_FRAME_MAX_UNKNOWN);
         break;
     case 1:
-        frames_repair(mine, copy.len);
+        frames_repair(writable, copy.len);
         fuzz_stream(copy, NET_FRAME_MAX);
         break;
     case 2:
@@ -90,6 +90,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         fuzz_status(copy);
         break;
     }
-    free(mine);
+    free(writable);
     return 0;
 }

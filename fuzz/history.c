@@ -11,11 +11,11 @@ static enum linear_verdict check_verdict(const struct history *h)
     struct linear_report report;
     struct linear_options options = { .budget = BUDGET, .explanations = 1 };
     enum linear_verdict verdict = linear_check(h, &options, &report);
-    bool no = false;
+    bool any_register_fails = false;
     FUZZ_CHECK(report.operations == history_count(h));
     for (size_t i = 0; i < report.count; i++)
-        no = no || report.registers[i].verdict == LINEAR_NO;
-    FUZZ_CHECK(no == (verdict == LINEAR_NO));
+        any_register_fails = any_register_fails || report.registers[i].verdict == LINEAR_NO;
+    FUZZ_CHECK(any_register_fails == (verdict == LINEAR_NO));
     linear_report_free(&report);
     return verdict;
 }

@@ -15,10 +15,10 @@ struct inputs;
 /* Reads the corpus. `paths` names files, and folders whose files are read. Ends the process if a file cannot be opened,
  * or if there are no files. */
 struct inputs *inputs_open(char **paths, int count, uint64_t seed);
-size_t inputs_file_count(const struct inputs *w);
+size_t inputs_file_count(const struct inputs *inputs);
 /* Returns input `i`: a file if `i` is less than inputs_file_count(), else a mutant. The caller frees `data`, which has
  * the exact size, so that the sanitizer detects a read beyond the end. */
-struct bytes inputs_get(const struct inputs *w, uint64_t i);
+struct bytes inputs_get(const struct inputs *inputs, uint64_t i);
 /* Returns the name of input `i`: the path of a file, or "mutant N", which is written to `out`. */
-const char *inputs_name(const struct inputs *w, uint64_t i, char out[64]);
-void inputs_free(struct inputs *w);
+const char *inputs_name(const struct inputs *inputs, uint64_t i, char out[64]);
+void inputs_free(struct inputs *inputs);

@@ -7,7 +7,7 @@
 
 /* Limit of the memory for decoding a batch, in bytes for each byte of input. Real batches need much less. A row change,
  * for example, takes 40 bytes of memory for 5 bytes of input. */
-enum { COST = 64 };
+enum { MEMORY_PER_BYTE = 64 };
 
 /* Checks that encoding the decoded input again has given the same bytes. */
 static void check_same(const struct buf *again, struct bytes in)
@@ -22,7 +22,7 @@ static void fuzz_batch(struct bytes in)
     struct mvcc_batch b;
     struct err e = { 0 };
     struct buf again = { 0 };
-    arena_init(&arena, 64 + COST * in.len, NULL, 0);
+    arena_init(&arena, 64 + MEMORY_PER_BYTE * in.len, NULL, 0);
     err_t rc = mvcc_batch_decode(in, &arena, &b, &e);
     FUZZ_CHECK(!arena.refused);
     FUZZ_CHECK(rc == ERR_OK || e.msg[0] != '\0');

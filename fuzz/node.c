@@ -60,17 +60,18 @@ struct client {
     uint64_t count;
 };
 
-static void send_request(struct client *a, const struct method *method, struct bytes body)
+/* Appends a request to what the client sends once it is connected. Request i has the id 100 + i. */
+static void add_request(struct client *client, const struct method *method, struct bytes body)
 {
-    if (a->count == REQUESTS_MAX)
+    if (client->count == REQUESTS_MAX)
         return;
-    a->requests[a->count].method = method;
-    a->requests[a->count].body = body;
+    client->requests[client->count].method = method;
+    client->requests[client->count].body = body;
     struct net_frame f = { .kind = NET_FRAME_REQUEST,
                            .method = method->number,
-                           .request_id = 100 + a->count++,
+                           .request_id = 100 + client->count++,
                            .body = body };
-    FUZZ_CHECK(net_frame_append(&a->peer->out, &f) == ERR_OK);
+    FUZZ_CHECK(net_frame_append(&client->peer->out, &f) == ERR_OK);
 }
 
 /* ---- Checks ---- */
@@ -84,15 +85,15 @@ static unsigned code_of(const ProtobufCMessage *response)
 
 /* Checks that a response belongs to a request, is the only one to it, and has the right type. If the request's body was
  * invalid, the response must be an error. */
-static void check_response(struct client *a, const struct net_frame *f)
+static void check_response(struct client *client, const struct net_frame *f)
 {
     if (f->request_id == FRAMES_HELLO_ID)
         return;
     FUZZ_CHECK(f->kind == NET_FRAME_RESPONSE);
-    FUZZ_CHECK(f->request_id >= 100 && f->request_id < 100 + a->count);
+    FUZZ_CHECK(f->request_id >= 100 && f->request_id < 100 + client->count);
     uint64_t i = f->request_id - 100;
-    const struct method *method = a->requests[i].method;
-    FUZZ_CHECK(a->requests[i].responses++ == 0 && f->method == method->number);
+    const struct method *method = client->requests[i].method;
+    FUZZ_CHECK(client->requests[i].responses++ == 0 && f->method == method->number);
     struct arena arena;
     ProtobufCMessage *m = NULL;
     struct err e = { 0 };
@@ -108,8 +109,8 @@ static void check_response(struct client *a, const struct net_frame *f)
      * decoding it as a message type without fields, because it accepts unknown fields. A field with the wrong wire type
      * is no error: the node may ignore it, as other protobuf implementations do. */
     struct decode_limits loose = { DECODE_DEPTH_MAX, UINT32_MAX, UINT32_MAX };
-    if (decode_check(&flotilla__pd__list_namespaces_request__descriptor, a->requests[i].body, loose,
-                     NULL) != ERR_OK)
+    if (decode_check(&flotilla__pd__list_namespaces_request__descriptor, client->requests[i].body,
+                     loose, NULL) != ERR_OK)
         FUZZ_CHECK(code != 0);
     arena_free(&arena);
 }
@@ -125,18 +126,18 @@ static uint64_t count_frames(struct bytes in)
 }
 
 /* Checks all responses. Each request must have one. */
-static void check_responses(struct client *a)
+static void check_responses(struct client *client)
 {
-    struct bytes in = buf_bytes(&a->peer->in);
+    struct bytes in = buf_bytes(&client->peer->in);
     while (in.len > 0) {
         struct net_frame f;
         size_t size;
         FUZZ_CHECK(net_frame_decode(in, NET_FRAME_MAX, &f, &size) == ERR_OK);
-        check_response(a, &f);
+        check_response(client, &f);
         in = bytes_from(in.data + size, in.len - size);
     }
-    for (uint64_t i = 0; i < a->count; i++)
-        FUZZ_CHECK(a->requests[i].responses == 1);
+    for (uint64_t i = 0; i < client->count; i++)
+        FUZZ_CHECK(client->requests[i].responses == 1);
 }
 
 /* ---- The simulated machine ---- */
@@ -150,25 +151,27 @@ static void stopped(void *user, enum node_exit code)
 /* Sends the requests of the input, then a put and a get, and checks the responses. */
 static void run_requests(struct sim_world *client_machine, struct node *node, struct bytes in)
 {
+    /* namespace 1, key "k", value "v" */
     static const uint8_t put[] = { 0x10, 1, 0x1a, 1, 'k', 0x22, 1, 'v' },
                          get[] = { 0x10, 1, 0x1a, 1, 'k' };
     struct peer *p = peer_new();
-    struct client a = { .peer = p };
+    struct client client = { .peer = p };
     frames_hello(&p->out);
     uint8_t which, len;
     struct bytes body;
-    while (a.count + 2 < REQUESTS_MAX && take_u8(&in, &which) && take_u8(&in, &len)) {
+    while (client.count + 2 < REQUESTS_MAX && take_u8(&in, &which) && take_u8(&in, &len)) {
         bool whole = take_bytes(&in, len < in.len ? len : in.len, &body);
         FUZZ_CHECK(whole);
-        send_request(&a, &methods[which % METHODS], body);
+        add_request(&client, &methods[which % METHODS], body);
     }
-    send_request(&a, &methods[0], bytes_from(put, sizeof put));
-    send_request(&a, &methods[1], bytes_from(get, sizeof get));
+    add_request(&client, &methods[0], bytes_from(put, sizeof put));
+    add_request(&client, &methods[1], bytes_from(get, sizeof get));
     peer_connect(p, sim_world_env(client_machine), node_address(node));
-    for (int i = 0; i < 200 && count_frames(buf_bytes(&p->in)) < 1 + a.count; i++)
+    /* waits at most 2 s for the responses to the hello and to all requests */
+    for (int i = 0; i < 200 && count_frames(buf_bytes(&p->in)) < 1 + client.count; i++)
         sim_world_run_for(client_machine, 10 * MS);
     FUZZ_CHECK(!p->ended); /* the node must keep the connection open */
-    check_responses(&a);
+    check_responses(&client);
     peer_close(p);
     while (!p->closed)
         sim_world_run_for(client_machine, 10 * MS);
@@ -183,7 +186,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     enum node_exit code;
     struct sim_disk *disk = sim_disk_new(1);
     struct sim_world *client_machine = sim_world_new(1, NULL),
-                     *machine = sim_world_add(client_machine, disk);
+                     *node_machine = sim_world_add(client_machine, disk);
     config_defaults(&config);
     snprintf(config.data_dir, sizeof config.data_dir, "/data");
     snprintf(config.address, sizeof config.address, "127.0.0.1:0");
@@ -193,7 +196,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     config.storage.spare_segments = 1;
     config.storage.ballast_bytes = 0;
     config.init.store_id = 1;
-    struct node_options options = { .env = sim_world_env(machine),
+    struct node_options options = { .env = sim_world_env(node_machine),
                                     .engine = &engine_mem,
                                     .config = &config,
                                     .version = "0.1.0",
@@ -203,7 +206,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(node_open(&options, &node, &code, &e) == ERR_OK);
     run_requests(client_machine, node, bytes_from(data, len));
     node_close(node);
-    sim_world_close(machine);
+    sim_world_close(node_machine);
     sim_world_close(client_machine);
     sim_disk_free(disk);
     return 0;

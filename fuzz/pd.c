@@ -43,14 +43,14 @@ static bool leads(void *self, raft_term *term)
 /* Ends the write that write_rows() has started: applies its batch and reports success. */
 static void finish_write(struct env_timer *timer)
 {
-    struct fixture *d = container_of(timer, struct fixture, timer);
-    struct pd_write *w = d->write;
+    struct fixture *f = container_of(timer, struct fixture, timer);
+    struct pd_write *w = f->write;
     struct arena arena;
     struct mvcc_batch batch;
     arena_init(&arena, SIZE_MAX, NULL, 0);
     /* the PD leader must write only valid batches */
     FUZZ_CHECK(mvcc_batch_decode(w->batch, &arena, &batch, &w->error) == ERR_OK);
-    w->rc = mvcc_mem_apply(d->mem, &batch, NULL, &w->error);
+    w->rc = mvcc_mem_apply(f->mem, &batch, NULL, &w->error);
     FUZZ_CHECK(w->rc == ERR_OK);
     arena_free(&arena);
     w->done(w);
@@ -59,16 +59,16 @@ static void finish_write(struct env_timer *timer)
 /* Starts a write of the PD leader. finish_write() ends it after 1 ms. */
 static void write_rows(void *self, struct pd_write *w)
 {
-    struct fixture *d = self;
-    d->write = w;
-    env_timer_start(d->env, &d->timer, 1000000);
+    struct fixture *f = self;
+    f->write = w;
+    env_timer_start(f->env, &f->timer, 1000000);
 }
 
 static uint64_t stamp(void *self)
 {
-    struct fixture *d = self;
-    uint64_t now = hlc_pack(env_wall(d->env) / 1000000, 0);
-    return d->stamp = now > d->stamp ? now : d->stamp + 1; /* stamps always grow */
+    struct fixture *f = self;
+    uint64_t now = hlc_pack(env_wall(f->env) / 1000000, 0);
+    return f->stamp = now > f->stamp ? now : f->stamp + 1; /* stamps always grow */
 }
 
 /* Accepts the stamps of all other stores. */
@@ -89,40 +89,40 @@ static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct b
  * must be able to load the rows that the first PD leader has written. */
 static void fuzz_heartbeat(struct bytes in)
 {
-    struct fixture d = { .timer.fire = finish_write, .world = sim_world_new(1, NULL) };
+    struct fixture f = { .timer.fire = finish_write, .world = sim_world_new(1, NULL) };
     static const struct pd_store known[] = { { .id = 1 }, { .id = 2 }, { .id = 3 }, { .id = 4 } };
     struct pd_config config = { .interval_ms = 1000,
                                 .stores = known,
                                 .store_count = 4,
                                 .repair = { .replicas = 3, .down_ms = 20000 } };
-    d.env = sim_world_env(d.world);
-    d.mem = mvcc_mem_new();
-    d.rows = mvcc_mem_interface(d.mem);
+    f.env = sim_world_env(f.world);
+    f.mem = mvcc_mem_new();
+    f.rows = mvcc_mem_interface(f.mem);
     struct pd_system system = { .leads = leads,
-                                .rows = &d.rows,
+                                .rows = &f.rows,
                                 .write = write_rows,
                                 .stamp = stamp,
                                 .observe = observe,
                                 .namespaces = namespaces,
-                                .self = &d };
-    for (int start = 0; start < 2; start++) {
-        struct pd *pd = pd_new(d.env, NULL, &system, NULL, &config);
+                                .self = &f };
+    for (int session = 0; session < 2; session++) {
+        struct pd *pd = pd_new(f.env, NULL, &system, NULL, &config);
         struct buf out = { 0 };
         struct err e = { 0 };
         struct pd_response response;
         err_t rc = pd_handle_heartbeat(pd, in, &out, &e);
         FUZZ_CHECK(rc == ERR_OK ? pd_response_read(buf_bytes(&out), &response, &e) == ERR_OK
                                 : e.msg[0] != '\0');
-        sim_world_run_for(d.world, 3 * SECOND);
+        sim_world_run_for(f.world, 3 * SECOND);
         struct pd_view view;
         FUZZ_CHECK(pd_get_view(pd, &view, &e) == ERR_OK);
         buf_free(&out);
         pd_stop(pd);
-        sim_world_run_for(d.world, SECOND);
+        sim_world_run_for(f.world, SECOND);
         pd_close(pd);
     }
-    mvcc_mem_free(d.mem);
-    sim_world_close(d.world);
+    mvcc_mem_free(f.mem);
+    sim_world_close(f.world);
 }
 
 /* ---- A store ---- */
@@ -132,7 +132,7 @@ static void fuzz_heartbeat(struct bytes in)
 static void fuzz_response(struct bytes in)
 {
     struct sim_world *world = sim_world_new(1, NULL);
-    struct pd_metadata metadata, again;
+    struct pd_metadata metadata, reloaded;
     struct pd_response response;
     struct pd_region_location location;
     struct err e = { 0 };
@@ -141,7 +141,7 @@ static void fuzz_response(struct bytes in)
     struct pd_operator operator;
     bool changed;
     FUZZ_CHECK(pd_metadata_open(&metadata, sim_world_env(world), &e) == ERR_OK);
-    FUZZ_CHECK(pd_metadata_open(&again, sim_world_env(world), &e) == ERR_OK);
+    FUZZ_CHECK(pd_metadata_open(&reloaded, sim_world_env(world), &e) == ERR_OK);
     for (int i = 0; i < 2; i++)
         if (pd_metadata_apply(&metadata, in, &response, &changed, &e) != ERR_OK)
             FUZZ_CHECK(e.msg[0] != '\0');
@@ -151,11 +151,11 @@ static void fuzz_response(struct bytes in)
         if (pd_operator_read(item, &operator, & e) != ERR_OK)
             FUZZ_CHECK(e.msg[0] != '\0');
     pd_metadata_put_stores(&metadata, &stores);
-    FUZZ_CHECK(pd_metadata_read_stores(&again, buf_bytes(&stores), &e) == ERR_OK);
-    FUZZ_CHECK(again.store_count == metadata.store_count);
+    FUZZ_CHECK(pd_metadata_read_stores(&reloaded, buf_bytes(&stores), &e) == ERR_OK);
+    FUZZ_CHECK(reloaded.store_count == metadata.store_count);
     buf_free(&stores);
     pd_metadata_close(&metadata);
-    pd_metadata_close(&again);
+    pd_metadata_close(&reloaded);
     sim_world_close(world);
 }
 

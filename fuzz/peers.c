@@ -35,18 +35,18 @@ struct fake_store {
 static struct env_room fake_store_room(void *user, size_t suggested)
 {
     (void)suggested;
-    struct fake_store *e = user;
-    return (struct env_room){ e->room, sizeof e->room };
+    struct fake_store *fake = user;
+    return (struct env_room){ fake->room, sizeof fake->room };
 }
 
 static void fake_store_read(void *user, size_t len, err_t rc)
 {
     (void)rc;
-    struct fake_store *e = user;
+    struct fake_store *fake = user;
     if (len == 0)
-        env_stream_close(e->stream);
+        env_stream_close(fake->stream);
     else
-        FUZZ_CHECK(buf_append(&e->in, bytes_from(e->room, len)) == ERR_OK);
+        FUZZ_CHECK(buf_append(&fake->in, bytes_from(fake->room, len)) == ERR_OK);
 }
 
 static void fake_store_closed(void *user)
@@ -59,30 +59,31 @@ static void fake_store_written(struct env_write *write, err_t rc)
     (void)write, (void)rc;
 }
 
-static void append_frame(struct fake_store *e, struct net_frame f)
+static void append_frame(struct fake_store *fake, struct net_frame f)
 {
-    FUZZ_CHECK(net_frame_append(&e->out, &f) == ERR_OK);
+    FUZZ_CHECK(net_frame_append(&fake->out, &f) == ERR_OK);
 }
 
 /* Appends a correct response to the hello of the store under test. */
-static void append_hello(struct fake_store *e)
+static void append_hello(struct fake_store *fake)
 {
-    uint8_t body[64] = "\x0a\0\x10\x01\x1a\x10";
+    uint8_t body[64] = "\x0a\0\x10\x01\x1a\x10"; /* OK, `protocol` 1, the head of `cluster_id` */
     memcpy(body + 6, cluster, 16);
     memcpy(body + 22, "\x20\x05\x38\x80\x80\x04", 6); /* `node_id` 5, `frame_max` 64 KiB */
-    append_frame(e, (struct net_frame){
-                        .kind = NET_FRAME_RESPONSE, .method = NET_HELLO, .body = { body, 28 } });
+    append_frame(fake, (struct net_frame){
+                           .kind = NET_FRAME_RESPONSE, .method = NET_HELLO, .body = { body, 28 } });
 }
 
 /* Appends the responses that the input lists. Request id 0 is the hello, 1 to CALLS are the calls, and CALLS + 1 does
- * not exist. */
-static void append_responses(struct fake_store *e)
+ * not exist. The byte `kind` chooses one of the six kinds of frames, most often a response. From 0xf0 on, it also
+ * replaces the method ECHO by a wrong one. */
+static void append_responses(struct fake_store *fake)
 {
-    struct bytes in = e->input, body;
+    struct bytes in = fake->input, body;
     uint8_t which, kind, len;
     while (take_u8(&in, &which) && take_u8(&in, &kind) && take_u8(&in, &len) &&
            take_bytes(&in, len, &body))
-        append_frame(e,
+        append_frame(fake,
                      (struct net_frame){ .kind = kind % 8 < 6 ? (enum net_frame_kind)(1 + kind % 8)
                                                               : NET_FRAME_RESPONSE,
                                          .method = kind < 0xf0 ? ECHO : kind,
@@ -95,22 +96,22 @@ static void on_connection(void *user, struct env_stream *stream)
 {
     static const struct env_stream_ops ops = { fake_store_room, fake_store_read,
                                                fake_store_closed };
-    struct fake_store *e = user;
-    if (e->connections++ > 0) { /* only the first connection is tested */
+    struct fake_store *fake = user;
+    if (fake->connections++ > 0) { /* only the first connection is tested */
         env_stream_close(stream);
         return;
     }
-    e->stream = stream;
-    env_stream_start(stream, &ops, e);
-    if (e->valid_hello)
-        append_hello(e);
-    if (e->framed)
-        append_responses(e);
+    fake->stream = stream;
+    env_stream_start(stream, &ops, fake);
+    if (fake->valid_hello)
+        append_hello(fake);
+    if (fake->framed)
+        append_responses(fake);
     else
-        FUZZ_CHECK(buf_append(&e->out, e->input) == ERR_OK);
-    struct bytes iov = buf_bytes(&e->out);
-    e->write.done = fake_store_written;
-    env_stream_write(stream, &iov, 1, &e->write);
+        FUZZ_CHECK(buf_append(&fake->out, fake->input) == ERR_OK);
+    struct bytes iov = buf_bytes(&fake->out);
+    fake->write.done = fake_store_written;
+    env_stream_write(stream, &iov, 1, &fake->write);
 }
 
 /* ---- The store under test ---- */
@@ -179,6 +180,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(net_peers_open(env, NULL, &config, &peers, &e) == ERR_OK);
     net_peers_set_address(peers, STORE, env_listener_address(listener));
 
+    /* only the first call has a deadline */
     struct test_call calls[CALLS] = { 0 };
     for (unsigned i = 0; i < CALLS; i++) {
         struct buf message = { 0 };
@@ -194,11 +196,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     sim_world_run_for(world, 40 * MS);
     struct net_peer_status s;
     FUZZ_CHECK(net_peers_status(peers, STORE, &s));
+    /* the handshake has succeeded, has failed, or is still under way */
     FUZZ_CHECK(s.connected + s.lost > 0 || s.state == NET_PEER_HELLO);
     FUZZ_CHECK(unreachable_count == (s.lost > 0));
     FUZZ_CHECK(s.calls <= CALLS &&
                (s.state == NET_PEER_READY || s.state == NET_PEER_HELLO || s.calls == 0));
-    check_sent(buf_bytes(&fake_store->in), s.connected > 0);
+    check_sent(buf_bytes(&fake_store->in), /* handshake_done */ s.connected > 0);
     net_peers_close(peers);
     for (unsigned i = 0; i < CALLS; i++)
         FUZZ_CHECK(calls[i].done == 1);

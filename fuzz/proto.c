@@ -6,7 +6,8 @@
 enum { CAP = 1 << 20 };
 
 /* Decodes a message with at most CAP bytes of memory, and writes its encoding to `again`. */
-static err_t decode(const ProtobufCMessageDescriptor *type, struct bytes in, struct buf *again)
+static err_t decode_and_encode(const ProtobufCMessageDescriptor *type, struct bytes in,
+                               struct buf *again)
 {
     struct arena arena;
     ProtobufCMessage *m = NULL;
@@ -32,11 +33,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     const ProtobufCMessageDescriptor *type = proto_all[data[0] % proto_all_count];
     struct bytes in = { data + 1, len - 1 };
     struct buf once = { 0 }, twice = { 0 };
-    err_t rc = decode(type, in, &once), checked = decode_check(type, in, DECODE_LIMITS, NULL);
+    err_t rc = decode_and_encode(type, in, &once),
+          check_rc = decode_check(type, in, DECODE_LIMITS, NULL);
     /* decode_check() and decode_message() must agree, unless the message needs more than CAP bytes */
-    FUZZ_CHECK(rc == checked || rc == ERR_RESOURCE_EXHAUSTED);
+    FUZZ_CHECK(rc == check_rc || rc == ERR_RESOURCE_EXHAUSTED);
     if (rc == ERR_OK) { /* decoding and encoding again must give the same bytes */
-        FUZZ_CHECK(decode(type, buf_bytes(&once), &twice) == ERR_OK);
+        FUZZ_CHECK(decode_and_encode(type, buf_bytes(&once), &twice) == ERR_OK);
         FUZZ_CHECK(bytes_equal(buf_bytes(&once), buf_bytes(&twice)));
     }
     buf_free(&once), buf_free(&twice);

@@ -7,31 +7,36 @@
 #include "proto/raftpb.pb-c.h"
 
 /* Checks that our decoder and protobuf-c have read the same message. */
-static void check_message(const struct region_message *m, const Flotilla__Raft__RaftMessage *p)
+static void check_message(const struct region_message *m, const Flotilla__Raft__RaftMessage *theirs)
 {
     const struct raft_msg *r = &m->raft;
-    FUZZ_CHECK(m->region_id == p->region_id && m->conf_ver == p->conf_ver &&
-               m->replicated == p->held);
-    FUZZ_CHECK(m->version == p->version && r->from == p->from_peer && r->to == p->to_peer);
-    FUZZ_CHECK(r->term == p->term && r->log_term == p->log_term && r->index == p->index);
-    FUZZ_CHECK(r->commit == p->commit && r->hint == p->hint && r->commit_term == p->commit_term);
-    FUZZ_CHECK(r->ctx == p->ctx && r->reject == !!p->reject && r->forced == !!p->forced);
-    FUZZ_CHECK(m->part.snapshot_id == p->copy && m->part.number == p->part &&
-               m->part.last == !!p->last);
-    FUZZ_CHECK(bytes_equal(m->part.rows, bytes_from(p->rows.data, p->rows.len)));
-    FUZZ_CHECK(r->nents == p->n_entries && (r->snap == NULL) == (p->snapshot == NULL));
+    FUZZ_CHECK(m->region_id == theirs->region_id && m->conf_ver == theirs->conf_ver &&
+               m->replicated == theirs->held);
+    FUZZ_CHECK(m->version == theirs->version && r->from == theirs->from_peer &&
+               r->to == theirs->to_peer);
+    FUZZ_CHECK(r->term == theirs->term && r->log_term == theirs->log_term &&
+               r->index == theirs->index);
+    FUZZ_CHECK(r->commit == theirs->commit && r->hint == theirs->hint &&
+               r->commit_term == theirs->commit_term);
+    FUZZ_CHECK(r->ctx == theirs->ctx && r->reject == !!theirs->reject &&
+               r->forced == !!theirs->forced);
+    FUZZ_CHECK(m->part.snapshot_id == theirs->copy && m->part.number == theirs->part &&
+               m->part.last == !!theirs->last);
+    FUZZ_CHECK(bytes_equal(m->part.rows, bytes_from(theirs->rows.data, theirs->rows.len)));
+    FUZZ_CHECK(r->nents == theirs->n_entries && (r->snap == NULL) == (theirs->snapshot == NULL));
     for (uint32_t i = 0; i < r->nents; i++) {
-        const Flotilla__Raft__RaftEntry *e = p->entries[i];
+        const Flotilla__Raft__RaftEntry *e = theirs->entries[i];
         FUZZ_CHECK(r->ents[i].term == e->term && r->ents[i].type == e->type);
         FUZZ_CHECK(bytes_equal(bytes_from(r->ents[i].data, r->ents[i].len),
                                bytes_from(e->data.data, e->data.len)));
     }
     if (r->snap != NULL) {
         FUZZ_CHECK(raft_conf_broken(&r->snap->conf) == NULL && r->snap->conf.voters != 0);
-        FUZZ_CHECK(r->snap->index == p->snapshot->index && r->snap->term == p->snapshot->term);
-        FUZZ_CHECK(r->snap->conf.n == p->snapshot->conf->n_members);
-        FUZZ_CHECK(
-            bytes_equal(m->snap_data, bytes_from(p->snapshot->data.data, p->snapshot->data.len)));
+        FUZZ_CHECK(r->snap->index == theirs->snapshot->index &&
+                   r->snap->term == theirs->snapshot->term);
+        FUZZ_CHECK(r->snap->conf.n == theirs->snapshot->conf->n_members);
+        FUZZ_CHECK(bytes_equal(
+            m->snap_data, bytes_from(theirs->snapshot->data.data, theirs->snapshot->data.len)));
     }
 }
 
@@ -72,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
         theirs = flotilla__raft__raft_batch__unpack(NULL, in.len, in.data);
         FUZZ_CHECK(theirs != NULL);
     }
-    if (read_and_write(in, theirs, &once) == ERR_NOT_FOUND) {
+    if (read_and_write(in, theirs, &once) == ERR_NOT_FOUND) { /* the batch is valid */
         FUZZ_CHECK(read_and_write(buf_bytes(&once), NULL, &twice) == ERR_NOT_FOUND);
         FUZZ_CHECK(bytes_equal(buf_bytes(&once), buf_bytes(&twice)));
     }

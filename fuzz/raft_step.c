@@ -33,11 +33,11 @@ struct fixture {
 /* Checks that the member appends consecutive entries to its log. */
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 {
-    struct fixture *w = ctx;
+    struct fixture *f = ctx;
     FUZZ_CHECK(n > 0);
     for (uint32_t i = 1; i < n; i++)
         FUZZ_CHECK(ents[i].index == ents[0].index + i);
-    w->last = ents[n - 1].index;
+    f->last = ents[n - 1].index;
 }
 
 /* Returns how many of the entries from `lo` to `hi` - 1 fit into `max` bytes, and sets `*bytes` to their size. Both
@@ -60,7 +60,7 @@ static struct raft_conf conf_of(uint8_t bits)
         c.id[c.n++] = id;
     }
     if (bits & 1)
-        c.outgoing = 7;
+        c.outgoing = 7; /* a bit mask: the first three members */
     c.auto_leave = (bits & 3) == 3;
     if (bits & 4)
         c.learners = c.voters; /* invalid: no learner may be a voter */
@@ -71,18 +71,18 @@ static struct raft_conf conf_of(uint8_t bits)
 static bool log_snapshot(void *ctx, raft_id to, struct raft_snap *ret)
 {
     (void)to;
-    struct fixture *w = ctx;
+    struct fixture *f = ctx;
     struct raft_status s;
-    raft_status(w->r, &s);
+    raft_status(f->r, &s);
     *ret = (struct raft_snap){ .index = s.applied, .conf = s.conf };
-    return s.applied > 0 && raft_term_of(w->r, s.applied, &ret->term);
+    return s.applied > 0 && raft_term_of(f->r, s.applied, &ret->term);
 }
 
 /* Takes a number from the input: in most cases one close to `target`, else a very small or very large one. */
 static uint64_t near_value(struct input *in, uint64_t target)
 {
     uint8_t b = next_byte(in);
-    if (b < 200)
+    if (b < 200) /* from target - 3 to target + 3, but not below 0 */
         return target + b % 7 < 3 ? 0 : target + b % 7 - 3;
     if (b < 230)
         return b - 200;
@@ -90,18 +90,18 @@ static uint64_t near_value(struct input *in, uint64_t target)
 }
 
 /* Passes a message to the member. The input chooses its fields. */
-static void step_random_message(struct fixture *w, struct input *in)
+static void step_random_message(struct fixture *f, struct input *in)
 {
     struct raft_status s;
     struct raft_ent ents[ENTS_MAX];
     struct raft_snap snap;
-    raft_status(w->r, &s);
+    raft_status(f->r, &s);
     struct raft_msg m = { .type = next_byte(in) % (RAFT_MSG_TYPES + 1) };
     uint8_t bits = next_byte(in);
     m.reject = bits & 1;
     m.forced = bits & 2;
     m.from = (bits >> 2) % 8;
-    m.to = 1;
+    m.to = 1; /* the member's id */
     m.term = near_value(in, s.term);
     m.log_term = near_value(in, s.term);
     m.index = near_value(in, bits & 0x80 ? s.commit : s.last);
@@ -113,7 +113,7 @@ static void step_random_message(struct fixture *w, struct input *in)
         raft_term term = m.log_term;
         m.nents = next_byte(in) % (ENTS_MAX + 1);
         for (uint32_t i = 0; i < m.nents; i++) {
-            uint8_t how = next_byte(in);
+            uint8_t how = next_byte(in); /* 255 gives the entry a wrong term, 254 a wrong index */
             term += how % 4 == 0;
             ents[i] = (struct raft_ent){ .term = how == 255 ? 0 : term,
                                          .index = how == 254 ? 1 : m.index + 1 + i,
@@ -121,7 +121,7 @@ static void step_random_message(struct fixture *w, struct input *in)
                                          .data = "\0\0\0",
                                          .len = 3 };
         }
-        m.ents = bits == 255 ? NULL : ents;
+        m.ents = bits == 255 ? NULL : ents; /* 255: the entries are missing */
     }
     if (m.type == RAFT_MSG_SNAP && bits != 255) {
         snap = (struct raft_snap){ .index = m.index,
@@ -129,39 +129,39 @@ static void step_random_message(struct fixture *w, struct input *in)
                                    .conf = conf_of(next_byte(in)) };
         m.snap = &snap;
     }
-    (void)!raft_step(w->r, &m);
+    (void)!raft_step(f->r, &m);
 }
 
 /* Delivers the next `n` responses of the storage threads, in order. */
-static void run_storage_threads(struct fixture *w, unsigned n)
+static void run_storage_threads(struct fixture *f, unsigned n)
 {
-    for (; n > 0 && w->pending_count > 0; n--) {
-        struct raft_msg m = w->pending[0];
-        memmove(w->pending, w->pending + 1, --w->pending_count * sizeof m);
-        (void)!raft_step(w->r, &m);
+    for (; n > 0 && f->pending_count > 0; n--) {
+        struct raft_msg m = f->pending[0];
+        memmove(f->pending, f->pending + 1, --f->pending_count * sizeof m);
+        (void)!raft_step(f->r, &m);
     }
 }
 
 /* Handles a Ready as raft.h requires. In asynchronous mode, its messages to the storage threads contain the responses
  * that these threads send when they have finished. Keeps the responses to this member for run_storage_threads(). */
-static void handle_ready(struct fixture *w, struct input *in)
+static void handle_ready(struct fixture *f, struct input *in)
 {
-    if (!raft_has_ready(w->r))
+    if (!raft_has_ready(f->r))
         return;
     /* makes room for the responses of this Ready */
-    if (w->async && w->pending_count + 24 > OUT_MAX)
-        run_storage_threads(w, OUT_MAX);
-    const struct raft_ready *rd = raft_ready(w->r);
+    if (f->async && f->pending_count + 24 > OUT_MAX)
+        run_storage_threads(f, OUT_MAX);
+    const struct raft_ready *rd = raft_ready(f->r);
     FUZZ_CHECK(rd->ents.lo <= rd->ents.hi && rd->committed.lo <= rd->committed.hi);
     for (uint32_t i = 0; i < rd->nmsgs; i++) {
         const struct raft_msg *m = &rd->msgs[i];
         FUZZ_CHECK(m->type < RAFT_MSG_TYPES && m->to != RAFT_NONE);
         if (m->type == RAFT_MSG_APP)
             FUZZ_CHECK(m->nents == 0 || m->first == m->index + 1);
-        for (uint32_t k = 0; k < m->nresp && w->pending_count < OUT_MAX; k++)
+        for (uint32_t k = 0; k < m->nresp && f->pending_count < OUT_MAX; k++)
             if (m->resp[k].to == 1) {
-                w->pending[w->pending_count] = m->resp[k];
-                w->pending[w->pending_count++].snap = NULL;
+                f->pending[f->pending_count] = m->resp[k];
+                f->pending[f->pending_count++].snap = NULL;
             }
     }
     uint8_t how = next_byte(in);
@@ -169,72 +169,72 @@ static void handle_ready(struct fixture *w, struct input *in)
     for (raft_index i = rd->committed.lo; how % 4 == 0 && i < rd->committed.hi; i++) {
         struct raft_cc cc = { .n = (uint8_t)(how >> 2 & 1),
                               .change = { { (enum raft_cc_kind)(how >> 3 & 3), 2 + (how >> 5) } } };
-        (void)!raft_apply_conf(w->r, &cc, NULL);
+        (void)!raft_apply_conf(f->r, &cc, NULL);
     }
-    raft_advance(w->r);
+    raft_advance(f->r);
 }
 
 /* Calls a function of raft.h that the input chooses, and checks the state afterwards. */
-static void run_operation(struct fixture *w, struct input *in)
+static void run_operation(struct fixture *f, struct input *in)
 {
     struct raft_ent ent = { .data = "payload", .len = 7 };
     struct raft_status s;
     uint8_t kind = next_byte(in);
     switch (kind % 16) {
     case 0:
-        raft_tick(w->r, next_byte(in) % 32);
+        raft_tick(f->r, next_byte(in) % 32);
         break;
     case 1:
-        (void)!raft_propose(w->r, &ent, 1);
+        (void)!raft_propose(f->r, &ent, 1);
         break;
     case 2: {
         struct raft_cc cc = { .transition = (enum raft_cc_transition)(kind >> 6), .n = 1 };
         cc.change[0] =
             (struct raft_cc_one){ (enum raft_cc_kind)(next_byte(in) % 4), next_byte(in) % 6 };
-        (void)!raft_propose_conf(w->r, &cc, (struct bytes){ 0 });
+        (void)!raft_propose_conf(f->r, &cc, (struct bytes){ 0 });
         break;
     }
     case 3:
-        (void)!raft_read_index(w->r, kind);
+        (void)!raft_read_index(f->r, kind);
         break;
     case 4:
-        (void)!raft_campaign(w->r);
+        (void)!raft_campaign(f->r);
         break;
     case 5:
-        (void)!raft_transfer(w->r, next_byte(in) % 6);
+        (void)!raft_transfer(f->r, next_byte(in) % 6);
         break;
     case 6:
-        raft_unreachable(w->r, next_byte(in) % 6);
-        raft_snap_done(w->r, next_byte(in) % 6, kind & 16);
+        raft_unreachable(f->r, next_byte(in) % 6);
+        raft_snap_done(f->r, next_byte(in) % 6, /* ok */ kind & 16);
         break;
     case 7:
-        raft_status(w->r, &s);
-        (void)!raft_compacted(w->r, near_value(in, s.applied));
+        raft_status(f->r, &s);
+        (void)!raft_compacted(f->r, near_value(in, s.applied));
         break;
     case 8:
-        raft_trim(w->r);
-        raft_kick(w->r, next_byte(in) % 6);
+        raft_trim(f->r);
+        raft_kick(f->r, next_byte(in) % 6);
         break;
     case 9:
-        (void)!raft_forget_leader(w->r);
+        (void)!raft_forget_leader(f->r);
         break;
     case 10:
     case 11:
-        handle_ready(w, in);
-        run_storage_threads(w, next_byte(in) % 4);
+        handle_ready(f, in);
+        run_storage_threads(f, next_byte(in) % 4);
         break;
     case 12:
         if (kind & 16)
-            (void)!raft_sleep(w->r);
+            (void)!raft_sleep(f->r);
         else
-            raft_wake(w->r, kind & 32);
+            raft_wake(f->r, /* leader_lost */ kind & 32);
         break;
     default:
-        step_random_message(w, in);
+        step_random_message(f, in);
     }
-    raft_status(w->r, &s);
+    raft_status(f->r, &s);
     FUZZ_CHECK(s.broken || (s.applied <= s.commit && s.commit <= s.last));
-    FUZZ_CHECK(raft_deadline(w->r) > 0);
+    FUZZ_CHECK(raft_deadline(f->r) > 0);
 }
 
 /* Opens a member that has a short log, and runs the operations that the input lists. */
@@ -248,8 +248,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     unsigned flags = next_byte(&in), second_byte = next_byte(&in);
     flags |= (second_byte & 3) << 8;
     boot.restarted = second_byte & 4;
-    struct fixture w = { .async = flags & RAFT_ASYNC };
-    if (flags & RAFT_LEASE_READ)
+    struct fixture f = { .async = flags & RAFT_ASYNC };
+    if (flags & RAFT_LEASE_READ) /* leases need CHECK_QUORUM */
         flags |= RAFT_CHECK_QUORUM;
     struct raft_cfg cfg = { .id = 1,
                             .election_tick = 10,
@@ -258,11 +258,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                             .max_inflight_msgs = 2,
                             .max_apply_bytes = 4,
                             .max_unapplied = 100,
-                            .log = { log_append, log_fit, log_snapshot, &w } };
+                            .log = { log_append, log_fit, log_snapshot, &f } };
     boot.snap.conf = conf_of(0);
-    FUZZ_CHECK(raft_open(&cfg, &boot, &w.r) == ERR_OK);
+    FUZZ_CHECK(raft_open(&cfg, &boot, &f.r) == ERR_OK);
     for (unsigned i = 0; i < STEPS_MAX && in.at < in.end; i++)
-        run_operation(&w, &in);
-    raft_close(w.r);
+        run_operation(&f, &in);
+    raft_close(f.r);
     return 0;
 }

@@ -37,27 +37,27 @@ static uint64_t env_seed(void)
     return seed;
 }
 
-/* Runs the target on `count` inputs. Sets `*at` to the number of the current input, for the parent process. */
-static void run(const struct inputs *w, uint64_t count, volatile uint64_t *at)
+/* Runs the target on `count` inputs. Sets `*current` to the number of the running input, for the parent process. */
+static void run(const struct inputs *inputs, uint64_t count, volatile uint64_t *current)
 {
     for (uint64_t i = 0; i < count; i++) {
-        struct bytes in = inputs_get(w, i);
-        *at = i;
+        struct bytes in = inputs_get(inputs, i);
+        *current = i;
         alarm(INPUT_S);
         LLVMFuzzerTestOneInput(in.data, in.len);
         free((void *)(uintptr_t)in.data);
     }
     alarm(0);
-    *at = count;
+    *current = count;
 }
 
 /* Writes the input to a file, and prints a command that repeats the finding. The command contains the input, so a log
  * of the run is enough. */
-static void report_finding(const struct inputs *w, uint64_t i, const char *program)
+static void report_finding(const struct inputs *inputs, uint64_t i, const char *program)
 {
     char name[64], path[256];
     const char *base = strrchr(program, '/');
-    struct bytes in = inputs_get(w, i);
+    struct bytes in = inputs_get(inputs, i);
     struct buf text = { 0 };
     snprintf(path, sizeof path, "%s.finding", base != NULL ? base + 1 : program);
     FILE *f = fopen(path, "wb");
@@ -67,7 +67,7 @@ static void report_finding(const struct inputs *w, uint64_t i, const char *progr
     }
     FUZZ_CHECK(base64_encode(in, &text) == ERR_OK);
     printf("fuzz: FINDING: %s, kept as %s\nfuzz: repeat: base64 -d <<<'%.*s' >input; %s input\n",
-           inputs_name(w, i, name), path, (int)text.len, (const char *)text.data, program);
+           inputs_name(inputs, i, name), path, (int)text.len, (const char *)text.data, program);
     buf_free(&text);
     free((void *)(uintptr_t)in.data);
 }
@@ -75,30 +75,30 @@ static void report_finding(const struct inputs *w, uint64_t i, const char *progr
 int main(int argc, char **argv)
 {
     uint64_t seed = env_seed();
-    struct inputs *w = inputs_open(argv + 1, argc - 1, seed);
-    uint64_t count =
-        inputs_file_count(w) + env_number("FUZZ_MUTANTS", 0) * env_number("FUZZ_MUTANTS_FACTOR", 1);
-    volatile uint64_t *at =
-        mmap(NULL, sizeof *at, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    FUZZ_CHECK(at != MAP_FAILED);
-    printf("fuzz: %zu files, %llu inputs, seed %llu\n", inputs_file_count(w),
+    struct inputs *inputs = inputs_open(argv + 1, argc - 1, seed);
+    uint64_t count = inputs_file_count(inputs) +
+                     env_number("FUZZ_MUTANTS", 0) * env_number("FUZZ_MUTANTS_FACTOR", 1);
+    volatile uint64_t *current =
+        mmap(NULL, sizeof *current, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    FUZZ_CHECK(current != MAP_FAILED);
+    printf("fuzz: %zu files, %llu inputs, seed %llu\n", inputs_file_count(inputs),
            (unsigned long long)count, (unsigned long long)seed);
     fflush(stdout);
     pid_t child = fork();
     FUZZ_CHECK(child >= 0);
     if (child == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        run(w, count, at);
-        inputs_free(w);
+        run(inputs, count, current);
+        inputs_free(inputs);
         exit(0);
     }
     int status;
     FUZZ_CHECK(waitpid(child, &status, 0) == child);
-    if (status != 0 && *at < count)
-        report_finding(w, *at, argv[0]);
+    if (status != 0 && *current < count)
+        report_finding(inputs, *current, argv[0]);
     else if (status != 0)
         printf(
             "fuzz: FINDING: every input passed, but the process failed at its end: a memory leak?\n");
-    inputs_free(w);
+    inputs_free(inputs);
     return status != 0;
 }

@@ -40,10 +40,11 @@ static void export_and_import(struct storage *store, const struct storage_range 
     struct err e = { 0 };
     bool end = false;
     FUZZ_CHECK(storage_export_open(store, range, &export, &e) == ERR_OK);
+    /* the export still sees the rows as they were when it was opened */
     FUZZ_CHECK(storage_delete_range(store, range, &e) == ERR_OK);
     while (!end) {
         buf_clear(&rows);
-        FUZZ_CHECK(storage_export_next(export, 64, &rows, &end, &e) == ERR_OK);
+        FUZZ_CHECK(storage_export_next(export, /* max_bytes */ 64, &rows, &end, &e) == ERR_OK);
         FUZZ_CHECK(storage_import(store, range, buf_bytes(&rows), &e) == ERR_OK);
     }
     storage_export_close(export);
@@ -85,7 +86,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct sim_world *world = sim_world_new(1, disk);
     struct storage *store = open_store(sim_world_env(world));
     struct storage_range range = { .end_unbounded = true };
-    if (data[0] % 2 == 1)
+    if (data[0] % 2 == 1) /* only namespace 1 */
         range = (struct storage_range){ .start = bytes_from("\0\0\0\1", 4),
                                         .end = bytes_from("\0\0\0\2", 4) };
     struct bytes chunk = fuzz_copy(bytes_from(data + 1, len - 1));

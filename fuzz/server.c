@@ -44,7 +44,7 @@ static void hold_call(void *user, struct net_call *call)
 {
     struct server_state *s = user;
     if (s->held_call_count == HELD_CALLS_MAX)
-        net_call_busy(call, 5, "enough");
+        net_call_busy(call, /* backoff_ms */ 5, "enough");
     else
         s->held_calls[s->held_call_count++] = call;
 }
@@ -88,7 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     if (len == 0)
         return 0;
-    bool hello = data[0] & 1, late = data[0] & 4, store = data[0] & 8;
+    bool hello = data[0] & 1, reply_late = data[0] & 4, as_store = data[0] & 8;
     struct err e = { 0 };
     struct server_state server_state = { .held_call_count = 0 };
     struct sim_world *world = sim_world_new(len, NULL);
@@ -122,19 +122,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(net_server_open(env, NULL, &config, &server, &e) == ERR_OK);
 
     struct peer *p = peer_new();
-    if (hello && store)
+    if (hello && as_store)
         frames_hello_of_store(&p->out, config.cluster_id, STORE, INCARNATION);
     else if (hello)
         frames_hello(&p->out);
-    size_t from = p->out.len;
+    size_t input_start = p->out.len;
     FUZZ_CHECK(buf_append(&p->out, bytes_from(data + 1, len - 1)) == ERR_OK);
     if (data[0] & 2)
-        frames_repair(p->out.data + from, p->out.len - from);
+        frames_repair(p->out.data + input_start, p->out.len - input_start);
     peer_connect(p, env, net_server_address(server));
     /* There are several rounds, because the server handles only inflight_max requests at a time. */
     for (int i = 0; i < 8; i++) {
         sim_world_run_for(world, 50 * MS);
-        if (!late || i >= 2)
+        if (!reply_late || i >= 2)
             reply_to_held_calls(&server_state);
     }
     if (hello)
@@ -147,8 +147,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
     struct net_stats stats;
     net_server_stats(server, &stats);
+    /* after the hello of a client, no push may reach the handler */
     FUZZ_CHECK(stats.pushes == server_state.pushes &&
-               (server_state.pushes == 0 || !hello || store));
+               (server_state.pushes == 0 || !hello || as_store));
     FUZZ_CHECK(stats.accepted == 1 && stats.connections == 0);
     FUZZ_CHECK(stats.inflight == 0 && stats.inflight_bytes == 0 && stats.replies <= stats.requests);
     net_server_close(server);

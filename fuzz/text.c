@@ -88,10 +88,10 @@ static void fuzz_json(struct bytes in)
     struct err e = { 0 };
     err_t rc = value_from_json(in, &v, &e);
     FUZZ_CHECK((rc == ERR_OK) == (v != NULL));
-    if (rc == ERR_OK && value_to_json(v, in.len % 2 == 0, &text) == ERR_OK) {
+    if (rc == ERR_OK && value_to_json(v, /* pretty */ in.len % 2 == 0, &text) == ERR_OK) {
         FUZZ_CHECK(utf8_is_valid(buf_bytes(&text)));
         FUZZ_CHECK(value_from_json(buf_bytes(&text), &again, &e) == ERR_OK);
-        FUZZ_CHECK(value_to_json(again, in.len % 2 == 0, &twice) == ERR_OK);
+        FUZZ_CHECK(value_to_json(again, /* pretty */ in.len % 2 == 0, &twice) == ERR_OK);
         FUZZ_CHECK(bytes_equal(buf_bytes(&text), buf_bytes(&twice)));
     }
     value_free(v), value_free(again);

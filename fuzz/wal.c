@@ -29,7 +29,7 @@ static void fuzz_formats(struct bytes in)
     struct wal_segment_header segment;
     struct wal_batch_header batch;
     (void)!wal_format_take_segment_header(in, &segment);
-    if (wal_format_take_batch_header(in, 0, in.len, &batch) == ERR_OK)
+    if (wal_format_take_batch_header(in, /* seed */ 0, /* room */ in.len, &batch) == ERR_OK)
         FUZZ_CHECK(batch.length >= WAL_BATCH_HEADER && batch.length <= in.len);
     while (in.len > 0) {
         struct wal_record record;
@@ -84,6 +84,7 @@ static unsigned write_batches(struct sim_disk *disk, const char *path, uint64_t 
         for (struct wal_record record; records.len > 0; header.records++)
             if (wal_format_take_record(&records, &record) != ERR_OK)
                 break;
+        /* the checksum covers the header, so the header is encoded before and after it is computed */
         wal_format_batch_header(&header, seed, whole);
         memcpy(whole + WAL_BATCH_HEADER, in.data, len);
         header.crc = wal_format_batch_crc(seed, bytes_from(whole, header.length));
@@ -117,21 +118,21 @@ static void open_log(struct sim_disk *disk)
     struct sim_world *world = sim_world_new(1, disk);
     struct env *env = sim_world_env(world);
     struct wal *wal = NULL;
-    unsigned first = 0, again = 0;
-    err_t rc = wal_open(env, &config, count_record, &first, &wal, &e);
+    unsigned records_before = 0, records_after = 0;
+    err_t rc = wal_open(env, &config, count_record, &records_before, &wal, &e);
     FUZZ_CHECK((rc == ERR_OK) == (wal != NULL) && (rc == ERR_OK || e.msg[0] != '\0'));
     if (rc == ERR_OK) {
         struct wal_batch batch = { 0 };
         uint64_t before = wal_last_batch(wal), number = 0;
         wal_batch_reset(&batch);
-        wal_batch_compact(&batch, 1, 0, 0);
+        wal_batch_compact(&batch, /* region */ 1, /* index */ 0, /* term */ 0); /* any one record */
         rc = wal_write(wal, &batch, &number, &e);
         FUZZ_CHECK(rc != ERR_OK || number == before + 1);
         wal_batch_free(&batch);
         wal_close(wal);
         if (rc == ERR_OK) {
-            FUZZ_CHECK(wal_open(env, &config, count_record, &again, &wal, &e) == ERR_OK);
-            FUZZ_CHECK(wal_last_batch(wal) == number && again == first + 1);
+            FUZZ_CHECK(wal_open(env, &config, count_record, &records_after, &wal, &e) == ERR_OK);
+            FUZZ_CHECK(wal_last_batch(wal) == number && records_after == records_before + 1);
             wal_close(wal);
         }
     }
@@ -148,7 +149,7 @@ static void fuzz_log(struct bytes in, bool valid_checksums)
     sim_world_close(world);
     const char *path = "/wal/0000000000000001.seg";
     if (valid_checksums)
-        write_batches(disk, path, WAL_BLOCK, 1, in);
+        write_batches(disk, path, WAL_BLOCK, /* number */ 1, in);
     else
         FUZZ_CHECK(sim_disk_overwrite(disk, path, WAL_BLOCK, in) == ERR_OK);
     open_log(disk);
@@ -190,28 +191,30 @@ struct visited_regions {
 };
 
 /* Checks the state of a region, and reads all its entries. */
-static err_t check_region(void *user, const struct storage_region_state *group, struct err *e)
+static err_t check_region(void *user, const struct storage_region_state *state, struct err *e)
 {
     struct visited_regions *visited_regions = user;
     struct buf bytes = { 0 };
     struct raft_ent ents[16];
     uint32_t n = 0;
-    FUZZ_CHECK(visited_regions->regions++ == 0 || group->region > visited_regions->region);
-    FUZZ_CHECK(group->base <= group->last);
-    FUZZ_CHECK(group->removed_peer != NULL || group->applied <= group->last);
-    FUZZ_CHECK(group->nruns == 0 ? group->base == group->last
-                                 : group->runs[group->nruns - 1].last == group->last);
-    raft_index before = group->base;
-    for (uint32_t i = 0; i < group->nruns; before = group->runs[i++].last)
-        FUZZ_CHECK(group->runs[i].last > before);
-    for (raft_index lo = group->base + 1; lo <= group->last; lo += n) {
+    /* regions come in the order of their ids */
+    FUZZ_CHECK(visited_regions->regions++ == 0 || state->region > visited_regions->region);
+    FUZZ_CHECK(state->base <= state->last);
+    FUZZ_CHECK(state->removed_peer != NULL || state->applied <= state->last);
+    FUZZ_CHECK(state->nruns == 0 ? state->base == state->last
+                                 : state->runs[state->nruns - 1].last == state->last);
+    raft_index before = state->base;
+    for (uint32_t i = 0; i < state->nruns; before = state->runs[i++].last)
+        FUZZ_CHECK(state->runs[i].last > before);
+    for (raft_index lo = state->base + 1; lo <= state->last; lo += n) {
         buf_clear(&bytes);
-        FUZZ_CHECK(storage_entries(visited_regions->store, group->region, lo, group->last + 1, 4096,
-                                   16, &bytes, ents, &n, e) == ERR_OK);
+        FUZZ_CHECK(storage_entries(visited_regions->store, state->region, lo, state->last + 1,
+                                   /* max_bytes */ 4096,
+                                   /* cap */ 16, &bytes, ents, &n, e) == ERR_OK);
         FUZZ_CHECK(n > 0 && ents[0].index == lo);
     }
-    visited_regions->region = group->region;
-    visited_regions->last = group->last;
+    visited_regions->region = state->region;
+    visited_regions->last = state->last;
     buf_free(&bytes);
     return ERR_OK;
 }

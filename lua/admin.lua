@@ -100,12 +100,12 @@ local function json_size(row)
   local keys = (row.start_key or '') .. (row.end_key or '')
   local controls = #keys
   if #keys < 200 then controls = select(2, keys:gsub('%c', '')) end
-  return 220 + #keys * 4 / 3 + controls * 5
+  return 220 + #keys * 4 / 3 + controls * 5 -- 220: the other fields
 end
 
 -- Returns convert(row) for each region or route after the start key `after`: at most `limit`, and at most what fits
 -- into a response. page_of(after, limit) gets the next ones from the node, in the order of their keys.
-local function gather(after, limit, page_of, convert)
+local function gather_pages(after, limit, page_of, convert)
   local rows, bytes = {}, 0
   while #rows < limit do
     local start_key, end_key
@@ -123,7 +123,7 @@ local function gather(after, limit, page_of, convert)
 end
 
 -- Converts NAMESPACE:KEY to an encoded key: the inverse of lib/readable_key.lua. Returns any other text unchanged.
-local function key_of(text)
+local function encoded_key(text)
   local number, key = (text or ''):match('^(%d+):(.*)$')
   number = tonumber(number)
   if not number then return text end
@@ -138,7 +138,7 @@ end
 -- Returns convert(region) for each region after the start key arguments.after, at most arguments.limit.
 ---@param convert fun(region: table): table
 function admin.regions(arguments, host, convert)
-  return gather(key_of(arguments.after), arguments.limit, function(after, limit)
+  return gather_pages(encoded_key(arguments.after), arguments.limit, function(after, limit)
     return host.call('region.list', { after = after, limit = limit })
   end, convert)
 end
@@ -294,7 +294,7 @@ verb {
   args = { { name = 'version', type = 'u64', doc = 'of the catalog; the newest if left out' }, limit_option(1000), after_key },
   run = function(arguments, host)
     local catalog -- the first page; the others must be of the same version
-    local routes = gather(key_of(arguments.after), arguments.limit, function(from, limit)
+    local routes = gather_pages(encoded_key(arguments.after), arguments.limit, function(from, limit)
       local page = host.call('catalog.show', { version = catalog and catalog.version or arguments.version, after = from, limit = limit })
       catalog = catalog or page
       return page.routes

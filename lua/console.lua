@@ -91,13 +91,13 @@ end
 local function verbs(host)
   local tree = {}
   local function add(name)
-    local at, path = tree, {}
+    local branch, path = tree, {}
     for word in name:gmatch('[^.]+') do path[#path + 1] = word end
     for i = 1, #path - 1 do
-      at[path[i]] = at[path[i]] or {}
-      at = at[path[i]]
+      branch[path[i]] = branch[path[i]] or {}
+      branch = branch[path[i]]
     end
-    at[path[#path]] = function(arguments) return admin.call(name, arguments, host) end
+    branch[path[#path]] = function(arguments) return admin.call(name, arguments, host) end
   end
   for _, verb in ipairs(admin.verbs) do
     add(verb.name)
@@ -160,7 +160,7 @@ local keywords = {
 }
 
 -- Adds to `words` the names in the table `scope` that begin with `prefix`. A '(' follows the name of a function.
-local function names_in(scope, prefix, words)
+local function complete_names(scope, prefix, words)
   for name, value in pairs(scope) do
     local fits = type(name) == 'string' and name:sub(1, #prefix) == prefix and name:match('^[%a_][%w_]*$')
     if fits then words[#words + 1] = name .. (type(value) == 'function' and '(' or '') end
@@ -168,7 +168,7 @@ local function names_in(scope, prefix, words)
 end
 
 -- If the line ends inside admin.<verb>{...}, adds to `words` the arguments of the verb that begin with `prefix`.
-local function arguments_of(line, prefix, words)
+local function complete_arguments(line, prefix, words)
   local name = line:match('admin%.([%w_.]+)%s*%(?%s*{[^{}]*$')
   for _, verb in ipairs(admin.verbs) do
     if verb.name == name then
@@ -181,7 +181,7 @@ end
 
 -- If the line ends inside help '...', adds to `words` the verbs that begin with the text after the quote. Returns the
 -- offset of this text in the line; nil: the line does not end so.
-local function topics_of(line, words)
+local function complete_help_topic(line, words)
   local prefix = line:match("help%s*%(?%s*['\"]([%w_.]*)$")
   if not prefix then return nil end
   for _, verb in ipairs(admin.verbs) do
@@ -197,7 +197,7 @@ end
 ---@return string[] words what it may become
 function console.complete(line, globals)
   local words = {}
-  local start = topics_of(line, words)
+  local start = complete_help_topic(line, words)
   if start then return start, words end
   -- for `x = kv.ge` the path is 'kv' and the prefix 'ge'; without a dot there is only a prefix
   local path, prefix = line:match('([%a_][%w_.]*)[.:]([%w_]*)$')
@@ -206,9 +206,9 @@ function console.complete(line, globals)
   for name in (path or ''):gmatch('[^.]+') do
     scope = type(scope) == 'table' and rawget(scope, name) or nil
   end
-  if type(scope) == 'table' then names_in(scope, prefix, words) end
+  if type(scope) == 'table' then complete_names(scope, prefix, words) end
   if not path then
-    arguments_of(line, prefix, words)
+    complete_arguments(line, prefix, words)
     for _, word in ipairs(keywords) do
       if prefix ~= '' and word:sub(1, #prefix) == prefix then words[#words + 1] = word end
     end

@@ -63,9 +63,10 @@ end
 local function next_move(region, other, stores)
   local best, why
   for _, peer in ipairs(region.peers) do
+    -- false if this replica stays, because the neighbour has one on the same store
     local others = not has_replica_on(other, peer.store) and placement.others(stores, region, peer.store)
-    for _, there in ipairs(others and other.peers or {}) do
-      local store = stores.by_id[there.store]
+    for _, target in ipairs(others and other.peers or {}) do
+      local store = stores.by_id[target.store]
       local crowd = placement.crowd(stores, store, others)
       if not has_replica_on(region, store.id) and (not best or crowd < best.crowd) then
         if store.closed or region.bytes > store.room or placement.is_busy(stores, store) then

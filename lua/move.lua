@@ -67,14 +67,15 @@ local function next_step(region, stores)
   -- to_lacks_vote: the new replica is not a voter yet; from_votes: the old replica is still a voter
   local to_lacks_vote, from_votes = region.to and not (to and not to.learner), from and not from.learner
   if to_lacks_vote then
-    local first, wait = step_before_voting(region, to, stores)
-    if first or wait then return first, wait end
+    local first_step, why_wait = step_before_voting(region, to, stores)
+    if first_step or why_wait then return first_step, why_wait end
   end
   if from_votes and from.leader then
-    local heir = placement.leader(stores, region, region.from)
+    local new_leader = placement.leader(stores, region, region.from)
     local why = ('store %s leads the region and gives its replica away'):format(tostring(region.from))
-    if heir then return step('transfer_leader', nil, heir.id, why) end
+    if new_leader then return step('transfer_leader', nil, new_leader.id, why) end
     if not to_lacks_vote then return nil, 'no other replica can lead it' end
+    -- a swap without `from` only makes the new replica a voter
     return step('swap', nil, region.to, 'it becomes a voter, so that another replica can lead')
   end
   if from_votes and not keeps_majority(region, from, to) then return nil, 'too few of the others are alive' end

@@ -67,10 +67,10 @@ end
 
 -- A caller: starts its next operation when the last one has ended.
 local function run_caller(space)
-  local one = ops[op]
+  local operation = ops[op]
   while not stopping and (op ~= 'fill' or filled < keys) do
     local began = clock.monotonic()
-    one(space)
+    operation(space)
     if measuring then
       local us = (clock.monotonic() - began) * 1e6
       local i = us > 1 and math.floor(math.log(us) / math.log(2) * 64) or 0
@@ -85,22 +85,23 @@ for i = 1, callers do
   fibers[i] = fiber.new(run_caller, connected[(i - 1) % connections + 1].space.kv)
   fibers[i]:set_joinable(true)
 end
-local used, began, elapsed
+local cpu_used, began, elapsed
 if op ~= 'fill' then
   fiber.sleep(warm)
-  used, began, measuring = cpu(), clock.monotonic(), true
+  cpu_used, began, measuring = cpu(), clock.monotonic(), true
   fiber.sleep(seconds)
-  measuring, elapsed, used = false, clock.monotonic() - began, cpu() - used
+  measuring, elapsed, cpu_used = false, clock.monotonic() - began, cpu() - cpu_used
   stopping = true
 end
 for i = 1, callers do
-  local fine, why = fibers[i]:join()
-  if not fine then
+  local ok, why = fibers[i]:join()
+  if not ok then
     io.stderr:write('tarantoolload: ', tostring(why), '\n')
     os.exit(1)
   end
 end
 if op ~= 'fill' then
-  print(('%.0f %.3f %.3f %.3f %.1f'):format(count / elapsed, percentile(50), percentile(99), percentile(99.9), used / count * 1e6))
+  print(('%.0f %.3f %.3f %.3f %.1f'):format(count / elapsed, percentile(50), percentile(99), percentile(99.9),
+    cpu_used / count * 1e6))
 end
 os.exit(0)

@@ -30,13 +30,13 @@ end
 
 -- Adds a note. Of notes that differ only in their numbers, text() shows the first, and how many more there are.
 function answer:note(region, why)
-  local kind = why:gsub('%d[%d.]*', '#')
-  local like = self.alike[kind]
-  if like then
-    like.more = like.more + 1
+  local pattern = why:gsub('%d[%d.]*', '#')
+  local similar = self.alike[pattern]
+  if similar then
+    similar.more = similar.more + 1
   elseif #self.notes < NOTES_MAX then
-    self.alike[kind] = { region = tostring(region.id), why = why, more = 0 }
-    self.notes[#self.notes + 1] = self.alike[kind]
+    self.alike[pattern] = { region = tostring(region.id), why = why, more = 0 }
+    self.notes[#self.notes + 1] = self.alike[pattern]
   end
 end
 
