@@ -187,6 +187,7 @@ static err_t table_from_delta(struct merge *m, struct catalog_table **ret, struc
     err_t rc = put == NULL || m->routes == NULL ? err_set(e, ERR_NOMEM, "no memory for a merge")
                                                 : collect_changed_ids(m, e);
     if (rc == ERR_OK) {
+        /* the merged routes must have the hash that the delta names */
         struct catalog_identity computed = m->delta->identity;
         merge_routes(m, put);
         computed.hash = m->hash;
@@ -222,7 +223,7 @@ static err_t apply_delta(struct catalog_engine *en, const struct catalog_delta *
                              old->ephemeral ? " with routes that were never saved" : "");
     if (old->identity.version == 0)
         m.hash = catalog_hash_empty();
-    map_init(&m.changed, delta->identity.version);
+    map_init(&m.changed, /* seed */ delta->identity.version);
     rc = table_from_delta(&m, &table, e);
     map_free(&m.changed);
     if (rc == ERR_OK)

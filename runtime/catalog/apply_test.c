@@ -8,7 +8,7 @@ static struct engine_fixture new_engine(void)
     return engine_fixture_new((struct catalog_engine_config){ .default_route = true });
 }
 
-/* Checks that the engine is still as engine_at_2() made it: version 2, and one route, from ["a", "b") to group 5. */
+/* Checks that the engine is still as engine_at_version_2() made it, with one route from ["a", "b") to group 5. */
 static void check_untouched(struct engine_fixture *g)
 {
     CHECK_EQ(catalog_engine_version(g->engine), 2);
@@ -16,7 +16,7 @@ static void check_untouched(struct engine_fixture *g)
     CHECK_EQ(engine_fixture_group(g, "z"), 0);
 }
 
-static struct engine_fixture engine_at_2(void)
+static struct engine_fixture engine_at_version_2(void)
 {
     struct engine_fixture g = new_engine();
     struct route r = catalog_fixture_route(1, "a", "b", 5);
@@ -29,7 +29,7 @@ static struct engine_fixture engine_at_2(void)
 /* Applies a snapshot with these routes, which must fail with `want` and change nothing. */
 static void check_refused(struct route *routes, size_t count, err_t want)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct err e = { 0 };
     CHECK_EQ(engine_fixture_apply(&g, 3, routes, count, &e), want);
     CHECK_CONTAINS(e.msg, catalog_error_text(want));
@@ -39,11 +39,12 @@ static void check_refused(struct route *routes, size_t count, err_t want)
 
 TEST(a_newer_snapshot_replaces_everything_in_any_order)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route routes[] = { catalog_fixture_route(9, "m", NULL, 3),
                               catalog_fixture_route(4, "", "c", 1),
                               catalog_fixture_route(7, "c", "k", 2) };
     struct err e = { 0 };
+    /* gives the old route a load */
     for (unsigned i = 0; i < 5; i++)
         catalog_engine_record_access(g.reader, BYTES("a"));
     CHECK_OK(engine_fixture_apply(&g, 7, routes, 3, &e), e);
@@ -73,7 +74,7 @@ TEST(the_engine_keeps_no_pointer_into_a_snapshot)
 
 TEST(a_snapshot_without_routes_clears_the_table)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct err e = { 0 };
     CHECK_OK(engine_fixture_apply(&g, 3, NULL, 0, &e), e);
     CHECK_EQ(engine_fixture_group(&g, "a"), 0);
@@ -83,7 +84,7 @@ TEST(a_snapshot_without_routes_clears_the_table)
 
 TEST(an_older_snapshot_is_refused_before_its_routes_are_checked)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route bad = catalog_fixture_route(0, "z", "a", 0);
     struct err e = { 0 };
     CHECK_EQ(engine_fixture_apply(&g, 1, &bad, 1, &e), ERR_ENGINE_SNAPSHOT_VERSION_STALE);
@@ -96,9 +97,10 @@ TEST(an_older_snapshot_is_refused_before_its_routes_are_checked)
 
 TEST(the_same_version_changes_nothing)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route r = catalog_fixture_route(1, "a", "b", 5);
     struct err e = { 0 };
+    /* the load shows if the table is replaced: a new one would have load 0 */
     catalog_engine_record_access(g.reader, BYTES("a"));
     CHECK_OK(engine_fixture_apply(&g, 2, &r, 1, &e), e);
     struct route have;
@@ -121,20 +123,22 @@ TEST(a_snapshot_of_version_0_does_not_replace_the_default_route)
 
 TEST(the_version_is_checked_again_under_the_lock)
 {
-    struct engine_fixture g = engine_at_2();
-    struct route three = catalog_fixture_route(1, "a", "b", 3),
-                 four = catalog_fixture_route(1, "a", "b", 4);
-    struct catalog_snapshot s = engine_fixture_snapshot(3, &three, 1);
+    struct engine_fixture g = engine_at_version_2();
+    struct route to_group_3 = catalog_fixture_route(1, "a", "b", 3),
+                 to_group_4 = catalog_fixture_route(1, "a", "b", 4);
+    struct catalog_snapshot s = engine_fixture_snapshot(3, &to_group_3, 1);
     struct catalog_table *prepared;
     struct err e = { 0 };
     CHECK_OK(catalog_engine_prepare(g.engine, &s, &prepared, &e), e);
     /* another thread applies version 4 in between */
-    CHECK_OK(engine_fixture_apply(&g, 4, &four, 1, &e), e);
+    CHECK_OK(engine_fixture_apply(&g, 4, &to_group_4, 1, &e), e);
     CHECK_EQ(catalog_engine_commit(g.engine, prepared, &e), ERR_ENGINE_SNAPSHOT_VERSION_STALE);
     CHECK_EQ(engine_fixture_group(&g, "a"), 4);
-    struct catalog_snapshot same = engine_fixture_snapshot(5, &four, 1);
-    CHECK_OK(catalog_engine_prepare(g.engine, &same, &prepared, &e), e);
-    CHECK_OK(engine_fixture_apply(&g, 5, &four, 1, &e), e);
+
+    /* again, but now the other thread applies the same version */
+    struct catalog_snapshot version_5 = engine_fixture_snapshot(5, &to_group_4, 1);
+    CHECK_OK(catalog_engine_prepare(g.engine, &version_5, &prepared, &e), e);
+    CHECK_OK(engine_fixture_apply(&g, 5, &to_group_4, 1, &e), e);
     /* the version is the current one already: nothing changes */
     CHECK_OK(catalog_engine_commit(g.engine, prepared, &e), e);
     CHECK_EQ(catalog_engine_version(g.engine), 5);
@@ -190,7 +194,7 @@ TEST(a_snapshot_with_equal_starts_or_an_early_unbounded_route_is_refused)
 /* ---- Integrity alarms ---- */
 
 /* the incarnations of two catalogs */
-static const struct catalog_id here = { { 1 } }, there = { { 2 } };
+static const struct catalog_id this_catalog = { { 1 } }, other_catalog = { { 2 } };
 
 static struct catalog_identity identity_of(uint64_t version, const struct catalog_id *id,
                                            const struct route *routes, size_t count)
@@ -202,7 +206,7 @@ static struct catalog_identity identity_of(uint64_t version, const struct catalo
 
 TEST(d58_one_version_with_two_contents_raises_an_alarm)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route other = catalog_fixture_route(1, "a", "b", 6);
     struct err e = { 0 };
     CHECK_EQ(engine_fixture_apply(&g, 2, &other, 1, &e), ERR_CATALOG_INTEGRITY);
@@ -222,9 +226,9 @@ TEST(d58_another_incarnation_raises_an_alarm_at_any_version)
         struct route r = catalog_fixture_route(1, "a", "b", 5);
         struct catalog_snapshot s = engine_fixture_snapshot(2, &r, 1);
         struct err e = { 0 };
-        s.identity = identity_of(2, &here, &r, 1);
+        s.identity = identity_of(2, &this_catalog, &r, 1);
         CHECK_OK(catalog_engine_apply(g.engine, &s, &e), e);
-        s.identity = identity_of(version, &there, &r, 1);
+        s.identity = identity_of(version, &other_catalog, &r, 1);
         CHECK_EQ(catalog_engine_apply(g.engine, &s, &e), ERR_CATALOG_INTEGRITY);
         CHECK_CONTAINS(e.msg, "two catalogs");
         check_untouched(&g);
@@ -236,22 +240,22 @@ TEST(d58_another_incarnation_raises_an_alarm_at_any_version)
 
 TEST(d59_deltas_are_contiguous)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route r[] = { catalog_fixture_route(1, "a", "b", 5),
                          catalog_fixture_route(2, "x", "z", 6) };
     struct catalog_delta d = { .put = &r[1], .put_count = 1 };
     struct err e = { 0 };
-    d.identity = identity_of(4, &here, r, 2); /* version 3 is missing */
+    d.identity = identity_of(4, &this_catalog, r, 2); /* version 3 is missing */
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_VERSION_MISMATCH);
     CHECK_CONTAINS(e.msg, "a delta to version 4 met version 2");
     check_untouched(&g);
-    d.identity = identity_of(3, &here, r, 2);
+    d.identity = identity_of(3, &this_catalog, r, 2);
     CHECK_OK(catalog_engine_apply_delta(g.engine, &d, &e), e);
     CHECK_EQ(catalog_engine_version(g.engine), 3);
     CHECK_EQ(engine_fixture_group(&g, "y"), 6);
     /* the same delta again: nothing changes */
     CHECK_OK(catalog_engine_apply_delta(g.engine, &d, &e), e);
-    d.identity = identity_of(2, &here, r, 1);
+    d.identity = identity_of(2, &this_catalog, r, 1);
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_ENGINE_SNAPSHOT_VERSION_STALE);
     CHECK_EQ(catalog_engine_version(g.engine), 3);
     engine_fixture_free(&g);
@@ -259,25 +263,26 @@ TEST(d59_deltas_are_contiguous)
 
 TEST(d58_a_delta_whose_result_has_another_hash_raises_an_alarm)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route r[] = { catalog_fixture_route(1, "a", "b", 5),
                          catalog_fixture_route(2, "x", "z", 6) };
+    /* This delta adds route 2, but has the hash of route 1 alone. */
     struct catalog_delta d = { .put = &r[1],
                                .put_count = 1,
-                               .identity = identity_of(3, &here, r, 1) };
+                               .identity = identity_of(3, &this_catalog, r, 1) };
     struct err e = { 0 };
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_INTEGRITY);
     check_untouched(&g);
     /* This delta has the hash of a catalog without routes, but it does not remove route 1 from the table. */
-    uint64_t missing = 77;
-    d = (struct catalog_delta){ .removed = &missing, .removed_count = 1 };
-    d.identity = identity_of(3, &here, NULL, 0);
+    uint64_t unknown_id = 77;
+    d = (struct catalog_delta){ .removed = &unknown_id, .removed_count = 1 };
+    d.identity = identity_of(3, &this_catalog, NULL, 0);
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_INTEGRITY);
-    uint64_t both = 2; /* a route that the delta removes and puts */
+    uint64_t removed_and_put = 2; /* a delta must not do both to one route */
     d = (struct catalog_delta){
-        .removed = &both, .removed_count = 1, .put = &r[1], .put_count = 1
+        .removed = &removed_and_put, .removed_count = 1, .put = &r[1], .put_count = 1
     };
-    d.identity = identity_of(3, &here, r, 2);
+    d.identity = identity_of(3, &this_catalog, r, 2);
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_INTEGRITY);
     check_untouched(&g);
     engine_fixture_free(&g);
@@ -285,12 +290,12 @@ TEST(d58_a_delta_whose_result_has_another_hash_raises_an_alarm)
 
 TEST(d57_a_delta_is_checked_like_a_snapshot)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route all[] = { catalog_fixture_route(1, "a", "b", 5),
                            catalog_fixture_route(2, "aa", "z", 6) };
     struct catalog_delta d = { .put = &all[1],
                                .put_count = 1,
-                               .identity = identity_of(3, &here, all, 2) };
+                               .identity = identity_of(3, &this_catalog, all, 2) };
     struct err e = { 0 };
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_ENGINE_SNAPSHOT_ROUTE_OVERLAP);
     struct route twice[] = { catalog_fixture_route(2, "x", "y", 6),
@@ -312,22 +317,23 @@ TEST(d56_after_a_split_that_no_catalog_knows_a_delta_asks_for_a_snapshot)
                          catalog_fixture_route(2, "x", "z", 6) };
     struct catalog_delta d = { .put = &r[1],
                                .put_count = 1,
-                               .identity = identity_of(3, &here, r, 2) };
+                               .identity = identity_of(3, &this_catalog, r, 2) };
     struct err e = { 0 };
     CHECK_OK(engine_fixture_apply(&g, 2, r, 1, &e), e);
+    /* the access reaches the threshold, and route 1 is split */
     catalog_engine_record_access(g.reader, BYTES("a"));
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_VERSION_MISMATCH);
     CHECK_OK(engine_fixture_apply(&g, 3, r, 2, &e), e);
     engine_fixture_free(&g);
 }
 
-TEST(a_first_delta_ends_the_default_route)
+TEST(a_first_delta_removes_the_default_route)
 {
     struct engine_fixture g = new_engine();
     struct route r = catalog_fixture_route(1, "a", "b", 5);
     struct catalog_delta d = { .put = &r,
                                .put_count = 1,
-                               .identity = identity_of(1, &here, &r, 1) };
+                               .identity = identity_of(1, &this_catalog, &r, 1) };
     struct err e = { 0 };
     CHECK_OK(catalog_engine_apply_delta(g.engine, &d, &e), e);
     CHECK_EQ(engine_fixture_group(&g, "z"), 0);
@@ -356,7 +362,7 @@ static void check_same_engines(struct engine_fixture *a, struct engine_fixture *
 /* Random saves. One engine follows them by snapshots, the other one by deltas. Both must have the same routes. */
 TEST(d59_deltas_and_snapshots_give_the_same_table)
 {
-    struct catalog_fixture *r = catalog_fixture_new();
+    struct catalog_fixture *fixture = catalog_fixture_new();
     struct engine_fixture by_snapshot = new_engine(), by_delta = new_engine();
     struct prng p;
     prng_seed(&p, 59);
@@ -375,9 +381,9 @@ TEST(d59_deltas_and_snapshots_give_the_same_table)
         struct catalog_plan plan;
         struct catalog_snapshot s;
         struct err e = { 0 };
-        CHECK_OK(catalog_plan(&r->catalog, version, routes, count, &plan, &e), e);
-        CHECK_OK(r->front.apply(r, &plan.batch, &e), e);
-        CHECK_OK(catalog_snapshot(&r->catalog, &s, &e), e);
+        CHECK_OK(catalog_plan(&fixture->catalog, version, routes, count, &plan, &e), e);
+        CHECK_OK(fixture->front.apply(fixture, &plan.batch, &e), e);
+        CHECK_OK(catalog_snapshot(&fixture->catalog, &s, &e), e);
         CHECK_OK(catalog_engine_apply(by_snapshot.engine, &s, &e), e);
         CHECK_OK(catalog_engine_apply_delta(by_delta.engine, &plan.delta, &e), e);
         check_same_engines(&by_delta, &by_snapshot);
@@ -386,17 +392,17 @@ TEST(d59_deltas_and_snapshots_give_the_same_table)
     }
     engine_fixture_free(&by_snapshot);
     engine_fixture_free(&by_delta);
-    catalog_fixture_free(r);
+    catalog_fixture_free(fixture);
 }
 
 TEST(a_delta_keeps_the_loads_of_unchanged_routes)
 {
-    struct engine_fixture g = engine_at_2();
+    struct engine_fixture g = engine_at_version_2();
     struct route r[] = { catalog_fixture_route(1, "a", "b", 5),
                          catalog_fixture_route(2, "x", "z", 6) };
     struct catalog_delta d = { .put = &r[1],
                                .put_count = 1,
-                               .identity = identity_of(3, &here, r, 2) };
+                               .identity = identity_of(3, &this_catalog, r, 2) };
     struct route have;
     struct err e = { 0 };
     catalog_engine_record_access(g.reader, BYTES("a"));

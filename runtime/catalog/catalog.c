@@ -66,7 +66,7 @@ static err_t identity_at(const struct catalog *c, uint64_t ts, uint64_t version,
     if (rc == ERR_OK)
         rc = record_identity_decode(buf_bytes(&row), &identity, e);
     else if (rc == ERR_NOT_FOUND && version == 0)
-        rc = ERR_OK;
+        rc = ERR_OK; /* a catalog that was never saved has no identity row */
     if ((rc == ERR_OK && identity.version != version) || rc == ERR_NOT_FOUND)
         rc = catalog_error(e, ERR_CATALOG_INTEGRITY,
                            "it has version %" PRIu64 " and the identity of version %" PRIu64,
@@ -225,7 +225,7 @@ err_t catalog_next_route_id_at(const struct catalog *c, uint64_t ts, uint64_t *r
     err_t rc = catalog_check(c, e);
     if (rc == ERR_OK)
         rc = catalog_counter_at(c, ts, &next, e);
-    if (rc == ERR_OK && next == 0) {
+    if (rc == ERR_OK && next == 0) { /* no counter is stored */
         rc = catalog_routes_at(c, ts, &list, e);
         if (rc == ERR_OK)
             rc = route_next_id(list.items, list.count, &next, e);
@@ -258,27 +258,28 @@ err_t catalog_ts_of(const struct catalog *c, uint64_t version, uint64_t *ret, st
     err_t rc = catalog_check(c, e);
     if (rc != ERR_OK)
         return rc;
-    uint64_t low = 0, high = newest_ts(c), found = 0;
+    uint64_t low = 0, high = newest_ts(c), found_version = 0;
     bool trimmed;
-    rc = catalog_version_at(c, high, &found, e);
-    if (rc == ERR_OK && found < version)
+    rc = catalog_version_at(c, high, &found_version, e);
+    if (rc == ERR_OK && found_version < version)
         return err_set(e, ERR_NOT_FOUND,
-                       "the catalog is at version %" PRIu64 ", not yet at %" PRIu64, found,
+                       "the catalog is at version %" PRIu64 ", not yet at %" PRIu64, found_version,
                        version);
     while (rc == ERR_OK && low < high) {
-        uint64_t middle = low + (high - low) / 2, there;
-        rc = version_or_trimmed(c, middle, &there, &trimmed, e);
-        if (trimmed || (rc == ERR_OK && there < version))
+        uint64_t middle = low + (high - low) / 2, middle_version;
+        rc = version_or_trimmed(c, middle, &middle_version, &trimmed, e);
+        if (trimmed || (rc == ERR_OK && middle_version < version))
             low = middle + 1;
         else
             high = middle;
     }
+    /* `low` is the first timestamp that is not trimmed and has `version` or a newer one */
     if (rc == ERR_OK)
-        rc = catalog_version_at(c, low, &found, e);
-    if (rc == ERR_OK && found != version)
+        rc = catalog_version_at(c, low, &found_version, e);
+    if (rc == ERR_OK && found_version != version)
         return catalog_error(e, ERR_CATALOG_HISTORY_TRIMMED,
                              "version %" PRIu64 "; the oldest one known is %" PRIu64, version,
-                             found);
+                             found_version);
     if (rc == ERR_OK)
         *ret = low;
     return rc;

@@ -72,7 +72,7 @@ static err_t catalog_fixture_scan_at(void *self, const struct mvcc_range *range,
                                      void *user, struct err *e)
 {
     struct catalog_fixture *r = self;
-    struct catalog_fixture_each with = { .fixture = r, .each = each, .user = user };
+    struct catalog_fixture_each callback = { .fixture = r, .each = each, .user = user };
     r->scans++;
     r->last_limit = range->limit;
     catalog_fixture_hook(&r->before_scan, r->user);
@@ -80,7 +80,7 @@ static err_t catalog_fixture_scan_at(void *self, const struct mvcc_range *range,
         r->fail_scans--;
         return err_set(e, ERR_IO, "the store is unavailable");
     }
-    return r->inner.scan_at(r->inner.self, range, catalog_fixture_row, &with, e);
+    return r->inner.scan_at(r->inner.self, range, catalog_fixture_row, &callback, e);
 }
 
 static err_t catalog_fixture_apply(void *self, const struct mvcc_batch *batch, struct err *e)

@@ -1,6 +1,7 @@
 /* Reading a catalog: versions, snapshots, damaged rows, and its state at a time in the past. */
 #include "catalog_fixture.h"
 
+/* Saves `routes` as version `expected` + 1, which must succeed. */
 static void save(struct catalog_fixture *r, uint64_t expected, const struct route *routes,
                  size_t count)
 {
@@ -25,6 +26,7 @@ static void write_under_own_key(struct catalog_fixture *r, const struct route *r
     write_route(r, bytes_from(key, sizeof key), route);
 }
 
+/* Checks that catalog_snapshot() fails with `want`, and leaves its result unchanged. */
 static void check_snapshot_fails(struct catalog_fixture *r, err_t want)
 {
     struct catalog_snapshot s = { .read_ts = 77 };
@@ -116,7 +118,7 @@ TEST(a_snapshot_is_sorted_and_consistent)
 }
 
 /* Hook: saves version 2 after a snapshot has read the version, and before it reads the routes. */
-static void save_second(void *user)
+static void save_version_2(void *user)
 {
     struct catalog_fixture *r = user;
     struct catalog c = { .store = &r->inner };
@@ -129,12 +131,12 @@ TEST(a_save_during_a_snapshot_does_not_change_it)
     struct catalog_fixture *r = catalog_fixture_new();
     struct route route = catalog_fixture_route(1, "a", "b", 1);
     save(r, 0, &route, 1);
-    r->before_scan = save_second;
+    r->before_scan = save_version_2;
     r->user = r;
     struct catalog_snapshot s;
     struct err e = { 0 };
     CHECK_OK(catalog_snapshot(&r->catalog, &s, &e), e);
-    CHECK(r->before_scan == NULL);
+    CHECK(r->before_scan == NULL); /* the hook has run */
     CHECK_EQ(s.identity.version, 1);
     CHECK_EQ(s.routes.count, 1);
     CHECK_EQ(s.routes.items[0].id, 1);
@@ -245,6 +247,7 @@ TEST(next_route_id_is_the_counter_or_else_above_all_stored_ids)
     write_under_own_key(r, &route); /* a catalog with a route, but without the counter of ids */
     CHECK_EQ(catalog_next_route_id(&r->catalog, &next, NULL), ERR_OK);
     CHECK_EQ(next, 42);
+    /* with a counter, the routes are not read */
     uint8_t record[RECORD_NUMBER_SIZE];
     record_next_route_id_encode(77, record);
     struct bytes value = bytes_from(record, sizeof record);
@@ -283,18 +286,18 @@ TEST(next_route_id_reports_that_no_ids_are_left)
 TEST(next_route_id_can_be_read_for_a_past_time)
 {
     struct catalog_fixture *r = catalog_fixture_new();
-    uint64_t next = 0, first, second;
+    uint64_t next = 0, first_save_ts, second_save_ts;
     struct route a = catalog_fixture_route(5, "a", "b", 1),
                  b = catalog_fixture_route(9, "a", "b", 1);
     save(r, 0, &a, 1);
-    first = catalog_fixture_now(r);
+    first_save_ts = catalog_fixture_now(r);
     save(r, 1, &b, 1);
-    second = catalog_fixture_now(r);
+    second_save_ts = catalog_fixture_now(r);
     CHECK_EQ(catalog_next_route_id_at(&r->catalog, 0, &next, NULL), ERR_OK);
     CHECK_EQ(next, 1);
-    CHECK_EQ(catalog_next_route_id_at(&r->catalog, first, &next, NULL), ERR_OK);
+    CHECK_EQ(catalog_next_route_id_at(&r->catalog, first_save_ts, &next, NULL), ERR_OK);
     CHECK_EQ(next, 6);
-    CHECK_EQ(catalog_next_route_id_at(&r->catalog, second, &next, NULL), ERR_OK);
+    CHECK_EQ(catalog_next_route_id_at(&r->catalog, second_save_ts, &next, NULL), ERR_OK);
     CHECK_EQ(next, 10);
     catalog_fixture_free(r);
 }
@@ -324,6 +327,7 @@ TEST(catalog_versions_of_the_past_are_found_until_they_are_trimmed)
         catalog_snapshot_free(&s);
     }
     CHECK_EQ(catalog_ts_of(&r->catalog, VERSIONS + 1, &found, &e), ERR_NOT_FOUND);
+    /* deletes the history before the unrelated write that follows version 7 */
     mvcc_mem_trim(r->mem, ts[7] + 1);
     CHECK_EQ(catalog_ts_of(&r->catalog, 6, &found, &e), ERR_CATALOG_HISTORY_TRIMMED);
     CHECK_CONTAINS(e.msg, "the oldest one known is 7");
@@ -367,7 +371,7 @@ TEST(d58_stored_routes_that_do_not_match_their_hash_raise_an_alarm)
     struct route changed = catalog_fixture_route(2, "b", "c", 3);
     write_under_own_key(r, &changed);
     check_snapshot_fails(r, ERR_CATALOG_INTEGRITY);
-    write_under_own_key(r, &routes[1]);
+    write_under_own_key(r, &routes[1]); /* repairs the row */
     struct catalog_snapshot s;
     struct err e = { 0 };
     CHECK_OK(catalog_snapshot(&r->catalog, &s, &e), e);

@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "pieces.h"
 
+/* HEAD_SIZE: the format, the identity, and the number of removed ids */
 enum { FORMAT = 1, HEAD_SIZE = 1 + PIECES_IDENTITY_SIZE + 4 };
 
 /* Appends everything before the routes: the identity, the removed ids, and the number of routes. */
@@ -35,7 +36,7 @@ err_t catalog_delta_encode(const struct catalog_delta *d, struct buf *out, struc
     return rc;
 }
 
-/* Decodes the ids of the removed routes. */
+/* Decodes the ids of the removed routes, which must ascend. */
 static err_t take_removed(struct bytes *in, struct arena *arena, struct catalog_delta *d)
 {
     uint32_t count;
@@ -55,7 +56,8 @@ static err_t take_removed(struct bytes *in, struct arena *arena, struct catalog_
 }
 
 /* Decodes the new and changed routes, which are the last part of a delta. */
-static err_t take_put(struct bytes *in, struct arena *arena, struct catalog_delta *d, struct err *e)
+static err_t take_put_routes(struct bytes *in, struct arena *arena, struct catalog_delta *d,
+                             struct err *e)
 {
     uint32_t count;
     if (!take_u32(in, &count) || count > in->len / PIECES_ROUTE_MIN)
@@ -86,7 +88,7 @@ err_t catalog_delta_decode(struct bytes in, struct arena *arena, struct catalog_
     err_t rc = take_removed(&in, arena, &d);
     if (rc != ERR_OK)
         return err_set(e, rc, "a delta's removed routes are damaged");
-    rc = take_put(&in, arena, &d, e);
+    rc = take_put_routes(&in, arena, &d, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "a delta is damaged");
     *ret = d;

@@ -80,17 +80,19 @@ TEST(delta_of_the_smallest_route)
 
 TEST(delta_refuses_content_that_no_save_makes)
 {
-    const uint64_t unsorted[] = { 5, 5 };
+    const uint64_t same_id_twice[] = { 5, 5 };
     struct route backwards[] = { catalog_fixture_route(9, "m", NULL, 2),
                                  catalog_fixture_route(7, "a", "m", 3) };
-    struct route bad = catalog_fixture_route(7, "m", "a", 3);
-    struct catalog_delta none = { .identity.version = 0 };
-    check_refused(&none, ERR_OK, ERR_CORRUPTION);
-    struct catalog_delta d = { .identity.version = 1, .removed = unsorted, .removed_count = 2 };
+    struct route end_before_start = catalog_fixture_route(7, "m", "a", 3);
+    struct catalog_delta to_version_0 = { .identity.version = 0 };
+    check_refused(&to_version_0, ERR_OK, ERR_CORRUPTION);
+    struct catalog_delta d = { .identity.version = 1,
+                               .removed = same_id_twice,
+                               .removed_count = 2 };
     check_refused(&d, ERR_OK, ERR_CORRUPTION);
     d = (struct catalog_delta){ .identity.version = 1, .put = backwards, .put_count = 2 };
     check_refused(&d, ERR_OK, ERR_CORRUPTION);
-    d = (struct catalog_delta){ .identity.version = 1, .put = &bad, .put_count = 1 };
+    d = (struct catalog_delta){ .identity.version = 1, .put = &end_before_start, .put_count = 1 };
     check_refused(&d, ERR_CATALOG_INVALID_ROUTE_RANGE, ERR_OK);
 }
 

@@ -246,11 +246,11 @@ void catalog_engine_memory(struct catalog_engine *en, struct catalog_engine_memo
 
 /* ---- Routes that do not come from a catalog ---- */
 
-/* Returns an array of the table's routes with their loads, followed by `more` unused elements. The keys still belong to
- * the table. NULL: there is no memory. The caller holds the lock, and frees the array. */
-static struct route *copy_current_routes(const struct catalog_table *t, size_t more)
+/* Returns an array of the table's routes with their loads, followed by `spare` unused elements. The keys still belong
+ * to the table. NULL: there is no memory. The caller holds the lock, and frees the array. */
+static struct route *copy_current_routes(const struct catalog_table *t, size_t spare)
 {
-    struct route *routes = malloc((t->count + more) * sizeof *routes);
+    struct route *routes = malloc((t->count + spare) * sizeof *routes);
     for (size_t i = 0; routes != NULL && i < t->count; i++)
         routes[i] = with_load(t, &t->routes[i]);
     return routes;
@@ -297,7 +297,7 @@ err_t catalog_engine_update_route(struct catalog_engine *en, struct bytes start,
                              "it ends where it starts, or before");
     env_lock_enter(en->lock);
     size_t count = catalog_engine_current(en)->count, place;
-    struct route *routes = copy_current_routes(catalog_engine_current(en), 1);
+    struct route *routes = copy_current_routes(catalog_engine_current(en), /* spare */ 1);
     bool replaces, done = false;
     if (routes != NULL) {
         place = place_for(en, routes, count, &r, &replaces);
@@ -320,10 +320,11 @@ static void split_hot_route(struct catalog_engine *en, const struct catalog_tabl
 {
     struct buf split_key = { 0 };
     struct route *routes = NULL;
+    /* the split key is the smallest key after the start key: the start key and a zero byte */
     if (!r->end_unbounded && buf_append(&split_key, r->start) == ERR_OK &&
         buf_append(&split_key, bytes_from("", 1)) == ERR_OK &&
         bytes_compare(buf_bytes(&split_key), r->end) < 0)
-        routes = copy_current_routes(t, 1);
+        routes = copy_current_routes(t, /* spare */ 1);
     size_t place = (size_t)(r - t->routes);
     if (routes != NULL) {
         memmove(routes + place + 1, routes + place, (t->count - place) * sizeof *routes);

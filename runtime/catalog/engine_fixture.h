@@ -50,6 +50,7 @@ static struct catalog_snapshot engine_fixture_snapshot(uint64_t version, struct 
                                       .routes = { .items = routes, .count = count } };
 }
 
+/* Applies a snapshot of `version` that has these routes. */
 static err_t engine_fixture_apply(struct engine_fixture *g, uint64_t version, struct route *routes,
                                   size_t count, struct err *e)
 {

@@ -149,17 +149,18 @@ TEST(the_search_agrees_with_a_linear_search)
         struct catalog_table *t = catalog_reader_enter(g.reader);
         for (unsigned i = 0; i < 200; i++) {
             struct bytes key = i < count ? routes[i].start : random_key(&p, raw);
-            uint64_t want = 0;
+            uint64_t want_id = 0;
             for (size_t k = 0; k < count; k++)
-                want = route_contains(&routes[k], key) ? routes[k].id : want;
+                want_id = route_contains(&routes[k], key) ? routes[k].id : want_id;
             const struct route *found = catalog_table_find(t, key);
-            CHECK_EQ(found == NULL ? 0 : found->id, want);
+            CHECK_EQ(found == NULL ? 0 : found->id, want_id);
             size_t place = catalog_table_seek(t, key);
+            /* `place` is the first route that ends after the key */
             CHECK(place == count || routes[place].end_unbounded ||
                   bytes_compare(routes[place].end, key) > 0);
             CHECK(place == 0 || bytes_compare(routes[place - 1].end, key) <= 0);
-            hits += want > 0;
-            misses += want == 0;
+            hits += want_id > 0;
+            misses += want_id == 0;
         }
         catalog_reader_leave(g.reader);
         engine_fixture_free(&g);
@@ -203,15 +204,16 @@ TEST(returned_routes_are_deep_copies_with_loads)
     struct engine_fixture g = engine_fixture_new((struct catalog_engine_config){ 0 });
     engine_fixture_update(&g, "b", "d", 1);
     access_repeatedly(&g, "c", 7);
-    struct route_list list, stats = routes_with_loads(&g);
-    CHECK_EQ(catalog_engine_get_intersecting(g.reader, BYTES(""), NULL, &list, NULL), ERR_OK);
-    check_route(&list.items[0], "b", "d", 1, 7);
-    check_route(&stats.items[0], "b", "d", 1, 7);
-    ((uint8_t *)(uintptr_t)list.items[0].start.data)[0] = 'x';
-    ((uint8_t *)(uintptr_t)stats.items[0].start.data)[0] = 'x';
+    struct route_list intersecting, all = routes_with_loads(&g);
+    CHECK_EQ(catalog_engine_get_intersecting(g.reader, BYTES(""), NULL, &intersecting, NULL),
+             ERR_OK);
+    check_route(&intersecting.items[0], "b", "d", 1, 7);
+    check_route(&all.items[0], "b", "d", 1, 7);
+    ((uint8_t *)(uintptr_t)intersecting.items[0].start.data)[0] = 'x';
+    ((uint8_t *)(uintptr_t)all.items[0].start.data)[0] = 'x';
     CHECK_EQ(engine_fixture_group(&g, "b"), 1);
-    route_list_free(&list);
-    route_list_free(&stats);
+    route_list_free(&intersecting);
+    route_list_free(&all);
     engine_fixture_free(&g);
 }
 
@@ -292,12 +294,14 @@ TEST(a_route_is_split_when_the_counter_reaches_the_threshold)
                               catalog_fixture_route(8, "c", "m", 6) };
     routes[0].state = ROUTE_MIGRATING_SOURCE;
     CHECK_OK(engine_fixture_apply(&g, 4, routes, 2, &e), e);
+    /* below the threshold nothing is split */
     access_repeatedly(&g, "d", 1);
     access_repeatedly(&g, "b", 2);
     struct route_list list = routes_with_loads(&g);
     CHECK_EQ(list.count, 2);
     check_route(&list.items[0], "a", "c", 5, 2);
     route_list_free(&list);
+    /* the third access to route 7 splits it */
     access_repeatedly(&g, "b", 1);
     list = routes_with_loads(&g);
     CHECK_EQ(list.count, 3);
@@ -331,6 +335,7 @@ TEST(a_hot_route_of_one_key_is_not_split_and_its_counter_restarts)
     CHECK_EQ(catalog_engine_update_route(g.engine, BYTES("a"), &end, 1, NULL), ERR_OK);
     engine_fixture_update(&g, "b", NULL, 2);
     access_repeatedly(&g, "a", 3);
+    /* a route without an end key is not split either: only the fourth access is left in its counter */
     access_repeatedly(&g, "z", 4);
     struct route_list list = routes_with_loads(&g);
     CHECK_EQ(list.count, 2);
@@ -396,7 +401,7 @@ TEST(d56_a_node_proposes_a_split_and_its_table_keeps_the_fence)
     CHECK_EQ(list.items[0].state, ROUTE_WRITE_FENCED);
     CHECK_EQ(list.items[0].load, 0);
     route_list_free(&list);
-    access_repeatedly(&g, "b", 6);
+    access_repeatedly(&g, "b", 6); /* reaches the threshold two more times */
     CHECK_EQ(seen.calls, 3);
     engine_fixture_free(&g);
 }

@@ -7,7 +7,7 @@
 #include "catalog/engine.h"
 #include "uv/world.h"
 
-enum { THREADS = 4, ROUTES = 64, VERSIONS = 300, LOOKUPS = 4000, DRAWS = 200000 };
+enum { THREADS = 4, ROUTES = 64, VERSIONS = 300, LOOKUPS = 4000, TIMESTAMPS_PER_THREAD = 200000 };
 
 struct thread_test {
     struct world *world;
@@ -37,6 +37,7 @@ static void thread_test_close(struct thread_test *s)
     world_close(s->world);
 }
 
+/* Runs each of the `count` functions on a thread of its own, and waits for all of them. */
 static void run_threads(void *(*const *work)(void *), unsigned count, struct thread_test *s)
 {
     pthread_t threads[16];
@@ -161,13 +162,13 @@ static void *access_often(void *user)
     return NULL;
 }
 
-static void *(*const accesses[THREADS])(void *) = { access_often, access_often, access_often,
-                                                    access_often };
+static void *(*const accessing_threads[THREADS])(void *) = { access_often, access_often,
+                                                             access_often, access_often };
 
 static void add_route(struct thread_test *s, const char *start, const char *end)
 {
-    struct bytes last = BYTES(end);
-    CHECK_EQ(catalog_engine_update_route(s->engine, BYTES(start), &last, 1, NULL), ERR_OK);
+    struct bytes end_key = BYTES(end);
+    CHECK_EQ(catalog_engine_update_route(s->engine, BYTES(start), &end_key, 1, NULL), ERR_OK);
 }
 
 TEST(no_access_is_lost)
@@ -176,7 +177,7 @@ TEST(no_access_is_lost)
     struct route_list list;
     thread_test_open(&s, (struct catalog_engine_config){ 0 });
     add_route(&s, "a", "z");
-    run_threads(accesses, THREADS, &s);
+    run_threads(accessing_threads, THREADS, &s);
     CHECK_EQ(catalog_engine_copy_routes(s.engine, &list, NULL), ERR_OK);
     CHECK_EQ(list.items[0].load, THREADS * LOOKUPS);
     route_list_free(&list);
@@ -191,7 +192,7 @@ TEST(one_split_however_many_reach_the_threshold_at_once)
         thread_test_open(&s,
                          (struct catalog_engine_config){ .threshold = THREADS * LOOKUPS / 2 + 1 });
         add_route(&s, "a", "z");
-        run_threads(accesses, THREADS, &s);
+        run_threads(accessing_threads, THREADS, &s);
         CHECK_EQ(catalog_engine_copy_routes(s.engine, &list, NULL), ERR_OK);
         /* the two halves are not split again: fewer accesses are left than the threshold */
         CHECK_EQ(list.count, 2);
@@ -207,18 +208,18 @@ TEST(d56_a_hot_route_is_reported_once_for_each_threshold)
     thread_test_open(&s, (struct catalog_engine_config){ .threshold = THREADS * LOOKUPS / 2 + 1,
                                                          .hot = on_hot });
     add_route(&s, "a", "z");
-    run_threads(accesses, THREADS, &s);
+    run_threads(accessing_threads, THREADS, &s);
     CHECK_EQ(s.hot_calls, 1);
     thread_test_close(&s);
 }
 
 /* ---- Timestamps ---- */
 
-static void *draw_timestamps(void *user)
+static void *get_timestamps(void *user)
 {
     struct thread_test *s = user;
     uint64_t last = 0;
-    for (unsigned i = 0; i < DRAWS; i++) {
+    for (unsigned i = 0; i < TIMESTAMPS_PER_THREAD; i++) {
         uint64_t next = catalog_engine_next_timestamp_volatile(s->engine);
         THREAD_CHECK(next > last);
         last = next;
@@ -230,9 +231,9 @@ TEST(no_two_threads_get_the_same_timestamp)
 {
     struct thread_test s;
     thread_test_open(&s, (struct catalog_engine_config){ 0 });
-    void *(*const work[])(void *) = { draw_timestamps, draw_timestamps, draw_timestamps };
+    void *(*const work[])(void *) = { get_timestamps, get_timestamps, get_timestamps };
     run_threads(work, 3, &s);
-    CHECK_EQ(catalog_engine_next_timestamp_volatile(s.engine), 3 * DRAWS + 1);
+    CHECK_EQ(catalog_engine_next_timestamp_volatile(s.engine), 3 * TIMESTAMPS_PER_THREAD + 1);
     thread_test_close(&s);
 }
 

@@ -18,7 +18,7 @@ static err_t save_first_version(const struct catalog *c, struct catalog_engine *
         routes.items[i].id = i + 1;
         routes.items[i].parent_id = 0;
     }
-    rc = catalog_save(c, 0, routes.items, routes.count, ret, e);
+    rc = catalog_save(c, /* expected */ 0, routes.items, routes.count, ret, e);
     route_list_free(&routes);
     return rc;
 }

@@ -48,28 +48,28 @@ TEST(ensure_saves_the_routes_of_the_engine_if_there_is_no_catalog)
 
 TEST(ensure_keeps_the_states_of_routes)
 {
-    struct catalog_fixture *r = catalog_fixture_new(), *old = catalog_fixture_new();
+    struct catalog_fixture *second = catalog_fixture_new(), *first = catalog_fixture_new();
     struct engine_fixture g = default_engine();
     struct route fenced = catalog_fixture_route(9, "a", "b", 5);
     struct err e = { 0 };
     fenced.state = ROUTE_WRITE_FENCED;
     fenced.parent_id = 4;
-    CHECK_OK(catalog_save(&old->catalog, 0, &fenced, 1, NULL, &e), e);
-    struct catalog_snapshot s = ensure(old, &g);
+    CHECK_OK(catalog_save(&first->catalog, 0, &fenced, 1, NULL, &e), e);
+    struct catalog_snapshot s = ensure(first, &g);
     catalog_snapshot_free(&s);
     /* again, with NULL for the result */
-    CHECK_OK(catalog_ensure(&old->catalog, g.engine, NULL, &e), e);
-    /* The engine has version 1 of the catalog `old`. Its route is saved in the empty catalog `r`, also as version 1,
+    CHECK_OK(catalog_ensure(&first->catalog, g.engine, NULL, &e), e);
+    /* The engine has version 1 of `first`. Its route is saved in the empty catalog `second`, also as version 1,
      * with the fence but with a new id. The engine does not apply it, because version 1 now has two contents. */
-    CHECK_EQ(catalog_ensure(&r->catalog, g.engine, &s, &e), ERR_CATALOG_INTEGRITY);
-    CHECK_EQ(catalog_snapshot(&r->catalog, &s, &e), ERR_OK);
+    CHECK_EQ(catalog_ensure(&second->catalog, g.engine, &s, &e), ERR_CATALOG_INTEGRITY);
+    CHECK_EQ(catalog_snapshot(&second->catalog, &s, &e), ERR_OK);
     CHECK_EQ(s.routes.items[0].id, 1);
     CHECK_EQ(s.routes.items[0].parent_id, 0);
     CHECK_EQ(s.routes.items[0].state, ROUTE_WRITE_FENCED);
     catalog_snapshot_free(&s);
     engine_fixture_free(&g);
-    catalog_fixture_free(old);
-    catalog_fixture_free(r);
+    catalog_fixture_free(first);
+    catalog_fixture_free(second);
 }
 
 TEST(ensure_loads_an_existing_catalog)
@@ -117,6 +117,7 @@ TEST(ensure_does_not_replace_routes_without_a_version)
     record_route_key(8, key);
     CHECK_EQ(route_encode(&route, &record, NULL), ERR_OK);
     struct bytes value = buf_bytes(&record);
+    /* the store has the row of a route, but no version row */
     catalog_fixture_write(r->mem, bytes_from(key, sizeof key), &value);
     struct catalog_snapshot s = ensure(r, &g);
     CHECK_EQ(s.identity.version, 0);

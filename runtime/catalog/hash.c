@@ -56,13 +56,15 @@ bool catalog_id_known(const struct catalog_id *id)
 err_t catalog_hash_check(const struct catalog_identity *have,
                          const struct catalog_identity *received, struct err *e)
 {
-    uint64_t a = load_u64_be(have->incarnation.bytes), b = load_u64_be(received->incarnation.bytes);
+    /* the first 8 bytes of each incarnation, only for the message */
+    uint64_t have_id = load_u64_be(have->incarnation.bytes),
+             received_id = load_u64_be(received->incarnation.bytes);
     if (catalog_id_known(&have->incarnation) && catalog_id_known(&received->incarnation) &&
         memcmp(&have->incarnation, &received->incarnation, sizeof have->incarnation) != 0)
         return catalog_error(e, ERR_CATALOG_INTEGRITY,
                              "version %" PRIu64 " of catalog %016" PRIx64 " met version %" PRIu64
                              " of catalog %016" PRIx64 ": these are two catalogs",
-                             have->version, a, received->version, b);
+                             have->version, have_id, received->version, received_id);
     if (have->version == received->version && catalog_hash_known(&have->hash) &&
         catalog_hash_known(&received->hash) && !digest_equal(&have->hash, &received->hash))
         return catalog_error(

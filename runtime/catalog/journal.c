@@ -32,6 +32,7 @@ struct catalog_journal *catalog_journal_new(const struct catalog_journal_config 
     return j;
 }
 
+/* Returns the entry at `place`; 0 is the oldest delta. */
 static struct entry *entry_at(const struct catalog_journal *j, size_t place)
 {
     return &j->ring[(j->first + place) % j->config.deltas_max];
@@ -50,10 +51,11 @@ static void drop_oldest(struct catalog_journal *j)
 
 void catalog_journal_reset(struct catalog_journal *j, const struct catalog_identity *head)
 {
-    struct catalog_identity to = *head; /* a copy, because `head` may point into the journal */
+    struct catalog_identity new_head =
+        *head; /* a copy, because `head` may point into the journal */
     while (j->count > 0)
         drop_oldest(j);
-    j->floor = j->head = to;
+    j->floor = j->head = new_head;
 }
 
 void catalog_journal_free(struct catalog_journal *j)

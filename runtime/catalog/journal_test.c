@@ -3,7 +3,7 @@
 
 #include "catalog/journal.h"
 
-static const struct catalog_id here = { { 1 } }, there = { { 2 } };
+static const struct catalog_id this_catalog = { { 1 } }, other_catalog = { { 2 } };
 
 /* Returns the identity of a version. Each version has one route, and the route's id is the version's number. */
 static struct catalog_identity identity_at(uint64_t version)
@@ -13,7 +13,7 @@ static struct catalog_identity identity_at(uint64_t version)
     struct route r = catalog_fixture_route(version, key, NULL, version);
     struct catalog_identity s = { .version = version };
     if (version > 0) {
-        s.incarnation = here;
+        s.incarnation = this_catalog;
         s.hash = catalog_hash_of(&r, 1);
     }
     return s;
@@ -51,7 +51,7 @@ static struct catalog_journal *journal_5_to_8(void)
 static void check_resume(struct catalog_journal *j, const struct catalog_identity *cursor,
                          err_t want, enum catalog_resume how)
 {
-    enum catalog_resume have = (enum catalog_resume)77;
+    enum catalog_resume have = (enum catalog_resume)77; /* an error must leave it unchanged */
     struct err e = { 0 };
     CHECK_EQ(catalog_journal_resume(j, cursor, &have, &e), want);
     CHECK_EQ(have, want == ERR_OK ? how : (enum catalog_resume)77);
@@ -79,12 +79,12 @@ TEST(d58_and_d59_a_cursor_of_another_content_or_catalog_raises_an_alarm)
     for (uint64_t v = 5; v <= 8; v++) {
         struct catalog_identity cursor = identity_at(v);
         cursor.hash.bytes[3] ^= 1;
-        check_resume(j, &cursor, ERR_CATALOG_INTEGRITY, 0);
+        check_resume(j, &cursor, ERR_CATALOG_INTEGRITY, /* how: not used */ 0);
     }
     for (uint64_t v = 1; v <= 9; v++) {
         struct catalog_identity cursor = identity_at(v);
-        cursor.incarnation = there;
-        check_resume(j, &cursor, ERR_CATALOG_INTEGRITY, 0);
+        cursor.incarnation = other_catalog;
+        check_resume(j, &cursor, ERR_CATALOG_INTEGRITY, /* how: not used */ 0);
     }
     catalog_journal_free(j);
 }
@@ -93,13 +93,13 @@ TEST(d59_a_delta_that_leaves_a_gap_is_refused)
 {
     struct catalog_journal *j = journal_5_to_8();
     struct err e = { 0 };
-    const uint64_t wrong[] = { 1, 7, 8, 10, 99 };
+    const uint64_t wrong[] = { 1, 7, 8, 10, 99 }; /* only 9 follows the head */
     for (unsigned i = 0; i < COUNT_OF(wrong); i++) {
         CHECK_EQ(add_version(j, wrong[i], &e), ERR_CATALOG_INTEGRITY);
         CHECK_CONTAINS(e.msg, "catalog integrity alarm");
     }
     struct catalog_delta other = { .identity = identity_at(9) };
-    other.identity.incarnation = there;
+    other.identity.incarnation = other_catalog;
     CHECK_EQ(catalog_journal_add(j, &other, &e), ERR_CATALOG_INTEGRITY);
     struct catalog_journal_stats s;
     catalog_journal_stats(j, &s);
@@ -123,7 +123,7 @@ TEST(d59_the_floor_rises_and_readers_below_it_get_a_snapshot)
         struct catalog_identity floor = identity_at(s.floor);
         check_resume(j, &floor, ERR_OK, CATALOG_RESUME_DELTAS);
     }
-    struct catalog_identity below = identity_at(25);
+    struct catalog_identity below = identity_at(25); /* the floor is 26 */
     check_resume(j, &below, ERR_OK, CATALOG_RESUME_SNAPSHOT);
     catalog_journal_free(j);
 }

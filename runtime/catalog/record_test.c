@@ -95,16 +95,17 @@ static void check_number(const char *hex, err_t version_rc, err_t id_rc)
 
 TEST(malformed_numbers_are_refused)
 {
-    const err_t v = ERR_CATALOG_INVALID_VERSION_RECORD, n = ERR_CATALOG_INVALID_NEXT_ROUTE_ID;
-    check_number("", v, n);
-    check_number("01", v, n);
+    const err_t bad_version = ERR_CATALOG_INVALID_VERSION_RECORD,
+                bad_id = ERR_CATALOG_INVALID_NEXT_ROUTE_ID;
+    check_number("", bad_version, bad_id);
+    check_number("01", bad_version, bad_id);
     check_number("010000000000000001"
                  "00",
-                 v, n);
-    check_number("0100000000000001", v, n);
-    check_number("020000000000000001", v, n);
-    check_number("000000000000000001", v, n);
-    check_number("010000000000000000", ERR_OK, n); /* a version may be 0, an id not */
+                 bad_version, bad_id);                       /* a byte too many */
+    check_number("0100000000000001", bad_version, bad_id);   /* a byte too few */
+    check_number("020000000000000001", bad_version, bad_id); /* an unknown codec */
+    check_number("000000000000000001", bad_version, bad_id);
+    check_number("010000000000000000", ERR_OK, bad_id); /* a version may be 0, an id not */
 }
 
 TEST(record_identity_round_trip_and_damage)
@@ -122,7 +123,7 @@ TEST(record_identity_round_trip_and_damage)
         CHECK_EQ(record_identity_decode(bytes_from(record, n), &back, &e), ERR_CATALOG_INTEGRITY);
     CHECK_EQ(record_identity_decode(bytes_from(record, sizeof record), &back, &e),
              ERR_CATALOG_INTEGRITY);
-    record[0] = 2;
+    record[0] = 2; /* an unknown codec */
     CHECK_EQ(record_identity_decode(bytes_from(record, RECORD_IDENTITY_SIZE), &back, &e),
              ERR_CATALOG_INTEGRITY);
 }
@@ -150,6 +151,7 @@ TEST(every_error_has_a_text_of_its_own)
         "engine snapshot has invalid route order",
         "engine is required",
     };
+    /* the codes are consecutive numbers, in the order of `texts` */
     for (unsigned i = 0; i < COUNT_OF(texts); i++) {
         err_t rc = (err_t)(ERR_CATALOG_STORE_REQUIRED + i);
         struct err e = { 0 };

@@ -88,10 +88,10 @@ err_t route_check_order(const struct route *routes, size_t count, struct err *e)
 {
     for (size_t i = 1; i < count; i++) {
         const struct route *a = &routes[i - 1], *b = &routes[i];
-        int starts = bytes_compare(a->start, b->start);
-        assert(starts <= 0); /* the caller has sorted them */
+        int start_order = bytes_compare(a->start, b->start);
+        assert(start_order <= 0); /* the caller has sorted them */
         err_t rc = ERR_OK;
-        if (starts == 0 || a->end_unbounded)
+        if (start_order == 0 || a->end_unbounded)
             rc = ERR_ENGINE_SNAPSHOT_ROUTE_ORDER;
         else if (bytes_compare(a->end, b->start) > 0)
             rc = ERR_ENGINE_SNAPSHOT_ROUTE_OVERLAP;
@@ -107,7 +107,7 @@ err_t route_check_order(const struct route *routes, size_t count, struct err *e)
 err_t route_check_each(const struct route *routes, size_t count, err_t duplicate, struct err *e)
 {
     struct map seen; /* a set of ids: the values only have to differ from NULL */
-    map_init(&seen, count);
+    map_init(&seen, /* seed */ count);
     err_t rc = ERR_OK;
     for (size_t i = 0; i < count && rc == ERR_OK; i++) {
         void *before = NULL;
@@ -135,13 +135,13 @@ int route_compare(const struct route *a, const struct route *b)
 
 err_t route_next_id(const struct route *routes, size_t count, uint64_t *ret, struct err *e)
 {
-    uint64_t most = 0;
+    uint64_t max_id = 0;
     for (size_t i = 0; i < count; i++)
-        most = routes[i].id > most ? routes[i].id : most;
-    if (most == UINT64_MAX)
+        max_id = routes[i].id > max_id ? routes[i].id : max_id;
+    if (max_id == UINT64_MAX)
         return catalog_error(e, ERR_CATALOG_ROUTE_ID_OVERFLOW, "id %" PRIu64 " is the last one",
-                             most);
-    *ret = most + 1;
+                             max_id);
+    *ret = max_id + 1;
     return ERR_OK;
 }
 
@@ -167,7 +167,7 @@ static uint8_t *put_head(const struct route *r, uint8_t *at)
 /* Writes the fields between the start key and the end key. */
 static uint8_t *put_middle(const struct route *r, uint8_t *at)
 {
-    put_u8(&at, !r->end_unbounded);
+    put_u8(&at, !r->end_unbounded); /* 1: an end key follows */
     if (!r->end_unbounded)
         put_u64_be(&at, r->end.len);
     return at;

@@ -5,6 +5,8 @@
 
 /* ---- Golden records ---- */
 
+/* The fields of a record (route.h): codec, id, group id, state, parent id, length of the start key, start key, and
+ * whether there is an end key; if so, its length and its bytes. */
 static const char fenced_hex[] = "01"
                                  "0000000000000007"
                                  "0000000000000003"
@@ -24,7 +26,7 @@ static const char unbounded_hex[] = "01"
                                     "6d"
                                     "00";
 
-static struct route fenced(void)
+static struct route fenced_route(void)
 {
     struct route r = catalog_fixture_route(7, "a", "m", 3);
     r.state = ROUTE_WRITE_FENCED;
@@ -49,14 +51,14 @@ static void check_golden(const struct route *r, const char *hex)
 
 TEST(route_record_golden_bytes)
 {
-    struct route bounded = fenced(), unbounded = catalog_fixture_route(9, "m", NULL, 2);
+    struct route bounded = fenced_route(), unbounded = catalog_fixture_route(9, "m", NULL, 2);
     check_golden(&bounded, fenced_hex);
     check_golden(&unbounded, unbounded_hex);
 }
 
 TEST(encode_appends_and_refuses_what_is_invalid)
 {
-    struct route r = fenced();
+    struct route r = fenced_route();
     struct buf out = { 0 };
     struct err e = { 0 };
     CHECK_EQ(buf_append(&out, BYTES("x")), ERR_OK);
@@ -101,7 +103,7 @@ TEST(decode_is_the_inverse)
 /* ---- Invalid records ---- */
 
 /* Checks that route_decode() refuses a record with the error `want`, and leaves its result unchanged. */
-static void check_decode(struct bytes in, err_t want)
+static void check_decode_fails(struct bytes in, err_t want)
 {
     struct route r = { .id = 42 };
     struct err e = { 0 };
@@ -119,7 +121,7 @@ TEST(every_truncation_is_an_invalid_record)
             /* the allocation ends where the record ends, so ASan detects reads after it */
             uint8_t *exact = malloc(n + 1);
             memcpy(exact + 1, whole.data, n);
-            check_decode(bytes_from(exact + 1, n), ERR_CATALOG_INVALID_ROUTE_RECORD);
+            check_decode_fails(bytes_from(exact + 1, n), ERR_CATALOG_INVALID_ROUTE_RECORD);
             free(exact);
         }
         buf_free(&whole);
@@ -127,35 +129,35 @@ TEST(every_truncation_is_an_invalid_record)
 }
 
 /* Changes the byte at offset `at` of the record `fenced_hex` to `to`, and checks the result of decoding it. */
-static void check_changed(size_t at, uint8_t to, err_t want)
+static void check_fails_with_byte(size_t at, uint8_t to, err_t want)
 {
     struct buf record = test_hex(fenced_hex);
     record.data[at] = to;
-    check_decode(buf_bytes(&record), want);
+    check_decode_fails(buf_bytes(&record), want);
     buf_free(&record);
 }
 
 TEST(other_codecs_flags_and_lengths_are_invalid_records)
 {
     enum { CODEC = 0, START_LEN = 26, END_FLAG = 35, END_LEN = 36 };
-    check_changed(CODEC, 0, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(CODEC, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(END_FLAG, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(CODEC, 0, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(CODEC, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(END_FLAG, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
     /* the end key follows, although the flag says that there is none */
-    check_changed(END_FLAG, 0, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(START_LEN, 0xff, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(START_LEN, 0x7f, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(END_LEN, 0xff, ERR_CATALOG_INVALID_ROUTE_RECORD);
-    check_changed(END_LEN + 7, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(END_FLAG, 0, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(START_LEN, 0xff, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(START_LEN, 0x7f, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(END_LEN, 0xff, ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_fails_with_byte(END_LEN + 7, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
     struct buf longer = test_hex(fenced_hex);
     CHECK_EQ(buf_append(&longer, BYTES("x")), ERR_OK);
-    check_decode(buf_bytes(&longer), ERR_CATALOG_INVALID_ROUTE_RECORD);
+    check_decode_fails(buf_bytes(&longer), ERR_CATALOG_INVALID_ROUTE_RECORD);
     buf_free(&longer);
 }
 
 TEST(route_id_is_required)
 {
-    check_changed(8, 0, ERR_CATALOG_ROUTE_ID_REQUIRED); /* the last byte of the id */
+    check_fails_with_byte(8, 0, ERR_CATALOG_ROUTE_ID_REQUIRED); /* the last byte of the id */
     struct route r = catalog_fixture_route(0, "a", "b", 1);
     struct err e = { 0 };
     CHECK_EQ(route_check(&r, &e), ERR_CATALOG_ROUTE_ID_REQUIRED);
@@ -164,7 +166,7 @@ TEST(route_id_is_required)
 
 TEST(group_id_is_required)
 {
-    check_changed(16, 0, ERR_CATALOG_GROUP_ID_REQUIRED); /* the last byte of the group id */
+    check_fails_with_byte(16, 0, ERR_CATALOG_GROUP_ID_REQUIRED); /* the last byte of the group id */
     struct route r = catalog_fixture_route(1, "a", "b", 0);
     struct err e = { 0 };
     CHECK_EQ(route_check(&r, &e), ERR_CATALOG_GROUP_ID_REQUIRED);
@@ -175,9 +177,10 @@ TEST(states_above_3_are_invalid)
 {
     for (unsigned s = 0; s < 256; s++) {
         if (s > 3)
-            check_changed(17, (uint8_t)s, ERR_CATALOG_INVALID_ROUTE_STATE);
+            check_fails_with_byte(/* offset of the state */ 17, (uint8_t)s,
+                                  ERR_CATALOG_INVALID_ROUTE_STATE);
     }
-    struct route r = fenced();
+    struct route r = fenced_route();
     r.state = (enum route_state)4;
     CHECK_EQ(route_check(&r, NULL), ERR_CATALOG_INVALID_ROUTE_STATE);
 }
@@ -192,8 +195,8 @@ TEST(a_start_key_must_be_less_than_the_end_key)
     CHECK_CONTAINS(e.msg, "[\"m\", \"m\")");
     CHECK_EQ(route_check(&reversed, &e), ERR_CATALOG_INVALID_ROUTE_RANGE);
     /* the last byte of the record is the end key; the start key is "a" */
-    check_changed(sizeof fenced_hex / 2 - 1, 'a', ERR_CATALOG_INVALID_ROUTE_RANGE);
-    check_changed(sizeof fenced_hex / 2 - 1, 'A', ERR_CATALOG_INVALID_ROUTE_RANGE);
+    check_fails_with_byte(sizeof fenced_hex / 2 - 1, 'a', ERR_CATALOG_INVALID_ROUTE_RANGE);
+    check_fails_with_byte(sizeof fenced_hex / 2 - 1, 'A', ERR_CATALOG_INVALID_ROUTE_RANGE);
 }
 
 TEST(d60_no_end_is_a_flag_and_an_empty_end_is_invalid)
@@ -208,6 +211,7 @@ TEST(d60_no_end_is_a_flag_and_an_empty_end_is_invalid)
     CHECK_OK(route_check(&all, &e), e);
     all.end = BYTES("z"); /* refused, because the flag says that there is no end */
     CHECK_EQ(route_check(&all, &e), ERR_CATALOG_INVALID_ROUTE_RANGE);
+    /* a record whose flag says that there is an end key, but both keys are empty */
     struct buf record = test_hex("01"
                                  "0000000000000009"
                                  "0000000000000002"
@@ -216,7 +220,7 @@ TEST(d60_no_end_is_a_flag_and_an_empty_end_is_invalid)
                                  "0000000000000000"
                                  "01"
                                  "0000000000000000");
-    check_decode(buf_bytes(&record), ERR_CATALOG_INVALID_ROUTE_RANGE);
+    check_decode_fails(buf_bytes(&record), ERR_CATALOG_INVALID_ROUTE_RANGE);
     buf_free(&record);
 }
 
@@ -240,7 +244,7 @@ TEST(clone_bytes_distinguishes_null_and_empty)
 TEST(clone_is_deep)
 {
     uint8_t start[] = "a", end[] = "m";
-    struct route r = fenced(), clone;
+    struct route r = fenced_route(), clone;
     r.start = bytes_from(start, 1);
     r.end = bytes_from(end, 1);
     CHECK_EQ(route_clone(&r, &clone), ERR_OK);
@@ -369,6 +373,7 @@ TEST(contains_agrees_with_a_second_implementation)
                 raw[k][n] = (uint8_t[]){ 0, 1, 0x7f, 0x80, 0xff }[prng_below(&p, 5)];
             key[k] = bytes_from(raw[k], prng_below(&p, 5));
         }
+        /* key[0] and key[1] are the range, key[2] is looked for */
         struct route r = { .id = 1, .group_id = 1, .start = key[0], .end = key[1] };
         r.end_unbounded = prng_chance(&p, 1, 4);
         bool want = reference_compare(key[2], key[0]) >= 0 &&
@@ -412,7 +417,7 @@ TEST(a_source_serves_and_a_target_does_not_yet)
 
 TEST(every_field_but_the_load_is_encoded)
 {
-    struct route r = fenced();
+    struct route r = fenced_route();
     r.load = 5;
     CHECK_EQ(r.id, 7);
     CHECK_EQ(r.group_id, 3);

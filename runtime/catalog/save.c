@@ -91,16 +91,16 @@ static err_t load_stored(struct save *s, struct err *e)
 /* Returns the id for the next new route: greater than every id that was ever used. */
 static err_t compute_next_id(const struct save *s, uint64_t *ret, struct err *e)
 {
-    uint64_t counter, old = 0, new = 0;
+    uint64_t counter, above_stored = 0, above_wanted = 0;
     err_t rc = catalog_counter_at(s->c, s->read_ts, &counter, e);
     if (rc == ERR_OK)
-        rc = route_next_id(s->stored.items, s->stored.count, &old, e);
+        rc = route_next_id(s->stored.items, s->stored.count, &above_stored, e);
     if (rc == ERR_OK)
-        rc = route_next_id(s->plan->routes.items, s->plan->routes.count, &new, e);
+        rc = route_next_id(s->plan->routes.items, s->plan->routes.count, &above_wanted, e);
     if (rc != ERR_OK)
         return rc;
-    *ret = counter > old ? counter : old;
-    *ret = *ret > new ? *ret : new;
+    *ret = counter > above_stored ? counter : above_stored;
+    *ret = *ret > above_wanted ? *ret : above_wanted;
     return ERR_OK;
 }
 
@@ -140,7 +140,7 @@ static void plan_put(struct save *s, const struct route *r)
     m->key = route_key(&p->memory, r->id);
     size_t size = route_encoded_size(r);
     uint8_t *record = arena_alloc(&p->memory, size);
-    if (record != NULL) /* if it is NULL, memory.refused is set, which plan_all() checks */
+    if (record != NULL) /* if it is NULL, memory.refused is set, which fill_plan() checks */
         route_put(r, record);
     m->value = bytes_from(record, size);
     catalog_hash_add(&p->identity.hash, r);
@@ -156,23 +156,24 @@ static bool same_route(const struct route *a, const struct route *b)
 /* Walks through stored and wanted routes in the order of ids, and plans a change for each difference. */
 static void plan_difference(struct save *s)
 {
-    size_t i = 0, k = 0, stored = s->stored.count, wanted = s->plan->routes.count;
-    while (i < stored || k < wanted) {
-        const struct route *old = i < stored ? &s->stored.items[i] : NULL;
-        const struct route *new = k < wanted ? s->wanted[k] : NULL;
+    size_t next_stored = 0, next_wanted = 0, stored_count = s->stored.count,
+           wanted_count = s->plan->routes.count;
+    while (next_stored < stored_count || next_wanted < wanted_count) {
+        const struct route *old = next_stored < stored_count ? &s->stored.items[next_stored] : NULL;
+        const struct route *new = next_wanted < wanted_count ? s->wanted[next_wanted] : NULL;
         if (new == NULL || (old != NULL && old->id < new->id)) {
             plan_remove(s, old);
-            i++;
+            next_stored++;
         } else if (old == NULL || new->id < old->id) {
             plan_put(s, new);
-            k++;
+            next_wanted++;
         } else {
             if (!same_route(old, new)) {
                 catalog_hash_remove(&s->plan->identity.hash, old);
                 plan_put(s, new);
             }
-            i++;
-            k++;
+            next_stored++;
+            next_wanted++;
         }
     }
 }
@@ -184,12 +185,12 @@ static void plan_row(struct save *s, struct bytes key, const uint8_t *value, siz
         (struct mvcc_mutation){ .key = key, .value = copy_to_arena(&p->memory, value, len) };
 }
 
-/* Plans the rows of the new version: its number, the next route id (`next`), and its identity. */
-static void plan_meta(struct save *s, uint64_t next)
+/* Plans the rows of the new version: its number, the next route id, and its identity. */
+static void plan_meta(struct save *s, uint64_t next_id)
 {
     uint8_t version[RECORD_NUMBER_SIZE], id[RECORD_NUMBER_SIZE], identity[RECORD_IDENTITY_SIZE];
     record_version_encode(s->plan->identity.version, version);
-    record_next_route_id_encode(next, id);
+    record_next_route_id_encode(next_id, id);
     record_identity_encode(&s->plan->identity, identity);
     plan_row(s, record_version_key(), version, sizeof version);
     plan_row(s, record_next_route_id_key(), id, sizeof id);
@@ -254,11 +255,11 @@ static err_t commit_ts(const struct save *s, uint64_t *ret, struct err *e)
 }
 
 /* Fills the batch and the delta of the plan. The new routes and the version were checked before. */
-static err_t plan_all(struct save *s, struct err *e)
+static err_t fill_plan(struct save *s, struct err *e)
 {
     struct catalog_plan *p = s->plan;
-    uint64_t next;
-    err_t rc = compute_next_id(s, &next, e);
+    uint64_t next_id;
+    err_t rc = compute_next_id(s, &next_id, e);
     if (rc != ERR_OK)
         return rc;
     if (!allocate_arrays(s))
@@ -270,7 +271,7 @@ static err_t plan_all(struct save *s, struct err *e)
     plan_difference(s);
     if (s->stored_identity.version == 0)
         put_all_routes(s);
-    plan_meta(s, next);
+    plan_meta(s, next_id);
     qsort(s->put, p->delta.put_count, sizeof *s->put, by_range);
     if (p->memory.refused)
         return err_set(e, ERR_NOMEM, "no memory to plan a save of %zu routes", p->routes.count);
@@ -300,7 +301,7 @@ static err_t plan_save(struct save *s, uint64_t expected, const struct route *ro
     if (rc == ERR_OK)
         rc = load_stored(s, e);
     if (rc == ERR_OK)
-        rc = plan_all(s, e);
+        rc = fill_plan(s, e);
     route_list_free(&s->stored);
     free((void *)s->wanted);
     if (rc != ERR_OK) {
@@ -324,7 +325,7 @@ static int by_number(const void *a, const void *b)
 }
 
 /* Sorts the ids and removes duplicates. Returns how many are left. */
-static size_t sort_ids(uint64_t *ids, size_t count)
+static size_t sort_unique_ids(uint64_t *ids, size_t count)
 {
     size_t n = 0;
     qsort(ids, count, sizeof *ids, by_number);
@@ -348,7 +349,7 @@ err_t catalog_plan_part(const struct catalog *c, uint64_t expected, const uint64
         ids[i] = removed[i];
     for (size_t i = 0; i < count; i++)
         ids[removed_count + i] = routes[i].id;
-    struct save s = { .c = c, .ids = ids, .id_count = sort_ids(ids, removed_count + count) };
+    struct save s = { .c = c, .ids = ids, .id_count = sort_unique_ids(ids, removed_count + count) };
     err_t rc = plan_save(&s, expected, routes, count, ret, e);
     free(ids);
     return rc;

@@ -3,21 +3,24 @@
 
 #include "base/prng.h"
 
-static struct route three[3];
+enum { WRONG_VERSION = 99 }; /* no catalog of these tests has it */
 
-static void reset_three(void)
+static struct route three_routes[3];
+
+static void reset_three_routes(void)
 {
-    three[0] = catalog_fixture_route(1, "", "c", 1);
-    three[1] = catalog_fixture_route(2, "c", "m", 2);
-    three[2] = catalog_fixture_route(3, "m", NULL, 3);
+    three_routes[0] = catalog_fixture_route(1, "", "c", 1);
+    three_routes[1] = catalog_fixture_route(2, "c", "m", 2);
+    three_routes[2] = catalog_fixture_route(3, "m", NULL, 3);
 }
 
-static struct catalog_fixture *saved_three(void)
+/* Returns a catalog whose version 1 has `three_routes`. */
+static struct catalog_fixture *catalog_with_three_routes(void)
 {
     struct catalog_fixture *r = catalog_fixture_new();
     struct err e = { 0 };
-    reset_three();
-    CHECK_OK(catalog_save(&r->catalog, 0, three, 3, NULL, &e), e);
+    reset_three_routes();
+    CHECK_OK(catalog_save(&r->catalog, 0, three_routes, 3, NULL, &e), e);
     return r;
 }
 
@@ -50,8 +53,8 @@ TEST(a_save_returns_the_new_catalog)
     struct catalog_snapshot s;
     struct err e = { 0 };
     uint8_t start[] = "c";
-    reset_three();
-    struct route routes[] = { three[2], three[1], three[0] };
+    reset_three_routes();
+    struct route routes[] = { three_routes[2], three_routes[1], three_routes[0] };
     routes[1].start = bytes_from(start, 1);
     routes[1].load = 99; /* loads belong to a catalog engine and are not saved */
     CHECK_OK(catalog_save(&r->catalog, 0, routes, 3, &s, &e), e);
@@ -60,7 +63,7 @@ TEST(a_save_returns_the_new_catalog)
     CHECK_EQ(s.read_ts, 0);
     CHECK_EQ(s.routes.count, 3);
     for (unsigned i = 0; i < 3; i++)
-        CHECK(catalog_fixture_same(&s.routes.items[i], &three[i]));
+        CHECK(catalog_fixture_same(&s.routes.items[i], &three_routes[i]));
     struct catalog_snapshot stored = snapshot_of(r);
     CHECK_EQ(stored.routes.count, 3);
     CHECK(memcmp(&stored.identity, &s.identity, sizeof s.identity) == 0);
@@ -72,11 +75,11 @@ TEST(a_save_returns_the_new_catalog)
 
 TEST(versions_grow_by_exactly_one)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     for (uint64_t v = 1; v < 5; v++) {
         struct catalog_snapshot s;
         struct err e = { 0 };
-        CHECK_OK(catalog_save(&r->catalog, v, three, 3, &s, &e), e);
+        CHECK_OK(catalog_save(&r->catalog, v, three_routes, 3, &s, &e), e);
         CHECK_EQ(s.identity.version, v + 1);
         catalog_snapshot_free(&s);
     }
@@ -87,34 +90,36 @@ TEST(versions_grow_by_exactly_one)
 
 TEST(a_save_with_an_outdated_version_is_refused)
 {
-    struct catalog_fixture *r = saved_three();
-    check_refused(r, 0, three, 3, ERR_CATALOG_VERSION_MISMATCH);
-    check_refused(r, 2, three, 3, ERR_CATALOG_VERSION_MISMATCH);
-    check_refused(r, UINT64_MAX, three, 3, ERR_CATALOG_VERSION_MISMATCH);
+    struct catalog_fixture *r = catalog_with_three_routes();
+    check_refused(r, 0, three_routes, 3, ERR_CATALOG_VERSION_MISMATCH);
+    check_refused(r, 2, three_routes, 3, ERR_CATALOG_VERSION_MISMATCH);
+    check_refused(r, UINT64_MAX, three_routes, 3, ERR_CATALOG_VERSION_MISMATCH);
     catalog_fixture_free(r);
 }
 
 TEST(routes_are_checked_before_the_version)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct route bad = catalog_fixture_route(0, "a", "b", 1);
-    check_refused(r, 99, &bad, 1, ERR_CATALOG_ROUTE_ID_REQUIRED);
+    check_refused(r, WRONG_VERSION, &bad, 1, ERR_CATALOG_ROUTE_ID_REQUIRED);
     bad = catalog_fixture_route(1, "a", "b", 0);
-    check_refused(r, 99, &bad, 1, ERR_CATALOG_GROUP_ID_REQUIRED);
+    check_refused(r, WRONG_VERSION, &bad, 1, ERR_CATALOG_GROUP_ID_REQUIRED);
     bad = catalog_fixture_route(1, "a", "b", 1);
     bad.state = (enum route_state)4;
-    check_refused(r, 99, &bad, 1, ERR_CATALOG_INVALID_ROUTE_STATE);
+    check_refused(r, WRONG_VERSION, &bad, 1, ERR_CATALOG_INVALID_ROUTE_STATE);
     bad = catalog_fixture_route(1, "b", "b", 1);
-    check_refused(r, 99, &bad, 1, ERR_CATALOG_INVALID_ROUTE_RANGE);
+    check_refused(r, WRONG_VERSION, &bad, 1, ERR_CATALOG_INVALID_ROUTE_RANGE);
     catalog_fixture_free(r);
 }
 
 TEST(routes_are_checked_in_the_order_given)
 {
-    struct catalog_fixture *r = saved_three();
-    struct route twice_then_bad[] = { three[0], three[0], catalog_fixture_route(0, "x", "y", 1) };
+    struct catalog_fixture *r = catalog_with_three_routes();
+    struct route twice_then_bad[] = { three_routes[0], three_routes[0],
+                                      catalog_fixture_route(0, "x", "y", 1) };
     check_refused(r, 1, twice_then_bad, 3, ERR_CATALOG_DUPLICATE_ROUTE_ID);
-    struct route bad_then_twice[] = { three[0], catalog_fixture_route(0, "x", "y", 1), three[0] };
+    struct route bad_then_twice[] = { three_routes[0], catalog_fixture_route(0, "x", "y", 1),
+                                      three_routes[0] };
     check_refused(r, 1, bad_then_twice, 3, ERR_CATALOG_ROUTE_ID_REQUIRED);
     /* all fields are invalid, and are corrected one after the other */
     struct route all_invalid = { .id = 0, .group_id = 0, .state = (enum route_state)9 };
@@ -140,7 +145,7 @@ TEST(a_save_with_a_duplicate_id_is_refused)
 
 TEST(d57_overlaps_are_refused_before_anything_is_written)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct route overlap[] = { catalog_fixture_route(1, "m", "z", 1),
                                catalog_fixture_route(2, "a", "n", 1) };
     check_refused(r, 1, overlap, 2, ERR_ENGINE_SNAPSHOT_ROUTE_OVERLAP);
@@ -155,13 +160,13 @@ TEST(d57_overlaps_are_refused_before_anything_is_written)
 
 TEST(d57_errors_are_reported_in_a_fixed_order)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct route twice_and_overlap[] = { catalog_fixture_route(1, "a", "m", 1),
                                          catalog_fixture_route(1, "b", "z", 1) };
     check_refused(r, 1, twice_and_overlap, 2, ERR_CATALOG_DUPLICATE_ROUTE_ID);
     struct route overlap[] = { catalog_fixture_route(1, "a", "m", 1),
                                catalog_fixture_route(2, "b", "z", 1) };
-    check_refused(r, 99, overlap, 2, ERR_ENGINE_SNAPSHOT_ROUTE_OVERLAP);
+    check_refused(r, WRONG_VERSION, overlap, 2, ERR_ENGINE_SNAPSHOT_ROUTE_OVERLAP);
     catalog_fixture_free(r);
 }
 
@@ -215,10 +220,10 @@ static void write_version(struct catalog_fixture *r, uint64_t version)
 TEST(the_last_version_has_no_successor)
 {
     struct catalog_fixture *r = catalog_fixture_new();
-    reset_three();
+    reset_three_routes();
     write_version(r, UINT64_MAX);
-    check_refused(r, UINT64_MAX, three, 3, ERR_CATALOG_VERSION_OVERFLOW);
-    check_refused(r, UINT64_MAX - 1, three, 3, ERR_CATALOG_VERSION_MISMATCH);
+    check_refused(r, UINT64_MAX, three_routes, 3, ERR_CATALOG_VERSION_OVERFLOW);
+    check_refused(r, UINT64_MAX - 1, three_routes, 3, ERR_CATALOG_VERSION_MISMATCH);
     catalog_fixture_free(r);
 }
 
@@ -236,10 +241,11 @@ static void commit_at_last_timestamp(void *user)
 TEST(the_last_timestamp_has_no_successor)
 {
     struct catalog_fixture *r = catalog_fixture_new();
-    reset_three();
+    reset_three_routes();
     commit_at_last_timestamp(r);
-    check_refused(r, 0, three, 3, ERR_CATALOG_VERSION_OVERFLOW);
-    check_refused(r, 1, three, 3, ERR_CATALOG_VERSION_MISMATCH); /* the version is checked first */
+    check_refused(r, 0, three_routes, 3, ERR_CATALOG_VERSION_OVERFLOW);
+    check_refused(r, 1, three_routes, 3,
+                  ERR_CATALOG_VERSION_MISMATCH); /* the version is checked first */
     catalog_fixture_free(r);
 }
 
@@ -247,16 +253,18 @@ TEST(another_write_may_take_the_last_timestamp_while_planning)
 {
     struct catalog_fixture *r = catalog_fixture_new();
     struct err e = { 0 };
-    reset_three();
+    reset_three_routes();
+    /* while the save reads the routes: it writes nothing */
     r->before_scan = commit_at_last_timestamp;
     r->user = r;
-    CHECK_EQ(catalog_save(&r->catalog, 0, three, 3, NULL, &e), ERR_CATALOG_VERSION_OVERFLOW);
+    CHECK_EQ(catalog_save(&r->catalog, 0, three_routes, 3, NULL, &e), ERR_CATALOG_VERSION_OVERFLOW);
     CHECK_EQ(r->applies, 0);
     catalog_fixture_free(r);
+    /* between the plan and its write: the store refuses the batch */
     r = catalog_fixture_new();
     r->before_apply = commit_at_last_timestamp;
     r->user = r;
-    CHECK_EQ(catalog_save(&r->catalog, 0, three, 3, NULL, &e), ERR_CATALOG_VERSION_OVERFLOW);
+    CHECK_EQ(catalog_save(&r->catalog, 0, three_routes, 3, NULL, &e), ERR_CATALOG_VERSION_OVERFLOW);
     CHECK_CONTAINS(e.msg, "catalog version overflow");
     catalog_fixture_free(r);
 }
@@ -290,10 +298,11 @@ static const struct mvcc_mutation *find_route_mutation(const struct mvcc_batch *
 
 TEST(unchanged_rows_are_not_rewritten)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct catalog_plan p;
     struct err e = { 0 };
-    struct route next[] = { three[0], three[1], catalog_fixture_route(4, "m", NULL, 3) };
+    struct route next[] = { three_routes[0], three_routes[1],
+                            catalog_fixture_route(4, "m", NULL, 3) };
     next[1].group_id = 9; /* route 1 is unchanged, 2 is changed, 3 is removed, 4 is new */
     CHECK_OK(catalog_plan(&r->catalog, 1, next, 3, &p, &e), e);
     /* the rows of routes 2, 3 and 4, and those of the version, the next route id and the identity */
@@ -320,10 +329,10 @@ TEST(unchanged_rows_are_not_rewritten)
 
 TEST(a_change_of_any_field_is_saved)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct route changed[6];
     for (unsigned i = 0; i < 6; i++)
-        changed[i] = three[1];
+        changed[i] = three_routes[1];
     changed[0].group_id++;
     changed[1].parent_id++;
     changed[2].state = ROUTE_WRITE_FENCED;
@@ -334,7 +343,7 @@ TEST(a_change_of_any_field_is_saved)
     for (unsigned i = 0; i < 6; i++) {
         struct catalog_plan p;
         struct err e = { 0 };
-        struct route routes[] = { three[0], changed[i] };
+        struct route routes[] = { three_routes[0], changed[i] };
         CHECK_OK(catalog_plan(&r->catalog, 1, routes, 2, &p, &e), e);
         CHECK(find_route_mutation(&p.batch, 2) != NULL &&
               !find_route_mutation(&p.batch, 2)->remove);
@@ -346,11 +355,11 @@ TEST(a_change_of_any_field_is_saved)
 
 TEST(unchanged_rows_keep_their_commit_timestamp)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct err e = { 0 };
     uint64_t first = catalog_fixture_now(r);
-    three[1].group_id = 9;
-    CHECK_OK(catalog_save(&r->catalog, 1, three, 3, NULL, &e), e);
+    three_routes[1].group_id = 9;
+    CHECK_OK(catalog_save(&r->catalog, 1, three_routes, 3, NULL, &e), e);
     /* Of the three routes, the second save has written only row 2. So a transaction that began at `first`, before that
      * save, may still write rows 1 and 3, but not row 2. */
     for (uint64_t id = 1; id <= 3; id++) {
@@ -393,8 +402,8 @@ TEST(the_next_id_is_above_all_stored_and_new_ids)
     struct bytes value = buf_bytes(&record);
     /* the store has a route, but no row with the next route id */
     catalog_fixture_write(r->mem, bytes_from(key, sizeof key), &value);
-    reset_three();
-    CHECK_OK(catalog_save(&r->catalog, 0, three, 3, NULL, &e), e);
+    reset_three_routes();
+    CHECK_OK(catalog_save(&r->catalog, 0, three_routes, 3, NULL, &e), e);
     CHECK_OK(catalog_next_route_id(&r->catalog, &next, &e), e);
     CHECK_EQ(next, 51);
     buf_free(&record);
@@ -414,12 +423,12 @@ static void save_as_other(void *user)
 
 TEST(the_second_of_two_concurrent_saves_gets_a_version_mismatch)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct catalog_snapshot s = { .read_ts = 77 };
     struct err e = { 0 };
     r->before_apply = save_as_other;
     r->user = r;
-    CHECK_EQ(catalog_save(&r->catalog, 1, three, 3, &s, &e), ERR_CATALOG_VERSION_MISMATCH);
+    CHECK_EQ(catalog_save(&r->catalog, 1, three_routes, 3, &s, &e), ERR_CATALOG_VERSION_MISMATCH);
     CHECK_CONTAINS(e.msg, "catalog version mismatch");
     CHECK_EQ(s.read_ts, 77);
     struct catalog_snapshot stored = snapshot_of(r);
@@ -440,13 +449,13 @@ static void write_unrelated(void *user)
 
 TEST(unrelated_writes_between_planning_and_writing_do_no_harm)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct err e = { 0 };
     r->before_scan = write_unrelated;
     r->user = r;
-    CHECK_OK(catalog_save(&r->catalog, 1, three, 2, NULL, &e), e);
+    CHECK_OK(catalog_save(&r->catalog, 1, three_routes, 2, NULL, &e), e);
     r->before_apply = write_unrelated;
-    CHECK_OK(catalog_save(&r->catalog, 2, three, 1, NULL, &e), e);
+    CHECK_OK(catalog_save(&r->catalog, 2, three_routes, 1, NULL, &e), e);
     struct catalog_snapshot s = snapshot_of(r);
     CHECK_EQ(s.identity.version, 3);
     CHECK_EQ(s.routes.count, 1);
@@ -456,18 +465,19 @@ TEST(unrelated_writes_between_planning_and_writing_do_no_harm)
 
 TEST(a_save_commits_after_its_read_and_after_all_other_commits)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct catalog_plan p;
     struct err e = { 0 };
-    uint64_t read = catalog_fixture_now(r);
-    CHECK_OK(catalog_plan(&r->catalog, 1, three, 2, &p, &e), e);
-    CHECK_EQ(p.batch.start_ts, read);
-    CHECK_EQ(p.batch.commit_ts, read + 1);
+    uint64_t read_ts = catalog_fixture_now(r);
+    CHECK_OK(catalog_plan(&r->catalog, 1, three_routes, 2, &p, &e), e);
+    CHECK_EQ(p.batch.start_ts, read_ts);
+    CHECK_EQ(p.batch.commit_ts, read_ts + 1);
     catalog_plan_free(&p);
+    /* again, with other commits while the save reads the routes */
     r->before_scan = write_unrelated;
     r->user = r;
-    CHECK_OK(catalog_plan(&r->catalog, 1, three, 2, &p, &e), e);
-    CHECK_EQ(p.batch.start_ts, read);
+    CHECK_OK(catalog_plan(&r->catalog, 1, three_routes, 2, &p, &e), e);
+    CHECK_EQ(p.batch.start_ts, read_ts);
     CHECK_EQ(p.batch.commit_ts, catalog_fixture_now(r) + 1);
     catalog_plan_free(&p);
     catalog_fixture_free(r);
@@ -477,7 +487,7 @@ TEST(a_save_commits_after_its_read_and_after_all_other_commits)
 
 TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct mvcc_mem *replica;
     struct buf image = { 0 }, entry = { 0 };
     struct catalog_plan p;
@@ -485,9 +495,10 @@ TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
     struct arena arena;
     struct err e = { 0 };
     arena_init(&arena, SIZE_MAX, NULL, 0);
+    /* the replica begins as a copy of the store */
     CHECK_EQ(mvcc_mem_encode(r->mem, &image, NULL), ERR_OK);
     CHECK_EQ(mvcc_mem_decode(buf_bytes(&image), &replica, NULL), ERR_OK);
-    CHECK_OK(catalog_plan(&r->catalog, 1, three, 1, &p, &e), e);
+    CHECK_OK(catalog_plan(&r->catalog, 1, three_routes, 1, &p, &e), e);
     CHECK_OK(mvcc_batch_encode(&p.batch, &entry, &e), e);
     CHECK_OK(mvcc_batch_decode(buf_bytes(&entry), &arena, &b, &e), e);
     CHECK_EQ(catalog_write_error(&p, mvcc_mem_apply(r->mem, &b, NULL, NULL), &e), ERR_OK);
@@ -495,10 +506,10 @@ TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
     /* a replica refuses to apply the same entry again */
     CHECK_EQ(catalog_write_error(&p, mvcc_mem_apply(replica, &b, NULL, &e), &e),
              ERR_CATALOG_VERSION_MISMATCH);
-    struct mvcc front = mvcc_mem_interface(replica);
-    struct catalog there = { .store = &front };
+    struct mvcc replica_store = mvcc_mem_interface(replica);
+    struct catalog replica_catalog = { .store = &replica_store };
     struct catalog_snapshot s;
-    CHECK_OK(catalog_snapshot(&there, &s, &e), e);
+    CHECK_OK(catalog_snapshot(&replica_catalog, &s, &e), e);
     CHECK_EQ(s.routes.count, 1);
     CHECK(memcmp(&s.identity, &p.identity, sizeof s.identity) == 0);
     catalog_snapshot_free(&s);
@@ -514,14 +525,14 @@ TEST(a_plan_applied_from_a_log_gives_every_replica_the_same_catalog)
 
 TEST(d58_incarnation_comes_from_the_first_save_and_stays)
 {
-    struct catalog_fixture *r = saved_three();
+    struct catalog_fixture *r = catalog_with_three_routes();
     struct catalog_snapshot s = snapshot_of(r);
     CHECK(memcmp(&s.identity.incarnation, &r->catalog.first_incarnation,
                  sizeof s.identity.incarnation) == 0);
     catalog_snapshot_free(&s);
     struct catalog other = { .store = &r->front, .first_incarnation = { { 9, 9, 9 } } };
     struct err e = { 0 };
-    CHECK_OK(catalog_save(&other, 1, three, 2, &s, &e), e);
+    CHECK_OK(catalog_save(&other, 1, three_routes, 2, &s, &e), e);
     CHECK(memcmp(&s.identity.incarnation, &r->catalog.first_incarnation,
                  sizeof s.identity.incarnation) == 0);
     catalog_snapshot_free(&s);
@@ -544,6 +555,7 @@ TEST(d58_a_hundred_random_saves)
         for (unsigned i = 0; i < 30; i++) {
             if (prng_chance(&p, 1, 4))
                 continue;
+            /* each range has one of two ids and one of two groups */
             struct route route = catalog_fixture_route(i + 1 + 100 * prng_below(&p, 2), keys[i],
                                                        keys[i + 1], 1 + prng_below(&p, 2));
             route.state = (enum route_state)prng_below(&p, 4);
@@ -576,50 +588,52 @@ TEST(a_part_that_is_saved_leads_to_the_same_catalog_as_the_whole)
 {
     struct catalog_fixture *parts = catalog_fixture_new(), *whole = catalog_fixture_new();
     struct prng p;
-    struct route now[30];
+    struct route current[30];
     char keys[31][4];
-    bool there[30];
+    bool exists[30];
     struct err e = { 0 };
     prng_seed(&p, 38);
     for (unsigned i = 0; i <= 30; i++)
         snprintf(keys[i], sizeof keys[i], "%02u", i);
     for (uint64_t version = 0; version < 100; version++) {
-        struct route all[30], some[30];
-        uint64_t gone[30];
-        size_t count = 0, some_count = 0, gone_count = 0;
+        struct route all[30], put[30];
+        uint64_t removed[30];
+        size_t count = 0, put_count = 0, removed_count = 0;
         for (unsigned i = 0; i < 30; i++) {
             bool change = version == 0 || prng_chance(&p, 1, 5);
             if (change) {
-                there[i] = prng_chance(&p, 3, 4);
-                now[i] = catalog_fixture_route(i + 1, keys[i], keys[i + 1], 1 + prng_below(&p, 3));
+                exists[i] = prng_chance(&p, 3, 4);
+                current[i] =
+                    catalog_fixture_route(i + 1, keys[i], keys[i + 1], 1 + prng_below(&p, 3));
             }
-            if (there[i])
-                all[count++] = now[i];
-            if (there[i] && (change || prng_chance(&p, 1, 10)))
-                some[some_count++] = now[i];
-            else if (change || (!there[i] && prng_chance(&p, 1, 10)))
-                gone[gone_count++] = i + 1;
+            if (exists[i])
+                all[count++] = current[i];
+            if (exists[i] && (change || prng_chance(&p, 1, 10)))
+                put[put_count++] = current[i];
+            else if (change || (!exists[i] && prng_chance(&p, 1, 10)))
+                removed[removed_count++] = i + 1;
         }
         struct catalog_plan plan;
-        struct catalog_snapshot a, b;
+        struct catalog_snapshot from_parts, from_whole;
         if (version == 0)
             CHECK_OK(catalog_plan(&parts->catalog, 0, all, count, &plan, &e), e);
         else
-            CHECK_OK(catalog_plan_part(&parts->catalog, version, gone, gone_count, some, some_count,
-                                       &plan, &e),
+            CHECK_OK(catalog_plan_part(&parts->catalog, version, removed, removed_count, put,
+                                       put_count, &plan, &e),
                      e);
         CHECK_OK(parts->inner.apply(parts->inner.self, &plan.batch, &e), e);
         CHECK_OK(catalog_save(&whole->catalog, version, all, count, NULL, &e), e);
-        a = snapshot_of(parts); /* a snapshot reads all routes and checks the hash */
-        b = snapshot_of(whole);
-        CHECK(digest_equal(&a.identity.hash, &b.identity.hash));
-        CHECK_EQ(a.routes.count, count);
+        from_parts = snapshot_of(parts); /* a snapshot reads all routes and checks the hash */
+        from_whole = snapshot_of(whole);
+        CHECK(digest_equal(&from_parts.identity.hash, &from_whole.identity.hash));
+        CHECK_EQ(from_parts.routes.count, count);
         for (size_t i = 0; i < count; i++)
-            CHECK(catalog_fixture_same(&a.routes.items[i], &b.routes.items[i]));
-        catalog_snapshot_free(&a);
-        catalog_snapshot_free(&b);
+            CHECK(catalog_fixture_same(&from_parts.routes.items[i], &from_whole.routes.items[i]));
+        catalog_snapshot_free(&from_parts);
+        catalog_snapshot_free(&from_whole);
         catalog_plan_free(&plan);
     }
+    /* the first save (expected version 0) cannot be a part */
     CHECK_EQ(catalog_plan_part(&parts->catalog, 0, NULL, 0, NULL, 0, NULL, &e),
              ERR_CATALOG_VERSION_MISMATCH);
     catalog_fixture_free(parts);

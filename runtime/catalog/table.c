@@ -61,7 +61,7 @@ static void fill_table(struct catalog_table *t, const struct route *routes, uint
 
 /* Returns the length of the prefix that all start keys but the first one share (the first is often the empty key). The
  * keys are sorted, so only the second and the last one are compared. */
-static size_t shared_bytes(const struct catalog_table *t)
+static size_t shared_prefix_len(const struct catalog_table *t)
 {
     if (t->count < 3)
         return 0;
@@ -75,9 +75,9 @@ static size_t shared_bytes(const struct catalog_table *t)
 struct catalog_table *catalog_table_new(const struct route *routes, size_t count,
                                         const struct catalog_identity *identity)
 {
-    size_t keys = key_bytes(routes, count);
+    size_t keys_size = key_bytes(routes, count);
     size_t per_route = sizeof(uint64_t) + sizeof(struct route) + sizeof(_Atomic uint64_t);
-    size_t bytes = sizeof(struct catalog_table) + count * per_route + keys;
+    size_t bytes = sizeof(struct catalog_table) + count * per_route + keys_size;
     struct catalog_table *t = malloc(bytes);
     if (t == NULL)
         return NULL;
@@ -85,8 +85,8 @@ struct catalog_table *catalog_table_new(const struct route *routes, size_t count
     t->routes = (struct route *)(t + 1);
     t->heads = (uint64_t *)(t->routes + count);
     t->loads = (_Atomic uint64_t *)(t->heads + count);
-    fill_table(t, routes, (uint8_t *)t + bytes - keys);
-    t->shared = shared_bytes(t);
+    fill_table(t, routes, (uint8_t *)t + bytes - keys_size);
+    t->shared = shared_prefix_len(t);
     for (size_t i = 0; i < count; i++)
         t->heads[i] = head_of(t->routes[i].start, t->shared);
     return t;
@@ -107,11 +107,11 @@ static size_t last_start_up_to(const struct catalog_table *t, struct bytes key, 
     uint64_t head = head_of(key, t->shared);
     while (high - low > 1) {
         size_t middle = low + (high - low) / 2;
-        uint64_t there = t->heads[middle];
-        bool before =
-            there != head ? there < head : bytes_compare(t->routes[middle].start, key) <= 0;
-        low = before ? middle : low;
-        high = before ? high : middle;
+        uint64_t middle_head = t->heads[middle];
+        bool at_or_before = middle_head != head ? middle_head < head
+                                                : bytes_compare(t->routes[middle].start, key) <= 0;
+        low = at_or_before ? middle : low;
+        high = at_or_before ? high : middle;
     }
     return low;
 }

@@ -192,12 +192,14 @@ TEST(a_failed_poll_is_logged_and_repeated)
     node_open(&n);
     catalog_watcher_set_logger(&n.w, log);
     save(&n, 0, 5);
+    /* the first three polls cannot read the version */
     n.store->fail_gets = 3;
     start(&n);
     CHECK_EQ(n.w.stats.failed, 1);
     CHECK_CONTAINS(text_of(&out), "catalog watcher sync failed");
     CHECK_CONTAINS(text_of(&out), "the store is unavailable");
     CHECK_CONTAINS(n.w.last_error.msg, "the store is unavailable");
+    /* the fourth poll cannot read the routes; the fifth succeeds */
     n.store->fail_scans = 1;
     run_ms(&n, 550);
     CHECK_EQ(n.w.stats.failed, 4);
@@ -251,7 +253,7 @@ static void apply_newer(void *user)
 {
     struct node *n = user;
     struct route r = catalog_fixture_route(1, "a", "b", 9);
-    CHECK_EQ(engine_fixture_apply(&n->g, 8, &r, 1, NULL), ERR_OK);
+    CHECK_EQ(engine_fixture_apply(&n->g, /* version */ 8, &r, 1, NULL), ERR_OK);
 }
 
 TEST(a_poll_is_no_error_if_the_engine_became_newer_meanwhile)
@@ -341,6 +343,7 @@ TEST(a_poll_frees_tables_that_were_read_when_they_were_replaced)
     node_open(&n);
     save(&n, 0, 5);
     start(&n);
+    /* the reader keeps the old table while a poll replaces it */
     (void)catalog_reader_enter(n.g.reader);
     save(&n, 1, 6);
     run_ms(&n, 101);

@@ -5,19 +5,21 @@
 
 struct config_memory config_divide_memory(const struct config *config)
 {
-    uint64_t m = config->memory_bytes;
+    uint64_t total = config->memory_bytes;
     struct config_memory ret = {
         /* for the policies and one console session; nothing is reserved for further sessions */
         .lua = config->policy.memory_bytes + config->policy.session_memory_bytes,
     };
-    /* If the scripts may use all memory, `rest` is m / 2. config_load() refuses such a config. */
-    uint64_t rest = m > ret.lua ? m - ret.lua : m / 2;
+    /* If the scripts may use all memory, `rest` is total / 2. config_load() refuses such a config. */
+    uint64_t rest = total > ret.lua ? total - ret.lua : total / 2;
+    /* an eighth, but between 16 and 64 MiB */
     ret.memtables = rest / 8 < MIB(16) ? MIB(16) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
     ret.requests =
         config->limits.inflight_bytes_max != 0 ? config->limits.inflight_bytes_max : rest / 4;
     if (ret.requests < 2 * (uint64_t)config->limits.frame_max)
         /* a request that does not fit beside the running ones is refused: there must be room for two of the longest */
         ret.requests = 2 * (uint64_t)config->limits.frame_max;
+    /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
     uint64_t others = ret.memtables + ret.requests + ret.entries;
     ret.block_cache = rest > others + MIB(8) ? rest - others : MIB(8);

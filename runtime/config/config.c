@@ -37,6 +37,7 @@ unsigned config_replicas(const struct config *config)
 /* Returns true if the text begins with an IPv4 loopback address. "127.example.org" is a name, and may be remote. */
 static bool is_loopback_ipv4(const char *text)
 {
+    /* the digits and dots must be followed by ":", "]" or the end of the text: strchr() also finds the NUL */
     return strncmp(text, "127.", 4) == 0 && strchr(":]", text[strspn(text, "0123456789.")]) != NULL;
 }
 
@@ -121,14 +122,14 @@ static err_t check_store(const struct config *c, const struct config_store *s, s
                        "cluster.stores has \"%s\" for store %llu: the others connect there, so "
                        "write an ip or a name, and a port, for example \"127.0.0.1:7701\"",
                        s->address, (unsigned long long)s->id);
-    for (const struct config_store *o = c->cluster.stores; o < s; o++) {
-        if (o->id == s->id)
+    for (const struct config_store *earlier = c->cluster.stores; earlier < s; earlier++) {
+        if (earlier->id == s->id)
             return err_set(e, ERR_INVALID_ARGUMENT, "cluster.stores has store %llu twice",
                            (unsigned long long)s->id);
-        if (strcmp(o->address, s->address) == 0)
+        if (strcmp(earlier->address, s->address) == 0)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "cluster.stores has address \"%s\" twice, for stores %llu and %llu",
-                           s->address, (unsigned long long)o->id, (unsigned long long)s->id);
+                           s->address, (unsigned long long)earlier->id, (unsigned long long)s->id);
     }
     return ERR_OK;
 }
@@ -210,6 +211,7 @@ static err_t check_cluster(const struct config *c, struct err *e)
                        (unsigned long long)c->init.store_id);
     bool advertises = c->advertise_address[0] != 0;
     const char *own = advertises ? c->advertise_address : c->address;
+    /* a node that listens on 0.0.0.0 or [::], without advertise_address, may have any address in cluster.stores */
     if (strcmp(self->address, own) != 0 && (advertises || !config_is_any_address(own)))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "cluster.stores has \"%s\" for this node, store %llu, but %saddress is "

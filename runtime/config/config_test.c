@@ -48,7 +48,7 @@ TEST(config_check_names_option_and_remedy)
     c = valid_config();
     strcpy(c.init.cluster_id, "00112233445566778899aabbccddeeff");
     CHECK_OK(config_check(&c, &e), e);
-    strcpy(c.init.cluster_id, "00112233445566778899aabbccddeef");
+    strcpy(c.init.cluster_id, "00112233445566778899aabbccddeef"); /* 31 digits */
     CHECK_EQ(config_check(&c, &e), ERR_INVALID_ARGUMENT);
 
     c = valid_config();
@@ -77,13 +77,13 @@ static struct config config_of_three_stores(void)
     return c;
 }
 
-/* Checks that the config is refused, with a message that begins with `begin` and contains `in`. */
-static void check_refused(const struct config *c, const char *begin, const char *in)
+/* Checks that the config is refused, with a message that begins with `prefix` and contains `part`. */
+static void check_refused(const struct config *c, const char *prefix, const char *part)
 {
     struct err e = { 0 };
     CHECK_EQ(config_check(c, &e), ERR_INVALID_ARGUMENT);
-    CHECK_EQ(strncmp(e.msg, begin, strlen(begin)), 0);
-    CHECK_CONTAINS(e.msg, in);
+    CHECK_EQ(strncmp(e.msg, prefix, strlen(prefix)), 0);
+    CHECK_CONTAINS(e.msg, part);
 }
 
 TEST(config_check_knows_what_a_cluster_needs)
@@ -147,6 +147,7 @@ TEST(config_check_knows_where_others_connect)
     strcpy(c.cluster.stores[0].address, "unix:/tmp/db1");
     check_refused(&c, "cluster.stores ", "an ip or a name");
 
+    /* a node that joins has no item in cluster.stores, so on 0.0.0.0 it needs advertise_address */
     c = valid_config();
     c.allow_remote = true;
     strcpy(c.address, "0.0.0.0:7700");
@@ -158,6 +159,7 @@ TEST(config_check_knows_where_others_connect)
     check_refused(&c, "advertise_address ", "others connect there");
     strcpy(c.advertise_address, "db2:7700");
     CHECK_OK(config_check(&c, &e), e);
+    /* advertise_address alone is enough to make the node remote */
     c.allow_remote = false;
     strcpy(c.address, "127.0.0.1:7700");
     CHECK_OK(config_check(&c, &e), e);
@@ -167,15 +169,15 @@ TEST(config_check_knows_where_others_connect)
 TEST(config_divide_descriptors_leaves_some_for_everybody)
 {
     struct config c = valid_config();
-    struct config_descriptors f = config_divide_descriptors(&c, 0);
-    CHECK_EQ(f.engine, 0);
-    CHECK_EQ(f.connections, 10000);
-    for (uint64_t files = 512; files <= 1 << 20; files *= 2) {
-        f = config_divide_descriptors(&c, files);
-        CHECK(f.connections >= 100 && f.connections <= 10000);
+    struct config_descriptors shares = config_divide_descriptors(&c, /* no limit */ 0);
+    CHECK_EQ(shares.engine, 0);
+    CHECK_EQ(shares.connections, 10000);
+    for (uint64_t limit = 512; limit <= 1 << 20; limit *= 2) {
+        shares = config_divide_descriptors(&c, limit);
+        CHECK(shares.connections >= 100 && shares.connections <= 10000);
         /* at least 256 are left for the log, other stores, HTTP and the console */
-        CHECK(f.connections + f.engine + 256 <= files);
-        CHECK(f.engine >= 64 || files >= 16384);
+        CHECK(shares.connections + shares.engine + 256 <= limit);
+        CHECK(shares.engine >= 64 || limit >= 16384);
     }
     c.limits.connections_max = 5;
     CHECK_EQ(config_divide_descriptors(&c, 1024).connections, 5);

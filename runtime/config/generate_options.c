@@ -41,7 +41,7 @@ static const char *kind_of(const struct value *option, const struct value *value
 /* ---- struct config ------------------------------------------------------------------------------------------- */
 
 /* Returns the constant for the size of a text option's field. */
-static const char *length_of(const struct value *option)
+static const char *size_constant_of(const struct value *option)
 {
     return is_type(option, "address") ? "CONFIG_ADDRESS_MAX" : "CONFIG_PATH_MAX";
 }
@@ -64,7 +64,7 @@ static void print_field(FILE *out, int indent, const struct value *option,
     } else if (strcmp(kind, "TEXT") == 0) {
         fprintf(out, "char ");
         print_text(out, name);
-        fprintf(out, "[%s];", length_of(option));
+        fprintf(out, "[%s];", size_constant_of(option));
     } else {
         fprintf(out, "%s ",
                 strcmp(kind, "BOOL") == 0  ? "bool"
@@ -121,6 +121,7 @@ static void print_option_list(FILE *out, const char *group, const struct value *
     }
 }
 
+/* Prints `.name = default,` for each option, and an inner initializer for each group of options. */
 static void print_defaults(FILE *out, const struct value *options, const struct value *values)
 {
     for (size_t i = 0; i < options->count; i++) {
@@ -158,11 +159,12 @@ static err_t read_schema(const char *path, struct value **ret, struct err *e)
 
 int main(int argc, char **argv)
 {
-    struct value *schema, *defaults, *nothing = value_new(VALUE_MAP);
+    struct value *schema, *defaults, *empty_config = value_new(VALUE_MAP);
     struct config_report report = { .file = "defaults" };
     struct err e = { 0 };
+    /* checking an empty config gives the default of every option */
     if (argc != 3 || read_schema(argv[1], &schema, &e) != ERR_OK ||
-        config_schema_check(schema, nothing, &report, &defaults, &e) != ERR_OK) {
+        config_schema_check(schema, empty_config, &report, &defaults, &e) != ERR_OK) {
         fprintf(stderr, "%s\n", argc == 3 ? e.msg : "usage: generate_options SCHEMA OUTPUT");
         return 1;
     }
@@ -189,6 +191,6 @@ int main(int argc, char **argv)
     fprintf(out, "\n");
     value_free(schema);
     value_free(defaults);
-    value_free(nothing);
+    value_free(empty_config);
     return fclose(out) == 0 ? 0 : 1;
 }

@@ -129,10 +129,10 @@ static void next_token(struct scanner *s)
         s->kind = STRING;
     } else {
         s->at++;
-        bool compares = strchr("=<>~", c) != NULL && peek(s, 0) == '=';
-        if (compares)
+        bool is_comparison = strchr("=<>~", c) != NULL && peek(s, 0) == '='; /* ==, <=, >=, ~= */
+        if (is_comparison)
             s->at++;
-        s->kind = compares                   ? OTHER
+        s->kind = is_comparison              ? OTHER
                   : strchr("{([", c) != NULL ? OPEN
                   : strchr("})]", c) != NULL ? CLOSE
                   : c == '='                 ? ASSIGN
@@ -160,29 +160,30 @@ static void skip_value(struct scanner *s)
  * item in s->found that belongs to this table. */
 static void add_line(struct scanner *s, const char *path, uint32_t line, size_t table_from)
 {
-    struct config_lines *f = s->found;
-    if (f->count == CONFIG_LINES_MAX)
+    struct config_lines *found = s->found;
+    if (found->count == CONFIG_LINES_MAX)
         return;
-    uint32_t before = 0;
-    for (size_t i = table_from; i < f->count; i++)
-        if (strcmp(f->items[i].path, path) == 0)
-            before = f->items[i].line;
-    if (f->count == f->cap) {
-        size_t cap = f->cap == 0 ? 64 : f->cap * 2;
-        struct config_line *bigger = realloc(f->items, cap * sizeof *bigger);
+    uint32_t earlier_line = 0;
+    for (size_t i = table_from; i < found->count; i++)
+        if (strcmp(found->items[i].path, path) == 0)
+            earlier_line = found->items[i].line;
+    if (found->count == found->cap) {
+        size_t cap = found->cap == 0 ? 64 : found->cap * 2;
+        struct config_line *bigger = realloc(found->items, cap * sizeof *bigger);
         if (bigger == NULL)
             return;
-        f->items = bigger;
-        f->cap = cap;
+        found->items = bigger;
+        found->cap = cap;
     }
-    struct config_line *l = &f->items[f->count++];
-    *l = (struct config_line){ .line = line, .before = before };
+    struct config_line *l = &found->items[found->count++];
+    *l = (struct config_line){ .line = line, .before = earlier_line };
     snprintf(l->path, sizeof l->path, "%s", path);
 }
 
 /* Writes the path of a field of the table `path` to `out`: "path.key", or "path[item]" if `key` is empty. False: the
  * result is too long, or `key` is empty and `item` is 0. */
-static bool name_field(char out[CONFIG_NAME_MAX], const char *path, const char *key, unsigned item)
+static bool make_field_path(char out[CONFIG_NAME_MAX], const char *path, const char *key,
+                            unsigned item)
 {
     const char *dot = path[0] != '\0' ? "." : "";
     int n = key[0] == '\0' ? snprintf(out, CONFIG_NAME_MAX, "%s[%u]", path, item)
@@ -195,10 +196,10 @@ static bool name_field(char out[CONFIG_NAME_MAX], const char *path, const char *
 static void scan_table(struct scanner *s, const char *path, unsigned depth)
 {
     size_t table_from = s->found->count;
-    unsigned items = 0;
+    unsigned list_items = 0;
     next_token(s);
     while (s->kind != END && s->kind != CLOSE) {
-        char key[sizeof s->text] = "", full[CONFIG_NAME_MAX];
+        char key[sizeof s->text] = "", field_path[CONFIG_NAME_MAX];
         uint32_t line = s->token_line;
         bool has_bracket_key = false;
         /* { ... } without "name =": its path is "path[item]" */
@@ -217,14 +218,14 @@ static void scan_table(struct scanner *s, const char *path, unsigned depth)
             next_token(s);
         }
         if (key[0] == '\0' && !has_bracket_key)
-            items++;
-        bool named = name_field(full, path, key, keyless_table ? items : 0);
-        if (named)
-            add_line(s, full, line, table_from);
+            list_items++;
+        bool has_path = make_field_path(field_path, path, key, keyless_table ? list_items : 0);
+        if (has_path)
+            add_line(s, field_path, line, table_from);
         if (s->kind == ASSIGN)
             next_token(s);
-        if (named && depth < CONFIG_DEPTH_MAX && s->kind == OPEN && s->symbol == '{') {
-            scan_table(s, full, depth + 1);
+        if (has_path && depth < CONFIG_DEPTH_MAX && s->kind == OPEN && s->symbol == '{') {
+            scan_table(s, field_path, depth + 1);
             next_token(s);
         }
         skip_value(s);

@@ -40,7 +40,7 @@ static void fill_field(const struct field *f, const struct value *v, struct conf
                        struct config_report *report)
 {
     char *to = (char *)config + f->offset;
-    uint32_t small;
+    uint32_t u32;
     switch (f->kind) {
     case TEXT:
         if (v->bytes.len >= f->size)
@@ -54,8 +54,8 @@ static void fill_field(const struct field *f, const struct value *v, struct conf
         return;
     case U32:
         assert(v->u64 <= UINT32_MAX); /* the schema limits it; tested in load_test.c */
-        small = (uint32_t)v->u64;
-        memcpy(to, &small, sizeof small);
+        u32 = (uint32_t)v->u64;
+        memcpy(to, &u32, sizeof u32);
         return;
     case U64:
         memcpy(to, &v->u64, sizeof v->u64);
@@ -150,8 +150,8 @@ static void fill(const char *path, const struct value *v, struct config *config,
 static void put_field(const struct field *f, const struct config *config, struct value *v)
 {
     const char *from = (const char *)config + f->offset;
-    uint32_t small;
-    uint64_t large;
+    uint32_t u32;
+    uint64_t u64;
     switch (f->kind) {
     case TEXT:
         value_put_text(v, from);
@@ -160,12 +160,12 @@ static void put_field(const struct field *f, const struct config *config, struct
         value_put_bool(v, *(const bool *)from);
         return;
     case U32:
-        memcpy(&small, from, sizeof small);
-        value_put_number(v, small);
+        memcpy(&u32, from, sizeof u32);
+        value_put_number(v, u32);
         return;
     case U64:
-        memcpy(&large, from, sizeof large);
-        value_put_number(v, (double)large); /* exact: sizes and counts are far below 2^53 */
+        memcpy(&u64, from, sizeof u64);
+        value_put_number(v, (double)u64); /* exact: sizes and counts are far below 2^53 */
         return;
     }
 }
@@ -237,6 +237,7 @@ struct value *config_load_tree(const struct config *config)
 
 /* ---- Rules between options ---------------------------------------------------------------------------------- */
 
+/* Returns the port of an address; 0: it has none, or any free port will be taken. */
 static long port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -251,10 +252,10 @@ static bool collide(const char *a, const char *b)
         return strcmp(a, b) == 0;
     if (port_of(a) == 0 || port_of(a) != port_of(b))
         return false;
-    size_t a_len = (size_t)(strrchr(a, ':') - a), b_len = (size_t)(strrchr(b, ':') - b);
+    size_t a_host_len = (size_t)(strrchr(a, ':') - a), b_host_len = (size_t)(strrchr(b, ':') - b);
     bool any = strncmp(a, "0.0.0.0:", 8) == 0 || strncmp(b, "0.0.0.0:", 8) == 0 ||
                strncmp(a, "[::]:", 5) == 0 || strncmp(b, "[::]:", 5) == 0;
-    return any || (a_len == b_len && memcmp(a, b, a_len) == 0);
+    return any || (a_host_len == b_host_len && memcmp(a, b, a_host_len) == 0);
 }
 
 static void check_addresses(const struct config *c, struct config_report *report)
@@ -269,12 +270,13 @@ static void check_addresses(const struct config *c, struct config_report *report
     if (collide(c->http.address, c->console.address))
         config_report_add(report, "console.address",
                           "is the same socket as http.address; change one");
-    size_t path = strlen(c->data_dir) + strlen("/console.sock");
-    if (c->console.address[0] == '\0' && path > 107)
+    /* without console.address the socket is in the data directory; the path of a Unix socket has at most 107 bytes */
+    size_t socket_path_len = strlen(c->data_dir) + strlen("/console.sock");
+    if (c->console.address[0] == '\0' && socket_path_len > 107)
         config_report_add(report, "data_dir",
                           "is too long for a Unix socket in it (%zu bytes, the most is 107); set "
                           "console.address to a shorter 'unix:/path'",
-                          path);
+                          socket_path_len);
 }
 
 static void check_sizes(const struct config *c, struct config_report *report)
@@ -360,8 +362,8 @@ static err_t check_all(const struct value *given, struct config_report *report, 
         run_config_check(&config, report);
     }
     if (report->count > 0) {
-        size_t first = strcspn((const char *)report->text.data, "\n");
-        return err_set(e, ERR_INVALID_ARGUMENT, "%.*s", (int)first,
+        size_t first_line_len = strcspn((const char *)report->text.data, "\n");
+        return err_set(e, ERR_INVALID_ARGUMENT, "%.*s", (int)first_line_len,
                        (const char *)report->text.data);
     }
     *ret = config;
@@ -448,7 +450,8 @@ err_t config_change(struct config *config, const char *name, const char *text, s
     err_t rc = config_load_schema(&schema, e);
     const struct value *option = rc == ERR_OK ? find_option(schema, name) : NULL;
     bool is_live = value_get_bool(option, "live", false);
-    /* The value of an option that is not live is not checked: every value is refused. */
+    /* An option that is not live is refused below, whatever its value. For an unknown option, the schema check gives
+     * the error message. */
     if (rc == ERR_OK && (option == NULL || is_live))
         rc = config_schema_check(schema, given, &report, &checked, e);
     if (rc == ERR_OK && !is_live)
