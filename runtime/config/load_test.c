@@ -3,6 +3,7 @@
 #include "base/test.h"
 #include "script/script.h"
 
+/* Reads a file of the source tree. The caller frees the result. */
 static struct buf read_source_file(const char *path)
 {
     const char *source = getenv("FLOTILLA_SOURCE");
@@ -141,14 +142,14 @@ TEST(config_load_takes_the_files_of_a_cluster)
     struct err e = { 0 };
     struct config c[3];
     for (unsigned i = 0; i < 3; i++) {
-        char path[40], own[40];
+        char path[40], own_address[40];
         snprintf(path, sizeof path, "config/cluster/%c.lua", (int)('a' + i));
         struct buf text = read_source_file(path);
         CHECK_OK(config_load(buf_bytes(&text), path, &c[i], NULL, &e), e);
         buf_free(&text);
-        snprintf(own, sizeof own, "127.0.0.1:770%u", i + 1);
-        CHECK_STR(c[i].address, own);
-        CHECK_STR(config_own_store(&c[i])->address, own);
+        snprintf(own_address, sizeof own_address, "127.0.0.1:770%u", i + 1);
+        CHECK_STR(c[i].address, own_address);
+        CHECK_STR(config_own_store(&c[i])->address, own_address);
         CHECK_EQ(c[i].cluster.count, 3);
         CHECK_STR(c[i].init.cluster_id, c[0].init.cluster_id);
         for (unsigned j = 0; j < 3; j++) {
@@ -166,6 +167,7 @@ TEST(config_load_takes_the_files_of_a_cluster)
 
 TEST(config_load_takes_as_many_stores_as_there_is_room_for)
 {
+    /* the greatest number of stores is accepted, and one more is refused */
     for (unsigned n = CONFIG_STORES_MAX; n <= CONFIG_STORES_MAX + 1; n++) {
         struct err e = { 0 };
         struct config c;
@@ -208,6 +210,7 @@ TEST(config_load_takes_the_parameters_of_policies)
 
 TEST(config_load_takes_as_many_parameters_as_there_is_room_for)
 {
+    /* the greatest number is accepted, and one more is refused; all names and texts have their greatest length */
     for (unsigned n = CONFIG_PARAMS_MAX; n <= CONFIG_PARAMS_MAX + 1; n++) {
         struct err e = { 0 };
         struct config c;
@@ -438,7 +441,7 @@ TEST(config_load_reports_every_mistake)
     buf_free(&report);
 }
 
-TEST(config_load_refuses_a_file_that_is_no_config)
+TEST(config_load_refuses_a_file_that_is_too_large_or_bytecode)
 {
     struct err e = { 0 };
     struct config c;

@@ -42,11 +42,11 @@ struct checker {
 static uint32_t line_of(const struct config_lines *lines, const char *path)
 {
     uint32_t line = config_lines_find(lines, path);
-    const char *close = strrchr(path, ']');
-    if (line > 0 || close == NULL)
+    const char *bracket = strrchr(path, ']');
+    if (line > 0 || bracket == NULL)
         return line;
     char item[CONFIG_NAME_MAX];
-    snprintf(item, sizeof item, "%.*s", (int)(close + 1 - path), path);
+    snprintf(item, sizeof item, "%.*s", (int)(bracket + 1 - path), path);
     return config_lines_find(lines, item);
 }
 
@@ -124,7 +124,8 @@ static const char *join_names(const struct names *n, char *out, size_t cap)
 }
 
 /* Returns where an option with this name belongs: "limits", "the top of the file". NULL: there is no such option. */
-static const char *home_of(const struct value *schema, struct bytes name, char *out, size_t cap)
+static const char *group_of_option(const struct value *schema, struct bytes name, char *out,
+                                   size_t cap)
 {
     if (find_option(schema, name) != NULL)
         return "the top of the file";
@@ -191,7 +192,7 @@ static const char *print_with_unit(uint64_t x, const struct measure *m, char out
 static struct measure measure_of(const struct value *option)
 {
     struct bytes name = name_of(option);
-    bool seconds = name.len > 2 && memcmp(name.data + name.len - 2, "_s", 2) == 0;
+    bool in_seconds = name.len > 2 && memcmp(name.data + name.len - 2, "_s", 2) == 0;
     if (is_type(option, "size"))
         return (
             struct measure){ "size", "'64MiB'", units_parse_bytes, units_print_bytes, 1, "bytes" };
@@ -200,8 +201,8 @@ static struct measure measure_of(const struct value *option)
                                  "'500ms'",
                                  units_parse_ns,
                                  units_print_ns,
-                                 seconds ? 1000000000 : 1000000,
-                                 seconds ? "seconds" : "milliseconds" };
+                                 in_seconds ? 1000000000 : 1000000,
+                                 in_seconds ? "seconds" : "milliseconds" };
     return (struct measure){ "whole number", "3", NULL, NULL, 1, "" };
 }
 
@@ -209,7 +210,7 @@ static struct measure measure_of(const struct value *option)
 static bool parse_text(struct bytes text, const struct measure *m, uint64_t *ret, char *why,
                        size_t cap)
 {
-    char copy[64], shortened[64];
+    char copy[64], message_prefix[64];
     uint64_t n;
     struct err e = { 0 };
     if (text.len >= sizeof copy) {
@@ -217,15 +218,17 @@ static bool parse_text(struct bytes text, const struct measure *m, uint64_t *ret
         return false;
     }
     snprintf(copy, sizeof copy, "%.*s", (int)text.len, (const char *)text.data);
-    snprintf(shortened, sizeof shortened, "\"%.40s\" is ", copy);
+    snprintf(message_prefix, sizeof message_prefix, "\"%.40s\" is ", copy);
     if (text.len > 0 && strspn(copy, "0123456789") == text.len) {
         snprintf(why, cap, "has no unit; write a number without quotes, or one such as %s",
                  m->example);
         return false;
     }
-    /* The parser's message begins with `shortened`. That part is cut off, because the caller writes the text too. */
+    /* The parser's message begins with `message_prefix`. That is cut off, because the caller writes the text too. */
     if (m->parse(copy, &n, &e) != ERR_OK) {
-        size_t skip = strncmp(e.msg, shortened, strlen(shortened)) == 0 ? strlen(shortened) : 0;
+        size_t skip = strncmp(e.msg, message_prefix, strlen(message_prefix)) == 0
+                          ? strlen(message_prefix)
+                          : 0;
         snprintf(why, cap, "is %s", e.msg + skip);
         return false;
     }
@@ -253,6 +256,7 @@ static bool parse_number(const struct value *v, const struct measure *m, uint64_
                  m->example);
         return false;
     }
+    /* the limit is 2^53, up to which a double is exact; the negation also refuses NaN */
     if (!(v->number >= 0 && v->number <= 9007199254740992.0) || v->number != floor(v->number)) {
         snprintf(why, cap, "is not a whole number from 0 to 2^53");
         return false;
@@ -319,22 +323,23 @@ static const char *address_fault(const char *text)
                    : NULL;
     }
     const char *colon = strrchr(text, ':');
-    const char *close = strrchr(text, ']');
-    if (colon == NULL || (close != NULL && colon < close))
+    const char *bracket = strrchr(text, ']');
+    if (colon == NULL || (bracket != NULL && colon < bracket))
         return "has no port; write for example '127.0.0.1:7700'";
     char host[128];
     size_t len = (size_t)(colon - text);
-    bool six = text[0] == '[' && len > 1 && text[len - 1] == ']';
-    if (six)
+    bool is_ipv6 = text[0] == '[' && len > 1 && text[len - 1] == ']';
+    if (is_ipv6)
         snprintf(host, sizeof host, "%.*s", (int)(len - 2), text + 1);
     else
         snprintf(host, sizeof host, "%.*s", (int)len, text);
     struct in6_addr address;
-    bool good = len < sizeof host && (inet_pton(six ? AF_INET6 : AF_INET, host, &address) == 1 ||
-                                      (!six && env_address_is_name(host)));
-    if (!good && !six && inet_pton(AF_INET6, host, &address) == 1)
+    bool host_is_valid =
+        len < sizeof host && (inet_pton(is_ipv6 ? AF_INET6 : AF_INET, host, &address) == 1 ||
+                              (!is_ipv6 && env_address_is_name(host)));
+    if (!host_is_valid && !is_ipv6 && inet_pton(AF_INET6, host, &address) == 1)
         return "is IPv6 without brackets; write for example '[::1]:7700'";
-    if (!good)
+    if (!host_is_valid)
         return "has no IP address or host name before the port; write for example "
                "'127.0.0.1:7700'";
     const char *port = colon + 1;
@@ -344,6 +349,7 @@ static const char *address_fault(const char *text)
     return NULL;
 }
 
+/* `choices` may be NULL: then there are none. */
 static bool is_choice(const struct value *choices, const char *text)
 {
     struct names words;
@@ -372,9 +378,9 @@ static bool check_choices(struct checker *c, const char *path, const struct valu
 
 static void report_empty(struct checker *c, const char *path, const struct value *option)
 {
-    struct bytes instead = value_get_bytes(option, "default", BYTES(""));
+    struct bytes default_text = value_get_bytes(option, "default", BYTES(""));
     config_report_add(c->report, path, "is empty; leave it out for the default, \"%.*s\"",
-                      (int)instead.len, (const char *)instead.data);
+                      (int)default_text.len, (const char *)default_text.data);
 }
 
 /* Checks that `v` is a valid text for the option, and copies it to `ret`. False: a mistake was reported. */
@@ -407,6 +413,7 @@ static bool check_text(struct checker *c, const char *path, const struct value *
     }
     if (text.len > 0 && is_type(option, "address")) {
         const char *fault = address_fault(copy);
+        /* the choices of an address are words that are allowed instead of one, such as "off" */
         if (fault != NULL && !is_choice(choices, copy)) {
             config_report_add(c->report, path, "\"%s\" %s", copy, fault);
             return false;
@@ -436,10 +443,12 @@ static void check_given_table(struct checker *c, const char *path, const struct 
                               const struct value *v, struct value *ret)
 {
     char shown[160];
+    /* an empty list is also an empty table */
     if (v == NULL || v->kind == VALUE_MAP || (v->kind == VALUE_LIST && v->count == 0)) {
         check_table(c, path, options, v, ret);
         return;
     }
+    /* an item of a list, such as "stores[1]", is written without "name = " */
     config_report_add(c->report, path, "%s is no table of options; write %s%s{ ... }",
                       v->kind == VALUE_LIST ? "a list" : describe_value(v, shown, sizeof shown),
                       strchr(path, '[') == NULL ? path : "",
@@ -451,8 +460,8 @@ static void check_given_table(struct checker *c, const char *path, const struct 
 static void check_list(struct checker *c, const char *path, const struct value *option,
                        const struct value *v, struct value *ret)
 {
-    char shown[160], full[CONFIG_NAME_MAX];
-    size_t most = (size_t)value_get_u64(option, "max", SIZE_MAX);
+    char shown[160], item_path[CONFIG_NAME_MAX];
+    size_t max_items = (size_t)value_get_u64(option, "max", SIZE_MAX);
     /* an empty map, which is {} in JSON, is also an empty list */
     bool given = v != NULL && !(v->kind == VALUE_MAP && v->count == 0);
     value_put_list(ret);
@@ -463,13 +472,13 @@ static void check_list(struct checker *c, const char *path, const struct value *
                           path);
         return;
     }
-    if (given && v->count > most) {
-        config_report_add(c->report, path, "has %zu items; the most is %zu", v->count, most);
+    if (given && v->count > max_items) {
+        config_report_add(c->report, path, "has %zu items; the most is %zu", v->count, max_items);
         return;
     }
     for (size_t i = 0; given && i < v->count; i++) {
-        snprintf(full, sizeof full, "%s[%zu]", path, i + 1);
-        check_given_table(c, full, value_get(option, "options"), &v->items[i], value_add(ret));
+        snprintf(item_path, sizeof item_path, "%s[%zu]", path, i + 1);
+        check_given_table(c, item_path, value_get(option, "options"), &v->items[i], value_add(ret));
     }
 }
 
@@ -540,12 +549,12 @@ static void check_values_option(struct checker *c, const char *path, const struc
                                 const struct value *v, struct value *ret)
 {
     enum { SCRIPT_AND_NAME = 2 }; /* levels of tables */
-    size_t count = 0, most = (size_t)value_get_u64(option, "max", SIZE_MAX);
+    size_t count = 0, max_values = (size_t)value_get_u64(option, "max", SIZE_MAX);
     check_values(c, path, v, SCRIPT_AND_NAME, ret);
     for (size_t i = 0; i < ret->count; i++)
         count += ret->items[i].count;
-    if (count > most)
-        config_report_add(c->report, path, "has %zu values; the most is %zu", count, most);
+    if (count > max_values)
+        config_report_add(c->report, path, "has %zu values; the most is %zu", count, max_values);
 }
 
 /* Checks the value `v` of an option, and converts it to `ret`. `v` NULL: the option is not given, and gets its
@@ -589,16 +598,16 @@ static void check_option(struct checker *c, const char *path, const struct value
 static void report_unknown(struct checker *c, const char *path, const struct value *options,
                            struct bytes name)
 {
-    char full[CONFIG_NAME_MAX], word[64], home[64], all[500];
+    char full[CONFIG_NAME_MAX], word[64], group_buffer[64], all[500];
     join_path(full, path, name);
     snprintf(word, sizeof word, "%.*s", (int)name.len, (const char *)name.data);
     struct names known;
     names_of(options, &known);
-    const char *place = home_of(c->schema, name, home, sizeof home);
+    const char *group = group_of_option(c->schema, name, group_buffer, sizeof group_buffer);
     const char *meant = nearest(word, known.at, known.count);
-    if (place != NULL)
+    if (group != NULL)
         config_report_add(c->report, full, "there is no such option here; it belongs into %s",
-                          place);
+                          group);
     else if (meant != NULL)
         config_report_add(c->report, full, "there is no such option; did you mean \"%s\"?", meant);
     else
@@ -618,6 +627,7 @@ static void check_table(struct checker *c, const char *path, const struct value 
         const struct value *option = &options->items[i];
         char full[CONFIG_NAME_MAX], name[CONFIG_NAME_MAX];
         join_path(full, path, name_of(option));
+        /* only to get the name with a NUL */
         join_path(name, "", name_of(option));
         check_option(c, full, option, is_map ? value_get(given, name) : NULL, value_set(ret, name));
     }

@@ -21,7 +21,7 @@ static const char schema_text[] =
 
 /* Checks a config, which is given as JSON. Returns all options with their values, or NULL if there are mistakes. Sets
  * `report_text` to the list of mistakes; "": there are none. */
-static struct value *config_apply(const char *given_text, struct buf *report_text)
+static struct value *check_json_config(const char *given_text, struct buf *report_text)
 {
     struct err e = { 0 };
     struct value *schema, *given, *ret = NULL;
@@ -31,7 +31,7 @@ static struct value *config_apply(const char *given_text, struct buf *report_tex
     err_t rc = config_schema_check(schema, given, &report, &ret, &e);
     CHECK_EQ(rc, report.count == 0 ? ERR_OK : ERR_INVALID_ARGUMENT);
     CHECK_EQ(ret != NULL, rc == ERR_OK);
-    if (rc != ERR_OK)
+    if (rc != ERR_OK) /* `e` begins like the report */
         CHECK_EQ(strncmp(e.msg, (const char *)report.text.data, 8), 0);
     CHECK_EQ(buf_append(&report.text, bytes_from("", 1)), ERR_OK);
     *report_text = report.text;
@@ -43,7 +43,7 @@ static struct value *config_apply(const char *given_text, struct buf *report_tex
 TEST(config_schema_fills_defaults_in_the_unit_of_the_option)
 {
     struct buf report;
-    struct value *v = config_apply("{}", &report);
+    struct value *v = check_json_config("{}", &report);
     CHECK_STR((char *)report.data, "");
     CHECK_EQ(v->count, 7);
     CHECK_EQ(value_get(v, "l")->kind, VALUE_LIST);
@@ -81,7 +81,7 @@ TEST(config_schema_takes_numbers_and_units)
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct buf report;
-        struct value *v = config_apply(rows[i].given, &report);
+        struct value *v = check_json_config(rows[i].given, &report);
         if (v == NULL)
             fail_msg("%s: %s", rows[i].given, (char *)report.data);
         CHECK_EQ(value_get_u64(value_get(v, "t"), rows[i].name, 0), rows[i].want);
@@ -93,7 +93,7 @@ TEST(config_schema_takes_numbers_and_units)
 TEST(config_schema_takes_lists_of_tables)
 {
     struct buf report;
-    struct value *v = config_apply("{\"l\":[{\"id\":3},{\"id\":4,\"rate\":1}]}", &report);
+    struct value *v = check_json_config("{\"l\":[{\"id\":3},{\"id\":4,\"rate\":1}]}", &report);
     CHECK_STR((char *)report.data, "");
     const struct value *l = value_get(v, "l");
     CHECK_EQ(l->count, 2);
@@ -112,7 +112,7 @@ TEST(config_schema_takes_addresses)
         char given[100];
         snprintf(given, sizeof given, "{\"to\":\"%s\",\"t\":{\"con\":\"off\"}}", good[i]);
         struct buf report;
-        struct value *v = config_apply(given, &report);
+        struct value *v = check_json_config(given, &report);
         if (v == NULL)
             fail_msg("%s: %s", given, (char *)report.data);
         value_free(v);
@@ -192,7 +192,7 @@ TEST(config_schema_says_what_is_wrong_and_what_to_write)
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct buf report;
-        struct value *v = config_apply(rows[i].given, &report);
+        struct value *v = check_json_config(rows[i].given, &report);
         if (v != NULL || strstr((char *)report.data, rows[i].want) == NULL)
             fail_msg("%s: the report is \"%s\", without \"%s\"", rows[i].given, (char *)report.data,
                      rows[i].want);
@@ -203,7 +203,8 @@ TEST(config_schema_says_what_is_wrong_and_what_to_write)
 TEST(config_schema_reports_all_mistakes_at_once)
 {
     struct buf report;
-    struct value *v = config_apply("{\"on\":1,\"x\":2,\"t\":{\"count\":0,\"size\":0}}", &report);
+    struct value *v =
+        check_json_config("{\"on\":1,\"x\":2,\"t\":{\"count\":0,\"size\":0}}", &report);
     CHECK(v == NULL);
     const char *text = (char *)report.data;
     CHECK_CONTAINS(text, "x: there is no such option");

@@ -27,7 +27,7 @@ void env_turn_remove(struct env *env, struct env_turn *turn)
     for (struct env_turn **at = &env->turns; *at != NULL; at = &(*at)->next) {
         if (*at != turn)
             continue;
-        if (env->turn_next == turn)
+        if (env->turn_next == turn) /* env_turns_run() may be running: it must skip this hook */
             env->turn_next = turn->next;
         *at = turn->next;
         turn->next = NULL;

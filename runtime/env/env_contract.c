@@ -117,7 +117,7 @@ static struct test_timer *test_timer(struct env_timer *timer)
 }
 
 /* Called when a timer fires. Checks that it is due, and appends its name to the log. */
-static void record(struct env_timer *timer)
+static void log_firing(struct env_timer *timer)
 {
     struct test_timer *t = test_timer(timer);
     CHECK(env_now(t->all->env) >= t->due);
@@ -136,10 +136,12 @@ static void timers_init(struct timers *t, struct env *env, size_t goal)
 {
     *t = (struct timers){ .env = env, .goal = goal };
     for (int i = 0; i < TIMERS; i++)
-        t->t[i] = (struct test_timer){ .timer.fire = record, .all = t, .name = (char)('a' + i) };
+        t->t[i] =
+            (struct test_timer){ .timer.fire = log_firing, .all = t, .name = (char)('a' + i) };
 }
 
-static void start(struct test_timer *t, uint64_t ms)
+/* Starts the timer, so that it fires in `ms` milliseconds. */
+static void start_in_ms(struct test_timer *t, uint64_t ms)
 {
     t->due = env_now(t->all->env) + ms * 1000000;
     env_timer_start(t->all->env, &t->timer, ms * 1000000);
@@ -149,10 +151,10 @@ static void start(struct test_timer *t, uint64_t ms)
 void env_contract_timers_fire_in_order_and_never_early(struct env_contract *c)
 {
     struct timers t;
-    timers_init(&t, c->open(c), 3);
-    start(&t.t[0], 30);
-    start(&t.t[1], 3);
-    start(&t.t[2], 0);
+    timers_init(&t, c->open(c), /* goal */ 3);
+    start_in_ms(&t.t[0], 30);
+    start_in_ms(&t.t[1], 3);
+    start_in_ms(&t.t[2], 0);
     env_contract_until(c, t.env, enough_fired, &t);
     CHECK_STR(t.log, "cba");
     c->close(c);
@@ -161,11 +163,11 @@ void env_contract_timers_fire_in_order_and_never_early(struct env_contract *c)
 void env_contract_timer_restart_and_stop(struct env_contract *c)
 {
     struct timers t;
-    timers_init(&t, c->open(c), 2);
-    start(&t.t[0], 1);
-    start(&t.t[1], 5);
-    start(&t.t[2], 20);
-    start(&t.t[0], 30); /* replaces the first start: fires only once, after 30 ms */
+    timers_init(&t, c->open(c), /* goal */ 2);
+    start_in_ms(&t.t[0], 1);
+    start_in_ms(&t.t[1], 5);
+    start_in_ms(&t.t[2], 20);
+    start_in_ms(&t.t[0], 30); /* replaces the first start: fires only once, after 30 ms */
     env_timer_stop(t.env, &t.t[1].timer);
     CHECK(!env_timer_active(&t.t[1].timer));
     env_timer_stop(t.env, &t.t[1].timer); /* a second stop has no effect */
@@ -174,21 +176,22 @@ void env_contract_timer_restart_and_stop(struct env_contract *c)
     c->close(c);
 }
 
+/* Fires like log_firing(), then stops the next timer of the array. */
 static void stop_the_next(struct env_timer *timer)
 {
     struct test_timer *t = test_timer(timer);
-    record(timer);
+    log_firing(timer);
     env_timer_stop(t->all->env, &t[1].timer);
 }
 
 void env_contract_timer_stops_another_inside_fire(struct env_contract *c)
 {
     struct timers t;
-    timers_init(&t, c->open(c), 2);
+    timers_init(&t, c->open(c), /* goal */ 2);
     t.t[0].timer.fire = stop_the_next;
-    start(&t.t[0], 0);
-    start(&t.t[1], 0); /* due at the same time as the first */
-    start(&t.t[2], 5);
+    start_in_ms(&t.t[0], 0);
+    start_in_ms(&t.t[1], 0); /* due at the same time as the first */
+    start_in_ms(&t.t[2], 5);
     env_contract_until(c, t.env, enough_fired, &t);
     CHECK_STR(t.log, "ac");
     c->close(c);
@@ -204,10 +207,10 @@ static void count_and_restart(struct env_timer *timer)
 void env_contract_timer_without_delay_does_not_block_others(struct env_contract *c)
 {
     struct timers t;
-    timers_init(&t, c->open(c), 1);
+    timers_init(&t, c->open(c), /* goal */ 1);
     t.t[0].timer.fire = count_and_restart;
-    start(&t.t[0], 0);
-    start(&t.t[1], 3);
+    start_in_ms(&t.t[0], 0);
+    start_in_ms(&t.t[1], 3);
     env_contract_until(c, t.env, enough_fired, &t);
     CHECK_STR(t.log, "b");
     CHECK(t.t[0].fired > 0);
@@ -268,9 +271,9 @@ void env_contract_turn_hooks_run_once_in_order(struct env_contract *c)
         t.hook[i] = (struct hook){ { .run = i == 0 ? log_and_change_hooks : log_hook }, &t, i };
     env_turn_add(t.env, &t.hook[0].turn);
     env_turn_add(t.env, &t.hook[1].turn);
-    timers_init(&events, t.env, 0);
+    timers_init(&events, t.env, /* goal */ 0);
     events.t[0].timer.fire = count_and_restart;
-    start(&events.t[0], 0);
+    start_in_ms(&events.t[0], 0);
     env_contract_until(c, t.env, logged_three, &t);
     /* The log is 'a', and then only 'c': the second hook was removed before it could run, and the third has run since
      * the first turn. */
@@ -304,6 +307,7 @@ static void post_again(struct env_turn *turn)
         t->over = true;
 }
 
+/* True when post_again() has seen the last end of its job. */
 static bool turns_over(void *user)
 {
     return ((struct turns *)user)->over;
@@ -461,7 +465,7 @@ void env_contract_stop_before_run(struct env_contract *c)
     c->close(c);
 }
 
-static void *stop_it(void *env)
+static void *stop_loop(void *env)
 {
     env_stop(env);
     return NULL;
@@ -472,7 +476,7 @@ void env_contract_stop_from_a_thread(struct env_contract *c)
     struct env *env = c->open(c);
     for (int i = 0; i < 50; i++) {
         pthread_t thread;
-        CHECK_EQ(pthread_create(&thread, NULL, stop_it, env), 0);
+        CHECK_EQ(pthread_create(&thread, NULL, stop_loop, env), 0);
         c->run(c); /* there are no events: only env_stop() ends it */
         pthread_join(thread, NULL);
     }
@@ -501,6 +505,7 @@ struct test_lane {
 static void job_runs(struct env_job *job)
 {
     struct lane_job *j = container_of(job, struct lane_job, job);
+    /* where lanes are threads, `run` must not be called on the loop thread */
     THREAD_CHECK(!j->all->c->threads || !pthread_equal(j->all->loop, pthread_self()));
     j->ran_as = j->all->ran++;
 }
@@ -581,6 +586,7 @@ void env_contract_lane_close_serves_everything(struct env_contract *c)
         env_work(l->lane, &l->job[i].job);
     env_lane_close(l->lane);
     CHECK_EQ(l->done, JOBS);
+    /* again with a new lane, on which each `done` queues the next job */
     struct err e = { 0 };
     CHECK_OK(env_lane_open(l->env, ENV_LANE_BULK, "again", &l->lane, &e), e);
     l->ran = l->done = 0;
@@ -623,20 +629,21 @@ void env_contract_lanes_do_not_wait_for_each_other(struct env_contract *c)
     struct err e = { 0 };
     CHECK_OK(env_lane_open(env, ENV_LANE_READ, "a", &a, &e), e);
     CHECK_OK(env_lane_open(env, ENV_LANE_READ, "b", &b, &e), e);
-    atomic_bool told = false;
+    atomic_bool signalled = false;
     /* Without threads the first job must not wait: the second one could not run meanwhile. */
-    struct linked_job waits = {
-        { .run = run_linked_job, .done = linked_job_done }, c->threads ? &told : NULL, NULL, false
+    struct linked_job waiter = { { .run = run_linked_job, .done = linked_job_done },
+                                 c->threads ? &signalled : NULL,
+                                 NULL,
+                                 false };
+    struct linked_job signaller = {
+        { .run = run_linked_job, .done = linked_job_done }, NULL, &signalled, false
     };
-    struct linked_job tells = {
-        { .run = run_linked_job, .done = linked_job_done }, NULL, &told, false
-    };
-    env_work(a, &waits.job);
-    env_work(b, &tells.job);
-    env_contract_until(c, env, is_true, &waits.done);
+    env_work(a, &waiter.job);
+    env_work(b, &signaller.job);
+    env_contract_until(c, env, is_true, &waiter.done);
     env_lane_close(a);
     env_lane_close(b);
-    CHECK(tells.done);
+    CHECK(signaller.done);
     c->close(c);
 }
 
@@ -687,10 +694,12 @@ void env_contract_lock_waits(struct env_contract *c)
     pthread_t thread;
     CHECK_OK(env_lock_new(env, &t.lock, &e), e);
     env_lock_enter(t.lock);
+    /* nobody wakes this thread, so the wait times out after 2 ms */
     uint64_t before = env_now(env);
     while (env_lock_wait(t.lock, 2000000)) /* true: a spurious wakeup */
         ;
     CHECK(env_now(env) - before >= 2000000);
+    /* two threads wake each other in turn */
     CHECK_EQ(pthread_create(&thread, NULL, answer_questions, &t), 0);
     for (int i = 0; i < t.rounds; i++) {
         t.asked = 1;

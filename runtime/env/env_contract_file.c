@@ -34,7 +34,7 @@ static struct env_file *open_or_fail(struct files *f, const char *name, unsigned
 
 enum {
     RW = ENV_OPEN_READ | ENV_OPEN_WRITE,
-    MAKE = ENV_OPEN_READ | ENV_OPEN_WRITE | ENV_OPEN_CREATE
+    RW_CREATE = ENV_OPEN_READ | ENV_OPEN_WRITE | ENV_OPEN_CREATE
 };
 
 static void write_text(struct files *f, struct env_file *file, uint64_t offset, const char *text)
@@ -45,7 +45,7 @@ static void write_text(struct files *f, struct env_file *file, uint64_t offset, 
 
 static void make_file(struct files *f, const char *name, const char *text)
 {
-    struct env_file *file = open_or_fail(f, name, MAKE);
+    struct env_file *file = open_or_fail(f, name, RW_CREATE);
     write_text(f, file, 0, text);
     env_file_close(file);
 }
@@ -61,7 +61,7 @@ static void check_file(struct files *f, const char *name, struct bytes want)
 void env_contract_file_reads_what_was_written(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     write_text(&f, file, 0, "hello world");
     write_text(&f, file, 6, "there");
     CHECK_OK(env_file_sync(file, &f.e), f.e);
@@ -79,7 +79,7 @@ void env_contract_file_reads_what_was_written(struct env_contract *c)
 void env_contract_file_short_reads_at_the_end(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     write_text(&f, file, 0, "0123456789");
     char out[16];
     size_t got = 99;
@@ -96,7 +96,7 @@ void env_contract_file_short_reads_at_the_end(struct env_contract *c)
 void env_contract_file_gaps_are_zero(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     write_text(&f, file, 4, "x");
     env_file_close(file);
     check_file(&f, "a", bytes_from("\0\0\0\0x", 5));
@@ -108,7 +108,7 @@ void env_contract_file_many_pieces(struct env_contract *c)
 {
     enum { PIECES = 3000 };
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     uint8_t *all = malloc(PIECES * 2);
     struct bytes *iov = calloc(PIECES, sizeof *iov);
     size_t len = 0;
@@ -118,7 +118,7 @@ void env_contract_file_many_pieces(struct env_contract *c)
             all[len++] = (uint8_t)(i * 7 + k);
     }
     CHECK_OK(env_file_write(file, 5, iov, PIECES, &f.e), f.e);
-    CHECK_OK(env_file_write(file, 0, iov, 0, &f.e), f.e);
+    CHECK_OK(env_file_write(file, 0, iov, /* pieces */ 0, &f.e), f.e);
     uint8_t *back = calloc(1, PIECES * 2 + 5);
     size_t got = 0;
     CHECK_OK(env_file_read(file, 5, back, PIECES * 2, &got, &f.e), f.e);
@@ -139,12 +139,13 @@ void env_contract_file_open_flags(struct env_contract *c)
              ERR_NOT_FOUND);
     CHECK(file == untouched); /* `file` is set only on success */
     CHECK_CONTAINS(f.e.msg, "none");
-    CHECK_EQ(env_file_open(f.env, in_dir(&f, 0, "no/dir"), MAKE, &file, &f.e), ERR_NOT_FOUND);
+    CHECK_EQ(env_file_open(f.env, in_dir(&f, 0, "no/dir"), RW_CREATE, &file, &f.e), ERR_NOT_FOUND);
     make_file(&f, "a", "text");
-    CHECK_EQ(env_file_open(f.env, in_dir(&f, 0, "a"), MAKE | ENV_OPEN_EXCL, &file, &f.e),
+    CHECK_EQ(env_file_open(f.env, in_dir(&f, 0, "a"), RW_CREATE | ENV_OPEN_EXCL, &file, &f.e),
              ERR_ALREADY_EXISTS);
-    file = open_or_fail(&f, "b", MAKE | ENV_OPEN_EXCL);
+    file = open_or_fail(&f, "b", RW_CREATE | ENV_OPEN_EXCL);
     env_file_close(file);
+    /* a file that is open only for reading refuses writes, and the other way round */
     file = open_or_fail(&f, "a", ENV_OPEN_READ);
     struct bytes b = BYTES("x");
     CHECK(env_file_write(file, 0, &b, 1, &f.e) != ERR_OK);
@@ -167,7 +168,7 @@ void env_contract_file_open_flags(struct env_contract *c)
 void env_contract_file_truncate(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     uint64_t size = 0;
     write_text(&f, file, 0, "0123456789");
     CHECK_OK(env_file_truncate(file, 4, &f.e), f.e);
@@ -185,7 +186,7 @@ void env_contract_file_truncate(struct env_contract *c)
 void env_contract_file_is_usable_after_its_removal(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *file = open_or_fail(&f, "a", MAKE);
+    struct env_file *file = open_or_fail(&f, "a", RW_CREATE);
     CHECK_OK(env_remove(f.env, in_dir(&f, 0, "a"), &f.e), f.e);
     write_text(&f, file, 0, "still");
     char out[5];
@@ -200,7 +201,7 @@ void env_contract_file_is_usable_after_its_removal(struct env_contract *c)
 void env_contract_file_lock_conflict(struct env_contract *c)
 {
     struct files f = files_open(c);
-    struct env_file *a = open_or_fail(&f, "LOCK", MAKE), *b = open_or_fail(&f, "LOCK", RW);
+    struct env_file *a = open_or_fail(&f, "LOCK", RW_CREATE), *b = open_or_fail(&f, "LOCK", RW);
     CHECK_OK(env_file_lock(a, &f.e), f.e);
     CHECK_OK(env_file_lock(a, &f.e), f.e); /* a second lock through the same open file succeeds */
     CHECK_EQ(env_file_lock(b, &f.e), ERR_LOCKED);
@@ -221,6 +222,7 @@ void env_contract_rename_replaces(struct env_contract *c)
     check_file(&f, "b", BYTES("new"));
     CHECK_EQ(env_rename(f.env, in_dir(&f, 0, "a"), in_dir(&f, 1, "b"), &f.e), ERR_NOT_FOUND);
     CHECK_OK(env_mkdir(f.env, in_dir(&f, 0, "d"), &f.e), f.e);
+    /* a file cannot replace a directory */
     CHECK(env_rename(f.env, in_dir(&f, 1, "b"), in_dir(&f, 0, "d"), &f.e) != ERR_OK);
     /* moves the file to another directory */
     CHECK_OK(env_rename(f.env, in_dir(&f, 1, "b"), in_dir(&f, 0, "d/b"), &f.e), f.e);
@@ -257,7 +259,7 @@ void env_contract_remove_and_mkdir(struct env_contract *c)
 
 struct listing {
     char text[256];
-    int left; /* names until add_name() returns an error; it never does if this starts at 0 */
+    int names_until_error; /* add_name() never returns an error if this starts at 0 */
 };
 
 static err_t add_name(void *user, const char *name, bool is_dir)
@@ -265,7 +267,7 @@ static err_t add_name(void *user, const char *name, bool is_dir)
     struct listing *l = user;
     snprintf(l->text + strlen(l->text), sizeof l->text - strlen(l->text), "%s%s ", name,
              is_dir ? "/" : "");
-    return --l->left == 0 ? ERR_CANCELLED : ERR_OK;
+    return --l->names_until_error == 0 ? ERR_CANCELLED : ERR_OK;
 }
 
 void env_contract_dir_list_is_sorted(struct env_contract *c)
@@ -275,10 +277,10 @@ void env_contract_dir_list_is_sorted(struct env_contract *c)
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
         make_file(&f, names[i], "");
     CHECK_OK(env_mkdir(f.env, in_dir(&f, 0, "c"), &f.e), f.e);
-    struct listing l = { .left = 0 };
+    struct listing l = { .names_until_error = 0 };
     CHECK_OK(env_dir_list(f.env, c->dir, add_name, &l, &f.e), f.e);
     CHECK_STR(l.text, "10 9 B a aa b c/ \xc3\xa4 ");
-    l = (struct listing){ .left = 2 };
+    l = (struct listing){ .names_until_error = 2 };
     CHECK_EQ(env_dir_list(f.env, c->dir, add_name, &l, &f.e), ERR_CANCELLED);
     CHECK_STR(l.text, "10 9 ");
     CHECK_EQ(env_dir_list(f.env, in_dir(&f, 0, "none"), add_name, &l, &f.e), ERR_NOT_FOUND);
@@ -294,9 +296,9 @@ void env_contract_whole_files(struct env_contract *c)
     CHECK_OK(env_write_file(f.env, path, BYTES("first, and long"), &f.e), f.e);
     CHECK_OK(env_write_file(f.env, path, BYTES("second"), &f.e), f.e);
     check_file(&f, "whole", BYTES("second"));
-    CHECK_EQ(env_read_file(f.env, path, 5, &have, &f.e), ERR_TOO_LARGE);
+    CHECK_EQ(env_read_file(f.env, path, /* max */ 5, &have, &f.e), ERR_TOO_LARGE);
     CHECK(have.data == NULL);
-    CHECK_OK(env_read_file(f.env, path, 6, &have, &f.e), f.e);
+    CHECK_OK(env_read_file(f.env, path, /* max */ 6, &have, &f.e), f.e);
     buf_free(&have);
     CHECK_OK(env_write_file(f.env, path, BYTES(""), &f.e), f.e);
     check_file(&f, "whole", BYTES(""));
@@ -334,7 +336,8 @@ void env_contract_watch_sees_changes(struct env_contract *c)
     CHECK_OK(env_mkdir(f.env, in_dir(&f, 0, "d"), &f.e), f.e);
     struct watching w = { .watch.changed = on_change, .env = f.env, .goal = 1 };
     CHECK_EQ(env_watch_start(f.env, &w.watch, in_dir(&f, 1, "none"), &f.e), ERR_NOT_FOUND);
-    CHECK_OK(env_watch_start(f.env, &w.watch, f.path[0], &f.e), f.e);
+    CHECK_OK(env_watch_start(f.env, &w.watch, f.path[0], &f.e), f.e); /* path[0] is still "d" */
+    /* each step must cause a call: a new file, new content, a rename, a removal */
     make_file(&f, "d/a", "");
     env_contract_until(c, f.env, changed_enough, &w);
     w.goal = w.changes + 1;
@@ -345,7 +348,7 @@ void env_contract_watch_sees_changes(struct env_contract *c)
     env_contract_until(c, f.env, changed_enough, &w);
     w.goal = w.changes + 1;
     w.stop_inside = true;
-    CHECK_OK(env_remove(f.env, f.path[2], &f.e), f.e);
+    CHECK_OK(env_remove(f.env, f.path[2], &f.e), f.e); /* "d/b" */
     env_contract_until(c, f.env, changed_enough, &w);
     env_watch_stop(f.env, &w.watch); /* a second stop has no effect */
     c->close(c);

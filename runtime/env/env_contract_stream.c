@@ -18,9 +18,9 @@ struct side {
     err_t end_rc; /* the error that `read` got with the end */
     /* when side_read() closes the stream: at its end, or after the first bytes */
     bool close_at_end, close_in_read;
-    int writes_ended; /* how many writes of this side have ended */
-    err_t write_rc;   /* the result of the last one */
-    bool inside;      /* env_stream_write() is running */
+    int writes_ended;   /* how many writes of this side have ended */
+    err_t write_rc;     /* the result of the last one */
+    bool in_write_call; /* env_stream_write() is running */
 };
 
 struct writing {
@@ -40,7 +40,7 @@ static struct env_room side_room(void *user, size_t suggested)
 static void side_write_done(struct env_write *write, err_t rc)
 {
     struct writing *w = container_of(write, struct writing, write);
-    CHECK(!w->side->inside);
+    CHECK(!w->side->in_write_call);
     CHECK_EQ(w->side->closed, 0);
     w->side->write_rc = rc;
     w->side->writes_ended++;
@@ -58,9 +58,9 @@ static void side_write(struct side *s, struct bytes b)
     struct bytes pieces[3] = { { w->bytes.data, b.len / 3 },
                                { NULL, 0 },
                                { w->bytes.data + b.len / 3, b.len - b.len / 3 } };
-    s->inside = true;
+    s->in_write_call = true;
     env_stream_write(s->stream, pieces, 3, &w->write);
-    s->inside = false;
+    s->in_write_call = false;
     memset(pieces, 0xee, sizeof pieces); /* the stream may use the array only during the call */
 }
 
@@ -85,7 +85,7 @@ static void side_read(void *user, size_t len, err_t rc)
         side_write(s, bytes_from(s->room, len));
     if (s->keep)
         CHECK_EQ(buf_append(&s->in, bytes_from(s->room, len)), ERR_OK);
-    memset(s->room, 0xdd, len);
+    memset(s->room, 0xdd, len); /* so that old bytes cannot pass for new ones */
     if (s->close_in_read)
         env_stream_close(s->stream);
 }
@@ -136,7 +136,7 @@ static void talk_connected(struct env_connect *connect, err_t rc, struct env_str
         env_stream_start(stream, &side_ops, &t->client);
 }
 
-static bool both_there(void *user)
+static bool both_connected(void *user)
 {
     struct talk *t = user;
     return t->accepted && t->connect_ended;
@@ -158,7 +158,7 @@ static void talk_begin(struct talk *t, const char *address)
     CHECK_OK(env_listen(t->env, address, talk_accept, t, &t->listener, &t->e), t->e);
     CHECK_OK(env_connect(t->env, env_listener_address(t->listener), &t->connect, &t->e), t->e);
     CHECK(!t->connect_ended && !t->accepted); /* callbacks never run inside the call */
-    env_contract_until(t->c, t->env, both_there, t);
+    env_contract_until(t->c, t->env, both_connected, t);
     CHECK_EQ(t->connect_rc, ERR_OK);
 }
 
@@ -198,7 +198,7 @@ static struct buf make_pattern(size_t len)
     return b;
 }
 
-/* True if the client has got back all bytes that it has sent. */
+/* True if the client has got back all LEN bytes of env_contract_tcp_echo_of_megabytes(). */
 static bool client_got_all(void *user)
 {
     struct talk *t = user;
@@ -233,7 +233,7 @@ static bool client_has_5(void *user)
     return ((struct talk *)user)->client.received >= 5;
 }
 
-static void echo_five(struct talk *t)
+static void check_echo_of_hello(struct talk *t)
 {
     t->server.echo = t->client.keep = true;
     side_write(&t->client, BYTES("hello"));
@@ -253,8 +253,8 @@ void env_contract_tcp6_echo(struct env_contract *c)
     }
     CHECK_CONTAINS(env_listener_address(t->listener), "[::1]:");
     CHECK_OK(env_connect(t->env, env_listener_address(t->listener), &t->connect, &t->e), t->e);
-    env_contract_until(c, t->env, both_there, t);
-    echo_five(t);
+    env_contract_until(c, t->env, both_connected, t);
+    check_echo_of_hello(t);
     struct env_peer peer;
     env_stream_peer(t->client.stream, &peer);
     CHECK_STR(peer.address, env_listener_address(t->listener));
@@ -269,7 +269,7 @@ void env_contract_unix_echo_with_credentials(struct env_contract *c)
     snprintf(address, sizeof address, "unix:%s/sock", c->unix_dir);
     talk_begin(t, address);
     CHECK_STR(env_listener_address(t->listener), address);
-    echo_five(t);
+    check_echo_of_hello(t);
     struct env_peer peer;
     env_stream_peer(t->server.stream, &peer);
     CHECK(peer.has_credentials);
@@ -351,8 +351,9 @@ struct numbered {
 static void numbered_write_done(struct env_write *write, err_t rc)
 {
     struct writing *w = container_of(write, struct writing, write);
+    /* `w - w->number` is the first element of the array */
     struct numbered *all = container_of(w - w->number, struct numbered, w[0]);
-    CHECK(!w->side->inside);
+    CHECK(!w->side->in_write_call);
     CHECK_EQ(rc, ERR_OK);
     CHECK_EQ(w->number, all->done);
     all->done++;
@@ -374,9 +375,9 @@ void env_contract_stream_writes_end_in_order_never_inside(struct env_contract *c
             (struct writing){ .write.done = numbered_write_done, .side = &t->client, .number = i };
         /* some writes have no bytes, and some of these have no piece either */
         struct bytes b = bytes_from(big.data, i % 8 == 7 ? big.len : (size_t)(i % 3));
-        t->client.inside = true;
+        t->client.in_write_call = true;
         env_stream_write(t->client.stream, &b, i % 5 == 0 && b.len == 0 ? 0 : 1, &n.w[i].write);
-        t->client.inside = false;
+        t->client.in_write_call = false;
     }
     env_contract_until(c, t->env, numbered_all_done, &n);
     buf_free(&big);
@@ -422,6 +423,7 @@ void env_contract_stream_close_ends_pending_writes(struct env_contract *c)
     struct talk *t = talk_new(c);
     t->server.close_at_end = true;
     talk_begin(t, "127.0.0.1:0");
+    /* the server does not read, and the first write is too large for the socket buffers: both writes stay pending */
     env_stream_pause(t->server.stream);
     struct buf big = make_pattern(8 * 1024 * 1024);
     side_write(&t->client, buf_bytes(&big));
@@ -482,7 +484,7 @@ void env_contract_stream_started_later(struct env_contract *c)
 }
 
 /* True if a write has failed. Otherwise writes once more if nothing waits to be sent. */
-static bool write_fails(void *user)
+static bool write_until_one_fails(void *user)
 {
     struct talk *t = user;
     if (t->client.write_rc != ERR_OK)
@@ -501,7 +503,7 @@ void env_contract_stream_peer_gone(struct env_contract *c)
     CHECK_EQ(t->client.end_rc, ERR_CLOSED);
     struct ticker ticker = { { .fire = start_ticker }, t->env };
     start_ticker(&ticker.timer);
-    env_contract_until(c, t->env, write_fails, t);
+    env_contract_until(c, t->env, write_until_one_fails, t);
     CHECK_EQ(t->client.write_rc, ERR_CLOSED);
     env_timer_stop(t->env, &ticker.timer);
     talk_end(t);
@@ -518,6 +520,7 @@ void env_contract_connect_refused(struct env_contract *c)
     char address[128];
     CHECK_OK(env_listen(t->env, "127.0.0.1:0", talk_accept, t, &t->listener, &t->e), t->e);
     snprintf(address, sizeof address, "%s", env_listener_address(t->listener));
+    /* leaves an address on which nobody listens */
     env_listener_close(t->listener);
     t->listener = NULL;
     CHECK_OK(env_connect(t->env, address, &t->connect, &t->e), t->e);
@@ -582,6 +585,7 @@ void env_contract_address_in_use(struct env_contract *c)
     snprintf(address[0], sizeof address[0], "%s", env_listener_address(t->listener));
     snprintf(address[1], sizeof address[1], "unix:%s/sock", c->unix_dir);
     CHECK(strcmp(address[0], "127.0.0.1:0") != 0);
+    /* first the TCP address, then the unix socket */
     for (int i = 0; i < 2; i++) {
         if (i == 1) {
             env_listener_close(t->listener);
@@ -618,7 +622,7 @@ static void many_accept(void *user, struct env_stream *stream)
 }
 
 /* Sends a request on each new connection. True if every connection has got its answer. */
-static bool many_answered(void *user)
+static bool send_and_check_answers(void *user)
 {
     struct many *m = user;
     int answered = 0;
@@ -657,7 +661,7 @@ void env_contract_many_connections(struct env_contract *c)
         m->talk[i]->connect.done = talk_connected;
         CHECK_OK(env_connect(m->env, env_listener_address(listener), &m->talk[i]->connect, &e), e);
     }
-    env_contract_until(c, m->env, many_answered, m);
+    env_contract_until(c, m->env, send_and_check_answers, m);
     for (int i = 0; i < MANY; i++)
         env_stream_close(m->talk[i]->client.stream);
     env_listener_close(listener);

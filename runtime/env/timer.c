@@ -15,10 +15,10 @@ bool env_timers_fire(struct env *env, uint64_t now)
 {
     bool fired = false;
     /* timers that are started from here on have this `seq` or a greater one: this call does not fire them */
-    uint64_t limit = env->timers.seq;
+    uint64_t first_new_seq = env->timers.seq;
     for (;;) {
         struct heap_node *top = heap_top(&env->timers);
-        if (top == NULL || top->due > now || top->seq >= limit)
+        if (top == NULL || top->due > now || top->seq >= first_new_seq)
             return fired;
         heap_pop(&env->timers);
         struct env_timer *timer = container_of(top, struct env_timer, node);
@@ -29,14 +29,14 @@ bool env_timers_fire(struct env *env, uint64_t now)
 
 void env_timer_start(struct env *env, struct env_timer *timer, uint64_t delay_ns)
 {
-    uint64_t next = env_timers_next(env), now = env_now(env);
+    uint64_t earliest_before = env_timers_next(env), now = env_now(env);
     heap_remove(&env->timers, &timer->node);
     /* not UINT64_MAX: that would mean that no timer is started */
     timer->node.due = delay_ns > UINT64_MAX - 1 - now ? UINT64_MAX - 1 : now + delay_ns;
     if (heap_push(&env->timers, &timer->node) != ERR_OK)
         /* the heap needs only one pointer for each timer, and no caller could handle the error */
         abort();
-    if (env->ops->timers_changed != NULL && env_timers_next(env) != next)
+    if (env->ops->timers_changed != NULL && env_timers_next(env) != earliest_before)
         env->ops->timers_changed(env);
 }
 

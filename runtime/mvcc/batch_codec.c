@@ -81,22 +81,22 @@ static bool take_head(struct bytes *in, struct mvcc_batch *ret)
     return true;
 }
 
-/* Takes `count` mutations from `in`, which must have nothing else. `len` is the size of the whole batch, for error
- * texts. `ret` NULL: only checks the mutations. */
-static err_t take_mutations(struct bytes in, size_t len, size_t count, struct mvcc_mutation *ret,
-                            struct err *e)
+/* Takes `count` mutations from `in`, which must have nothing else. `batch_len` is only for error texts.
+ * `ret` NULL: only checks the mutations. */
+static err_t take_mutations(struct bytes in, size_t batch_len, size_t count,
+                            struct mvcc_mutation *ret, struct err *e)
 {
     for (size_t i = 0; i < count; i++) {
         struct mvcc_mutation mutation;
         if (!take_mutation(&in, &mutation))
-            return err_set(e, ERR_CORRUPTION, "a batch is damaged at byte %zu of %zu", len - in.len,
-                           len);
+            return err_set(e, ERR_CORRUPTION, "a batch is damaged at byte %zu of %zu",
+                           batch_len - in.len, batch_len);
         if (ret != NULL)
             ret[i] = mutation;
     }
     if (in.len > 0)
         return err_set(e, ERR_CORRUPTION, "%zu bytes after a batch of %zu bytes", in.len,
-                       len - in.len);
+                       batch_len - in.len);
     return ERR_OK;
 }
 

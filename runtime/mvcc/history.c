@@ -11,13 +11,13 @@
 
 static struct mvcc_node *node_new(struct bytes key, unsigned height)
 {
-    size_t links = height * sizeof(struct mvcc_node *);
-    struct mvcc_node *node = malloc(sizeof *node + links + key.len);
+    size_t links_size = height * sizeof(struct mvcc_node *);
+    struct mvcc_node *node = malloc(sizeof *node + links_size + key.len);
     if (node == NULL)
         return NULL;
     *node = (struct mvcc_node){ .height = height, .key_len = key.len };
-    memset(node->next, 0, links);
-    uint8_t *bytes = (uint8_t *)node->next + links;
+    memset(node->next, 0, links_size);
+    uint8_t *bytes = (uint8_t *)node->next + links_size;
     if (key.len > 0)
         memcpy(bytes, key.data, key.len);
     node->key = bytes;
@@ -84,6 +84,7 @@ static void version_drop(struct mvcc_mem *m, struct mvcc_node *node, struct mvcc
     *at = v->older;
     m->stats.versions--;
     m->stats.bytes -= v->len;
+    /* a key counts only while it has a version */
     if (node->newest == NULL) {
         m->stats.keys--;
         m->stats.bytes -= node->key_len;
@@ -169,6 +170,8 @@ err_t mvcc_mem_get(const struct mvcc_mem *m, struct bytes key, uint64_t ts, stru
     return ERR_OK;
 }
 
+/* Returns ERR_CONFLICT if a key of the batch was written after its start_ts, or if the history that would show this
+ * was trimmed. */
 static err_t check_conflicts(const struct mvcc_mem *m, const struct mvcc_batch *batch,
                              struct err *e)
 {
@@ -285,6 +288,7 @@ void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
     for (struct mvcc_node *node = m->head->next[0], *next; node != NULL; node = next) {
         next = node->next[0];
         trim_node(m, node, floor, dropped, user);
+        /* a node without versions is unlinked from each of its levels */
         for (unsigned level = 0; level < node->height; level++) {
             if (node->newest == NULL)
                 *links[level] = node->next[level];

@@ -173,7 +173,7 @@ static err_t image_decode(struct bytes in, struct mvcc_mem *m)
 {
     uint32_t found_magic, crc;
     uint8_t format;
-    uint64_t last, floor, keys;
+    uint64_t last_commit_ts, floor, keys;
     struct mvcc_mem_loader loader;
     if (in.len < HEAD_SIZE + CRC_SIZE)
         return ERR_CORRUPTION;
@@ -182,10 +182,10 @@ static err_t image_decode(struct bytes in, struct mvcc_mem *m)
     if (crc32c(0, in) != crc)
         return ERR_CORRUPTION;
     if (!take_u32(&in, &found_magic) || found_magic != magic || !take_u8(&in, &format) ||
-        format != FORMAT || !take_u64(&in, &last) || !take_u64(&in, &floor) ||
+        format != FORMAT || !take_u64(&in, &last_commit_ts) || !take_u64(&in, &floor) ||
         !take_u64(&in, &keys))
         return ERR_CORRUPTION;
-    err_t rc = mvcc_mem_load_begin(&loader, m, last, floor);
+    err_t rc = mvcc_mem_load_begin(&loader, m, last_commit_ts, floor);
     for (; keys > 0 && rc == ERR_OK; keys--)
         rc = take_node(&in, &loader);
     return rc == ERR_OK && in.len > 0 ? ERR_CORRUPTION : rc;

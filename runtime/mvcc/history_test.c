@@ -33,6 +33,7 @@ static uint64_t last_commit(const struct mvcc_mem *m)
     return s.last_commit_ts;
 }
 
+/* Checks the value of `key` at `ts`. `want` NULL: it must have none. */
 static void check_get(const struct mvcc_mem *m, const char *key, uint64_t ts, const char *want)
 {
     struct bytes value;
@@ -50,6 +51,7 @@ TEST(a_read_sees_the_newest_version_at_its_time)
     put(m, "a", "3");
     write_row(m, BYTES("a"), NULL);
     put(m, "a", "");
+    /* the five writes have the timestamps 1 to 5; a[ts] and b[ts] are the values at `ts`, NULL: none */
     const char *a[] = { NULL, "1", "1", "3", NULL, "", "" }, *b[] = { NULL, NULL, "2", "2", "2" };
     for (unsigned ts = 0; ts < COUNT(a); ts++)
         check_get(m, "a", ts, a[ts]);
@@ -67,17 +69,17 @@ TEST(a_batch_is_applied_completely_or_not_at_all)
     struct mvcc_mutation two[] = { { .key = BYTES("a"), .value = BYTES("x") },
                                    { .key = BYTES("b"), .value = BYTES("y") } };
     struct mvcc_batch b = { .mutations = two, .count = 2, .start_ts = 0, .commit_ts = 9 };
-    uint64_t at = 77;
+    uint64_t committed = 77;
     struct err e = { 0 };
     /* key a was written at 1, after start_ts */
-    CHECK_EQ(mvcc_mem_apply(m, &b, &at, &e), ERR_CONFLICT);
-    CHECK_EQ(at, 77);
+    CHECK_EQ(mvcc_mem_apply(m, &b, &committed, &e), ERR_CONFLICT);
+    CHECK_EQ(committed, 77);
     CHECK_EQ(last_commit(m), 1);
     check_get(m, "a", 9, "old");
     check_get(m, "b", 9, NULL);
     b.start_ts = 1;
-    CHECK_OK(mvcc_mem_apply(m, &b, &at, &e), e);
-    CHECK_EQ(at, 9);
+    CHECK_OK(mvcc_mem_apply(m, &b, &committed, &e), e);
+    CHECK_EQ(committed, 9);
     check_get(m, "a", 8, "old");
     check_get(m, "a", 9, "x");
     check_get(m, "b", 9, "y");
@@ -103,16 +105,16 @@ TEST(mvcc_mem_commits_above_everything)
     struct mvcc_mutation one = { .key = BYTES("a"), .value = BYTES("x") };
     struct mvcc_batch b = {
         .mutations = &one, .count = 1, .start_ts = UINT64_MAX, .commit_ts = 50
-    };
-    uint64_t at = 0;
-    CHECK_EQ(mvcc_mem_apply(m, &b, &at, NULL), ERR_OK);
-    CHECK_EQ(at, 50);
+    }; /* with this start_ts the batch never conflicts */
+    uint64_t committed = 0;
+    CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OK);
+    CHECK_EQ(committed, 50);
     b.commit_ts = 7; /* lower than the last commit */
-    CHECK_EQ(mvcc_mem_apply(m, &b, &at, NULL), ERR_OK);
-    CHECK_EQ(at, 51);
+    CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OK);
+    CHECK_EQ(committed, 51);
     b.commit_ts = UINT64_MAX;
-    CHECK_EQ(mvcc_mem_apply(m, &b, &at, NULL), ERR_OK);
-    CHECK_EQ(mvcc_mem_apply(m, &b, &at, NULL), ERR_OVERFLOW);
+    CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OK);
+    CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OVERFLOW);
     CHECK(last_commit(m) == UINT64_MAX);
     struct buf image = { 0 }; /* the highest timestamp can be encoded */
     struct mvcc_mem *back;
@@ -183,12 +185,13 @@ static void note_dropped(void *user, struct bytes key, uint64_t commit_ts)
 TEST(mvcc_mem_reports_dropped_versions_and_finds_commits)
 {
     struct mvcc_mem *m = mvcc_mem_new();
-    struct buf seen = { 0 };
+    struct buf dropped = { 0 };
     struct mvcc_mutation one = { .key = BYTES("a"), .value = BYTES("v") };
-    static const uint64_t at[] = { 10, 20, 30 };
-    for (unsigned i = 0; i < COUNT(at); i++) {
+    /* a is written at 10 and 30, b at 20 */
+    static const uint64_t commit_times[] = { 10, 20, 30 };
+    for (unsigned i = 0; i < COUNT(commit_times); i++) {
         struct mvcc_batch b = {
-            .mutations = &one, .count = 1, .start_ts = last_commit(m), .commit_ts = at[i]
+            .mutations = &one, .count = 1, .start_ts = last_commit(m), .commit_ts = commit_times[i]
         };
         one.key = i == 1 ? BYTES("b") : BYTES("a");
         CHECK_EQ(mvcc_mem_apply(m, &b, NULL, NULL), ERR_OK);
@@ -198,12 +201,12 @@ TEST(mvcc_mem_reports_dropped_versions_and_finds_commits)
     static const uint64_t commits[] = { 0, 0, 10, 10, 20, 20, 30, 31, 31 };
     for (unsigned i = 0; i < COUNT(asked); i++)
         CHECK_EQ(mvcc_mem_find_commit(m, asked[i]), commits[i]);
-    mvcc_mem_trim_each(m, 30, note_dropped, &seen);
-    CHECK_BYTES(buf_bytes(&seen), BYTES("a10 "));
+    mvcc_mem_trim_each(m, 30, note_dropped, &dropped);
+    CHECK_BYTES(buf_bytes(&dropped), BYTES("a10 "));
     CHECK_EQ(mvcc_mem_find_commit(m, 10), 30); /* below the floor the answer is the floor */
-    mvcc_mem_trim_each(m, 31, note_dropped, &seen);
-    CHECK_BYTES(buf_bytes(&seen), BYTES("a10 b31 b20 "));
-    buf_free(&seen);
+    mvcc_mem_trim_each(m, 31, note_dropped, &dropped);
+    CHECK_BYTES(buf_bytes(&dropped), BYTES("a10 b31 b20 "));
+    buf_free(&dropped);
     mvcc_mem_free(m);
 }
 
@@ -226,8 +229,9 @@ TEST(mvcc_mem_loads_rows_only_in_order)
     for (unsigned i = 0; i < COUNT(rows); i++) {
         struct mvcc_mem *m = mvcc_mem_new();
         struct mvcc_mem_loader loader;
-        CHECK_EQ(mvcc_mem_load_begin(&loader, m, 9, 10), ERR_CORRUPTION);
-        CHECK_EQ(mvcc_mem_load_begin(&loader, m, 9, 2), ERR_OK);
+        CHECK_EQ(mvcc_mem_load_begin(&loader, m, /* last commit */ 9, /* floor */ 10),
+                 ERR_CORRUPTION);
+        CHECK_EQ(mvcc_mem_load_begin(&loader, m, /* last commit */ 9, /* floor */ 2), ERR_OK);
         for (unsigned k = 0; k < 3 && rows[i][k].key != NULL; k++)
             CHECK_EQ(
                 mvcc_mem_load(&loader, BYTES(rows[i][k].key), rows[i][k].ts, false, BYTES("v")),
@@ -312,7 +316,7 @@ static void model_apply(struct model *model, struct mvcc_mem *m, struct prng *p)
     struct written writes[4];
     unsigned count = (unsigned)prng_range(p, 1, 4);
     bool conflict = false;
-    uint64_t now = last_commit(m), start = prng_chance(p, 3, 4) ? now : prng_below(p, now + 1);
+    uint64_t now = last_commit(m), start_ts = prng_chance(p, 3, 4) ? now : prng_below(p, now + 1);
     for (unsigned i = 0; i < count; i++) {
         writes[i] = (struct written){ .key = (unsigned)prng_below(p, KEYS),
                                       .value = (unsigned)prng_below(p, 1000),
@@ -321,18 +325,18 @@ static void model_apply(struct model *model, struct mvcc_mem *m, struct prng *p)
         mutations[i] = (struct mvcc_mutation){ .remove = writes[i].removed,
                                                .key = key_bytes(writes[i].key, keys[i]),
                                                .value = bytes_from(values[i], 4) };
-        conflict = conflict || model_conflicts(model, writes[i].key, start);
+        conflict = conflict || model_conflicts(model, writes[i].key, start_ts);
     }
     struct mvcc_batch b = { .mutations = mutations,
                             .count = count,
-                            .start_ts = start,
+                            .start_ts = start_ts,
                             .commit_ts = now + prng_below(p, 3) };
-    uint64_t at;
-    err_t rc = mvcc_mem_apply(m, &b, &at, NULL);
+    uint64_t committed;
+    err_t rc = mvcc_mem_apply(m, &b, &committed, NULL);
     CHECK_EQ(rc, conflict ? ERR_CONFLICT : ERR_OK);
     for (unsigned i = 0; i < count && rc == ERR_OK; i++) {
-        CHECK(at > now && at >= b.commit_ts);
-        writes[i].ts = at;
+        CHECK(committed > now && committed >= b.commit_ts);
+        writes[i].ts = committed;
         model->log[model->count++] = writes[i];
     }
 }
@@ -445,7 +449,7 @@ TEST(scans_have_limits_and_bounds)
     CHECK_EQ(seen.rows, 3); /* k6, k7, k8 */
     range.limit = 0;
     CHECK_EQ(interface.scan_at(interface.self, &range, check_row, &seen, NULL), ERR_OK);
-    CHECK_EQ(seen.rows, 3);
+    CHECK_EQ(seen.rows, 3); /* no row was added */
     mvcc_mem_free(m);
 }
 
@@ -537,8 +541,8 @@ TEST(mvcc_batch_golden_and_every_truncation)
     CHECK_EQ(back.commit_ts, 4);
     CHECK_BYTES(back.mutations[0].value, BYTES("xy"));
     CHECK(back.mutations[1].remove && bytes_equal(back.mutations[1].key, BYTES("b")));
-    want.data[17] = 0xff,
-    want.data[20] = 0xff; /* a count that the bytes cannot hold: nothing is allocated for it */
+    /* bytes 17 to 20 are the count. The batch is too short for this one, so nothing is allocated for it. */
+    want.data[17] = 0xff, want.data[20] = 0xff;
     struct arena small;
     arena_init(&small, 0, NULL, 0);
     CHECK_EQ(mvcc_batch_decode(buf_bytes(&want), &small, &back, &e), ERR_CORRUPTION);
@@ -555,6 +559,7 @@ TEST(mvcc_mem_image_golden)
     write_row(m, BYTES("a"), NULL);
     put(m, "b", "");
     struct buf have = image_of(m);
+    /* one field in each line; history_codec.c describes the format */
     struct buf want = test_hex("4d564343"
                                "01"
                                "0300000000000000"

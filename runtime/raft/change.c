@@ -13,17 +13,18 @@ static err_t replace_conf(struct raft *r, const struct raft_conf *conf, uint16_t
     if (peers == NULL)
         return ERR_NOMEM;
     for (unsigned i = 0; i < conf->n; i++) {
-        int old = conf_find(&r->conf, conf->id[i]);
+        int old_place = conf_find(&r->conf, conf->id[i]);
         raft_index last = raft_log_last(&r->log);
         peers[i] = (struct raft_peer){ .next = last > 1 ? last : 1, .active = true };
-        if (old < 0)
+        if (old_place < 0)
             continue;
-        granted |= (uint16_t)((r->granted >> old & 1) << i);
-        rejected |= (uint16_t)((r->rejected >> old & 1) << i);
+        /* the member's answer to a running vote moves to its new place */
+        granted |= (uint16_t)((r->granted >> old_place & 1) << i);
+        rejected |= (uint16_t)((r->rejected >> old_place & 1) << i);
         if (added & conf_bit(i)) /* removed and added again by the same change */
             continue;
-        peers[i] = r->peers[old];
-        r->peers[old].flight.ring = NULL; /* it belongs to peers[i] now */
+        peers[i] = r->peers[old_place];
+        r->peers[old_place].flight.ring = NULL; /* it belongs to peers[i] now */
     }
     for (unsigned i = 0; i < r->conf.n; i++)
         r->cfg.mem(r->cfg.mem_ctx, r->peers[i].flight.ring, 0);
@@ -59,7 +60,7 @@ err_t raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf
     uint16_t added = 0;
     if (r->why_broken != NULL)
         return ERR_DATA_LOSS;
-    err_t rc = raft_reserve(r, 0);
+    err_t rc = raft_reserve(r, /* runs */ 0);
     if (rc != ERR_OK)
         return rc;
     if (r->log.overtaken != 0)
@@ -77,6 +78,7 @@ err_t raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf
         *ret = conf;
     if (r->role != RAFT_LEADER)
         return ERR_OK;
+    /* this leader was removed, or has become a learner */
     if (raft_self(r) == NULL || conf_in(&r->conf, r->conf.learners, r->cfg.id)) {
         if (raft_flag(r, RAFT_STEP_DOWN_ON_REMOVAL)) {
             if (raft_flag(r, RAFT_TRANSFER_ON_REMOVAL))

@@ -50,18 +50,18 @@ const char *raft_conf_broken(const struct raft_conf *c)
 /* insert_place() makes room for a member at `place` in a mask; remove_place() removes that place. */
 static uint16_t insert_place(uint16_t mask, unsigned place)
 {
-    uint16_t low = (uint16_t)(conf_bit(place) - 1);
-    return (uint16_t)((mask & low) | (uint32_t)(mask & ~low) << 1);
+    uint16_t below = (uint16_t)(conf_bit(place) - 1);
+    return (uint16_t)((mask & below) | (uint32_t)(mask & ~below) << 1);
 }
 
 static uint16_t remove_place(uint16_t mask, unsigned place)
 {
-    uint16_t low = (uint16_t)(conf_bit(place) - 1);
-    return (uint16_t)((mask & low) | ((mask >> 1) & ~low));
+    uint16_t below = (uint16_t)(conf_bit(place) - 1);
+    return (uint16_t)((mask & below) | ((mask >> 1) & ~below));
 }
 
 /* Applies `move`, one of the two functions above, to all masks. */
-static void each_mask(struct work *w, unsigned place, uint16_t (*move)(uint16_t, unsigned))
+static void shift_masks(struct work *w, unsigned place, uint16_t (*move)(uint16_t, unsigned))
 {
     w->c.voters = move(w->c.voters, place);
     w->c.outgoing = move(w->c.outgoing, place);
@@ -84,7 +84,7 @@ static int find_or_add(struct work *w, raft_id id)
     memmove(w->c.id + place + 1, w->c.id + place, (w->c.n - place) * sizeof w->c.id[0]);
     w->c.id[place] = id;
     w->c.n++;
-    each_mask(w, place, insert_place);
+    shift_masks(w, place, insert_place);
     w->added |= conf_bit(place);
     return (int)place;
 }
@@ -94,7 +94,7 @@ static void work_drop(struct work *w, unsigned place)
 {
     memmove(w->c.id + place, w->c.id + place + 1, (w->c.n - place - 1u) * sizeof w->c.id[0]);
     w->c.n--;
-    each_mask(w, place, remove_place);
+    shift_masks(w, place, remove_place);
 }
 
 static const char *work_make_voter(struct work *w, raft_id id)
@@ -169,7 +169,7 @@ static const char *work_apply_changes(struct work *w, const struct raft_cc_one *
 
 /* Copies a valid configuration to `ret`, and the mask of its new members to `added`. Returns NULL, or why the
  * configuration is not valid (static text). */
-static const char *return_if_valid(const struct work *w, struct raft_conf *ret, uint16_t *added)
+static const char *store_if_valid(const struct work *w, struct raft_conf *ret, uint16_t *added)
 {
     const char *why = raft_conf_broken(&w->c);
     if (why != NULL)
@@ -202,7 +202,7 @@ const char *conf_simple(const struct raft_conf *c, const struct raft_cc_one *cha
         return why;
     if (count_changed_voters(c, &w.c) > 1)
         return "more than one voter changed without entering joint config";
-    return return_if_valid(&w, ret, added);
+    return store_if_valid(&w, ret, added);
 }
 
 const char *conf_enter_joint(const struct raft_conf *c, bool auto_leave,
@@ -219,7 +219,7 @@ const char *conf_enter_joint(const struct raft_conf *c, bool auto_leave,
     if (why != NULL)
         return why;
     w.c.auto_leave = auto_leave;
-    return return_if_valid(&w, ret, added);
+    return store_if_valid(&w, ret, added);
 }
 
 const char *conf_leave_joint(const struct raft_conf *c, struct raft_conf *ret, uint16_t *added)
@@ -230,10 +230,11 @@ const char *conf_leave_joint(const struct raft_conf *c, struct raft_conf *ret, u
     w.c.learners |= w.c.learners_next;
     w.c.learners_next = w.c.outgoing = 0;
     w.c.auto_leave = false;
+    /* drops the members that were only outgoing voters; from the end, because a drop moves the later places */
     for (unsigned place = w.c.n; place > 0; place--)
         if (!((w.c.voters | w.c.learners) & conf_bit(place - 1)))
             work_drop(&w, place - 1);
-    return return_if_valid(&w, ret, added);
+    return store_if_valid(&w, ret, added);
 }
 
 bool conf_leaves(const struct raft_cc *cc)
@@ -248,8 +249,8 @@ const char *conf_apply(const struct raft_conf *c, const struct raft_cc *cc, stru
         return conf_leave_joint(c, ret, added);
     /* A single change needs no joint state, unless `cc` requires one. */
     if (cc->transition != RAFT_CC_AUTO || cc->n > 1)
-        return conf_enter_joint(c, cc->transition != RAFT_CC_EXPLICIT, cc->change, cc->n, ret,
-                                added);
+        return conf_enter_joint(c, /* auto_leave */ cc->transition != RAFT_CC_EXPLICIT, cc->change,
+                                cc->n, ret, added);
     return conf_simple(c, cc->change, cc->n, ret, added);
 }
 

@@ -3,6 +3,7 @@
 #include "base/prng.h"
 #include "base/test.h"
 
+/* Returns a valid configuration that is not joint, with ids from 1 to 9. */
 static struct raft_conf random_conf(struct prng *p)
 {
     struct raft_conf c = { 0 };
@@ -37,7 +38,7 @@ TEST(conf_simple_changes_equal_one_joint_change)
         }
         if (!possible)
             continue;
-        CHECK(conf_enter_joint(&from, false, change, n, &joint, NULL) == NULL);
+        CHECK(conf_enter_joint(&from, /* auto_leave */ false, change, n, &joint, NULL) == NULL);
         CHECK(raft_conf_broken(&joint) == NULL && conf_joint(&joint));
         CHECK(conf_leave_joint(&joint, &joint, NULL) == NULL);
         CHECK(raft_conf_broken(&joint) == NULL);
@@ -70,7 +71,7 @@ TEST(conf_random_changes_give_valid_configurations)
                 continue;
             }
             CHECK(raft_conf_broken(&c) == NULL && c.voters != 0);
-            CHECK((added & ~((1u << c.n) - 1)) == 0);
+            CHECK((added & ~((1u << c.n) - 1)) == 0); /* only places of members */
         }
     }
     CHECK(refused > 100);
@@ -96,7 +97,7 @@ TEST(conf_codec_round_trips_and_refuses_every_truncation)
     CHECK_EQ(out.change[1].id, 1ull << 63);
     CHECK_EQ(raft_cc_decode(NULL, 0, &out), ERR_OK);
     CHECK(conf_leaves(&out));
-    bytes[0] = 2;
+    bytes[0] = 2; /* an unknown version */
     CHECK_EQ(raft_cc_decode(bytes, len, &out), ERR_CORRUPTION);
 }
 

@@ -51,7 +51,7 @@ static struct raft *member_with(struct raft_snap *snap, unsigned flags, raft_ter
     for (unsigned i = 0; i < 3; i++)
         boot.snap.conf.id[i] = i + 1;
     boot.snap.conf.n = 3;
-    boot.snap.conf.voters = 7;
+    boot.snap.conf.voters = 7; /* a mask: all three */
     struct raft *r = NULL;
     CHECK_EQ(raft_open(&cfg, &boot, &r), ERR_OK);
     return r;
@@ -114,5 +114,5 @@ static struct raft *elect(struct raft *r)
 /* Returns member 1 as the leader, with the entries of `log` (member_with()) and a new one that is not committed. */
 static struct raft *leader(unsigned flags, const char *log)
 {
-    return elect(member(flags, 2, 0, log));
+    return elect(member(flags, /* term */ 2, /* commit */ 0, log));
 }

@@ -44,11 +44,12 @@ void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
         return;
     }
     if (raft_log_match(&r->log, m->index, m->log_term)) {
-        raft_index last = m->index + m->nents;
+        raft_index last_in_message = m->index + m->nents;
         if (!append_new_entries(r, m))
             return;
-        commit_to(r, m->commit < last ? m->commit : last);
-        ack(r, m->from, last);
+        /* our entries after those of the message may differ from the leader's, so they are not committed */
+        commit_to(r, m->commit < last_in_message ? m->commit : last_in_message);
+        ack(r, m->from, last_in_message);
         return;
     }
     /* the rejection names the last entry at which the two logs may agree */
@@ -67,15 +68,15 @@ void raft_follower_handle_heartbeat(struct raft *r, const struct raft_msg *m)
     if (m->commit > raft_log_last(&r->log)) {
         /* This log has lost entries that it had acknowledged. The rejection makes the leader send them again. (etcd's
          * library panics here, which ends the whole process: etcd-io/raft#197.) */
-        raft_term term;
+        raft_term hint_term;
         raft_index last = raft_log_last(&r->log);
-        raft_index hint = raft_log_conflict(&r->log, last, m->term, &term);
+        raft_index hint = raft_log_conflict(&r->log, last, m->term, &hint_term);
         raft_send(r, (struct raft_msg){ .type = RAFT_MSG_APP_RESP,
                                         .to = m->from,
                                         .index = m->commit,
                                         .reject = true,
                                         .hint = hint,
-                                        .log_term = term });
+                                        .log_term = hint_term });
         return;
     }
     commit_to(r, m->commit);
@@ -107,7 +108,7 @@ static bool accept_snapshot(struct raft *r, const struct raft_snap *snap)
         r->cfg.mem(r->cfg.mem_ctx, peers, 0);
         return false; /* the leader will send the snapshot again */
     }
-    raft_drop_waiting_appends(r, 0);
+    raft_drop_waiting_appends(r, /* from */ 0);
     raft_log_restore(&r->log, copy);
     for (unsigned i = 0; i < r->conf.n; i++)
         r->cfg.mem(r->cfg.mem_ctx, r->peers[i].flight.ring, 0);

@@ -24,12 +24,12 @@ bool raft_leader_send_snapshot(struct raft *r, unsigned place)
 bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
 {
     struct raft_peer *p = &r->peers[place];
-    raft_term term;
+    raft_term previous_term;
     uint32_t n = 0;
     uint64_t bytes = 0;
     if (raft_peer_paused(p) || !raft_reserve_message(r))
         return false;
-    if (!raft_log_term(&r->log, p->next - 1, &term))
+    if (!raft_log_term(&r->log, p->next - 1, &previous_term)) /* the entry was compacted */
         return raft_leader_send_snapshot(r, place);
     bool has_room = p->state != RAFT_REPLICATE ||
                     (!raft_peer_full(p, &r->window) && raft_peer_reserve(p, &r->window) == ERR_OK);
@@ -42,7 +42,7 @@ bool raft_leader_send(struct raft *r, unsigned place, bool even_if_empty)
     raft_send(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                     .to = r->conf.id[place],
                                     .index = p->next - 1,
-                                    .log_term = term,
+                                    .log_term = previous_term,
                                     .first = p->next,
                                     .nents = n,
                                     .commit = r->log.commit });
@@ -135,6 +135,7 @@ err_t raft_leader_propose(struct raft *r, struct raft_ent *ents, uint32_t n)
     if (raft_self(r) == NULL || r->transferee != RAFT_NONE)
         return ERR_UNAVAILABLE;
     uint64_t bytes = payload_bytes(ents, n);
+    /* empty entries are always accepted, and so is any proposal while nothing else is unapplied */
     if (r->cfg.max_unapplied != 0 && bytes > 0 && r->unapplied > 0 &&
         r->unapplied + bytes > r->cfg.max_unapplied)
         return ERR_SERVER_IS_BUSY;
@@ -241,6 +242,7 @@ static void append_acked(struct raft *r, unsigned place, const struct raft_msg *
         raft_leader_send(r, place, /* even_if_empty */ true);
     if (m->from == r->cfg.id)
         return;
+    /* sends appends until the member has all entries or its window is full */
     while (raft_leader_send(r, place, /* even_if_empty */ false))
         ;
     if (m->from == r->transferee && p->match == raft_log_last(&r->log))
@@ -258,6 +260,7 @@ static void heartbeat_answered(struct raft *r, unsigned place, const struct raft
         raft_peer_probe(p);
     if (p->match < raft_log_last(&r->log) || p->state == RAFT_PROBE)
         raft_leader_send(r, place, /* even_if_empty */ true);
+    /* `ctx`: the round of heartbeats that the member has answered */
     if (m->ctx > p->read_ack && m->ctx <= r->read_seq) {
         p->read_ack = m->ctx;
         raft_read_confirmed(r);

@@ -54,6 +54,7 @@ raft_index raft_log_conflict(const struct raft_log *l, raft_index index, raft_te
     *ret_term = 0;
     if (index > raft_log_last(l) || index < l->base)
         return index; /* outside of this log: the caller's index is the best guess */
+    /* backwards from the run of `index`; `run` is one more than the place of the run that is looked at */
     for (uint32_t run = index == l->base ? 0 : run_of(l, index) + 1; run > 0; run--) {
         if (l->runs[run - 1].term <= term) {
             *ret_term = l->runs[run - 1].term;
@@ -113,9 +114,9 @@ void raft_log_trim(struct raft_log *l)
 
 void raft_log_push(struct raft_log *l, raft_term term, bool conf)
 {
-    struct raft_run *end = l->nruns > 0 ? &l->runs[l->nruns - 1] : NULL;
-    if (end != NULL && end->term == term && end->conf == conf) {
-        end->last++;
+    struct raft_run *last_run = l->nruns > 0 ? &l->runs[l->nruns - 1] : NULL;
+    if (last_run != NULL && last_run->term == term && last_run->conf == conf) {
+        last_run->last++;
         return;
     }
     assert(l->nruns < l->cap);
@@ -129,9 +130,10 @@ void raft_log_truncate(struct raft_log *l, raft_index index)
     if (index > raft_log_last(l))
         return;
     uint32_t run = run_of(l, index);
-    raft_index before = run > 0 ? l->runs[run - 1].last : l->base;
+    raft_index previous_run_last = run > 0 ? l->runs[run - 1].last : l->base;
     l->runs[run].last = index - 1;
-    l->nruns = index - 1 > before ? run + 1 : run;
+    /* the run stays only if an entry is left in it */
+    l->nruns = index - 1 > previous_run_last ? run + 1 : run;
     if (l->stable >= index)
         l->stable = index - 1;
     if (l->staged >= index)
@@ -167,11 +169,11 @@ void raft_log_compact(struct raft_log *l, raft_index index)
     assert(known && index <= l->applied);
     if (index == l->base)
         return;
-    uint32_t run = run_of(l, index);
-    if (l->runs[run].last == index)
-        run++;
-    l->nruns -= run;
-    memmove(l->runs, l->runs + run, l->nruns * sizeof *l->runs);
+    uint32_t first_kept_run = run_of(l, index);
+    if (l->runs[first_kept_run].last == index)
+        first_kept_run++;
+    l->nruns -= first_kept_run;
+    memmove(l->runs, l->runs + first_kept_run, l->nruns * sizeof *l->runs);
     l->base = index;
     l->base_term = term;
     if (l->stable < index)

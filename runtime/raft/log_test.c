@@ -74,7 +74,7 @@ TEST(raft_log_agrees_with_a_simple_model)
         prng_seed(&p, seed);
         for (unsigned step = 0; step < 150 && m->last + 20 < INDEX_MAX; step++) {
             switch (prng_below(&p, 5)) {
-            case 0:
+            case 0: /* a new term may begin */
                 term += prng_below(&p, 3);
                 break;
             case 1: /* remove entries that are not committed, as a follower does */
@@ -86,7 +86,7 @@ TEST(raft_log_agrees_with_a_simple_model)
                     term++;
                 }
                 break;
-            case 2:
+            case 2: /* commit and apply */
                 l.commit = prng_range(&p, l.commit, m->last);
                 l.applied = l.applying = l.commit;
                 break;
@@ -96,7 +96,7 @@ TEST(raft_log_agrees_with_a_simple_model)
                     raft_log_compact(&l, m->base);
                 }
                 break;
-            default:
+            default: /* append */
                 for (uint64_t n = prng_below(&p, 12); n > 0; n--) {
                     bool conf = prng_chance(&p, 1, 8);
                     CHECK_EQ(raft_log_reserve(&l, 1), ERR_OK);
@@ -116,16 +116,16 @@ TEST(raft_log_stable_ignores_an_entry_that_was_replaced)
 {
     struct raft_log l = { .mem = mem };
     CHECK_EQ(raft_log_reserve(&l, 4), ERR_OK);
-    raft_log_push(&l, 1, false);
-    raft_log_push(&l, 1, false);
+    raft_log_push(&l, /* term */ 1, /* conf */ false);
+    raft_log_push(&l, /* term */ 1, /* conf */ false);
     l.staged = 2; /* entry 2 is being written */
     raft_log_truncate(&l, 2);
-    raft_log_push(&l, 3, false);
+    raft_log_push(&l, /* term */ 3, /* conf */ false);
     /* The write of entry 2 in term 1 ends. The log now has entry 2 of term 3, which is not
      * durable. */
-    raft_log_stable_to(&l, 2, 1);
+    raft_log_stable_to(&l, /* index */ 2, /* term */ 1);
     CHECK_EQ(l.stable, 0);
-    raft_log_stable_to(&l, 2, 3);
+    raft_log_stable_to(&l, /* index */ 2, /* term */ 3);
     CHECK_EQ(l.stable, 2);
     raft_log_free(&l);
 }
@@ -134,12 +134,12 @@ TEST(raft_log_votes_compare_terms_before_lengths)
 {
     struct raft_log l = { .mem = mem };
     CHECK_EQ(raft_log_reserve(&l, 4), ERR_OK);
-    raft_log_push(&l, 2, false);
-    raft_log_push(&l, 2, false);
-    CHECK(raft_log_up_to_date(&l, 1, 3));
-    CHECK(raft_log_up_to_date(&l, 2, 2));
-    CHECK(!raft_log_up_to_date(&l, 1, 2));
-    CHECK(!raft_log_up_to_date(&l, 9, 1));
+    raft_log_push(&l, /* term */ 2, /* conf */ false);
+    raft_log_push(&l, /* term */ 2, /* conf */ false);
+    CHECK(raft_log_up_to_date(&l, /* index */ 1, /* term */ 3));
+    CHECK(raft_log_up_to_date(&l, /* index */ 2, /* term */ 2));
+    CHECK(!raft_log_up_to_date(&l, /* index */ 1, /* term */ 2));
+    CHECK(!raft_log_up_to_date(&l, /* index */ 9, /* term */ 1));
     raft_log_free(&l);
 }
 

@@ -18,23 +18,23 @@ static void *mem_default(void *ctx, void *old, size_t size)
 static bool are_arguments_valid(const struct raft_cfg *cfg, const struct raft_boot *boot)
 {
     raft_index last = boot->snap.index;
-    raft_term term = boot->snap.term;
+    raft_term last_term = boot->snap.term;
     if (cfg->id == RAFT_NONE || cfg->election_tick <= cfg->heartbeat_tick ||
         cfg->heartbeat_tick == 0 || cfg->log.append == NULL || cfg->log.fit == NULL ||
         cfg->log.snapshot == NULL ||
         ((cfg->flags & RAFT_LEASE_READ) && !(cfg->flags & RAFT_CHECK_QUORUM)))
         return false;
     for (uint32_t i = 0; i < boot->nruns; i++) {
-        if (boot->runs[i].last <= last || boot->runs[i].term < term)
+        if (boot->runs[i].last <= last || boot->runs[i].term < last_term)
             return false;
         last = boot->runs[i].last;
-        term = boot->runs[i].term;
+        last_term = boot->runs[i].term;
     }
     /* If the log had a later term than the hard state, this node could campaign in a term that
      * already had a leader. */
     bool is_new = boot->hs.term == 0 && boot->nruns == 0;
     return raft_conf_broken(&boot->snap.conf) == NULL && boot->applied <= last &&
-           boot->hs.commit <= last && (is_new || boot->hs.term >= term);
+           boot->hs.commit <= last && (is_new || boot->hs.term >= last_term);
 }
 
 /* True if this node is the only voter, and all configuration changes in the log are applied. */
@@ -42,7 +42,7 @@ static bool is_only_voter(const struct raft *r)
 {
     const struct raft_conf *c = &r->conf;
     return !conf_joint(c) && conf_in(c, c->voters, r->cfg.id) &&
-           (c->voters & (c->voters - 1)) == 0 &&
+           (c->voters & (c->voters - 1)) == 0 && /* only one bit is set */
            !raft_log_has_conf(&r->log, r->log.applied, raft_log_last(&r->log));
 }
 
@@ -72,6 +72,7 @@ err_t raft_open(const struct raft_cfg *cfg, const struct raft_boot *boot, struct
                                       .first = cfg->first_inflight_bytes,
                                       .mem = mem,
                                       .mem_ctx = cfg->mem_ctx };
+    /* all members have the same seed: the id is mixed in, so that their election timeouts differ */
     prng_seed(&r->prng, cfg->seed ^ cfg->id * 0x9e3779b97f4a7c15u);
 
     struct raft_log *l = &r->log;

@@ -25,11 +25,11 @@ static void enter_state(struct raft_peer *p, enum raft_peer_state state)
 
 void raft_peer_probe(struct raft_peer *p)
 {
-    raft_index sent = p->state == RAFT_SNAPSHOT ? p->pending_snap : 0;
+    raft_index sent_snapshot = p->state == RAFT_SNAPSHOT ? p->pending_snap : 0;
     enter_state(p, RAFT_PROBE);
     p->acked_bytes = 0;
     /* the snapshot may have arrived although no answer came */
-    p->next = max_index(p->match, sent) + 1;
+    p->next = max_index(p->match, sent_snapshot) + 1;
     p->sent_commit = min_index(p->sent_commit, p->next - 1);
 }
 
@@ -55,9 +55,9 @@ bool raft_peer_paused(const struct raft_peer *p)
 /* Returns the limit for the bytes of unanswered appends. */
 static uint64_t window_bytes(const struct raft_peer *p, const struct raft_window *w)
 {
-    uint64_t most = w->bytes != 0 ? w->bytes : UINT64_MAX;
+    uint64_t max_bytes = w->bytes != 0 ? w->bytes : UINT64_MAX;
     uint64_t grown = (uint64_t)w->first + p->acked_bytes;
-    return w->first != 0 && grown < most ? grown : most;
+    return w->first != 0 && grown < max_bytes ? grown : max_bytes;
 }
 
 bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w)
@@ -65,10 +65,10 @@ bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w)
     return p->flight.count >= w->msgs || p->flight.bytes >= window_bytes(p, w);
 }
 
-uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t most)
+uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t max_bytes)
 {
     uint64_t room = window_bytes(p, w) - p->flight.bytes;
-    return w->first != 0 && room < most ? room : most;
+    return w->first != 0 && room < max_bytes ? room : max_bytes;
 }
 
 err_t raft_peer_reserve(struct raft_peer *p, const struct raft_window *w)
@@ -126,6 +126,7 @@ bool raft_peer_rejected(struct raft_peer *p, raft_index rejected, raft_index hin
     } else {
         if (p->next - 1 != rejected)
             return false; /* the answer to an older probe */
+        /* back to the hint, and by at least one entry, but not to entries that the member has acknowledged */
         p->next = max_index(min_index(rejected, hint + 1), p->match + 1);
         p->paused = false;
     }

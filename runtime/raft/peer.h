@@ -62,9 +62,9 @@ void raft_peer_snapshot(struct raft_peer *p, raft_index index);
 /* True if the member gets no appends now. */
 bool raft_peer_paused(const struct raft_peer *p);
 bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w);
-/* Returns how many bytes the next append may have: `most`, or what is left of the window if that is less. If w->first
- * is 0, only `most` counts. */
-uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t most);
+/* Returns how many bytes the next append may have: `max_bytes`, or what is left of the window if that is less. If
+ * w->first is 0, only `max_bytes` counts. */
+uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t max_bytes);
 /* Makes room for one more unanswered append. On ERR_NOMEM nothing has changed. */
 MUST_USE err_t raft_peer_reserve(struct raft_peer *p, const struct raft_window *w);
 /* Records that an append was sent: `n` entries from p->next on, with `bytes` of payload. */

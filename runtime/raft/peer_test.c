@@ -37,13 +37,14 @@ TEST(peer_window_is_small_after_a_lost_append_and_grows_with_acknowledgements)
     struct raft_window w = { .msgs = 1000, .bytes = 1000, .first = 100, .mem = memory };
     struct raft_peer p = { .next = 1 };
     raft_peer_replicate(&p);
+    /* appends of 10 bytes: the window begins at 100 bytes, and doubles in each round up to 1000 */
     static const unsigned sent[] = { 10, 20, 40, 80, 100, 100 };
     for (unsigned i = 0; i < 6; i++) {
         CHECK_EQ(fill_window(&p, &w, 10), sent[i]);
         acknowledge_all(&p);
     }
     CHECK_EQ(raft_peer_room(&p, &w, 50), 50);
-    raft_peer_probe(&p);
+    raft_peer_probe(&p); /* as after a lost append */
     CHECK_EQ(raft_peer_room(&p, &w, UINT64_MAX), 100);
     raft_peer_replicate(&p);
     CHECK_EQ(fill_window(&p, &w, 10), 10);

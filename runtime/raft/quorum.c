@@ -2,14 +2,14 @@
  * 4.3). */
 #include "quorum.h"
 
-static unsigned count(uint16_t mask)
+static unsigned count_members(uint16_t mask)
 {
     return (unsigned)__builtin_popcount(mask);
 }
 
 static unsigned majority(uint16_t half)
 {
-    return count(half) / 2 + 1;
+    return count_members(half) / 2 + 1;
 }
 
 /* Returns the largest index that a majority of the voters in `half`, a mask, has reached. */
@@ -18,7 +18,8 @@ static raft_index half_committed(uint16_t half, const raft_index value[RAFT_MAX_
     raft_index sorted[RAFT_MAX_PEERS]; /* descending */
     unsigned n = 0;
     if (half == 0)
-        return UINT64_MAX;
+        return UINT64_MAX; /* so the other half decides */
+    /* an insertion sort; each round takes the voter with the lowest bit out of `left` */
     for (uint16_t left = half; left != 0; left &= (uint16_t)(left - 1)) {
         raft_index v = value[__builtin_ctz(left)];
         unsigned at = n++;
@@ -39,9 +40,9 @@ raft_index quorum_committed(uint16_t voters, uint16_t outgoing,
 /* Returns the result of a vote among the voters in `half`, a mask. */
 static enum quorum_vote half_vote(uint16_t half, uint16_t granted, uint16_t rejected)
 {
-    if (half == 0 || count(granted & half) >= majority(half))
+    if (half == 0 || count_members(granted & half) >= majority(half))
         return QUORUM_WON;
-    if (count(half) - count(rejected & half) < majority(half))
+    if (count_members(half) - count_members(rejected & half) < majority(half))
         return QUORUM_LOST;
     return QUORUM_PENDING;
 }
@@ -58,5 +59,5 @@ enum quorum_vote quorum_vote(uint16_t voters, uint16_t outgoing, uint16_t grante
 
 bool quorum_has(uint16_t voters, uint16_t outgoing, uint16_t have)
 {
-    return quorum_vote(voters, outgoing, have, 0) == QUORUM_WON;
+    return quorum_vote(voters, outgoing, have, /* rejected */ 0) == QUORUM_WON;
 }

@@ -22,15 +22,17 @@ static bool is_storage_thread(raft_id id)
 /* True if terms and indexes are small enough that adding to them cannot overflow. */
 static bool are_numbers_valid(const struct raft_msg *m)
 {
-    const uint64_t most = UINT64_MAX >> 1;
-    return m->term <= most && m->log_term <= most && m->index <= most && m->commit <= most &&
-           m->hint <= most && m->commit_term <= most &&
-           (m->snap == NULL || (m->snap->index <= most && m->snap->term <= most));
+    const uint64_t limit = UINT64_MAX >> 1;
+    return m->term <= limit && m->log_term <= limit && m->index <= limit && m->commit <= limit &&
+           m->hint <= limit && m->commit_term <= limit &&
+           (m->snap == NULL || (m->snap->index <= limit && m->snap->term <= limit));
 }
 
 /* True if a correct node could have sent the message. */
 static bool is_message_valid(const struct raft_msg *m)
 {
+    /* The types from STORE_APPEND on come from the storage threads, and no others do. The types up to APP (PROP and
+     * APP) must bring their entries. */
     if (m->type >= RAFT_MSG_TYPES || m->from == RAFT_NONE ||
         is_storage_thread(m->from) != (m->type >= RAFT_MSG_STORE_APPEND) ||
         (m->nents > 0 && m->type <= RAFT_MSG_APP && m->ents == NULL))
@@ -62,7 +64,7 @@ static bool is_response(uint8_t type)
 
 /* Returns an upper bound for the number of runs (consecutive entries with the same term and kind, log.h) that a message
  * adds to the log. */
-static uint32_t most_new_runs(const struct raft_msg *m)
+static uint32_t max_new_runs(const struct raft_msg *m)
 {
     uint32_t n = 1;
     for (uint32_t i = 1; m->type == RAFT_MSG_APP && i < m->nents; i++)
@@ -113,7 +115,7 @@ static void snapshot_installed(struct raft *r, raft_index index)
         l->snap = NULL;
         l->snap_staged = false;
     }
-    applied_to(r, index, 0);
+    applied_to(r, index, /* bytes */ 0);
 }
 
 /* Handles a message from a lower term. Sends our term to a leader or candidate that is behind. */
@@ -177,7 +179,7 @@ static err_t step(struct raft *r, const struct raft_msg *m)
     if (m->term > r->term) {
         if (!accept_newer_term(r, m))
             return ERR_OK;
-    } else if (m->term != 0 && m->term < r->term) {
+    } else if (m->term != 0 && m->term < r->term) { /* 0: the message needs no term */
         handle_older_term(r, m);
         return ERR_OK;
     }
@@ -207,7 +209,7 @@ err_t raft_step(struct raft *r, const struct raft_msg *m)
         return ERR_NOT_FOUND;
     if (m->type == RAFT_MSG_PROP)
         return step_proposal(r, m);
-    err_t rc = raft_reserve(r, most_new_runs(m));
+    err_t rc = raft_reserve(r, max_new_runs(m));
     if (rc == ERR_OK) {
         raft_sleep_interrupt(r, m);
         rc = step(r, m);

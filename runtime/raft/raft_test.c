@@ -3,10 +3,15 @@
  * returns the type RAFT_MSG_TYPES. d14 is the number of a trap in docs/internals/traps.md. */
 #include "fixture.inc"
 
+enum {
+    NO_FLAGS = 0,
+    ELECTION_TICKS = 10, /* the election timeout of member_with() */
+};
+
 TEST(append_acknowledges_only_the_entries_that_it_covers)
 {
     /* Entry 3 has term 2 and is left over from an older leader; the append ends before it. */
-    struct raft *r = member(0, 2, 0, "112");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "112");
     struct raft_ent one = { .term = 1 };
     step(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                .from = 2,
@@ -28,7 +33,7 @@ TEST(append_acknowledges_only_the_entries_that_it_covers)
 
 TEST(append_that_matches_the_log_removes_nothing)
 {
-    struct raft *r = member(0, 2, 0, "1222");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "1222");
     struct raft_ent one = { .term = 2 };
     step(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                .from = 2,
@@ -44,7 +49,7 @@ TEST(append_that_matches_the_log_removes_nothing)
 
 TEST(append_that_differs_replaces_the_rest_of_the_log)
 {
-    struct raft *r = member(0, 2, 1, "1222");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 1, "1222");
     struct raft_ent one = { .term = 3 };
     step(r, (struct raft_msg){ .type = RAFT_MSG_APP,
                                .from = 2,
@@ -61,7 +66,7 @@ TEST(append_that_differs_replaces_the_rest_of_the_log)
 
 TEST(append_before_the_commit_index_is_answered_with_that_index)
 {
-    struct raft *r = member(0, 2, 3, "1222");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 3, "1222");
     step(r, (struct raft_msg){ .type = RAFT_MSG_APP, .from = 2, .to = 1, .term = 3 });
     CHECK(!raft_broken(r));
     CHECK_EQ(sent(r, 2).index, 3);
@@ -70,11 +75,12 @@ TEST(append_before_the_commit_index_is_answered_with_that_index)
 
 TEST(no_campaign_while_a_committed_conf_change_is_not_applied)
 {
-    struct raft *r = member(0, 2, 2, "12C2");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 2, "12C2");
     CHECK_EQ(raft_campaign(r), ERR_OK);
     CHECK_EQ(status(r).role, RAFT_FOLLOWER);
     raft_close(r);
-    r = member(0, 2, 1, "12C2"); /* the change is not committed, so the member may campaign */
+    /* the change is not committed, so the member may campaign */
+    r = member(NO_FLAGS, /* term */ 2, /* commit */ 1, "12C2");
     handle_readys(r);
     CHECK_EQ(raft_campaign(r), ERR_OK);
     CHECK_EQ(status(r).role, RAFT_CANDIDATE);
@@ -83,7 +89,7 @@ TEST(no_campaign_while_a_committed_conf_change_is_not_applied)
 
 TEST(a_node_votes_once_per_term_even_if_it_forgets_its_leader)
 {
-    struct raft *r = member(0, 2, 0, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12");
     step(r, (struct raft_msg){
                 .type = RAFT_MSG_VOTE, .from = 2, .to = 1, .term = 3, .index = 2, .log_term = 2 });
     CHECK(!sent(r, 2).reject);
@@ -91,6 +97,7 @@ TEST(a_node_votes_once_per_term_even_if_it_forgets_its_leader)
     step(r, (struct raft_msg){
                 .type = RAFT_MSG_VOTE, .from = 3, .to = 1, .term = 3, .index = 9, .log_term = 2 });
     CHECK(sent(r, 3).reject);
+    /* member 2 has won; the node learns that, forgets it, and still refuses member 3 */
     step(r, (struct raft_msg){
                 .type = RAFT_MSG_APP, .from = 2, .to = 1, .term = 3, .index = 2, .log_term = 2 });
     CHECK_EQ(raft_forget_leader(r), ERR_OK);
@@ -102,7 +109,7 @@ TEST(a_node_votes_once_per_term_even_if_it_forgets_its_leader)
 
 TEST(a_candidate_with_an_older_term_gets_the_current_term)
 {
-    struct raft *r = member(0, 7, 0, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 7, /* commit */ 0, "12");
     struct raft_msg ask = { .type = RAFT_MSG_VOTE, .from = 3, .to = 1, .term = 5, .index = 9 };
     step(r, ask);
     struct raft_msg no = sent(r, 3);
@@ -115,7 +122,7 @@ TEST(a_candidate_with_an_older_term_gets_the_current_term)
 
 TEST(a_candidate_that_loses_keeps_its_own_vote)
 {
-    struct raft *r = member(0, 2, 0, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12");
     CHECK_EQ(raft_campaign(r), ERR_OK);
     handle_readys(r);
     step(r, (struct raft_msg){
@@ -132,7 +139,7 @@ TEST(a_candidate_that_loses_keeps_its_own_vote)
 
 TEST(a_commit_index_in_a_vote_is_used_only_if_the_log_has_that_entry)
 {
-    struct raft *r = member(RAFT_COMMIT_IN_VOTE, 2, 0, "112");
+    struct raft *r = member(RAFT_COMMIT_IN_VOTE, /* term */ 2, /* commit */ 0, "112");
     struct raft_msg m = { .type = RAFT_MSG_VOTE,
                           .from = 2,
                           .to = 1,
@@ -142,7 +149,7 @@ TEST(a_commit_index_in_a_vote_is_used_only_if_the_log_has_that_entry)
                           .commit = 3,
                           .commit_term = 3 };
     step(r, m);
-    CHECK_EQ(status(r).commit, 0);
+    CHECK_EQ(status(r).commit, 0); /* our entry 3 has term 2, not 3 */
     m.term = 4;
     m.commit_term = 2;
     step(r, m);
@@ -155,7 +162,7 @@ TEST(a_commit_index_in_a_vote_is_used_only_if_the_log_has_that_entry)
  * campaigns without pre-votes, would lose its election. So a granted vote has no commit index. */
 TEST(a_granted_pre_vote_has_the_commit_index_and_a_vote_has_none)
 {
-    struct raft *r = member(RAFT_COMMIT_IN_VOTE, 2, 3, "112");
+    struct raft *r = member(RAFT_COMMIT_IN_VOTE, /* term */ 2, /* commit */ 3, "112");
     struct raft_msg m = {
         .type = RAFT_MSG_PREVOTE, .from = 2, .to = 1, .term = 3, .index = 4, .log_term = 2
     };
@@ -176,17 +183,20 @@ TEST(a_granted_pre_vote_has_the_commit_index_and_a_vote_has_none)
 TEST(a_snapshot_that_is_too_old_when_it_arrives_is_followed_by_another)
 {
     struct raft_snap snap = { 0 };
-    struct raft *r = elect(member_with(&snap, 0, 2, 0, "1112"));
+    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 0, "1112"));
     struct raft_msg ack = { .type = RAFT_MSG_APP_RESP, .from = 3, .to = 1, .term = 3, .index = 5 };
     handle_readys(r);
     step(r, ack); /* commits entry 5, which the next Ready applies */
     handle_readys(r);
     snap = (struct raft_snap){ .index = 3, .term = 1, .conf = status(r).conf };
     CHECK_EQ(raft_compacted(r, 3), ERR_OK);
-    struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT_RESP, .from = 2, .to = 1, .term = 3 };
+    struct raft_msg heartbeat_response = {
+        .type = RAFT_MSG_HEARTBEAT_RESP, .from = 2, .to = 1, .term = 3
+    };
     struct raft_msg reject = {
         .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 4, .reject = true
     };
+    /* member 2 lacks compacted entries, so it gets the snapshot; meanwhile the leader compacts more */
     step(r, reject);
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_SNAP);
     CHECK_EQ(raft_compacted(r, 5), ERR_OK);
@@ -198,7 +208,7 @@ TEST(a_snapshot_that_is_too_old_when_it_arrives_is_followed_by_another)
      * until the next heartbeat response. */
     step(r, ack);
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES);
-    step(r, heartbeat);
+    step(r, heartbeat_response);
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_SNAP);
     CHECK_EQ(status(r).peers[1].pending_snap, 5);
     raft_close(r);
@@ -210,7 +220,7 @@ TEST(a_snapshot_that_is_too_old_when_it_arrives_is_followed_by_another)
 TEST(a_late_request_for_a_snapshot_is_granted)
 {
     struct raft_snap snap = { 0 };
-    struct raft *r = elect(member_with(&snap, 0, 2, 0, "1112"));
+    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 0, "1112"));
     struct raft_msg ack = { .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 5 };
     handle_readys(r);
     snap = (struct raft_snap){ .index = 4, .term = 2, .conf = status(r).conf };
@@ -228,11 +238,11 @@ TEST(a_late_request_for_a_snapshot_is_granted)
 
 TEST(a_new_leader_commits_older_entries_only_with_its_own)
 {
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     handle_readys(r);
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 2 });
-    CHECK_EQ(status(r).commit, 0);
+    CHECK_EQ(status(r).commit, 0); /* a majority has entry 2, but it is of term 2 */
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
     CHECK_EQ(status(r).commit, 3);
@@ -241,14 +251,14 @@ TEST(a_new_leader_commits_older_entries_only_with_its_own)
 
 TEST(a_transfer_refuses_proposals_and_ends_by_itself)
 {
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     handle_readys(r);
     struct raft_ent ent = { .len = 1, .data = "x" };
     CHECK_EQ(raft_transfer(r, 3), ERR_OK);
     CHECK_EQ(status(r).transferee, 3);
     CHECK_EQ(raft_propose(r, &ent, 1), ERR_UNAVAILABLE);
     CHECK(sent(r, 3).type != RAFT_MSG_TIMEOUT_NOW); /* member 3 lacks entries */
-    raft_tick(r, 10);
+    raft_tick(r, ELECTION_TICKS);
     CHECK_EQ(status(r).transferee, RAFT_NONE);
     CHECK_EQ(raft_propose(r, &ent, 1), ERR_OK);
     raft_close(r);
@@ -258,7 +268,7 @@ TEST(a_transfer_refuses_proposals_and_ends_by_itself)
  * campaign. */
 static struct raft *member_with_pending_takeover(void)
 {
-    struct raft *r = member(RAFT_PREVOTE | RAFT_CHECK_QUORUM, 2, 2, "12C");
+    struct raft *r = member(RAFT_PREVOTE | RAFT_CHECK_QUORUM, /* term */ 2, /* commit */ 2, "12C");
     step(r, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT, .from = 2, .to = 1, .term = 2 });
     step(r, (struct raft_msg){
                 .type = RAFT_MSG_TIMEOUT_NOW, .from = 2, .to = 1, .term = 2, .ctx = 1 });
@@ -290,7 +300,7 @@ TEST(a_transfer_target_that_cannot_campaign_by_the_next_tick_gives_back)
     raft_close(r);
 
     /* a leader ends its transfer when it gets such a message */
-    r = leader(0, "12");
+    r = leader(NO_FLAGS, "12");
     handle_readys(r);
     CHECK_EQ(raft_transfer(r, 3), ERR_OK);
     back.from = back.to = 1;
@@ -302,7 +312,7 @@ TEST(a_transfer_target_that_cannot_campaign_by_the_next_tick_gives_back)
 
 TEST(a_leader_refuses_conf_changes_that_cannot_be_applied)
 {
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     struct raft_cc all = {
         .n = 3, .change = { { RAFT_CC_REMOVE, 1 }, { RAFT_CC_REMOVE, 2 }, { RAFT_CC_REMOVE, 3 } }
     };
@@ -318,11 +328,12 @@ TEST(a_leader_refuses_conf_changes_that_cannot_be_applied)
 
 TEST(invalid_messages_are_refused_and_change_nothing)
 {
-    struct raft *r = member(0, 2, 1, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 1, "12");
     struct raft_ent bad[2] = { { .term = 2, .index = 9 }, { .term = 1, .index = 3 } };
     struct raft_msg cases[] = {
         { .type = RAFT_MSG_TYPES, .from = 2, .term = 9 },
         { .type = RAFT_MSG_APP, .from = RAFT_NONE, .term = 9 },
+        /* the index of the entry does not follow `index` */
         { .type = RAFT_MSG_APP,
           .from = 2,
           .term = 9,
@@ -330,6 +341,7 @@ TEST(invalid_messages_are_refused_and_change_nothing)
           .log_term = 1,
           .nents = 1,
           .ents = &bad[0] },
+        /* the term of the entry is below `log_term` */
         { .type = RAFT_MSG_APP,
           .from = 2,
           .term = 9,
@@ -344,10 +356,11 @@ TEST(invalid_messages_are_refused_and_change_nothing)
           .log_term = 2,
           .nents = 1,
           .ents = bad },
-        { .type = RAFT_MSG_APP, .from = 2, .term = 9, .nents = 1 },
+        { .type = RAFT_MSG_APP, .from = 2, .term = 9, .nents = 1 }, /* without `ents` */
         { .type = RAFT_MSG_HEARTBEAT, .from = 2, .term = UINT64_MAX },
-        { .type = RAFT_MSG_HEARTBEAT, .from = 2 },
-        { .type = RAFT_MSG_SNAP, .from = 2, .term = 9 },
+        { .type = RAFT_MSG_HEARTBEAT, .from = 2 },       /* without a term */
+        { .type = RAFT_MSG_SNAP, .from = 2, .term = 9 }, /* without `snap` */
+        /* a storage thread's message from a member, and the other way round */
         { .type = RAFT_MSG_STORE_APPEND_RESP, .from = 2, .index = 2, .log_term = 2 },
         { .type = RAFT_MSG_HEARTBEAT, .from = RAFT_APPEND_THREAD, .term = 9 },
     };
@@ -356,23 +369,23 @@ TEST(invalid_messages_are_refused_and_change_nothing)
         CHECK_EQ(status(r).term, 2);
         CHECK_EQ(status(r).last, 2);
     }
-    struct raft_msg stranger = { .type = RAFT_MSG_APP_RESP, .from = 8, .to = 1, .term = 2 };
-    CHECK_EQ(raft_step(r, &stranger), ERR_NOT_FOUND);
+    struct raft_msg from_non_member = { .type = RAFT_MSG_APP_RESP, .from = 8, .to = 1, .term = 2 };
+    CHECK_EQ(raft_step(r, &from_non_member), ERR_NOT_FOUND);
     raft_close(r);
 }
 
-TEST(an_idle_group_is_small_and_wakes_up)
+TEST(an_idle_group_is_small_after_a_trim_and_still_works)
 {
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     handle_readys(r);
     for (raft_id peer = 2; peer <= 3; peer++)
         step(r, (struct raft_msg){
                     .type = RAFT_MSG_APP_RESP, .from = peer, .to = 1, .term = 3, .index = 3 });
     handle_readys(r);
     CHECK(raft_quiet(r));
-    size_t awake = status(r).bytes;
+    size_t bytes_before_trim = status(r).bytes;
     raft_trim(r);
-    CHECK(status(r).bytes < 1024 && status(r).bytes < awake);
+    CHECK(status(r).bytes < 1024 && status(r).bytes < bytes_before_trim);
     CHECK(raft_quiet(r) && !raft_has_ready(r));
     CHECK_EQ(raft_compacted(r, 2), ERR_OK);
     struct raft_ent ent = { .len = 1, .data = "x" };
@@ -385,13 +398,14 @@ TEST(an_idle_group_is_small_and_wakes_up)
  * because the snapshot's configuration already includes them. */
 TEST(a_snapshot_that_overtakes_apply_brings_the_configuration)
 {
-    struct raft *r = member(RAFT_ASYNC, 2, 2, "1C2");
+    struct raft *r = member(RAFT_ASYNC, /* term */ 2, /* commit */ 2, "1C2");
     const struct raft_ready *rd = raft_ready(r);
     CHECK_EQ(rd->committed.hi, 3);
-    struct raft_msg done = rd->msgs[rd->nmsgs - 1].resp[0];
+    /* the response of STORE_APPLY is held back, so entries 1 and 2 are still being applied */
+    struct raft_msg apply_done = rd->msgs[rd->nmsgs - 1].resp[0];
     raft_advance(r);
     struct raft_snap snap = { .index = 9, .term = 2, .conf = status(r).conf };
-    snap.conf.outgoing = snap.conf.voters;
+    snap.conf.outgoing = snap.conf.voters; /* a joint configuration */
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_SNAP, .from = 2, .to = 1, .term = 2, .snap = &snap });
     CHECK_EQ(status(r).last, 9);
@@ -402,7 +416,7 @@ TEST(a_snapshot_that_overtakes_apply_brings_the_configuration)
     CHECK_EQ(status(r).conf.n, 3);
     CHECK(!raft_broken(r));
     /* the older entries are applied, so the next change comes from an entry after the snapshot */
-    CHECK_EQ(raft_step(r, &done), ERR_OK);
+    CHECK_EQ(raft_step(r, &apply_done), ERR_OK);
     struct raft_cc leave = { 0 };
     CHECK_EQ(raft_apply_conf(r, &leave, NULL), ERR_OK);
     CHECK_EQ(status(r).conf.outgoing, 0);
@@ -411,7 +425,7 @@ TEST(a_snapshot_that_overtakes_apply_brings_the_configuration)
 
 TEST(single_value_functions_agree_with_the_status)
 {
-    struct raft *r = member(0, 3, 2, "1123");
+    struct raft *r = member(NO_FLAGS, /* term */ 3, /* commit */ 2, "1123");
     struct raft_status s;
     raft_status(r, &s);
     CHECK_EQ(raft_role(r), RAFT_FOLLOWER);
@@ -430,7 +444,7 @@ TEST(the_election_of_a_transfer_bypasses_lease_and_pre_vote)
 {
     unsigned flags = RAFT_PREVOTE | RAFT_CHECK_QUORUM;
     struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT, .from = 2, .to = 1, .term = 2 };
-    struct raft *r = member(flags, 2, 0, "12");
+    struct raft *r = member(flags, /* term */ 2, /* commit */ 0, "12");
     step(r, heartbeat);
     handle_readys(r);
     step(r, (struct raft_msg){
@@ -443,7 +457,7 @@ TEST(the_election_of_a_transfer_bypasses_lease_and_pre_vote)
     raft_close(r);
 
     /* a voter that receives messages from its leader grants only the vote request of a transfer */
-    r = member(flags, 2, 0, "12");
+    r = member(flags, /* term */ 2, /* commit */ 0, "12");
     step(r, heartbeat);
     handle_readys(r);
     ask.from = 3;
@@ -457,7 +471,7 @@ TEST(the_election_of_a_transfer_bypasses_lease_and_pre_vote)
     raft_close(r);
 
     /* after the leader has given transfer 1 up, only the vote request of transfer 2 is granted */
-    r = member(flags, 2, 0, "12");
+    r = member(flags, /* term */ 2, /* commit */ 0, "12");
     heartbeat.hint = 1;
     step(r, heartbeat);
     handle_readys(r);
@@ -478,7 +492,7 @@ TEST(d14_one_change_at_a_time)
     struct raft_ent change = { .type = RAFT_ENT_CONF,
                                .len = (uint32_t)raft_cc_encode(&cc, bytes),
                                .data = bytes };
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
     handle_readys(r); /* this Ready applies all entries that the log had at the election */
@@ -489,7 +503,8 @@ TEST(d14_one_change_at_a_time)
     CHECK_EQ(second.type, RAFT_ENT_NORMAL); /* an empty entry instead of the change */
     CHECK_EQ(second.len, 0);
     raft_close(r);
-    r = leader(0, "12C");
+    /* the log has a change of an earlier leader, which is not applied yet */
+    r = leader(NO_FLAGS, "12C");
     first = change;
     CHECK_EQ(raft_propose(r, &first, 1), ERR_OK);
     CHECK_EQ(first.type, RAFT_ENT_NORMAL);
@@ -498,7 +513,7 @@ TEST(d14_one_change_at_a_time)
 
 TEST(a_follower_that_lacks_an_entry_does_not_sleep)
 {
-    struct raft *r = member(0, 2, 2, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 2, "12");
     struct raft_msg sleep = { .type = RAFT_MSG_SLEEP, .from = 2, .to = 1, .term = 2, .index = 3 };
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES); /* this call also applies all entries */
     step(r, sleep);
@@ -516,14 +531,15 @@ TEST(a_follower_that_lacks_an_entry_does_not_sleep)
 TEST(a_member_is_alive_until_a_whole_check_interval_without_messages)
 {
     struct raft *r = leader(RAFT_CHECK_QUORUM, "12");
-    struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT_RESP, .to = 1, .term = 3 };
-    for (heartbeat.from = 2; heartbeat.from <= 3; heartbeat.from++)
-        step(r, heartbeat);
-    raft_tick(r, 10);
+    struct raft_msg response = { .type = RAFT_MSG_HEARTBEAT_RESP, .to = 1, .term = 3 };
+    for (response.from = 2; response.from <= 3; response.from++)
+        step(r, response);
+    raft_tick(r, ELECTION_TICKS);
     CHECK(!status(r).peers[2].active && status(r).peers[2].heard);
-    heartbeat.from = 2;
-    step(r, heartbeat);
-    raft_tick(r, 10);
+    /* in the next interval only member 2 (peers[1]) answers */
+    response.from = 2;
+    step(r, response);
+    raft_tick(r, ELECTION_TICKS);
     CHECK(status(r).peers[1].heard && !status(r).peers[2].heard);
     raft_close(r);
 }
@@ -538,12 +554,12 @@ TEST(a_leader_that_wakes_alone_steps_down_within_an_election_timeout)
     CHECK_EQ(raft_sleep(r), ERR_FAILED_PRECONDITION); /* entry 3 is not applied */
     handle_readys(r);
     CHECK(raft_quiet(r));
-    raft_tick(r, 10);
+    raft_tick(r, ELECTION_TICKS);
     handle_readys(r);
     CHECK(!raft_quiet(r)); /* no message has come since the quorum was checked */
-    struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT_RESP, .to = 1, .term = 3 };
-    for (heartbeat.from = 2; heartbeat.from <= 3; heartbeat.from++)
-        step(r, heartbeat);
+    struct raft_msg response = { .type = RAFT_MSG_HEARTBEAT_RESP, .to = 1, .term = 3 };
+    for (response.from = 2; response.from <= 3; response.from++)
+        step(r, response);
     CHECK_EQ(raft_sleep(r), ERR_OK);
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_SLEEP);
     CHECK_EQ(raft_deadline(r), UINT32_MAX);
@@ -554,14 +570,14 @@ TEST(a_leader_that_wakes_alone_steps_down_within_an_election_timeout)
     CHECK_EQ(raft_deadline(r), 1);
     raft_tick(r, 1);
     CHECK_EQ(sent(r, 2).type, RAFT_MSG_HEARTBEAT);
-    raft_tick(r, 9);
+    raft_tick(r, 9); /* the rest of an election timeout, in which no member answers */
     CHECK_EQ(raft_role(r), RAFT_FOLLOWER);
     raft_close(r);
 }
 
 TEST(a_node_campaigns_once_or_twice_after_the_machine_was_suspended)
 {
-    struct raft *r = member(0, 2, 0, "12");
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12");
     raft_tick(r, 1000000);
     CHECK(status(r).term <= 4);
     raft_close(r);
@@ -569,7 +585,7 @@ TEST(a_node_campaigns_once_or_twice_after_the_machine_was_suspended)
 
 TEST(a_pre_candidate_that_is_behind_gets_the_newer_term)
 {
-    struct raft *r = member(RAFT_PREVOTE | RAFT_CHECK_QUORUM, 7, 0, "12");
+    struct raft *r = member(RAFT_PREVOTE | RAFT_CHECK_QUORUM, /* term */ 7, /* commit */ 0, "12");
     step(r,
          (struct raft_msg){
              .type = RAFT_MSG_PREVOTE, .from = 3, .to = 1, .term = 5, .index = 9, .log_term = 3 });
@@ -583,7 +599,7 @@ TEST(a_pre_candidate_that_is_behind_gets_the_newer_term)
 TEST(a_failed_snapshot_counts_as_not_delivered)
 {
     struct raft_snap snap = { 0 };
-    struct raft *r = elect(member_with(&snap, 0, 2, 0, "1112"));
+    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 0, "1112"));
     handle_readys(r);
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 3, .to = 1, .term = 3, .index = 5 });
@@ -603,7 +619,7 @@ TEST(a_failed_snapshot_counts_as_not_delivered)
 
 TEST(a_transfer_ends_when_its_target_is_removed)
 {
-    struct raft *r = leader(0, "12");
+    struct raft *r = leader(NO_FLAGS, "12");
     struct raft_ent ent = { .type = RAFT_ENT_NORMAL };
     struct raft_cc cc = { .n = 1, .change = { { RAFT_CC_REMOVE, 3 } } };
     handle_readys(r);
@@ -619,7 +635,7 @@ TEST(a_transfer_ends_when_its_target_is_removed)
  * ends. That sync must not count, because the entry that it made durable was replaced. */
 TEST(a_sync_of_a_replaced_entry_makes_nothing_durable)
 {
-    struct raft *r = member(RAFT_ASYNC, 1, 0, "1");
+    struct raft *r = member(RAFT_ASYNC, /* term */ 1, /* commit */ 0, "1");
     struct raft_ent ent = { .term = 1 };
     struct raft_msg m = { .type = RAFT_MSG_APP,
                           .from = 2,
@@ -646,7 +662,7 @@ TEST(a_sync_of_a_replaced_entry_makes_nothing_durable)
                              .log_term = 1 };
     CHECK_EQ(raft_step(r, &done), ERR_OK);
     CHECK_EQ(status(r).stable, 1);
-    done.term = 3;
+    done.term = 3; /* now the sync of the third write ends */
     CHECK_EQ(raft_step(r, &done), ERR_OK);
     CHECK_EQ(status(r).stable, 2);
     raft_close(r);
