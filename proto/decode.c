@@ -22,21 +22,21 @@ static const char *name_of(const ProtobufCFieldDescriptor *field)
     return field != NULL ? field->name : "unknown field";
 }
 
-#define MALFORMED(w, type, field, ...)                                                             \
-    malformed(w, ERR_INVALID_ARGUMENT, (type)->name, name_of(field), __VA_ARGS__)
-#define OVER_LIMIT(w, type, field, ...)                                                            \
-    malformed(w, ERR_TOO_LARGE, (type)->name, name_of(field), __VA_ARGS__)
+#define MALFORMED(c, type, field, ...)                                                             \
+    field_error(c, ERR_INVALID_ARGUMENT, (type)->name, name_of(field), __VA_ARGS__)
+#define OVER_LIMIT(c, type, field, ...)                                                            \
+    field_error(c, ERR_TOO_LARGE, (type)->name, name_of(field), __VA_ARGS__)
 
 PRINTF_LIKE(5, 6)
-static err_t malformed(struct check *w, err_t rc, const char *type, const char *field,
-                       const char *fmt, ...)
+static err_t field_error(struct check *c, err_t rc, const char *type, const char *field,
+                         const char *fmt, ...)
 {
     char why[160];
     va_list args;
     va_start(args, fmt);
     vsnprintf(why, sizeof why, fmt, args);
     va_end(args);
-    return err_set(w->e, rc, "malformed message %s.%s: %s", type, field, why);
+    return err_set(c->e, rc, "malformed message %s.%s: %s", type, field, why);
 }
 
 static unsigned wire_type_of(ProtobufCType type)
@@ -70,54 +70,54 @@ static bool skip_scalar(struct bytes *in, unsigned wire)
 }
 
 /* Counts an item of a list. Refuses it if the message has too many. */
-static err_t count_item(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t count_item(struct check *c, const ProtobufCMessageDescriptor *type,
                         const ProtobufCFieldDescriptor *field)
 {
-    if (w->left.items == 0)
-        return OVER_LIMIT(w, type, field, "too many elements in lists");
-    w->left.items--;
+    if (c->left.items == 0)
+        return OVER_LIMIT(c, type, field, "too many elements in lists");
+    c->left.items--;
     return ERR_OK;
 }
 
-static err_t check_packed_list(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t check_packed_list(struct check *c, const ProtobufCMessageDescriptor *type,
                                const ProtobufCFieldDescriptor *field, struct bytes in)
 {
     while (in.len > 0) {
         if (!skip_scalar(&in, wire_type_of(field->type)))
-            return MALFORMED(w, type, field, "an element of the packed list is cut off");
-        err_t rc = count_item(w, type, field);
+            return MALFORMED(c, type, field, "an element of the packed list is cut off");
+        err_t rc = count_item(c, type, field);
         if (rc != ERR_OK)
             return rc;
     }
     return ERR_OK;
 }
 
-static err_t check_message(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t check_message(struct check *c, const ProtobufCMessageDescriptor *type,
                            struct bytes in);
 
 /* Checks the contents of a field that has a length. Those of a `bytes` field are always valid. */
-static err_t check_content(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t check_content(struct check *c, const ProtobufCMessageDescriptor *type,
                            const ProtobufCFieldDescriptor *field, struct bytes content)
 {
     if (field->type == PROTOBUF_C_TYPE_MESSAGE)
-        return check_message(w, field->descriptor, content);
+        return check_message(c, field->descriptor, content);
     if (field->type == PROTOBUF_C_TYPE_STRING &&
         (!utf8_is_valid(content) || memchr(content.data, '\0', content.len) != NULL))
-        return MALFORMED(w, type, field, "text is not UTF-8, or contains a NUL");
+        return MALFORMED(c, type, field, "text is not UTF-8, or contains a NUL");
     return ERR_OK;
 }
 
 /* Takes the length of a field and its contents from `in`. Sets `ret` to the contents. */
-static err_t read_content(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t take_content(struct check *c, const ProtobufCMessageDescriptor *type,
                           const ProtobufCFieldDescriptor *field, struct bytes *in,
                           struct bytes *ret)
 {
     uint64_t len;
     size_t before = in->len;
     if (!take_varint(in, &len) || before - in->len > TAG_MAX)
-        return MALFORMED(w, type, field, "its length is no varint of at most 5 bytes");
+        return MALFORMED(c, type, field, "its length is no varint of at most 5 bytes");
     if (len > in->len)
-        return MALFORMED(w, type, field, "length %llu is beyond the end, %zu bytes are left",
+        return MALFORMED(c, type, field, "length %llu is beyond the end, %zu bytes are left",
                          (unsigned long long)len, in->len);
     bool taken = take_bytes(in, (size_t)len, ret);
     assert(taken);
@@ -126,23 +126,23 @@ static err_t read_content(struct check *w, const ProtobufCMessageDescriptor *typ
 }
 
 /* Skips the value of a field that the type does not have. */
-static err_t check_unknown_field(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t check_unknown_field(struct check *c, const ProtobufCMessageDescriptor *type,
                                  unsigned wire, struct bytes *in)
 {
     struct bytes content;
-    if (w->left.unknown == 0)
-        return OVER_LIMIT(w, type, NULL, "too many of them");
-    w->left.unknown--;
+    if (c->left.unknown == 0)
+        return OVER_LIMIT(c, type, NULL, "too many of them");
+    c->left.unknown--;
     if (wire == LENGTH)
-        return read_content(w, type, NULL, in, &content);
+        return take_content(c, type, NULL, in, &content);
     if (!skip_scalar(in, wire))
-        return MALFORMED(w, type, NULL, "its value is cut off");
+        return MALFORMED(c, type, NULL, "its value is cut off");
     return ERR_OK;
 }
 
 /* Checks the value of a field that the type has, and removes it from `in`. If the field is a message and no list,
  * marks it in `seen`, and refuses it the second time. */
-static err_t check_known_field(struct check *w, const ProtobufCMessageDescriptor *type,
+static err_t check_known_field(struct check *c, const ProtobufCMessageDescriptor *type,
                                const ProtobufCFieldDescriptor *field, unsigned wire,
                                struct bytes *in, uint64_t *seen)
 {
@@ -150,63 +150,64 @@ static err_t check_known_field(struct check *w, const ProtobufCMessageDescriptor
     if (field->type == PROTOBUF_C_TYPE_MESSAGE && !list) {
         uint64_t bit = 1ull << (field - type->fields);
         if (*seen & bit)
-            return MALFORMED(w, type, field, "given twice");
+            return MALFORMED(c, type, field, "given twice");
         *seen |= bit;
     }
     unsigned expected = wire_type_of(field->type);
+    /* a list of numbers may come packed: as one field with a length */
     bool packed = list && expected != LENGTH && wire == LENGTH;
     if (wire != expected && !packed)
-        return MALFORMED(w, type, field, "wire type %u, not %u", wire, expected);
+        return MALFORMED(c, type, field, "wire type %u, not %u", wire, expected);
     if (wire != LENGTH) {
         if (!skip_scalar(in, wire))
-            return MALFORMED(w, type, field, "its value is cut off");
-        return list ? count_item(w, type, field) : ERR_OK;
+            return MALFORMED(c, type, field, "its value is cut off");
+        return list ? count_item(c, type, field) : ERR_OK;
     }
     struct bytes content;
-    err_t rc = read_content(w, type, field, in, &content);
+    err_t rc = take_content(c, type, field, in, &content);
     if (rc != ERR_OK)
         return rc;
     if (packed)
-        return check_packed_list(w, type, field, content);
+        return check_packed_list(c, type, field, content);
     if (list)
-        rc = count_item(w, type, field);
-    return rc != ERR_OK ? rc : check_content(w, type, field, content);
+        rc = count_item(c, type, field);
+    return rc != ERR_OK ? rc : check_content(c, type, field, content);
 }
 
-static err_t check_message(struct check *w, const ProtobufCMessageDescriptor *type, struct bytes in)
+static err_t check_message(struct check *c, const ProtobufCMessageDescriptor *type, struct bytes in)
 {
     uint64_t seen = 0; /* bit i: the message field with index i in the descriptor was seen */
     assert(type->n_fields <= 64);
-    if (w->left.depth == 0)
-        return err_set(w->e, ERR_TOO_LARGE, "malformed message %s: nested too deeply", type->name);
-    w->left.depth--;
+    if (c->left.depth == 0)
+        return err_set(c->e, ERR_TOO_LARGE, "malformed message %s: nested too deeply", type->name);
+    c->left.depth--;
     while (in.len > 0) {
         uint64_t tag;
         size_t before = in.len;
         if (!take_varint(&in, &tag) || before - in.len > TAG_MAX || tag >> 3 == 0 ||
             tag >> 3 > NUMBER_MAX)
-            return err_set(w->e, ERR_INVALID_ARGUMENT,
+            return err_set(c->e, ERR_INVALID_ARGUMENT,
                            "malformed message %s: no tag of a field, %zu bytes before its end",
                            type->name, before);
         unsigned wire = tag & 7;
         const ProtobufCFieldDescriptor *field =
             protobuf_c_message_descriptor_get_field(type, (unsigned)(tag >> 3));
         if (wire != VARINT && wire != FIXED64 && wire != LENGTH && wire != FIXED32)
-            return MALFORMED(w, type, field, "wire type %u is not supported", wire);
-        err_t rc = field == NULL ? check_unknown_field(w, type, wire, &in)
-                                 : check_known_field(w, type, field, wire, &in, &seen);
+            return MALFORMED(c, type, field, "wire type %u is not supported", wire);
+        err_t rc = field == NULL ? check_unknown_field(c, type, wire, &in)
+                                 : check_known_field(c, type, field, wire, &in, &seen);
         if (rc != ERR_OK)
             return rc;
     }
-    w->left.depth++;
+    c->left.depth++;
     return ERR_OK;
 }
 
 err_t decode_check(const ProtobufCMessageDescriptor *type, struct bytes in,
                    struct decode_limits limits, struct err *e)
 {
-    struct check w = { .left = limits, .e = e };
-    return check_message(&w, type, in);
+    struct check c = { .left = limits, .e = e };
+    return check_message(&c, type, in);
 }
 
 err_t decode_message(const ProtobufCMessageDescriptor *type, struct bytes in,

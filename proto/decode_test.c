@@ -12,7 +12,7 @@
 
 enum { CAP = 1 << 20 };
 
-static const struct decode_limits few = { DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, 512 };
+static const struct decode_limits few_items = { DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, 512 };
 
 /* Decodes a message into an arena of CAP bytes and encodes it again, to `again` (may be NULL). */
 static err_t decode(const ProtobufCMessageDescriptor *type, struct bytes in,
@@ -56,7 +56,7 @@ TEST(decode_of_malformed_messages_has_the_listed_results)
         const char *expect = json_string_value(json_object_get(row, "expect"));
         struct buf in = test_hex(json_string_value(json_object_get(row, "hex"))), again = { 0 };
         struct err e = { 0 };
-        err_t rc = decode(&corpus__t__descriptor, buf_bytes(&in), few, &again, &e);
+        err_t rc = decode(&corpus__t__descriptor, buf_bytes(&in), few_items, &again, &e);
         if (strcmp(expect, "either") == 0) {
             either++;
         } else if (strcmp(expect, "accept") == 0 && !is_refused_only_by_us(name)) {
@@ -84,7 +84,7 @@ TEST(decode_of_malformed_messages_has_the_listed_results)
 TEST(decode_error_names_field_and_cause)
 {
     struct err e = { 0 };
-    struct buf in = test_hex("1a056b");
+    struct buf in = test_hex("1a056b"); /* a key of length 5, with only one byte */
     CHECK_EQ(
         decode(&flotilla__kv__raw_put_request__descriptor, buf_bytes(&in), DECODE_LIMITS, NULL, &e),
         ERR_INVALID_ARGUMENT);
@@ -123,7 +123,7 @@ TEST(decode_memory_stays_below_the_limit_for_any_input)
         CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in), DECODE_LIMITS, NULL, &e),
                  ERR_TOO_LARGE);
         CHECK_CONTAINS(e.msg, "too many");
-        struct decode_limits wide = { 8, UINT32_MAX, UINT32_MAX };
+        struct decode_limits wide = { .depth = 8, .unknown = UINT32_MAX, .items = UINT32_MAX };
         CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in), wide, NULL, &e),
                  ERR_RESOURCE_EXHAUSTED);
         CHECK_CONTAINS(e.msg, "1048576 bytes");
@@ -174,19 +174,19 @@ TEST(decode_list_limits_are_exact)
     /* one to three items, each in a field of its own */
     for (uint32_t n = 1; n <= 3; n++) {
         CHECK_EQ(buf_append(&in, bytes_from("\x20\x07", 2)), ERR_OK);
-        struct decode_limits limits = { 8, 8, n };
+        struct decode_limits limits = { .depth = 8, .unknown = 8, .items = n };
         CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in), limits, NULL, &e), ERR_OK);
         limits.items = n - 1;
         CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in), limits, NULL, &e), ERR_TOO_LARGE);
     }
     /* two more items of the same list in one packed field */
     CHECK_EQ(buf_append(&in, bytes_from("\x22\x02\x01\x02", 4)), ERR_OK);
-    CHECK_EQ(
-        decode(&corpus__t__descriptor, buf_bytes(&in), (struct decode_limits){ 8, 8, 5 }, NULL, &e),
-        ERR_OK);
-    CHECK_EQ(
-        decode(&corpus__t__descriptor, buf_bytes(&in), (struct decode_limits){ 8, 8, 4 }, NULL, &e),
-        ERR_TOO_LARGE);
+    CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in),
+                    (struct decode_limits){ 8, 8, /* items */ 5 }, NULL, &e),
+             ERR_OK);
+    CHECK_EQ(decode(&corpus__t__descriptor, buf_bytes(&in),
+                    (struct decode_limits){ 8, 8, /* items */ 4 }, NULL, &e),
+             ERR_TOO_LARGE);
     buf_free(&in);
 }
 
@@ -206,6 +206,7 @@ TEST(decode_check_and_protobuf_c_agree)
         while (len < 40 && prng_chance(&p, 4, 5)) { /* random fields; many of them fit the type */
             const ProtobufCFieldDescriptor *f =
                 type->n_fields > 0 ? &type->fields[prng_below(&p, type->n_fields)] : NULL;
+            /* a tag, most often of wire type 2; a small length or value; up to four more bytes */
             wire[len++] = (uint8_t)((f != NULL ? f->id : 1) << 3 |
                                     (prng_chance(&p, 1, 2) ? 2 : prng_below(&p, 8)));
             wire[len++] = (uint8_t)prng_below(&p, 6);
@@ -214,10 +215,10 @@ TEST(decode_check_and_protobuf_c_agree)
         }
         struct err e = { 0 };
         struct buf again = { 0 };
-        err_t rc = decode(type, bytes_from(wire, len), few, &again, &e);
-        CHECK(rc == ERR_OK || decode_check(type, bytes_from(wire, len), few, &e) != ERR_OK);
+        err_t rc = decode(type, bytes_from(wire, len), few_items, &again, &e);
+        CHECK(rc == ERR_OK || decode_check(type, bytes_from(wire, len), few_items, &e) != ERR_OK);
         if (rc == ERR_OK) /* the encoded message must be valid again */
-            CHECK_EQ(decode(type, buf_bytes(&again), few, NULL, &e), ERR_OK);
+            CHECK_EQ(decode(type, buf_bytes(&again), few_items, NULL, &e), ERR_OK);
         rc == ERR_OK ? ok++ : bad++;
         buf_free(&again);
     }

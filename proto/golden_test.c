@@ -99,6 +99,7 @@ static void fill_value(const ProtobufCFieldDescriptor *f, void *at, uint32_t nth
     }
 }
 
+/* At `quantifier_offset`, protobuf-c keeps the length of a list, or the number of the oneof's member that is set. */
 static ProtobufCMessage *fill(const ProtobufCMessageDescriptor *type, uint32_t member)
 {
     ProtobufCMessage *m = alloc_zeroed(type->sizeof_message);
@@ -150,10 +151,11 @@ static void check_same(const ProtobufCMessage *a, const ProtobufCMessage *b)
     for (unsigned i = 0; i < a->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &a->descriptor->fields[i];
         const uint8_t *x = (const uint8_t *)a + f->offset, *y = (const uint8_t *)b + f->offset;
-        const void *nx = (const uint8_t *)a + f->quantifier_offset,
-                   *ny = (const uint8_t *)b + f->quantifier_offset;
+        /* the length of a list, or the number of the oneof's member that is set */
+        const void *quantifier_x = (const uint8_t *)a + f->quantifier_offset,
+                   *quantifier_y = (const uint8_t *)b + f->quantifier_offset;
         if (f->label == PROTOBUF_C_LABEL_REPEATED) {
-            CHECK(*(const size_t *)nx == 2 && *(const size_t *)ny == 2);
+            CHECK(*(const size_t *)quantifier_x == 2 && *(const size_t *)quantifier_y == 2);
             const uint8_t *items_x, *items_y;
             memcpy(&items_x, x, sizeof items_x);
             memcpy(&items_y, y, sizeof items_y);
@@ -162,8 +164,8 @@ static void check_same(const ProtobufCMessage *a, const ProtobufCMessage *b)
         } else if (!in_oneof(f)) {
             check_value(f, x, y);
         } else {
-            CHECK_EQ(*(const uint32_t *)nx, *(const uint32_t *)ny);
-            if (*(const uint32_t *)nx == f->id)
+            CHECK_EQ(*(const uint32_t *)quantifier_x, *(const uint32_t *)quantifier_y);
+            if (*(const uint32_t *)quantifier_x == f->id)
                 check_value(f, x, y);
         }
     }
@@ -179,7 +181,7 @@ static void for_each_message(void (*each)(const char *title, ProtobufCMessage *m
     for (size_t i = 0; i < proto_all_count; i++) {
         const ProtobufCMessageDescriptor *type = proto_all[i];
         if (first_member(type) == 0)
-            each(type->name, fill(type, 0), user);
+            each(type->name, fill(type, /* member */ 0), user);
         for (unsigned k = 0; k < type->n_fields; k++) {
             char title[200];
             snprintf(title, sizeof title, "%s/%s", type->name, type->fields[k].name);
@@ -208,12 +210,12 @@ struct golden {
 static void check_line(const char *title, ProtobufCMessage *m, void *user)
 {
     struct golden *g = user;
-    char want[220];
-    snprintf(want, sizeof want, "\n%s ", title);
-    char *line = strstr(g->text, want);
+    char line_start[220];
+    snprintf(line_start, sizeof line_start, "\n%s ", title);
+    char *line = strstr(g->text, line_start);
     if (line == NULL)
         fail_msg("golden.txt has no line for %s: add it with decode_golden_test --print", title);
-    char *hex = line + strlen(want), *end = strchr(hex, '\n');
+    char *hex = line + strlen(line_start), *end = strchr(hex, '\n');
     *end = '\0';
     struct buf golden = test_hex(hex), have = encode_message(m);
     *end = '\n';
@@ -241,7 +243,7 @@ TEST(golden_bytes_of_every_message)
     CHECK(fread(g.text + 1, 1, (1 << 20) - 2, f) > 0);
     fclose(f);
     for (char *line = g.text; (line = strchr(line, '\n')) != NULL && line[1] != '\0'; line++)
-        g.lines += line[1] != '#';
+        g.lines += line[1] != '#'; /* comments do not count */
     for_each_message(check_line, &g);
     CHECK_EQ(g.found, g.lines); /* every line of the file belongs to a message */
     CHECK(g.found > 40);
@@ -253,7 +255,7 @@ TEST(golden_bytes_of_every_message)
 
 enum { PATH_MAX_DEPTH = 16 };
 
-static bool is_in_table(const ProtobufCMessageDescriptor *type)
+static bool is_in_proto_all(const ProtobufCMessageDescriptor *type)
 {
     for (size_t i = 0; i < proto_all_count; i++)
         if (proto_all[i] == type)
@@ -308,7 +310,7 @@ TEST(proto_fields_have_the_allowed_types)
             bool good =
                 f->type != PROTOBUF_C_TYPE_STRING && f->type != PROTOBUF_C_TYPE_ENUM &&
                 (f->label == PROTOBUF_C_LABEL_NONE || f->label == PROTOBUF_C_LABEL_REPEATED) &&
-                (f->type != PROTOBUF_C_TYPE_MESSAGE || is_in_table(f->descriptor));
+                (f->type != PROTOBUF_C_TYPE_MESSAGE || is_in_proto_all(f->descriptor));
             if (!good)
                 fail_msg("%s.%s: not of a kind that proto/README.md allows", proto_all[i]->name,
                          f->name);

@@ -16,6 +16,7 @@ struct arena_chunk {
 /* Makes the next allocations come from `data`, beginning at its first aligned address. */
 static void set_current_chunk(struct arena *a, uint8_t *data, size_t len)
 {
+    /* bytes up to the next aligned address; if the chunk ends before that, it has no room */
     size_t skip = data == NULL ? 0 : -(uintptr_t)data % ALIGN;
     a->at = skip <= len ? data + skip : data;
     a->end = skip <= len ? data + len : data;

@@ -8,6 +8,7 @@ TEST(arena_allocations_are_aligned_and_do_not_overlap)
     struct prng p;
     uint8_t first[101];
     prng_seed(&p, 1);
+    /* the caller's chunk begins at different addresses, so that some are not aligned */
     for (size_t from = 0; from < 3; from++) {
         arena_init(&a, 1 << 20, first + from, sizeof first - from);
         uint8_t *piece[200];
@@ -37,6 +38,7 @@ TEST(arena_cap_holds_exactly)
     arena_reset(&a);
     CHECK(!a.refused && a.used == 0);
     CHECK(arena_alloc(&a, 1025) == NULL);
+    /* sizes that overflow when they are rounded up or multiplied */
     CHECK(arena_alloc(&a, SIZE_MAX) == NULL);
     CHECK(arena_alloc(&a, SIZE_MAX - 7) == NULL);
     CHECK(arena_zalloc(&a, SIZE_MAX / 2, 3) == NULL);

@@ -10,14 +10,14 @@ err_t base64_encode(struct bytes in, struct buf *ret)
     if (out == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < in.len; i += 3) {
-        size_t have = in.len - i;
+        size_t bytes_left = in.len - i;
         uint32_t v = (uint32_t)in.data[i] << 16;
-        v |= have > 1 ? (uint32_t)in.data[i + 1] << 8 : 0;
-        v |= have > 2 ? in.data[i + 2] : 0;
+        v |= bytes_left > 1 ? (uint32_t)in.data[i + 1] << 8 : 0;
+        v |= bytes_left > 2 ? in.data[i + 2] : 0;
         *out++ = (uint8_t)digits[v >> 18];
         *out++ = (uint8_t)digits[v >> 12 & 63];
-        *out++ = have > 1 ? (uint8_t)digits[v >> 6 & 63] : '=';
-        *out++ = have > 2 ? (uint8_t)digits[v & 63] : '=';
+        *out++ = bytes_left > 1 ? (uint8_t)digits[v >> 6 & 63] : '=';
+        *out++ = bytes_left > 2 ? (uint8_t)digits[v & 63] : '=';
     }
     ret->len += len;
     return ERR_OK;
@@ -48,15 +48,16 @@ err_t base64_decode(struct bytes text, struct buf *ret)
     if (out == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < text.len; i += 4) {
-        size_t known = i + 4 == text.len ? 4 - pad : 4;
+        size_t digit_count = i + 4 == text.len ? 4 - pad : 4;
         uint32_t v = 0;
         for (size_t k = 0; k < 4; k++) {
-            uint32_t bits = k < known ? value_of(text.data[i + k]) : 0;
+            uint32_t bits = k < digit_count ? value_of(text.data[i + k]) : 0;
             if (bits == 64)
                 return ERR_INVALID_ARGUMENT;
             v = v << 6 | bits;
         }
-        if (known < 4 && (v & (known == 3 ? 0xff : 0xffff)) != 0)
+        /* in a padded group, the bits after its last byte must be 0 */
+        if (digit_count < 4 && (v & (digit_count == 3 ? 0xff : 0xffff)) != 0)
             return ERR_INVALID_ARGUMENT;
         *out++ = (uint8_t)(v >> 16);
         *out++ = (uint8_t)(v >> 8);

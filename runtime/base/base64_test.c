@@ -54,6 +54,7 @@ TEST(base64_each_value_has_one_text)
         }
         buf_free(&bytes), buf_free(&again);
     }
+    /* the 8^4 texts without '=' are all valid, and so are some padded ones */
     CHECK(accepted > 4096 && accepted < 9 * 9 * 9 * 9);
 }
 

@@ -52,7 +52,7 @@ const char *bytes_range_text(struct bytes start, const struct bytes *end, char o
 
 uint8_t *buf_reserve(struct buf *b, size_t more)
 {
-    if (more > SIZE_MAX / 2 - b->len)
+    if (more > SIZE_MAX / 2 - b->len) /* so that doubling `cap` cannot overflow */
         return NULL;
     size_t need = b->len + more;
     if (need > b->cap || b->data == NULL) {
@@ -72,6 +72,7 @@ err_t buf_append(struct buf *b, struct bytes src)
 {
     if (src.len == 0)
         return ERR_OK;
+    /* `src` may lie within `b`, whose data buf_reserve() may move */
     bool inside = b->data != NULL && src.data >= b->data && src.data < b->data + b->cap;
     size_t offset = inside ? (size_t)(src.data - b->data) : 0;
     uint8_t *to = buf_reserve(b, src.len);

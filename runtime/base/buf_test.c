@@ -31,6 +31,7 @@ TEST(bytes_range_text_is_readable_and_bounded)
     struct bytes end = BYTES("m\"");
     CHECK_STR(bytes_range_text(bytes_from("a\0", 2), &end, out), "[\"a\\x00\", \"m\\x22\")");
     CHECK_STR(bytes_range_text(BYTES(""), NULL, out), "[\"\", end of keys)");
+    /* the longest text: two long keys, of which every byte needs an escape */
     end = bytes_from(worst, sizeof worst);
     bytes_range_text(end, &end, out);
     CHECK_STR(out + strlen(out) - 9, "\\x00\"...)");

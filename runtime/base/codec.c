@@ -5,8 +5,8 @@
 bool take_long_varint(struct bytes *in, uint64_t *ret)
 {
     uint64_t v = 0;
-    size_t most = in->len < VARINT_MAX ? in->len : VARINT_MAX;
-    for (size_t i = 0; i < most; i++) {
+    size_t max_len = in->len < VARINT_MAX ? in->len : VARINT_MAX;
+    for (size_t i = 0; i < max_len; i++) {
         uint8_t byte = in->data[i];
         if (i == VARINT_MAX - 1 && byte > 1) /* has bits above the 64th */
             return false;

@@ -47,7 +47,7 @@ TEST(crc32c_implementations_agree_with_the_definition)
     struct prng p;
     prng_seed(&p, 5);
     prng_fill(&p, bytes, sizeof bytes);
-    for (size_t from = 0; from < 9; from++) {
+    for (size_t from = 0; from < 9; from++) { /* every alignment */
         for (size_t len = 0; from + len <= sizeof bytes; len++) {
             struct bytes in = { bytes + from, len };
             uint32_t want = by_definition(in);

@@ -26,6 +26,7 @@ TEST(digest_passes_the_known_answers)
     size_t n;
     for (size_t i = 0; i < sizeof in; i++)
         in[i] = (uint8_t)i;
+    /* row n is the digest of the first n bytes of `in` */
     json_array_foreach(json_object_get(root, "unkeyed"), n, row)
     {
         digest_make(out, 64, bytes_from(in, n), (struct bytes){ NULL, 0 });
@@ -58,19 +59,22 @@ static void selftest_fill(uint8_t *out, size_t len, uint32_t seed)
 
 TEST(digest_passes_the_self_test_of_rfc_7693)
 {
-    static const size_t outs[] = { 20, 32, 48, 64 }, ins[] = { 0, 3, 128, 129, 255, 1024 };
+    static const size_t digest_lens[] = { 20, 32, 48, 64 },
+                        input_lens[] = { 0, 3, 128, 129, 255, 1024 };
     json_t *root = vectors();
     struct digest_state all;
     digest_begin(&all);
     for (size_t o = 0; o < 4; o++) {
         for (size_t i = 0; i < 6; i++) {
             uint8_t in[1024], key[64], out[64];
-            selftest_fill(in, ins[i], (uint32_t)ins[i]);
-            digest_make(out, outs[o], bytes_from(in, ins[i]), (struct bytes){ NULL, 0 });
-            digest_add(&all, bytes_from(out, outs[o]));
-            selftest_fill(key, outs[o], (uint32_t)outs[o]);
-            digest_make(out, outs[o], bytes_from(in, ins[i]), bytes_from(key, outs[o]));
-            digest_add(&all, bytes_from(out, outs[o]));
+            selftest_fill(in, input_lens[i], (uint32_t)input_lens[i]);
+            digest_make(out, digest_lens[o], bytes_from(in, input_lens[i]),
+                        (struct bytes){ NULL, 0 });
+            digest_add(&all, bytes_from(out, digest_lens[o]));
+            selftest_fill(key, digest_lens[o], (uint32_t)digest_lens[o]);
+            digest_make(out, digest_lens[o], bytes_from(in, input_lens[i]),
+                        bytes_from(key, digest_lens[o]));
+            digest_add(&all, bytes_from(out, digest_lens[o]));
         }
     }
     struct digest d = digest_end(&all);

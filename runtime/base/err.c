@@ -99,7 +99,7 @@ bool err_is_wire(unsigned number)
 #define ERR_CASE(number, name) case ERR_##name:
         ERR_TABLE(ERR_CASE)
 #undef ERR_CASE
-        return number < ERR_SHORT;
+        return number < ERR_SHORT; /* the first code that is only used within a process */
     }
     return false;
 }

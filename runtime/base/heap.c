@@ -83,6 +83,7 @@ void heap_remove(struct heap *h, struct heap_node *node)
     size_t i = node->slot - 1;
     assert(i < h->count && h->nodes[i] == node);
     node->slot = 0;
+    /* the last node fills the gap, and moves up or down from there */
     struct heap_node *last = h->nodes[--h->count];
     if (last == node)
         return;

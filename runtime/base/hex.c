@@ -20,7 +20,7 @@ static unsigned value_of(uint8_t c)
 {
     if (c >= '0' && c <= '9')
         return c - '0';
-    c |= 0x20;
+    c |= 0x20; /* to lower case */
     return c >= 'a' && c <= 'f' ? c - 'a' + 10u : 16;
 }
 

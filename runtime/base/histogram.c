@@ -18,11 +18,11 @@ uint64_t histogram_percentile(const struct histogram *h, double percent)
 {
     if (h->count == 0)
         return 0;
-    double want = (double)h->count * percent / 100;
+    double rank = (double)h->count * percent / 100;
     uint64_t seen = 0;
     for (unsigned b = 0; b < HISTOGRAM_BUCKETS; b++) {
         seen += h->buckets[b];
-        if (h->buckets[b] != 0 && (double)seen >= want)
+        if (h->buckets[b] != 0 && (double)seen >= rank)
             return histogram_bound(b);
     }
     return histogram_bound(HISTOGRAM_BUCKETS - 1);

@@ -25,6 +25,7 @@ void hlc_init(struct hlc *h, const struct hlc_config *config)
     atomic_init(&h->bound, 0);
 }
 
+/* Atomically sets `*at` to `value`, unless it is already at least as great. */
 static void raise_to(_Atomic uint64_t *at, uint64_t value)
 {
     uint64_t have = atomic_load_explicit(at, memory_order_relaxed);
@@ -47,6 +48,7 @@ static err_t make_stamp(struct hlc *h, uint64_t wall_ms, uint64_t floor, uint64_
             if (base == UINT64_MAX)
                 return ERR_OVERFLOW;
             next = base + 1;
+            /* If the logical part has carried, the physical part must not get too far ahead of the wall clock. */
             uint64_t reach = atomic_load(&h->wall_high) + h->config.max_offset_ms;
             if (hlc_logical(next) == 0 && h->config.max_offset_ms > 0 && hlc_physical(next) > reach)
                 return ERR_OVERFLOW;
@@ -68,7 +70,7 @@ static bool is_too_far_ahead(const struct hlc *h, uint64_t wall_ms, uint64_t rem
 
 err_t hlc_now(struct hlc *h, uint64_t wall_ms, uint64_t *ret)
 {
-    return make_stamp(h, wall_ms, 0, ret);
+    return make_stamp(h, wall_ms, /* floor */ 0, ret);
 }
 
 err_t hlc_receive(struct hlc *h, uint64_t wall_ms, uint64_t remote, uint64_t *ret)
@@ -97,10 +99,10 @@ uint64_t hlc_bound_wanted(const struct hlc *h, uint64_t wall_ms)
     /* If the last timestamp is ahead of the wall clock, a bound just above it is enough: the physical part hardly grows
      * until the wall clock has caught up. A higher bound would do harm: the next run begins above the bound, so each
      * quick restart would move the timestamps further ahead, until other nodes refuse them. */
-    uint64_t ahead = h->config.bound_ahead_ms, next = hlc_physical(hlc_last(h)) + 1;
-    if (ahead == 0 || atomic_load(&h->bound) >= max_u64(wall_ms + ahead / 2, next) + 1)
+    uint64_t ahead = h->config.bound_ahead_ms, after_last_ms = hlc_physical(hlc_last(h)) + 1;
+    if (ahead == 0 || atomic_load(&h->bound) >= max_u64(wall_ms + ahead / 2, after_last_ms) + 1)
         return 0;
-    return max_u64(wall_ms + ahead, next) + 1;
+    return max_u64(wall_ms + ahead, after_last_ms) + 1;
 }
 
 void hlc_bound_saved(struct hlc *h, uint64_t bound_ms)

@@ -58,7 +58,7 @@ TEST(hlc_vectors_sequences)
     size_t i, k, steps = 0;
     json_array_foreach(json_object_get(root, "sequences"), i, sequence)
     {
-        struct hlc h = new_clock(0);
+        struct hlc h = new_clock(/* max_offset_ms */ 0);
         json_array_foreach(json_object_get(sequence, "steps"), k, step)
         {
             uint64_t have;
@@ -111,13 +111,15 @@ TEST(hlc_vectors_jumps)
     json_array_foreach(json_object_get(json_object_get(root, "forward_jump"), "cases"), i, row)
     {
         struct hlc_jump j = { 0 };
-        uint32_t max = (uint32_t)int_field(row, "max_offset_ms");
+        uint32_t max_offset = (uint32_t)int_field(row, "max_offset_ms");
         /* the first reading has nothing to compare with */
-        CHECK_EQ(hlc_jump_check(&j, 10000, 70, max, &jump), HLC_JUMP_NONE);
+        CHECK_EQ(hlc_jump_check(&j, /* wall_ms */ 10000, /* steady_ms */ 70, max_offset, &jump),
+                 HLC_JUMP_NONE);
         /* a minute without a jump */
-        CHECK_EQ(hlc_jump_check(&j, 70000, 60070, max, &jump), HLC_JUMP_NONE);
-        enum hlc_jump_kind kind =
-            hlc_jump_check(&j, (uint64_t)(70100 + int_field(row, "jump_ms")), 60170, max, &jump);
+        CHECK_EQ(hlc_jump_check(&j, 70000, 60070, max_offset, &jump), HLC_JUMP_NONE);
+        /* 100 ms later, the wall clock has jumped */
+        enum hlc_jump_kind kind = hlc_jump_check(&j, (uint64_t)(70100 + int_field(row, "jump_ms")),
+                                                 60170, max_offset, &jump);
         CHECK_EQ(jump, int_field(row, "jump_ms"));
         CHECK_EQ(kind == HLC_JUMP_FORWARD, bool_field(row, "fatal"));
     }
@@ -125,20 +127,20 @@ TEST(hlc_vectors_jumps)
     json_array_foreach(json_object_get(json_object_get(root, "forward_jump"), "live_node"), i, row)
     {
         struct hlc_jump j = { 0 };
-        uint32_t max = bool_field(row, "check") ? 500 : 0;
-        (void)hlc_jump_check(&j, 10000, 0, max, &jump);
+        uint32_t max_offset = bool_field(row, "check") ? 500 : 0;
+        (void)hlc_jump_check(&j, 10000, 0, max_offset, &jump);
         enum hlc_jump_kind kind =
-            hlc_jump_check(&j, (uint64_t)(10000 + int_field(row, "jump_ms")), 0, max, &jump);
+            hlc_jump_check(&j, (uint64_t)(10000 + int_field(row, "jump_ms")), 0, max_offset, &jump);
         CHECK_EQ(kind != HLC_JUMP_FORWARD, bool_field(row, "alive"));
     }
     json_array_foreach(json_object_get(json_object_get(root, "backward_jump"), "cases"), i, row)
     {
         struct hlc_jump j = { 0 };
         /* The limit and the jump are in ns, not in ms. hlc_jump_check() only compares them, so any unit works. */
-        uint32_t max = (uint32_t)int_field(row, "max_offset_ns");
-        (void)hlc_jump_check(&j, 10000, 0, max, &jump);
+        uint32_t max_offset = (uint32_t)int_field(row, "max_offset_ns");
+        (void)hlc_jump_check(&j, 10000, 0, max_offset, &jump);
         enum hlc_jump_kind kind =
-            hlc_jump_check(&j, (uint64_t)(10000 - int_field(row, "back_ns")), 0, max, &jump);
+            hlc_jump_check(&j, (uint64_t)(10000 - int_field(row, "back_ns")), 0, max_offset, &jump);
         CHECK_EQ(kind == HLC_JUMP_BACKWARD, bool_field(row, "counted"));
     }
     CHECK_EQ(i, 2);
@@ -168,6 +170,7 @@ TEST(hlc_vectors_bound)
 TEST(d41_hlc_receive_follows_the_rule_of_the_paper)
 {
     static const struct {
+        /* _p: physical part; _l: logical part */
         uint64_t last_p, last_l, remote_p, remote_l, wall, want_p, want_l;
     } rows[] = {
         { 100, 2, 90, 9, 80, 100, 3 },   /* the last timestamp is ahead */
@@ -223,7 +226,7 @@ TEST(hlc_grows_when_the_wall_clock_is_set_back_an_hour)
 
 TEST(d42_hlc_logical_overflow_carries_then_refuses_and_never_wraps)
 {
-    struct hlc h = new_clock(2);
+    struct hlc h = new_clock(/* max_offset_ms */ 2);
     uint64_t last = new_stamp(&h, 100), next, made = 1;
     err_t rc;
     while ((rc = hlc_now(&h, 100, &next)) == ERR_OK) {
@@ -241,7 +244,8 @@ TEST(d42_hlc_logical_overflow_carries_then_refuses_and_never_wraps)
     CHECK_EQ(hlc_observe(&h, 101, hlc_pack(103, HLC_LOGICAL_MAX)), ERR_OK);
     CHECK_EQ(hlc_now(&h, 101, &next), ERR_OVERFLOW);
     CHECK_EQ(hlc_now(&h, HLC_PHYSICAL_MAX + 1, &next), ERR_OVERFLOW);
-    struct hlc end = new_clock(0);
+    /* without a limit of the offset, the greatest timestamp still has no successor */
+    struct hlc end = new_clock(/* max_offset_ms */ 0);
     CHECK_EQ(hlc_observe(&end, 0, UINT64_MAX), ERR_OK);
     CHECK_EQ(hlc_now(&end, 5, &next), ERR_OVERFLOW);
 }
@@ -283,6 +287,7 @@ TEST(hlc_needs_a_saved_bound_and_wants_the_next_one_early)
     CHECK_EQ(hlc_now(&h, wall, &stamp), ERR_UNAVAILABLE); /* the new bound is not saved yet */
     hlc_bound_saved(&h, bound);
     CHECK_EQ(hlc_bound_wanted(&h, wall), 0);
+    /* each wanted bound is saved at once, so hlc_now() never fails; one is due about every 50 ms */
     unsigned saves = 0;
     for (; wall < 3000; wall++) {
         CHECK_EQ(hlc_now(&h, wall, &stamp), ERR_OK);
@@ -294,6 +299,7 @@ TEST(hlc_needs_a_saved_bound_and_wants_the_next_one_early)
         }
     }
     CHECK(saves >= 20 && saves <= 45);
+    /* timestamps are given up to the bound, and not above it */
     CHECK_EQ(hlc_now(&h, bound, &stamp), ERR_OK);
     CHECK_EQ(hlc_now(&h, bound + 1, &stamp), ERR_UNAVAILABLE);
     hlc_bound_saved(&h, bound - 50); /* a late result of an older save has no effect */
@@ -389,7 +395,7 @@ TEST(hlc_text_round_trips_and_sorts)
 
 /* ---- Threads ---- */
 
-enum { THREADS = 8, EACH = 20000 };
+enum { THREADS = 8, STAMPS_PER_THREAD = 20000 };
 
 struct stamp_maker {
     struct hlc *h;
@@ -402,7 +408,7 @@ static void *make_stamps(void *user)
     struct stamp_maker *w = user;
     struct prng p;
     prng_seed(&p, w->seed);
-    for (size_t i = 0; i < EACH; i++)
+    for (size_t i = 0; i < STAMPS_PER_THREAD; i++)
         while (hlc_now(w->h, 1000000 + prng_below(&p, 400), &w->stamps[i]) != ERR_OK)
             continue;
     return NULL;
@@ -417,22 +423,22 @@ static int by_value(const void *a, const void *b)
 TEST(hlc_grows_under_concurrent_calls)
 {
     struct hlc h = new_clock(500);
-    uint64_t *all = calloc(THREADS * EACH, sizeof *all);
+    uint64_t *all = calloc(THREADS * STAMPS_PER_THREAD, sizeof *all);
     struct stamp_maker w[THREADS];
     pthread_t t[THREADS];
     for (size_t i = 0; i < THREADS; i++) {
-        w[i] = (struct stamp_maker){ &h, all + i * EACH, i };
+        w[i] = (struct stamp_maker){ &h, all + i * STAMPS_PER_THREAD, i };
         CHECK_EQ(pthread_create(&t[i], NULL, make_stamps, &w[i]), 0);
     }
     for (size_t i = 0; i < THREADS; i++)
         pthread_join(t[i], NULL);
     for (size_t i = 0; i < THREADS; i++)
-        for (size_t k = 1; k < EACH; k++)
+        for (size_t k = 1; k < STAMPS_PER_THREAD; k++)
             CHECK(w[i].stamps[k] > w[i].stamps[k - 1]);
-    qsort(all, THREADS * EACH, sizeof *all, by_value);
-    for (size_t i = 1; i < THREADS * EACH; i++)
+    qsort(all, THREADS * STAMPS_PER_THREAD, sizeof *all, by_value);
+    for (size_t i = 1; i < THREADS * STAMPS_PER_THREAD; i++)
         CHECK(all[i] > all[i - 1]);
-    CHECK_EQ(all[THREADS * EACH - 1], hlc_last(&h));
+    CHECK_EQ(all[THREADS * STAMPS_PER_THREAD - 1], hlc_last(&h));
     free(all);
 }
 
@@ -443,20 +449,20 @@ TEST(hlc_grows_along_messages_between_nodes)
     struct prng p;
     prng_seed(&p, 9);
     struct hlc node[4];
-    uint64_t skew[4], last[4] = { 0 }, a = 0, wall = 1000000;
+    uint64_t skew[4], last[4] = { 0 }, previous = 0, wall = 1000000;
     for (size_t i = 0; i < 4; i++) {
         node[i] = new_clock(500);
         skew[i] = prng_below(&p, 400);
     }
     uint64_t *seen = calloc(40000, sizeof *seen);
     for (size_t n = 0; n < 40000; n++, wall += prng_below(&p, 2)) {
-        size_t at = prng_below(&p, 4);
-        uint64_t b;
-        CHECK_EQ(hlc_receive(&node[at], wall + skew[at], a, &b), ERR_OK);
-        CHECK(b > a && b > last[at]);
-        a = last[at] = b;
-        seen[n] = b;
-        CHECK(hlc_physical(b) <= wall + 400 + 1);
+        size_t receiver = prng_below(&p, 4);
+        uint64_t stamp;
+        CHECK_EQ(hlc_receive(&node[receiver], wall + skew[receiver], previous, &stamp), ERR_OK);
+        CHECK(stamp > previous && stamp > last[receiver]);
+        previous = last[receiver] = stamp;
+        seen[n] = stamp;
+        CHECK(hlc_physical(stamp) <= wall + 400 + 1);
     }
     for (size_t n = 1; n < 40000; n++)
         CHECK(seen[n] > seen[n - 1]);

@@ -57,7 +57,7 @@ TEST(jump_hash_moves_as_few_keys_as_possible)
             moved++;
         }
     }
-    CHECK_EQ(moved, 9074);
+    CHECK_EQ(moved, 9074); /* about 1/11 of the keys */
 }
 
 TEST(jump_hash_key_stays_or_moves_to_the_new_bucket)
@@ -71,7 +71,7 @@ TEST(jump_hash_key_stays_or_moves_to_the_new_bucket)
             last = b;
         }
     }
-    (void)bucket(12345, UINT32_MAX);
+    (void)bucket(12345, UINT32_MAX); /* the greatest number of buckets works too */
 }
 
 TEST(jump_hash_of_digests)

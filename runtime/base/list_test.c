@@ -6,6 +6,7 @@ struct item {
     struct list node;
 };
 
+/* Checks the ids from front to back, and that the list has the same length backwards. */
 static void check_order(struct list *head, const char *want)
 {
     char have[64] = "";

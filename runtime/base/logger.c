@@ -142,6 +142,7 @@ static void put_value(struct line *line, struct bytes value, enum content conten
     put_text(line, "\"");
 }
 
+/* Writes a key, with a separator before it unless it is the first one. A JSON line already has its '{'. */
 static void put_key(struct line *line, const char *key)
 {
     if (line->json)
@@ -270,20 +271,22 @@ static uint64_t kind_hash(enum logger_level level, const char *message,
  * two kinds share one: then more lines are suppressed, never fewer. */
 static struct kind *kind_find(struct logger *l, uint64_t hash, const char *message, uint32_t second)
 {
+    /* the kind's own counter, or a free one; a failed exchange sets `present_hash` to the hash of the faster thread */
     for (size_t i = 0; i < PROBES; i++) {
         struct kind *k = &l->kinds[(hash + i) % KINDS];
-        uint64_t there = atomic_load(&k->hash);
-        if (there == 0 && atomic_compare_exchange_strong(&k->hash, &there, hash))
+        uint64_t present_hash = atomic_load(&k->hash);
+        if (present_hash == 0 && atomic_compare_exchange_strong(&k->hash, &present_hash, hash))
             atomic_store(&k->message, message);
-        else if (there != hash)
+        else if (present_hash != hash)
             continue;
         return k;
     }
+    /* a counter that another kind no longer needs; `state` is second << 32 | lines in that second */
     for (size_t i = 0; i < PROBES; i++) {
         struct kind *k = &l->kinds[(hash + i) % KINDS];
-        uint64_t there = atomic_load(&k->hash), state = atomic_load(&k->state);
+        uint64_t present_hash = atomic_load(&k->hash), state = atomic_load(&k->state);
         if ((uint32_t)(state >> 32) != second && (uint32_t)state <= l->config.burst &&
-            atomic_compare_exchange_strong(&k->hash, &there, hash)) {
+            atomic_compare_exchange_strong(&k->hash, &present_hash, hash)) {
             atomic_store(&k->message, message);
             return k;
         }
@@ -313,6 +316,7 @@ static bool admit(struct logger *l, struct kind *kind, uint32_t second, uint32_t
 
 /* ---- Ring buffer with the latest lines ---- */
 
+/* Keeps a line for logger_recent(). The top of this file explains the sequence numbers. */
 static void ring_put(struct logger *l, const char *text, size_t len)
 {
     uint64_t n = atomic_fetch_add(&l->ring_head, 1);
@@ -414,7 +418,8 @@ bool logger_on(const struct logger *l, enum logger_level level)
     return l != NULL && level >= logger_level(l);
 }
 
-/* Formats a line and writes it. The line has suppressed=N unless `suppressed` is 0. */
+/* Formats a line and writes it. The line has suppressed=N unless `suppressed` is 0. fields[0] is a
+ * placeholder. */
 static void emit(struct logger *l, uint64_t wall_ns, enum logger_level level, const char *message,
                  const struct logger_field *fields, uint32_t suppressed)
 {
@@ -436,7 +441,7 @@ static void emit(struct logger *l, uint64_t wall_ns, enum logger_level level, co
         whole &= add_field(&line, logger_u64("suppressed", suppressed));
     for (const struct logger_field *f = fields + 1; f->kind != LOGGER_FIELD_END; f++)
         whole &= add_field(&line, *f);
-    line.max = sizeof line.text;
+    line.max = sizeof line.text; /* the end of the line may use the RESERVE */
     if (!whole)
         whole = add_field(&line, logger_bool("truncated", true));
     assert(whole && !line.full); /* RESERVE has room for truncated=true */

@@ -6,34 +6,34 @@
 #include <stdatomic.h>
 
 /* The clock and the output of a logger. */
-struct world {
+struct fixture {
     uint64_t now;
     struct buf out;
     unsigned lines;
 };
 
-static uint64_t world_wall(void *user)
+static uint64_t fixture_wall(void *user)
 {
-    return ((struct world *)user)->now;
+    return ((struct fixture *)user)->now;
 }
 
-static void world_write(void *user, struct bytes line)
+static void fixture_write(void *user, struct bytes line)
 {
-    struct world *w = user;
+    struct fixture *w = user;
     CHECK(line.len > 0 && line.data[line.len - 1] == '\n');
     CHECK(memchr(line.data, '\n', line.len - 1) == NULL);
     CHECK_EQ(buf_append(&w->out, line), ERR_OK);
     w->lines++;
 }
 
-static struct logger *new_logger(struct world *w, enum logger_format format, unsigned burst,
+static struct logger *new_logger(struct fixture *w, enum logger_format format, unsigned burst,
                                  unsigned ring)
 {
-    *w = (struct world){ .now = 1767323045678000000 };
+    *w = (struct fixture){ .now = 1767323045678000000 };
     struct logger *l = logger_new(&(struct logger_config){ .level = LOGGER_INFO,
                                                            .format = format,
-                                                           .wall = world_wall,
-                                                           .write = world_write,
+                                                           .wall = fixture_wall,
+                                                           .write = fixture_write,
                                                            .user = w,
                                                            .burst = burst,
                                                            .ring = ring });
@@ -42,7 +42,7 @@ static struct logger *new_logger(struct world *w, enum logger_format format, uns
 }
 
 /* Returns the text that was written since the last call. */
-static const char *take_output(struct world *w)
+static const char *take_output(struct fixture *w)
 {
     static char out[3 * LOGGER_LINE_MAX];
     CHECK(w->out.len < sizeof out);
@@ -53,7 +53,7 @@ static const char *take_output(struct world *w)
     return out;
 }
 
-static void close_logger(struct logger *l, struct world *w)
+static void close_logger(struct logger *l, struct fixture *w)
 {
     logger_free(l);
     buf_free(&w->out);
@@ -61,7 +61,7 @@ static void close_logger(struct logger *l, struct world *w)
 
 TEST(logger_logfmt_quotes_what_needs_it)
 {
-    struct world w;
+    struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_LOGFMT, 0, 0);
     struct err e = { ERR_NOT_FOUND, "no \"x\" in a=b" };
     logger_info(l, "region split", logger_u64("region", 12),
@@ -81,7 +81,7 @@ TEST(logger_logfmt_quotes_what_needs_it)
 
 TEST(logger_json_is_read_back_by_a_json_parser)
 {
-    struct world w;
+    struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_JSON, 0, 0);
     struct err e = { ERR_IO, "disk\tgone\n" };
     logger_error(l, "a \"b\"", logger_text("t", "x\x01\x1f\\ \xff\xc3\xbc"),
@@ -107,9 +107,9 @@ TEST(logger_json_is_read_back_by_a_json_parser)
 TEST(logger_writes_any_byte_in_one_valid_line)
 {
     for (enum logger_format f = LOGGER_LOGFMT; f <= LOGGER_JSON; f++) {
-        /* world_write() checks that the only newline is at the end */
+        /* fixture_write() checks that the only newline is at the end */
         for (unsigned c = 1; c < 256; c++) {
-            struct world w;
+            struct fixture w;
             struct logger *l = new_logger(&w, f, 0, 0);
             char value[3] = { 'a', (char)c, '\0' };
             logger_info(l, "m", logger_text("t", value), logger_bytes("b", BYTES(value)));
@@ -131,7 +131,7 @@ TEST(logger_replaces_bytes_that_are_not_utf8)
         "\xf0\x80\x80\x80", "\x80",         "\xf8\x88\x80\x80\x80", "\xe0\x9f\xbf"
     };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        struct world w;
+        struct fixture w;
         struct logger *l = new_logger(&w, LOGGER_JSON, 0, 0);
         logger_info(l, "m", logger_text("t", bad[i]));
         const char *out = take_output(&w);
@@ -145,7 +145,7 @@ TEST(logger_replaces_bytes_that_are_not_utf8)
 
 TEST(logger_levels_at_run_time)
 {
-    struct world w;
+    struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_LOGFMT, 0, 0);
     struct err e = { 0 };
     enum logger_level level;
@@ -168,10 +168,11 @@ TEST(logger_levels_at_run_time)
 
 TEST(logger_long_lines_lose_fields_and_stay_well_formed)
 {
+    /* `big` never fits. `medium` has twice its length when escaped, so it fits only once. */
     static char big[6000], medium[1500];
     memset(big, 'x', sizeof big - 1);
     memset(medium, '\n', sizeof medium - 1);
-    struct world w;
+    struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_JSON, 0, 0);
     logger_info(l, "m", logger_text("big", big), logger_text("medium", medium),
                 logger_text("again", medium), logger_u64("last", 7));
@@ -193,9 +194,9 @@ TEST(logger_long_names_and_messages_leave_the_line_well_formed)
     static char name[6000];
     memset(name, '\n', sizeof name - 1);
     for (enum logger_format f = LOGGER_LOGFMT; f <= LOGGER_JSON; f++) {
-        struct world w = { .now = 1 };
+        struct fixture w = { .now = 1 };
         struct logger *l = logger_new(&(struct logger_config){
-            .format = f, .wall = world_wall, .write = world_write, .user = &w, .name = name });
+            .format = f, .wall = fixture_wall, .write = fixture_write, .user = &w, .name = name });
         logger_write(l, LOGGER_WARN, name, (struct logger_field[]){ { 0 }, { 0 } });
         const char *out = take_output(&w);
         CHECK_CONTAINS(out, "truncated");
@@ -209,8 +210,8 @@ TEST(logger_long_names_and_messages_leave_the_line_well_formed)
 
 TEST(logger_repeated_lines_are_limited_and_counted)
 {
-    struct world w;
-    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 3, 0);
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 3, 0);
     for (int i = 0; i < 10; i++)
         logger_warn(l, "flood", logger_u64("i", (uint64_t)i));
     logger_warn(l, "other");
@@ -230,8 +231,8 @@ TEST(logger_repeated_lines_are_limited_and_counted)
 
 TEST(logger_tick_reports_suppressed_lines_of_the_last_second)
 {
-    struct world w;
-    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 2, 0);
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 2, 0);
     for (int i = 0; i < 10; i++)
         logger_info(l, "flood");
     (void)take_output(&w);
@@ -247,8 +248,8 @@ TEST(logger_tick_reports_suppressed_lines_of_the_last_second)
 
 TEST(logger_each_limits_lines_separately)
 {
-    struct world w;
-    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 1, 0);
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 1, 0);
     for (uint64_t i = 0; i < 30; i++)
         logger_info(l, "slow store", logger_each(logger_u64("store", i % 3)));
     CHECK_EQ(w.lines, 3);
@@ -258,11 +259,12 @@ TEST(logger_each_limits_lines_separately)
 /* There are more kinds of lines than counters, so some kinds share a counter. The limit holds for them together. */
 TEST(logger_too_many_kinds_of_lines_are_still_limited)
 {
-    struct world w;
-    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 1, 0);
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 1, 0);
     for (uint64_t i = 0; i < 5000; i++)
         logger_info(l, "kind", logger_each(logger_u64("i", i)));
     CHECK(w.lines >= 200 && w.lines <= 256);
+    /* in the next second, a new kind is written again */
     w.lines = 0;
     w.now += 1000000000;
     logger_info(l, "kind", logger_each(logger_u64("i", 77777)));
@@ -273,7 +275,7 @@ TEST(logger_too_many_kinds_of_lines_are_still_limited)
 /* Appends the value of the field "i", which is the last one of the line. */
 static void collect_number(void *user, struct bytes line)
 {
-    struct world *w = user;
+    struct fixture *w = user;
     const char *field = memmem(line.data, line.len, "i=", 2);
     CHECK(field != NULL && line.data[line.len - 1] != '\n');
     char number[16] = "";
@@ -283,8 +285,8 @@ static void collect_number(void *user, struct bytes line)
 
 TEST(logger_ring_keeps_the_last_lines)
 {
-    struct world w;
-    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 0, 4);
+    struct fixture w;
+    struct logger *l = new_logger(&w, LOGGER_LOGFMT, 0, /* ring */ 4);
     logger_recent(l, 10, collect_number, &w);
     CHECK_STR(take_output(&w), "");
     for (uint64_t i = 0; i < 3; i++)
@@ -348,6 +350,7 @@ TEST(logger_threads_write_whole_lines_and_the_limit_holds)
         logger_recent(l, 8, check_line_is_whole, NULL);
     for (size_t i = 0; i < 4; i++)
         pthread_join(t[i], NULL);
+    /* `burst` lines of each of the 1 + 5 kinds */
     CHECK_EQ(atomic_load(&lines_written), 100 + 5 * 100);
     logger_free(l);
 }

@@ -27,15 +27,15 @@ static bool same_key(const struct map_entry *a, const struct map_entry *b)
 {
     if (a->hash != b->hash)
         return false;
-    if (a->key.data == NULL || b->key.data == NULL)
+    if (a->key.data == NULL || b->key.data == NULL) /* u64 keys */
         return a->id == b->id && a->key.len == b->key.len;
     return bytes_equal(a->key, b->key);
 }
 
-/* The distance of the entry in `place` from its home slot. */
-static size_t distance(const struct map *m, size_t place)
+/* The distance of the entry in `slot` from its home slot. */
+static size_t distance(const struct map *m, size_t slot)
 {
-    return (place - m->entries[place].hash) & (m->cap - 1);
+    return (slot - m->entries[slot].hash) & (m->cap - 1);
 }
 
 /* Returns the slot of the entry with the key of `want`; SIZE_MAX: there is none. */
@@ -43,34 +43,34 @@ static size_t find(const struct map *m, const struct map_entry *want)
 {
     if (m->cap == 0)
         return SIZE_MAX;
-    size_t place = want->hash & (m->cap - 1);
-    for (size_t d = 0;; d++, place = (place + 1) & (m->cap - 1)) {
-        const struct map_entry *e = &m->entries[place];
-        if (e->value == NULL || distance(m, place) < d)
+    size_t slot = want->hash & (m->cap - 1);
+    for (size_t d = 0;; d++, slot = (slot + 1) & (m->cap - 1)) {
+        const struct map_entry *e = &m->entries[slot];
+        if (e->value == NULL || distance(m, slot) < d)
             return SIZE_MAX;
         if (same_key(e, want))
-            return place;
+            return slot;
     }
 }
 
 /* Adds an entry whose key is not in the map. The table must have a free slot. */
 static void insert(struct map *m, struct map_entry entry)
 {
-    size_t place = entry.hash & (m->cap - 1);
-    for (size_t d = 0;; d++, place = (place + 1) & (m->cap - 1)) {
-        struct map_entry *e = &m->entries[place];
+    size_t slot = entry.hash & (m->cap - 1);
+    for (size_t d = 0;; d++, slot = (slot + 1) & (m->cap - 1)) {
+        struct map_entry *e = &m->entries[slot];
         if (e->value == NULL) {
             *e = entry;
             m->count++;
             return;
         }
-        size_t present = distance(m, place);
-        if (present < d) {
+        size_t present_distance = distance(m, slot);
+        if (present_distance < d) {
             /* the entry here is nearer to its home slot, so it moves on, and `entry` takes this slot */
             struct map_entry displaced = *e;
             *e = entry;
             entry = displaced;
-            d = present;
+            d = present_distance;
         }
     }
 }
@@ -91,12 +91,13 @@ static err_t grow(struct map *m)
 static err_t put(struct map *m, struct map_entry entry, void **old)
 {
     assert(entry.value != NULL);
-    size_t place = find(m, &entry);
+    size_t slot = find(m, &entry);
     void *before = NULL;
-    if (place != SIZE_MAX) {
-        before = m->entries[place].value;
-        m->entries[place] = entry;
+    if (slot != SIZE_MAX) {
+        before = m->entries[slot].value;
+        m->entries[slot] = entry;
     } else {
+        /* the table is at most 7/8 full */
         if (m->count + 1 > m->cap / 8 * 7 && grow(m) != ERR_OK)
             return ERR_NOMEM;
         insert(m, entry);
@@ -108,18 +109,18 @@ static err_t put(struct map *m, struct map_entry entry, void **old)
 
 static void *remove_entry(struct map *m, const struct map_entry *want)
 {
-    size_t place = find(m, want);
-    if (place == SIZE_MAX)
+    size_t slot = find(m, want);
+    if (slot == SIZE_MAX)
         return NULL;
-    void *value = m->entries[place].value;
+    void *value = m->entries[slot].value;
     for (;;) { /* following entries that are not in their home slot move one slot back */
-        size_t next = (place + 1) & (m->cap - 1);
+        size_t next = (slot + 1) & (m->cap - 1);
         if (m->entries[next].value == NULL || distance(m, next) == 0)
             break;
-        m->entries[place] = m->entries[next];
-        place = next;
+        m->entries[slot] = m->entries[next];
+        slot = next;
     }
-    m->entries[place] = (struct map_entry){ 0 };
+    m->entries[slot] = (struct map_entry){ 0 };
     m->count--;
     return value;
 }
@@ -160,15 +161,15 @@ static struct map_entry u64_entry(const struct map *m, uint64_t key, void *value
 void *map_get(const struct map *m, struct bytes key)
 {
     struct map_entry want = bytes_entry(m, key, NULL);
-    size_t place = find(m, &want);
-    return place == SIZE_MAX ? NULL : m->entries[place].value;
+    size_t slot = find(m, &want);
+    return slot == SIZE_MAX ? NULL : m->entries[slot].value;
 }
 
 void *map_get_u64(const struct map *m, uint64_t key)
 {
     struct map_entry want = u64_entry(m, key, NULL);
-    size_t place = find(m, &want);
-    return place == SIZE_MAX ? NULL : m->entries[place].value;
+    size_t slot = find(m, &want);
+    return slot == SIZE_MAX ? NULL : m->entries[slot].value;
 }
 
 err_t map_put(struct map *m, struct bytes key, void *value, void **old)

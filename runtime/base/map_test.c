@@ -18,7 +18,7 @@ TEST(map_agrees_with_an_array_under_random_puts_and_removes)
         struct map m;
         struct prng p;
         void *model[KEYS] = { 0 };
-        size_t in = 0;
+        size_t model_count = 0;
         map_init(&m, 99);
         prng_seed(&p, byte_keys);
         for (int step = 0; step < 60000; step++) {
@@ -26,21 +26,21 @@ TEST(map_agrees_with_an_array_under_random_puts_and_removes)
             void *value = &names[prng_below(&p, KEYS)];
             /* for 10,000 steps most are puts, then for 10,000 most are removes */
             if (prng_chance(&p, step / 10000 % 2 == 0 ? 6 : 3, 10)) {
-                void *old = &m;
+                void *old = &m; /* not NULL, to show that the put sets it */
                 CHECK_EQ(byte_keys ? map_put(&m, name(i), value, &old)
                                    : map_put_u64(&m, i, value, &old),
                          ERR_OK);
                 CHECK(old == model[i]);
-                in += model[i] == NULL;
+                model_count += model[i] == NULL;
                 model[i] = value;
             } else {
                 CHECK((byte_keys ? map_remove(&m, name(i)) : map_remove_u64(&m, i)) == model[i]);
-                in -= model[i] != NULL;
+                model_count -= model[i] != NULL;
                 model[i] = NULL;
             }
             i = prng_below(&p, KEYS);
             CHECK((byte_keys ? map_get(&m, name(i)) : map_get_u64(&m, i)) == model[i]);
-            CHECK_EQ(m.count, in);
+            CHECK_EQ(m.count, model_count);
         }
         size_t walked = 0;
         map_for_each(e, &m) {
@@ -48,7 +48,7 @@ TEST(map_agrees_with_an_array_under_random_puts_and_removes)
             CHECK(e->value == model[i]);
             walked++;
         }
-        CHECK_EQ(walked, in);
+        CHECK_EQ(walked, model_count);
         map_free(&m);
         CHECK_EQ(m.count, 0);
     }
@@ -87,8 +87,8 @@ TEST(map_order_depends_on_the_seed)
         CHECK_EQ(map_put_u64(&a, i, &names[0], NULL), ERR_OK);
         CHECK_EQ(map_put_u64(&b, i, &names[0], NULL), ERR_OK);
     }
-    size_t in_a = 0, in_b = 0, different = 0;
-    for (struct map_entry *e, *f; (e = map_next(&a, &in_a)) && (f = map_next(&b, &in_b));)
+    size_t cursor_a = 0, cursor_b = 0, different = 0;
+    for (struct map_entry *e, *f; (e = map_next(&a, &cursor_a)) && (f = map_next(&b, &cursor_b));)
         different += e->id != f->id;
     CHECK(different > 50);
     map_free(&a), map_free(&b);

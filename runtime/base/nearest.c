@@ -25,19 +25,21 @@ size_t nearest_distance(const char *a, const char *b)
     size_t n = strlen(a), m = strlen(b);
     if (n > WORD_MAX || m > WORD_MAX)
         return SIZE_MAX / 2;
-    size_t row[3][WORD_MAX + 1]; /* the current row of the matrix and the two above it */
+    /* Cell (i, j) of a matrix is the distance between the first i letters of `a` and the first j letters of `b`. Only
+     * the current row and the two above it are kept. */
+    size_t row[3][WORD_MAX + 1];
     for (size_t j = 0; j <= m; j++)
         row[0][j] = j;
     for (size_t i = 1; i <= n; i++) {
-        size_t *now = row[i % 3], *above = row[(i + 2) % 3], *two_above = row[(i + 1) % 3];
-        now[0] = i;
+        size_t *current = row[i % 3], *above = row[(i + 2) % 3], *two_above = row[(i + 1) % 3];
+        current[0] = i;
         for (size_t j = 1; j <= m; j++) {
             size_t replaced = above[j - 1] + (same_letter(a[i - 1], b[j - 1]) ? 0 : 1);
-            now[j] = min3(above[j] + 1, now[j - 1] + 1, replaced);
+            current[j] = min3(above[j] + 1, current[j - 1] + 1, replaced);
             /* the last two letters are swapped */
             if (i > 1 && j > 1 && same_letter(a[i - 1], b[j - 2]) &&
-                same_letter(a[i - 2], b[j - 1]) && two_above[j - 2] + 1 < now[j])
-                now[j] = two_above[j - 2] + 1;
+                same_letter(a[i - 2], b[j - 1]) && two_above[j - 2] + 1 < current[j])
+                current[j] = two_above[j - 2] + 1;
         }
     }
     return row[n % 3][m];
@@ -53,14 +55,14 @@ static bool is_beginning(const char *word, const char *whole)
 const char *nearest(const char *word, const char *const *words, size_t count)
 {
     const char *best = NULL;
-    size_t least = SIZE_MAX;
+    size_t fewest_edits = SIZE_MAX;
     for (size_t i = 0; i < count; i++) {
-        size_t len = strlen(words[i]) > strlen(word) ? strlen(words[i]) : strlen(word);
+        size_t longer_len = strlen(words[i]) > strlen(word) ? strlen(words[i]) : strlen(word);
         size_t edits = nearest_distance(word, words[i]);
-        bool near = edits <= len / 3 || (len == 2 && edits == 1);
-        if (near && edits < least) {
+        bool near = edits <= longer_len / 3 || (longer_len == 2 && edits == 1);
+        if (near && edits < fewest_edits) {
             best = words[i];
-            least = edits;
+            fewest_edits = edits;
         }
     }
     for (size_t i = 0; best == NULL && i < count; i++)

@@ -39,17 +39,18 @@ TEST(password_hash_with_other_costs_is_not_valid)
 {
     char text[PASSWORD_HASH_SIZE + 1];
     memcpy(text, hash_of_correct_horse, sizeof text);
+    /* too short, and too long */
     for (size_t len = 0; len < PASSWORD_HASH_SIZE; len++)
         CHECK(!password_hash_is_valid(bytes_from(text, len)));
     CHECK(!password_hash_is_valid(bytes_from(text, sizeof text)));
-    *strstr(text, "t=2") = 'T';
+    *strstr(text, "t=2") = 'T'; /* a malformed parameter */
     CHECK(!password_hash_is_valid(BYTES(text)));
     memcpy(text, hash_of_correct_horse, sizeof text);
-    strstr(text, "m=65536")[2] = '9';
+    strstr(text, "m=65536")[2] = '9'; /* more memory */
     CHECK(!password_hash_is_valid(BYTES(text)));
     CHECK_EQ(password_check(BYTES("correct horse"), BYTES(text)), ERR_CORRUPTION);
     memcpy(text, hash_of_correct_horse, sizeof text);
-    text[PASSWORD_HASH_SIZE - 1] = ' ';
+    text[PASSWORD_HASH_SIZE - 1] = ' '; /* not Base64 */
     CHECK(!password_hash_is_valid(BYTES(text)));
 }
 

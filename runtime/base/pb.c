@@ -10,7 +10,7 @@ enum { NUMBER_MAX = (1 << 29) - 1, HEAD_MAX = 2 * VARINT_MAX, SHORT_MAX = 5 };
 
 /* Reads a tag or a length: a varint of at most five bytes. A longer one is refused, because decoders disagree about its
  * value. */
-static bool take_short(struct bytes *in, uint64_t *ret)
+static bool take_short_varint(struct bytes *in, uint64_t *ret)
 {
     size_t before = in->len;
     return take_varint(in, ret) && before - in->len <= SHORT_MAX;
@@ -20,18 +20,19 @@ static bool take_short(struct bytes *in, uint64_t *ret)
 static bool take_content(struct bytes *in, struct pb_field *f)
 {
     uint64_t len;
-    uint32_t four;
+    uint32_t fixed32;
     switch (f->type) {
     case PB_VARINT:
         return take_varint(in, &f->value);
     case PB_FIXED64:
         return take_u64(in, &f->value);
     case PB_BYTES:
-        return take_short(in, &len) && len <= in->len && take_bytes(in, (size_t)len, &f->bytes);
+        return take_short_varint(in, &len) && len <= in->len &&
+               take_bytes(in, (size_t)len, &f->bytes);
     case PB_FIXED32:
-        if (!take_u32(in, &four))
+        if (!take_u32(in, &fixed32))
             return false;
-        f->value = four;
+        f->value = fixed32;
         return true;
     }
     return false; /* an unknown type, or a group: proto3 has none */
@@ -41,7 +42,7 @@ bool pb_next(struct bytes *in, struct pb_field *ret)
 {
     struct bytes rest = *in;
     uint64_t tag;
-    if (rest.len == 0 || !take_short(&rest, &tag) || tag >> 3 == 0 || tag >> 3 > NUMBER_MAX)
+    if (rest.len == 0 || !take_short_varint(&rest, &tag) || tag >> 3 == 0 || tag >> 3 > NUMBER_MAX)
         return false;
     struct pb_field f = { .number = (uint32_t)(tag >> 3), .type = (enum pb_type)(tag & 7) };
     if (!take_content(&rest, &f))

@@ -12,6 +12,7 @@ enum { ROUNDS = 20000, FIELDS = 6, TEXT_MAX = 300 };
 static void draw_field(struct prng *p, struct pb_field *f, const uint8_t text[TEXT_MAX])
 {
     static const enum pb_type types[] = { PB_VARINT, PB_FIXED64, PB_BYTES };
+    /* a field number of 1 to 29 bits, so that tags have every length */
     uint32_t number = (uint32_t)prng_u64(p) >> (3 + prng_below(p, 29));
     *f = (struct pb_field){ .number = number == 0 ? 1 : number, .type = types[prng_below(p, 3)] };
     if (f->type == PB_BYTES)

@@ -55,7 +55,7 @@ uint64_t prng_below(struct prng *p, uint64_t n)
     assert(n > 0);
     unsigned __int128 product = (unsigned __int128)prng_u64(p) * n;
     if ((uint64_t)product < n) {
-        uint64_t unfair = -n % n;
+        uint64_t unfair = -n % n; /* 2^64 mod n */
         while ((uint64_t)product < unfair)
             product = (unsigned __int128)prng_u64(p) * n;
     }

@@ -67,19 +67,20 @@ TEST(prng_bounds_hold)
 {
     struct prng p;
     prng_seed(&p, 3);
-    bool lo = false, hi = false;
+    bool saw_lo = false, saw_hi = false;
     for (int i = 0; i < 1000; i++) {
         uint64_t v = prng_range(&p, 10, 12);
         CHECK(v >= 10 && v <= 12);
-        lo |= v == 10, hi |= v == 12;
+        saw_lo |= v == 10, saw_hi |= v == 12;
         double u = prng_unit(&p);
         CHECK(u >= 0 && u < 1);
         CHECK_EQ(prng_below(&p, 1), 0);
         CHECK(!prng_chance(&p, 0, 5) && prng_chance(&p, 5, 5));
     }
-    CHECK(lo && hi);
+    CHECK(saw_lo && saw_hi);
     CHECK_EQ(prng_range(&p, 5, 5), 5);
     (void)prng_range(&p, 0, UINT64_MAX);
+    /* prng_fill() does not write beyond a length that is no multiple of 8 */
     uint8_t bytes[13 + 1] = { 0 };
     prng_fill(&p, bytes, 13);
     CHECK_EQ(bytes[13], 0);

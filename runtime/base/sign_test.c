@@ -12,7 +12,7 @@ static json_t *vectors(void)
     return root;
 }
 
-static struct buf field(const json_t *row, const char *name)
+static struct buf hex_field(const json_t *row, const char *name)
 {
     return test_hex(json_string_value(json_object_get(row, name)));
 }
@@ -23,8 +23,8 @@ TEST(sign_makes_exactly_the_signatures_of_the_vectors)
     size_t i;
     json_array_foreach(json_object_get(root, "sign"), i, row)
     {
-        struct buf seed = field(row, "seed"), pk = field(row, "pk"), msg = field(row, "msg"),
-                   sig = field(row, "sig");
+        struct buf seed = hex_field(row, "seed"), pk = hex_field(row, "pk"),
+                   msg = hex_field(row, "msg"), sig = hex_field(row, "sig");
         struct sign_key key;
         uint8_t made[SIGN_SIZE];
         CHECK_EQ(seed.len, SIGN_SEED_SIZE);
@@ -33,6 +33,7 @@ TEST(sign_makes_exactly_the_signatures_of_the_vectors)
         sign_make(&key, buf_bytes(&msg), made);
         CHECK_BYTES(bytes_from(made, SIGN_SIZE), buf_bytes(&sig));
         CHECK(sign_check(pk.data, buf_bytes(&msg), buf_bytes(&sig)));
+        /* a signature with a flipped bit is refused */
         for (size_t bit = 0; bit < 8 * SIGN_SIZE; bit += 41) {
             made[bit / 8] ^= (uint8_t)(1u << bit % 8);
             CHECK(!sign_check(pk.data, buf_bytes(&msg), bytes_from(made, SIGN_SIZE)));
@@ -53,7 +54,8 @@ TEST(sign_check_gives_the_verdicts_of_the_vectors)
     size_t i, valid = 0;
     json_array_foreach(json_object_get(root, "verify"), i, row)
     {
-        struct buf pk = field(row, "pk"), msg = field(row, "msg"), sig = field(row, "sig");
+        struct buf pk = hex_field(row, "pk"), msg = hex_field(row, "msg"),
+                   sig = hex_field(row, "sig");
         const char *result = json_string_value(json_object_get(row, "result"));
         bool want = strcmp(result, "valid") == 0;
         CHECK(want || strcmp(result, "invalid") == 0);

@@ -27,6 +27,7 @@ struct slab_pool {
     size_t idle_max;
 };
 
+/* Returns the bytes of a slab in size class `order`. Each class is four times as large as the one before. */
 static size_t class_size(uint32_t order)
 {
     return (size_t)SLAB_MIN << 2 * order;

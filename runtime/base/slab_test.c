@@ -72,6 +72,7 @@ TEST(slab_references_may_end_on_any_thread)
         for (size_t i = 0; i < 64; i++) {
             c.slabs[i] = slab_get(pool, i % 2 == 0 ? 100 : 5000);
             c.slabs[i]->data[0] = (uint8_t)i;
+            /* one more reference for each of the three threads */
             slab_ref(c.slabs[i]), slab_ref(c.slabs[i]), slab_ref(c.slabs[i]);
         }
         for (size_t i = 0; i < 3; i++)

@@ -44,6 +44,7 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
         return err_set(e, ERR_INVALID_ARGUMENT, "%u timestamps were asked for; take 1 to %u", count,
                        t->count_max);
     uint64_t first = max_u64(t->next, tso_pack(now_ms, 0));
+    /* all timestamps of a request must have the same millisecond */
     if (tso_logical(first) + count > TSO_COUNT_MAX)
         first = tso_pack(tso_physical(first) + 1, 0);
     /* The clock's millisecond has too few timestamps left, so the caller waits for the next millisecond. If the clock
@@ -65,6 +66,7 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
 
 uint64_t tso_window_wanted(const struct tso *t, uint64_t now_ms)
 {
+    /* a new window is due when the saved one is less than half of ahead_ms ahead of the clock */
     return t->window_ms >= now_ms + t->ahead_ms / 2 ? 0
                                                     : next_window(t, now_ms, tso_physical(t->next));
 }

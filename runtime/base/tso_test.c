@@ -25,8 +25,8 @@ static struct tso_answer take(struct tso *t, uint64_t now_ms, uint32_t count)
 
 TEST(tso_first_stamps_wait_for_a_durable_window)
 {
-    struct tso t = start(1000, 0), before = t;
-    struct tso_answer a = take(&t, 1000, 5);
+    struct tso t = start(1000, NO_SAVED_WINDOW), before = t;
+    struct tso_answer a = take(&t, /* now_ms */ 1000, /* count */ 5);
     CHECK(a.kind == TSO_WINDOW && a.window_ms == 4000);
     CHECK(memcmp(&t, &before, sizeof t) == 0); /* only the answer TSO_STAMPS changes `t` */
     tso_window_saved(&t, a.window_ms);
@@ -44,7 +44,7 @@ TEST(tso_first_stamps_wait_for_a_durable_window)
 
 TEST(d47_tso_counts_are_limited)
 {
-    struct tso t = start(1000, 0);
+    struct tso t = start(1000, NO_SAVED_WINDOW);
     struct tso_answer a;
     struct err e = { 0 };
     tso_window_saved(&t, 4000);
@@ -58,7 +58,7 @@ TEST(d47_tso_counts_are_limited)
 
 TEST(d47_tso_full_millisecond_waits_for_the_next_one)
 {
-    struct tso t = start(1000, 0);
+    struct tso t = start(1000, NO_SAVED_WINDOW);
     tso_window_saved(&t, 9000);
     CHECK_EQ(take(&t, 1000, TSO_COUNT_MAX - 3).kind, TSO_STAMPS);
     struct tso_answer a = take(&t, 1000, 4); /* would need two milliseconds */
@@ -73,22 +73,22 @@ TEST(d47_tso_full_millisecond_waits_for_the_next_one)
 
 TEST(tso_does_not_wait_for_a_clock_that_was_set_back)
 {
-    struct tso t = start(5000000, 0);
+    struct tso t = start(5000000, NO_SAVED_WINDOW);
     tso_window_saved(&t, 5000100);
     CHECK_EQ(take(&t, 5000000, TSO_COUNT_MAX).kind, TSO_STAMPS);
-    struct tso_answer a = take(&t, 5000000 - 3600000, 2);
+    struct tso_answer a = take(&t, 5000000 - 3600000, 2); /* an hour earlier */
     CHECK_EQ(a.kind, TSO_STAMPS);
     CHECK_EQ(a.first, tso_pack(5000001, 0));
 }
 
 TEST(tso_window_is_requested_before_it_is_needed)
 {
-    struct tso t = start(1000, 0);
+    struct tso t = start(1000, NO_SAVED_WINDOW);
     CHECK_EQ(tso_window_wanted(&t, 1000), 4000);
     tso_window_saved(&t, 4000);
     CHECK_EQ(tso_window_wanted(&t, 1000), 0);
     CHECK_EQ(tso_window_wanted(&t, 2500), 0);
-    CHECK_EQ(tso_window_wanted(&t, 2501), 5501);
+    CHECK_EQ(tso_window_wanted(&t, 2501), 5501); /* less than AHEAD_MS / 2 is left */
     tso_window_saved(&t, 5501);
     tso_window_saved(&t, 4000); /* a late result of an older save has no effect */
     CHECK_EQ(t.window_ms, 5501);
@@ -127,6 +127,7 @@ TEST(d46_tso_lost_window_is_an_error_until_a_floor_is_given)
     CHECK_EQ(a.kind, TSO_WINDOW);
     tso_window_saved(&t, a.window_ms);
     CHECK(take(&t, NOW_MS, 1).first > floor);
+    /* the first start of a cluster needs no saved window */
     first_start = true;
     CHECK_OK(tso_start(&t, COUNT_MAX, AHEAD_MS, NOW_MS, NO_SAVED_WINDOW, first_start, GUARD_MS, &e),
              e);
@@ -142,7 +143,7 @@ TEST(d45_tso_grows_under_any_clock_and_across_restarts)
     prng_seed(&p, 8);
     uint64_t now = 1ull << 33, saved = 0, last = 0;
     unsigned stamps = 0, waits = 0, windows = 0;
-    struct tso t = start(now, 0);
+    struct tso t = start(now, NO_SAVED_WINDOW);
     for (int step = 0; step < 200000; step++) {
         if (prng_chance(&p, 1, 500) && saved != 0)
             t = start(now, saved);

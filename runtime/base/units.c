@@ -50,7 +50,7 @@ static err_t parse(const char *text, const struct unit *units, size_t count, con
         if (__builtin_mul_overflow(number, 10, &number) ||
             __builtin_add_overflow(number, (uint64_t)(*at - '0'), &number))
             return err_set(e, ERR_INVALID_ARGUMENT, "\"%.40s\" is too large", text);
-    if (at != text && strcmp(text, "0") == 0) {
+    if (at != text && strcmp(text, "0") == 0) { /* needs no unit */
         *ret = 0;
         return ERR_OK;
     }
@@ -93,7 +93,7 @@ static void print_exactly(uint64_t number, const struct unit *units, char out[UN
 
 /* Prints the number in the largest unit that is not greater than it, with one decimal place. Numbers in the smallest
  * unit (B or ns) are whole. */
-static void print_about(uint64_t number, const struct unit *units, char out[UNITS_TEXT_MAX])
+static void print_rounded(uint64_t number, const struct unit *units, char out[UNITS_TEXT_MAX])
 {
     while (units->size > 1 && number < units->size)
         units++;
@@ -115,17 +115,18 @@ void units_print_ns(uint64_t ns, char out[UNITS_TEXT_MAX])
 
 void units_about_bytes(uint64_t bytes, char out[UNITS_TEXT_MAX])
 {
-    print_about(bytes, byte_units, out);
+    print_rounded(bytes, byte_units, out);
 }
 
 void units_about_ns(uint64_t ns, char out[UNITS_TEXT_MAX])
 {
-    print_about(ns, time_units, out);
+    print_rounded(ns, time_units, out);
 }
 
 /* Does not use gmtime(), because that reads time zones and may take a lock. */
 void units_print_time(int64_t ms, char out[UNITS_TEXT_MAX])
 {
+    /* both divisions round down, also before 1970 */
     int64_t s = ms / 1000 - (ms % 1000 < 0), day = s / 86400 - (s % 86400 < 0);
     int64_t of_day = s - day * 86400;
     /* Howard Hinnant's civil_from_days(). Years begin on 1 March here, so that a leap day is the last day of a year.

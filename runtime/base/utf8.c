@@ -6,6 +6,7 @@ size_t utf8_next(struct bytes in)
     if (in.len == 0)
         return 0;
     const uint8_t *b = in.data;
+    /* the first byte gives the length; 0: no character begins with this byte */
     size_t n = b[0] < 0x80   ? 1
                : b[0] < 0xc2 ? 0
                : b[0] < 0xe0 ? 2
@@ -15,7 +16,7 @@ size_t utf8_next(struct bytes in)
     if (n > in.len)
         return 0;
     for (size_t i = 1; i < n; i++)
-        if ((b[i] & 0xc0) != 0x80)
+        if ((b[i] & 0xc0) != 0x80) /* not a continuation byte, 10xxxxxx */
             return 0;
     /* overlong, or a surrogate, or above U+10FFFF */
     if ((b[0] == 0xe0 && b[1] < 0xa0) || (b[0] == 0xed && b[1] > 0x9f) ||
@@ -65,6 +66,7 @@ err_t utf8_check_text(struct bytes *text, struct err *e)
     struct bytes in = *text;
     if (bytes_starts_with(in, BYTES("\xff\xfe")) || bytes_starts_with(in, BYTES("\xfe\xff")))
         return err_set(e, ERR_INVALID_ARGUMENT, "the text is UTF-16; save it as UTF-8");
+    /* the magic numbers of gzip and zstd */
     if (bytes_starts_with(in, BYTES("\x1f\x8b")) ||
         bytes_starts_with(in, BYTES("\x28\xb5\x2f\xfd")))
         return err_set(e, ERR_INVALID_ARGUMENT,
@@ -72,7 +74,7 @@ err_t utf8_check_text(struct bytes *text, struct err *e)
     if (in.len > 0 && memchr(in.data, 0, in.len) != NULL)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the text has NUL bytes: it is UTF-16 or no text; save it as UTF-8");
-    if (bytes_starts_with(in, BYTES("\xef\xbb\xbf")))
+    if (bytes_starts_with(in, BYTES("\xef\xbb\xbf"))) /* the byte order mark of UTF-8 */
         *text = bytes_from(in.data + 3, in.len - 3);
     return ERR_OK;
 }

@@ -64,6 +64,7 @@ TEST(utf8_check_text_accepts_a_byte_order_mark)
     CHECK_BYTES(text, BYTES("return 1"));
     CHECK_OK(utf8_check_text(&text, &e), e);
     CHECK_BYTES(text, BYTES("return 1"));
+    /* UTF-16 is refused: with either byte order mark, and without one */
     static const struct bytes wrong[] = { { (const uint8_t *)"\xff\xfer\0", 4 },
                                           { (const uint8_t *)"\xfe\xff\0r", 4 },
                                           { (const uint8_t *)"r\0e\0", 4 } };

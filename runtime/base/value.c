@@ -224,6 +224,7 @@ uint64_t value_get_u64(const struct value *map, const char *key, uint64_t otherw
         return v->u64;
     if (v->kind == VALUE_BYTES && units_decimal(buf_bytes(&v->bytes), &x))
         return x;
+    /* a whole number from 0 to 2^53 */
     bool whole = v->kind == VALUE_NUMBER && v->number >= 0 && v->number <= 9007199254740992.0 &&
                  v->number == (double)(uint64_t)v->number;
     return whole ? (uint64_t)v->number : otherwise;

@@ -40,6 +40,7 @@ static void put_string(struct writer *w, struct bytes s)
     static const char escapes[] = "\"\"\\\\\bb\ff\nn\rr\tt";
     char escape[8];
     put(w, "\"", 1);
+    /* the bytes from `from` to `i` need no escape, and are not written yet */
     size_t from = 0, i = 0;
     while (i < s.len) {
         struct bytes rest = bytes_from(s.data + i, s.len - i);
@@ -74,7 +75,7 @@ static void put_number(struct writer *w, double x)
         return;
     }
     if (x == floor(x) && fabs(x) <= WHOLE_MAX) {
-        snprintf(text, sizeof text, "%.0f", x == 0 ? 0.0 : x);
+        snprintf(text, sizeof text, "%.0f", x == 0 ? 0.0 : x); /* -0 is written as 0 */
         put_text(w, text);
         return;
     }
@@ -181,7 +182,7 @@ struct reader {
     struct err *e;
 };
 
-static err_t fault(struct reader *r, const char *what)
+static err_t syntax_error(struct reader *r, const char *what)
 {
     return err_set(r->e, ERR_INVALID_ARGUMENT, "JSON, byte %zu: %s", (size_t)(r->at - r->begin),
                    what);
@@ -257,24 +258,25 @@ static void append_utf8(struct buf *out, uint32_t point)
 /* Parses the rest of an escape, after the backslash, and appends its character to `out`. */
 static err_t take_escape(struct reader *r, struct buf *out)
 {
-    static const char from[] = "\"\\/bfnrt", to[] = "\"\\/\b\f\n\r\t";
+    static const char letters[] = "\"\\/bfnrt", characters[] = "\"\\/\b\f\n\r\t";
     if (r->at == r->end)
-        return fault(r, "the text ends in an escape");
+        return syntax_error(r, "the text ends in an escape");
     char c = (char)*r->at++;
-    const char *known = c != '\0' ? strchr(from, c) : NULL;
+    const char *known = c != '\0' ? strchr(letters, c) : NULL;
     if (known != NULL) {
-        append(out, &to[known - from], 1);
+        append(out, &characters[known - letters], 1);
         return ERR_OK;
     }
     uint32_t point, low;
     if (c != 'u' || !take_hex4(r, &point))
-        return fault(r, "no such escape");
+        return syntax_error(r, "no such escape");
+    /* a code point above U+FFFF is written as two escapes: a high surrogate, then a low one */
     if (point >= 0xD800 && point <= 0xDBFF) {
         if (!take_word(r, "\\u") || !take_hex4(r, &low) || low < 0xDC00 || low > 0xDFFF)
-            return fault(r, "half a surrogate pair");
+            return syntax_error(r, "half a surrogate pair");
         point = 0x10000 + ((point - 0xD800) << 10) + (low - 0xDC00);
     } else if (point >= 0xDC00 && point <= 0xDFFF) {
-        return fault(r, "half a surrogate pair");
+        return syntax_error(r, "half a surrogate pair");
     }
     append_utf8(out, point);
     return ERR_OK;
@@ -285,7 +287,7 @@ static err_t take_string(struct reader *r, struct buf *out)
 {
     while (r->at < r->end && *r->at != '"') {
         if (*r->at < 0x20)
-            return fault(r, "a control character in a string");
+            return syntax_error(r, "a control character in a string");
         if (*r->at == '\\') {
             r->at++;
             err_t rc = take_escape(r, out);
@@ -295,12 +297,12 @@ static err_t take_string(struct reader *r, struct buf *out)
         }
         size_t n = utf8_next(bytes_from(r->at, (size_t)(r->end - r->at)));
         if (n == 0)
-            return fault(r, "not UTF-8");
+            return syntax_error(r, "not UTF-8");
         append(out, r->at, n);
         r->at += n;
     }
     if (r->at == r->end)
-        return fault(r, "a string without its end");
+        return syntax_error(r, "a string without its end");
     r->at++;
     return ERR_OK;
 }
@@ -319,21 +321,21 @@ static err_t take_number(struct reader *r, struct value *ret)
     const uint8_t *from = r->at;
     char text[64];
     take_word(r, "-");
-    bool zero = r->at < r->end && *r->at == '0', whole = true;
+    bool leading_zero = r->at < r->end && *r->at == '0', whole = true;
     size_t digits = take_digits(r);
-    if (digits == 0 || (zero && digits > 1))
-        return fault(r, "no value begins like this");
+    if (digits == 0 || (leading_zero && digits > 1))
+        return syntax_error(r, "no value begins like this");
     if (take_word(r, ".")) {
         whole = false;
         if (take_digits(r) == 0)
-            return fault(r, "no digit after the point");
+            return syntax_error(r, "no digit after the point");
     }
     if (take_word(r, "e") || take_word(r, "E")) {
         whole = false;
         if (!take_word(r, "+"))
             take_word(r, "-");
         if (take_digits(r) == 0)
-            return fault(r, "no digit in the exponent");
+            return syntax_error(r, "no digit in the exponent");
     }
     size_t len = (size_t)(r->at - from);
     if (len >= sizeof text)
@@ -348,7 +350,7 @@ static err_t take_number(struct reader *r, struct value *ret)
     }
     double x = strtod(text, NULL);
     if (!isfinite(x))
-        return fault(r, "a number beyond the range of a double");
+        return syntax_error(r, "a number beyond the range of a double");
     value_put_number(ret, x);
     return ERR_OK;
 }
@@ -378,23 +380,25 @@ static err_t take_list(struct reader *r, struct value *ret, int depth)
         if (rc != ERR_OK)
             return rc;
     } while (skip_char(r, ','));
-    return skip_char(r, ']') ? ERR_OK : fault(r, "a list goes on with \",\" or ends with \"]\"");
+    return skip_char(r, ']') ? ERR_OK
+                             : syntax_error(r, "a list goes on with \",\" or ends with \"]\"");
 }
 
 static err_t take_member(struct reader *r, struct value *map, int depth)
 {
     struct buf key = { 0 };
     if (!skip_char(r, '"'))
-        return fault(r, "a key must be a string");
+        return syntax_error(r, "a key must be a string");
     err_t rc = take_string(r, &key);
-    size_t before = map->count;
-    if (rc == ERR_OK && before == VALUE_KEYS_MAX)
+    size_t keys_before = map->count;
+    if (rc == ERR_OK && keys_before == VALUE_KEYS_MAX)
         rc = too_large(r, "keys of an object", VALUE_KEYS_MAX);
     if (rc == ERR_OK && !skip_char(r, ':'))
-        rc = fault(r, "no \":\" after a key");
+        rc = syntax_error(r, "no \":\" after a key");
     if (rc == ERR_OK) {
         struct value *to = value_set_bytes(map, buf_bytes(&key));
-        rc = map->count == before ? fault(r, "a key occurs twice") : take_value(r, to, depth + 1);
+        rc = map->count == keys_before ? syntax_error(r, "a key occurs twice")
+                                       : take_value(r, to, depth + 1);
     }
     buf_free(&key);
     return rc;
@@ -411,7 +415,7 @@ static err_t take_map(struct reader *r, struct value *ret, int depth)
             return rc;
     } while (skip_char(r, ','));
     if (!skip_char(r, '}'))
-        return fault(r, "an object goes on with \",\" or ends with \"}\"");
+        return syntax_error(r, "an object goes on with \",\" or ends with \"}\"");
     unwrap_base64(ret);
     return ERR_OK;
 }
@@ -454,7 +458,7 @@ err_t value_from_json(struct bytes text, struct value **ret, struct err *e)
     err_t rc = take_value(&r, v, 0);
     skip_space(&r);
     if (rc == ERR_OK && r.at != r.end)
-        rc = fault(&r, "text after the end of the value");
+        rc = syntax_error(&r, "text after the end of the value");
     if (rc == ERR_OK)
         *ret = v;
     else

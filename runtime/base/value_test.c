@@ -62,6 +62,7 @@ TEST(value_u64_keeps_every_bit)
         value_free(back);
         buf_free(&out);
     }
+    /* 2^64 - 1 is parsed as a u64, and 2^64 as a double */
     struct err e = { 0 };
     struct value *v = NULL;
     CHECK_OK(value_from_json(BYTES("18446744073709551615"), &v, &e), e);
@@ -168,12 +169,14 @@ TEST(value_json_checks_limits_before_allocating)
     check_refused(buf_bytes(&b), ERR_INVALID_ARGUMENT);
     CHECK_EQ(buf_append(&b, BYTES("[")), ERR_OK);
     check_refused(buf_bytes(&b), ERR_TOO_LARGE);
+    /* one key too many */
     buf_clear(&b);
     CHECK_EQ(buf_append(&b, BYTES("{\"k\":0")), ERR_OK);
     for (int i = 0; i < VALUE_KEYS_MAX; i++)
         CHECK_EQ(buf_printf(&b, ",\"%d\":0", i), ERR_OK);
     CHECK_EQ(buf_append(&b, BYTES("}")), ERR_OK);
     check_refused(buf_bytes(&b), ERR_TOO_LARGE);
+    /* one byte of text too many */
     buf_clear(&b);
     CHECK(buf_reserve(&b, VALUE_TEXT_MAX + 1) != NULL);
     memset(b.data, ' ', VALUE_TEXT_MAX + 1);
@@ -194,6 +197,7 @@ TEST(value_to_json_converts_values_that_json_lacks)
     value_put_bool(value_set_bytes(map, bytes_from("\xFFk", 2)), true);
     CHECK_EQ(value_to_json(v, /* pretty */ false, &out), ERR_OK);
     CHECK_BYTES(buf_bytes(&out), BYTES("[null,null,0,{\"\\ufffdk\":true}]"));
+    /* a tree that is too deep is refused, and nothing is appended */
     struct value *deep = v;
     for (int i = 0; i <= VALUE_DEPTH_MAX; i++) {
         deep = value_add(deep);
@@ -220,12 +224,14 @@ TEST(value_map_sets_replaces_and_keeps_order)
     CHECK_BYTES(buf_bytes(&map->keys[3]), BYTES("k3"));
     CHECK(value_get(map, "none") == NULL);
     CHECK_EQ(value_get_u64(map, "k99", 0), 99);
+    /* a value that does not fit the type gives the default, which is the last argument */
     CHECK_EQ(value_get_u64(map, "k3", 5), 5);
     CHECK_EQ(value_get_number(map, "k3", -1), -1);
     value_put_number(value_set(map, "x"), -1);
     CHECK_EQ(value_get_u64(map, "x", 5), 5);
     value_put_number(value_set(map, "x"), 1.5);
     CHECK_EQ(value_get_u64(map, "x", 5), 5);
+    /* a copy does not change with the original */
     struct value *copy = value_new(VALUE_NIL);
     value_put_copy(copy, map);
     CHECK(value_equal(copy, map));
