@@ -91,6 +91,7 @@ TEST(change_region_reports_whether_it_was_measured)
     run_for(c, 5 * SECOND);
     info = info_of(leader_of(c, 3), 3);
     CHECK(info.measured && info.keys > 0 && info.keys < 64);
+    /* deletes all rows */
     for (int i = 0; i < 64; i++) {
         struct put p = { 0 };
         int len = snprintf((char *)p.bytes + 4, 8, "k%d", i);
@@ -117,11 +118,12 @@ TEST(change_replaced_rows_do_not_increase_the_size)
     struct machine *m = leader(c);
     put_many(m, 200);
     run_for(c, 5 * SECOND);
-    uint64_t bytes = info_of(m, 1).bytes;
+    uint64_t measured_bytes = info_of(m, 1).bytes;
+    /* round 0: the written bytes count as growth; round 1, after a measurement: they do not */
     for (int i = 0; i < 2; i++) {
-        CHECK(info_of(m, 1).bytes < bytes + 1000);
+        CHECK(info_of(m, 1).bytes < measured_bytes + 1000);
         region_find(m->regions, 1)->load.grown += WRITTEN; /* as if rows were replaced */
-        CHECK(i == 0 ? info_of(m, 1).bytes > WRITTEN : info_of(m, 1).bytes < bytes + 1000);
+        CHECK(i == 0 ? info_of(m, 1).bytes > WRITTEN : info_of(m, 1).bytes < measured_bytes + 1000);
         run_for(c, 5 * SECOND);
     }
     cluster_free(c);
@@ -136,13 +138,14 @@ TEST(change_region_with_writes_is_measured_regularly)
     put_many(m, 200);
     run_for(c, 5 * SECOND);
     struct region_load *load = &region_find(m->regions, 1)->load;
-    load->new_fraction = 0;
+    load->new_fraction = 0; /* as if 2 MiB of writes had only replaced rows */
     load->grown += 2 << 20;
     uint64_t before = load->measured_ns;
     for (int i = 0; i < 20; i++) { /* too few writes to cause a measurement by themselves */
         CHECK_EQ(put_now(c, m, "k1", "again"), ERR_OK);
         run_for(c, 1300 * MS);
     }
+    /* a measurement has happened, and has reset `grown` */
     CHECK(load->measured_ns > before && load->grown < 5000);
     cluster_free(c);
 }
@@ -155,14 +158,15 @@ TEST(change_region_that_grew_while_it_was_measured_is_measured_again)
     put_many(m, 200);
     run_for(c, 30 * SECOND);
     struct region *r = region_find(m->regions, 1);
+    /* causes a measurement, and waits until it runs */
     r->load.measured = false;
     region_idle_end(r);
     while (m->regions->measure.region != r)
         CHECK(sim_world_turn(m->world));
-    CHECK(!list_linked(&r->busy));
+    CHECK(!list_linked(&r->busy)); /* the region is idle: periodic work skips it */
     r->load.grown += 20 << 20;
     run_for(c, 5 * SECOND);
-    CHECK(r->load.grown < 5000);
+    CHECK(r->load.grown < 5000); /* a second measurement has reset it */
     cluster_free(c);
 }
 
@@ -206,6 +210,7 @@ TEST(regions_with_a_key_in_common_are_not_opened)
     machine_crash(m, SIM_CRASH_KILL);
     machine_boot(m);
     CHECK_OK(storage_open(m->env, &storage, &m->store, &e), e);
+    /* writes a region 9 that begins at k5, although region 1 still has all keys */
     region_meta_first(&meta, stores, MEMBERS);
     meta.id = 9;
     CHECK_EQ(buf_append(&meta.start, encoded("k5")), ERR_OK);
@@ -264,21 +269,23 @@ TEST(d01_write_after_a_split_has_no_effect)
     cluster_free(c);
 }
 
-TEST(change_refuses_a_key_outside_and_a_second_change)
+TEST(change_refuses_invalid_splits_and_a_second_change)
 {
     struct cluster *c = cluster_new(103);
     struct machine *m = leader(c);
     struct region_info info = info_of(m, 1);
     struct region_epoch epoch = epoch_of(&info);
     struct err e = { 0 };
-    static const uint64_t peers[] = { 30, 31, 32 }, twice[] = { 30, 30, 32 };
+    static const uint64_t peers[] = { 30, 31, 32 }, duplicate_peers[] = { 30, 30, 32 };
+    /* refused: the region's start key, a system key, a peer id twice, too few peers */
     CHECK_EQ(region_split(m->regions, 1, epoch, BYTES(""), 3, peers, 3, &e), ERR_INVALID_ARGUMENT);
     CHECK_EQ(region_split(m->regions, 1, epoch, bytes_from("\0\0\0\0x", 5), 3, peers, 3, &e),
-             ERR_INVALID_ARGUMENT); /* system keys */
-    CHECK_EQ(region_split(m->regions, 1, epoch, encoded("k"), 3, twice, 3, &e),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(region_split(m->regions, 1, epoch, encoded("k"), 3, duplicate_peers, 3, &e),
              ERR_INVALID_ARGUMENT);
     CHECK_EQ(region_split(m->regions, 1, epoch, encoded("k"), 3, peers, 2, &e),
              ERR_INVALID_ARGUMENT);
+    /* a valid split, and a second one while the first is in progress */
     CHECK_OK(region_split(m->regions, 1, epoch, encoded("k"), 3, peers, 3, &e), e);
     CHECK_EQ(region_split(m->regions, 1, epoch, encoded("l"), 4, peers, 3, &e),
              ERR_FAILED_PRECONDITION);
@@ -288,10 +295,10 @@ TEST(change_refuses_a_key_outside_and_a_second_change)
 /* A new store gets a snapshot and becomes a voter. Another replica is removed, and its rows are deleted. */
 TEST(change_moves_a_replica_to_a_new_store)
 {
-    struct cluster *c = cluster_of(104, 4, 0);
+    struct cluster *c = cluster_of(104, /* stores */ 4, /* behind_max */ 0);
     put_many(leader(c), 500);
     struct machine *from = leader(c) == &c->machines[0] ? &c->machines[1] : &c->machines[0];
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     struct region_peer_change swap[] = { { RAFT_CC_VOTER, 100, 0 },
                                          { RAFT_CC_LEARNER, from->id, 0 } };
     change(c, 1, swap, 2); /* tries until the new replica has caught up */
@@ -337,7 +344,7 @@ TEST(change_store_stops_before_it_has_applied_a_removal)
 
 TEST(d15_voters_and_leaders_are_not_removed_directly)
 {
-    struct cluster *c = cluster_of(105, 4, 0);
+    struct cluster *c = cluster_of(105, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, SECOND); /* until the leader knows that the other members have caught up */
@@ -345,17 +352,20 @@ TEST(d15_voters_and_leaders_are_not_removed_directly)
     struct region_epoch epoch = epoch_of(&info);
     struct err e = { 0 };
     uint64_t other = m->id % MEMBERS + 1;
-    struct region_peer_change self = { RAFT_CC_LEARNER, m->id, 0 },
-                              voter = { RAFT_CC_REMOVE, other, 0 },
-                              new_peer = { RAFT_CC_VOTER, 100, 4 },
-                              again = { RAFT_CC_LEARNER, 100, 2 }, old = { RAFT_CC_LEARNER, 2, 4 };
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &self, 1, &e), ERR_FAILED_PRECONDITION);
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &voter, 1, &e), ERR_FAILED_PRECONDITION);
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &new_peer, 1, &e), ERR_INVALID_ARGUMENT);
+    struct region_peer_change demote_leader = { RAFT_CC_LEARNER, m->id, 0 },
+                              remove_voter = { RAFT_CC_REMOVE, other, 0 },
+                              add_voter = { RAFT_CC_VOTER, 100, 4 },
+                              add_on_store_2 = { RAFT_CC_LEARNER, 100, 2 },
+                              demote_peer_2 = { RAFT_CC_LEARNER, 2, 4 };
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &demote_leader, 1, &e),
+             ERR_FAILED_PRECONDITION);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &remove_voter, 1, &e),
+             ERR_FAILED_PRECONDITION);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &add_voter, 1, &e), ERR_INVALID_ARGUMENT);
     /* store 2 already has a peer */
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &again, 1, &e), ERR_ALREADY_EXISTS);
-    /* `old` names store 4 for peer 2, which is on store 2: the peer must stay there */
-    CHECK_OK(region_change_peers(m->regions, 1, epoch, &old, 1, &e), e);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, &add_on_store_2, 1, &e), ERR_ALREADY_EXISTS);
+    /* `demote_peer_2` names store 4 for peer 2, which is on store 2: the peer must stay there */
+    CHECK_OK(region_change_peers(m->regions, 1, epoch, &demote_peer_2, 1, &e), e);
     env_timer_start(m->env, &m->kick, 0);
     run_for(c, SECOND);
     info = info_of(m, 1);
@@ -371,26 +381,26 @@ TEST(d73_the_last_healthy_replicas_stay)
 {
     struct cluster *c = cluster_new(106);
     struct machine *m = leader(c);
-    struct machine *down = &c->machines[m->id % MEMBERS];
-    uint64_t other = 6 - m->id - down->id;
+    struct machine *lost = &c->machines[m->id % MEMBERS];
+    uint64_t healthy_id = 6 - m->id - lost->id; /* the ids 1, 2 and 3 add up to 6 */
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-    machine_crash(down, SIM_CRASH_KILL);
+    machine_crash(lost, SIM_CRASH_KILL);
     run_for(c, 3 * SECOND);
     struct region_info info = info_of(m, 1);
-    struct region_peer_change healthy = { RAFT_CC_LEARNER, other, 0 },
-                              dead = { RAFT_CC_LEARNER, down->id, 0 };
+    struct region_peer_change demote_healthy = { RAFT_CC_LEARNER, healthy_id, 0 },
+                              demote_lost = { RAFT_CC_LEARNER, lost->id, 0 };
     struct err e = { 0 };
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &healthy, 1, &e),
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &demote_healthy, 1, &e),
              ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "no majority is alive and caught up");
-    CHECK_OK(region_change_peers(m->regions, 1, epoch_of(&info), &dead, 1, &e), e);
+    CHECK_OK(region_change_peers(m->regions, 1, epoch_of(&info), &demote_lost, 1, &e), e);
     cluster_free(c);
 }
 
 /* A member is down until the leader's log no longer has the entries that this member lacks. */
 TEST(change_member_far_behind_gets_a_snapshot)
 {
-    struct cluster *c = cluster_of(107, 3, 100);
+    struct cluster *c = cluster_of(107, /* stores */ 3, /* behind_max */ 100);
     struct machine *m = leader(c);
     struct machine *away = &c->machines[m->id % MEMBERS];
     machine_crash(away, SIM_CRASH_KILL);
@@ -402,6 +412,7 @@ TEST(change_member_far_behind_gets_a_snapshot)
     settle(c, 1, STORES_1_TO_3);
     CHECK(info_of(away, 1).first > 1000);
     compare(c, 1);
+    /* the member also recovers from a power failure after its snapshot */
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
     machine_crash(away, SIM_CRASH_LOSE);
     machine_boot(away);
@@ -414,7 +425,7 @@ TEST(change_member_far_behind_gets_a_snapshot)
 /* The snapshot has two parts. The rate limit allows the receiver to request the second one only after some seconds. */
 TEST(change_snapshots_respect_the_rate_limit)
 {
-    struct cluster *c = cluster_of(109, 3, 100);
+    struct cluster *c = cluster_of(109, /* stores */ 3, /* behind_max */ 100);
     struct machine *m = leader(c), *away = &c->machines[m->id % MEMBERS];
     machine_crash(away, SIM_CRASH_KILL);
     put_many(m, 30000);
@@ -435,7 +446,7 @@ TEST(change_snapshots_respect_the_rate_limit)
  * part beyond this time. Meanwhile the receiver must send other requests, which keep the snapshot alive. */
 TEST(change_snapshot_may_arrive_slowly)
 {
-    struct cluster *c = cluster_of(111, 3, 100);
+    struct cluster *c = cluster_of(111, /* stores */ 3, /* behind_max */ 100);
     struct machine *m = leader(c), *away = &c->machines[m->id % MEMBERS];
     machine_crash(away, SIM_CRASH_KILL);
     put_many(m, 30000);
@@ -462,6 +473,7 @@ TEST(change_merge_undoes_a_split)
     CHECK(info.end_unbounded && info.version > 3);
     CHECK_STR(get_now(c, leader(c), "k7"), "new");
     CHECK_STR(get_now(c, leader(c), "k1"), "0123456789012345678901234567890");
+    /* the merge survives a power failure of every store */
     for (unsigned i = 0; i < MEMBERS; i++) {
         machine_crash(&c->machines[i], SIM_CRASH_LOSE);
         machine_boot(&c->machines[i]);
@@ -471,6 +483,7 @@ TEST(change_merge_undoes_a_split)
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     CHECK_STR(get_now(c, leader(c), "k7"), "new");
+    /* the merged region can be split again */
     split_at(c, 1, "k6", 21);
     CHECK_STR(get_now(c, leader_of(c, 21), "k7"), "new");
     cluster_free(c);
@@ -504,7 +517,7 @@ TEST(d09_merge_that_cannot_end_is_given_up)
  * So the leadership of the right region must go to another store. Otherwise the fence would stay for ever. */
 TEST(change_fence_is_removed_though_the_left_replica_is_a_learner)
 {
-    struct cluster *c = cluster_of(113, 4, 0);
+    struct cluster *c = cluster_of(113, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = machine(c, 1);
     CHECK_EQ(put_now(c, leader(c), "k7", "v"), ERR_OK);
     split_at(c, 1, "k5", 20);
@@ -520,13 +533,15 @@ TEST(change_fence_is_removed_though_the_left_replica_is_a_learner)
     struct region_fenced fence = right[0]->meta.fence;
     CHECK_EQ(fence.by, 1);
     right[0]->meta.fence = right[1]->meta.fence = (struct region_fenced){ 0 };
-    change_one(c, 1, RAFT_CC_LEARNER, 40, 4);
+    /* the left region gets a voter on store 4, which then leads it; its replica on store 1 becomes a learner */
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 40, /* store */ 4);
     run_for(c, SECOND);
     hand_over(c, 1, machine(c, 2));
     change(c, 1,
            (struct region_peer_change[]){ { RAFT_CC_VOTER, 40, 4 }, { RAFT_CC_LEARNER, 1, 0 } }, 2);
     hand_over(c, 1, machine(c, 4));
     CHECK(leader_of(c, 20) == m);
+    /* puts the fence back: the stores must end it by themselves */
     right[0]->meta.fence = right[1]->meta.fence = fence;
     machine(c, 3)->isolated = false;
     run_for(c, 60 * SECOND);
@@ -544,6 +559,7 @@ TEST(change_region_that_has_ended_stays_until_its_merge_is_applied)
         split_at(c, 1, "k5", 20);
         run_for(c, SECOND);
         struct machine *f = &c->machines[leader(c)->id % MEMBERS];
+        /* the follower takes ten seconds to apply each batch, also the merge */
         f->regions->config.apply_inline_bytes = 0;
         sim_world_set_lane_time(f->world, ENV_LANE_APPLY, 10 * SECOND, 10 * SECOND);
         merge_start(c, 1, 20);
@@ -573,21 +589,22 @@ TEST(d40_idle_regions_hibernate_and_wake_when_their_leader_is_lost)
     for (int i = 0; i < WAIT_STEPS && !info_of(&c->machines[0], 20).asleep; i++)
         run_for(c, 100 * MS);
     run_for(c, 15 * SECOND);
-    uint64_t out[MEMBERS], batches[MEMBERS];
+    uint64_t messages_before[MEMBERS], batches_before[MEMBERS];
     for (unsigned i = 0; i < MEMBERS; i++) {
         const struct region_stats *s = region_stats(c->machines[i].regions);
         CHECK(info_of(&c->machines[i], 1).asleep && info_of(&c->machines[i], 20).asleep);
-        out[i] = s->messages_out, batches[i] = s->batches_out;
+        messages_before[i] = s->messages_out, batches_before[i] = s->batches_out;
     }
     run_for(c, 60 * SECOND);
     for (unsigned i = 0; i < MEMBERS; i++) {
         const struct region_stats *s = region_stats(c->machines[i].regions);
         /* no Raft group sends messages; the batches are heartbeats from store to store */
-        CHECK_EQ(s->messages_out, out[i]);
-        CHECK(s->batches_out > batches[i] + 300 && s->batches_out < batches[i] + 500);
+        CHECK_EQ(s->messages_out, messages_before[i]);
+        CHECK(s->batches_out > batches_before[i] + 300 && s->batches_out < batches_before[i] + 500);
     }
     CHECK_STR(get_now(c, leader(c), "k"), "v"); /* the region wakes up for a request */
     run_for(c, 20 * SECOND);
+    /* the regions hibernate again by now, and the leader of region 1 is lost */
     struct machine *old = leader(c);
     machine_crash(old, SIM_CRASH_KILL);
     run_for(c, 5 * SECOND);
@@ -653,39 +670,39 @@ TEST(d40_hibernating_leader_stays_when_a_follower_is_lost)
 /* ---- Exactly-once writes ------------------------------------------------------------------- */
 
 /* Sends an exactly-once write to the region's leader. If the write was already done, the leader must return the first
- * result. `from`: version of the key before the write. */
-static void check_written_once(struct cluster *c, uint64_t region, const char *key, uint64_t from,
-                               uint64_t seq)
+ * result. `old_version`: of the key before the write; `seq`: the number of the write. */
+static void check_written_once(struct cluster *c, uint64_t region, const char *key,
+                               uint64_t old_version, uint64_t seq)
 {
     struct put p;
-    CHECK_EQ(cas_now(c, leader_of(c, region), key, from, seq, &p), ERR_OK);
+    CHECK_EQ(cas_now(c, leader_of(c, region), key, old_version, seq, &p), ERR_OK);
     CHECK_EQ(p.rc, ERR_OK);
-    CHECK_EQ(p.version, from + 1);
+    CHECK_EQ(p.version, old_version + 1);
 }
 
 /* Writes are repeated after a crash of the leader, a split, power cuts and a merge. None may be done twice. */
 TEST(d51_write_is_done_once_wherever_its_key_moves)
 {
     struct cluster *c = cluster_new(111);
-    check_written_once(c, 1, "k1", 0, 1);
-    check_written_once(c, 1, "k7", 0, 2);
+    check_written_once(c, 1, "k1", /* old_version */ 0, /* seq */ 1);
+    check_written_once(c, 1, "k7", /* old_version */ 0, /* seq */ 2);
     struct machine *old = leader(c);
     restart(old, SIM_CRASH_KILL);
     run_for(c, 3 * SECOND);
-    check_written_once(c, 1, "k7", 0, 2);
+    check_written_once(c, 1, "k7", /* old_version */ 0, /* seq */ 2);
     split_at(c, 1, "k5", 20);
-    check_written_once(c, 20, "k7", 0, 2);
-    check_written_once(c, 1, "k1", 0, 1);
-    check_written_once(c, 20, "k7", 1, 3);
+    check_written_once(c, 20, "k7", /* old_version */ 0, /* seq */ 2);
+    check_written_once(c, 1, "k1", /* old_version */ 0, /* seq */ 1);
+    check_written_once(c, 20, "k7", /* old_version */ 1, /* seq */ 3);
     for (unsigned i = 0; i < MEMBERS; i++)
         restart(&c->machines[i], SIM_CRASH_LOSE);
-    check_written_once(c, 20, "k7", 1, 3);
+    check_written_once(c, 20, "k7", /* old_version */ 1, /* seq */ 3);
     merge(c, 1, 20);
     wait_until_removed(c, 20);
-    check_written_once(c, 1, "k7", 1, 3);
-    check_written_once(c, 1, "k7", 0, 2);
-    check_written_once(c, 1, "k1", 0, 1);
-    check_written_once(c, 1, "k7", 2, 4);
+    check_written_once(c, 1, "k7", /* old_version */ 1, /* seq */ 3);
+    check_written_once(c, 1, "k7", /* old_version */ 0, /* seq */ 2);
+    check_written_once(c, 1, "k1", /* old_version */ 0, /* seq */ 1);
+    check_written_once(c, 1, "k7", /* old_version */ 2, /* seq */ 4);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);
@@ -694,11 +711,11 @@ TEST(d51_write_is_done_once_wherever_its_key_moves)
 /* A store got the region by a snapshot and now leads it. It must know which exactly-once writes were done. */
 TEST(d51_snapshot_contains_which_writes_were_done)
 {
-    struct cluster *c = cluster_of(112, 3, 100);
+    struct cluster *c = cluster_of(112, /* stores */ 3, /* behind_max */ 100);
     struct machine *m = leader(c);
     struct machine *away = &c->machines[m->id % MEMBERS];
     machine_crash(away, SIM_CRASH_KILL);
-    check_written_once(c, 1, "k", 0, 1);
+    check_written_once(c, 1, "k", /* old_version */ 0, /* seq */ 1);
     put_many(m, 1000);
     run_for(c, 10 * SECOND);
     machine_boot(away);
@@ -711,7 +728,7 @@ TEST(d51_snapshot_contains_which_writes_were_done)
         run_for(c, 100 * MS);
     }
     CHECK(leader(c) == away);
-    check_written_once(c, 1, "k", 0, 1);
+    check_written_once(c, 1, "k", /* old_version */ 0, /* seq */ 1);
     cluster_free(c);
 }
 
@@ -742,13 +759,14 @@ static void check_all_keys(struct chaos *x)
  * replicas of a region must be equal. */
 TEST(change_survives_crashes_at_any_moment)
 {
-    const char *seeds = getenv("CHANGE_SEEDS"); /* number of seeds, for a search by hand */
-    uint64_t n = seeds != NULL ? strtoull(seeds, NULL, 10) : 30, splits = 0, snapshots = 0,
-             removals = 0, merges = 0, merged = 0, lost = 0;
-    const char *first = getenv("CHANGE_SEED"); /* the first seed */
-    uint64_t from = first != NULL ? strtoull(first, NULL, 10) : 200;
-    for (uint64_t seed = from; seed < from + n; seed++) {
-        struct chaos x = { .c = cluster_of(seed, 4 + seed % 2, seed % 3 == 0 ? 0 : 20),
+    const char *count_text = getenv("CHANGE_SEEDS"); /* number of seeds, for a search by hand */
+    uint64_t seed_count = count_text != NULL ? strtoull(count_text, NULL, 10) : 30, splits = 0,
+             snapshots = 0, removals = 0, merges = 0, merged = 0, lost = 0;
+    const char *first_text = getenv("CHANGE_SEED"); /* the first seed */
+    uint64_t first_seed = first_text != NULL ? strtoull(first_text, NULL, 10) : 200;
+    for (uint64_t seed = first_seed; seed < first_seed + seed_count; seed++) {
+        struct chaos x = { .c = cluster_of(seed, /* stores */ 4 + seed % 2,
+                                           /* behind_max */ seed % 3 == 0 ? 0 : 20),
                            .regions = 1,
                            .ids = 100 };
         for (int round = 0; round < ROUNDS; round++) {
@@ -777,11 +795,12 @@ TEST(change_survives_crashes_at_any_moment)
     }
     print_message("%llu seeds: splits %llu, snapshots %llu, removals %llu, merges %llu begun, "
                   "%llu done, responses lost %llu\n",
-                  (unsigned long long)n, (unsigned long long)splits, (unsigned long long)snapshots,
-                  (unsigned long long)removals, (unsigned long long)merges,
-                  (unsigned long long)merged, (unsigned long long)lost);
+                  (unsigned long long)seed_count, (unsigned long long)splits,
+                  (unsigned long long)snapshots, (unsigned long long)removals,
+                  (unsigned long long)merges, (unsigned long long)merged, (unsigned long long)lost);
     /* a run without one of these events has proved nothing */
-    CHECK(splits >= n && snapshots >= n && removals > 0 && merged > 0 && lost > 0);
+    CHECK(splits >= seed_count && snapshots >= seed_count && removals > 0 && merged > 0 &&
+          lost > 0);
 }
 
 TEST_MAIN()

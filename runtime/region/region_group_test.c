@@ -64,7 +64,7 @@ static bool count_reported(void *user, const struct region_info *info)
 }
 
 /* Idle regions must cost nothing, because a store can have thousands of them. */
-TEST(group_without_requests_sends_nothing_and_reports_nothing)
+TEST(group_without_requests_sends_nothing_and_is_reported_after_a_write)
 {
     struct cluster *c = cluster_new(5);
     struct machine *m = leader(c);
@@ -82,6 +82,7 @@ TEST(group_without_requests_sends_nothing_and_reports_nothing)
         CHECK(info.asleep);
     }
     CHECK_EQ(region_stats(m->regions)->messages_out, messages_before);
+    /* a write wakes the region, and it is reported as changed again */
     CHECK_EQ(put_now(c, m, "k", "w"), ERR_OK);
     region_take_changed(m->regions, count_reported, &reported[1]);
     CHECK_EQ(reported[1], 1);
@@ -123,15 +124,16 @@ TEST(group_writes_of_one_turn_are_one_message_for_each_follower)
     struct put *puts = calloc(WRITES, sizeof *puts);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, SECOND);
-    uint64_t messages = region_stats(m->regions)->messages_out, before = count_syncs(c);
+    uint64_t messages_before = region_stats(m->regions)->messages_out,
+             syncs_before = count_syncs(c);
     for (int i = 0; i < WRITES; i++)
         put_start(m, &puts[i], "k", "v", SECOND);
     wait_for(c, &puts[WRITES - 1]);
     for (int i = 0; i < WRITES; i++)
         CHECK(puts[i].done && puts[i].write.rc == ERR_OK);
     /* to each follower: the entry, and then the commit index */
-    CHECK(region_stats(m->regions)->messages_out - messages <= 2 * (MEMBERS - 1));
-    CHECK(count_syncs(c) - before <= MEMBERS);
+    CHECK(region_stats(m->regions)->messages_out - messages_before <= 2 * (MEMBERS - 1));
+    CHECK(count_syncs(c) - syncs_before <= MEMBERS);
     free(puts);
     cluster_free(c);
 }
@@ -180,6 +182,7 @@ TEST(d37_group_voter_that_restarts_waits_an_election_minimum)
         run_for(c, 2 * SECOND); /* the third store requests votes again and again */
         machine_boot(voter);
         machine_open(voter);
+        /* no store leads for 900 ms, which is just below the shortest election timeout */
         for (int i = 0; i < 90; i++) {
             run_for(c, 10 * MS);
             for (unsigned k = 0; k < MEMBERS; k++)
@@ -200,16 +203,16 @@ TEST(group_leader_with_broken_connections_is_replaced_when_its_lease_ends)
         struct cluster *c = cluster_new(seed);
         struct machine *old = leader(c);
         CHECK_EQ(put_now(c, old, "k", "v"), ERR_OK); /* keeps the region from hibernating */
-        run_for(c, seed * 37 * MS);
-        struct env *clock = c->machines[old->id % MEMBERS].env;
-        uint64_t died = env_now(clock);
+        run_for(c, seed * 37 * MS);                  /* each seed crashes at another moment */
+        struct env *survivor_env = c->machines[old->id % MEMBERS].env;
+        uint64_t crashed_at = env_now(survivor_env);
         machine_crash(old, SIM_CRASH_KILL);
         for (unsigned i = 0; i < MEMBERS; i++)
             if (&c->machines[i] != old)
                 region_store_unreachable(c->machines[i].regions, old->id);
-        (void)leader(c);
-        uint64_t ms = (env_now(clock) - died) / MS;
-        CHECK(ms >= 700 && ms <= 1200);
+        (void)leader(c); /* waits for the next leader */
+        uint64_t leaderless_ms = (env_now(survivor_env) - crashed_at) / MS;
+        CHECK(leaderless_ms >= 700 && leaderless_ms <= 1200);
         cluster_free(c);
     }
 }
@@ -220,7 +223,7 @@ TEST(group_survives_crashes_of_each_member_under_load)
         struct cluster *c = cluster_new(seed);
         char key[16], value[16];
         char acked[8][16] = { { 0 } };
-        unsigned count = 0;
+        unsigned acked_count = 0;
         for (unsigned round = 0; round < 6; round++) {
             for (unsigned i = 0; i < 20; i++) {
                 struct machine *m = leader(c);
@@ -231,7 +234,7 @@ TEST(group_survives_crashes_of_each_member_under_load)
                 CHECK(rc == ERR_OK || rc == ERR_UNDETERMINED || rc == ERR_NOT_LEADER);
                 if (rc == ERR_OK) {
                     snprintf(acked[k], sizeof acked[k], "%s", value);
-                    count++;
+                    acked_count++;
                 } else {
                     acked[k][0] = '?'; /* the write may or may not be done */
                 }
@@ -242,7 +245,7 @@ TEST(group_survives_crashes_of_each_member_under_load)
             machine_boot(victim);
             machine_open(victim);
         }
-        CHECK(count > 60);
+        CHECK(acked_count > 60);
         struct machine *m = leader(c);
         for (unsigned k = 0; k < 8; k++) {
             snprintf(key, sizeof key, "k%u", k);
@@ -262,12 +265,14 @@ TEST(group_leader_that_returns_ends_each_proposal_by_its_own_entry)
     struct put old[6], new[8];
     char value[16];
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    /* `m` proposes writes that cannot be committed */
     m->isolated = true;
     for (unsigned i = 0; i < 6; i++) { /* each write gets an entry of its own */
         snprintf(value, sizeof value, "old%u", i);
         put_start(m, &old[i], "k", value, 60 * SECOND);
         run_for(c, 10 * MS);
     }
+    /* another store leads for a while, and gives the leadership back */
     struct machine *next = leader(c);
     CHECK_EQ(put_now(c, next, "k", "between"), ERR_OK);
     m->isolated = false;
@@ -278,6 +283,7 @@ TEST(group_leader_that_returns_ends_each_proposal_by_its_own_entry)
     for (int i = 0; i < 100 && !region_leads(m->regions, REGION_SYSTEM, NULL); i++)
         run_for(c, 10 * MS);
     CHECK(region_leads(m->regions, REGION_SYSTEM, NULL));
+    /* new writes get log indexes that the old ones had */
     for (unsigned i = 0; i < 8; i++) {
         snprintf(value, sizeof value, "new%u", i);
         put_start(m, &new[i], "k", value, 60 * SECOND);
@@ -305,15 +311,15 @@ TEST(group_follower_that_was_down_catches_up_from_the_log)
     put_many(m, 2000); /* more than a leader keeps in memory */
     machine_boot(away);
     machine_open(away);
-    struct region_info ours, theirs;
+    struct region_info of_leader, of_away;
     for (int i = 0; i < 100; i++) {
         run_for(c, 100 * MS);
-        CHECK_EQ(region_info(leader(c)->regions, REGION_SYSTEM, &ours), ERR_OK);
-        CHECK_EQ(region_info(away->regions, REGION_SYSTEM, &theirs), ERR_OK);
-        if (theirs.applied == ours.applied)
+        CHECK_EQ(region_info(leader(c)->regions, REGION_SYSTEM, &of_leader), ERR_OK);
+        CHECK_EQ(region_info(away->regions, REGION_SYSTEM, &of_away), ERR_OK);
+        if (of_away.applied == of_leader.applied)
             break;
     }
-    CHECK_EQ(theirs.applied, ours.applied);
+    CHECK_EQ(of_away.applied, of_leader.applied);
     cluster_free(c);
 }
 
@@ -323,20 +329,21 @@ TEST(d35_group_keeps_log_entries_that_a_member_lacks)
     struct machine *m = leader(c);
     struct machine *away = &c->machines[m->id % MEMBERS],
                    *other = &c->machines[(m->id + 1) % MEMBERS];
-    struct region_info ours, theirs, last;
+    struct region_info of_leader, of_other, of_away;
     put_many(m, 3000);
     run_for(c, 5 * SECOND);
-    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &ours), ERR_OK);
-    CHECK_EQ(region_info(other->regions, REGION_SYSTEM, &theirs), ERR_OK);
+    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &of_leader), ERR_OK);
+    CHECK_EQ(region_info(other->regions, REGION_SYSTEM, &of_other), ERR_OK);
     /* while all members are up, the logs release old entries */
-    CHECK(ours.first > 1000 && theirs.first > 1000);
-    CHECK_EQ(region_info(away->regions, REGION_SYSTEM, &last), ERR_OK);
+    CHECK(of_leader.first > 1000 && of_other.first > 1000);
+    CHECK_EQ(region_info(away->regions, REGION_SYSTEM, &of_away), ERR_OK);
     machine_crash(away, SIM_CRASH_KILL);
     put_many(m, 3000);
     run_for(c, 5 * SECOND);
-    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &ours), ERR_OK);
-    CHECK_EQ(region_info(other->regions, REGION_SYSTEM, &theirs), ERR_OK);
-    CHECK(ours.first <= last.last + 1 && theirs.first <= last.last + 1);
+    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &of_leader), ERR_OK);
+    CHECK_EQ(region_info(other->regions, REGION_SYSTEM, &of_other), ERR_OK);
+    /* while `away` is down, both logs keep all entries that it lacks */
+    CHECK(of_leader.first <= of_away.last + 1 && of_other.first <= of_away.last + 1);
     /* The next leader was a follower. It has learned only from the messages of the old leader which entries
      * all members have. */
     machine_crash(m, SIM_CRASH_KILL);
@@ -352,20 +359,21 @@ TEST(d43_group_leader_whose_clock_jumps_ahead_stops_serving_until_it_is_correcte
     struct cluster *c = cluster_new(80);
     struct machine *m = leader(c);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-    uint64_t half_an_hour = 1800 * SECOND, before = region_hlc(m->regions);
+    uint64_t half_an_hour = 1800 * SECOND, stamp_before = region_hlc(m->regions);
     sim_world_step_wall(m->world, (int64_t)half_an_hour);
     struct put p;
     /* writes at once, before any store has noticed the wrong clock */
     put_start(m, &p, "k", "w", 10 * SECOND);
     run_for(c, 2 * SECOND);
     CHECK(p.done);
-    /* no stamp with the wrong time was made */
-    CHECK(p.write.hlc < before + ((uint64_t)10000 << 16));
+    /* No stamp with the wrong time was made. `n << 16` is n milliseconds as a stamp. */
+    CHECK(p.write.hlc < stamp_before + ((uint64_t)10000 << 16));
     CHECK_EQ(put_now(c, m, "k", "x"), ERR_UNAVAILABLE);
     CHECK(!region_leads(m->regions, REGION_SYSTEM, NULL));
     struct machine *next = leader(c);
     CHECK(next != m);
     CHECK_EQ(put_now(c, next, "k", "y"), ERR_OK);
+    /* the clock is corrected: the store can lead and serve again */
     sim_world_step_wall(m->world, -(int64_t)half_an_hour);
     run_for(c, 2 * SECOND);
     struct err e = { 0 };
@@ -374,7 +382,7 @@ TEST(d43_group_leader_whose_clock_jumps_ahead_stops_serving_until_it_is_correcte
     run_for(c, 2 * SECOND);
     CHECK(region_leads(m->regions, REGION_SYSTEM, NULL));
     CHECK_EQ(put_now(c, m, "k", "z"), ERR_OK);
-    CHECK(region_hlc(m->regions) < before + ((uint64_t)60000 << 16));
+    CHECK(region_hlc(m->regions) < stamp_before + ((uint64_t)60000 << 16));
     cluster_free(c);
 }
 
@@ -454,10 +462,10 @@ TEST(d39_stale_read_is_served_by_any_replica_that_has_applied_enough)
     CHECK_EQ(put_now(c, m, "k", "old"), ERR_OK);
     run_for(c, 2 * SECOND);
     CHECK_EQ(put_now(c, m, "k", "new"), ERR_OK);
-    uint64_t then = region_hlc(m->regions);
+    uint64_t stamp_of_new = region_hlc(m->regions);
     /* A follower requests the commit index from the leader, and waits until it has applied the log up to there. Then it
      * returns the same row as the leader. */
-    CHECK_STR(get_in(c, other, "k", (struct region_context){ .at = then }), "new");
+    CHECK_STR(get_in(c, other, "k", (struct region_context){ .at = stamp_of_new }), "new");
     CHECK_STR(get_in(c, other, "k", (struct region_context){ .stale_ms = 1 }), "new");
     CHECK_STR(get_now(c, other, "k"), "?"); /* a linearizable read needs the leader */
     /* An isolated follower serves only reads for which its rows are new enough. */
@@ -469,6 +477,7 @@ TEST(d39_stale_read_is_served_by_any_replica_that_has_applied_enough)
     other->isolated = false; /* the follower lacks "newer", so it must request the commit index */
     CHECK_STR(get_in(c, other, "k", (struct region_context){ .at = region_hlc(m->regions) }),
               "newer");
+    /* A read at a recent stamp is refused while the follower is isolated, and served afterwards. */
     other->isolated = true;
     run_for(c, 3 * SECOND);
     uint64_t now = region_hlc(m->regions);

@@ -17,7 +17,7 @@ struct machine {
     struct sim_world *world;
     struct env *env;
     struct storage *store;
-    struct region_store *region; /* all regions of the store */
+    struct region_store *regions;
     struct region_config config;
     uint64_t seed;     /* of the next world */
     unsigned failures; /* calls of machine_failed() */
@@ -66,7 +66,7 @@ static void machine_start(struct machine *m)
         rc = storage_open(m->env, &c, &m->store, &e);
     }
     CHECK_OK(rc, e);
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
 }
 
 static struct machine *machine_new(uint64_t seed)
@@ -92,8 +92,8 @@ static struct machine *machine_new(uint64_t seed)
 
 static void machine_stop(struct machine *m)
 {
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     storage_close(m->store);
     sim_world_close(m->world);
 }
@@ -101,8 +101,8 @@ static void machine_stop(struct machine *m)
 static void machine_kill(struct machine *m, enum sim_crash how)
 {
     sim_world_crash(m->world, how);
-    region_store_stop(m->region, /* clean */ false);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ false);
+    region_store_close(m->regions);
     storage_abandon(m->store);
     sim_world_close(m->world);
 }
@@ -172,7 +172,7 @@ static void put_make(struct put *p, enum command_kind kind, const char *key, con
 static void put_start(struct machine *m, struct put *p, const char *key, const char *value)
 {
     put_make(p, COMMAND_RAW_PUT, key, value, 0);
-    region_propose(m->region, &p->write);
+    region_propose(m->regions, &p->write);
 }
 
 static void run_until(struct machine *m, const bool *done)
@@ -182,13 +182,13 @@ static void run_until(struct machine *m, const bool *done)
     CHECK(*done);
 }
 
-/* Sends a write with one command, and waits for its result. */
+/* Sends a write with one command, and waits for its result. `expected`: as in put_make(); 0 for other commands. */
 static struct put put_now(struct machine *m, enum command_kind kind, const char *key,
                           const char *value, uint64_t expected)
 {
     struct put p;
     put_make(&p, kind, key, value, expected);
-    region_propose(m->region, &p.write);
+    region_propose(m->regions, &p.write);
     run_until(m, &p.done);
     return p;
 }
@@ -210,7 +210,7 @@ static void get_start(struct machine *m, struct get *g, const char *key)
     g->read = (struct region_read){
         .ns = 1, .key = BYTES(key), .value = &g->value, .deadline = UINT64_MAX, .done = get_done
     };
-    region_get(m->region, &g->read);
+    region_get(m->regions, &g->read);
 }
 
 /* Returns the value, or "" if the key is absent. The text is valid until the next call. */
@@ -250,14 +250,14 @@ TEST(region_cas_is_decided_at_apply_in_log_order)
     put_make(&a, COMMAND_CAS, "c", "one", 0);
     put_make(&b, COMMAND_CAS, "c", "two", 0);
     /* two writes in one turn; each expects that the key is absent (version 0) */
-    region_propose(m->region, &a.write);
-    region_propose(m->region, &b.write);
+    region_propose(m->regions, &a.write);
+    region_propose(m->regions, &b.write);
     run_until(m, &b.done);
     CHECK_EQ(a.result, ERR_OK);
     CHECK_EQ(a.version, 1);
     CHECK_EQ(b.result, ERR_CONFLICT);
     CHECK_EQ(b.version, 1);
-    CHECK_EQ(region_stats(m->region)->conflicts, 1);
+    CHECK_EQ(region_stats(m->regions)->conflicts, 1);
     machine_free(m);
 }
 
@@ -277,8 +277,8 @@ TEST(region_writes_gather_during_a_sync)
     for (int i = 0; i < N; i++)
         CHECK(p[i].done && p[i].rc == ERR_OK);
     /* the engine gets only a few batches, because all writes after the first share one */
-    CHECK(region_stats(m->region)->engine_batches <= 4);
-    CHECK_EQ(region_stats(m->region)->writes, N);
+    CHECK(region_stats(m->regions)->engine_batches <= 4);
+    CHECK_EQ(region_stats(m->regions)->writes, N);
     free(p);
     machine_free(m);
 }
@@ -286,11 +286,11 @@ TEST(region_writes_gather_during_a_sync)
 TEST(region_write_above_a_limit_gets_busy_and_has_no_effect)
 {
     struct machine *m = machine_new(4);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     struct err e = { 0 };
     m->config.uncommitted_max = 2;
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
     struct put p[3];
     put_start(m, &p[0], "a", "1");
     put_start(m, &p[1], "b", "1");
@@ -317,28 +317,28 @@ TEST(region_write_after_its_deadline_is_not_started)
     sim_world_turn(m->world);
     put_make(&late, COMMAND_RAW_PUT, "late", "1", 0);
     late.write.deadline = env_now(m->env) + 1;
-    region_propose(m->region, &late.write);
+    region_propose(m->regions, &late.write);
     run_until(m, &late.done);
     CHECK_EQ(late.rc, ERR_DEADLINE_EXCEEDED);
     CHECK_STR(get_now(m, "late"), "");
-    CHECK_EQ(region_stats(m->region)->expired, 1);
+    CHECK_EQ(region_stats(m->regions)->expired, 1);
     machine_free(m);
 }
 
 TEST(region_read_waits_until_earlier_commits_are_applied)
 {
     struct machine *m = machine_new(6);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     struct err e = { 0 };
     m->config.apply_inline_bytes = 0; /* every batch uses the APPLY lane */
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "z", "0", 0).rc, ERR_OK); /* now the store leads */
     sim_world_set_lane_time(m->world, ENV_LANE_APPLY, SECOND,
                             SECOND); /* each batch takes a second to apply */
     struct put p;
     put_start(m, &p, "k", "v");
-    const struct region_stats *s = region_stats(m->region);
+    const struct region_stats *s = region_stats(m->regions);
     raft_index before = s->committed;
     for (int i = 0; i < 10000 && s->committed == before; i++)
         sim_world_turn(m->world);
@@ -365,27 +365,28 @@ TEST(region_acknowledged_writes_survive_every_kind_of_crash)
         for (int i = 0; i < N; i++) {
             snprintf(key, sizeof key, "k%02d", i);
             put_start(m, &p[i], key, "value");
+            /* 0 to 4 turns, so that the crash finds the writes at different stages */
             for (uint64_t t = 0; t < (seed * 7 + (uint64_t)i) % 5; t++)
                 sim_world_turn(m->world);
         }
         machine_kill(m, seed % 2 == 0 ? SIM_CRASH_RANDOM : SIM_CRASH_KILL);
-        int answered = 0;
+        int acknowledged = 0;
         for (int i = 0; i < N; i++)
             CHECK(p[i].done); /* the crash has ended all writes that were in progress */
         machine_start(m);
         for (int i = 0; i < N; i++) {
             snprintf(key, sizeof key, "k%02d", i);
-            const char *have = get_now(m, key);
+            const char *value = get_now(m, key);
             /* ERR_UNAVAILABLE: the write was not done; other errors: it may be done */
             if (p[i].rc == ERR_OK)
-                CHECK_STR(have, "value");
+                CHECK_STR(value, "value");
             else if (p[i].rc == ERR_UNAVAILABLE)
-                CHECK_STR(have, "");
+                CHECK_STR(value, "");
             else
-                CHECK(strcmp(have, "") == 0 || strcmp(have, "value") == 0);
-            answered += p[i].rc == ERR_OK;
+                CHECK(strcmp(value, "") == 0 || strcmp(value, "value") == 0);
+            acknowledged += p[i].rc == ERR_OK;
         }
-        CHECK(answered > 0);
+        CHECK(acknowledged > 0);
         free(p);
         machine_free(m);
     }
@@ -400,14 +401,15 @@ TEST(region_after_a_failed_sync_writes_are_undetermined_and_the_store_stops)
     CHECK_EQ(sim_disk_fault_count(m->disk, SIM_FAULT_SYNC), 1);
     CHECK_EQ(p.rc, ERR_UNDETERMINED);
     CHECK_EQ(m->failures, 1);
-    CHECK(region_stats(m->region)->store_failed);
+    CHECK(region_stats(m->regions)->store_failed);
+    /* the failed store refuses all further writes and reads */
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "c", "1", 0).rc, ERR_UNAVAILABLE);
     struct get g;
     get_start(m, &g, "a");
     CHECK(g.done);
     CHECK_EQ(g.read.rc, ERR_UNAVAILABLE);
-    region_store_stop(m->region, /* clean */ false);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ false);
+    region_store_close(m->regions);
     storage_abandon(m->store);
     sim_world_close(m->world);
     sim_disk_free(m->disk);
@@ -417,14 +419,14 @@ TEST(region_after_a_failed_sync_writes_are_undetermined_and_the_store_stops)
 TEST(region_stamps_grow_after_a_crash_and_a_clock_set_back)
 {
     struct machine *m = machine_new(8);
-    uint64_t last = 0;
+    uint64_t last_stamp = 0;
     for (int round = 0; round < 6; round++) {
         for (int i = 0; i < 20; i++) {
             struct put p = put_now(m, COMMAND_RAW_PUT, "k", "v", 0);
-            CHECK(p.hlc > last);
-            last = p.hlc;
+            CHECK(p.hlc > last_stamp);
+            last_stamp = p.hlc;
         }
-        CHECK(region_hlc(m->region) >= last);
+        CHECK(region_hlc(m->regions) >= last_stamp);
         if (round % 2 == 0)
             machine_kill(m, SIM_CRASH_LOSE);
         else
@@ -441,19 +443,20 @@ TEST(region_stamp_of_a_client_is_observed_or_refused_at_the_limit)
     uint64_t now_ms = env_wall(m->env) / 1000000;
     struct put p;
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
+    /* a stamp that is more than max_offset_ms (500) ahead is refused, one within the limit is accepted */
     p.command.client_hlc = hlc_pack(now_ms + 501 + 100, 0);
-    region_propose(m->region, &p.write);
+    region_propose(m->regions, &p.write);
     CHECK(p.done);
     CHECK_EQ(p.rc, ERR_HLC_REFUSED);
     uint64_t ahead = hlc_pack(now_ms + 400, 7);
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
     p.command.client_hlc = ahead;
-    region_propose(m->region, &p.write);
+    region_propose(m->regions, &p.write);
     run_until(m, &p.done);
     CHECK_EQ(p.rc, ERR_OK);
     /* causality: the stamp is greater than the one that the client has seen */
     CHECK(p.hlc > ahead);
-    CHECK_EQ(region_stats(m->region)->refused_hlc, 1);
+    CHECK_EQ(region_stats(m->regions)->refused_hlc, 1);
     machine_free(m);
 }
 
@@ -464,21 +467,21 @@ TEST(region_accepts_writes_after_its_only_clock_was_set_back)
 {
     const int64_t day = (int64_t)(86400 * SECOND);
     struct machine *m = machine_new(19);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     struct err e = { 0 };
     m->config.max_offset_ms = 1;
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
     sim_world_step_wall(m->world, day);
     struct put p = put_now(m, COMMAND_RAW_PUT, "k", "v", 0);
     sim_world_step_wall(m->world, -day);
     sim_world_run_for(m->world, SECOND);
     for (int i = 0; i < 5; i++) {
-        uint64_t seen = region_hlc(m->region);
+        uint64_t seen = region_hlc(m->regions);
         CHECK(seen >= p.hlc);
         put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
         p.command.client_hlc = seen + 1;
-        region_propose(m->region, &p.write);
+        region_propose(m->regions, &p.write);
         run_until(m, &p.done);
         CHECK_EQ(p.rc, ERR_OK);
         CHECK(p.hlc > seen + 1);
@@ -486,11 +489,12 @@ TEST(region_accepts_writes_after_its_only_clock_was_set_back)
     /* Makes so many stamps that they advance by four milliseconds, which is more than max_offset_ms. None may fail. */
     uint64_t stamp, last = p.hlc;
     for (int i = 0; i < 4 << HLC_LOGICAL_BITS; i++, last = stamp)
-        CHECK(region_hlc_next(m->region, &stamp) && stamp > last);
+        CHECK(region_hlc_next(m->regions, &stamp) && stamp > last);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "w", 0).rc, ERR_OK);
+    /* A stamp that is two milliseconds ahead of the store's newest one is still refused. */
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
-    p.command.client_hlc = region_hlc(m->region) + ((uint64_t)2 << HLC_LOGICAL_BITS);
-    region_propose(m->region, &p.write);
+    p.command.client_hlc = region_hlc(m->regions) + ((uint64_t)2 << HLC_LOGICAL_BITS);
+    region_propose(m->regions, &p.write);
     CHECK_EQ(p.rc, ERR_HLC_REFUSED);
     machine_free(m);
 }
@@ -501,11 +505,11 @@ TEST(d54_region_refuses_a_wrong_epoch_or_region)
     struct put p;
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
     p.command.version = 2;
-    region_propose(m->region, &p.write);
+    region_propose(m->regions, &p.write);
     CHECK_EQ(p.rc, ERR_EPOCH_NOT_MATCH);
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
     p.command.region_id = 9;
-    region_propose(m->region, &p.write);
+    region_propose(m->regions, &p.write);
     CHECK_EQ(p.rc, ERR_REGION_NOT_FOUND);
     CHECK_STR(get_now(m, "k"), "");
     machine_free(m);
@@ -515,20 +519,20 @@ TEST(region_with_a_full_disk_refuses_writes_but_not_deletes_or_reads)
 {
     struct machine *m = machine_new(11);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     struct err e = { 0 };
     uint64_t available, total;
     CHECK_OK(env_disk_free(m->env, "/store", &available, &total, &e), e);
     sim_disk_set_capacity(m->disk, (total - available) * 100 / 97); /* three per cent are free */
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
     sim_world_run_for(m->world, 3 * SECOND);
-    CHECK(region_stats(m->region)->disk_full);
+    CHECK(region_stats(m->regions)->disk_full);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "n", "v", 0).rc, ERR_DISK_FULL);
     CHECK_STR(get_now(m, "k"), "v");
     CHECK_EQ(put_now(m, COMMAND_RAW_DELETE, "k", "", 0).rc, ERR_OK);
     CHECK_STR(get_now(m, "k"), "");
-    sim_disk_set_capacity(m->disk, 0);
+    sim_disk_set_capacity(m->disk, 0); /* the default: plenty of space */
     sim_world_run_for(m->world, 3 * SECOND);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "n", "v", 0).rc, ERR_OK);
     machine_free(m);
@@ -537,16 +541,16 @@ TEST(region_with_a_full_disk_refuses_writes_but_not_deletes_or_reads)
 TEST(region_without_space_for_a_log_segment_refuses_writes_until_there_is_space)
 {
     struct machine *m = machine_new(14);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     storage_close(m->store);
     struct err e = { 0 };
     struct storage_config c = store_config();
     c.segment_bytes = 64 << 10; /* room for fifteen small batches */
     m->config.disk_reserve_percent = 0;
     CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
-    uint64_t available, total, last = 0;
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
+    uint64_t available, total, last_stamp = 0;
     CHECK_OK(env_disk_free(m->env, "/store", &available, &total, &e), e);
     sim_disk_set_capacity(m->disk, total - available + (96 << 10));
     struct put p[3000];
@@ -558,33 +562,33 @@ TEST(region_without_space_for_a_log_segment_refuses_writes_until_there_is_space)
             sim_world_turn(m->world);
         if (!p[written].done || p[written].rc != ERR_OK)
             break;
-        last = p[written].hlc;
+        last_stamp = p[written].hlc;
     }
     CHECK(written > 10 && written < 3000);
     CHECK(!p[written].done || p[written].rc == ERR_DISK_FULL);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "no", 0).rc, ERR_DISK_FULL);
-    CHECK(!region_stats(m->region)->store_failed);
+    CHECK(!region_stats(m->regions)->store_failed);
     CHECK_EQ(m->failures, 0);
     CHECK_STR(get_now(m, "k"), "v");
-    sim_disk_set_capacity(m->disk, 0);
+    sim_disk_set_capacity(m->disk, 0); /* the default: plenty of space */
     run_until(m, &p[written].done);
     sim_world_run_for(m->world, 3 * SECOND);
     struct put again = put_now(m, COMMAND_RAW_PUT, "k", "w", 0);
     CHECK_EQ(again.rc, ERR_OK);
-    CHECK(again.hlc > last);
+    CHECK(again.hlc > last_stamp);
     CHECK_STR(get_now(m, "k"), "w");
     machine_free(m);
 }
 
-/* While this is true, scans of `short_engine` fail, as if the process had no file descriptors left. */
+/* While this is true, scans of `failing_engine` fail, as if the process had no file descriptors left. */
 static bool no_descriptors;
 
-static bool short_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
+static bool next_or_fail(struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
     return !no_descriptors && engine_mem.iter_next(iter, key, value);
 }
 
-static err_t short_error(struct engine_iter *iter, struct err *e)
+static err_t iter_error_or_shortage(struct engine_iter *iter, struct err *e)
 {
     err_t rc = engine_mem.iter_error(iter, e);
     return no_descriptors ? err_set(e, ERR_RESOURCE_EXHAUSTED, "Too many open files") : rc;
@@ -594,27 +598,27 @@ TEST(region_that_cannot_be_measured_during_a_shortage_is_measured_later)
 {
     struct machine *m = machine_new(15);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "k", "v", 0).rc, ERR_OK);
-    region_store_stop(m->region, /* clean */ true);
-    region_store_close(m->region);
+    region_store_stop(m->regions, /* clean */ true);
+    region_store_close(m->regions);
     storage_close(m->store);
     struct err e = { 0 };
     struct region_info info = { 0 };
     struct storage_config c = store_config();
-    struct engine_ops short_engine = engine_mem;
-    short_engine.iter_next = short_next;
-    short_engine.iter_error = short_error;
-    c.engine = &short_engine;
+    struct engine_ops failing_engine = engine_mem;
+    failing_engine.iter_next = next_or_fail;
+    failing_engine.iter_error = iter_error_or_shortage;
+    c.engine = &failing_engine;
     CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->region, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &m->config, &m->regions, &e), e);
     no_descriptors = true;
     sim_world_run_for(m->world, 30 * SECOND);
     no_descriptors = false;
     CHECK_EQ(m->failures, 0);
-    CHECK_EQ(region_info(m->region, REGION_SYSTEM, &info), ERR_OK);
+    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &info), ERR_OK);
     CHECK(info.leads && !info.measured);
     CHECK_EQ(put_now(m, COMMAND_RAW_PUT, "n", "v", 0).rc, ERR_OK);
     sim_world_run_for(m->world, 15 * SECOND);
-    CHECK_EQ(region_info(m->region, REGION_SYSTEM, &info), ERR_OK);
+    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &info), ERR_OK);
     CHECK(info.measured && info.keys == 2);
     machine_free(m);
 }
@@ -650,7 +654,7 @@ TEST(region_scan_stops_at_its_limit_and_returns_the_next_key)
                                 .row = count_row,
                                 .user = &rows,
                                 .done = scan_done } };
-    region_scan(m->region, &s.scan);
+    region_scan(m->regions, &s.scan);
     run_until(m, &s.done);
     CHECK_EQ(s.scan.rc, ERR_OK);
     CHECK_EQ(rows, 4);
@@ -669,7 +673,7 @@ TEST(region_samples_are_sorted_distinct_keys_with_their_namespace)
         CHECK_EQ(put_now(m, COMMAND_RAW_PUT, key, "v", 0).rc, ERR_OK);
     }
     const struct bytes *keys;
-    size_t n = region_samples(m->region, &keys);
+    size_t n = region_samples(m->regions, &keys);
     CHECK(n >= 4 && n <= 16);
     for (size_t i = 0; i < n; i++) {
         CHECK_EQ(keys[i].len, 4 + 3); /* namespace 1, then a key such as "k07" */
@@ -678,9 +682,9 @@ TEST(region_samples_are_sorted_distinct_keys_with_their_namespace)
             CHECK(bytes_compare(keys[i - 1], keys[i]) < 0);
     }
     sim_world_run_for(m->world, 5 * SECOND);
-    CHECK(region_stats(m->region)->writes_per_s > 0);
+    CHECK(region_stats(m->regions)->writes_per_s > 0);
     struct region_info info;
-    CHECK_EQ(region_info(m->region, REGION_SYSTEM, &info), ERR_OK);
+    CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &info), ERR_OK);
     CHECK_EQ(info.writes, 100);
     CHECK(info.writes_per_s > 0); /* policies split and move regions by this rate */
     machine_free(m);

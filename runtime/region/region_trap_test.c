@@ -6,23 +6,22 @@
 
 /* ---- Reads -------------------------------------------------------------------------------- */
 
-/* A scan that counts its rows. */
-struct rows {
+struct counting_scan {
     struct region_scan scan;
     int count;
     bool done;
 };
 
-static err_t rows_add(void *user, struct bytes key, uint64_t version, struct bytes value)
+static err_t count_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
     (void)key, (void)version, (void)value;
-    ((struct rows *)user)->count++;
+    ((struct counting_scan *)user)->count++;
     return ERR_OK;
 }
 
-static void rows_done(struct region_scan *s)
+static void scan_done(struct region_scan *s)
 {
-    container_of(s, struct rows, scan)->done = true;
+    container_of(s, struct counting_scan, scan)->done = true;
 }
 
 /* Before a follower reads, it requests the commit index from the leader, and applies the log up to there. One of the
@@ -40,18 +39,19 @@ TEST(d02_read_during_a_split_sees_only_its_half)
     f->isolated = false;
     CHECK_EQ(info_of(f, 1).version, 1);
     struct region_context context = { .at = region_hlc(m->regions) };
-    struct rows rows = { .scan = { .context = context,
-                                   .args = { .ns = 1, .limit = 9, .limit_bytes = 1000 },
-                                   .deadline = UINT64_MAX,
-                                   .row = rows_add,
-                                   .user = &rows,
-                                   .done = rows_done } };
+    struct counting_scan rows = { .scan = { .context = context,
+                                            .args = { .ns = 1, .limit = 9, .limit_bytes = 1000 },
+                                            .deadline = UINT64_MAX,
+                                            .row = count_row,
+                                            .user = &rows,
+                                            .done = scan_done } };
     region_scan(f->regions, &rows.scan);
     CHECK_STR(get_in(c, f, "k7", context), "?");
     while (!rows.done)
         run_for(c, MS);
     CHECK_EQ(info_of(f, 1).version, 2);
     CHECK_EQ(rows.scan.rc, ERR_OK);
+    /* the scan has returned k1 and k3, and continues at the right half */
     CHECK_EQ(rows.count, 2);
     CHECK(rows.scan.more);
     CHECK_BYTES(buf_bytes(&rows.scan.next), BYTES("k5"));
@@ -73,8 +73,9 @@ TEST(d10_read_during_a_fence_is_refused)
         run_for(c, MS);
     CHECK_STR(get_now(c, m, "k7"), "?");
     /* without the third store the merge cannot continue, so the fence stays the last entry */
-    machine_crash(machine(c, 6 - m->id - f->id), SIM_CRASH_KILL);
+    machine_crash(machine(c, 6 - m->id - f->id), SIM_CRASH_KILL); /* the ids add up to 6 */
     f->isolated = false;
+    /* the follower applies the fence while its read waits, and must then refuse the read */
     CHECK(!info_of(f, 20).fenced);
     CHECK_STR(get_in(c, f, "k7", (struct region_context){ .at = region_hlc(m->regions) }), "?");
     CHECK(info_of(f, 20).fenced);
@@ -87,7 +88,7 @@ TEST(d10_read_during_a_fence_is_refused)
  * changes of the region with the old epoch are refused. */
 TEST(d03_change_of_peers_refuses_other_changes_but_no_writes)
 {
-    struct cluster *c = cluster_of(203, 4, 0);
+    struct cluster *c = cluster_of(203, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c);
     struct region_info info = info_of(m, 1);
     struct region_peer_change learner = { RAFT_CC_LEARNER, 100, 4 };
@@ -112,33 +113,34 @@ TEST(d03_change_of_peers_refuses_other_changes_but_no_writes)
     cluster_free(c);
 }
 
-/* Member `f` applies a split late: the other members already have a leader of the right half. Member `n` loses the
- * split in a crash. Each of them must create the right half by applying the split, not by a message or a snapshot. */
+/* Member `late` applies a split when the other members already have a leader of the right half. Member `crasher` loses
+ * the split in a crash. Each must create the right half by applying the split, not by a message or a snapshot. */
 TEST(d05_right_half_is_created_once_and_only_by_its_split)
 {
     struct cluster *c = cluster_new(204);
     CHECK_EQ(put_now(c, leader(c), "k7", "v"), ERR_OK);
     run_for(c, SECOND);
-    struct machine *f = follower(c, 1);
-    f->isolated = true;
+    struct machine *late = follower(c, 1);
+    late->isolated = true;
     split_at(c, 1, "k5", 20);
     CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
-    f->isolated = false;
+    late->isolated = false;
     for (int i = 0; i < 2000; i++) {
         run_for(c, MS);
-        CHECK(info_of(f, 20).id == 0 || info_of(f, 1).version == 2);
+        /* region 20 never exists here before region 1 has applied the split (version 2) */
+        CHECK(info_of(late, 20).id == 0 || info_of(late, 1).version == 2);
     }
     settle(c, 20, STORES_1_TO_3);
     run_for(c, SECOND);
     /* the third store, which applied the split in time */
-    struct machine *n = machine(c, 6 - f->id - leader_of(c, 20)->id);
-    struct region_info before = info_of(n, 20);
-    CHECK_EQ(region_stats(n->regions)->snapshots_received, 0);
-    restart(n, SIM_CRASH_LOSE);
+    struct machine *crasher = machine(c, 6 - late->id - leader_of(c, 20)->id);
+    struct region_info before = info_of(crasher, 20);
+    CHECK_EQ(region_stats(crasher->regions)->snapshots_received, 0);
+    restart(crasher, SIM_CRASH_LOSE);
     /* The crash has undone the split in the engine. The store applies it again before it serves. */
-    CHECK_EQ(info_of(n, 1).version, 2);
-    CHECK(info_of(n, 20).term >= before.term);
-    CHECK_EQ(info_of(n, 20).last, before.last);
+    CHECK_EQ(info_of(crasher, 1).version, 2);
+    CHECK(info_of(crasher, 20).term >= before.term);
+    CHECK_EQ(info_of(crasher, 20).last, before.last);
     settle(c, 20, STORES_1_TO_3);
     compare(c, 20);
     cluster_free(c);
@@ -149,7 +151,7 @@ TEST(d05_right_half_is_created_once_and_only_by_its_split)
  * must not replace region 1. */
 TEST(d06_snapshot_of_a_half_does_not_replace_the_whole_region)
 {
-    struct cluster *c = cluster_of(205, 3, 20);
+    struct cluster *c = cluster_of(205, /* stores */ 3, /* behind_max */ 20);
     put_many(leader(c), 10);
     run_for(c, SECOND);
     struct machine *m = leader(c), *f = follower(c, 1), *next = machine(c, 6 - m->id - f->id);
@@ -167,6 +169,7 @@ TEST(d06_snapshot_of_a_half_does_not_replace_the_whole_region)
     f->isolated = false;
     for (int i = 0; i < 5000; i++) {
         run_for(c, MS);
+        /* region 20 never exists here before region 1 has applied the split (version 2) */
         CHECK(info_of(f, 20).id == 0 || info_of(f, 1).version == 2);
     }
     for (int i = 0; i < WAIT_STEPS && info_of(f, 20).applied < info_of(next, 20).applied; i++)
@@ -186,8 +189,9 @@ static struct machine *miss_merge(struct cluster *c)
     run_for(c, SECOND);
     merge_start(c, 1, 20);
     struct machine *m = leader(c), *f = follower(c, 1);
-    raft_index last = info_of(m, 1).last;
-    while (info_of(m, 1).last == last)
+    raft_index last_before = info_of(m, 1).last;
+    /* waits until the leader has appended the merge to the log of region 1 */
+    while (info_of(m, 1).last == last_before)
         run_for(c, MS / 20);
     f->isolated = true;
     return f;
@@ -198,7 +202,7 @@ static struct machine *miss_merge(struct cluster *c)
 TEST(d07_snapshot_ends_the_regions_that_it_covers)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
-        struct cluster *c = cluster_of(210 + seed, 3, 20);
+        struct cluster *c = cluster_of(210 + seed, /* stores */ 3, /* behind_max */ 20);
         struct machine *f = miss_merge(c);
         run_for(c, 100 * MS);
         write_until_behind(c, f, 1, "k1");
@@ -228,6 +232,7 @@ TEST(d07_snapshot_waits_for_a_merge_that_is_not_applied_yet)
     /* After this time the leader of region 30 no longer waits until this store has applied the split, and offers a
      * snapshot. */
     run_for(c, 30 * SECOND);
+    /* the member applies slowly, so that the offer arrives before the merge is applied */
     f->regions->config.apply_inline_bytes = 0;
     sim_world_set_lane_time(f->world, ENV_LANE_APPLY, 10 * SECOND, 10 * SECOND);
     f->isolated = false;
@@ -244,7 +249,7 @@ TEST(d07_snapshot_waits_for_a_merge_that_is_not_applied_yet)
  * it never applies the merge itself. It must remove region 20 all the same. */
 TEST(d07_orphan_is_removed_when_its_neighbour_is_past_the_merge)
 {
-    struct cluster *c = cluster_of(221, 3, 20);
+    struct cluster *c = cluster_of(221, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = miss_merge(c);
     run_for(c, 30 * SECOND);
     split_at(c, 1, "k5", 30);
@@ -299,6 +304,7 @@ TEST(d08_late_split_does_not_create_a_removed_peer)
         run_for(c, MS);
         CHECK_EQ(info_of(f, 20).id, 0);
     }
+    /* a new peer on the same store still gets the right half */
     remove_peer(c, 20, 200 + f->id - 1);
     change_one(c, 20, RAFT_CC_LEARNER, 300, f->id);
     settle(c, 20, STORES_1_TO_3);
@@ -322,6 +328,7 @@ TEST(d08_peer_removed_before_its_split_was_durable_does_not_return)
     machine_crash(f, SIM_CRASH_KILL);
     machine_boot(f);
     CHECK_OK(storage_open(f->env, &storage, &f->store, &e), e);
+    /* logs the removal by hand, as the first release did */
     struct storage_records *records = storage_records_new(f->store);
     CHECK_EQ(storage_records_peer_removed(records, 20, peer, right.conf_ver, right.version),
              ERR_OK);
@@ -348,11 +355,13 @@ TEST(d12_split_key_is_strictly_inside_the_region_and_in_a_namespace)
     } cases[] = { { encoded("a"), false }, { encoded("b"), false }, { encoded("b!"), true },
                   { encoded("c"), true },  { encoded("d"), false }, { encoded("e"), false } };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        /* epoch {1, 1}; the new region 20 has the three peers 4, 5 and 6 */
         struct region_split s = { 1, 1, 20, 3, { 4, 5, 6 }, cases[i].key };
         CHECK_EQ(region_split_refused(&meta, &s) == NULL, cases[i].fits);
     }
     region_meta_free(&meta);
     region_meta_first(&meta, stores, 3);
+    /* a key that is shorter than the four bytes of a namespace */
     struct region_split s = { 1, 1, 20, 3, { 4, 5, 6 }, bytes_from("\0\0\1", 3) };
     CHECK_CONTAINS(region_split_refused(&meta, &s), "begins with a namespace");
     region_meta_free(&meta);
@@ -369,9 +378,11 @@ TEST(d09_merge_that_was_given_up_is_not_done_later)
     region_meta_first(&left, stores, 3);
     CHECK_EQ(buf_append(&left.end, encoded("m")), ERR_OK);
     left.end_unbounded = false;
+    /* at epoch {1, 1}, gives up the merge with version 7 of the right region */
     struct region_fence_command refuse = { REGION_FENCE_REFUSE, 1, 1, 7 };
     CHECK(region_fence_command_refused(&left, &refuse) == NULL);
-    region_fence_command_apply(&left, &refuse, 50, 2);
+    region_fence_command_apply(&left, &refuse, /* index */ 50, /* term */ 2);
+    /* at epoch {1, 2}: the right region is 20 with version 7, its fence is entry 40 of term 2 */
     struct region_merge m = { 1, 2, 20, 7, 40, 2, encoded("m"), { 0 }, true };
     CHECK_CONTAINS(region_merge_refused(&left, &m), "given up");
     m.right_version = 9;
@@ -411,12 +422,13 @@ TEST(d16_leader_does_not_remove_itself)
     struct machine *m = leader(c);
     struct err e = { 0 };
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-    for (unsigned left = MEMBERS; left > 1; left--) {
+    for (unsigned members = MEMBERS; members > 1; members--) {
         struct region_info info = info_of(m, 1);
-        struct region_peer_change self = { RAFT_CC_LEARNER, info.peer_id, 0 };
-        CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &self, 1, &e),
+        struct region_peer_change demote_leader = { RAFT_CC_LEARNER, info.peer_id, 0 };
+        CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &demote_leader, 1, &e),
                  ERR_FAILED_PRECONDITION);
         CHECK_CONTAINS(e.msg, "transfer its leadership first");
+        /* the first peer that is not the leader */
         uint64_t other = info.peers[info.peers[0].id == info.peer_id].id;
         change_one(c, 1, RAFT_CC_LEARNER, other, 0);
         change_one(c, 1, RAFT_CC_REMOVE, other, 0);
@@ -430,9 +442,9 @@ TEST(d16_leader_does_not_remove_itself)
 /* The leader that proposed a change of peers crashes when it has just entered the joint configuration. */
 TEST(d17_the_next_leader_ends_a_joint_configuration)
 {
-    struct cluster *c = cluster_of(221, 4, 0);
+    struct cluster *c = cluster_of(221, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c), *f = follower(c, 1);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     settle(c, 1, STORES_1_TO_4);
     struct region_peer_change swap[] = { { RAFT_CC_VOTER, 100, 0 }, { RAFT_CC_LEARNER, f->id, 0 } };
     struct region_info info = info_of(m, 1);
@@ -442,7 +454,7 @@ TEST(d17_the_next_leader_ends_a_joint_configuration)
     env_timer_start(m->env, &m->kick, 0);
     while (info_of(m, 1).conf_ver == info.conf_ver)
         run_for(c, MS / 20);
-    CHECK(region_find(m->regions, 1)->meta.conf.outgoing != 0);
+    CHECK(region_find(m->regions, 1)->meta.conf.outgoing != 0); /* the configuration is joint */
     machine_crash(m, SIM_CRASH_KILL);
     struct machine *next = leader(c);
     run_for(c, 2 * SECOND);
@@ -454,18 +466,18 @@ TEST(d17_the_next_leader_ends_a_joint_configuration)
 
 TEST(d18_new_peer_is_a_learner_before_it_votes)
 {
-    struct cluster *c = cluster_of(222, 4, 0);
+    struct cluster *c = cluster_of(222, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c);
     struct region_info info = info_of(m, 1);
-    struct region_peer_change voter = { RAFT_CC_VOTER, 100, 4 },
-                              promoted = { RAFT_CC_VOTER, 100, 0 };
+    struct region_peer_change add_voter = { RAFT_CC_VOTER, 100, 4 },
+                              promote = { RAFT_CC_VOTER, 100, 0 };
     struct err e = { 0 };
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &voter, 1, &e),
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &add_voter, 1, &e),
              ERR_INVALID_ARGUMENT);
     machine(c, 4)->isolated = true;
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     info = info_of(m, 1);
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &promoted, 1, &e),
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &promote, 1, &e),
              ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "has not caught up");
     machine(c, 4)->isolated = false;
@@ -477,18 +489,19 @@ TEST(d18_new_peer_is_a_learner_before_it_votes)
  * index. */
 TEST(d19_members_and_applied_index_are_one_batch)
 {
-    struct cluster *c = cluster_of(223, 4, 0);
+    struct cluster *c = cluster_of(223, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c), *f = follower(c, 1);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
-    raft_index index = info_of(m, 1).applied;
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    raft_index change_index = info_of(m, 1).applied;
     settle(c, 1, STORES_1_TO_4);
     struct err e = { 0 };
     restart(f, SIM_CRASH_LOSE);
-    CHECK_EQ(info_of(f, 1).peer_count, info_of(f, 1).applied >= index ? 4 : 3);
+    CHECK_EQ(info_of(f, 1).peer_count, info_of(f, 1).applied >= change_index ? 4 : 3);
     settle(c, 1, STORES_1_TO_4);
+    /* after a flush, no crash undoes the change */
     CHECK_OK(storage_flush(f->store, &e), e);
     restart(f, SIM_CRASH_LOSE);
-    CHECK(info_of(f, 1).applied >= index);
+    CHECK(info_of(f, 1).applied >= change_index);
     CHECK_EQ(info_of(f, 1).peer_count, 4);
     cluster_free(c);
 }
@@ -518,7 +531,7 @@ TEST(d22_isolated_member_learns_of_its_removal_and_is_deleted)
 TEST(d26_snapshot_file_stays_until_its_rows_are_durable)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
-        struct cluster *c = cluster_of(230 + seed, 3, 20);
+        struct cluster *c = cluster_of(230 + seed, /* stores */ 3, /* behind_max */ 20);
         struct machine *f = follower(c, 1);
         put_many(leader(c), 50);
         run_for(c, SECOND);
@@ -539,12 +552,13 @@ TEST(d26_snapshot_file_stays_until_its_rows_are_durable)
  * half must be deleted too. */
 TEST(d27_snapshot_deletes_all_old_rows_of_its_region)
 {
-    struct cluster *c = cluster_of(240, 3, 20);
+    struct cluster *c = cluster_of(240, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = follower(c, 1);
     CHECK_EQ(put_now(c, leader(c), "k7", "old"), ERR_OK);
     run_for(c, SECOND);
     f->isolated = true;
     split_at(c, 1, "k5", 20);
+    /* removes the right half's peer on `f`, so that no snapshot of region 20 replaces those rows */
     uint64_t peer = info_of(leader_of(c, 20), 20).peers[f->id - 1].id;
     change_one(c, 20, RAFT_CC_LEARNER, peer, 0);
     change_one(c, 20, RAFT_CC_REMOVE, peer, 0);

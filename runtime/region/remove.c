@@ -25,39 +25,39 @@ struct region_removal {
     struct storage_records *records;
     /* A step that has failed because of a shortage, for example of disk space or descriptors. It is repeated in the
      * next second. NULL: none. */
-    void (*again)(struct region_removal *l);
+    void (*retry_step)(struct region_removal *removal);
     bool warned; /* a shortage was logged */
     struct env_job job;
     err_t rc;
     struct err error;
 };
 
-static void removal_free(struct region_removal *l)
+static void removal_free(struct region_removal *removal)
 {
-    list_remove(&l->node);
-    region_ranges_remove(&l->rs->ranges, l->range);
-    storage_records_free(l->records);
-    region_meta_free(&l->meta);
-    free(l);
+    list_remove(&removal->node);
+    region_ranges_remove(&removal->rs->ranges, removal->range);
+    storage_records_free(removal->records);
+    region_meta_free(&removal->meta);
+    free(removal);
 }
 
 static struct region_removal *removal_new(struct region_store *rs, struct region_tombstone gone)
 {
-    struct region_removal *l = calloc(1, sizeof *l);
-    if (l == NULL)
+    struct region_removal *removal = calloc(1, sizeof *removal);
+    if (removal == NULL)
         abort();
-    l->rs = rs;
-    l->tombstone = gone;
-    list_init(&l->node);
-    list_push_back(&rs->removals, &l->node);
-    return l;
+    removal->rs = rs;
+    removal->tombstone = gone;
+    list_init(&removal->node);
+    list_push_back(&rs->removals, &removal->node);
+    return removal;
 }
 
 /* ---- Tombstones --------------------------------------------------------------------------- */
 
 /* Returns true if the region was merged, and `flotilla recover` has brought it back later. `removed_peer`,
  * `removed_version`: from its tombstone. `epoch`: conf_ver or version of the region now. */
-static bool is_back(raft_id removed_peer, uint64_t removed_version, uint64_t epoch)
+static bool was_recovered(raft_id removed_peer, uint64_t removed_version, uint64_t epoch)
 {
     return removed_peer == REGION_ENDED &&
            region_recoveries(epoch) > region_recoveries(removed_version);
@@ -71,7 +71,7 @@ void region_tombstone_add(struct region_store *rs, uint64_t region, struct regio
         if (known == NULL || map_put_u64(&rs->tombstones, region, known, NULL) != ERR_OK)
             abort();
     }
-    if (gone.peer > known->peer || is_back(known->peer, known->version, gone.version))
+    if (gone.peer > known->peer || was_recovered(known->peer, known->version, gone.version))
         *known = gone;
 }
 
@@ -79,7 +79,8 @@ bool region_tombstone_has(const struct region_store *rs, uint64_t region, raft_i
                           uint64_t conf_ver)
 {
     const struct region_tombstone *known = map_get_u64(&rs->tombstones, region);
-    return known != NULL && known->peer >= peer && !is_back(known->peer, known->version, conf_ver);
+    return known != NULL && known->peer >= peer &&
+           !was_recovered(known->peer, known->version, conf_ver);
 }
 
 /* ---- CLEARING ----------------------------------------------------------------------------- */
@@ -87,53 +88,57 @@ bool region_tombstone_has(const struct region_store *rs, uint64_t region, raft_i
 /* Deletes the replica's rows, unless they belong to its left neighbour, and then its meta. */
 static void clear_run(struct env_job *job)
 {
-    struct region_removal *l = container_of(job, struct region_removal, job);
-    struct storage *store = l->rs->store;
-    struct storage_range keys = region_meta_keys(&l->meta);
-    l->rc = l->range == NULL ? ERR_OK : storage_delete_range(store, &keys, &l->error);
-    if (l->rc == ERR_OK && l->range != NULL && keys.start.len == 0)
-        l->rc = storage_reload(store, &l->error); /* system rows have copies in memory */
+    struct region_removal *removal = container_of(job, struct region_removal, job);
+    struct storage *store = removal->rs->store;
+    struct storage_range keys = region_meta_keys(&removal->meta);
+    removal->rc =
+        removal->range == NULL ? ERR_OK : storage_delete_range(store, &keys, &removal->error);
+    if (removal->rc == ERR_OK && removal->range != NULL &&
+        keys.start.len == 0) /* the first region */
+        removal->rc =
+            storage_reload(store, &removal->error); /* system rows have copies in memory */
     struct storage_apply *apply = storage_apply_new(store);
-    if (l->rc == ERR_OK)
-        l->rc = storage_apply_meta(apply, l->meta.id, (struct bytes){ 0 });
-    if (l->rc == ERR_OK)
-        l->rc = storage_apply_run(store, apply, &l->error);
+    if (removal->rc == ERR_OK)
+        removal->rc = storage_apply_meta(apply, removal->meta.id, (struct bytes){ 0 });
+    if (removal->rc == ERR_OK)
+        removal->rc = storage_apply_run(store, apply, &removal->error);
     storage_apply_free(apply);
 }
 
-static void start_clearing(struct region_removal *l);
+static void start_clearing(struct region_removal *removal);
 
 /* Called when clear_run() has ended: the replica is removed, or a shortage has prevented that, or the store has
  * failed. */
 static void clear_done(struct env_job *job)
 {
-    struct region_removal *l = container_of(job, struct region_removal, job);
-    struct region_store *rs = l->rs;
+    struct region_removal *removal = container_of(job, struct region_removal, job);
+    struct region_store *rs = removal->rs;
     rs->bulk_writes--;
-    if (err_is_shortage(l->rc)) {
-        if (!l->warned)
+    if (err_is_shortage(removal->rc)) {
+        if (!removal->warned)
             logger_warn(rs->log, "a replica cannot be deleted now: trying again every second",
-                        logger_u64("region", l->meta.id), logger_err(&l->error));
-        l->warned = true;
-        l->again = start_clearing;
+                        logger_u64("region", removal->meta.id), logger_err(&removal->error));
+        removal->warned = true;
+        removal->retry_step = start_clearing;
         return;
     }
-    if (l->rc != ERR_OK) {
-        region_fail(rs, l->rc, &l->error);
+    if (removal->rc != ERR_OK) {
+        region_fail(rs, removal->rc, &removal->error);
         return;
     }
     rs->stats.replicas_removed++;
-    logger_info(rs->log, "a replica was deleted from this store", logger_u64("region", l->meta.id),
-                logger_u64("peer", l->tombstone.peer));
-    removal_free(l);
+    logger_info(rs->log, "a replica was deleted from this store",
+                logger_u64("region", removal->meta.id),
+                logger_u64("peer", removal->tombstone.peer));
+    removal_free(removal);
 }
 
-static void start_clearing(struct region_removal *l)
+static void start_clearing(struct region_removal *removal)
 {
-    l->rs->bulk_writes++;
-    l->error = (struct err){ 0 };
-    l->job = (struct env_job){ .run = clear_run, .done = clear_done };
-    region_run_job(l->rs, l->rs->lanes.bulk, &l->job);
+    removal->rs->bulk_writes++;
+    removal->error = (struct err){ 0 };
+    removal->job = (struct env_job){ .run = clear_run, .done = clear_done };
+    region_run_job(removal->rs, removal->rs->lanes.bulk, &removal->job);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
@@ -141,93 +146,97 @@ static void start_clearing(struct region_removal *l)
 /* Writes the tombstone to the log. */
 static void log_run(struct env_job *job)
 {
-    struct region_removal *l = container_of(job, struct region_removal, job);
-    storage_records_reset(l->records);
-    l->rc = storage_records_peer_removed(l->records, l->meta.id, l->tombstone.peer,
-                                         l->tombstone.conf_ver, l->tombstone.version);
-    if (l->rc == ERR_OK)
-        l->rc = storage_sync(l->rs->store, l->records, &l->error);
+    struct region_removal *removal = container_of(job, struct region_removal, job);
+    storage_records_reset(removal->records);
+    removal->rc =
+        storage_records_peer_removed(removal->records, removal->meta.id, removal->tombstone.peer,
+                                     removal->tombstone.conf_ver, removal->tombstone.version);
+    if (removal->rc == ERR_OK)
+        removal->rc = storage_sync(removal->rs->store, removal->records, &removal->error);
 }
 
-static void start_logging(struct region_removal *l);
+static void start_logging(struct region_removal *removal);
 
 /* Called when the tombstone is in the log, or could not be written. */
 static void log_done(struct env_job *job)
 {
-    struct region_removal *l = container_of(job, struct region_removal, job);
-    if (l->rc == ERR_DISK_FULL) {
-        l->again = start_logging;
+    struct region_removal *removal = container_of(job, struct region_removal, job);
+    if (removal->rc == ERR_DISK_FULL) {
+        removal->retry_step = start_logging;
         return;
     }
-    if (l->rc != ERR_OK) {
-        region_fail(l->rs, l->rc, &l->error);
+    if (removal->rc != ERR_OK) {
+        region_fail(removal->rs, removal->rc, &removal->error);
         return;
     }
-    region_install_forget(l->rs, l->meta.id);
-    if (!l->rs->closing && !l->rs->stats.store_failed)
-        start_clearing(l);
+    region_install_forget(removal->rs, removal->meta.id);
+    if (!removal->rs->closing && !removal->rs->stats.store_failed)
+        start_clearing(removal);
 }
 
-static void start_logging(struct region_removal *l)
+static void start_logging(struct region_removal *removal)
 {
-    l->error = (struct err){ 0 };
-    l->job = (struct env_job){ .run = log_run, .done = log_done };
-    region_run_job(l->rs, l->rs->lanes.log, &l->job);
+    removal->error = (struct err){ 0 };
+    removal->job = (struct env_job){ .run = log_run, .done = log_done };
+    region_run_job(removal->rs, removal->rs->lanes.log, &removal->job);
 }
 
 /* Called when nothing uses the replica any more. Closes it, and begins to log that it is removed. */
 static void replica_retired(struct region *r, void *user)
 {
-    struct region_removal *l = user;
-    l->meta = r->meta;
-    r->meta = (struct region_meta){ .id = l->meta.id };
+    struct region_removal *removal = user;
+    /* takes the meta over, so that region_close() does not free it */
+    removal->meta = r->meta;
+    r->meta = (struct region_meta){ .id = removal->meta.id };
     region_close(r);
-    l->records = storage_records_new(l->rs->store);
-    start_logging(l);
+    removal->records = storage_records_new(removal->rs->store);
+    start_logging(removal);
 }
 
 void region_remove(struct region *r, uint64_t conf_ver)
 {
     struct region_store *rs = r->rs;
-    bool ended = r->meta.ended || conf_ver == REGION_ENDED;
+    bool merged = r->meta.ended || conf_ver == REGION_ENDED;
     /* If the region came with a snapshot, it may have merged with its right neighbour without this store noticing. The
      * tombstone records that as conf_ver REGION_ENDED. While the store starts, region_merge_may_be_missed() does not
      * see all regions, so every region that came with a snapshot counts. */
-    bool starts = rs->recovery.running && r->merge.snapshot_hlc != 0;
-    if (ended && (starts || region_merge_may_be_missed(r)))
+    bool from_snapshot_at_start = rs->recovery.running && r->merge.snapshot_hlc != 0;
+    if (merged && (from_snapshot_at_start || region_merge_may_be_missed(r)))
         conf_ver = REGION_ENDED;
-    struct region_tombstone gone = { ended ? REGION_ENDED : r->peer, conf_ver, r->meta.version };
-    struct region_removal *l = removal_new(rs, gone);
+    struct region_tombstone gone = { merged ? REGION_ENDED : r->peer, conf_ver, r->meta.version };
+    struct region_removal *removal = removal_new(rs, gone);
     if (r->range != NULL) {
-        l->range = r->range;
-        l->range->state = REGION_REMOVING;
-        l->range->region = NULL;
+        removal->range = r->range;
+        removal->range->state = REGION_REMOVING;
+        removal->range->region = NULL;
         r->range = NULL;
         logger_info(rs->log, "a replica was removed from its region: deleting it",
                     logger_u64("region", r->meta.id), logger_u64("peer", r->peer));
     }
     region_tombstone_add(rs, r->meta.id, gone);
-    region_retire(r, replica_retired, l);
+    region_retire(r, replica_retired, removal);
 }
 
 void region_remove_tick(struct region_store *rs)
 {
     list_for_each(node, &rs->removals) {
-        struct region_removal *l = container_of(node, struct region_removal, node);
-        void (*again)(struct region_removal * l) = l->again;
-        l->again = NULL;
-        if (again != NULL)
-            again(l);
+        struct region_removal *removal = container_of(node, struct region_removal, node);
+        void (*step)(struct region_removal * removal) = removal->retry_step;
+        removal->retry_step = NULL;
+        if (step != NULL)
+            step(removal);
     }
 }
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
 /* Returns true if the log has a tombstone of this peer or a newer one. `conf_ver` as in region_tombstone_has(). */
-static bool is_logged(const struct storage_region_state *group, raft_id peer, uint64_t conf_ver)
+static bool tombstone_is_logged(const struct storage_region_state *group, raft_id peer,
+                                uint64_t conf_ver)
 {
     const struct storage_removed_peer *gone = group->removed_peer;
-    return gone != NULL && gone->peer >= peer && !is_back(gone->peer, gone->version, conf_ver);
+    return gone != NULL && gone->peer >= peer &&
+           !was_recovered(gone->peer, gone->version, conf_ver);
 }
 
 bool region_remove_is_pending(const struct region_store *rs,
@@ -237,19 +246,20 @@ bool region_remove_is_pending(const struct region_store *rs,
     if (region_meta_decode(group->meta, &meta) != ERR_OK)
         return false; /* region_open() reports it */
     raft_id peer = region_meta_peer(&meta, rs->store_id);
-    bool pending = meta.ended || is_logged(group, peer, meta.conf_ver);
+    bool pending = meta.ended || tombstone_is_logged(group, peer, meta.conf_ver);
     region_meta_free(&meta);
     return pending;
 }
 
 /* Deletes what is left of the replica. The rows of a merged region stay (`range` is NULL): they belong to its left
  * neighbour. */
-static void clear_remains(struct region_removal *l)
+static void clear_remains(struct region_removal *removal)
 {
-    struct storage_range keys = region_meta_keys(&l->meta);
-    if (!l->meta.ended)
-        l->range = region_ranges_add(&l->rs->ranges, REGION_REMOVING, &keys, l->meta.version, NULL);
-    start_clearing(l);
+    struct storage_range keys = region_meta_keys(&removal->meta);
+    if (!removal->meta.ended)
+        removal->range = region_ranges_add(&removal->rs->ranges, REGION_REMOVING, &keys,
+                                           removal->meta.version, NULL);
+    start_clearing(removal);
 }
 
 bool region_remove_again(struct region_store *rs, struct region_meta *meta)
@@ -257,40 +267,41 @@ bool region_remove_again(struct region_store *rs, struct region_meta *meta)
     if (!region_tombstone_has(rs, meta->id, region_meta_peer(meta, rs->store_id), meta->conf_ver))
         return false;
     const struct region_tombstone *known = map_get_u64(&rs->tombstones, meta->id);
-    struct region_removal *l = removal_new(rs, *known);
-    l->meta = *meta;
-    *meta = (struct region_meta){ .id = l->meta.id };
-    clear_remains(l);
+    struct region_removal *removal = removal_new(rs, *known);
+    removal->meta = *meta;
+    *meta = (struct region_meta){ .id = removal->meta.id };
+    clear_remains(removal);
     return true;
 }
 
 err_t region_remove_resume(struct region_store *rs, const struct storage_region_state *group,
                            struct err *e)
 {
-    struct region_removal *l = removal_new(rs, (struct region_tombstone){ 0 });
-    if (region_meta_decode(group->meta, &l->meta) != ERR_OK)
+    struct region_removal *removal = removal_new(rs, (struct region_tombstone){ 0 });
+    if (region_meta_decode(group->meta, &removal->meta) != ERR_OK)
         return err_set(e, ERR_DATA_LOSS, "the record of region %llu is malformed",
                        (unsigned long long)group->region);
-    raft_id peer = l->meta.ended ? REGION_ENDED : region_meta_peer(&l->meta, rs->store_id);
-    if (is_logged(group, peer, l->meta.conf_ver))
+    raft_id peer =
+        removal->meta.ended ? REGION_ENDED : region_meta_peer(&removal->meta, rs->store_id);
+    if (tombstone_is_logged(group, peer, removal->meta.conf_ver))
         return ERR_OK; /* region_remove_recover() continues */
     /* The region was merged, but the store stopped before the tombstone was in the log. So it is logged now.
      * `conf_ver` is REGION_ENDED if the region came with a snapshot, as in region_remove(). */
-    uint64_t conf_ver = group->snap != NULL ? REGION_ENDED : l->meta.conf_ver;
-    l->tombstone = (struct region_tombstone){ REGION_ENDED, conf_ver, l->meta.version };
-    l->records = storage_records_new(rs->store);
-    region_tombstone_add(rs, l->meta.id, l->tombstone);
+    uint64_t conf_ver = group->snap != NULL ? REGION_ENDED : removal->meta.conf_ver;
+    removal->tombstone = (struct region_tombstone){ REGION_ENDED, conf_ver, removal->meta.version };
+    removal->records = storage_records_new(rs->store);
+    region_tombstone_add(rs, removal->meta.id, removal->tombstone);
     return ERR_OK;
 }
 
 void region_remove_recover(struct region_store *rs)
 {
     list_for_each_safe(node, &rs->removals) {
-        struct region_removal *l = container_of(node, struct region_removal, node);
-        if (l->records != NULL) /* the log has no tombstone yet */
-            start_logging(l);
+        struct region_removal *removal = container_of(node, struct region_removal, node);
+        if (removal->records != NULL) /* the log has no tombstone yet */
+            start_logging(removal);
         else
-            clear_remains(l);
+            clear_remains(removal);
     }
 }
 

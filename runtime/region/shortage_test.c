@@ -3,60 +3,59 @@
 #include "fixture_change.inc"
 
 /* 1: the next scan of the engine fails; 2: the one after it, and so on; 0: none. Each scan subtracts 1. */
-static unsigned failing_scan;
+static unsigned scans_until_failure;
 
-static err_t scarce_scan(struct engine *engine, enum engine_family family, struct bytes start,
-                         struct bytes end, struct engine_iter **ret, struct err *e)
+static err_t scan_or_fail(struct engine *engine, enum engine_family family, struct bytes start,
+                          struct bytes end, struct engine_iter **ret, struct err *e)
 {
-    if (failing_scan > 0 && --failing_scan == 0)
+    if (scans_until_failure > 0 && --scans_until_failure == 0)
         return err_set(e, ERR_RESOURCE_EXHAUSTED, "Too many open files");
     return engine_mem.scan(engine, family, start, end, ret, e);
 }
 
-/* Opens the store with an engine in which `failing_scan` has an effect. */
-static void open_scarce_store(struct machine *m)
+/* Opens the store with an engine in which `scans_until_failure` has an effect. */
+static void open_store_with_failing_scans(struct machine *m)
 {
-    static struct engine_ops scarce;
+    static struct engine_ops ops;
     struct storage_config config = machine_store_config(m);
     struct err e = { 0 };
-    scarce = engine_mem;
-    scarce.scan = scarce_scan;
-    config.engine = &scarce;
+    ops = engine_mem;
+    ops.scan = scan_or_fail;
+    config.engine = &ops;
     CHECK_OK(storage_open(m->env, &config, &m->store, &e), e);
 }
 
-/* Restarts the store with the engine of open_scarce_store(). */
-static void use_scarce_engine(struct machine *m)
+static void restart_with_failing_scans(struct machine *m)
 {
     struct err e = { 0 };
     region_store_stop(m->regions, /* clean */ true);
     region_store_close(m->regions);
     storage_close(m->store);
-    open_scarce_store(m);
+    open_store_with_failing_scans(m);
     CHECK_OK(machine_open_regions(m, &e), e);
 }
 
 /* Run 1 lets the next scan of the engine fail, run 2 the one after it, and so on, until a run has no such scan. */
 TEST(shortage_delays_the_deletion_of_a_removed_replica)
 {
-    unsigned n = 0;
-    for (bool reached = true; reached; n++) {
-        struct cluster *c = cluster_new(900 + n);
+    unsigned run = 0;
+    for (bool scan_failed = true; scan_failed; run++) {
+        struct cluster *c = cluster_new(900 + run);
         struct machine *f = follower(c, 1);
         put_many(leader(c), 10);
-        use_scarce_engine(f);
+        restart_with_failing_scans(f);
         settle(c, 1, STORES_1_TO_3);
-        failing_scan = n + 1;
+        scans_until_failure = run + 1;
         remove_peer(c, 1, info_of(f, 1).peer_id);
         settle(c, 1, STORES_1_TO_3 & ~bit(f));
         run_for(c, 3 * SECOND);
-        reached = failing_scan == 0;
-        failing_scan = 0;
+        scan_failed = scans_until_failure == 0;
+        scans_until_failure = 0;
         CHECK_EQ(region_stats(f->regions)->replicas_removed, 1);
         compare(c, 1);
         cluster_free(c);
     }
-    CHECK(n > 5);
+    CHECK(run > 5);
 }
 
 /* Returns true if the rows of a removed replica are being deleted. */
@@ -70,9 +69,9 @@ TEST(shortage_at_a_start_delays_the_deletion_of_a_removed_replica)
 {
     /* The first scans of a start, by region_stats_open(). If one of them fails, the store does not start. */
     enum { SCANS_BEFORE = 2 };
-    unsigned n = 0;
-    for (bool reached = true; reached; n++) {
-        struct cluster *c = cluster_new(960 + n);
+    unsigned run = 0;
+    for (bool scan_failed = true; scan_failed; run++) {
+        struct cluster *c = cluster_new(960 + run);
         struct machine *f = follower(c, 1);
         struct err e = { 0 };
         put_many(leader(c), 10);
@@ -84,31 +83,31 @@ TEST(shortage_at_a_start_delays_the_deletion_of_a_removed_replica)
         CHECK(is_deleting(f->regions));
         machine_crash(f, SIM_CRASH_KILL);
         machine_boot(f);
-        open_scarce_store(f);
-        failing_scan = SCANS_BEFORE + n + 1;
+        open_store_with_failing_scans(f);
+        scans_until_failure = SCANS_BEFORE + run + 1;
         CHECK_OK(machine_open_regions(f, &e), e);
         run_for(c, 3 * SECOND);
-        reached = failing_scan == 0;
-        failing_scan = 0;
+        scan_failed = scans_until_failure == 0;
+        scans_until_failure = 0;
         CHECK_EQ(region_stats(f->regions)->replicas_removed, 1);
         compare(c, 1);
         cluster_free(c);
     }
-    CHECK(n > 5);
+    CHECK(run > 5);
 }
 
 /* A snapshot of region 1 replaces two regions: region 1, and region 20, which the other stores have merged into it.
  * Each run lets a different scan of the installation fail. */
 TEST(shortage_delays_a_snapshot_that_replaces_two_regions)
 {
-    unsigned n = 0;
-    for (bool reached = true; reached; n++) {
-        struct cluster *c = cluster_of(930 + n, MEMBERS, 10);
+    unsigned run = 0;
+    for (bool scan_failed = true; scan_failed; run++) {
+        struct cluster *c = cluster_of(930 + run, MEMBERS, /* behind_max */ 10);
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         settle(c, 20, STORES_1_TO_3);
         struct machine *f = follower(c, 1);
-        use_scarce_engine(f);
+        restart_with_failing_scans(f);
         settle(c, 1, STORES_1_TO_3);
         settle(c, 20, STORES_1_TO_3);
         merge_start(c, 1, 20);
@@ -122,11 +121,11 @@ TEST(shortage_delays_a_snapshot_that_replaces_two_regions)
             run_for(c, 100 * MS);
         CHECK(info_of(m, 20).id == 0 && info_of(f, 20).id == 20);
         write_until_behind(c, f, 1, "k1");
-        failing_scan = n + 1;
+        scans_until_failure = run + 1;
         f->isolated = false;
         settle(c, 1, STORES_1_TO_3);
-        reached = failing_scan == 0;
-        failing_scan = 0;
+        scan_failed = scans_until_failure == 0;
+        scans_until_failure = 0;
         CHECK_EQ(region_stats(f->regions)->snapshots_received, 1);
         restart(f, SIM_CRASH_KILL);
         settle(c, 1, STORES_1_TO_3);
@@ -134,7 +133,7 @@ TEST(shortage_delays_a_snapshot_that_replaces_two_regions)
         compare(c, 1);
         cluster_free(c);
     }
-    CHECK(n > 10);
+    CHECK(run > 10);
 }
 
 TEST_MAIN()

@@ -23,48 +23,50 @@
 #define BUSY_NS_PER_S (SECOND_NS / 5) /* time that measuring may take in each second */
 #define CHECK_NS      (15 * SECOND_NS)
 #define SHORTAGE_S    10 /* seconds without measurements after a shortage */
-/* a region is measured again when it has grown by 1 / GROWTH_PART, and by at least GROWTH_MIN bytes */
-enum { GROWTH_MIN = 1 << 20, GROWTH_PART = 8 };
+/* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least GROWTH_MIN bytes */
+enum { GROWTH_MIN = 1 << 20, GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01; /* requests per second; lower rates are treated as 0 */
 static const double QUIET_MAX = 10;  /* a region with fewer writes per second is quiet */
 
-uint64_t region_load_bytes(const struct region_load *l)
+uint64_t region_load_bytes(const struct region_load *load)
 {
-    return l->bytes + (uint64_t)((double)l->grown * l->new_fraction);
+    return load->bytes + (uint64_t)((double)load->grown * load->new_fraction);
 }
 
 /* Returns the number of bytes by which a region may grow before it is measured again. */
-static uint64_t growth_limit(const struct region_load *l)
+static uint64_t growth_limit(const struct region_load *load)
 {
-    return l->bytes > GROWTH_MIN * GROWTH_PART ? l->bytes / GROWTH_PART : GROWTH_MIN;
+    return load->bytes > GROWTH_MIN * GROWTH_DIVISOR ? load->bytes / GROWTH_DIVISOR : GROWTH_MIN;
 }
 
 /* Returns true if this store leads the region, and the region was not measured since its range changed, has grown much
  * since the last measurement, or is quiet after many writes. */
 static bool needs_measurement(const struct region *r)
 {
-    const struct region_load *l = &r->load;
+    const struct region_load *load = &r->load;
     return r->role == RAFT_LEADER &&
-           (!l->measured || region_load_bytes(l) - l->bytes > growth_limit(l) ||
-            (l->writes - l->writes_then > l->keys / GROWTH_PART && l->writes_per_s < QUIET_MAX));
+           (!load->measured || region_load_bytes(load) - load->bytes > growth_limit(load) ||
+            /* quiet after many writes: more than one for every eighth key */
+            (load->writes - load->writes_then > load->keys / GROWTH_DIVISOR &&
+             load->writes_per_s < QUIET_MAX));
 }
 
 /* Returns true if the estimated size of the region may be wrong: this store leads the region, the last measurement is
  * older than CHECK_NS, and many bytes were written since then. */
 static bool size_may_be_wrong(const struct region *r)
 {
-    const struct region_load *l = &r->load;
-    return r->role == RAFT_LEADER && l->grown > growth_limit(l) &&
-           env_now(r->rs->env) - l->measured_ns > CHECK_NS;
+    const struct region_load *load = &r->load;
+    return r->role == RAFT_LEADER && load->grown > growth_limit(load) &&
+           env_now(r->rs->env) - load->measured_ns > CHECK_NS;
 }
 
 /* Returns the fraction (0 to 1) of the written bytes that has made the region larger. The other bytes have replaced
- * older rows. `grown`: number of written bytes; `before`, `now`: the region's size in bytes. */
-static double fraction_new(uint64_t before, uint64_t now, uint64_t grown)
+ * older rows. `grown`: number of written bytes; `before`, `after`: the region's size in bytes. */
+static double fraction_new(uint64_t before, uint64_t after, uint64_t grown)
 {
-    if (now <= before)
+    if (after <= before)
         return 0;
-    return now - before < grown ? (double)(now - before) / (double)grown : 1;
+    return after - before < grown ? (double)(after - before) / (double)grown : 1;
 }
 
 static void measure_run(struct env_job *job)
@@ -185,53 +187,55 @@ void region_load_tick(struct region_store *rs)
 
 void region_load_split(struct region *r, struct region *right)
 {
-    struct region_load *l = &r->load;
-    buf_free(&l->middle);
-    l->bytes = right->load.bytes = region_load_bytes(l) / 2;
-    l->keys = right->load.keys = l->keys / 2;
-    l->reads_per_s = right->load.reads_per_s = l->reads_per_s / 2;
-    l->writes_per_s = right->load.writes_per_s = l->writes_per_s / 2;
-    l->grown = 0;
-    l->measured = false;
+    struct region_load *load = &r->load;
+    buf_free(&load->middle);
+    load->bytes = right->load.bytes = region_load_bytes(load) / 2;
+    load->keys = right->load.keys = load->keys / 2;
+    load->reads_per_s = right->load.reads_per_s = load->reads_per_s / 2;
+    load->writes_per_s = right->load.writes_per_s = load->writes_per_s / 2;
+    load->grown = 0;
+    load->measured = false;
 }
 
 void region_load_merged(struct region *r, struct region *right)
 {
-    struct region_load *l = &r->load;
+    struct region_load *load = &r->load;
     const struct region_load *other = &right->load;
-    buf_free(&l->middle);
-    l->bytes = region_load_bytes(l) + region_load_bytes(other);
-    l->keys += other->keys;
-    l->reads_per_s += other->reads_per_s;
-    l->writes_per_s += other->writes_per_s;
-    l->grown = 0;
-    l->measured = false;
+    buf_free(&load->middle);
+    load->bytes = region_load_bytes(load) + region_load_bytes(other);
+    load->keys += other->keys;
+    load->reads_per_s += other->reads_per_s;
+    load->writes_per_s += other->writes_per_s;
+    load->grown = 0;
+    load->measured = false;
 }
 
 /* Returns true if the region had requests since its rates were updated last. */
-static bool had_requests(const struct region_load *l)
+static bool had_requests(const struct region_load *load)
 {
-    return l->reads != l->last_reads || l->writes != l->last_writes;
+    return load->reads != load->last_reads || load->writes != load->last_writes;
 }
 
 /* Updates the region's rates, and has them reported to the PD leader if the region had requests. Without requests the
  * rates fall, and they are reported only when they have halved. */
 static void update_rates(struct region *r, double seconds)
 {
-    struct region_load *l = &r->load;
-    bool is_in_use = had_requests(l);
-    l->reads_per_s = region_stats_decay(l->reads_per_s, l->reads - l->last_reads, seconds);
-    l->writes_per_s = region_stats_decay(l->writes_per_s, l->writes - l->last_writes, seconds);
-    l->last_reads = l->reads;
-    l->last_writes = l->writes;
-    if (l->reads_per_s < RATE_MIN && l->writes_per_s < RATE_MIN) {
-        l->reads_per_s = l->writes_per_s = 0;
+    struct region_load *load = &r->load;
+    bool is_in_use = had_requests(load);
+    load->reads_per_s =
+        region_stats_decay(load->reads_per_s, load->reads - load->last_reads, seconds);
+    load->writes_per_s =
+        region_stats_decay(load->writes_per_s, load->writes - load->last_writes, seconds);
+    load->last_reads = load->reads;
+    load->last_writes = load->writes;
+    if (load->reads_per_s < RATE_MIN && load->writes_per_s < RATE_MIN) {
+        load->reads_per_s = load->writes_per_s = 0;
         list_remove(&r->rated);
     }
-    double rate = l->reads_per_s + l->writes_per_s;
-    if (!is_in_use && rate > l->reported / 2)
+    double rate = load->reads_per_s + load->writes_per_s;
+    if (!is_in_use && rate > load->reported / 2)
         return;
-    l->reported = rate;
+    load->reported = rate;
     region_mark_changed(r);
     region_idle_end(r); /* a region that has become quiet may have to be measured */
 }
@@ -240,8 +244,8 @@ void region_load_rates(struct region_store *rs, double seconds)
 {
     list_for_each(node, &rs->busy) {
         struct region *r = container_of(node, struct region, busy);
-        const struct region_load *l = &r->load;
-        if ((had_requests(l) || l->reads_per_s > 0 || l->writes_per_s > 0) &&
+        const struct region_load *load = &r->load;
+        if ((had_requests(load) || load->reads_per_s > 0 || load->writes_per_s > 0) &&
             !list_linked(&r->rated))
             list_push_back(&rs->rated, &r->rated);
     }

@@ -43,20 +43,20 @@ err_t region_split_encode(const struct region_split *s, struct buf *ret)
 err_t region_split_decode(struct bytes in, struct region_split *ret)
 {
     struct region_split s = { 0 };
-    uint8_t format, n;
+    uint8_t format, peer_count;
     uint16_t zero;
-    uint32_t key;
-    if (!take_u8(&in, &format) || !take_u8(&in, &n) || !take_u16(&in, &zero) ||
-        !take_u32(&in, &key) || !take_u64(&in, &s.conf_ver) || !take_u64(&in, &s.version) ||
-        !take_u64(&in, &s.right) || format != SPLIT_FORMAT || zero != 0 || n == 0 ||
-        n > RAFT_MAX_PEERS)
+    uint32_t key_len;
+    if (!take_u8(&in, &format) || !take_u8(&in, &peer_count) || !take_u16(&in, &zero) ||
+        !take_u32(&in, &key_len) || !take_u64(&in, &s.conf_ver) || !take_u64(&in, &s.version) ||
+        !take_u64(&in, &s.right) || format != SPLIT_FORMAT || zero != 0 || peer_count == 0 ||
+        peer_count > RAFT_MAX_PEERS)
         return ERR_CORRUPTION;
-    for (s.n = 0; s.n < n; s.n++)
+    for (s.n = 0; s.n < peer_count; s.n++)
         if (!take_u64(&in, &s.peers[s.n]) || s.peers[s.n] == RAFT_NONE ||
             (s.n > 0 && s.peers[s.n - 1] >= s.peers[s.n]))
             return ERR_CORRUPTION;
-    if (s.right == 0 || key == 0 || key > REGION_KEY_MAX || !take_bytes(&in, key, &s.key) ||
-        in.len != 0)
+    if (s.right == 0 || key_len == 0 || key_len > REGION_KEY_MAX ||
+        !take_bytes(&in, key_len, &s.key) || in.len != 0)
         return ERR_CORRUPTION;
     *ret = s;
     return ERR_OK;
@@ -68,7 +68,7 @@ const char *region_split_refused(const struct region_meta *meta, const struct re
 {
     if (s->conf_ver != meta->conf_ver || s->version != meta->version)
         return "the region was changed meanwhile";
-    if (meta->conf.outgoing != 0 || meta->fence.by != 0)
+    if (meta->conf.outgoing != 0 || meta->fence.by != 0) /* a joint configuration, or a merge */
         return "another change of the region is running";
     if (s->n != meta->conf.n)
         return "the new region must have as many peers as the old one";
@@ -85,23 +85,23 @@ const char *region_split_refused(const struct region_meta *meta, const struct re
 err_t region_split_cut(struct region_meta *meta, const struct region_split *s,
                        struct region_meta *right)
 {
-    struct region_meta r = *meta;
-    struct buf cut = { 0 };
+    struct region_meta half = *meta;
+    struct buf left_end = { 0 };
     assert(region_split_refused(meta, s) == NULL);
-    r.start = (struct buf){ 0 };
-    err_t rc = buf_append(&r.start, s->key);
+    half.start = (struct buf){ 0 };
+    err_t rc = buf_append(&half.start, s->key);
     if (rc == ERR_OK)
-        rc = buf_append(&cut, s->key);
+        rc = buf_append(&left_end, s->key);
     if (rc != ERR_OK) {
-        buf_free(&r.start);
+        buf_free(&half.start);
         return rc;
     }
-    r.id = s->right;
-    memcpy(r.conf.id, s->peers, s->n * sizeof s->peers[0]);
-    r.conf_ver = 1;
-    r.version = ++meta->version;
-    meta->end = cut; /* the right half has taken the old end over */
+    half.id = s->right;
+    memcpy(half.conf.id, s->peers, s->n * sizeof s->peers[0]);
+    half.conf_ver = 1;
+    half.version = ++meta->version;
+    meta->end = left_end; /* the right half has taken the old end over */
     meta->end_unbounded = false;
-    *right = r;
+    *right = half;
     return ERR_OK;
 }

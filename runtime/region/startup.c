@@ -47,8 +47,8 @@ static bool must_apply_more(const struct region *r)
 /* Does the work of one turn of the event loop, which does not run yet. Returns false if nothing has changed. */
 static bool work_once(struct region_store *rs)
 {
-    uint64_t engine_batches = rs->stats.engine_batches;
-    bool moved = region_install_recover(rs);
+    uint64_t batches_before = rs->stats.engine_batches;
+    bool install_started = region_install_recover(rs);
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         if (must_apply_more(r)) {
@@ -57,7 +57,7 @@ static bool work_once(struct region_store *rs)
         }
     }
     region_store_work(rs);
-    return run_jobs(rs) || moved || rs->stats.engine_batches != engine_batches;
+    return run_jobs(rs) || install_started || rs->stats.engine_batches != batches_before;
 }
 
 /* ---- Data of the first release ------------------------------------------------------------ */
@@ -90,28 +90,29 @@ static void note_if_proven(const struct region *r, const struct raft_ent *ent, b
     struct bytes body = { 0 };
     if (!region_admin_is_entry(ent))
         return;
-    bool first = ret->index == 0 && snapshot_waits;
-    bool split_here = ent->type == RAFT_ENT_NORMAL &&
-                      storage_entry_admin(bytes_from(ent->data, ent->len), &kind, &body) &&
-                      kind == COMMAND_SPLIT && region_split_decode(body, &split) == ERR_OK &&
-                      region_uninit_has_log(r->rs, split.right);
-    if (first || split_here)
+    bool frees_keys = ret->index == 0 && snapshot_waits;
+    bool right_half_has_log = ent->type == RAFT_ENT_NORMAL &&
+                              storage_entry_admin(bytes_from(ent->data, ent->len), &kind, &body) &&
+                              kind == COMMAND_SPLIT &&
+                              region_split_decode(body, &split) == ERR_OK &&
+                              region_uninit_has_log(r->rs, split.right);
+    if (frees_keys || right_half_has_log)
         *ret = (struct proof){ ent->index, ent->term };
 }
 
 /* Finds the last administrative entry after the commit index that was certainly committed (note_if_proven()). */
 static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
 {
-    enum { AT_ONCE = 256, BYTES = 1 << 20 };
-    struct raft_ent ents[AT_ONCE];
+    enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
+    struct raft_ent ents[READ_ENTRIES_MAX];
     raft_index next = raft_commit(r->raft) + 1, end = raft_last(r->raft) + 1;
     bool snapshot_waits = blocks_snapshot(r->rs, r);
     err_t rc = ERR_OK;
     while (rc == ERR_OK && next < end) {
         struct buf bytes = { 0 };
         uint32_t n = 0;
-        rc = storage_entries(r->rs->store, r->meta.id, next, end, BYTES, AT_ONCE, &bytes, ents, &n,
-                             e);
+        rc = storage_entries(r->rs->store, r->meta.id, next, end, READ_BYTES_MAX, READ_ENTRIES_MAX,
+                             &bytes, ents, &n, e);
         for (uint32_t i = 0; i < n; i++)
             note_if_proven(r, &ents[i], snapshot_waits, ret);
         buf_free(&bytes);
@@ -125,7 +126,7 @@ static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
 static bool commit_proven_entries(struct region_store *rs)
 {
     bool any = false;
-    if (!region_uninit_has_log(rs, 0) && !region_install_waits(rs))
+    if (!region_uninit_has_log(rs, /* any region */ 0) && !region_install_waits(rs))
         return false;
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);

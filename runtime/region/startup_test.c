@@ -8,7 +8,7 @@
 TEST(recover_crash_loses_no_half_of_a_split)
 {
     for (uint64_t seed = 1600; seed < 1603; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         struct machine *a = leader(c), *b = follower(c, 1);
         run_for(c, 3 * SECOND);
         b->isolated = true;
@@ -19,6 +19,7 @@ TEST(recover_crash_loses_no_half_of_a_split)
         b->isolated = false;
         for (int i = 0; i < 50 && info_of(b, 1).version != info_of(a, 1).version; i++)
             run_for(c, 20 * MS);
+        /* B has the left half from after the split, but not the right half */
         CHECK(info_of(b, 1).version == info_of(a, 1).version && info_of(b, 20).id == 0);
         machine_crash(a, SIM_CRASH_KILL);
         write_and_flush(c, 1, "k1", a);
@@ -64,7 +65,7 @@ TEST(recover_right_half_exists_although_the_whole_region_was_removed)
 TEST(recover_right_half_exists_before_a_snapshot_is_offered)
 {
     for (uint64_t seed = 1500; seed < 1503; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         put_many(leader(c), 10);
         run_for(c, 3 * SECOND);
         split_at(c, 1, "k5", 20);
@@ -96,13 +97,14 @@ TEST(recover_right_half_exists_before_a_snapshot_is_offered)
  * steps of these changes, and the next start must complete them. */
 TEST(recover_store_starts_after_a_stop_during_changes)
 {
-    unsigned reached = 0;
+    unsigned seeds_with_both = 0;
     for (uint64_t seed = 2000; seed < 2003; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         run_for(c, 3 * SECOND);
         struct machine *late = follower(c, 1);
+        /* `late` misses a split of region 1, and needs a snapshot of region 20 */
         late->isolated = true;
         split_at(c, 1, "k3", 30);
         write_and_flush(c, 20, "k7", late);
@@ -110,33 +112,33 @@ TEST(recover_store_starts_after_a_stop_during_changes)
         sim_world_set_lane_time(late->world, ENV_LANE_APPLY, 5 * SECOND, 5 * SECOND);
         sim_world_set_lane_time(late->world, ENV_LANE_BULK, SECOND, SECOND);
         late->isolated = false;
-        bool both = false;
-        for (int i = 0; i < 2000 && !both; i++) {
+        bool both_in_progress = false;
+        for (int i = 0; i < 2000 && !both_in_progress; i++) {
             run_for(c, 10 * MS);
-            both = late->regions->applier.batch.admin.kind == REGION_ADMIN_SPLIT &&
-                   !list_empty(&late->regions->snapshots.installs);
+            both_in_progress = late->regions->applier.batch.admin.kind == REGION_ADMIN_SPLIT &&
+                               !list_empty(&late->regions->snapshots.installs);
         }
-        reached += both;
+        seeds_with_both += both_in_progress;
         region_store_stop(late->regions, /* clean */ true);
         region_store_close(late->regions);
         storage_close(late->store);
         sim_world_set_lane_time(late->world, ENV_LANE_APPLY, 0, 0);
         sim_world_set_lane_time(late->world, ENV_LANE_BULK, 0, 0);
         machine_open(late);
-        for (uint64_t id = 20; id <= 30; id += 10) {
+        for (uint64_t id = 20; id <= 30; id += 10) { /* regions 20 and 30 */
             settle(c, id, STORES_1_TO_3);
             compare(c, id);
         }
         cluster_free(c);
     }
-    CHECK(reached > 0);
+    CHECK(seeds_with_both > 0);
 }
 
 /* A start has to read a split from an older segment of the log, but no file descriptor is free. The start must fail
  * without a change to the store, and succeed when it is repeated. */
 TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
 {
-    struct cluster *c = cluster_of(2250, MEMBERS, 10);
+    struct cluster *c = cluster_of(2250, MEMBERS, /* behind_max */ 10);
     struct machine *late = follower(c, 1);
     struct err e = { 0 };
     put_many(leader(c), 10);
@@ -160,6 +162,7 @@ TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
     for (int i = 0; i < 30; i++)
         CHECK_EQ(put_now(c, leader(c), "k1", "v"), ERR_OK);
     settle(c, 1, STORES_1_TO_3);
+    /* the first start fails, the second one applies the split again */
     machine_crash(late, SIM_CRASH_LOSE);
     machine_boot(late);
     machine_open_store(late);
@@ -182,7 +185,7 @@ TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
 TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
 {
     static const uint64_t peers[] = { 401, 402, 403 };
-    struct cluster *c = cluster_of(2260, MEMBERS, 10);
+    struct cluster *c = cluster_of(2260, MEMBERS, /* behind_max */ 10);
     struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
     uint64_t peer = 200 + f->id - 1; /* id of f's peer in region 20, as split_at() chooses it */
     struct err e = { 0 };
@@ -225,6 +228,7 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
     for (int i = 0; i < 3; i++)
         CHECK_EQ(put_now(c, leader(c), "k1", "v"), ERR_OK);
 
+    /* `f` starts without region 30, and must not commit its last entry */
     machine_boot(f);
     sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
     machine_open(f);

@@ -15,7 +15,7 @@ enum {
      * keys. */
     FIRST_ROWS = 1000,
     /* after this number of rows, the earlier ones count half for the mean size */
-    ROWS_MEAN = 1 << 20,
+    ROWS_BEFORE_HALVING = 1 << 20,
 };
 
 /* ---- The reservoir ------------------------------------------------------------------------ */
@@ -42,14 +42,14 @@ void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key)
     s->len = (uint32_t)len + 4;
 }
 
-void region_stats_row(struct region_store *rs, size_t key, size_t value)
+void region_stats_row(struct region_store *rs, size_t key_len, size_t value_len)
 {
-    if (rs->traffic.row_count >= ROWS_MEAN) { /* so that newer rows have more weight */
+    if (rs->traffic.row_count >= ROWS_BEFORE_HALVING) { /* so that newer rows have more weight */
         rs->traffic.row_count /= 2;
         rs->traffic.row_bytes /= 2;
     }
     rs->traffic.row_count++;
-    rs->traffic.row_bytes += key + value;
+    rs->traffic.row_bytes += key_len + value_len;
 }
 
 static int compare_samples(const void *a, const void *b)
@@ -66,11 +66,12 @@ size_t region_samples(struct region_store *rs, const struct bytes **keys)
         rs->reservoir.sorted[i] =
             bytes_from(rs->reservoir.samples[i].key, rs->reservoir.samples[i].len);
     qsort(rs->reservoir.sorted, rs->reservoir.count, sizeof *rs->reservoir.sorted, compare_samples);
-    size_t n = 0;
+    size_t distinct = 0;
     for (uint32_t i = 0; i < rs->reservoir.count; i++)
-        if (n == 0 || !bytes_equal(rs->reservoir.sorted[n - 1], rs->reservoir.sorted[i]))
-            rs->reservoir.sorted[n++] = rs->reservoir.sorted[i];
-    return n;
+        if (distinct == 0 ||
+            !bytes_equal(rs->reservoir.sorted[distinct - 1], rs->reservoir.sorted[i]))
+            rs->reservoir.sorted[distinct++] = rs->reservoir.sorted[i];
+    return distinct;
 }
 
 /* ---- Rates and size ----------------------------------------------------------------------- */
@@ -104,14 +105,15 @@ static void update_size(struct region_store *rs)
     /* A memtable uses megabytes from its first row on. While fewer bytes were written, their number is the better
      * estimate. */
     const struct engine_stats *engine = &rs->maintenance.storage.engine;
-    uint64_t tables = engine->approximate_bytes > engine->memtable_bytes
-                          ? engine->approximate_bytes - engine->memtable_bytes
-                          : 0;
-    rs->stats.approx_bytes =
-        tables + (rs->traffic.written_bytes < engine->memtable_bytes ? rs->traffic.written_bytes
-                                                                     : engine->memtable_bytes);
-    uint64_t mean = rs->traffic.row_count > 0 ? rs->traffic.row_bytes / rs->traffic.row_count : 0;
-    rs->stats.approx_keys = mean > 0 ? rs->stats.approx_bytes / mean : 0;
+    uint64_t table_bytes = engine->approximate_bytes > engine->memtable_bytes
+                               ? engine->approximate_bytes - engine->memtable_bytes
+                               : 0;
+    rs->stats.approx_bytes = table_bytes + (rs->traffic.written_bytes < engine->memtable_bytes
+                                                ? rs->traffic.written_bytes
+                                                : engine->memtable_bytes);
+    uint64_t mean_row_bytes =
+        rs->traffic.row_count > 0 ? rs->traffic.row_bytes / rs->traffic.row_count : 0;
+    rs->stats.approx_keys = mean_row_bytes > 0 ? rs->stats.approx_bytes / mean_row_bytes : 0;
 }
 
 void region_stats_update(struct region_store *rs)
@@ -141,7 +143,7 @@ err_t region_stats_open(struct region_store *rs, struct err *e)
         if (rs->reservoir.samples == NULL || rs->reservoir.sorted == NULL)
             return err_set(e, ERR_NOMEM, "no memory for %u samples", rs->config.samples);
     }
-    for (int cas = 0; cas < 2; cas++) {
+    for (int cas = 0; cas < 2; cas++) { /* raw keys, then versioned keys */
         struct storage_scan first = {
             .cas = cas, .ns = FIRST_NAMESPACE, .limit = FIRST_ROWS, .limit_bytes = 1 << 20
         };

@@ -40,8 +40,8 @@ void region_stats_update(struct region_store *rs);
 /* Called for each key that is read or written, in namespace `ns`. Some of these keys become samples
  * (region_samples()). */
 void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key);
-/* Called for each row that is read or written: updates the mean size of rows. `key`, `value`: lengths in bytes. */
-void region_stats_row(struct region_store *rs, size_t key, size_t value);
+/* Called for each row that is read or written: updates the mean size of rows. */
+void region_stats_row(struct region_store *rs, size_t key_len, size_t value_len);
 /* Returns the new value of a decayed mean of events per second. `mean`: the old value; `count`: number of events in the
  * last `seconds`. */
 double region_stats_decay(double mean, uint64_t count, double seconds);

@@ -11,8 +11,8 @@ struct region_uninit {
     /* The replica does not vote before rs->ticks has reached this value. It may have promised a leader not to vote, and
      * by then that promise has ended. */
     uint64_t silent_until;
-    unsigned votes; /* number of votes that are being written */
-    bool taken;     /* by region_uninit_take(): freed when the last vote is written */
+    unsigned votes_writing; /* number of votes that are being written */
+    bool taken;             /* by region_uninit_take(): freed when the last vote is written */
 };
 
 /* A vote that is being written, and the response for the candidate. */
@@ -62,7 +62,7 @@ struct region_log_state region_uninit_take(struct region_store *rs, uint64_t reg
     struct region_log_state logged = u->logged;
     u->logged = (struct region_log_state){ 0 };
     u->taken = true;
-    if (u->votes == 0)
+    if (u->votes_writing == 0)
         uninit_free(u);
     return logged;
 }
@@ -131,7 +131,7 @@ static void vote_done(struct env_job *job)
         send_response(rs, v->store, v->region, &v->answer);
     else if (v->rc != ERR_OK && storage_health(rs->store, NULL) != ERR_OK)
         region_fail(rs, v->rc, &v->error);
-    if (--v->uninit->votes == 0 && v->uninit->taken)
+    if (--v->uninit->votes_writing == 0 && v->uninit->taken)
         uninit_free(v->uninit);
     storage_records_free(v->records);
     free(v);
@@ -153,14 +153,15 @@ static void write_vote(struct region_store *rs, uint64_t store, uint64_t region,
                                .hs = u->logged.hs,
                                .answer = *yes,
                                .job = { .run = vote_run, .done = vote_done } };
-    u->votes++;
+    u->votes_writing++;
     region_run_job(rs, rs->lanes.log, &v->job);
 }
 
 static bool candidate_is_up_to_date(const struct region_log_state *logged, const struct raft_msg *m)
 {
-    raft_term term = logged->nruns > 0 ? logged->runs[logged->nruns - 1].term : logged->base_term;
-    return m->log_term > term || (m->log_term == term && m->index >= logged->last);
+    raft_term last_term =
+        logged->nruns > 0 ? logged->runs[logged->nruns - 1].term : logged->base_term;
+    return m->log_term > last_term || (m->log_term == last_term && m->index >= logged->last);
 }
 
 void region_uninit_vote(struct region_store *rs, uint64_t store, const struct region_message *in)
@@ -180,10 +181,11 @@ void region_uninit_vote(struct region_store *rs, uint64_t store, const struct re
                             .commit = hs->commit,
                             .commit_term = term_at(&u->logged, hs->commit) };
     if (!free_to_vote || !candidate_is_up_to_date(&u->logged, m)) {
+        /* a replica that has no term yet responds with the candidate's */
         out.term = hs->term > 0 ? hs->term : m->term;
         out.reject = true;
         send_response(rs, store, in->region_id, &out);
-    } else if (pre) {
+    } else if (pre) { /* a pre-vote is not binding, so nothing is written */
         send_response(rs, store, in->region_id, &out);
     } else {
         out.commit = out.commit_term = 0; /* a granted vote has no commit index (raft/vote.c) */

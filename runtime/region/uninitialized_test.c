@@ -18,7 +18,7 @@ static void request_vote(struct machine *voter, uint64_t candidate, int type, ra
 }
 
 /* Requests a vote and returns true if it is granted. */
-static bool votes(struct machine *voter, uint64_t candidate, raft_term term)
+static bool grants_vote(struct machine *voter, uint64_t candidate, raft_term term)
 {
     struct region_message answer;
     run_for(voter->cluster, 3 * SECOND); /* a voter does not vote soon after its start */
@@ -31,12 +31,13 @@ static bool votes(struct machine *voter, uint64_t candidate, raft_term term)
 
 TEST(uninit_vote_is_durable_before_the_response)
 {
-    struct cluster *c = cluster_of(1, 4, 0);
+    struct cluster *c = cluster_of(1, /* stores */ 4, /* behind_max */ 0);
     struct machine *f = machine(c, 4);
     struct region_message answer;
     run_for(c, SECOND);
     sim_world_stall_lane(f->world, ENV_LANE_LOG, 50 * MS);
-    request_vote(f, 1, RAFT_MSG_VOTE, 5);
+    request_vote(f, /* candidate */ 1, RAFT_MSG_VOTE, /* term */ 5);
+    /* no response while the log hangs */
     for (int i = 0; i < 40; i++) {
         CHECK(!is_sent(f, 1, REGION, RAFT_MSG_VOTE_RESP, &answer));
         run_for(c, MS);
@@ -48,29 +49,31 @@ TEST(uninit_vote_is_durable_before_the_response)
 
 TEST(uninit_votes_once_in_a_term_also_after_a_crash)
 {
-    struct cluster *c = cluster_of(2, 4, 0);
+    struct cluster *c = cluster_of(2, /* stores */ 4, /* behind_max */ 0);
     struct machine *f = machine(c, 4);
-    CHECK(votes(f, 1, 5));
-    for (int i = 0; i < 2; i++) {
-        CHECK(!votes(f, 2, 5));
-        CHECK(votes(f, 1, 5)); /* the candidate repeats a request if the response was lost */
-        CHECK(!votes(f, 2, 4));
+    CHECK(grants_vote(f, /* candidate */ 1, /* term */ 5));
+    for (int i = 0; i < 2; i++) { /* before and after a crash */
+        CHECK(!grants_vote(f, /* candidate */ 2, /* term */ 5));
+        CHECK(grants_vote(
+            f, /* candidate */ 1,
+            /* term */ 5)); /* the candidate repeats a request if the response was lost */
+        CHECK(!grants_vote(f, /* candidate */ 2, /* term */ 4));
         restart(f, SIM_CRASH_LOSE);
     }
-    CHECK(votes(f, 2, 6));
-    CHECK(!votes(f, 1, 6));
+    CHECK(grants_vote(f, /* candidate */ 2, /* term */ 6));
+    CHECK(!grants_vote(f, /* candidate */ 1, /* term */ 6));
     cluster_free(c);
 }
 
 TEST(uninit_pre_vote_is_not_binding)
 {
-    struct cluster *c = cluster_of(3, 4, 0);
+    struct cluster *c = cluster_of(3, /* stores */ 4, /* behind_max */ 0);
     struct machine *f = machine(c, 4);
     struct region_message answer;
-    request_vote(f, 1, RAFT_MSG_PREVOTE, 5);
+    request_vote(f, /* candidate */ 1, RAFT_MSG_PREVOTE, /* term */ 5);
     CHECK(is_sent(f, 1, REGION, RAFT_MSG_PREVOTE_RESP, &answer));
     CHECK(!answer.raft.reject);
-    CHECK(votes(f, 2, 5));
+    CHECK(grants_vote(f, /* candidate */ 2, /* term */ 5));
     cluster_free(c);
 }
 
@@ -78,19 +81,19 @@ TEST(uninit_pre_vote_is_not_binding)
  * after a start. */
 TEST(uninit_does_not_vote_soon_after_a_start)
 {
-    struct cluster *c = cluster_of(4, 4, 0);
+    struct cluster *c = cluster_of(4, /* stores */ 4, /* behind_max */ 0);
     struct machine *f = machine(c, 4);
     struct region_message answer;
-    CHECK(votes(f, 1, 5));
+    CHECK(grants_vote(f, /* candidate */ 1, /* term */ 5));
     restart(f, SIM_CRASH_LOSE);
-    request_vote(f, 2, RAFT_MSG_VOTE, 6);
+    request_vote(f, /* candidate */ 2, RAFT_MSG_VOTE, /* term */ 6);
     run_for(c, 500 * MS);
-    request_vote(f, 2, RAFT_MSG_VOTE, 6);
+    request_vote(f, /* candidate */ 2, RAFT_MSG_VOTE, /* term */ 6);
     for (int i = 0; i < 100; i++) {
         CHECK(!is_sent(f, 2, REGION, RAFT_MSG_VOTE_RESP, &answer));
         run_for(c, MS);
     }
-    CHECK(votes(f, 2, 6));
+    CHECK(grants_vote(f, /* candidate */ 2, /* term */ 6));
     cluster_free(c);
 }
 
@@ -100,12 +103,14 @@ TEST(uninit_does_not_vote_soon_after_a_start)
 TEST(uninit_votes_for_a_right_half_that_only_one_store_has)
 {
     for (uint64_t seed = 2200; seed < 2203; seed++) {
-        struct cluster *c = cluster_of(seed, 4, 10);
+        struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 10);
         struct machine *a = leader(c), *b = follower(c, 1), *late = third_member(c, a, b);
         CHECK_EQ(put_now(c, a, "k7", "answered"), ERR_OK);
         run_for(c, 3 * SECOND);
+        /* `late` will need a snapshot */
         late->isolated = true;
         write_and_flush(c, 1, "k1", NULL);
+        /* `b` stops applying before the split, and is then removed from the left half */
         raft_id peer = info_of(b, 1).peer_id;
         b->regions->config.apply_inline_bytes = 0;
         sim_world_stall_lane(b->world, ENV_LANE_APPLY, 20 * SECOND);
@@ -113,7 +118,7 @@ TEST(uninit_votes_for_a_right_half_that_only_one_store_has)
         run_for(c, 100 * MS);
         split_at(c, 1, "k5", 20);
         late->isolated = false;
-        move_peer(c, 1, peer, 400, 4);
+        move_peer(c, 1, peer, /* new peer */ 400, /* store */ 4);
         run_for(c, 100 * MS);
         region_removed(b->regions, 1, peer, info_of(leader_of(c, 1), 1).conf_ver);
         env_timer_start(b->env, &b->kick, 0);
@@ -129,7 +134,7 @@ TEST(uninit_votes_for_a_right_half_that_only_one_store_has)
 TEST(uninit_vote_that_is_not_durable_is_not_repeated_by_the_right_half)
 {
     enum { RIGHT = 20, TERM = 9 };
-    struct cluster *c = cluster_of(6, 3, 0);
+    struct cluster *c = cluster_of(6, /* stores */ 3, /* behind_max */ 0);
     struct machine *f = follower(c, 1), *other = third_member(c, leader(c), f);
     struct region_message answer, request = { .region_id = RIGHT,
                                               .conf_ver = 1,
@@ -141,15 +146,18 @@ TEST(uninit_vote_that_is_not_durable_is_not_repeated_by_the_right_half)
                                                         .index = 1,
                                                         .log_term = 1 } };
     run_for(c, 3 * SECOND);
+    /* `f` applies the split a second late */
     f->regions->config.apply_inline_bytes = 0;
     sim_world_stall_lane(f->world, ENV_LANE_APPLY, SECOND);
     split_at(c, 1, "k5", RIGHT);
     f->isolated = true;
     run_for(c, 100 * MS);
     CHECK_EQ(info_of(f, RIGHT).id, 0);
+    /* `f` votes before it has applied the split, and writing the vote takes ten seconds */
     sim_world_stall_lane(f->world, ENV_LANE_LOG, 10 * SECOND);
     send_message(f, other->id, &request);
     run_for(c, 5 * SECOND); /* a replica does not vote soon after its start */
+    /* the right half exists now, and must not respond before the vote is durable */
     CHECK_EQ(info_of(f, RIGHT).term, TERM);
     CHECK_EQ(info_of(f, RIGHT).peer_id, request.raft.to);
     for (int i = 0; i < 100; i++) {

@@ -89,7 +89,7 @@ static void handle_call(struct env_job *job)
         return;
     }
     if (script_host_handle_call(host, call->name, call->arguments, call))
-        return;
+        return; /* the script host has handled it, not the node */
     if (api->call != NULL)
         api->call(api->user, call->name, call->arguments, call);
     else
@@ -160,6 +160,7 @@ void script_api_close(struct script_host *host)
             snprintf(call->error, sizeof call->error, "the node is stopping");
             deliver_result(call);
         }
+        /* a later handle_call() or script_call_reply() frees the call */
         call->host = NULL;
     }
 }
@@ -177,6 +178,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
 {
     struct script_host *host = caller->host;
     if (arguments != NULL && arguments->kind != VALUE_MAP) {
+        /* nil and {} mean "no arguments"; an empty Lua table is read as a list */
         bool empty = arguments->kind == VALUE_NIL ||
                      (arguments->kind == VALUE_LIST && arguments->count == 0);
         value_free(arguments);
@@ -201,7 +203,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
     env_lock_enter(host->lock);
     while (!on_the_loop && !call->answered && !stopped(caller))
         /* a limit only for safety: a reply or a cancellation wakes this thread earlier */
-        env_lock_wait(host->lock, 100000000);
+        env_lock_wait(host->lock, /* 100 ms */ 100000000);
     bool answered = call->answered;
     call->abandoned = !answered;
     if (answered)
@@ -232,7 +234,7 @@ static int l_call(lua_State *L)
     lua_settop(L, 2);
     if (s->caller == NULL)
         return luaL_error(L, "host.call: there is no node to call here");
-    script_limit_charge(L, 100);
+    script_limit_charge(L, /* instructions */ 100);
     script_marshal_read(L, 2, SCRIPT_MARSHAL_STRICT);
     struct value *arguments = script_marshal_take(s), *result = NULL;
     err_t rc = script_api_call(s->caller, name, arguments, &result, &e);

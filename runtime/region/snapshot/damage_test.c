@@ -18,7 +18,7 @@ static void damage_snapshot(struct machine *m)
     CHECK_OK(env_dir_list(m->env, "/store/snap", copy_path, path, &e), e);
     CHECK(path[0] != 0);
     machine_crash(m, SIM_CRASH_LOSE);
-    CHECK_OK(sim_disk_flip_bit(m->disk, path, 100, 3), e);
+    CHECK_OK(sim_disk_flip_bit(m->disk, path, /* offset */ 100, /* bit */ 3), e);
     machine_boot(m);
 }
 
@@ -26,7 +26,7 @@ static void damage_snapshot(struct machine *m)
  * stores. */
 TEST(snapshot_damaged_file_does_not_prevent_a_start)
 {
-    struct cluster *c = cluster_of(230, 3, 20);
+    struct cluster *c = cluster_of(230, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
     put_many(leader(c), 50);
     run_for(c, SECOND);
@@ -46,7 +46,7 @@ TEST(snapshot_damaged_file_does_not_prevent_a_start)
  * store starts, and only the region of this snapshot waits. */
 TEST(snapshot_shortage_is_not_treated_as_damage)
 {
-    struct cluster *c = cluster_of(235, 3, 20);
+    struct cluster *c = cluster_of(235, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
     put_many(leader(c), 50);
     run_for(c, SECOND);
@@ -74,7 +74,7 @@ TEST(snapshot_shortage_is_not_treated_as_damage)
  * serve its other region. */
 TEST(snapshot_on_a_full_disk_delays_only_its_region)
 {
-    struct cluster *c = cluster_of(237, 3, 20);
+    struct cluster *c = cluster_of(237, /* stores */ 3, /* behind_max */ 20);
     uint64_t available, total;
     struct err e = { 0 };
     put_many(leader(c), 50);
@@ -91,14 +91,15 @@ TEST(snapshot_on_a_full_disk_delays_only_its_region)
     machine_crash(f, SIM_CRASH_LOSE);
     machine_boot(f);
     CHECK_OK(env_disk_free(f->env, "/store", &available, &total, &e), e);
-    sim_disk_set_capacity(f->disk, total - available + (200 << 10));
+    sim_disk_set_capacity(f->disk, total - available + (200 << 10)); /* less than the big row */
     machine_open(f);
     run_for(c, 3 * SECOND);
+    /* region 1 waits for space, while region 20 serves */
     CHECK_EQ(info_of(f, 1).id, 0);
     hand_over(c, 20, f);
     CHECK_EQ(put_now(c, f, "k7", "new"), ERR_OK);
     CHECK_STR(get_now(c, f, "k7"), "new");
-    sim_disk_set_capacity(f->disk, 0);
+    sim_disk_set_capacity(f->disk, 0); /* the default: plenty of space */
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     compare(c, 20);
@@ -110,7 +111,7 @@ TEST(snapshot_on_a_full_disk_delays_only_its_region)
  * The region must get another leader all the same. */
 TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
 {
-    struct cluster *c = cluster_of(238, 3, 20);
+    struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
     uint64_t available, total;
     struct err e = { 0 };
     put_many(leader(c), 50);
@@ -129,7 +130,7 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     machine_crash(f, SIM_CRASH_LOSE);
     machine_boot(f);
     CHECK_OK(env_disk_free(f->env, "/store", &available, &total, &e), e);
-    sim_disk_set_capacity(f->disk, total - available + (200 << 10));
+    sim_disk_set_capacity(f->disk, total - available + (200 << 10)); /* less than the big row */
     machine_open(f);
     /* the restart has closed the connections of the other stores to `f` */
     for (unsigned i = 0; i < MEMBERS; i++)
@@ -138,7 +139,7 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     run_for(c, 30 * SECOND);
     CHECK_EQ(info_of(f, 1).id, 0);
     CHECK_EQ(put_now(c, leader(c), "k1", "new"), ERR_OK);
-    sim_disk_set_capacity(f->disk, 0);
+    sim_disk_set_capacity(f->disk, 0); /* the default: plenty of space */
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);
@@ -149,7 +150,7 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
  * the split is applied again only when the store already serves. The right half must not start without its rows. */
 TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
 {
-    struct cluster *c = cluster_of(2150, MEMBERS, 10);
+    struct cluster *c = cluster_of(2150, MEMBERS, /* behind_max */ 10);
     struct machine *late = follower(c, 1);
     /* the id that split_at() gives the right half's peer on this store */
     uint64_t peer = 200 + late->id - 1;
@@ -172,10 +173,10 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
     machine_open(late);
     CHECK_EQ(sim_disk_fault_count(late->disk, SIM_FAULT_DESCRIPTOR), 1);
     CHECK_EQ(info_of(late, 1).id, 0);
-    struct region_meta early = { .id = 20, .end_unbounded = true };
-    CHECK_EQ(buf_append(&early.start, encoded("k5")), ERR_OK);
+    struct region_meta right_meta = { .id = 20, .end_unbounded = true };
+    CHECK_EQ(buf_append(&right_meta.start, encoded("k5")), ERR_OK);
     /* a split must not create region 20 now: the waiting snapshot will install the region */
-    CHECK(region_install_replaces(late->regions, &early));
+    CHECK(region_install_replaces(late->regions, &right_meta));
     CHECK_EQ(info_of(late, 20).id, 0);
     late->isolated = true; /* both regions are restored from their files */
     run_for(c, 5 * SECOND);
@@ -190,10 +191,10 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
 }
 
 /* A store gets region 20 by a snapshot, and merges it into region 1. A crash undoes the snapshot and the merge in the
- * engine. After the restart, the first `tries` attempts to open the snapshot's file fail, because there is no
+ * engine. After the restart, the first `failed_opens` attempts to open the snapshot's file fail, because there is no
  * descriptor. Region 1 must wait for the rows of region 20 before it applies the merge again. No other store can offer
  * these rows, because the group of region 20 has ended. Returns the store's machine. */
-static struct machine *delay_a_merge(struct cluster *c, unsigned tries)
+static struct machine *delay_a_merge(struct cluster *c, unsigned failed_opens)
 {
     struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
     put_many(leader(c), 50);
@@ -212,7 +213,7 @@ static struct machine *delay_a_merge(struct cluster *c, unsigned tries)
     CHECK_EQ(info_of(f, 20).id, 0);
     machine_crash(f, SIM_CRASH_LOSE);
     machine_boot(f);
-    for (unsigned i = 1; i <= tries; i++)
+    for (unsigned i = 1; i <= failed_opens; i++)
         sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", i);
     machine_open(f);
     CHECK_EQ(sim_disk_fault_count(f->disk, SIM_FAULT_DESCRIPTOR), 1);
@@ -222,8 +223,8 @@ static struct machine *delay_a_merge(struct cluster *c, unsigned tries)
 
 TEST(snapshot_of_a_right_region_delays_its_merge)
 {
-    struct cluster *c = cluster_of(238, 3, 20);
-    struct machine *f = delay_a_merge(c, 1);
+    struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = delay_a_merge(c, /* failed_opens */ 1);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     /* This counter began at 0 with the start. The one installation since then was from the store's own file: no other
@@ -239,8 +240,8 @@ TEST(snapshot_of_a_right_region_delays_its_merge)
  * it must transfer the leadership to another store. */
 TEST(snapshot_that_delays_a_merge_does_not_stop_the_region)
 {
-    struct cluster *c = cluster_of(239, 3, 20);
-    struct machine *f = delay_a_merge(c, 60), *m = leader(c);
+    struct cluster *c = cluster_of(239, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = delay_a_merge(c, /* failed_opens */ 60), *m = leader(c);
     for (int i = 0; i < 100 && !info_of(f, 1).leads; i++) {
         (void)!region_transfer(m->regions, 1, f->id, NULL);
         env_timer_start(m->env, &m->kick, 0);
@@ -259,7 +260,7 @@ TEST(snapshot_that_delays_a_merge_does_not_stop_the_region)
 TEST(snapshot_keeps_the_log_of_a_replica_that_lost_its_rows)
 {
     for (uint64_t seed = 250; seed < 253; seed++) {
-        struct cluster *c = cluster_of(seed, 3, 20);
+        struct cluster *c = cluster_of(seed, /* stores */ 3, /* behind_max */ 20);
         struct machine *a = leader(c), *b = follower(c, 1), *lost = third_member(c, a, b);
         put_many(a, 50);
         run_for(c, SECOND);
@@ -293,11 +294,12 @@ TEST(snapshot_keeps_the_log_of_a_replica_that_lost_its_rows)
  * entry. After that the store must still be able to start. */
 TEST(snapshot_that_ends_within_a_record_does_not_prevent_a_start)
 {
-    struct cluster *c = cluster_of(260, 3, 20);
+    struct cluster *c = cluster_of(260, /* stores */ 3, /* behind_max */ 20);
     struct machine *a = leader(c), *b = follower(c, 1), *d = third_member(c, a, b);
-    struct put lost;
+    struct put uncommitted;
     put_many(a, 50);
     run_for(c, SECOND);
+    /* `b` gets the region by a snapshot */
     b->isolated = true;
     write_until_behind(c, b, 1, "k1");
     b->isolated = false;
@@ -305,6 +307,7 @@ TEST(snapshot_that_ends_within_a_record_does_not_prevent_a_start)
         run_for(c, MS);
     settle(c, 1, STORES_1_TO_3);
     CHECK(leader(c) == a);
+    /* `b` misses three entries */
     c->lost[a->id][b->id] = true;
     for (int i = 0; i < 3; i++)
         CHECK_EQ(put_now(c, a, "k1", "answered"), ERR_OK);
@@ -315,13 +318,14 @@ TEST(snapshot_that_ends_within_a_record_does_not_prevent_a_start)
     sim_world_stall_lane(a->world, ENV_LANE_LOG, 60 * SECOND);
     run_for(c, 2 * SECOND); /* the lane's periodic job hangs now, and later jobs wait for it */
     c->lost[a->id][d->id] = true;
-    put_start(a, &lost, "k1", "lost", 60 * SECOND);
+    put_start(a, &uncommitted, "k1", "lost", 60 * SECOND);
     run_for(c, MS);
     c->lost[a->id][b->id] = false;
     for (int i = 0; i < 1000 && info_of(b, 1).last <= last; i++)
         run_for(c, MS);
     CHECK_EQ(info_of(b, 1).last, last + 1);
     run_for(c, 20 * MS);
+    /* `a` loses that entry, and `b` loses its rows */
     machine_crash(a, SIM_CRASH_LOSE);
     damage_snapshot(b);
     machine_boot(a);
@@ -347,7 +351,7 @@ TEST(snapshot_that_ends_within_a_record_does_not_prevent_a_start)
 /* The store has no descriptor left for a part of the arriving snapshot. It gives this snapshot up, and gets another. */
 TEST(snapshot_arrives_although_descriptors_run_out)
 {
-    struct cluster *c = cluster_of(236, 3, 20);
+    struct cluster *c = cluster_of(236, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
     put_many(leader(c), 50);
     run_for(c, SECOND);
@@ -367,7 +371,7 @@ TEST(snapshot_arrives_although_descriptors_run_out)
 TEST(snapshot_damage_of_a_merged_region_does_not_lose_its_left_neighbour)
 {
     for (uint64_t seed = 231; seed < 234; seed++) {
-        struct cluster *c = cluster_of(seed, 3, 20);
+        struct cluster *c = cluster_of(seed, /* stores */ 3, /* behind_max */ 20);
         struct machine *f = machine(c, leader(c)->id % MEMBERS + 1);
         put_many(leader(c), 50);
         split_at(c, 1, "k5", 20);
@@ -390,6 +394,7 @@ TEST(snapshot_damage_of_a_merged_region_does_not_lose_its_left_neighbour)
             CHECK_EQ(put_now(c, leader_now, "k7", "new"), ERR_OK);
         settle(c, 1, STORES_1_TO_3);
         compare(c, 1);
+        /* the rows also survive another power failure, and `f` can serve them */
         restart(f, SIM_CRASH_LOSE);
         settle(c, 1, STORES_1_TO_3);
         compare(c, 1);
@@ -406,9 +411,10 @@ TEST(snapshot_invalid_part_does_not_stop_the_store)
     put_many(m, 20);
     run_for(c, SECOND);
     const struct region_meta *meta = &region_find(m->regions, 1)->meta;
-    uint8_t numbers[REGION_SNAPSHOT_HEAD] = { 1 }; /* snapshot id 1, stamp 0 */
+    /* offers the follower a valid snapshot in the name of the leader */
+    uint8_t id_and_stamp[REGION_SNAPSHOT_HEAD] = { 1 }; /* snapshot id 1, stamp 0 */
     struct buf head = { 0 };
-    CHECK_EQ(buf_append(&head, bytes_from(numbers, sizeof numbers)), ERR_OK);
+    CHECK_EQ(buf_append(&head, bytes_from(id_and_stamp, sizeof id_and_stamp)), ERR_OK);
     CHECK_EQ(region_meta_encode(meta, &head), ERR_OK);
     struct raft_snap snap = { .index = info_of(m, 1).applied + 100,
                               .term = info_of(m, 1).term,
@@ -423,6 +429,7 @@ TEST(snapshot_invalid_part_does_not_stop_the_store)
                                               .term = info_of(m, 1).term,
                                               .snap = &snap } };
     send_message(f, m->id, &offer);
+    /* its only part has bytes that are no rows */
     struct region_message part = {
         .region_id = 1,
         .part = { .snapshot_id = 1, .number = 0, .last = true, .rows = BYTES("no rows at all") },

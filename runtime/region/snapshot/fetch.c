@@ -16,9 +16,9 @@
 
 enum {
     /* The shortest and the longest time, in ticks, after which a missing part is requested again. */
-    ASK_TICKS = 10,
-    ASK_TICKS_MAX = 160,
-    ASKS_MAX = 4, /* repeated requests for one part before the fetch is given up */
+    RETRY_TICKS_MIN = 10,
+    RETRY_TICKS_MAX = 160,
+    RETRIES_MAX = 4, /* repeated requests for one part before the fetch is given up */
     /* After so many election timeouts without progress, this store no longer asks the leader to keep the snapshot. */
     STUCK_ELECTIONS = 600,
     /* A part number that no snapshot reaches. A FETCH with this number requests no part: it only asks the leader to
@@ -31,12 +31,12 @@ struct region_fetch {
     struct list node; /* rs->snapshots.fetches */
     struct region_store *rs;
     struct region_snapshot_offer offer;
-    uint64_t parts, asked; /* parts in the file; rs->ticks of the last request */
-    uint64_t first_asked;  /* rs->ticks of the first request for the next part */
-    uint64_t patience;     /* ticks after the last request until the part is requested again */
-    unsigned asks;         /* number of repeated requests for the next part */
+    uint64_t parts, requested_at; /* parts in the file; rs->ticks of the last request */
+    uint64_t first_requested_at;  /* rs->ticks of the first request for the next part */
+    uint64_t retry_ticks;  /* ticks after the last request until the part is requested again */
+    unsigned retries;      /* number of repeated requests for the next part */
     bool last;             /* `rows` is the last part */
-    bool busy, over;       /* busy: a job runs; over: the fetch was given up */
+    bool busy, given_up;   /* busy: a job runs */
     struct buf rows;       /* the newest part */
     struct env_timer pace; /* runs while the rate limit delays the next request */
     struct env_job job;
@@ -94,7 +94,7 @@ static void remove_done(struct env_job *job)
 /* Ends the fetch and deletes its file. If a job still uses the file, the file is deleted after the job. */
 static void give_up(struct region_fetch *f)
 {
-    f->over = true;
+    f->given_up = true;
     if (!f->busy)
         run_job(f, remove_run, remove_done);
 }
@@ -103,7 +103,7 @@ static struct region_fetch *find_fetch(struct region_store *rs, uint64_t region)
 {
     list_for_each(node, &rs->snapshots.fetches) {
         struct region_fetch *f = container_of(node, struct region_fetch, node);
-        if (f->offer.meta.id == region && !f->over)
+        if (f->offer.meta.id == region && !f->given_up)
             return f;
     }
     return NULL;
@@ -120,7 +120,7 @@ static void send_fetch(struct region_fetch *f, bool reject)
         .part = { .snapshot_id = o->snapshot_id, .number = f->parts },
         .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader, .reject = reject },
     };
-    f->asked = f->rs->ticks;
+    f->requested_at = f->rs->ticks;
     region_send_to(f->rs, o->from, &m);
 }
 
@@ -135,9 +135,9 @@ void region_fetch_keep_alive(struct region_store *rs, const struct region_snapsh
         region_send_to(rs, o->from, &m);
 }
 
-bool region_fetch_is_stuck(const struct region_store *rs, uint64_t moved)
+bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at)
 {
-    return rs->ticks - moved > STUCK_ELECTIONS * (uint64_t)rs->config.election_ticks;
+    return rs->ticks - progress_at > STUCK_ELECTIONS * (uint64_t)rs->config.election_ticks;
 }
 
 void region_fetch_keep_all_alive(struct region_store *rs)
@@ -147,25 +147,27 @@ void region_fetch_keep_all_alive(struct region_store *rs)
     rs->snapshots.kept_alive_at = rs->ticks;
     list_for_each(node, &rs->snapshots.fetches) {
         const struct region_fetch *f = container_of(node, struct region_fetch, node);
-        if (!f->over && !region_fetch_is_stuck(rs, f->asked))
+        if (!f->given_up && !region_fetch_is_stuck(rs, f->requested_at))
             region_fetch_keep_alive(rs, &f->offer);
     }
     region_install_keep_all_alive(rs);
 }
 
 /* Sets the time after which a missing part is requested again, within its limits. */
-static void set_patience(struct region_fetch *f, uint64_t ticks)
+static void set_retry_ticks(struct region_fetch *f, uint64_t ticks)
 {
-    f->patience = ticks < ASK_TICKS ? ASK_TICKS : ticks > ASK_TICKS_MAX ? ASK_TICKS_MAX : ticks;
+    f->retry_ticks = ticks < RETRY_TICKS_MIN   ? RETRY_TICKS_MIN
+                     : ticks > RETRY_TICKS_MAX ? RETRY_TICKS_MAX
+                                               : ticks;
 }
 
 /* Called when the rate limit allows the next request. */
 static void pace_fire(struct env_timer *timer)
 {
     struct region_fetch *f = container_of(timer, struct region_fetch, pace);
-    if (f->busy || f->over)
+    if (f->busy || f->given_up)
         return;
-    f->first_asked = f->rs->ticks;
+    f->first_requested_at = f->rs->ticks;
     send_fetch(f, /* reject */ false);
 }
 
@@ -177,8 +179,9 @@ static void fetch_next(struct region_fetch *f)
     uint64_t now = env_now(rs->env);
     if (rs->snapshots.fetch_due < now)
         rs->snapshots.fetch_due = now;
+    /* the time that the part just received takes at the allowed rate */
     rs->snapshots.fetch_due += f->rows.len * SECOND_NS / rs->config.copy_bytes_per_s;
-    f->asked = rs->ticks;
+    f->requested_at = rs->ticks;
     env_timer_start(rs->env, &f->pace, rs->snapshots.fetch_due - now);
 }
 
@@ -242,8 +245,8 @@ static void write_part_done(struct env_job *job)
     if (!job_ended(f))
         return;
     f->parts++;
-    f->asks = 0;
-    if (f->rc != ERR_OK || f->over)
+    f->retries = 0;
+    if (f->rc != ERR_OK || f->given_up)
         give_up(f);
     else if (f->last)
         install_fetched(f);
@@ -262,12 +265,13 @@ void region_fetch_part(struct region_store *rs, uint64_t store, const struct reg
         return;
     }
     if (m->part.number != f->parts)
-        return;
+        return; /* not the part that is needed next */
     buf_clear(&f->rows);
     if (buf_append(&f->rows, m->part.rows) != ERR_OK)
         return; /* the part is requested again */
     f->last = m->part.last;
-    set_patience(f, 2 * (rs->ticks - f->first_asked)); /* the next part will take about as long */
+    /* the next part will take about as long as this one */
+    set_retry_ticks(f, 2 * (rs->ticks - f->first_requested_at));
     run_job(f, write_part_run, write_part_done);
 }
 
@@ -278,10 +282,10 @@ void region_fetch_tick(struct region_store *rs)
 {
     list_for_each_safe(node, &rs->snapshots.fetches) {
         struct region_fetch *f = container_of(node, struct region_fetch, node);
-        if (f->busy || env_timer_active(&f->pace) || rs->ticks - f->asked < f->patience)
+        if (f->busy || env_timer_active(&f->pace) || rs->ticks - f->requested_at < f->retry_ticks)
             continue;
-        set_patience(f, 2 * f->patience);
-        if (++f->asks > ASKS_MAX)
+        set_retry_ticks(f, 2 * f->retry_ticks);
+        if (++f->retries > RETRIES_MAX)
             give_up(f);
         else
             send_fetch(f, /* reject */ false);
@@ -319,13 +323,13 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
 /* Returns true if the snapshot can be fetched now. Otherwise it is refused, and the leader offers another one later. */
 static bool can_fetch(struct region_store *rs, const struct region_snapshot_offer *o)
 {
-    unsigned n = 0;
+    unsigned fetch_count = 0;
     const struct region *r = region_find(rs, o->meta.id);
     if (r != NULL && r->merge.lost_right != 0 && is_before_merge(r, o))
         return false; /* a later snapshot is needed */
     list_for_each(node, &rs->snapshots.fetches)
-        n++;
-    return !rs->stats.disk_full && n < rs->config.limits.snapshots_in &&
+        fetch_count++;
+    return !rs->stats.disk_full && fetch_count < rs->config.limits.snapshots_in &&
            !region_uninit_is_ahead(rs, o->meta.id, o->index) &&
            region_install_is_allowed(rs, &o->meta);
 }
@@ -335,6 +339,7 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
 static bool handle_without_rows(struct region_store *rs, const struct region_message *m)
 {
     struct region *r = region_find(rs, m->region_id);
+    /* without a replica, the offer is ignored if its peer was removed or another snapshot is being installed */
     if (r == NULL)
         return region_tombstone_has(rs, m->region_id, m->raft.to, m->conf_ver) ||
                region_install_is_busy(rs, m->region_id);
@@ -345,10 +350,12 @@ static bool handle_without_rows(struct region_store *rs, const struct region_mes
         region_remove(r, m->conf_ver);
         return true;
     }
+    /* the offer is for an older peer, or from an older leader */
     if (r->peer > m->raft.to || m->raft.term < raft_term_now(r->raft))
         return true;
     if (r->merge.lost_right != 0) /* this replica needs rows, not log entries */
         return false;
+    /* the snapshot has entries that this replica has not committed */
     if (m->raft.snap->index > raft_commit(r->raft))
         return false;
     region_update_time(r);
@@ -364,8 +371,8 @@ static struct region_fetch *fetch_new(struct region_store *rs)
         abort();
     list_init(&f->node);
     f->rs = rs;
-    f->first_asked = rs->ticks;
-    f->patience = ASK_TICKS;
+    f->first_requested_at = rs->ticks;
+    f->retry_ticks = RETRY_TICKS_MIN;
     f->pace.fire = pace_fire;
     return f;
 }
@@ -373,17 +380,17 @@ static struct region_fetch *fetch_new(struct region_store *rs)
 void region_fetch_offer(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
     struct region_fetch *older = find_fetch(rs, m->region_id), *f = fetch_new(rs);
-    bool good = read_offer(rs, store, m, &f->offer);
-    bool same_offer = good && older != NULL && older->offer.snapshot_id == f->offer.snapshot_id;
-    rs->stats.messages_refused += !good;
-    if (!good || handle_without_rows(rs, m) || (older != NULL && older->busy) || same_offer) {
+    bool valid = read_offer(rs, store, m, &f->offer);
+    bool same_offer = valid && older != NULL && older->offer.snapshot_id == f->offer.snapshot_id;
+    rs->stats.messages_refused += !valid;
+    if (!valid || handle_without_rows(rs, m) || (older != NULL && older->busy) || same_offer) {
         fetch_free(f);
         return;
     }
     if (older != NULL)
         give_up(older);
     bool accepted = can_fetch(rs, &f->offer);
-    send_fetch(f, !accepted);
+    send_fetch(f, /* reject */ !accepted);
     if (!accepted) {
         fetch_free(f);
         return;

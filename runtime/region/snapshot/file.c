@@ -10,20 +10,20 @@
 
 enum { PART_HEAD = 8, PART_MAX = 8 << 20, NAME_MAX_BYTES = 40 };
 
-static char *directory_of(const char *store)
+static char *snap_directory_new(const char *store_path)
 {
-    size_t len = strlen(store) + sizeof "/snap";
+    size_t len = strlen(store_path) + sizeof "/snap";
     char *path = malloc(len);
     if (path == NULL)
         abort();
-    snprintf(path, len, "%s/snap", store);
+    snprintf(path, len, "%s/snap", store_path);
     return path;
 }
 
-void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env, const char *store,
-                               uint64_t region, uint64_t snapshot_id)
+void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env,
+                               const char *store_path, uint64_t region, uint64_t snapshot_id)
 {
-    *s = (struct region_snapshot_file){ .env = env, .directory = directory_of(store) };
+    *s = (struct region_snapshot_file){ .env = env, .directory = snap_directory_new(store_path) };
     size_t len = strlen(s->directory) + NAME_MAX_BYTES;
     s->path = malloc(len);
     if (s->path == NULL)
@@ -67,6 +67,7 @@ static err_t make_durable(struct region_snapshot_file *s, struct err *e)
         rc = env_dir_sync(s->env, s->directory, e);
     if (rc != ERR_OK)
         return rc;
+    /* cuts the path for a moment, to sync the parent directory */
     char *slash = strrchr(s->directory, '/');
     *slash = '\0';
     rc = env_dir_sync(s->env, s->directory, e);
@@ -114,7 +115,7 @@ err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset
     if (rc != ERR_OK)
         return rc == ERR_NOT_FOUND ? err_set(e, ERR_DATA_LOSS, "\"%s\" is missing", s->path) : rc;
     if (got == 0)
-        return ERR_NOT_FOUND;
+        return ERR_NOT_FOUND; /* the end of the file: no more parts */
     uint32_t len = load_u32(head);
     if (got < sizeof head || len > PART_MAX)
         return damaged(s, *offset, e);
@@ -152,31 +153,31 @@ struct cleanup {
 /* Called for each file of the directory: notes its name if it must be deleted. */
 static err_t add_unwanted_file(void *user, const char *name, bool is_dir)
 {
-    struct cleanup *t = user;
-    if (is_dir || t->wanted(t->user, name))
+    struct cleanup *cleanup = user;
+    if (is_dir || cleanup->wanted(cleanup->user, name))
         return ERR_OK;
-    return buf_append(&t->names, bytes_from(name, strlen(name) + 1));
+    return buf_append(&cleanup->names, bytes_from(name, strlen(name) + 1));
 }
 
-err_t region_snapshot_file_remove_others(struct env *env, const char *store,
+err_t region_snapshot_file_remove_others(struct env *env, const char *store_path,
                                          bool (*wanted)(void *user, const char *name), void *user,
                                          struct err *e)
 {
-    struct cleanup t = {
-        .env = env, .directory = directory_of(store), .wanted = wanted, .user = user
+    struct cleanup cleanup = {
+        .env = env, .directory = snap_directory_new(store_path), .wanted = wanted, .user = user
     };
-    err_t rc = env_dir_list(env, t.directory, add_unwanted_file, &t, e);
-    for (size_t at = 0; rc == ERR_OK && at < t.names.len;) {
-        const char *name = (const char *)t.names.data + at;
+    err_t rc = env_dir_list(env, cleanup.directory, add_unwanted_file, &cleanup, e);
+    for (size_t at = 0; rc == ERR_OK && at < cleanup.names.len;) {
+        const char *name = (const char *)cleanup.names.data + at;
         struct buf path = { 0 };
-        rc = buf_printf(&path, "%s/%s%c", t.directory, name, 0);
+        rc = buf_printf(&path, "%s/%s%c", cleanup.directory, name, 0);
         if (rc == ERR_OK)
             rc = env_remove(env, (const char *)path.data, e);
         buf_free(&path);
         at += strlen(name) + 1;
     }
-    buf_free(&t.names);
-    free(t.directory);
+    buf_free(&cleanup.names);
+    free(cleanup.directory);
     /* ERR_NOT_FOUND: there is no directory, because this store never received a snapshot */
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }

@@ -19,8 +19,8 @@ struct region_snapshot_file {
 };
 
 /* Sets the path of the file: STORE/snap/REGION-SNAPSHOT_ID. Opens nothing. */
-void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env, const char *store,
-                               uint64_t region, uint64_t snapshot_id);
+void region_snapshot_file_init(struct region_snapshot_file *s, struct env *env,
+                               const char *store_path, uint64_t region, uint64_t snapshot_id);
 /* Does not delete the file. {0} is allowed. */
 void region_snapshot_file_free(struct region_snapshot_file *s);
 /* Appends a part. The first one replaces an older file with this name. `last`: also makes the whole file durable. */
@@ -33,7 +33,7 @@ MUST_USE err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_
 /* Deletes the file, if it exists. */
 MUST_USE err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e);
 /* Deletes all snapshot files of the store for which `wanted` returns false. */
-MUST_USE err_t region_snapshot_file_remove_others(struct env *env, const char *store,
+MUST_USE err_t region_snapshot_file_remove_others(struct env *env, const char *store_path,
                                                   bool (*wanted)(void *user, const char *name),
                                                   void *user, struct err *e);
 /* the file's name without its directory */

@@ -24,7 +24,7 @@ enum stage {
     WAITING, /* until no other region has the snapshot's keys; only before the store serves */
     WRITING,
     SERVING,
-    OVER, /* the snapshot's file is being deleted */
+    REMOVING_FILE, /* the snapshot's file is being deleted */
     /* The installation cannot continue: another region still has some of the snapshot's keys, or the snapshot's file is
      * damaged. It ends when another snapshot arrives, or continues when a split frees the keys. */
     SUSPENDED,
@@ -43,18 +43,18 @@ struct region_install {
     struct region_snapshot_offer offer;
     struct region_meta *replaced; /* metas of the replaced replicas */
     /* number of replicas in `replaced`; how many of them are deleted; how many still have running jobs */
-    unsigned count, cleared, retiring;
+    unsigned replaced_count, cleared, retiring;
     /* id of a merged region whose rows are lost on this store (merge.c); 0: none */
     uint64_t lost_right;
     struct region_range *range;     /* reserves the region's keys until SERVING */
     struct buf end;                 /* the end key of `range` */
-    struct raft_hs before;          /* hard state of the older replica */
+    struct raft_hs old_hs;          /* hard state of the older replica */
     struct region_log_state logged; /* state of the region's log when the installation ends */
     uint64_t offset;                /* position of the next part in the file */
     /* the file is damaged: the rows written so far are deleted again */
     bool damaged;
-    bool waits;     /* it waits for disk space or another resource that has run out */
-    uint64_t moved; /* rs->ticks of its last progress */
+    bool in_shortage;     /* it waits for disk space or another resource that has run out */
+    uint64_t progress_at; /* rs->ticks of its last progress */
     struct buf rows;
     struct storage_records *records;
     struct storage_apply *apply;
@@ -72,7 +72,7 @@ static struct region_install *install_new(struct region_store *rs)
     if (i == NULL)
         abort();
     i->rs = rs;
-    i->moved = rs->ticks;
+    i->progress_at = rs->ticks;
     i->records = storage_records_new(rs->store);
     list_init(&i->node);
     list_push_back(&rs->snapshots.installs, &i->node);
@@ -87,7 +87,7 @@ static void install_free(struct region_install *i)
     region_snapshot_offer_free(&i->offer);
     storage_records_free(i->records);
     storage_apply_free(i->apply);
-    for (unsigned k = 0; k < i->count; k++)
+    for (unsigned k = 0; k < i->replaced_count; k++)
         region_meta_free(&i->replaced[k]);
     free(i->replaced);
     buf_free(&i->end);
@@ -170,7 +170,7 @@ void region_install_forget(struct region_store *rs, uint64_t region)
         struct region_install *i = container_of(node, struct region_install, node);
         if (i->offer.meta.id != region || (i->stage != SERVING && i->stage != SUSPENDED))
             continue;
-        i->stage = OVER;
+        i->stage = REMOVING_FILE;
         if (!i->busy && !rs->closing)
             run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
     }
@@ -185,6 +185,7 @@ static void send_ack(struct region_install *i, struct region *r)
                             .to = o->leader,
                             .term = i->logged.hs.term,
                             .index = o->index };
+    /* no leader waits if a restart has continued the installation, or if the sender is no member */
     if (o->from != 0 && region_meta_store(&r->meta, o->leader) != 0)
         region_send(r, &ack);
 }
@@ -260,13 +261,14 @@ static err_t delete_old_rows(struct region_install *i)
 static err_t check_room(struct region_install *i)
 {
     const struct region_store *rs = i->rs;
-    struct storage_stats now;
-    uint64_t bytes, available;
+    struct storage_stats stats;
+    uint64_t file_bytes, available;
     bool is_dir;
-    if (env_stat(rs->env, i->offer.file.path, &is_dir, &bytes, NULL) != ERR_OK)
+    if (env_stat(rs->env, i->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
         return ERR_OK; /* region_snapshot_file_read() reports it */
-    storage_stats(rs->store, &now);
-    uint64_t need = bytes - (i->offset < bytes ? i->offset : bytes) + now.engine.memtable_bytes;
+    storage_stats(rs->store, &stats);
+    uint64_t need = file_bytes - (i->offset < file_bytes ? i->offset : file_bytes) +
+                    stats.engine.memtable_bytes;
     if (!env_disk_lacks(rs->env, rs->config.path, need, &available))
         return ERR_OK;
     return err_set(&i->error, ERR_DISK_FULL,
@@ -317,6 +319,7 @@ static void write_part(struct region_install *i)
         return;
     if (err_is_shortage(i->rc))
         return; /* the file is not damaged: try again */
+    /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
     i->damaged = i->rc != ERR_NOT_FOUND && storage_health(i->rs->store, NULL) == ERR_OK;
     if (i->damaged)
         logger_error(i->rs->log, "the file of a snapshot is damaged: the region needs another one",
@@ -334,12 +337,12 @@ static void write_run(struct env_job *job)
         write_part(i);
         return;
     }
-    if (i->step == DELETE_REPLACED && i->cleared < i->count) {
+    if (i->step == DELETE_REPLACED && i->cleared < i->replaced_count) {
         i->rc = clear_replaced(i, &i->replaced[i->cleared]);
         i->cleared += i->rc == ERR_OK;
         return;
     }
-    i->rc = i->step == DELETE_REPLACED ? ERR_OK
+    i->rc = i->step == DELETE_REPLACED ? ERR_OK /* all of them are deleted */
             : i->step == DELETE_OLD    ? delete_old_rows(i)
                                        : write_meta(i);
     if (i->rc == ERR_OK)
@@ -355,15 +358,15 @@ static void write_done(struct env_job *job)
     struct region_install *i = container_of(job, struct region_install, job);
     i->rs->bulk_writes--;
     bool again = err_is_shortage(i->rc); /* try again every second; other regions are served */
-    if (again && !i->waits)
+    if (again && !i->in_shortage)
         logger_warn(i->rs->log, "a snapshot cannot be installed now: its region waits",
                     logger_u64("region", i->offer.meta.id), logger_err(&i->error));
-    i->waits = again;
+    i->in_shortage = again;
     if (again)
         i->rc = ERR_OK;
     if (!job_ended(i) || again)
         return;
-    i->moved = i->rs->ticks;
+    i->progress_at = i->rs->ticks;
     if (i->step == DONE && i->damaged)
         suspend(i, "its file is damaged");
     else if (i->step == DONE)
@@ -392,11 +395,11 @@ static err_t write_records(struct region_install *i)
     store_u64(id_and_stamp + 8, o->hlc);
     storage_records_reset(i->records);
     err_t rc = storage_records_snapshot(i->records, o->meta.id, o->index, o->term,
-                                        i->logged.nruns > 0, buf_bytes(&o->conf),
+                                        /* keeps_log */ i->logged.nruns > 0, buf_bytes(&o->conf),
                                         bytes_from(id_and_stamp, sizeof id_and_stamp));
     if (rc == ERR_OK)
         rc = storage_records_append(i->records, o->meta.id, i->logged.hs, NULL, 0);
-    for (unsigned k = 0; k < i->count && rc == ERR_OK; k++) {
+    for (unsigned k = 0; k < i->replaced_count && rc == ERR_OK; k++) {
         const struct region_meta *m = &i->replaced[k];
         if (m->id != o->meta.id)
             rc = storage_records_peer_removed(i->records, m->id, REGION_ENDED, REGION_ENDED,
@@ -416,7 +419,7 @@ static void log_run(struct env_job *job)
 
 /* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. Leaves a
  * tombstone. `version`: that of the installed region. */
-static void forget_ended(struct region_store *rs, uint64_t region, uint64_t version)
+static void forget_merged(struct region_store *rs, uint64_t region, uint64_t version)
 {
     struct region_log_state logged = region_uninit_take(rs, region);
     region_log_state_free(&logged);
@@ -437,41 +440,43 @@ static void log_done(struct env_job *job)
         return;
     /* the log names the new file now, so older ones can go */
     region_install_forget(i->rs, i->offer.meta.id);
-    for (unsigned k = 0; k < i->count; k++)
+    for (unsigned k = 0; k < i->replaced_count; k++)
         if (i->replaced[k].id != i->offer.meta.id)
             region_install_forget(i->rs, i->replaced[k].id);
     if (i->lost_right != 0)
-        forget_ended(i->rs, i->lost_right, i->offer.meta.version);
+        forget_merged(i->rs, i->lost_right, i->offer.meta.version);
     start_writing(i);
 }
 
 /* If this store's log has the snapshot's last entry, keeps the entries after it: the replica may have acknowledged
  * them, and without this store they may not be on a majority. */
-static void keep_log(struct region_install *i)
+static void keep_later_entries(struct region_install *i)
 {
-    struct region_log_state *l = &i->logged;
-    l->runs = storage_log_after(i->rs->store, i->offer.meta.id, l->base, l->base_term, &l->nruns);
-    if (l->nruns == 0)
+    struct region_log_state *log = &i->logged;
+    log->runs =
+        storage_log_after(i->rs->store, i->offer.meta.id, log->base, log->base_term, &log->nruns);
+    if (log->nruns == 0)
         return;
-    l->last = l->runs[l->nruns - 1].last;
-    raft_index commit = i->before.commit < l->last ? i->before.commit : l->last;
-    if (commit > l->hs.commit)
-        l->hs.commit = commit;
+    log->last = log->runs[log->nruns - 1].last;
+    raft_index commit = i->old_hs.commit < log->last ? i->old_hs.commit : log->last;
+    if (commit > log->hs.commit)
+        log->hs.commit = commit;
 }
 
 /* Starts to write the log records, with the term and the vote that this store must remember. */
 static void start_logging(struct region_install *i)
 {
     const struct region_snapshot_offer *o = &i->offer;
-    struct raft_hs before = i->before;
-    raft_term term = o->leader_term > before.term ? o->leader_term : before.term;
+    struct raft_hs old_hs = i->old_hs;
+    raft_term term = o->leader_term > old_hs.term ? o->leader_term : old_hs.term;
     i->logged = (struct region_log_state){
-        .hs = { term, term == before.term ? before.vote : RAFT_NONE, o->index },
+        /* the old vote holds only in its own term; all entries of the snapshot are committed */
+        .hs = { term, term == old_hs.term ? old_hs.vote : RAFT_NONE, o->index },
         .base = o->index,
         .last = o->index,
         .base_term = o->term,
     };
-    keep_log(i);
+    keep_later_entries(i);
     i->stage = LOGGING;
     run_job(i, i->rs->lanes.log, log_run, log_done);
 }
@@ -498,27 +503,27 @@ static bool is_replaceable(const struct region_range *range, const struct region
 bool region_install_is_allowed(struct region_store *rs, const struct region_meta *m)
 {
     struct storage_range keys = region_meta_keys(m);
-    bool may = true;
-    for (size_t i = region_ranges_first(&rs->ranges, keys.start); i < rs->ranges.count; i++) {
-        const struct region_range *range = rs->ranges.items[i];
+    bool allowed = true;
+    for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
+        const struct region_range *range = rs->ranges.items[k];
         if (!region_ranges_overlap(&range->keys, &keys))
             break;
         if (is_replaceable(range, m))
             continue;
-        may = false;
+        allowed = false;
         if (range->region != NULL)
             /* This replica may have been removed from its region while it hibernated. Once it is awake,
              * region_receive_tick() finds out from the other members whether that is so. */
             region_wake(range->region);
     }
-    return may;
+    return allowed;
 }
 
 /* Returns one range with all keys of the snapshot and of the replicas that it replaces. */
 static struct storage_range all_keys(const struct region_install *i)
 {
     struct storage_range keys = region_meta_keys(&i->offer.meta);
-    for (unsigned k = 0; k < i->count; k++) {
+    for (unsigned k = 0; k < i->replaced_count; k++) {
         const struct region_meta *m = &i->replaced[k];
         keys.end_unbounded = keys.end_unbounded || m->end_unbounded;
         if (bytes_compare(buf_bytes(&m->end), keys.end) > 0)
@@ -546,10 +551,10 @@ static bool reserve_keys(struct region_install *i)
 /* Adds a replica to `replaced`. Takes over the contents of `meta`, which keeps only its id. */
 static void add_replaced(struct region_install *i, struct region_meta *meta)
 {
-    i->replaced = realloc(i->replaced, (i->count + 1) * sizeof *i->replaced);
+    i->replaced = realloc(i->replaced, (i->replaced_count + 1) * sizeof *i->replaced);
     if (i->replaced == NULL)
         abort();
-    i->replaced[i->count++] = *meta;
+    i->replaced[i->replaced_count++] = *meta;
     *meta = (struct region_meta){ .id = meta->id };
 }
 
@@ -558,7 +563,7 @@ static void replica_retired(struct region *r, void *user)
 {
     struct region_install *i = user;
     if (r->meta.id == i->offer.meta.id)
-        i->before = r->hs;
+        i->old_hs = r->hs;
     region_close(r);
     if (--i->retiring == 0)
         start_logging(i);
@@ -571,8 +576,9 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
     i->offer = *offer;
     *offer = (struct region_snapshot_offer){ 0 };
     struct region_log_state logged = region_uninit_take(rs, i->offer.meta.id);
-    i->before = logged.hs;
+    i->old_hs = logged.hs;
     region_log_state_free(&logged);
+    /* retires all replicas that have keys of the snapshot */
     size_t at = region_ranges_first(&rs->ranges, keys.start);
     while (at < rs->ranges.count && region_ranges_overlap(&rs->ranges.items[at]->keys, &keys)) {
         struct region *r = rs->ranges.items[at]->region;
@@ -582,7 +588,7 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
         add_replaced(i, &meta);
         if (r->meta.id == i->offer.meta.id)
             i->lost_right = r->merge.lost_right;
-        else
+        else /* another region in the snapshot's range: it was merged */
             region_tombstone_add(
                 rs, r->meta.id,
                 (struct region_tombstone){ REGION_ENDED, REGION_ENDED, r->meta.version });
@@ -631,7 +637,7 @@ static void wake_members(const struct region_install *i)
 static void advance_install(struct region_install *i)
 {
     struct region_store *rs = i->rs;
-    if (i->waits || i->stage == SUSPENDED)
+    if (i->in_shortage || i->stage == SUSPENDED)
         wake_members(i);
     if (i->busy)
         return;
@@ -641,7 +647,7 @@ static void advance_install(struct region_install *i)
         start_writing(i);
     else if (i->stage == SERVING && may_compact(i))
         run_job(i, rs->lanes.log, compact_run, cleanup_done);
-    else if (i->stage == OVER)
+    else if (i->stage == REMOVING_FILE)
         run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
 }
 
@@ -655,7 +661,7 @@ void region_install_keep_all_alive(struct region_store *rs)
 {
     list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *i = container_of(node, struct region_install, node);
-        if (i->stage < SERVING && !region_fetch_is_stuck(rs, i->moved))
+        if (i->stage < SERVING && !region_fetch_is_stuck(rs, i->progress_at))
             region_fetch_keep_alive(rs, &i->offer);
     }
 }
@@ -681,8 +687,8 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
     struct region_install *i = install_new(rs);
     struct region_snapshot_offer *o = &i->offer;
     struct region_meta old = { 0 };
-    bool whole = read_snapshot_record(i, group);
-    if (!whole || (group->meta.len > 0 && region_meta_decode(group->meta, &old) != ERR_OK))
+    bool decoded = read_snapshot_record(i, group);
+    if (!decoded || (group->meta.len > 0 && region_meta_decode(group->meta, &old) != ERR_OK))
         return err_set(e, ERR_DATA_LOSS,
                        "the record of region %llu is malformed: replace this replica",
                        (unsigned long long)group->region);
@@ -703,7 +709,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
             region_find(rs, o->meta.id)->merge.snapshot_hlc = o->hlc;
         return rc;
     }
-    if (old.id != 0)
+    if (old.id != 0) /* the engine still has an older replica */
         add_replaced(i, &old);
     return ERR_OK;
 }
@@ -759,6 +765,7 @@ bool region_install_waits_for(const struct region_store *rs, const struct storag
     return false;
 }
 
+/* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
 static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
 {
     list_for_each(node, &rs->snapshots.installs) {

@@ -18,9 +18,9 @@ static unsigned count_replicas(struct machine *m, uint64_t region)
  * store must refuse. */
 TEST(install_refuses_a_snapshot_of_a_half_that_is_being_split_off)
 {
-    unsigned reached = 0;
+    unsigned seeds_with_offer = 0;
     for (uint64_t seed = 1000; seed < 1004; seed++) {
-        struct cluster *c = cluster_of(seed, 4, 10);
+        struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 10);
         struct machine *late = follower(c, 1);
         struct region_message offer;
         CHECK_EQ(put_now(c, leader(c), "k7", "old"), ERR_OK);
@@ -35,6 +35,7 @@ TEST(install_refuses_a_snapshot_of_a_half_that_is_being_split_off)
         sim_world_stall_lane(late->world, ENV_LANE_APPLY, SECOND);
         late->isolated = false;
         bool offered = false;
+        /* while the split is being applied, no installation may begin */
         for (int i = 0; i < 100000 && info_of(late, 30).id == 0; i++) {
             run_for(c, MS / 20);
             if (late->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT)
@@ -42,21 +43,21 @@ TEST(install_refuses_a_snapshot_of_a_half_that_is_being_split_off)
             CHECK(list_empty(&late->regions->snapshots.installs));
             offered = offered || is_sent(leader_of(c, 30), late->id, 30, RAFT_MSG_SNAP, &offer);
         }
-        reached += offered;
+        seeds_with_offer += offered;
         run_for(c, 10 * SECOND);
         CHECK_EQ(count_replicas(late, 30), 1);
         settle(c, 30, STORES_1_TO_3);
         compare(c, 30);
         cluster_free(c);
     }
-    CHECK(reached > 0);
+    CHECK(seeds_with_offer > 0);
 }
 
 /* The store has missed the merge: it has region 1, which ends at k5, and the fenced region 20. The other stores have
  * merged these regions, and then split region 1 at k7, so they have regions 1 and 30. */
 TEST(install_store_that_missed_a_merge_and_a_split_gets_both_regions)
 {
-    struct cluster *c = cluster_of(807, MEMBERS, 50);
+    struct cluster *c = cluster_of(807, MEMBERS, /* behind_max */ 50);
     put_many(leader(c), 10);
     split_at(c, 1, "k5", 20);
     run_for(c, 2 * SECOND);
@@ -90,7 +91,7 @@ TEST(install_store_that_missed_a_merge_and_a_split_gets_both_regions)
 TEST(install_repeated_after_a_crash_reserves_its_keys)
 {
     for (uint64_t seed = 2100; seed < 2103; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         struct machine *late = follower(c, 1);
         put_many(leader(c), 10);
         write_and_flush(c, 1, "k1", NULL);
@@ -122,7 +123,7 @@ TEST(install_repeated_after_a_crash_reserves_its_keys)
 TEST(install_of_a_half_is_repeated_after_that_of_the_whole_region)
 {
     for (uint64_t seed = 2150; seed < 2153; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         struct machine *late = follower(c, 1);
         put_many(leader(c), 10);
         run_for(c, SECOND);
@@ -153,9 +154,9 @@ TEST(install_of_a_half_is_repeated_after_that_of_the_whole_region)
  * the merge if the right region is gone: the store forgets both at once. */
 TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
 {
-    unsigned reached = 0;
+    unsigned seeds_killed_in_time = 0;
     for (uint64_t seed = 2400; seed < 2410; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         run_for(c, 3 * SECOND);
@@ -163,6 +164,7 @@ TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
         struct machine *m = leader_of(c, 1), *late = follower(c, 1);
         for (int i = 0; i < 1000 && !info_of(late, 20).fenced; i++)
             run_for(c, MS);
+        /* `late` has applied the fence, and now stops applying: the merge only gets into its log */
         late->regions->config.apply_inline_bytes = 0;
         sim_world_stall_lane(late->world, ENV_LANE_APPLY, 8 * SECOND);
         CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
@@ -171,23 +173,26 @@ TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
         for (int i = 0; i < 4; i++)
             CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
         run_for(c, 20 * MS);
+        /* `late` falls so far behind that it needs a snapshot */
         late->isolated = true;
         write_and_flush(c, 1, "k1", late);
         late->isolated = false;
-        bool between = false;
-        for (int i = 0; i < 20000 && !between; i++) {
+        bool is_installing = false;
+        for (int i = 0; i < 20000 && !is_installing; i++) {
             run_for(c, MS);
-            between = info_of(late, 20).id == 0 && info_of(late, 1).id == 0 &&
-                      !list_empty(&late->regions->snapshots.installs) &&
-                      list_empty(&late->regions->removals) && list_empty(&late->regions->retired);
+            /* both old replicas are closed, and the installation has not ended */
+            is_installing = info_of(late, 20).id == 0 && info_of(late, 1).id == 0 &&
+                            !list_empty(&late->regions->snapshots.installs) &&
+                            list_empty(&late->regions->removals) &&
+                            list_empty(&late->regions->retired);
         }
-        reached += between;
+        seeds_killed_in_time += is_installing;
         restart(late, SIM_CRASH_KILL);
         settle(c, 1, STORES_1_TO_3);
         compare(c, 1);
         cluster_free(c);
     }
-    CHECK(reached > 0);
+    CHECK(seeds_killed_in_time > 0);
 }
 
 TEST_MAIN()

@@ -33,11 +33,11 @@ struct region_snapshot {
     struct buf head; /* `snap_data` of the offer (encode_head()) */
     struct storage_export *rows;
     struct buf part;
-    uint64_t parts; /* number of parts read so far; `part` is the last of them */
-    bool last;      /* `part` is the last part of the snapshot */
-    bool reading;   /* a job in the BULK lane reads the next part */
-    bool over;      /* it has ended, and is freed when that job ends */
-    uint64_t used;  /* rs->ticks of the last FETCH */
+    uint64_t parts;         /* number of parts read so far; `part` is the last of them */
+    bool last;              /* `part` is the last part of the snapshot */
+    bool reading;           /* a job in the BULK lane reads the next part */
+    bool ended;             /* it is freed when that job ends */
+    uint64_t last_fetch_at; /* rs->ticks of the last FETCH */
     struct env_job job;
     err_t rc;
     struct err error;
@@ -57,7 +57,7 @@ static void snapshot_free(struct region_snapshot *s)
 /* Ends the snapshot. If a job in a lane still uses it, it is freed when the job ends. */
 static void snapshot_end(struct region_snapshot *s)
 {
-    s->over = true;
+    s->ended = true;
     if (!s->reading)
         snapshot_free(s);
 }
@@ -66,7 +66,7 @@ static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t r
 {
     list_for_each(node, &rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
-        if (!s->over && s->region_id == region && s->peer == peer)
+        if (!s->ended && s->region_id == region && s->peer == peer)
             return s;
     }
     return NULL;
@@ -77,12 +77,12 @@ static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t r
  * places, and the other stores get their snapshots. */
 static bool may_send_to(const struct region_store *rs, uint64_t store)
 {
-    unsigned all = 0, same = 0;
+    unsigned in_use = 0, in_use_by_store = 0;
     list_for_each(node, &rs->snapshots.outgoing) {
-        all++;
-        same += container_of(node, struct region_snapshot, node)->store == store;
+        in_use++;
+        in_use_by_store += container_of(node, struct region_snapshot, node)->store == store;
     }
-    return all + same < rs->config.limits.snapshots_out;
+    return in_use + in_use_by_store < rs->config.limits.snapshots_out;
 }
 
 /* Encodes what the receiver needs besides Raft's data: snapshot id, newest stamp, meta. */
@@ -108,7 +108,7 @@ static struct region_snapshot *snapshot_new(struct region *r)
     s->region_id = r->meta.id;
     s->self = r->peer;
     s->snap = (struct raft_snap){ .index = r->applied, .conf = r->meta.conf };
-    s->used = rs->ticks;
+    s->last_fetch_at = rs->ticks;
     struct storage_range range = region_meta_keys(&r->meta);
     struct err e = { 0 };
     err_t rc = encode_head(r, s);
@@ -178,6 +178,7 @@ void region_snapshot_retry(struct region_store *rs)
 
 struct bytes region_snapshot_describe(struct region *r, const struct raft_msg *m, uint64_t store)
 {
+    /* the snapshot that region_snapshot_begin() has taken, which has no receiver yet */
     struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, RAFT_NONE);
     if (s == NULL || s->snap.index != m->snap->index)
         return (struct bytes){ 0 };
@@ -186,7 +187,7 @@ struct bytes region_snapshot_describe(struct region *r, const struct raft_msg *m
         snapshot_end(older);
     s->peer = m->to;
     s->store = store;
-    s->used = r->rs->ticks;
+    s->last_fetch_at = r->rs->ticks;
     r->rs->stats.snapshots_sent++;
     logger_info(r->rs->log, "sending a snapshot of a region", logger_u64("region", r->meta.id),
                 logger_u64("store", store), logger_u64("index", s->snap.index));
@@ -210,14 +211,14 @@ static void send_part(struct region_snapshot *s)
 
 /* Responds to a FETCH for a snapshot that this store does not have. */
 static void refuse_fetch(struct region_store *rs, uint64_t store,
-                         const struct region_message *asked)
+                         const struct region_message *request)
 {
     struct region_message m = {
-        .region_id = asked->region_id,
-        .part = { .snapshot_id = asked->part.snapshot_id, .number = asked->part.number },
+        .region_id = request->region_id,
+        .part = { .snapshot_id = request->part.snapshot_id, .number = request->part.number },
         .raft = { .type = REGION_MSG_PART,
-                  .from = asked->raft.to,
-                  .to = asked->raft.from,
+                  .from = request->raft.to,
+                  .to = request->raft.from,
                   .reject = true },
     };
     region_send_to(rs, store, &m);
@@ -248,7 +249,7 @@ static void read_done(struct env_job *job)
 {
     struct region_snapshot *s = container_of(job, struct region_snapshot, job);
     s->reading = false;
-    if (s->over) {
+    if (s->ended) {
         snapshot_free(s);
     } else if (s->rc != ERR_OK) {
         logger_error(s->rs->log, "could not read a region for a snapshot: trying again",
@@ -265,16 +266,16 @@ static void read_done(struct env_job *job)
  * all places (`snapshots_out`), and the one that the member needs first would never be sent. */
 static void wait_after_refusal(struct region *r, raft_id peer)
 {
-    struct region_refusals *f = &r->refusals;
-    uint64_t least = r->rs->config.election_ticks, wait = 2 * f->wait;
-    wait = wait < least                       ? least
-           : wait > REFUSED_ELECTIONS * least ? REFUSED_ELECTIONS * least
-                                              : wait;
-    if (r->rs->ticks >= f->until)
-        f->by = 0; /* earlier refusals no longer count */
-    f->by |= mask_of(r, peer);
-    f->wait = wait;
-    f->until = r->rs->ticks + wait;
+    struct region_refusals *refusals = &r->refusals;
+    uint64_t wait_min = r->rs->config.election_ticks, wait = 2 * refusals->wait;
+    wait = wait < wait_min                       ? wait_min
+           : wait > REFUSED_ELECTIONS * wait_min ? REFUSED_ELECTIONS * wait_min
+                                                 : wait;
+    if (r->rs->ticks >= refusals->until)
+        refusals->by = 0; /* earlier refusals no longer count */
+    refusals->by |= mask_of(r, peer);
+    refusals->wait = wait;
+    refusals->until = r->rs->ticks + wait;
 }
 
 /* Handles FETCH: a member requests a part of its snapshot, refuses the snapshot (raft.reject), or only shows that it
@@ -296,15 +297,15 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
     }
     if (r != NULL)
         r->refusals.wait = 0;
-    s->used = rs->ticks;
+    s->last_fetch_at = rs->ticks;
     if (s->reading || m->part.number > s->parts || m->part.number + 1 < s->parts)
         return; /* the part is being read, the message is old, or it requests no part */
-    if (m->part.number + 1 == s->parts) {
+    if (m->part.number + 1 == s->parts) { /* the newest part is requested again */
         send_part(s);
         return;
     }
     if (s->last)
-        return;
+        return; /* there is no further part */
     s->reading = true;
     s->error = (struct err){ 0 };
     s->job = (struct env_job){ .run = read_run, .done = read_done };
@@ -332,7 +333,7 @@ raft_index region_snapshot_floor(const struct region *r)
     raft_index floor = UINT64_MAX;
     list_for_each(node, &r->rs->snapshots.outgoing) {
         const struct region_snapshot *s = container_of(node, struct region_snapshot, node);
-        if (!s->over && s->region_id == r->meta.id && s->snap.index < floor)
+        if (!s->ended && s->region_id == r->meta.id && s->snap.index < floor)
             floor = s->snap.index;
     }
     return floor;
@@ -342,17 +343,17 @@ void region_snapshot_end(struct region *r)
 {
     list_for_each_safe(node, &r->rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
-        if (!s->over && s->region_id == r->meta.id)
+        if (!s->ended && s->region_id == r->meta.id)
             snapshot_end(s);
     }
 }
 
 void region_snapshot_tick(struct region_store *rs)
 {
-    uint64_t most = SILENT_ELECTIONS * (uint64_t)rs->config.election_ticks;
+    uint64_t silent_ticks_max = SILENT_ELECTIONS * (uint64_t)rs->config.election_ticks;
     list_for_each_safe(node, &rs->snapshots.outgoing) {
         struct region_snapshot *s = container_of(node, struct region_snapshot, node);
-        if (!s->over && !s->reading && rs->ticks - s->used > most)
+        if (!s->ended && !s->reading && rs->ticks - s->last_fetch_at > silent_ticks_max)
             give_up(s);
     }
 }

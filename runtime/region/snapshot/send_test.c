@@ -6,14 +6,14 @@
 TEST(snapshot_is_sent_to_two_members_at_once)
 {
     for (uint64_t seed = 1800; seed < 1803; seed++) {
-        struct cluster *c = cluster_of(seed, 5, 10);
-        struct region_peer_change two[] = { { RAFT_CC_LEARNER, 100, 4 },
-                                            { RAFT_CC_LEARNER, 101, 5 } };
+        struct cluster *c = cluster_of(seed, /* stores */ 5, /* behind_max */ 10);
+        struct region_peer_change add_learners[] = { { RAFT_CC_LEARNER, 100, 4 },
+                                                     { RAFT_CC_LEARNER, 101, 5 } };
         /* so that both members request a snapshot in the same turn of the leader */
         c->in_order = true;
         put_many(leader(c), 100);
         write_and_flush(c, 1, "k1", NULL);
-        change(c, 1, two, 2);
+        change(c, 1, add_learners, 2);
         settle(c, 1, STORES_1_TO_5);
         cluster_free(c);
     }
@@ -23,8 +23,9 @@ TEST(snapshot_is_sent_to_two_members_at_once)
  * snapshot although store 4 still refuses. */
 TEST(snapshot_that_one_member_refuses_is_sent_to_another_one)
 {
-    struct cluster *c = cluster_of(1811, 5, 10);
-    struct region_peer_change two[] = { { RAFT_CC_LEARNER, 100, 4 }, { RAFT_CC_LEARNER, 101, 5 } };
+    struct cluster *c = cluster_of(1811, /* stores */ 5, /* behind_max */ 10);
+    struct region_peer_change add_learners[] = { { RAFT_CC_LEARNER, 100, 4 },
+                                                 { RAFT_CC_LEARNER, 101, 5 } };
     struct region_config *config = &machine(c, 5)->regions->config;
     uint32_t reserve = config->disk_reserve_percent;
     c->in_order = true; /* so that the leader always receives the response of store 4 first */
@@ -32,7 +33,7 @@ TEST(snapshot_that_one_member_refuses_is_sent_to_another_one)
     config->disk_reserve_percent = machine(c, 4)->regions->config.disk_reserve_percent = 101;
     put_many(leader(c), 100);
     write_and_flush(c, 1, "k1", NULL);
-    change(c, 1, two, 2);
+    change(c, 1, add_learners, 2);
     run_for(c, 30 * SECOND);
     CHECK_EQ(info_of(machine(c, 5), 1).id, 0);
     config->disk_reserve_percent = reserve;
@@ -45,13 +46,13 @@ TEST(snapshot_that_one_member_refuses_is_sent_to_another_one)
 /* The leader's log still has all entries. But a store without a replica must get a snapshot instead. */
 TEST(snapshot_is_sent_to_a_new_member_instead_of_entries)
 {
-    struct cluster *c = cluster_of(104, 4, 0);
+    struct cluster *c = cluster_of(104, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c);
     put_many(m, 100);
     run_for(c, 3 * SECOND);
     put_many(m, 100);
     uint64_t before = region_stats(m->regions)->messages_out;
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     for (int i = 0; i < 600 && info_of(machine(c, 4), 1).id == 0; i++)
         run_for(c, 100 * MS);
     CHECK(info_of(machine(c, 4), 1).id != 0);
@@ -74,25 +75,25 @@ static bool is_active(struct cluster *c, uint64_t peer)
  * give up the move of a large region. */
 TEST(snapshot_that_is_installed_slowly_is_sent_once)
 {
-    struct cluster *c = cluster_of(812, 4, 50);
+    struct cluster *c = cluster_of(812, /* stores */ 4, /* behind_max */ 50);
     struct machine *f = machine(c, 4);
     struct err e = { 0 };
-    bool follows = false;
-    int silent_s = 0;
+    bool caught_up = false;
+    int inactive_s = 0;
     put_many(leader(c), 100);
     sim_world_set_lane_time(f->world, ENV_LANE_BULK, 3 * SECOND, 3 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
-    for (int i = 0; i < 300 && !follows; i++) {
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
+    for (int i = 0; i < 300 && !caught_up; i++) {
         put_many(leader(c), 10);
         for (unsigned k = 0; k < MEMBERS; k++)
             CHECK_OK(storage_flush(c->machines[k].store, &e), e);
         run_for(c, SECOND);
-        silent_s = is_active(c, 100) ? 0 : silent_s + 1;
-        CHECK(silent_s <= 2);
-        follows =
+        inactive_s = is_active(c, 100) ? 0 : inactive_s + 1;
+        CHECK(inactive_s <= 2);
+        caught_up =
             info_of(f, 1).id != 0 && info_of(f, 1).applied + 20 >= info_of(leader(c), 1).applied;
     }
-    CHECK(follows);
+    CHECK(caught_up);
     CHECK_EQ(region_stats(f->regions)->snapshots_received, 1);
     cluster_free(c);
 }
@@ -101,7 +102,7 @@ TEST(snapshot_that_is_installed_slowly_is_sent_once)
  * part again during this time, the repeated part would delay the next one even more, and so on. */
 TEST(snapshot_arrives_over_a_slow_connection)
 {
-    struct cluster *c = cluster_of(815, 4, 20);
+    struct cluster *c = cluster_of(815, /* stores */ 4, /* behind_max */ 20);
     struct machine *f = machine(c, 4);
     struct put p;
     struct buf body = { 0 };
@@ -126,21 +127,22 @@ TEST(snapshot_arrives_over_a_slow_connection)
  * log for that member until the disk works again: by then the leader's disk would be full. */
 TEST(snapshot_for_a_store_whose_disk_hangs_holds_the_log_for_a_limited_time)
 {
-    struct cluster *c = cluster_of(814, 4, 50);
+    struct cluster *c = cluster_of(814, /* stores */ 4, /* behind_max */ 50);
     struct machine *m = leader(c);
     struct err e = { 0 };
     put_many(m, 100);
     sim_world_stall_lane(machine(c, 4)->world, ENV_LANE_BULK, 10000 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     run_for(c, 10 * SECOND);
-    raft_index index = region_snapshot_floor(region_find(m->regions, 1));
-    CHECK(index != UINT64_MAX);
+    raft_index snapshot_index = region_snapshot_floor(region_find(m->regions, 1));
+    CHECK(snapshot_index != UINT64_MAX); /* a snapshot is being sent */
+    /* writes for 700 s: the member keeps the snapshot alive for only 600 election timeouts without progress */
     for (int i = 0; i < 70; i++) {
         put_many(m, 10);
         CHECK_OK(storage_flush(m->store, &e), e);
         run_for(c, 10 * SECOND);
     }
-    CHECK(info_of(m, 1).first > index + 1);
+    CHECK(info_of(m, 1).first > snapshot_index + 1);
     cluster_free(c);
 }
 
@@ -148,14 +150,15 @@ TEST(snapshot_for_a_store_whose_disk_hangs_holds_the_log_for_a_limited_time)
 TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
 {
     enum { WRITES = 60 };
-    struct cluster *c = cluster_of(817, 4, 20);
+    struct cluster *c = cluster_of(817, /* stores */ 4, /* behind_max */ 20);
     struct machine *m = leader(c);
     static struct put puts[WRITES];
     struct buf bodies[WRITES] = { 0 };
+    /* the leader applies one entry a second, so the writes keep it busy for a minute */
     m->regions->config.limits.apply_turn_bytes = 1;
     sim_world_set_lane_time(m->world, ENV_LANE_APPLY, SECOND, SECOND);
     machine(c, 4)->isolated = true;
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     for (unsigned i = 0; i < WRITES; i++) {
         /* too much to be applied on the loop thread */
         big_start(m, &puts[i], &bodies[i], 100 << 10);
@@ -173,28 +176,28 @@ TEST(snapshot_is_sent_by_a_leader_that_always_applies_writes)
     cluster_free(c);
 }
 
-/* The disk of store 4 hangs after `ns`, while it gets replicas of many regions from one leader. Store 5 must still
- * get a replica from this leader. */
-static void hang_while_snapshots_arrive(uint64_t ns)
+/* The disk of store 4 hangs after `hang_after_ns`, while it gets replicas of many regions from one leader. Store 5 must
+ * still get a replica from this leader. */
+static void hang_while_snapshots_arrive(uint64_t hang_after_ns)
 {
-    enum { REGIONS = 5, FIRST = 20 };
-    struct cluster *c = cluster_of(816, 5, 20);
+    enum { REGIONS = 5, FIRST_ID = 20 };
+    struct cluster *c = cluster_of(816, /* stores */ 5, /* behind_max */ 20);
     struct machine *m = leader(c), *hung = machine(c, 4);
     put_many(m, 100);
     for (unsigned i = 0; i < REGIONS; i++) {
         char key[] = { 'k', (char)('2' + (int)i), 0 };
-        split_at(c, i == 0 ? 1 : FIRST + i - 1, key, FIRST + i);
+        split_at(c, i == 0 ? 1 : FIRST_ID + i - 1, key, FIRST_ID + i);
         run_for(c, SECOND);
     }
     hand_over(c, 1, m);
     for (unsigned i = 0; i < REGIONS; i++)
-        hand_over(c, FIRST + i, m);
+        hand_over(c, FIRST_ID + i, m);
     sim_world_set_lane_time(hung->world, ENV_LANE_BULK, SECOND, SECOND);
     for (unsigned i = 0; i < REGIONS; i++)
-        change_one(c, FIRST + i, RAFT_CC_LEARNER, 1000 + i, hung->id);
-    run_for(c, ns);
+        change_one(c, FIRST_ID + i, RAFT_CC_LEARNER, 1000 + i, hung->id);
+    run_for(c, hang_after_ns);
     sim_world_stall_lane(hung->world, ENV_LANE_BULK, 10000 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 2000, 5);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 2000, /* store */ 5);
     run_for(c, 30 * SECOND);
     CHECK_EQ(info_of(machine(c, 5), 1).id, 1);
     cluster_free(c);
@@ -222,21 +225,21 @@ struct lossy_put {
 /* Called when the write is done. From now on all messages from the leader to follower() are lost. */
 static void lose_next_messages(struct region_write *w)
 {
-    const struct lossy_put *u = container_of(w, struct lossy_put, put.write);
-    u->from->cluster->lost[u->from->id][u->from->id % MEMBERS + 1] = true;
+    const struct lossy_put *lossy = container_of(w, struct lossy_put, put.write);
+    lossy->from->cluster->lost[lossy->from->id][lossy->from->id % MEMBERS + 1] = true;
     put_done(w);
 }
 
-/* Lets the batches in transit from `from` to `to` arrive after `delay`; 0: not before the next call. */
-static void delay(struct machine *from, struct machine *to, uint64_t delay)
+/* Lets the batches in transit from `from` to `to` arrive after `delay_ns`; 0: not before the next call. */
+static void delay_batches(struct machine *from, struct machine *to, uint64_t delay_ns)
 {
     list_for_each(node, &from->cluster->on_the_way) {
         struct parcel *p = container_of(node, struct parcel, node);
         if (p->from != from->id || p->to != to->id)
             continue;
         env_timer_stop(to->env, &p->timer);
-        if (delay > 0)
-            env_timer_start(to->env, &p->timer, delay);
+        if (delay_ns > 0)
+            env_timer_start(to->env, &p->timer, delay_ns);
     }
 }
 
@@ -251,7 +254,7 @@ static void delay(struct machine *from, struct machine *to, uint64_t delay)
  * that. */
 static bool finish_snapshot_late(uint64_t seed)
 {
-    struct cluster *c = cluster_of(seed, MEMBERS, 10);
+    struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
     struct machine *a = leader(c), *b = follower(c, 1), *away = third_member(c, a, b);
     struct err e = { 0 };
     b->regions->config.behind_max = 1000000; /* B's log keeps what `away` lacks */
@@ -268,14 +271,16 @@ static bool finish_snapshot_late(uint64_t seed)
     while (!last.put.done)
         CHECK(sim_world_turn(a->world));
 
+    /* step 1 */
     struct region_message part;
     away->isolated = false;
     CHECK(is_sent_soon(a, away->id, 1, REGION_MSG_PART, &part));
-    delay(a, away, 0);
+    delay_batches(a, away, /* hold them back */ 0);
     if (system_region(b)->hs.commit >= system_region(a)->applied) {
         cluster_free(c);
         return false;
     }
+    /* step 2 */
     c->lost[a->id][b->id] = false;
     sim_world_freeze(a->world, 4 * SECOND);
     for (int i = 0; i < 400000 && system_region(b)->role != RAFT_LEADER; i++)
@@ -283,17 +288,17 @@ static bool finish_snapshot_late(uint64_t seed)
     CHECK(system_region(b)->role == RAFT_LEADER);
     /* the first responses of `away` are lost, so it gets everything in one append */
     c->lost[away->id][b->id] = true;
-    raft_index end = raft_last(system_region(b)->raft);
+    raft_index last_before_w = raft_last(system_region(b)->raft);
     put_start(b, &w, "w", "answered", 10 * SECOND);
-    for (int i = 0; i < 1000 && raft_last(system_region(b)->raft) == end; i++)
+    for (int i = 0; i < 1000 && raft_last(system_region(b)->raft) == last_before_w; i++)
         run_for(c, MS / 50);
     c->lost[away->id][b->id] = false;
     for (int i = 0; i < 100000 && !w.done; i++)
         CHECK(sim_world_turn(b->world));
     b->isolated = true; /* the messages that B has just sent are lost */
     CHECK_EQ(w.write.rc, ERR_OK);
-    machine_crash(b, SIM_CRASH_KILL);
-    delay(a, away, MS);
+    machine_crash(b, SIM_CRASH_KILL); /* step 3 */
+    delay_batches(a, away, MS);       /* step 4 */
     run_for(c, 200 * MS);
     const char *value = "?";
     for (int i = 0; i < 100 && strcmp(value, "?") == 0; i++)

@@ -64,9 +64,9 @@ void region_fetch_keep_alive(struct region_store *rs, const struct region_snapsh
  * fetched or installed. */
 void region_fetch_keep_all_alive(struct region_store *rs);
 /* Returns true if a snapshot has made no progress for so long that it must not be kept alive any more. The receiver's
- * disk may hang or be full for days, and the leader's log must not grow all that time. `moved`: rs->ticks at the last
- * progress. */
-bool region_fetch_is_stuck(const struct region_store *rs, uint64_t moved);
+ * disk may hang or be full for days, and the leader's log must not grow all that time. `progress_at`: rs->ticks at the
+ * last progress. */
+bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at);
 void region_fetch_close(struct region_store *rs);
 
 /* ---- On the receiver: installing ---------------------------------------------------------- */
