@@ -70,6 +70,16 @@ verb {
   run = ask 'namespace.alter',
 }
 
+verb {
+  name = 'assertion.reindex', role = 'operator', doc = 'Writes the index rows of a page of assertions again.',
+  example = 'assertion.reindex namespace=facts',
+  args = {
+    { name = 'namespace', type = 'string', default = 'assertions', doc = 'a namespace for assertions' },
+    { name = 'from', type = 'bytes', doc = 'the `next` of the page before; default: the first page' },
+  },
+  run = ask 'assertion.reindex',
+}
+
 -- Options that several verbs share.
 local region = { name = 'id', type = 'u64', required = true, doc = 'the region' }
 local store = { name = 'id', type = 'u64', required = true, doc = 'the store' }

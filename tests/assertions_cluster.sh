@@ -66,6 +66,18 @@ run 0 "$f" -n hot assert query star -o raw -e "$gateway"
 [ "$(wc -l <"$tmp/out")" = 10 ] || failed "ten of one subject: $out"
 [ "$(cut -f3 "$tmp/hot" | sort -u | wc -l)" -gt 2 ] || failed "they are in few shards: $(cat "$tmp/hot")"
 
+case_of 'the indexes are rebuilt through any node, over all regions'
+run 0 "$f" -n facts assert query sensor:9 -e "$gateway" -o json
+before=$out
+run 0 "$f" -n facts assert reindex -e "$gateway" -o raw
+is 51 # 2 of sensor:1, 40 of sensor:9, and 9 others
+run 0 "$f" -n facts assert query sensor:9 -e "$gateway" -o json
+is "$before"
+run 0 "$f" -n hot assert reindex -e "$gateway" -o raw
+is 10
+run 1 "$f" -n default assert reindex
+errs 'the namespace is for keys and values'
+
 case_of 'while a store hangs, a query returns the assertions of the other shards'
 run 0 "$f" namespace create alone --mode assertion --buckets 2 --replicas 1
 for i in {1..8}; do until_does "$f" -n alone assert new --key "$tmp/key" "alone:$i" is "$i"; done

@@ -52,6 +52,13 @@ void assertion_row_key(uint16_t bucket, const struct assertion_id *id,
     end_key(ret, at);
 }
 
+bool assertion_row_take_key(struct bytes key, uint16_t *bucket, struct assertion_id *id)
+{
+    uint8_t kind;
+    return take_u16_be(&key, bucket) && take_u8(&key, &kind) && kind == 'a' &&
+           assertion_id_read(key, id);
+}
+
 void assertion_row_prefix(enum assertion_index index, uint16_t bucket, struct bytes text,
                           struct assertion_row_key *ret)
 {

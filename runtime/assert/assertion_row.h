@@ -35,6 +35,8 @@ struct assertion_row_key {
 /* Makes the key of the assertion's versioned row. */
 void assertion_row_key(uint16_t bucket, const struct assertion_id *id,
                        struct assertion_row_key *ret);
+/* Reads the bucket and the id from the key of an assertion's versioned row. False: it is not such a key. */
+bool assertion_row_take_key(struct bytes key, uint16_t *bucket, struct assertion_id *id);
 /* Makes the key of an index row. `a` must be a valid assertion. */
 void assertion_row_index(enum assertion_index index, uint16_t bucket, const struct assertion *a,
                          uint64_t stamp, const struct assertion_id *id,

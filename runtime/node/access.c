@@ -453,6 +453,7 @@ static const struct command_row {
     { "net.cut", PD_RIGHT_OPERATE, true },
     { "namespace.create", PD_RIGHT_OPERATE, true },
     { "namespace.alter", PD_RIGHT_OPERATE, true },
+    { "assertion.reindex", PD_RIGHT_OPERATE, true },
     { "store.drain", PD_RIGHT_OPERATE, true },
     { "store.serve", PD_RIGHT_OPERATE, true },
     { "store.remove", PD_RIGHT_OPERATE, true },
@@ -509,7 +510,10 @@ bool node_access_has_command(const char *name)
 bool node_access_is_recorded(const char *name, const struct value *arguments)
 {
     bool only_shows = strcmp(name, "log.level") == 0 && value_get(arguments, "level") == NULL;
-    return find_command(name)->is_recorded && !only_shows;
+    /* a rebuild of indexes is one action, however many pages it has */
+    bool continues = strcmp(name, "assertion.reindex") == 0 &&
+                     value_get_bytes(arguments, "from", (struct bytes){ 0 }).len > 0;
+    return find_command(name)->is_recorded && !only_shows && !continues;
 }
 
 err_t node_access_check_gateway(const char *name, struct err *e)

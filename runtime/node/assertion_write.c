@@ -24,13 +24,16 @@ enum { COMMAND_ROOM = 64 }; /* bytes of a command besides its key and value */
 struct write {
     struct region_write region;
     struct node_assertions *owner;
-    struct fan_out_part *part; /* NULL: this write deletes orphans */
+    struct fan_out_part *part; /* NULL: this write has only index rows */
     struct append_item *items; /* of the whole request */
     uint64_t *stamps;          /* of the part's items, in their order */
     uint64_t began;            /* env_now() */
     struct command *commands;
     struct bytes *bodies; /* the encoded commands; they point into `bytes` */
     struct buf bytes;
+    /* the callback of assertions_write_index() */
+    void (*index_done)(void *user, const struct region_write *w);
+    void *user;
 };
 
 /* Makes a write with room for this many commands, whose bodies together have at most `bytes` bytes. */
@@ -116,6 +119,37 @@ static void remove_orphans(struct node_assertions *a, uint32_t ns, const struct 
     w->region.deadline = UINT64_MAX;
     w->region.done = orphan_removal_done;
     a->orphans++;
+    region_propose(a->node->regions, &w->region);
+}
+
+/* ---- Index rows of stored assertions ------------------------------------------------------ */
+
+static void index_write_done(struct region_write *region)
+{
+    struct write *w = container_of(region, struct write, region);
+    w->index_done(w->user, region);
+    write_free(w);
+}
+
+void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct found_page *page,
+                            uint64_t deadline,
+                            void (*done)(void *user, const struct region_write *w), void *user)
+{
+    uint32_t commands = page->count * ASSERTION_INDEXES;
+    struct write *w =
+        write_new(a, commands, (size_t)commands * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM));
+    for (const struct found *row = page->rows; row < page->rows + page->count; row++) {
+        struct append_item item = { .id = row->at.id, .bucket = row->bucket };
+        enum assertion_fault fault =
+            assertion_decode(bytes_from(page->bytes.data + row->from, row->len), &item.assertion);
+        assert(fault == ASSERTION_NONE);
+        for (int i = 0; i < ASSERTION_INDEXES; i++)
+            add_index(w, COMMAND_RAW_PUT, ns, &item, row->at.stamp, (enum assertion_index)i);
+    }
+    w->index_done = done;
+    w->user = user;
+    w->region.deadline = deadline;
+    w->region.done = index_write_done;
     region_propose(a->node->regions, &w->region);
 }
 

@@ -114,6 +114,12 @@ void assertions_found_sort(struct found_page *page, bool oldest_first);
 void assertions_found_cut(struct found_page *page, bool oldest_first, uint32_t rows, size_t bytes);
 void assertions_found_free(struct found_page *page);
 
+/* Writes the index rows of stored assertions, whose records must be valid, in one log entry. Calls `done` once, perhaps
+ * before it returns. */
+void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct found_page *page,
+                            uint64_t deadline,
+                            void (*done)(void *user, const struct region_write *w), void *user);
+
 /* What to search in the buckets [first, end). All pointers are borrowed. */
 struct reading {
     uint32_t ns, first, end;

@@ -83,9 +83,13 @@ static region_command *find_region_command(struct bytes name)
         const char *name;
         region_command *request;
     } run_on_leader[] = {
-        { "kv.get", node_keys_get },      { "kv.scan", node_keys_scan },
-        { "cas.get", node_keys_cas_get }, { "cas.scan", node_keys_cas_scan },
-        { "tso", node_keys_tso },         { "namespace.create", node_keys_create },
+        { "kv.get", node_keys_get },
+        { "kv.scan", node_keys_scan },
+        { "cas.get", node_keys_cas_get },
+        { "cas.scan", node_keys_cas_scan },
+        { "tso", node_keys_tso },
+        { "namespace.create", node_keys_create },
+        { "assertion.reindex", node_keys_reindex },
     };
     for (size_t i = 0; i < sizeof run_on_leader / sizeof *run_on_leader; i++)
         if (bytes_equal(BYTES(run_on_leader[i].name), name))
@@ -423,8 +427,8 @@ static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body
     struct forwarded_request *p = container_of(call, struct forwarded_request, call);
     struct net_status status = { 0 };
     if (rc != ERR_OK && p->run_on_leader != NULL && p->run_on_leader != node_keys_create) {
-        /* The response may be lost. Of the commands for leaders of regions only node_keys_create() changes something.
-         * All others may be sent again. */
+        /* The response may be lost. Of the commands for leaders of regions only node_keys_create() must not run
+         * twice. All others are sent again. */
         retry_or_fail(p);
         return;
     }

@@ -4,9 +4,11 @@
 
 #include "pd_client.h"
 #include "assert/assertion_row.h"
+#include "assertion_reindex.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "cluster_commands.h"
+#include "fan_out.h"
 #include "node_int.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
@@ -20,6 +22,7 @@ struct keys_op {
     union {
         struct region_read read;
         struct region_scan scan;
+        struct node_reindex reindex;
         struct pd_tso_request tso;
         struct node_namespace_create create;
     };
@@ -96,10 +99,12 @@ static void copy_bytes(struct buf *to, struct bytes from)
         abort(); /* no memory for a key */
 }
 
-/* Finds the id of the namespace that the arguments name. If it does not exist, or is for assertions, ends the request
- * with an error and returns false. */
-static bool find_namespace(struct node *n, const struct value *arguments, uint32_t *ret,
-                           struct node_cluster_request *request)
+enum contents { FOR_KEYS, FOR_ASSERTIONS };
+
+/* Finds the id of the namespace that the arguments name. If it does not exist, or is for other contents than `wanted`,
+ * ends the request with an error and returns false. */
+static bool find_namespace(struct node *n, const struct value *arguments, enum contents wanted,
+                           uint32_t *ret, struct node_cluster_request *request)
 {
     struct storage_namespace ns;
     struct bytes name = value_get_bytes(arguments, "namespace", BYTES("default"));
@@ -108,10 +113,12 @@ static bool find_namespace(struct node *n, const struct value *arguments, uint32
         return false;
     }
     uint32_t buckets;
-    if (assertion_row_mode(ns.mode, &buckets)) {
+    enum contents contents = assertion_row_mode(ns.mode, &buckets) ? FOR_ASSERTIONS : FOR_KEYS;
+    if (contents != wanted) {
         fail(request, ERR_MODE_MISMATCH,
-             "the namespace is for signed assertions, not for keys and values: assertions.find "
-             "reads them");
+             contents == FOR_KEYS ? "the namespace is for keys and values, not for assertions"
+                                  : "the namespace is for signed assertions, not for keys and "
+                                    "values: assertions.find reads them");
         return false;
     }
     *ret = ns.id;
@@ -156,7 +163,7 @@ static void start_get(struct node *n, const struct value *arguments,
         fail(request, ERR_INVALID_ARGUMENT, "a key has 1 to 4096 bytes");
         return;
     }
-    if (!find_namespace(n, arguments, &ns, request))
+    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
         return;
     struct keys_op *op = op_new(n, request);
     copy_bytes(&op->key, key);
@@ -228,7 +235,7 @@ static void start_scan(struct node *n, const struct value *arguments,
              "a bound must be a key of at most 4096 bytes, and the limit at least 1");
         return;
     }
-    if (!find_namespace(n, arguments, &ns, request))
+    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
         return;
     struct keys_op *op = op_new(n, request);
     copy_bytes(&op->key, from);
@@ -261,6 +268,45 @@ void node_keys_cas_scan(struct node *n, const struct value *arguments,
                         struct node_cluster_request *request)
 {
     start_scan(n, arguments, request, /* cas */ true);
+}
+
+/* ---- The indexes of assertions ------------------------------------------------------------ */
+
+static void reindex_done(struct node_reindex *r)
+{
+    struct keys_op *op = container_of(r, struct keys_op, reindex);
+    if (r->rc != ERR_OK) {
+        /* It is harmless to repeat a page, and cluster.c repeats a command after NOT_LEADER. */
+        op_refuse(op, fan_out_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg, &r->hint,
+                  cached_leader(op->node, r->ns, r->from));
+        return;
+    }
+    struct value *result = value_new(VALUE_MAP);
+    value_put_number(value_set(result, "assertions"), r->assertions);
+    value_put_number(value_set(result, "bytes"), (double)r->bytes);
+    if (r->next.len > 0)
+        value_put_bytes(value_set(result, "next"), r->next);
+    op_end(op, ERR_OK, NULL, result);
+}
+
+void node_keys_reindex(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    uint32_t ns;
+    struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
+    if (from.len > COMMAND_KEY_MAX) {
+        fail(request, ERR_INVALID_ARGUMENT, "`from` is not the `next` of an earlier page");
+        return;
+    }
+    if (!find_namespace(n, arguments, FOR_ASSERTIONS, &ns, request))
+        return;
+    struct keys_op *op = op_new(n, request);
+    copy_bytes(&op->key, from);
+    op->reindex = (struct node_reindex){ .ns = ns,
+                                         .from = buf_bytes(&op->key),
+                                         .deadline = env_now(n->env) + TIMEOUT_NS,
+                                         .done = reindex_done };
+    node_reindex(n, &op->reindex);
 }
 
 /* ---- Timestamps and namespaces ------------------------------------------------------------ */

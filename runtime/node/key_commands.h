@@ -1,7 +1,7 @@
-/* The commands with which scripts read keys, get timestamps and create namespaces. They run on
+/* The commands with which scripts read keys, rebuild indexes, get timestamps and create namespaces. They run on
  *
  *   the leader of the system region   for timestamps and namespaces
- *   the leader of the key's region    for keys
+ *   the leader of the key's region    for keys and indexes
  *   any store with a replica          for keys of an eventual namespace
  *
  * Other stores answer NOT_LEADER and name the leader, if they know it. cluster.c then forwards the command. */
@@ -23,6 +23,10 @@ void node_keys_scan(struct node *n, const struct value *arguments,
                     struct node_cluster_request *request);
 void node_keys_cas_scan(struct node *n, const struct value *arguments,
                         struct node_cluster_request *request);
+/* Writes the index rows of a page of assertions again (assertion_reindex.h). The result has the number of `assertions`,
+ * their `bytes`, and `next`, as for a scan. */
+void node_keys_reindex(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request);
 /* Gets timestamps. The result has the `first` of them, and their `count`. */
 void node_keys_tso(struct node *n, const struct value *arguments,
                    struct node_cluster_request *request);

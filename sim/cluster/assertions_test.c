@@ -12,6 +12,7 @@
 #include "net/method.h"
 #include "net/status.h"
 #include "region/region.h"
+#include "script/script.h"
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
 
@@ -624,6 +625,119 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     CHECK_EQ(lost.found, 0);
     CHECK_EQ(lost.missing, 4);
     buf_free(&here), buf_free(&there);
+    sim_cluster_free(c);
+}
+
+/* ---- Rebuilding the indexes --------------------------------------------------------------- */
+
+/* Deletes both index rows of an assertion through the log of its region, which no client can do. */
+static void delete_index_rows(struct sim_cluster *c, const struct buf *record, uint64_t stamp)
+{
+    struct assertion a;
+    CHECK_EQ(assertion_decode(buf_bytes(record), &a), ASSERTION_NONE);
+    struct assertion_id id = assertion_id_of(a.content);
+    for (int index = 0; index < ASSERTION_INDEXES; index++) {
+        struct assertion_row_key key;
+        struct buf body = { 0 };
+        assertion_row_index((enum assertion_index)index, assertion_row_bucket(a.subject, BUCKETS),
+                            &a, stamp, &id, &key);
+        pb_append_u64(&body, 2, NS);
+        pb_append_bytes(&body, 3, bytes_from(key.data, key.len));
+        write_to_region_1(c, COMMAND_RAW_DELETE, buf_bytes(&body));
+        buf_free(&body);
+    }
+}
+
+/* The result of the command assertion.reindex. */
+struct reindexed_page {
+    bool done;
+    err_t rc;
+    struct value *result;
+};
+
+static void page_done(void *user, err_t rc, const char *error, struct value *result)
+{
+    (void)error;
+    *(struct reindexed_page *)user = (struct reindexed_page){ true, rc, result };
+}
+
+/* Rebuilds the indexes page by page, through random nodes. While a page is under way, a region is split or gets another
+ * leader. Returns the number of assertions in all pages. */
+static uint64_t reindex_while_regions_change(struct sim_cluster *c, struct prng *prng)
+{
+    struct value *before = NULL; /* the result of the page before */
+    uint64_t assertions = 0;
+    do {
+        struct reindexed_page page = { 0 };
+        struct value *arguments = value_new(VALUE_MAP);
+        value_put_text(value_set(arguments, "namespace"), "tested");
+        if (before != NULL)
+            value_put_copy(value_set(arguments, "from"), value_get(before, "next"));
+        value_free(before);
+        if (prng_chance(prng, 2, 3))
+            split_at_bucket(c, (uint16_t)prng_below(prng, BUCKETS));
+        else
+            change_any_region(c, replicas_transfer_leader, prng);
+        sim_cluster_run(c, prng_below(prng, 3 * MS));
+        script_call_node(node_scripts(sim_cluster_node(c, (unsigned)prng_below(prng, NODES))),
+                         "test", "assertion.reindex", arguments, page_done, &page);
+        while (!page.done)
+            sim_cluster_run(c, MS);
+        CHECK_EQ(page.rc, ERR_OK);
+        assertions += value_get_u64(page.result, "assertions", 0);
+        before = page.result;
+    } while (value_get(before, "next") != NULL);
+    value_free(before);
+    return assertions;
+}
+
+/* Returns the number of assertions that a query by their predicate finds, up to 1000. */
+static unsigned count_by_predicate(struct sim_cluster *c)
+{
+    struct buf message = { 0 }, reply = { 0 };
+    struct pb_field f;
+    unsigned n = 0;
+    pb_append_u64(&message, 2, NS);
+    pb_append_bytes(&message, 5, BYTES("is"));
+    pb_append_u64(&message, 7, 1000);
+    CHECK(send_request(c, /* node */ 0, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
+    for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);)
+        n += f.number == 2;
+    buf_free(&reply);
+    return n;
+}
+
+TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
+{
+    /* Half of the assertions have one subject, so that their shard needs more than one page. */
+    enum { ASSERTIONS = 600, ROUNDS = 5 };
+    struct sim_cluster_config config = {
+        .seed = 41, .nodes = NODES, .clients = 1, .scripts = true
+    };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct prng prng;
+    uint64_t last_stamp = 0, newest = 0;
+    prng_seed(&prng, config.seed);
+    start_nodes(c, "assertion:8");
+    for (unsigned i = 0; i < ASSERTIONS; i++) {
+        char text[16];
+        snprintf(text, sizeof text, "%u", i);
+        struct buf record = sign(i % 2 == 1 ? "frequent" : text, text);
+        last_stamp = append_with_retries(c, i % NODES, &record).stamp;
+        delete_index_rows(c, &record, last_stamp);
+        buf_free(&record);
+    }
+    CHECK_EQ(count(c, /* node */ 0, "frequent", &newest), 0);
+    CHECK_EQ(count_by_predicate(c), 0);
+
+    /* Later rounds meet more regions, and must not add anything. */
+    for (int round = 0; round < ROUNDS; round++) {
+        CHECK_EQ(reindex_while_regions_change(c, &prng), ASSERTIONS);
+        CHECK_EQ(count(c, /* node */ 0, "frequent", &newest), ASSERTIONS / 2);
+        CHECK_EQ(newest, last_stamp);
+        CHECK_EQ(count_by_predicate(c), ASSERTIONS);
+    }
+    wait_until_equal(c);
     sim_cluster_free(c);
 }
 

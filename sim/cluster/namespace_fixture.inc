@@ -40,27 +40,34 @@ static inline void namespace_written(struct region_write *w)
     ((struct namespace_write *)(void *)w)->done = true;
 }
 
+/* Proposes an encoded command to the leader of region 1, without the checks of a request, and waits until it is
+ * applied. */
+static inline void write_to_region_1(struct sim_cluster *c, enum command_kind kind,
+                                     struct bytes body)
+{
+    struct command command;
+    struct namespace_write w = { .write = { .commands = &command,
+                                            .bodies = &body,
+                                            .count = 1,
+                                            .deadline = UINT64_MAX,
+                                            .done = namespace_written } };
+    struct err e = { 0 };
+    CHECK_OK(command_decode(kind, body, &command, &e), e);
+    region_propose(node_regions(sim_cluster_node(c, wait_for_leader(c))), &w.write);
+    for (int i = 0; i < 10000 && !w.done; i++)
+        sim_cluster_run(c, MS);
+    CHECK(w.done && w.write.rc == ERR_OK);
+}
+
 /* Creates a namespace. `mode` goes into the log entry as it is: for example "hash:16", with the number of buckets. */
 static inline void create_namespace(struct sim_cluster *c, uint32_t id, const char *name,
                                     const char *mode)
 {
-    struct namespace_write create = {
-        .write = { .count = 1, .deadline = UINT64_MAX, .done = namespace_written }
-    };
-    struct command command;
     struct buf body = { 0 };
-    struct err e = { 0 };
     pb_append_u64(&body, 1, id);
     pb_append_bytes(&body, 2, BYTES(name));
     pb_append_bytes(&body, 3, BYTES(mode));
-    struct bytes bytes = buf_bytes(&body);
-    CHECK_OK(command_decode(COMMAND_NAMESPACE, bytes, &command, &e), e);
-    create.write.commands = &command;
-    create.write.bodies = &bytes;
-    region_propose(node_regions(sim_cluster_node(c, wait_for_leader(c))), &create.write);
-    for (int i = 0; i < 10000 && !create.done; i++)
-        sim_cluster_run(c, MS);
-    CHECK(create.done && create.write.rc == ERR_OK);
+    write_to_region_1(c, COMMAND_NAMESPACE, buf_bytes(&body));
     buf_free(&body);
 }
 
