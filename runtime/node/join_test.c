@@ -189,6 +189,49 @@ TEST(join_with_a_token_leaves_no_store_without_certificates)
     free(f);
 }
 
+/* After a theft an administrator copies the two files of a new authority to the store, one after the other. The thief
+ * may be joining at that moment, and must not get the new key together with the old certificate. */
+TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
+{
+    struct sim_world *home = sim_world_new(1, NULL);
+    struct first *f = calloc(1, sizeof *f);
+    struct machine m = { 0 };
+    struct tls_directory d;
+    struct tls_pair new = { 0 };
+    struct err e = { 0 };
+    first_start(f, home);
+    struct env *env = f->machine.options.env;
+    struct tls_token token = make_token(f, 1);
+    struct digest secret = digest_of(bytes_from(token.secret, sizeof token.secret)), key = { 0 };
+    machine_start(&m, home);
+    strcpy(m.config.cluster.join, "127.0.0.1:7700");
+    strcpy(m.config.address, "127.0.0.1:7701");
+    tls_directory_paths(m.config.data_dir, &d);
+    CHECK_OK(tls_open(m.options.env, NULL, &(struct tls_config){ .fingerprint = token.fingerprint },
+                      &m.tls, &e),
+             e);
+    CHECK_OK(tls_make_authority("new", /* now */ 0, 30, &new, &e), e);
+    struct joining j = { .init = { .options = m.options, .token = &token, .done = join_done } };
+    node_init_join(&j.init);
+    /* until the token is used; the response follows when that is durable */
+    while (pd_token_check(node_pd(f->node), &secret, &key, /* gateway */ false, NULL) == ERR_OK)
+        CHECK(sim_world_turn(home));
+    CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
+    while (!j.done)
+        CHECK(sim_world_turn(home));
+    struct buf got = { 0 };
+    if (env_read_file(m.options.env, d.authority_key, 1 << 20, &got, NULL) == ERR_OK)
+        CHECK(!bytes_equal(buf_bytes(&got), buf_bytes(&new.key)));
+    CHECK_EQ(j.rc, ERR_FAILED_PRECONDITION);
+    buf_free(&got);
+    tls_pair_free(&new);
+    node_close(f->node);
+    machine_free(&m);
+    machine_free(&f->machine);
+    sim_world_close(home);
+    free(f);
+}
+
 /* ---- A gateway ---- */
 
 #define SECOND UINT64_C(1000000000)
@@ -412,6 +455,19 @@ TEST(gateway_cannot_escape_its_revocation)
     CHECK(!renews(c, second));
     node_close(second);
     machine_free(&m);
+    cluster_free(c);
+}
+
+/* The connections of the PD leader refuse a certificate a moment after its revocation. The clock may reach the next
+ * second in that moment, and the revocation would not cover a certificate that is renewed then. */
+TEST(gateway_cannot_escape_its_revocation_by_renewing_at_once)
+{
+    struct cluster *c = cluster_new();
+    struct pd_revocation gateway = { .name = "127.0.0.1:7702" };
+    struct err e = { 0 };
+    gateway.time_ms = env_wall(c->first.machine.options.env) / 1000000 - 1000;
+    CHECK_OK(pd_revoke(node_pd(c->first.node), &gateway, &e), e);
+    CHECK(!renews(c, c->first.node));
     cluster_free(c);
 }
 
