@@ -51,6 +51,16 @@ describe('a plan while some regions have lost their majority', function()
     assert.matches('its leader does not report', table.concat(notes, '\n'))
   end)
 
+  it('is made although the placement driver sees no majority where the policy would still repair', function()
+    local c, decide = with_two_lost_stores(), repair.decide
+    finally(function() repair.decide = decide end)
+    c:run(100)
+    -- This happens if placement.silent_ms is longer than the time after which the placement driver counts a store as down.
+    repair.decide = function(region) return { kind = 'move', from = region.peers[1].store, reason = 'test' } end
+    local _, notes = c:round()
+    assert.matches('it has lost its majority', table.concat(notes, '\n'))
+  end)
+
   it('splits the others', function()
     local c = with_two_lost_stores()
     for _, region in ipairs(c.regions) do region.bytes = 7e7 end -- all are above split.max_bytes
