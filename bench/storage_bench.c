@@ -252,6 +252,12 @@ int main(int argc, char **argv)
         perror("storage_bench: no temporary directory");
         return 1;
     }
+    /* measure() deletes the directory with all that is in it, so it must not have anybody's files */
+    if (rmdir(dir) != 0 && errno != ENOENT) {
+        fprintf(stderr, "storage_bench: --dir %s: %s: name an empty directory, or a new one\n", dir,
+                strerror(errno));
+        return 2;
+    }
     printf(
         "%d-byte keys, %d-byte values, %d keys overwritten at random; %g s, medians of %d pairs\n",
         BENCH_KEY_SIZE, BENCH_VALUE_SIZE, BENCH_KEYS, seconds, reps);
