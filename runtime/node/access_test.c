@@ -677,4 +677,13 @@ TEST(access_to_commands_depends_on_the_sender)
     fixture_free(f);
 }
 
+TEST(access_records_a_rebuild_of_indexes_once)
+{
+    struct value *arguments = value_new(VALUE_MAP);
+    CHECK(node_access_is_recorded("assertion.reindex", arguments));
+    value_put_text(value_set(arguments, "from"), "a later page");
+    CHECK(!node_access_is_recorded("assertion.reindex", arguments));
+    value_free(arguments);
+}
+
 TEST_MAIN()
