@@ -190,8 +190,8 @@ static err_t syntax_error(struct reader *r, const char *what)
 
 static err_t too_large(struct reader *r, const char *what, long long max)
 {
-    return err_set(r->e, ERR_TOO_LARGE, "JSON, byte %zu: more than %s (%lld)",
-                   (size_t)(r->at - r->begin), what, max);
+    return err_set(r->e, ERR_TOO_LARGE, "JSON, byte %zu: more than %lld %s",
+                   (size_t)(r->at - r->begin), max, what);
 }
 
 static void skip_space(struct reader *r)
@@ -339,7 +339,7 @@ static err_t take_number(struct reader *r, struct value *ret)
     }
     size_t len = (size_t)(r->at - from);
     if (len >= sizeof text)
-        return too_large(r, "digits of a number", sizeof text - 1);
+        return too_large(r, "digits in a number", sizeof text - 1);
     memcpy(text, from, len);
     text[len] = '\0';
     uint64_t u;
@@ -392,7 +392,7 @@ static err_t take_member(struct reader *r, struct value *map, int depth)
     err_t rc = take_string(r, &key);
     size_t keys_before = map->count;
     if (rc == ERR_OK && keys_before == VALUE_KEYS_MAX)
-        rc = too_large(r, "keys of an object", VALUE_KEYS_MAX);
+        rc = too_large(r, "keys in an object", VALUE_KEYS_MAX);
     if (rc == ERR_OK && !skip_char(r, ':'))
         rc = syntax_error(r, "no \":\" after a key");
     if (rc == ERR_OK) {

@@ -86,7 +86,8 @@ err_t record_next_route_id_decode(struct bytes in, uint64_t *ret, struct err *e)
         *ret = id;
         return ERR_OK;
     }
-    return catalog_error(e, ERR_CATALOG_INVALID_NEXT_ROUTE_ID, "%zu bytes, codec %u, id 0", in.len,
+    return catalog_error(e, ERR_CATALOG_INVALID_NEXT_ROUTE_ID,
+                         "no id above 0 in %zu bytes with codec %u", in.len,
                          in.len > 0 ? in.data[0] : 0);
 }
 

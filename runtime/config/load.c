@@ -444,7 +444,7 @@ static const struct value *find_option(const struct value *options, const char *
 
 err_t config_change(struct config *config, const char *name, const char *text, struct err *e)
 {
-    struct value *schema, *checked = NULL, *given = value_new(VALUE_MAP);
+    struct value *schema = NULL, *checked = NULL, *given = value_new(VALUE_MAP);
     struct config_report report = { .file = "config set" };
     add_option_from_text(given, name, text);
     err_t rc = config_load_schema(&schema, e);
