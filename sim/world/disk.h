@@ -38,6 +38,8 @@ struct sim_disk *sim_disk_new(uint64_t seed);
 struct sim_disk *sim_disk_copy(const struct sim_disk *disk, uint64_t seed);
 /* Frees the disk. Close the sim_world that uses it first. NULL is allowed. */
 void sim_disk_free(struct sim_disk *disk);
+/* Returns the number of files that were opened and not closed yet. */
+size_t sim_disk_open_files(const struct sim_disk *disk);
 
 /* ---- Crashes ---- */
 

@@ -71,6 +71,11 @@ void sim_disk_set_stall_ns(struct sim_disk *disk, uint64_t ns)
     disk->stall_ns = ns;
 }
 
+size_t sim_disk_open_files(const struct sim_disk *disk)
+{
+    return disk->open_files;
+}
+
 uint64_t sim_disk_effects(const struct sim_disk *disk)
 {
     return disk->effects;

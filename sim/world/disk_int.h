@@ -93,6 +93,7 @@ struct sim_disk {
     /* number of crashes; a file that was opened before the last one returns ERR_IO */
     uint64_t generation;
     uint64_t effects, stop_at;
+    size_t open_files;
     bool stopped;
     uint64_t used, capacity, stall_ns;
     uint32_t per_million[SIM_FAULT_COUNT];

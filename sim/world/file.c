@@ -65,6 +65,7 @@ err_t sim_file_open(struct env *env, const char *path, unsigned flags, struct en
     file->generation = inode->disk->generation;
     memcpy(file->path, path, len);
     disk_inode_ref(inode);
+    inode->disk->open_files++;
     *ret = &file->base;
     return ERR_OK;
 }
@@ -144,6 +145,7 @@ void sim_file_close(struct env_file *base)
     struct file *file = container_of(base, struct file, base);
     if (file->inode->locked_by == file)
         file->inode->locked_by = NULL;
+    file->inode->disk->open_files--;
     disk_inode_unref(file->inode);
     free(file);
 }

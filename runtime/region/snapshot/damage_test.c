@@ -366,6 +366,30 @@ TEST(snapshot_arrives_although_descriptors_run_out)
     cluster_free(c);
 }
 
+/* A store gets many small regions. Their files stay until the engine flushes, which may take days. They must not use up
+ * the store's descriptors meanwhile, also not after a crash. */
+TEST(snapshot_files_that_wait_for_a_flush_are_closed)
+{
+    enum { REGIONS = 10, FIRST = 20 };
+    struct cluster *c = cluster_of(240, 4, 0);
+    struct machine *m = machine(c, 4);
+    char key[16];
+    run_for(c, 3 * SECOND);
+    size_t before = sim_disk_open_files(m->disk);
+    for (int i = 0; i < REGIONS; i++) {
+        snprintf(key, sizeof key, "k%d", REGIONS - 1 - i);
+        split_at(c, 1, key, FIRST + i);
+        change_one(c, FIRST + i, RAFT_CC_LEARNER, 1000 + i, m->id);
+        settle(c, FIRST + i, STORES_1_TO_4);
+    }
+    CHECK_EQ(sim_disk_open_files(m->disk), before);
+    restart(m, SIM_CRASH_LOSE);
+    CHECK_EQ(region_stats(m->regions)->snapshots_received, REGIONS); /* from their files */
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(sim_disk_open_files(m->disk), before);
+    cluster_free(c);
+}
+
 /* The file of a snapshot is damaged after its region was merged. The group of the region has ended, so no store offers
  * another snapshot. The left neighbour must still get all rows. */
 TEST(snapshot_damage_of_a_merged_region_does_not_lose_its_left_neighbour)

@@ -44,6 +44,12 @@ const char *region_snapshot_file_name(const struct region_snapshot_file *s)
     return strrchr(s->path, '/') + 1;
 }
 
+static void close_file(struct region_snapshot_file *s)
+{
+    env_file_close(s->file);
+    s->file = NULL;
+}
+
 /* ---- Writing ------------------------------------------------------------------------------ */
 
 /* Creates the file, and its directory if necessary. */
@@ -87,7 +93,11 @@ err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes r
         rc = env_file_write(s->file, s->size, iov, 2, e);
     if (rc == ERR_OK)
         s->size += sizeof head + rows.len;
-    return rc == ERR_OK && last ? make_durable(s, e) : rc;
+    if (rc != ERR_OK || !last)
+        return rc;
+    rc = make_durable(s, e);
+    close_file(s);
+    return rc;
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
@@ -106,8 +116,8 @@ static err_t read_at(struct region_snapshot_file *s, uint64_t offset, void *out,
     return rc == ERR_OK ? env_file_read(s->file, offset, out, len, got, e) : rc;
 }
 
-err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset, struct buf *rows,
-                                struct err *e)
+static err_t read_part(struct region_snapshot_file *s, uint64_t *offset, struct buf *rows,
+                       struct err *e)
 {
     uint8_t head[PART_HEAD];
     size_t got = 0;
@@ -132,12 +142,19 @@ err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset
     return ERR_OK;
 }
 
+err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset, struct buf *rows,
+                                struct err *e)
+{
+    err_t rc = read_part(s, offset, rows, e);
+    close_file(s);
+    return rc;
+}
+
 /* ---- Removing ----------------------------------------------------------------------------- */
 
 err_t region_snapshot_file_remove(struct region_snapshot_file *s, struct err *e)
 {
-    env_file_close(s->file);
-    s->file = NULL;
+    close_file(s);
     err_t rc = env_remove(s->env, s->path, e);
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }

@@ -4,7 +4,10 @@
  *   | length u32 | crc32c u32 | rows | length u32 | crc32c u32 | rows | ...                            little-endian
  *
  * The log names the file (record SNAPSHOT) as long as its rows may have to be written again after a crash. Any
- * thread may use the file, but only one at a time. */
+ * thread may use the file, but only one at a time.
+ *
+ * A store may have thousands of these files, and a start reads all of them in turns. So a file is open only until its
+ * last part is appended, and while a part is read. */
 #pragma once
 
 #include "base/buf.h"
