@@ -36,8 +36,8 @@ MUST_USE err_t storage_records_append(struct storage_records *records, uint64_t 
                                       struct raft_hs hs, const struct raft_ent *ents, uint32_t n);
 /* Records that the installation of a snapshot at `index` begins. From now on the region's log begins after `index`.
  * With `keeps_log`, the entries after `index` stay (see storage_log_after()); otherwise the log becomes empty. Only the
- * region layer knows the format of `conf` (the region's peers) and `files` (the snapshot's id and stamp). They are
- * borrowed until the reset. After an open, storage_each_region() returns them, unless storage_records_compact() has
+ * region layer knows the format of `conf` (the region's peers) and `files` (the snapshot's id, stamp and size). They
+ * are borrowed until the reset. After an open, storage_each_region() returns them, unless storage_records_compact() has
  * ended the installation. */
 MUST_USE err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
                                         raft_index index, raft_term term, bool keeps_log,

@@ -11,7 +11,7 @@
  *   COMPACT       region u64, index u64, term u64                                the region's log begins after `index`
  *   SNAPSHOT      region u64, index u64, term u64, length u32, conf, length u32, files
  *                   earlier entries of the region become invalid; only the region layer reads `conf` (the region's
- *                   meta) and `files` (no files, but the snapshot's id and newest stamp)
+ *                   meta) and `files` (no files, but the snapshot's id, newest stamp and size)
  *   PEER_REMOVED  region u64, peer u64, conf_ver u64, version u64       earlier records of the region become invalid
  *   *_AGAIN       a copy of the region's newest SNAPSHOT or PEER_REMOVED, written before the segment with the original
  *                 was freed; earlier records of the region stay valid. SNAPSHOT_AGAIN also begins the installation of a

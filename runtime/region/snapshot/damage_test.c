@@ -42,6 +42,33 @@ TEST(snapshot_damaged_file_does_not_prevent_a_start)
     cluster_free(c);
 }
 
+/* A file that has lost whole parts at its end has no wrong checksum. It is damaged all the same: the replica must not
+ * serve without these rows. */
+TEST(snapshot_file_that_has_lost_its_end_is_damaged)
+{
+    struct cluster *c = cluster_of(230, 3, 20);
+    struct machine *f = follower(c, 1);
+    char path[100] = "";
+    struct err e = { 0 };
+    put_many(leader(c), 50);
+    run_for(c, SECOND);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k1");
+    f->isolated = false;
+    while (region_stats(f->regions)->snapshots_received == 0)
+        run_for(c, MS);
+    CHECK_OK(env_dir_list(f->env, "/store/snap", copy_path, path, &e), e);
+    machine_crash(f, SIM_CRASH_LOSE);
+    CHECK_OK(sim_disk_truncate_file(f->disk, path, 0), e);
+    machine_boot(f);
+    machine_open(f);
+    settle(c, 1, STORES_1_TO_3);
+    hand_over(c, 1, f);
+    CHECK_STR(get_now(c, f, "k1"), "v");
+    compare(c, 1);
+    cluster_free(c);
+}
+
 /* A crash loses the rows of a snapshot. Its file is intact, but at the start there is no descriptor to open it. The
  * store starts, and only the region of this snapshot waits. */
 TEST(snapshot_shortage_is_not_treated_as_damage)

@@ -124,11 +124,11 @@ static err_t read_part(struct region_snapshot_file *s, uint64_t *offset, struct 
     err_t rc = read_at(s, *offset, head, sizeof head, &got, e);
     if (rc != ERR_OK)
         return rc == ERR_NOT_FOUND ? err_set(e, ERR_DATA_LOSS, "\"%s\" is missing", s->path) : rc;
-    if (got == 0)
+    if (got == 0 && *offset >= s->size)
         return ERR_NOT_FOUND; /* the end of the file: no more parts */
-    uint32_t len = load_u32(head);
-    if (got < sizeof head || len > PART_MAX)
+    if (got < sizeof head || load_u32(head) > PART_MAX)
         return damaged(s, *offset, e);
+    uint32_t len = load_u32(head);
     buf_clear(rows);
     if (buf_reserve(rows, len) == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a part of %u bytes", len);

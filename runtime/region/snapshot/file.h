@@ -18,7 +18,7 @@ struct region_snapshot_file {
     struct env *env;
     char *directory, *path; /* owned */
     struct env_file *file;  /* NULL: not open */
-    uint64_t size;
+    uint64_t size;          /* bytes that were appended; 0: none, or not known */
 };
 
 /* Sets the path of the file: STORE/snap/REGION-SNAPSHOT_ID. Opens nothing. */
@@ -30,7 +30,7 @@ void region_snapshot_file_free(struct region_snapshot_file *s);
 MUST_USE err_t region_snapshot_file_append(struct region_snapshot_file *s, struct bytes rows,
                                            bool last, struct err *e);
 /* Reads the part at `*offset` (0: the first one) into `rows`, and advances the offset. ERR_NOT_FOUND: there are no more
- * parts. ERR_DATA_LOSS: the part is damaged, or the file is missing. */
+ * parts. ERR_DATA_LOSS: the part is damaged, or the file is missing or shorter than `size`. */
 MUST_USE err_t region_snapshot_file_read(struct region_snapshot_file *s, uint64_t *offset,
                                          struct buf *rows, struct err *e);
 /* Deletes the file, if it exists. */

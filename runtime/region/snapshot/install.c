@@ -32,8 +32,8 @@ enum stage {
 /* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
  * left in the snapshot's range. */
 enum step { DELETE_REPLACED, DELETE_OLD, WRITE_ROWS, WRITE_META, DONE };
-/* size of the snapshot id and the newest stamp in the record SNAPSHOT */
-enum { ID_AND_STAMP_BYTES = 16 };
+/* bytes of the field `files` in the record SNAPSHOT: snapshot id, newest stamp, size of the file */
+enum { FILES_BYTES = 24 };
 
 struct region_install {
     struct list node; /* rs->snapshots.installs */
@@ -390,13 +390,14 @@ static void start_writing(struct region_install *i)
 static err_t write_records(struct region_install *i)
 {
     const struct region_snapshot_offer *o = &i->offer;
-    uint8_t id_and_stamp[ID_AND_STAMP_BYTES];
-    store_u64(id_and_stamp, o->snapshot_id);
-    store_u64(id_and_stamp + 8, o->hlc);
+    uint8_t files[FILES_BYTES];
+    store_u64(files, o->snapshot_id);
+    store_u64(files + 8, o->hlc);
+    store_u64(files + 16, o->file.size);
     storage_records_reset(i->records);
     err_t rc = storage_records_snapshot(i->records, o->meta.id, o->index, o->term,
                                         /* keeps_log */ i->logged.nruns > 0, buf_bytes(&o->conf),
-                                        bytes_from(id_and_stamp, sizeof id_and_stamp));
+                                        bytes_from(files, sizeof files));
     if (rc == ERR_OK)
         rc = storage_records_append(i->records, o->meta.id, i->logged.hs, NULL, 0);
     for (unsigned k = 0; k < i->replaced_count && rc == ERR_OK; k++) {
@@ -668,16 +669,20 @@ void region_install_keep_all_alive(struct region_store *rs)
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
-/* Decodes the record SNAPSHOT, whose field `files` has the snapshot's id and newest stamp. Returns false if the record
- * is malformed. */
+/* Decodes the record SNAPSHOT into i->offer, with the name and size of its file. Returns false if the record is
+ * malformed. */
 static bool read_snapshot_record(struct region_install *i, const struct storage_region_state *group)
 {
     struct region_snapshot_offer *o = &i->offer;
     struct bytes files = group->snap->files;
     o->index = group->snap->index;
     o->term = group->snap->term;
-    return take_u64(&files, &o->snapshot_id) && take_u64(&files, &o->hlc) &&
-           region_meta_decode(group->snap->conf, &o->meta) == ERR_OK &&
+    if (!take_u64(&files, &o->snapshot_id) || !take_u64(&files, &o->hlc))
+        return false;
+    region_snapshot_file_init(&o->file, i->rs->env, i->rs->config.path, group->region,
+                              o->snapshot_id);
+    (void)!take_u64(&files, &o->file.size); /* records of the first release have no size */
+    return region_meta_decode(group->snap->conf, &o->meta) == ERR_OK &&
            o->meta.id == group->region && buf_append(&o->conf, group->snap->conf) == ERR_OK;
 }
 
@@ -694,7 +699,6 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
                        (unsigned long long)group->region);
     o->peer = region_meta_peer(&o->meta, rs->store_id);
     region_log_state_copy(&i->logged, group);
-    region_snapshot_file_init(&o->file, rs->env, rs->config.path, o->meta.id, o->snapshot_id);
     /* After `flotilla recover` the region may have begun with low indexes again (lost_majority.h). So the applied
      * index of an older peer does not show that the snapshot's rows are in the engine. */
     bool is_older_peer = old.id != 0 && region_meta_peer(&old, rs->store_id) != o->peer;
