@@ -51,10 +51,12 @@ struct node_eventual {
     struct eventual_journal *journal;
     struct env_lane *journal_lane;
     struct eventual_batch next_batch, running_batch;
-    struct env_job journal_job;  /* writes running_batch */
-    bool journal_busy;           /* journal_job is running */
-    uint64_t journal_file;       /* file with the last batch; 0: there is none yet */
-    uint64_t unused_file;        /* file that the job removes; 0: none */
+    struct env_job journal_job; /* writes running_batch */
+    bool journal_busy;          /* journal_job is running */
+    uint64_t journal_file;      /* file with the last batch; 0: there is none yet */
+    uint64_t unused_file;       /* file that the job removes; 0: none */
+    /* The file that is removed next; 0: none. It waits for region_store_has_saved() with `saving`. */
+    uint64_t waiting_file, saving;
     err_t journal_rc, remove_rc; /* results of the job: writing the batch, removing the file */
     struct err journal_error, remove_error;
 

@@ -108,7 +108,8 @@ static void renew(struct node_eventual *v, struct eventual_write *w, uint64_t st
 static void end_renewal(struct node_eventual *v)
 {
     uint64_t first = eventual_pending_first_file(v->pending);
-    if (v->replaced_file == 0 || v->stamps_refused || (first != 0 && first <= v->replaced_file))
+    if (v->replaced_file == 0 || v->stamps_refused || v->waiting_file != 0 ||
+        (first != 0 && first <= v->replaced_file))
         return;
     v->replaced_file = 0;
     v->last_stamp = v->renewed_stamp;

@@ -388,6 +388,27 @@ static uint64_t first_kept_file(const struct node_eventual *v)
     return v->replaced_file != 0 && after_oldest < current ? after_oldest : current;
 }
 
+/* Returns the file that the next job removes; 0: none. Its writes are applied, but a store that restarts without the
+ * others applies them again only if its log says that they are committed. So the file waits for the commit indexes,
+ * unless its room is needed. */
+static uint64_t take_removable_file(struct node_eventual *v)
+{
+    struct region_store *regions = v->node->regions;
+    if (v->waiting_file == 0) {
+        v->waiting_file = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
+        if (v->waiting_file == 0)
+            return 0;
+        v->saving = region_store_save_commits(regions);
+    }
+    bool needs_room =
+        region_stats(regions)->disk_full || eventual_pending_files(v->pending) > files_max(v);
+    if (!needs_room && !region_store_has_saved(regions, v->saving))
+        return 0;
+    uint64_t file = v->waiting_file;
+    v->waiting_file = 0;
+    return file;
+}
+
 /* Called in each turn of the event loop: begins to write the next batch to the journal, unless the last one is still
  * being written. */
 void eventual_journal_turn(struct node_eventual *v)
@@ -404,7 +425,7 @@ void eventual_journal_turn(struct node_eventual *v)
     }
     if (!v->stopped) {
         eventual_renew_stamps(v);
-        v->unused_file = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
+        v->unused_file = take_removable_file(v);
         struct rewriting r = { &v->next_batch.writes, v->next_batch.writes.len + REWRITE_BYTES };
         if (v->journal_rc == ERR_OK && must_write_again(v))
             eventual_pending_each_oldest(v->pending, rewrite, &r);

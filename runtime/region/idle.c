@@ -45,6 +45,12 @@ static bool may_idle(const struct region *r)
            !has_windows(r) && has_released_all(r);
 }
 
+/* Returns true if a restart needs the region's commit index, and the log was not given that index yet. */
+static bool has_unsaved_commit(const struct region *r)
+{
+    return r->log.saved.commit < r->hs.commit && !region_is_alone(r) && !r->has_stopped;
+}
+
 /* Makes the commit index durable after a second without new commits. Without this it would be written only with the
  * region's next entry (log.c). If the store then lost its power, and started without the others, it would not know that
  * the last entry is committed, and eventual namespaces would show older rows. Returns true if there is nothing to
@@ -53,11 +59,26 @@ static bool has_saved_commit(struct region *r)
 {
     bool advances = r->hs.commit != r->log.last_commit;
     r->log.last_commit = r->hs.commit;
-    if (r->log.saved.commit >= r->hs.commit || region_is_alone(r) || r->has_stopped)
+    if (!has_unsaved_commit(r))
         return true;
     if (!advances)
         region_log_commit(r);
     return false;
+}
+
+uint64_t region_store_save_commits(struct region_store *rs)
+{
+    list_for_each(node, &rs->busy) { /* idle regions have saved theirs */
+        struct region *r = container_of(node, struct region, busy);
+        if (has_unsaved_commit(r))
+            region_log_commit(r);
+    }
+    return rs->log_writer.appends_queued;
+}
+
+bool region_store_has_saved(const struct region_store *rs, uint64_t number)
+{
+    return rs->log_writer.appends_durable >= number;
 }
 
 /* Takes regions without work off the busy list. After a flush of the engine, the log may release more entries, so the

@@ -85,6 +85,7 @@ struct region_log_writer {
     size_t entry_max;    /* limit for the size of one entry, in bytes */
     struct list appends; /* struct region_log_append, in the order of writing */
     struct list spare_appends;
+    uint64_t appends_queued, appends_durable; /* numbers of appends since the start */
     /* `open`: gets the queued appends as soon as the other batch is synced */
     struct region_log_batch batches[2], *open;
     bool syncing; /* a batch is being written, or waits for disk space */

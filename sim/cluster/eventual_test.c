@@ -632,6 +632,38 @@ TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
     sim_cluster_free(c);
 }
 
+/* A store passes on a write of its last run, applies it, and removes the journal. Then it is killed, and starts without
+ * the others. It must still have the write, although no later log entry says that the write is committed. */
+TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)
+{
+    struct sim_cluster *c = start(26);
+    unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES, files = 1;
+    struct err e = { 0 };
+    CHECK_EQ(put(c, leader, "k", "old"), ERR_OK);
+    sim_cluster_run(c, 5 * SECOND);
+    separate(c);
+    CHECK_EQ(put(c, store, "k", "new"), ERR_OK);
+    sim_cluster_crash(c, store, SIM_CRASH_LOSE, SECOND);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 10 * SECOND);
+    sim_cluster_restore_links(c);
+    for (unsigned ms = 0; files > 0; ms++) {
+        CHECK(ms < 30000);
+        sim_cluster_run(c, MS);
+        files = 0;
+        CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, store)), "/store/eventual",
+                              count_file, &files, &e),
+                 e);
+    }
+    separate(c);
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(put(c, store, "other", "v"), ERR_OK); /* connects the client again */
+    check_value(c, store, "k", "new");
+    sim_cluster_free(c);
+}
+
 static bool is_fenced(struct sim_cluster *c, unsigned node, char key)
 {
     const uint8_t encoded[] = { 0, 0, 0, NS, (uint8_t)key };
