@@ -32,16 +32,17 @@ static const uint8_t *line_at(struct bytes text, unsigned line, size_t *len)
 
 /* Returns the number of the first line that sets `field`, such as "kind = ..."; 1 if no line does, or if `field` is
  * empty. */
-static unsigned line_of(struct bytes text, const char *field)
+static unsigned line_that_sets(struct bytes text, const char *field)
 {
-    size_t n = strlen(field);
+    size_t field_len = strlen(field);
     unsigned line = 1;
-    for (size_t i = 0; n > 0 && i < text.len; i++) {
+    for (size_t i = 0; field_len > 0 && i < text.len; i++) {
         line += text.data[i] == '\n';
-        bool begins = i == 0 || !(isalnum(text.data[i - 1]) || text.data[i - 1] == '_');
-        if (!begins || text.len - i < n || memcmp(text.data + i, field, n) != 0)
+        bool at_word_start = i == 0 || !(isalnum(text.data[i - 1]) || text.data[i - 1] == '_');
+        if (!at_word_start || text.len - i < field_len ||
+            memcmp(text.data + i, field, field_len) != 0)
             continue;
-        size_t k = i + n;
+        size_t k = i + field_len;
         while (k < text.len && (text.data[k] == ' ' || text.data[k] == '\t'))
             k++;
         if (k + 1 < text.len && text.data[k] == '=' && text.data[k + 1] != '=')
@@ -57,7 +58,7 @@ static err_t refuse(struct script_bundle *b, const char *file, const char *field
     struct bytes text = { 0 };
     size_t len = 0;
     script_sources_find(b->sources, file, &text);
-    unsigned line = line_of(text, field);
+    unsigned line = line_that_sets(text, field);
     const uint8_t *source = line_at(text, line, &len);
     return err_set(e, ERR_SCRIPT, "%s:%u: %s\n  %u | %.*s", file, line, what, line,
                    (int)(len < 200 ? len : 200), (const char *)source);
@@ -111,22 +112,23 @@ struct loading {
     char what[200];    /* what is wrong with `field` */
 };
 
-/* Records what is wrong with `field` of l->file. Always returns false, so that a check can return that. */
-static bool schema_error(struct loading *l, const char *field, const char *fmt, ...)
+/* Records what is wrong with `field` of loading->file. Always returns false, so that a check can return that. */
+static bool schema_error(struct loading *loading, const char *field, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
-static bool schema_error(struct loading *l, const char *field, const char *fmt, ...)
+static bool schema_error(struct loading *loading, const char *field, const char *fmt, ...)
 {
     va_list args;
     va_start(args, fmt);
-    vsnprintf(l->what, sizeof l->what, fmt, args);
+    vsnprintf(loading->what, sizeof loading->what, fmt, args);
     va_end(args);
-    l->field = field;
+    loading->field = field;
     return false;
 }
 
 /* Copies the text in `field` of the table on top of the stack to `out`. Returns false and records an error if the text
  * is missing, empty or too long. */
-static bool read_text(lua_State *L, struct loading *l, const char *field, char *out, size_t size)
+static bool read_text(lua_State *L, struct loading *loading, const char *field, char *out,
+                      size_t size)
 {
     size_t len = 0;
     lua_pushstring(L, field);
@@ -136,72 +138,78 @@ static bool read_text(lua_State *L, struct loading *l, const char *field, char *
     if (ok)
         memcpy(out, text, len + 1);
     lua_pop(L, 1);
-    return ok || schema_error(l, field, "%s must be a text of 1 to %zu bytes", field, size - 1);
+    return ok ||
+           schema_error(loading, field, "%s must be a text of 1 to %zu bytes", field, size - 1);
 }
 
 /* Checks the schema of parameter `name`: the table { type, default, doc, min, max } on top of the stack. */
-static bool check_param(lua_State *L, struct loading *l, const char *name)
+static bool check_param(lua_State *L, struct loading *loading, const char *name)
 {
     char type[16], doc[512];
     if (!lua_istable(L, -1))
-        return schema_error(l, name, "params.%s must be a table { type, default, doc }", name);
-    if (!read_text(L, l, "type", type, sizeof type) || !read_text(L, l, "doc", doc, sizeof doc))
+        return schema_error(loading, name, "params.%s must be a table { type, default, doc }",
+                            name);
+    if (!read_text(L, loading, "type", type, sizeof type) ||
+        !read_text(L, loading, "doc", doc, sizeof doc))
         return false;
     bool integer = strcmp(type, "integer") == 0, number = integer || strcmp(type, "number") == 0;
     bool known = number || strcmp(type, "boolean") == 0 || strcmp(type, "string") == 0;
     if (!known)
-        return schema_error(l, name,
+        return schema_error(loading, name,
                             "params.%s: type is number, integer, boolean or string, not \"%s\"",
                             name, type);
     lua_getfield(L, -1, "default");
     lua_getfield(L, -2, "value");
     bool has_value = !lua_isnil(L, -1);
     lua_pop(L, 1);
-    bool fits = number ? lua_type(L, -1) == LUA_TNUMBER : strcmp(luaL_typename(L, -1), type) == 0;
-    lua_Number x = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
+    /* stack: schema, default */
+    bool has_type =
+        number ? lua_type(L, -1) == LUA_TNUMBER : strcmp(luaL_typename(L, -1), type) == 0;
+    lua_Number default_number = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
     lua_getfield(L, -2, "min");
     lua_getfield(L, -3, "max");
-    bool inside = (lua_isnil(L, -2) || x >= lua_tonumber(L, -2)) &&
-                  (lua_isnil(L, -1) || x <= lua_tonumber(L, -1));
+    /* stack: schema, default, min, max */
+    bool in_bounds = (lua_isnil(L, -2) || default_number >= lua_tonumber(L, -2)) &&
+                     (lua_isnil(L, -1) || default_number <= lua_tonumber(L, -1));
     lua_pop(L, 3);
     if (has_value)
-        return schema_error(l, name, "params.%s: only the node's config sets value; write default",
-                            name);
-    if (!fits || (integer && x != (lua_Number)(int64_t)x))
-        return schema_error(l, name, "params.%s: the default is not a %s", name, type);
-    return inside ||
-           schema_error(l, name, "params.%s: the default is outside of min and max", name);
+        return schema_error(loading, name,
+                            "params.%s: only the node's config sets value; write default", name);
+    if (!has_type || (integer && default_number != (lua_Number)(int64_t)default_number))
+        return schema_error(loading, name, "params.%s: the default is not a %s", name, type);
+    return in_bounds ||
+           schema_error(loading, name, "params.%s: the default is outside of min and max", name);
 }
 
 /* Checks the schemas of all parameters of the module on top of the stack. */
-static bool check_params(lua_State *L, struct loading *l)
+static bool check_params(lua_State *L, struct loading *loading)
 {
     lua_getfield(L, -1, "params");
     bool ok = true;
     if (!lua_isnil(L, -1) && !lua_istable(L, -1))
-        ok = schema_error(l, "params", "params must be a table");
+        ok = schema_error(loading, "params", "params must be a table");
     if (lua_istable(L, -1))
         for (lua_pushnil(L); ok && lua_next(L, -2) != 0;) {
             if (lua_type(L, -2) != LUA_TSTRING)
-                ok = schema_error(l, "params", "the names of params must be strings");
+                ok = schema_error(loading, "params", "the names of params must be strings");
             else
-                ok = check_param(L, l, lua_tostring(L, -2));
+                ok = check_param(L, loading, lua_tostring(L, -2));
             lua_pop(L, 1);
             if (!ok)
-                lua_pop(L, 1);
+                lua_pop(L, 1); /* the key, because the loop ends early */
         }
     lua_pop(L, 1);
     return ok;
 }
 
 /* Returns true if the table on top of the stack has a function in `field`. Otherwise records an error. */
-static bool has_function(lua_State *L, struct loading *l, const char *field, const char *kind)
+static bool has_function(lua_State *L, struct loading *loading, const char *field, const char *kind)
 {
     lua_getfield(L, -1, field);
     bool ok = lua_isfunction(L, -1);
     lua_pop(L, 1);
-    return ok || schema_error(l, field, "a bundle's file of kind %s must have a function %s", kind,
-                              field);
+    return ok || schema_error(loading, field, "a bundle's file of kind %s must have a function %s",
+                              kind, field);
 }
 
 /* The kinds of scripts, and the function that a script of each kind must have. */
@@ -221,36 +229,36 @@ static void set_main(lua_State *L, const char *file)
 /* Checks the schema of a script: the fields `api`, `name`, `version`, `kind` and `params` of the table on top of the
  * stack. Adds the script to b->policies. A placement policy in the file b->preferred becomes the one that runs, instead
  * of pd.lua. */
-static bool check_schema(lua_State *L, struct loading *l)
+static bool check_schema(lua_State *L, struct loading *loading)
 {
     struct script_policy_info info = { 0 };
     lua_getfield(L, -1, "api");
-    bool api = lua_type(L, -1) == LUA_TNUMBER && lua_tonumber(L, -1) == 1;
+    bool api_is_1 = lua_type(L, -1) == LUA_TNUMBER && lua_tonumber(L, -1) == 1;
     lua_pop(L, 1);
-    if (!api)
-        return schema_error(l, "api", "api must be 1: this node supports no other");
-    if (!read_text(L, l, "name", info.name, sizeof info.name) ||
-        !read_text(L, l, "version", info.version, sizeof info.version) ||
-        !read_text(L, l, "kind", info.kind, sizeof info.kind))
+    if (!api_is_1)
+        return schema_error(loading, "api", "api must be 1: this node supports no other");
+    if (!read_text(L, loading, "name", info.name, sizeof info.name) ||
+        !read_text(L, loading, "version", info.version, sizeof info.version) ||
+        !read_text(L, loading, "kind", info.kind, sizeof info.kind))
         return false;
     size_t i = 0;
     while (i < sizeof kinds / sizeof kinds[0] && strcmp(kinds[i].kind, info.kind) != 0)
         i++;
     if (i == sizeof kinds / sizeof kinds[0])
         return schema_error(
-            l, "kind",
+            loading, "kind",
             "kind is placement, store, repair, move, split, balance, merge, admin or "
             "console, not \"%s\"",
             info.kind);
-    if (!check_params(L, l) || !has_function(L, l, kinds[i].function, info.kind))
+    if (!check_params(L, loading) || !has_function(L, loading, kinds[i].function, info.kind))
         return false;
-    snprintf(info.file, sizeof info.file, "%s", l->file);
-    struct script_bundle *b = l->b;
-    if (b->preferred != NULL && strcmp(l->file, b->preferred) == 0 &&
+    snprintf(info.file, sizeof info.file, "%s", loading->file);
+    struct script_bundle *b = loading->b;
+    if (b->preferred != NULL && strcmp(loading->file, b->preferred) == 0 &&
         strcmp(info.kind, "placement") == 0)
-        set_main(L, l->file);
+        set_main(L, loading->file);
     if (b->policy_count == sizeof b->policies / sizeof b->policies[0])
-        return schema_error(l, "api", "more than %zu files with a schema", b->policy_count);
+        return schema_error(loading, "api", "more than %zu files with a schema", b->policy_count);
     b->policies[b->policy_count++] = info;
     return true;
 }
@@ -258,8 +266,8 @@ static bool check_schema(lua_State *L, struct loading *l)
 /* Runs the files of the bundle, and checks the schemas in the tables that they return. Stops at the first error. */
 static int load_all(lua_State *L)
 {
-    struct loading *l = lua_touserdata(L, 1);
-    struct script_sources *sources = l->b->sources;
+    struct loading *loading = lua_touserdata(L, 1);
+    struct script_sources *sources = loading->b->sources;
     script_object_open(L);
     set_main(L, "pd.lua");
     lua_settop(L, 0);
@@ -269,14 +277,14 @@ static int load_all(lua_State *L)
         /* files in folders have no schema; they run when a script requires them */
         if (strchr(name, '/') != NULL)
             continue;
-        if (strlen(name) - 4 >= sizeof module)
+        if (strlen(name) - 4 >= sizeof module) /* without ".lua" */
             return luaL_error(L, "%s:1: a file's name can have at most %d bytes", name,
                               (int)sizeof module + 3);
         snprintf(module, sizeof module, "%.*s", (int)strlen(name) - 4, name);
         lua_getglobal(L, "require");
         lua_pushstring(L, module);
         lua_call(L, 1, 1);
-        l->file = name;
+        loading->file = name;
         bool has_schema = false;
         if (lua_istable(L, -1)) {
             lua_getfield(L, -1, "kind");
@@ -284,9 +292,9 @@ static int load_all(lua_State *L)
             has_schema = !lua_isnil(L, -1) || !lua_isnil(L, -2);
             lua_pop(L, 2);
         }
-        bool ok =
-            lua_istable(L, -1) || schema_error(l, "", "a file of a bundle must return a table");
-        if (!ok || (has_schema && !check_schema(L, l)))
+        bool ok = lua_istable(L, -1) ||
+                  schema_error(loading, "", "a file of a bundle must return a table");
+        if (!ok || (has_schema && !check_schema(L, loading)))
             return 0;
         lua_settop(L, 0);
     }
@@ -319,11 +327,11 @@ static err_t check_required_files(struct script_bundle *b, struct err *e)
 static err_t check_kinds(struct script_bundle *b, struct err *e)
 {
     for (size_t i = 0; i < REQUIRED_FILES; i++) {
-        bool right = false;
+        bool has_kind = false;
         for (size_t k = 0; k < b->policy_count; k++)
-            right = right || (strcmp(b->policies[k].file, required_files[i].file) == 0 &&
-                              strcmp(b->policies[k].kind, required_files[i].kind) == 0);
-        if (!right)
+            has_kind = has_kind || (strcmp(b->policies[k].file, required_files[i].file) == 0 &&
+                                    strcmp(b->policies[k].kind, required_files[i].kind) == 0);
+        if (!has_kind)
             return refuse(b, required_files[i].file, "kind", e, required_files[i].error);
     }
     return ERR_OK;
@@ -346,13 +354,14 @@ static bool takes_params(const struct script_policy_info *info, char module[64])
 }
 
 /* Checks that `params` names only scripts that exist and take parameters. */
-static err_t check_scripts(const struct script_bundle *b, const struct value *params, struct err *e)
+static err_t check_script_names(const struct script_bundle *b, const struct value *params,
+                                struct err *e)
 {
-    char module[64], all[300] = "";
-    for (size_t i = 0, used = 0; i < b->policy_count && used < sizeof all; i++)
+    char module[64], known_names[300] = "";
+    for (size_t i = 0, used = 0; i < b->policy_count && used < sizeof known_names; i++)
         if (takes_params(&b->policies[i], module))
-            used += (size_t)snprintf(all + used, sizeof all - used, "%s%s", used > 0 ? ", " : "",
-                                     module);
+            used += (size_t)snprintf(known_names + used, sizeof known_names - used, "%s%s",
+                                     used > 0 ? ", " : "", module);
     for (size_t i = 0; i < params->count; i++) {
         bool known = false;
         for (size_t k = 0; !known && k < b->policy_count; k++)
@@ -362,7 +371,8 @@ static err_t check_scripts(const struct script_bundle *b, const struct value *pa
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "policy.params.%.*s: there is no such policy among the scripts; there "
                            "are %s",
-                           (int)params->keys[i].len, (const char *)params->keys[i].data, all);
+                           (int)params->keys[i].len, (const char *)params->keys[i].data,
+                           known_names);
     }
     return ERR_OK;
 }
@@ -386,6 +396,7 @@ static int configure_all(lua_State *L)
             snprintf(c->why, sizeof c->why, "%s%s", module, why);
             return 0;
         }
+        /* stack: the list for b->params, the script's table */
         script_params_push(L, 2);
         lua_rawseti(L, 1, (int)i + 1);
         lua_settop(L, 1);
@@ -400,7 +411,7 @@ static err_t configure(struct script_bundle *b, const struct script_stop *stop,
                        const struct value *params, struct err *e)
 {
     struct configuring c = { .b = b, .params = params };
-    err_t rc = params != NULL ? check_scripts(b, params, e) : ERR_OK;
+    err_t rc = params != NULL ? check_script_names(b, params, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, configure_all, &c, e);
     if (rc == ERR_OK && c.why[0] != '\0')
@@ -475,18 +486,17 @@ static const char *policy_version_of(const struct script_bundle *b)
     return NULL;
 }
 
-/* Passes the state from save() of the old bundle `before` to init() of the new bundle `b`. `before` NULL: init() gets
+/* Passes the state from save() of the bundle `old` to init() of the new bundle `b`. `old` NULL: init() gets
  * no state. */
 static err_t carry_state(struct script_bundle *b, const struct script_stop *stop,
-                         struct script_bundle *before, struct err *e)
+                         struct script_bundle *old, struct err *e)
 {
     struct init_arguments init_args = { 0 };
     struct err inner = { 0 };
     struct value *saved = NULL;
-    if (before != NULL &&
-        script_state_run(before->state, stop, save_state, NULL, &inner) == ERR_OK) {
-        saved = script_marshal_take(before->state);
-        init_args = (struct init_arguments){ saved, policy_version_of(before) };
+    if (old != NULL && script_state_run(old->state, stop, save_state, NULL, &inner) == ERR_OK) {
+        saved = script_marshal_take(old->state);
+        init_args = (struct init_arguments){ saved, policy_version_of(old) };
     } /* if save() has failed, the new policy starts without state */
     err_t rc = script_state_run(b->state, stop, init_state, &init_args, e);
     value_free(saved);
@@ -515,35 +525,35 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
 
 /* Runs the steps that bundle.h shows. Stops at the first error. */
 static err_t check_bundle(struct script_bundle *b, const struct script_stop *stop,
-                          const struct value *params, struct script_bundle *before, struct err *e)
+                          const struct value *params, struct script_bundle *old, struct err *e)
 {
-    struct loading l = { .b = b };
+    struct loading loading = { .b = b };
     err_t rc = check_required_files(b, e);
     if (rc == ERR_OK)
         rc = script_state_run(b->state, stop, compile_all, b, e);
     if (rc == ERR_OK)
         rc = lint_all(b, e);
     if (rc == ERR_OK)
-        rc = script_state_run(b->state, stop, load_all, &l, e);
-    if (rc == ERR_OK && l.field != NULL)
-        rc = refuse(b, l.file, l.field, e, l.what);
+        rc = script_state_run(b->state, stop, load_all, &loading, e);
+    if (rc == ERR_OK && loading.field != NULL)
+        rc = refuse(b, loading.file, loading.field, e, loading.what);
     if (rc == ERR_OK)
         rc = check_kinds(b, e);
     if (rc == ERR_OK)
         rc = configure(b, stop, params, e);
     if (rc == ERR_OK) /* the dry run has a state of its own; the real one replaces it below */
-        rc = carry_state(b, stop, NULL, e);
+        rc = carry_state(b, stop, /* old */ NULL, e);
     if (rc == ERR_OK)
         rc = dry_run(b, stop, e);
     if (rc == ERR_OK)
-        rc = carry_state(b, stop, before, e);
+        rc = carry_state(b, stop, old, e);
     return rc;
 }
 
 err_t script_bundle_build(struct script_sources *sources, const struct script_limits *limits,
                           const struct script_stop *stop, uint64_t generation,
                           const char *preferred, const struct value *params,
-                          struct script_bundle *before, struct script_bundle **ret, struct err *e)
+                          struct script_bundle *old, struct script_bundle **ret, struct err *e)
 {
     const struct script_state_config config = { .memory_bytes = limits->memory_bytes,
                                                 .instructions = limits->instructions };
@@ -556,7 +566,7 @@ err_t script_bundle_build(struct script_sources *sources, const struct script_li
     err_t rc = script_state_open(&config, &b->state, e);
     if (rc == ERR_OK) {
         b->state->sources = sources;
-        rc = check_bundle(b, stop, params, before, e);
+        rc = check_bundle(b, stop, params, old, e);
     }
     b->preferred = NULL; /* it belongs to the caller */
     if (rc != ERR_OK) {

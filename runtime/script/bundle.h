@@ -29,7 +29,7 @@ struct script_bundle {
     struct value *params;
 };
 
-/* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. `before` (NULL is allowed) is the
+/* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. `old` (NULL is allowed) is the
  * bundle whose save() returns the policy state for the new one; it stays usable. If `preferred` (NULL is allowed) names
  * a file with a placement policy, that policy runs instead of pd.lua. `params` (NULL is allowed) are the parameters in
  * the config: script -> name -> number, boolean or bytes. ERR_INVALID_ARGUMENT: a parameter does not fit the schema of
@@ -38,7 +38,7 @@ MUST_USE err_t script_bundle_build(struct script_sources *sources,
                                    const struct script_limits *limits,
                                    const struct script_stop *stop, uint64_t generation,
                                    const char *preferred, const struct value *params,
-                                   struct script_bundle *before, struct script_bundle **ret,
+                                   struct script_bundle *old, struct script_bundle **ret,
                                    struct err *e);
 void script_bundle_free(struct script_bundle *b); /* NULL is allowed */
 

@@ -6,7 +6,9 @@
 #include "script.h"
 
 /* Lower than the default limits of a node, so that a node accepts every script that passes. */
-static const struct script_limits check_limits = { 32 << 20, 20000000, 0 };
+static const struct script_limits check_limits = { /* memory_bytes */ 32 << 20,
+                                                   /* instructions */ 20000000,
+                                                   /* no deadline */ 0 };
 
 static const struct script_policy_info *info_of(const struct script_bundle *b, const char *file)
 {
@@ -28,13 +30,14 @@ err_t script_check_file(struct env *env, const char *path, struct buf *report, s
     if (rc == ERR_OK) {
         /* `name` is the preferred file: if it has a placement policy, the dry run uses that instead of pd.lua */
         rc = script_bundle_build(script_sources_embedded(name, buf_bytes(&text)), &check_limits,
-                                 NULL, 1, name, NULL, NULL, &b, e);
+                                 /* stop */ NULL, /* generation */ 1, name, /* params */ NULL,
+                                 /* old */ NULL, &b, e);
     }
     buf_free(&text);
     if (rc != ERR_OK)
         return rc;
     const struct script_policy_info *info = info_of(b, name);
-    err_t put =
+    err_t report_rc =
         info != NULL
             ? buf_printf(report,
                          "%s: ok: %s %s, kind %s; dry run: %zu proposals, %llu instructions\n",
@@ -42,5 +45,5 @@ err_t script_check_file(struct env *env, const char *path, struct buf *report, s
                          (unsigned long long)b->check_instructions)
             : buf_printf(report, "%s: ok: a module without a policy of its own\n", name);
     script_bundle_free(b);
-    return put;
+    return report_rc;
 }

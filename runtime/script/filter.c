@@ -9,7 +9,7 @@ enum { UP = 1, LOST = 2 };
 enum {
     WANTED_MAX = 100, /* the greatest number of voters that the option `unhealthy` accepts */
     /* the value of `unhealthy = true`: each region should have pd_region_view.replicas voters */
-    OWN_NUMBER = UINT8_MAX
+    WANTED_PER_REGION = UINT8_MAX
 };
 
 struct region_iterator {
@@ -21,13 +21,13 @@ struct region_iterator {
     /* options of the filter (filter.h); `store` and `on` are ids, 0: any store */
     uint64_t store, on;
     double hot, larger, smaller; /* negative: any */
-    enum { ANY, MOVING, RESTING } moving;
-    enum { BOTH, WITH, WITHOUT } quorum;
+    enum { ANY, MOVING, NOT_MOVING } moving;
+    enum { ANY_QUORUM, WITH_QUORUM, WITHOUT_QUORUM } quorum;
     bool silent, mixed;
-    unsigned usable;  /* number of stores that are not lost */
-    unsigned level;   /* with `unhealthy`: the urgency of the regions that are being returned */
-    unsigned levels;  /* the last value of `level` */
-    uint8_t *urgency; /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
+    unsigned usable_stores; /* number of stores that are not lost */
+    unsigned level;      /* with `unhealthy`: the urgency of the regions that are being returned */
+    unsigned last_level; /* the last value of `level` */
+    uint8_t *urgency;    /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
     /* one number for each store: equal for stores with the same value of the label that `crowded` names; 0: the store
      * is lost, or does not have the label. NULL: the filter has no `crowded` */
     uint32_t *label_values;
@@ -78,7 +78,7 @@ static bool matches(const struct region_iterator *it, struct view *view,
     const struct script_view_summary *s = &it->summaries[index];
     if ((it->urgency != NULL && it->urgency[index] != it->level) ||
         (it->moving != ANY && s->moves != (it->moving == MOVING)) ||
-        (it->quorum != BOTH && s->quorum != (it->quorum == WITH)) ||
+        (it->quorum != ANY_QUORUM && s->quorum != (it->quorum == WITH_QUORUM)) ||
         (it->store != 0 && s->leader_store != it->store) ||
         (it->hot >= 0 && s->ops_per_s < it->hot) ||
         (it->larger >= 0 && (double)s->bytes <= it->larger) ||
@@ -99,11 +99,12 @@ static int next_region(lua_State *L)
     if (s->view == NULL || it->plan != s->plan)
         return luaL_error(L, "this iterator is of an earlier plan");
     const struct pd_region_view *regions = script_view_pd(s->view)->regions;
-    for (; it->level <= it->levels && it->remaining >= 1; it->level++, it->visited = 0) {
+    /* one pass over all regions for each level of urgency; without `unhealthy` there is only one level */
+    for (; it->level <= it->last_level && it->remaining >= 1; it->level++, it->visited = 0) {
         size_t visited_before = it->visited;
         while (it->visited < it->count) {
             size_t index = it->first + it->visited++;
-            index -= index >= it->count ? it->count : 0;
+            index -= index >= it->count ? it->count : 0; /* wraps around */
             if (!matches(it, s->view, &regions[index], index))
                 continue;
             it->remaining--;
@@ -120,10 +121,10 @@ static int next_region(lua_State *L)
 
 /* Returns how urgently a region needs repair. A voter is good if its store is in the view and not lost.
  *
- *   0             healthy: `wanted` good voters, and no other replica
- *   1, 2, ...     too few good voters: their number plus 1, so 1 is the most urgent
- *   levels - 1    enough good voters, but also replicas that should be removed
- *   levels        too few good voters, but every usable store has one already, so that none can be added */
+ *   0                healthy: `wanted` good voters, and no other replica
+ *   1, 2, ...        too few good voters: their number plus 1, so 1 is the most urgent
+ *   last_level - 1   enough good voters, but also replicas that should be removed
+ *   last_level       too few good voters, but every usable store has one already, so that none can be added */
 static uint8_t urgency_of(const struct region_iterator *it, const struct pd_region_view *r,
                           const uint32_t *store_indexes, unsigned wanted)
 {
@@ -136,8 +137,8 @@ static uint8_t urgency_of(const struct region_iterator *it, const struct pd_regi
     if (r->peer_count == 0) /* no report yet */
         return 0;
     if (good < wanted)
-        return (uint8_t)(good < it->usable ? good + 1 : it->levels);
-    return good > wanted || others > 0 ? (uint8_t)(it->levels - 1) : 0;
+        return (uint8_t)(good < it->usable_stores ? good + 1 : it->last_level);
+    return good > wanted || others > 0 ? (uint8_t)(it->last_level - 1) : 0;
 }
 
 static const char *label_of(const struct pd_store_view *s, const char *key)
@@ -157,6 +158,7 @@ static void fill_label_values(struct region_iterator *it, const struct pd_view *
         it->label_values[i] = 0;
         if (value == NULL || (it->marks[i] & LOST) != 0)
             continue;
+        /* the number is 1 + the index of the first store with this value */
         it->label_values[i] = (uint32_t)i + 1;
         for (size_t k = 0; k < i; k++)
             if (it->label_values[k] == k + 1 && strcmp(label_of(&v->stores[k], label), value) == 0)
@@ -204,10 +206,10 @@ static void check_option_names(lua_State *L)
 static bool push_option(lua_State *L, const char *name, int type, const char *what)
 {
     lua_getfield(L, 2, name);
-    int is = lua_type(L, -1);
-    if (is != LUA_TNIL && is != type)
+    int actual_type = lua_type(L, -1);
+    if (actual_type != LUA_TNIL && actual_type != type)
         luaL_error(L, "regions{%s = ...}: %s is expected", name, what);
-    return is != LUA_TNIL;
+    return actual_type != LUA_TNIL;
 }
 
 static double number_option(lua_State *L, const char *name, double fallback)
@@ -220,10 +222,10 @@ static double number_option(lua_State *L, const char *name, double fallback)
 /* Copies the option to `*ret`; false if it is not set. Returns true if it is set. */
 static bool boolean_option(lua_State *L, const char *name, bool *ret)
 {
-    bool there = push_option(L, name, LUA_TBOOLEAN, "true or false");
-    *ret = there && lua_toboolean(L, -1);
+    bool is_set = push_option(L, name, LUA_TBOOLEAN, "true or false");
+    *ret = is_set && lua_toboolean(L, -1);
     lua_pop(L, 1);
-    return there;
+    return is_set;
 }
 
 /* Returns the id of a store; 0: the option is not set. */
@@ -237,15 +239,15 @@ static uint64_t store_option(lua_State *L, const char *name)
     return id;
 }
 
-/* Reads the option `lost`, and fills `marks` and `usable`. */
+/* Reads the option `lost`, and fills `marks` and `usable_stores`. */
 static void mark_stores(lua_State *L, struct region_iterator *it, struct view *view)
 {
     const struct pd_view *v = script_view_pd(view);
     for (size_t i = 0; i < v->store_count; i++)
         it->marks[i] = v->stores[i].state != NULL && strcmp(v->stores[i].state, "up") == 0 ? UP : 0;
-    size_t lost =
+    size_t lost_count =
         push_option(L, "lost", LUA_TTABLE, "a list of stores' ids") ? lua_objlen(L, -1) : 0;
-    for (size_t i = 1; i <= lost; i++) {
+    for (size_t i = 1; i <= lost_count; i++) {
         uint64_t id;
         script_limit_charge(L, 1);
         lua_rawgeti(L, -1, (int)i);
@@ -258,23 +260,23 @@ static void mark_stores(lua_State *L, struct region_iterator *it, struct view *v
     }
     lua_pop(L, 1);
     for (size_t i = 0; i < v->store_count; i++)
-        it->usable += (it->marks[i] & LOST) == 0;
+        it->usable_stores += (it->marks[i] & LOST) == 0;
 }
 
 /* Reads all options except `unhealthy`, `lost`, `crowded` and `sampled`. */
 static void read_options(lua_State *L, struct region_iterator *it)
 {
-    bool yes;
+    bool value;
     it->store = store_option(L, "store");
     it->on = store_option(L, "on");
     it->hot = number_option(L, "hot", -1);
     it->larger = number_option(L, "larger", -1);
     it->smaller = number_option(L, "smaller", -1);
     it->remaining = number_option(L, "limit", 1e18);
-    if (boolean_option(L, "moving", &yes))
-        it->moving = yes ? MOVING : RESTING;
-    if (boolean_option(L, "quorum", &yes))
-        it->quorum = yes ? WITH : WITHOUT;
+    if (boolean_option(L, "moving", &value))
+        it->moving = value ? MOVING : NOT_MOVING;
+    if (boolean_option(L, "quorum", &value))
+        it->quorum = value ? WITH_QUORUM : WITHOUT_QUORUM;
     boolean_option(L, "silent", &it->silent);
     boolean_option(L, "mixed", &it->mixed);
 }
@@ -284,28 +286,29 @@ static void read_options(lua_State *L, struct region_iterator *it)
 static struct region_iterator *new_iterator(lua_State *L, const struct pd_view *v, bool crowded,
                                             bool unhealthy)
 {
-    size_t marks = (v->store_count + 7) & ~(size_t)7;
-    size_t label_values = crowded ? v->store_count * sizeof(uint32_t) : 0;
-    struct region_iterator *it =
-        lua_newuserdata(L, sizeof *it + marks + label_values + (unhealthy ? v->region_count : 0));
+    /* rounded up, so that the array after `marks` is aligned */
+    size_t marks_bytes = (v->store_count + 7) & ~(size_t)7;
+    size_t label_bytes = crowded ? v->store_count * sizeof(uint32_t) : 0;
+    struct region_iterator *it = lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes +
+                                                        (unhealthy ? v->region_count : 0));
     *it = (struct region_iterator){
-        .plan = script_state_of(L)->plan, .count = v->region_count, .level = 1, .levels = 1
+        .plan = script_state_of(L)->plan, .count = v->region_count, .level = 1, .last_level = 1
     };
-    it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks) : NULL;
-    it->urgency = unhealthy ? it->marks + marks + label_values : NULL;
+    it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks_bytes) : NULL;
+    it->urgency = unhealthy ? it->marks + marks_bytes + label_bytes : NULL;
     return it;
 }
 
 /* Reads the option `unhealthy`. Returns how many voters a healthy region has: the filter finds regions with fewer or
- * more. OWN_NUMBER: each region has its own number; 0: the option is not set. */
+ * more. WANTED_PER_REGION: each region has its own number; 0: the option is not set. */
 static unsigned unhealthy_option(lua_State *L)
 {
     const char *name = name_or_alias(L, "unhealthy", "unwell");
     lua_getfield(L, 2, name);
-    bool is_boolean = lua_isboolean(L, -1), own = lua_toboolean(L, -1);
+    bool is_boolean = lua_isboolean(L, -1), is_true = lua_toboolean(L, -1);
     lua_pop(L, 1);
     if (is_boolean)
-        return own ? OWN_NUMBER : 0;
+        return is_true ? WANTED_PER_REGION : 0;
     double wanted = number_option(L, name, 0);
     if (!(wanted >= 0 && wanted <= WANTED_MAX))
         luaL_error(L, "regions{%s = ...}: a number of voters up to %d, or true, is expected", name,
@@ -313,20 +316,20 @@ static unsigned unhealthy_option(lua_State *L)
     return (unsigned)wanted;
 }
 
-/* Fills `urgency`, and sets `levels`. `wanted` is the result of unhealthy_option(). */
-static void rate_urgency(lua_State *L, struct region_iterator *it, struct view *view,
+/* Fills `urgency`, and sets `last_level`. `wanted` is the result of unhealthy_option(). */
+static void fill_urgency(lua_State *L, struct region_iterator *it, struct view *view,
                          unsigned wanted)
 {
     const struct pd_view *v = script_view_pd(view);
-    unsigned most = wanted == OWN_NUMBER ? 0 : wanted;
-    for (size_t i = 0; wanted == OWN_NUMBER && i < v->region_count; i++)
-        most = v->regions[i].replicas > most ? v->regions[i].replicas : most;
-    it->levels = most + 2;
+    unsigned wanted_max = wanted == WANTED_PER_REGION ? 0 : wanted;
+    for (size_t i = 0; wanted == WANTED_PER_REGION && i < v->region_count; i++)
+        wanted_max = v->regions[i].replicas > wanted_max ? v->regions[i].replicas : wanted_max;
+    it->last_level = wanted_max + 2; /* see urgency_of() */
     script_limit_charge(L, v->region_count / 16);
     for (size_t i = 0; i < v->region_count; i++)
         it->urgency[i] =
             urgency_of(it, &v->regions[i], script_view_store_indexes(view, &v->regions[i]),
-                       wanted == OWN_NUMBER ? v->regions[i].replicas : wanted);
+                       wanted == WANTED_PER_REGION ? v->regions[i].replicas : wanted);
 }
 
 int script_filter_regions(lua_State *L)
@@ -343,8 +346,8 @@ int script_filter_regions(lua_State *L)
     check_option_names(L);
     unsigned wanted = unhealthy_option(L);
     bool crowded = push_option(L, "crowded", LUA_TSTRING, "the name of a label");
-    int label = lua_gettop(L);
-    struct region_iterator *it = new_iterator(L, v, crowded, wanted > 0);
+    int label_index = lua_gettop(L);
+    struct region_iterator *it = new_iterator(L, v, crowded, /* unhealthy */ wanted > 0);
     it->summaries = script_view_summaries(view);
     read_options(L, it);
     mark_stores(L, it, view);
@@ -353,9 +356,9 @@ int script_filter_regions(lua_State *L)
         /* a hash of the plan's id: each plan begins elsewhere, but gives the same result when it is repeated */
         it->first = (v->decision_id * UINT64_C(0x9e3779b97f4a7c15) >> 32) % v->region_count;
     if (crowded)
-        fill_label_values(it, v, lua_tostring(L, label));
+        fill_label_values(it, v, lua_tostring(L, label_index));
     if (wanted > 0)
-        rate_urgency(L, it, view, wanted);
+        fill_urgency(L, it, view, wanted);
     lua_pushcclosure(L, next_region, 1);
     return 1;
 }

@@ -17,43 +17,44 @@ struct cluster {
     struct pd_peer_view peers[REGIONS][PEERS];
 };
 
-static void make_store(struct cluster *c, struct prng *r, size_t i)
+static void make_store(struct cluster *c, struct prng *prng, size_t i)
 {
     static const char *const zones[] = { "a", "b", "c" }, *const states[] = { "up", "up", "down",
                                                                               "draining" };
-    c->labels[i] = (struct pd_label){ "zone", zones[prng_below(r, 3)] };
+    c->labels[i] = (struct pd_label){ "zone", zones[prng_below(prng, 3)] };
     c->stores[i] = (struct pd_store_view){ .id = i + 1,
-                                           .state = states[prng_below(r, 4)],
+                                           .state = states[prng_below(prng, 4)],
                                            .labels = &c->labels[i],
-                                           .label_count = prng_below(r, 4) > 0,
-                                           .last_heartbeat_ms = prng_below(r, 3) * 9000 };
+                                           .label_count = prng_below(prng, 4) > 0,
+                                           .last_heartbeat_ms = prng_below(prng, 3) * 9000 };
 }
 
 /* Makes a region with random peers on different stores. One peer may be on store 8, which the view does not have. */
-static void make_region(struct cluster *c, struct prng *r, size_t i)
+static void make_region(struct cluster *c, struct prng *prng, size_t i)
 {
-    size_t count = prng_below(r, PEERS + 1), first = prng_below(r, STORES + 1);
+    size_t count = prng_below(prng, PEERS + 1), first = prng_below(prng, STORES + 1);
     for (size_t k = 0; k < count; k++)
         c->peers[i][k] = (struct pd_peer_view){ .id = i * 10 + k + 1,
                                                 .store = (first + k * 3) % (STORES + 1) + 1,
-                                                .learner = prng_below(r, 5) == 0,
-                                                .alive = prng_below(r, 5) > 0 };
+                                                .learner = prng_below(prng, 5) == 0,
+                                                .alive = prng_below(prng, 5) > 0 };
     c->regions[i] = (struct pd_region_view){ .id = 1000 - i,
-                                             .approx_bytes = prng_below(r, 100),
-                                             .reads_per_s = (double)prng_below(r, 50),
-                                             .writes_per_s = (double)prng_below(r, 50),
+                                             .approx_bytes = prng_below(prng, 100),
+                                             .reads_per_s = (double)prng_below(prng, 50),
+                                             .writes_per_s = (double)prng_below(prng, 50),
                                              .peers = c->peers[i],
                                              .peer_count = count,
                                              .leader_store = count > 0 ? c->peers[i][0].store : 0 };
-    if (prng_below(r, 3) == 0) { /* the region has a directive */
-        c->regions[i].from = prng_below(r, STORES + 1);
-        c->regions[i].to = (c->regions[i].from + prng_below(r, STORES)) % STORES + 1;
+    if (prng_below(prng, 3) == 0) { /* the region has a directive */
+        /* `from` 0 or, below, `to` 0: the directive names only one store */
+        c->regions[i].from = prng_below(prng, STORES + 1);
+        c->regions[i].to = (c->regions[i].from + prng_below(prng, STORES)) % STORES + 1;
     }
     if (c->regions[i].to == c->regions[i].from)
         c->regions[i].to = 0;
-    c->regions[i].measured = prng_below(r, 4) > 0;
-    c->regions[i].replicas = (uint32_t)prng_below(r, 5) + 1;
-    c->regions[i].split_namespace = (uint32_t)prng_below(r, 2);
+    c->regions[i].measured = prng_below(prng, 4) > 0;
+    c->regions[i].replicas = (uint32_t)prng_below(prng, 5) + 1;
+    c->regions[i].split_namespace = (uint32_t)prng_below(prng, 2);
 }
 
 /* The body of plan(). It makes random filters, and raises an error if the view finds other regions than the reference,
@@ -131,13 +132,13 @@ TEST(filter_matches_the_reference_in_lua)
     struct view *view = NULL;
     for (uint64_t seed = 1; seed <= 4; seed++) {
         struct cluster c = { 0 };
-        struct prng r;
+        struct prng prng;
         struct script_plan plan;
-        prng_seed(&r, seed);
+        prng_seed(&prng, seed);
         for (size_t i = 0; i < STORES; i++)
-            make_store(&c, &r, i);
+            make_store(&c, &prng, i);
         for (size_t i = 0; i < REGIONS; i++)
-            make_region(&c, &r, i);
+            make_region(&c, &prng, i);
         const struct pd_view plain = { .now_ms = 1,
                                        .decision_id = seed,
                                        .stores = c.stores,

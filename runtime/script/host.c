@@ -39,7 +39,7 @@ static void task_done(struct env_job *job)
     task->done(task);
 }
 
-static void task_late(struct env_timer *timer)
+static void deadline_passed(struct env_timer *timer)
 {
     script_task_stop(container_of(timer, struct script_task, deadline), ERR_DEADLINE_EXCEEDED);
 }
@@ -60,7 +60,7 @@ void script_task_start(struct script_task *task, struct script_host *host, struc
 {
     task->host = host;
     task->job = (struct env_job){ .run = task_run, .done = task_done };
-    task->deadline = (struct env_timer){ .fire = task_late };
+    task->deadline = (struct env_timer){ .fire = deadline_passed };
     atomic_init(&task->stop.reason, host->closing ? ERR_CANCELLED : 0);
     list_push_back(&host->tasks, &task->link);
     if (deadline_ms > 0)
@@ -71,6 +71,7 @@ void script_task_start(struct script_task *task, struct script_host *host, struc
 struct env_lane *script_host_admin_lane(struct script_host *host)
 {
     struct env_lane *best = host->admin_lanes[0];
+    /* stops at the first idle thread, and starts another thread only if all before it are busy */
     for (size_t i = 1; i < SCRIPT_ADMIN_LANES && env_lane_depth(best) > 0; i++) {
         struct env_lane **lane = &host->admin_lanes[i];
         if (*lane == NULL &&
@@ -118,7 +119,7 @@ static void plan_done(struct script_task *task)
     p->done(p->user, &p->plan.pd);
     script_policy_free(&p->plan);
     script_view_free(task->host->spare);
-    task->host->spare = p->view;
+    task->host->spare = p->view; /* the next plan reuses its memory */
     free(p);
 }
 
@@ -173,14 +174,14 @@ static void tear_down(struct script_host *host, struct script_bundle *bundle)
     t->bundle = bundle;
     t->task.run = teardown_run;
     t->task.done = teardown_done;
-    script_task_start(&t->task, host, host->policy_lane, 0);
+    script_task_start(&t->task, host, host->policy_lane, /* no deadline */ 0);
 }
 
 /* ---- Reloading ----------------------------------------------------------------------------- */
 
 struct script_reload {
     struct script_task task;
-    struct script_bundle *from; /* the active bundle when the reload began */
+    struct script_bundle *old; /* the active bundle when the reload began */
     /* the new bundle; NULL: `rc` is an error, or the scripts have not changed */
     struct script_bundle *built;
     struct script_reload_waiter *waiting; /* callers that get the result */
@@ -221,13 +222,14 @@ static void reload_run(struct script_task *task)
     if (r->rc != ERR_OK)
         return;
     snprintf(r->skipped, sizeof r->skipped, "%s", script_sources_skipped(sources));
-    if (strcmp(script_sources_digest(sources), script_sources_digest(r->from->sources)) == 0 &&
-        strcmp(script_sources_origin(sources), script_sources_origin(r->from->sources)) == 0) {
+    if (strcmp(script_sources_digest(sources), script_sources_digest(r->old->sources)) == 0 &&
+        strcmp(script_sources_origin(sources), script_sources_origin(r->old->sources)) == 0) {
         script_sources_release(sources);
-        return;
+        return; /* the same scripts from the same place: nothing to build */
     }
-    r->rc = script_bundle_build(sources, &host->config.policy, &task->stop, r->generation, NULL,
-                                host->config.params, r->from, &r->built, &r->e);
+    r->rc =
+        script_bundle_build(sources, &host->config.policy, &task->stop, r->generation,
+                            /* preferred */ NULL, host->config.params, r->old, &r->built, &r->e);
 }
 
 static void reload_start(struct script_host *host);
@@ -267,6 +269,7 @@ static void log_active_scripts(const struct script_host *host)
                 logger_text("digest", script_sources_digest(b->sources)),
                 logger_text("source", script_sources_origin(b->sources)),
                 logger_u64("generation", b->generation));
+    /* `replicas` 0: the config wants no such warnings */
     for (size_t i = 0; checks->replicas != 0 && i < b->policy_count; i++)
         for (size_t k = 0; k < sizeof params / sizeof *params; k++) {
             double checked = params[k].checked,
@@ -328,7 +331,7 @@ static void reload_start(struct script_host *host)
     struct script_reload *r = calloc(1, sizeof *r);
     if (r == NULL)
         abort();
-    r->from = host->active;
+    r->old = host->active;
     r->generation = host->generation + 1;
     r->waiting = host->waiting;
     host->waiting = NULL;
@@ -444,6 +447,7 @@ static void watch_mount(struct script_host *host)
     end = strrchr(path, '/');
     if (end == NULL || end == path)
         return;
+    /* replaces the last part of the path, to look for ..data beside lua_dir */
     strcpy(end, "/..data");
     if (!script_sources_is_folder(host->env, path))
         return;
@@ -457,7 +461,7 @@ static void restart_watches(struct script_host *host)
 {
     if (host->lua_dir == NULL || !host->config.watch)
         return;
-    struct folders folders = { host, host->lua_dir, 1 };
+    struct folders folders = { host, host->lua_dir, /* depth */ 1 };
     stop_watches(host);
     watch_dir(host, host->lua_dir);
     watch_mount(host);
@@ -471,7 +475,8 @@ static void restart_watches(struct script_host *host)
 static err_t load_embedded(struct script_host *host, const struct value *params, struct err *e)
 {
     return script_bundle_build(script_sources_embedded(NULL, (struct bytes){ 0 }),
-                               &host->config.policy, NULL, 1, NULL, params, NULL, &host->active, e);
+                               &host->config.policy, /* stop */ NULL, /* generation */ 1,
+                               /* preferred */ NULL, params, /* old */ NULL, &host->active, e);
 }
 
 static err_t load_dir(struct script_host *host, struct err *e)
@@ -481,13 +486,14 @@ static err_t load_dir(struct script_host *host, struct err *e)
     if (rc == ERR_OK)
         log_skipped_files(host, script_sources_skipped(sources));
     if (rc == ERR_OK)
-        rc = script_bundle_build(sources, &host->config.policy, NULL, 1, NULL, host->config.params,
-                                 NULL, &host->active, e);
+        rc = script_bundle_build(sources, &host->config.policy, /* stop */ NULL, /* generation */ 1,
+                                 /* preferred */ NULL, host->config.params, /* old */ NULL,
+                                 &host->active, e);
     return rc;
 }
 
 /* Loads the embedded scripts instead of those in lua_dir, which are wrong. So the node can still serve its data. */
-static err_t fall_back(struct script_host *host, struct err *e)
+static err_t fall_back_to_embedded(struct script_host *host, struct err *e)
 {
     struct err why = { 0 };
     host->failures++;
@@ -509,7 +515,7 @@ static err_t load_first_bundle(struct script_host *host, struct err *e)
     err_t rc =
         host->lua_dir != NULL ? load_dir(host, e) : load_embedded(host, host->config.params, e);
     if (rc != ERR_OK && host->lua_dir != NULL)
-        rc = fall_back(host, e);
+        rc = fall_back_to_embedded(host, e);
     if (rc == ERR_OK || rc == ERR_INVALID_ARGUMENT)
         return rc; /* INVALID_ARGUMENT: policy.params are wrong, as `e` says already */
     return err_wrap(e, rc, "the embedded scripts do not load (is policy.memory_bytes too small?)");

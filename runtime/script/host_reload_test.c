@@ -74,7 +74,7 @@ static void on_tick(struct env_timer *timer)
 }
 
 /* Makes the fixture, without a script host. */
-static struct fixture *prepare(void)
+static struct fixture *fixture_new(void)
 {
     struct fixture *f = calloc(1, sizeof *f);
     struct err e = { 0 };
@@ -96,7 +96,7 @@ static void open_host(struct fixture *f, const char *lua_dir)
     CHECK_OK(script_host_open(f->env, NULL, &config, &f->host, &e), e);
 }
 
-static void close_host(struct fixture *f)
+static void fixture_free(struct fixture *f)
 {
     script_host_close(f->host);
     env_timer_stop(f->env, &f->tick);
@@ -153,7 +153,7 @@ static size_t put_embedded(const struct fixture *f, const char *folder)
  * change starts another reload. */
 TEST(reload_sees_files_in_new_folders)
 {
-    struct fixture *f = prepare();
+    struct fixture *f = fixture_new();
     make_folder(f, "lua");
     size_t count = put_embedded(f, "lua");
     open_host(f, "lua");
@@ -167,9 +167,10 @@ TEST(reload_sees_files_in_new_folders)
         wait_ms(f, 105 + i * 10); /* the reload starts 100 ms after the change */
         snprintf(name, sizeof name, "lua/new%u/late.lua", i);
         write_file(f, name, text);
+        /* the embedded scripts, first.lua, and a late.lua from each round */
         wait_for_folder(f, count + i + 2);
     }
-    close_host(f);
+    fixture_free(f);
 }
 
 /* Updates the mounted folder: writes the scripts to a new folder, and makes the link ..data lead there. */
@@ -201,53 +202,53 @@ static void mount_as_kubernetes(struct fixture *f)
 
 TEST(reload_follows_a_kubernetes_mount)
 {
-    struct fixture *f = prepare();
+    struct fixture *f = fixture_new();
     mount_as_kubernetes(f);
     open_host(f, "mount");
-    wait_for_folder(f, 6); /* including the files in the linked folder */
+    wait_for_folder(f, /* files */ 6); /* including the files in the linked folder */
     publish_version(f, "2");
-    wait_for_folder(f, 6);
-    close_host(f);
+    wait_for_folder(f, /* files */ 6);
+    fixture_free(f);
 }
 
 TEST(reload_follows_a_folder_within_a_kubernetes_mount)
 {
-    struct fixture *f = prepare();
+    struct fixture *f = fixture_new();
     mount_as_kubernetes(f);
     open_host(f, "mount/lua");
-    wait_for_folder(f, 3);
+    wait_for_folder(f, /* files */ 3);
     publish_version(f, "2");
-    wait_for_folder(f, 3);
-    close_host(f);
+    wait_for_folder(f, /* files */ 3);
+    fixture_free(f);
 }
 
 TEST(reload_skips_named_pipes)
 {
-    struct fixture *f = prepare();
+    struct fixture *f = fixture_new();
     make_folder(f, "lua");
     put_scripts(f, "lua", "1");
     CHECK_EQ(mkfifo(path_of(f, "lua/pipe.lua"), 0600), 0);
     open_host(f, "lua");
-    wait_for_folder(f, 3);
+    wait_for_folder(f, /* files */ 3);
     write_file(f, "lua/b.lua", "return {}");
-    wait_for_folder(f, 4);
-    close_host(f);
+    wait_for_folder(f, /* files */ 4);
+    fixture_free(f);
 }
 
-TEST(reload_accepts_byte_order_marks)
+TEST(reload_accepts_a_utf8_byte_order_mark_and_refuses_utf16)
 {
-    struct fixture *f = prepare();
+    struct fixture *f = fixture_new();
     make_folder(f, "lua");
     put_scripts(f, "lua", "1");
     write_file(f, "lua/a.lua", "\xef\xbb\xbfreturn {}");
     open_host(f, "lua");
-    wait_for_folder(f, 4);
+    wait_for_folder(f, /* files */ 4);
     write_file(f, "lua/b.lua", "\xff\xfer");
     struct script_bundle_info info = { 0 };
     for (int i = 0; i < 600 && info.last_error[0] == '\0'; i++, wait_ms(f, 100))
         script_bundle(f->host, &info);
     CHECK_CONTAINS(info.last_error, "b.lua:1: the text is UTF-16");
-    close_host(f);
+    fixture_free(f);
 }
 
 TEST_MAIN()

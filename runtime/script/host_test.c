@@ -157,7 +157,7 @@ static void on_admin(void *user, err_t rc, struct bytes text)
 static struct answer admin(struct fixture *f, const char *verb, const char *json)
 {
     struct answer a = { 0 };
-    script_admin(f->host, BYTES(verb), BYTES(json), "test", "", on_admin, &a);
+    script_admin(f->host, BYTES(verb), BYTES(json), /* who */ "test", /* trace */ "", on_admin, &a);
     wait_for(f, &a);
     return a;
 }
@@ -174,7 +174,7 @@ static struct answer eval(struct fixture *f, struct script_session *session, con
                           const char *format)
 {
     struct answer a = { 0 };
-    script_session_eval(session, BYTES(text), format, 0, on_eval, &a);
+    script_session_eval(session, BYTES(text), format, /* budget_ms */ 0, on_eval, &a);
     wait_for(f, &a);
     return a;
 }
@@ -261,6 +261,7 @@ static struct pd_view large_region_view(void)
                                       .sample_count = 3,
                                       .middle_key = BYTES("k"),
                                       .leader_store = 1 };
+    /* now_ms, decision_id, stores, store_count, regions, region_count, session_ms, cluster_version */
     return (struct pd_view){ 1000, 42, &store, 1, &region, 1, 0, 2 };
 }
 
@@ -277,17 +278,17 @@ TEST(host_runs_the_embedded_policies)
 {
     struct fixture f = open_host(NULL, UNWATCHED);
     struct pd_view view = large_region_view();
-    struct planned first = plan(&f, &view);
-    CHECK_STR(first.error, "");
-    CHECK_EQ(first.count, 1);
-    CHECK_EQ(first.first.kind, PD_SPLIT);
-    CHECK_EQ(first.first.region_id, 1);
-    CHECK_EQ(first.first.conf_ver, 3);
-    CHECK_EQ(first.first.version, 9);
-    CHECK_STR(first.key, "k");
-    CHECK_CONTAINS(first.first.reason, "over max_bytes");
-    struct planned second = plan(&f, &view);
-    CHECK_EQ(second.count, 1);
+    struct planned first_plan = plan(&f, &view);
+    CHECK_STR(first_plan.error, "");
+    CHECK_EQ(first_plan.count, 1);
+    CHECK_EQ(first_plan.first.kind, PD_SPLIT);
+    CHECK_EQ(first_plan.first.region_id, 1);
+    CHECK_EQ(first_plan.first.conf_ver, 3);
+    CHECK_EQ(first_plan.first.version, 9);
+    CHECK_STR(first_plan.key, "k");
+    CHECK_CONTAINS(first_plan.first.reason, "over max_bytes");
+    struct planned second_plan = plan(&f, &view);
+    CHECK_EQ(second_plan.count, 1);
     struct script_bundle_info info;
     script_bundle(f.host, &info);
     CHECK_STR(info.source, "embedded");
@@ -381,12 +382,12 @@ TEST(host_policy_run_survives_failed_allocations)
     struct pd_view plain = large_region_view();
     CHECK_EQ(script_view_copy(&plain, &view), ERR_OK);
     int failures = 0;
-    for (uint64_t k = 1;; k++) {
+    for (uint64_t failing_allocation = 1;; failing_allocation++) {
         struct script_plan plan;
         CHECK_OK(script_bundle_build(script_sources_embedded(NULL, (struct bytes){ 0 }), &limits,
                                      NULL, 1, NULL, NULL, NULL, &b, &e),
                  e);
-        b->state->fail_at = b->state->allocations + k;
+        b->state->fail_at = b->state->allocations + failing_allocation;
         script_policy_plan(b, NULL, view, &plan);
         err_t rc = plan.pd.rc;
         CHECK(rc == ERR_OK ? plan.pd.count == 1 : plan.pd.count == 0 && plan.pd.error[0] != '\0');
@@ -469,6 +470,7 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
         struct pd_view view = large_region_view();
         CHECK_EQ(plan(&f, &view).count, 1); /* the scripts that were loaded before still run */
     }
+    /* all files are restored, so they equal the active scripts */
     struct answer same = reload(&f);
     CHECK_EQ(same.rc, ERR_OK);
     CHECK(!same.changed);
@@ -530,6 +532,7 @@ TEST(host_params_reach_every_file_of_the_bundle)
     CHECK_STR(plan(&f, &view).notes, "true\nx\ntrue\n2147483648");
     close_host(&f);
 
+    /* the config can also set booleans and strings */
     f = open_world("lua");
     put_file(f.env, "lua/pd.lua",
              "return { api = 1, name = 'pd', version = '2', kind = 'placement', params = {\n"
@@ -617,8 +620,8 @@ static uint64_t no_time(void *user)
 static void count_warning(void *user, struct bytes line)
 {
     unsigned *warnings = user;
-    static const char parts[] = "script=repair.lua param=replicas value=5 used=3";
-    *warnings += memmem(line.data, line.len, parts, sizeof parts - 1) != NULL;
+    static const char expected[] = "script=repair.lua param=replicas value=5 used=3";
+    *warnings += memmem(line.data, line.len, expected, sizeof expected - 1) != NULL;
 }
 
 /* The placement driver takes the number of replicas from the config, not from a default in a script. */
@@ -633,7 +636,8 @@ TEST(host_warns_of_a_default_that_has_no_effect)
                                           .policy = limits,
                                           .session = limits,
                                           .api = { .call = answer_call },
-                                          .checks = { 3, 300000, 0.1, false } };
+                                          .checks = { /* replicas */ 3, /* down_ms */ 300000,
+                                                      /* free_min */ 0.1, /* fallback */ false } };
     CHECK_OK(script_host_open(f.env, log, &config, &f.host, &e), e);
     CHECK_EQ(warnings, 0);
     put_file(
@@ -677,6 +681,7 @@ TEST(host_refuses_objects_of_an_earlier_run)
 {
     struct fixture f = open_host("lua", UNWATCHED);
     struct pd_view view = large_region_view();
+    /* a policy keeps a region for its next plan */
     put_file(f.env, "lua/pd.lua",
              "return { api = 1, name = 'pd', version = '2', kind = 'placement',\n"
              "plan = function(view, params, state)\n"
@@ -687,6 +692,7 @@ TEST(host_refuses_objects_of_an_earlier_run)
     struct planned p = plan(&f, &view);
     CHECK_EQ(p.rc, ERR_SCRIPT);
     CHECK_CONTAINS(p.error, "pd.lua:4: this region is of an earlier plan");
+    /* a policy keeps an iterator for its next plan */
     put_file(f.env, "lua/pd.lua",
              "return { api = 1, name = 'pd', version = '3', kind = 'placement',\n"
              "plan = function(view, params, state)\n"
@@ -764,7 +770,7 @@ TEST(host_bad_folder_falls_back_to_the_embedded)
     close_host(&f);
 }
 
-TEST(admin_verbs)
+TEST(admin_verbs_return_json_or_an_error)
 {
     struct fixture f = open_host(NULL, UNWATCHED);
     struct answer a = admin(&f, "status", "{}");
@@ -798,11 +804,13 @@ TEST(session_evaluates)
     struct fixture f = open_host(NULL, UNWATCHED);
     struct script_session *s = NULL;
     CHECK_OK(script_session_open(f.host, "root", &s, &e), e);
+    /* expressions, statements and print() */
     CHECK_STR(eval(&f, s, "1 + 1", NULL).text, "2\n");
     CHECK_STR(eval(&f, s, "x = 40", NULL).text, "");
     CHECK_STR(eval(&f, s, "x + 2, 'text'", NULL).text, "42\ntext\n");
     CHECK_STR(eval(&f, s, "print('a', 1) return nil", NULL).text, "a\t1\nnil\n");
     CHECK_STR(eval(&f, s, "print() return nil", NULL).text, "\nnil\n");
+    /* the functions of console.lua, and the formats */
     CHECK_STR(eval(&f, s, "kv.get('k1')", NULL).text, "k1\n");
     CHECK_STR(eval(&f, s, "namespaces()", "table").text,
               " id  name     eventual\n  0  system   false\n100  default  true\n");
@@ -814,6 +822,7 @@ TEST(session_evaluates)
     CHECK_CONTAINS(eval(&f, s, "admin.status().who", NULL).text, "console:root");
     CHECK_CONTAINS(eval(&f, s, "help()", NULL).text, "kv.get(key [, namespace])");
     CHECK_CONTAINS(eval(&f, s, "policies()", NULL).text, "embedded");
+    /* incomplete statements, and errors */
     struct answer a = eval(&f, s, "for i = 1, 3 do", NULL);
     CHECK(a.incomplete);
     CHECK_EQ(a.rc, ERR_SCRIPT);
@@ -859,18 +868,20 @@ TEST(sessions_are_limited_and_separate)
 {
     struct err e = { 0 };
     struct fixture f = open_host(NULL, UNWATCHED);
-    struct script_session *s[4], *more = NULL;
+    struct script_session *s[4], *one_too_many = NULL;
     for (int i = 0; i < 4; i++)
         CHECK_OK(script_session_open(f.host, "root", &s[i], &e), e);
-    CHECK_EQ(script_session_open(f.host, "root", &more, &e), ERR_RESOURCE_EXHAUSTED);
+    CHECK_EQ(script_session_open(f.host, "root", &one_too_many, &e), ERR_RESOURCE_EXHAUSTED);
+    /* what one session changes, another one does not see */
     eval(&f, s[0], "mine = 1 string.upper = nil", NULL);
     CHECK_STR(eval(&f, s[1], "mine == nil and string.upper ~= nil", NULL).text, "true\n");
+    /* a closed session makes room for a new one */
     script_session_close(s[0]);
     CHECK_OK(script_session_open(f.host, "root", &s[0], &e), e);
     close_host(&f); /* also closes the sessions that are open */
 }
 
-TEST(table_files)
+TEST(table_file_is_loaded_or_refused_with_a_reason)
 {
     struct err e = { 0 };
     struct value *v = NULL;

@@ -8,13 +8,13 @@
 
 /* so many instructions that an endless loop runs until it is cancelled */
 static const struct script_limits limits = { 32 << 20, UINT64_MAX / 4, 60000 };
-enum { HELD = 64 };
+enum { HELD_MAX = 64 };
 
 struct fixture {
     struct world *world;
     struct env *env;
     struct script_host *host;
-    struct script_call *held[HELD]; /* requests that were not answered yet */
+    struct script_call *held[HELD_MAX]; /* requests that were not answered yet */
     int held_count, ticks;
     struct env_timer tick;
 };
@@ -26,7 +26,7 @@ static void answer_call(void *user, const char *name, const struct value *argume
     struct fixture *f = user;
     (void)arguments;
     bool later = strcmp(name, "tso") == 0 || strcmp(name, "store.list") == 0;
-    if (later && f->held_count < HELD) {
+    if (later && f->held_count < HELD_MAX) {
         f->held[f->held_count++] = call;
         return;
     }
@@ -138,11 +138,11 @@ TEST(threads_cancel_ends_a_loop_and_a_wait)
     struct script_session *s = open_session(f);
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         struct answer a = { 0 };
-        bool asks = strstr(texts[i], "tso") != NULL;
-        int from = f->ticks, held = f->held_count;
+        bool calls_node = strstr(texts[i], "tso") != NULL;
+        int first_tick = f->ticks, held_before = f->held_count;
         script_session_eval(s, BYTES(texts[i]), NULL, 0, on_eval, &a);
         /* cancels a request while the script waits for the reply, and a loop after 30 ticks */
-        while (asks ? f->held_count == held : f->ticks < from + 30)
+        while (calls_node ? f->held_count == held_before : f->ticks < first_tick + 30)
             world_run(f->world);
         CHECK(!a.received);
         script_session_cancel(s);
@@ -151,6 +151,7 @@ TEST(threads_cancel_ends_a_loop_and_a_wait)
         CHECK_CONTAINS(a.text, "cancelled");
     }
     answer_held(f); /* replies to calls whose scripts were cancelled */
+    /* the session can still be used */
     struct answer a = { 0 };
     script_session_eval(s, BYTES("1"), NULL, 0, on_eval, &a);
     wait_until(f, &a.received);
@@ -164,7 +165,7 @@ TEST(threads_deadline_ends_a_script)
     struct fixture *f = open_host();
     struct script_session *s = open_session(f);
     struct answer a = { 0 };
-    script_session_eval(s, BYTES("while true do end"), NULL, 50, on_eval, &a);
+    script_session_eval(s, BYTES("while true do end"), NULL, /* budget_ms */ 50, on_eval, &a);
     wait_until(f, &a.received);
     CHECK_EQ(a.rc, ERR_DEADLINE_EXCEEDED);
     script_session_close(s);
@@ -219,22 +220,23 @@ static void on_admin(void *user, err_t rc, struct bytes text)
 TEST(threads_admin_verbs_run_side_by_side)
 {
     struct fixture *f = open_host();
-    struct answer waits[5] = { 0 }, status = { 0 };
+    struct answer waiting[5] = { 0 }, status = { 0 };
     for (int i = 0; i < 5; i++)
-        script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &waits[i]);
+        script_admin(f->host, BYTES("store.list"), BYTES(""), "test", "", on_admin, &waiting[i]);
     script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &status);
     wait_until(f, &status.received);
     CHECK_EQ(status.rc, ERR_OK);
     for (int i = 0; i < 5; i++)
-        CHECK(!waits[i].received);
-    for (int i = 0; i < 60000 && !(waits[0].received && waits[1].received && waits[2].received &&
-                                   waits[3].received && waits[4].received);
+        CHECK(!waiting[i].received);
+    for (int i = 0;
+         i < 60000 && !(waiting[0].received && waiting[1].received && waiting[2].received &&
+                        waiting[3].received && waiting[4].received);
          i++) {
         answer_held(f);
         world_run(f->world);
     }
     for (int i = 0; i < 5; i++)
-        CHECK_EQ(waits[i].rc, ERR_OK);
+        CHECK_EQ(waiting[i].rc, ERR_OK);
     close_host(f);
 }
 
@@ -253,6 +255,7 @@ TEST(threads_close_during_all_kinds_of_work)
         script_reload(f->host, on_reload, &a[3]);
         script_admin(f->host, BYTES("status"), BYTES(""), "test", "", on_admin, &a[4]);
         script_reload(f->host, on_reload, &a[5]);
+        /* each round closes the host at a later moment */
         for (int from = f->ticks; f->ticks < from + round * 4;)
             world_run(f->world);
         close_host(f);

@@ -15,10 +15,12 @@
 enum {
     HOOK_INTERVAL = 100,
     HOOK_INTERVAL_HEAVY = 8,
-    HEAVY = 256 << 10, /* bytes: after a string or table of this size, the hook runs more often */
+    /* bytes: after a string or table of this size, the hook runs more often */
+    HEAVY_BYTES = 256 << 10,
     /* after this many allocated bytes without a call of the hook, the allocator reads stop_reason() */
     UNCHECKED_BYTES_MAX = 1 << 20,
-    GRACE = 16, /* the last 1/16 of the memory is kept for handling the out-of-memory error */
+    /* the last 1/16 of the memory is kept for handling the out-of-memory error */
+    RESERVE_DIVISOR = 16,
     BYTES_PER_INSTRUCTION = 16, /* work on this many bytes counts as one instruction */
     /* limit of nested C frames in one run, in bytes; threads have at least 1 MiB */
     C_STACK_MAX = 192 << 10,
@@ -60,9 +62,11 @@ void *script_limit_allocate(void *user, void *block, size_t old_size, size_t siz
     }
     if (size > old_size) {
         s->allocations++;
-        uint64_t after = s->memory - old_size + size;
-        bool refused = after > s->memory_max || (s->fail_at != 0 && s->allocations >= s->fail_at);
-        if (refused || after > s->memory_max - s->memory_max / GRACE) {
+        uint64_t memory_after = s->memory - old_size + size;
+        /* `fail_at`: tests make allocations fail from this one on */
+        bool refused =
+            memory_after > s->memory_max || (s->fail_at != 0 && s->allocations >= s->fail_at);
+        if (refused || memory_after > s->memory_max - s->memory_max / RESERVE_DIVISOR) {
             if (s->breach == ERR_OK)
                 s->breach = ERR_NOMEM;
             if (refused)
@@ -71,23 +75,24 @@ void *script_limit_allocate(void *user, void *block, size_t old_size, size_t siz
             set_hook(s, 1);
         }
     }
-    void *moved = s->alloc(s->alloc_user, block, old_size, size);
-    if (moved == NULL)
+    void *new_block = s->alloc(s->alloc_user, block, old_size, size);
+    if (new_block == NULL)
         return NULL;
     s->memory = s->memory - old_size + size;
     if (s->memory > s->memory_peak)
         s->memory_peak = s->memory;
     /* A single instruction may take long on a large string or table, so from now on the hook runs more often. Sizes
      * that are powers of two do not count: LuaJIT's own buffers and its string index have such sizes. */
-    s->heavy = s->heavy || (size >= HEAVY && (size & (size - 1)) != 0);
+    s->heavy = s->heavy || (size >= HEAVY_BYTES && (size & (size - 1)) != 0);
     s->unchecked_bytes += size;
     if (s->unchecked_bytes > UNCHECKED_BYTES_MAX && stop_reason(s) != 0)
         set_hook(s, 1);
-    return moved;
+    return new_block;
 }
 
 void script_limit_begin(struct script_state *s)
 {
+    /* if a limit is already exceeded, the first instruction raises the error */
     set_hook(s, s->breach == ERR_OK ? hook_interval(s) : 1);
 }
 

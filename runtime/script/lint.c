@@ -61,7 +61,7 @@ static void skip_quoted(struct lexer *l)
         }
         l->at++;
     }
-    l->at += l->at < l->end;
+    l->at += l->at < l->end; /* the closing quote, if there is one */
 }
 
 /* Skips white space and comments. */
@@ -123,18 +123,19 @@ static struct token next_token(struct lexer *l)
     } else if (long_bracket_level(l) >= 0) {
         skip_long_bracket(l, long_bracket_level(l));
     } else {
-        static const char *const longer[] = { "...", "..", "==", "~=", "<=", ">=", "::" };
+        static const char *const long_operators[] = { "...", "..", "==", "~=", "<=", ">=", "::" };
         size_t n = 1;
-        for (size_t i = 0; i < sizeof longer / sizeof longer[0] && n == 1; i++)
-            if (bytes_starts_with(bytes_from(begin, (size_t)(l->end - begin)), BYTES(longer[i])))
-                n = strlen(longer[i]);
+        for (size_t i = 0; i < sizeof long_operators / sizeof long_operators[0] && n == 1; i++)
+            if (bytes_starts_with(bytes_from(begin, (size_t)(l->end - begin)),
+                                  BYTES(long_operators[i])))
+                n = strlen(long_operators[i]);
         l->at += n;
     }
     t.text = bytes_from(begin, (size_t)(l->at - begin));
     return t;
 }
 
-static bool is(const struct token *t, const char *text)
+static bool token_is(const struct token *t, const char *text)
 {
     return t->kind != END && bytes_equal(t->text, BYTES(text));
 }
@@ -172,7 +173,7 @@ static struct token declare_list(struct lexer *l, struct names *names)
     while (t.kind == NAME) {
         declare(names, &t);
         t = next_token(l);
-        if (is(&t, ","))
+        if (token_is(&t, ","))
             t = next_token(l);
     }
     return t;
@@ -184,23 +185,23 @@ static void declare_all(struct bytes text, struct names *names)
     struct lexer l = { text.data, text.data + text.len, 1 };
     struct token t = next_token(&l);
     while (t.kind != END) {
-        if (is(&t, "local")) {
+        if (token_is(&t, "local")) {
             t = next_token(&l);
-            if (is(&t, "function")) {
+            if (token_is(&t, "function")) {
                 struct token name = next_token(&l);
                 declare(names, &name);
                 continue; /* `t` is still the token "function", so the next iteration declares the parameters */
             }
             declare(names, &t);
             t = t.kind == NAME ? next_token(&l) : t;
-            if (is(&t, ","))
+            if (token_is(&t, ","))
                 t = declare_list(&l, names);
-        } else if (is(&t, "for")) {
+        } else if (token_is(&t, "for")) {
             t = declare_list(&l, names);
-        } else if (is(&t, "function")) { /* a.b:c (parameters) */
+        } else if (token_is(&t, "function")) { /* a.b:c (parameters) */
             do
                 t = next_token(&l);
-            while (t.kind != END && !is(&t, "("));
+            while (t.kind != END && !token_is(&t, "("));
             t = declare_list(&l, names);
         } else {
             t = next_token(&l);
@@ -212,24 +213,26 @@ bool script_lint(struct bytes text, struct script_finding *ret)
 {
     struct names names = { .count = 0 };
     struct lexer l = { text.data, text.data + text.len, 1 };
-    char open[NESTING_MAX]; /* the brackets around the token `t` */
+    char open_brackets[NESTING_MAX]; /* the brackets around the token `t` */
     size_t depth = 0;
     declare_all(text, &names);
-    struct token before = { OTHER, BYTES(";"), 1 }, t = next_token(&l), after;
-    for (; t.kind != END; before = t, t = after) {
-        after = next_token(&l);
+    struct token previous = { OTHER, BYTES(";"), 1 }, t = next_token(&l), next;
+    for (; t.kind != END; previous = t, t = next) {
+        next = next_token(&l);
         char c = t.kind == OTHER ? (char)t.text.data[0] : '\0';
+        /* a longer token that begins with '[' is a long string, not a bracket */
         if ((c == '{' || c == '(' || (c == '[' && t.text.len == 1)) && depth < NESTING_MAX)
-            open[depth++] = c;
+            open_brackets[depth++] = c;
         else if ((c == '}' || c == ')' || c == ']') && depth > 0)
             depth--;
         /* after these tokens a name is no variable */
-        bool is_field_or_label =
-            is(&before, ".") || is(&before, ":") || is(&before, "goto") || is(&before, "::");
-        bool is_table_key = depth > 0 && open[depth - 1] == '{' && is(&after, "=") &&
-                            (is(&before, "{") || is(&before, ",") || is(&before, ";"));
+        bool is_field_or_label = token_is(&previous, ".") || token_is(&previous, ":") ||
+                                 token_is(&previous, "goto") || token_is(&previous, "::");
+        bool is_table_key =
+            depth > 0 && open_brackets[depth - 1] == '{' && token_is(&next, "=") &&
+            (token_is(&previous, "{") || token_is(&previous, ",") || token_is(&previous, ";"));
         if (t.kind != NAME || is_field_or_label || is_table_key || is_declared(&names, t.text) ||
-            script_sandbox_global(t.text) || is(&t, "self") || is(&t, "goto"))
+            script_sandbox_global(t.text) || token_is(&t, "self") || token_is(&t, "goto"))
             continue;
         snprintf(ret->name, sizeof ret->name, "%.*s", (int)t.text.len, (const char *)t.text.data);
         ret->line = t.line;

@@ -34,19 +34,19 @@ err_t script_load_table_text(struct bytes text, const char *chunk, struct value 
     const struct script_state_config config = { .memory_bytes = TABLE_MEMORY,
                                                 .instructions = TABLE_INSTRUCTIONS };
     struct script_state *s = NULL;
-    struct buf named = { 0 };
+    struct buf chunk_name = { 0 };
     err_t rc = script_state_open(&config, &s, e);
     if (rc != ERR_OK)
         return rc;
-    if (buf_printf(&named, "@%s%c", chunk, '\0') != ERR_OK)
+    if (buf_printf(&chunk_name, "@%s%c", chunk, '\0') != ERR_OK)
         abort();
-    struct loading loading = { text, (const char *)named.data };
+    struct loading loading = { text, (const char *)chunk_name.data };
     s->chunk = text;
     rc = script_state_run(s, NULL, load_table, &loading, e);
     if (rc == ERR_OK)
         *ret = script_marshal_take(s);
     script_state_close(s);
-    buf_free(&named);
+    buf_free(&chunk_name);
     return rc;
 }
 

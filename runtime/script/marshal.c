@@ -62,31 +62,32 @@ static bool read_in_order(struct reading *r, int index, struct value *to, int de
 {
     lua_State *L = r->L;
     int top = lua_gettop(L);
-    size_t present = 0;
+    size_t keys_now = 0;
     lua_getfield(L, LUA_REGISTRYINDEX, ORDERS);
     lua_pushvalue(L, index);
     lua_rawget(L, -2);
-    int order = lua_gettop(L);
-    size_t count = lua_istable(L, order) ? lua_objlen(L, order) : 0;
-    for (lua_pushnil(L); count > 0 && lua_next(L, index) != 0; lua_pop(L, 1))
-        present++;
-    bool same = count > 0 && present == count;
-    for (size_t i = 1; i <= count && same; i++) {
-        lua_rawgeti(L, order, (int)i);
+    int key_list = lua_gettop(L);
+    size_t keys_recorded = lua_istable(L, key_list) ? lua_objlen(L, key_list) : 0;
+    for (lua_pushnil(L); keys_recorded > 0 && lua_next(L, index) != 0; lua_pop(L, 1))
+        keys_now++;
+    bool same_keys = keys_recorded > 0 && keys_now == keys_recorded;
+    /* checks that each recorded key is still there */
+    for (size_t i = 1; i <= keys_recorded && same_keys; i++) {
+        lua_rawgeti(L, key_list, (int)i);
         lua_rawget(L, index);
-        same = !lua_isnil(L, -1);
-        lua_settop(L, order);
+        same_keys = !lua_isnil(L, -1);
+        lua_settop(L, key_list);
     }
-    for (size_t i = 1; i <= count && same; i++) {
-        lua_rawgeti(L, order, (int)i);
+    for (size_t i = 1; i <= keys_recorded && same_keys; i++) {
+        lua_rawgeti(L, key_list, (int)i);
         lua_pushvalue(L, -1);
         lua_rawget(L, index);
-        read_pair(r, order + 1, order + 2, to, depth);
-        lua_settop(L, order);
+        read_pair(r, key_list + 1, key_list + 2, to, depth);
+        lua_settop(L, key_list);
     }
-    script_limit_charge(L, present);
+    script_limit_charge(L, keys_now);
     lua_settop(L, top);
-    return same;
+    return same_keys;
 }
 
 static void read_map(struct reading *r, int index, struct value *to, int depth)
@@ -130,22 +131,24 @@ static int list_length(lua_State *L, int index)
 /* Reads one of LuaJIT's own 64-bit integers, such as 5ULL or -5LL. False: the value is something else. */
 static bool read_integer(struct reading *r, int index, struct value *to)
 {
-    size_t len, suffix;
-    uint64_t x;
+    size_t len, suffix_len;
+    uint64_t magnitude;
     if (strcmp(luaL_typename(r->L, index), "cdata") != 0)
         return false;
     script_sandbox_tostring(r->L, index);
     const char *text = lua_tolstring(r->L, -1, &len);
     bool minus = len > 0 && text[0] == '-';
-    for (suffix = 0; suffix < len && strchr("UL", text[len - 1 - suffix]) != NULL;)
-        suffix++;
-    bool ok = suffix > 0 && units_decimal(bytes_from(text + minus, len - suffix - minus), &x);
+    /* the length of "LL" or "ULL" */
+    for (suffix_len = 0; suffix_len < len && strchr("UL", text[len - 1 - suffix_len]) != NULL;)
+        suffix_len++;
+    bool ok = suffix_len > 0 &&
+              units_decimal(bytes_from(text + minus, len - suffix_len - minus), &magnitude);
     if (ok && !minus)
-        value_put_u64(to, x);
-    else if (ok && x <= SCRIPT_U64_EXACT)
-        value_put_number(to, -(double)x);
+        value_put_u64(to, magnitude);
+    else if (ok && magnitude <= SCRIPT_U64_EXACT)
+        value_put_number(to, -(double)magnitude);
     else if (ok) /* as decimal text, because a double would lose digits */
-        value_put_bytes(to, bytes_from(text, len - suffix));
+        value_put_bytes(to, bytes_from(text, len - suffix_len));
     lua_pop(r->L, 1);
     return ok;
 }
@@ -228,6 +231,7 @@ static void push_map(lua_State *L, const struct value *v)
         script_marshal_push(L, &v->items[i]);
         lua_rawset(L, -4);
     }
+    /* ORDERS[table] = list of keys; only the table stays on the stack */
     lua_getfield(L, LUA_REGISTRYINDEX, ORDERS);
     lua_pushvalue(L, -3);
     lua_pushvalue(L, -3);
@@ -273,6 +277,7 @@ void script_marshal_open(lua_State *L)
 {
     lua_newtable(L);
     lua_newtable(L);
+    /* weak keys: an entry does not keep its table alive */
     lua_pushliteral(L, "k");
     lua_setfield(L, -2, "__mode");
     lua_setmetatable(L, -2);

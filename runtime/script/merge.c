@@ -164,12 +164,12 @@ static int call_function(lua_State *L)
 /* Calls the function in m->state. After an error v->ret is unchanged. */
 static err_t call_once(struct script_merge *m, struct values *v, struct err *e)
 {
-    size_t before = v->ret->len;
-    prng_seed(&m->state->prng, 0);
+    size_t len_before = v->ret->len;
+    prng_seed(&m->state->prng, 0); /* math.random gives every call the same numbers */
     err_t rc = script_state_run(m->state, NULL, call_function, v, e);
     m->instructions += m->state->used;
     if (rc != ERR_OK)
-        v->ret->len = before;
+        v->ret->len = len_before;
     if (rc == ERR_BUDGET) {
         /* Lua may keep a large buffer, and leave less memory for the next call. So that call gets a new state. */
         script_state_close(m->state);
@@ -182,11 +182,11 @@ err_t script_merge_values(struct script_merge *m, struct bytes a, struct bytes b
                           struct err *e)
 {
     struct values values = { a, b, ret };
-    bool is_new = m->state == NULL;
-    err_t rc = is_new ? open_state(m, e) : ERR_OK;
+    bool state_is_new = m->state == NULL;
+    err_t rc = state_is_new ? open_state(m, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = call_once(m, &values, e);
-    if (rc != ERR_BUDGET || is_new)
+    if (rc != ERR_BUDGET || state_is_new)
         return rc;
     /* Earlier calls may have left too little memory in the state. The result must not depend on them, so the call is
      * repeated in a new state. */

@@ -17,7 +17,7 @@ enum {
     TRIPLES = 1500,      /* triples of values from the pool that are checked */
     SHRINK_CALLS = 3000, /* limit of the calls of try_value() for one counterexample */
     /* bytes of a value, and of an error, that a message shows: clients get only 500 bytes of the whole message */
-    SHOWN = 32,
+    VALUE_SHOWN = 32,
     ERROR_SHOWN = 120,
 };
 /* limit for all calls of check.m together: about a second. Making a counterexample shorter may take as much again. */
@@ -146,7 +146,7 @@ static bool budget_is_used_up(const struct check *c)
 
 /* Adds the normal form of `raw`, which is merge(raw, raw), to the pool if there is room. Returns false if this merge
  * fails: a write of `raw` would be refused for the same reason. */
-static bool add_value(struct check *c, struct bytes raw)
+static bool add_to_pool(struct check *c, struct bytes raw)
 {
     struct side normal = { 0 };
     if (c->count == POOL)
@@ -161,46 +161,47 @@ static bool add_value(struct check *c, struct bytes raw)
     return true;
 }
 
-static void add_text(struct buf *to, const char *text)
+static void append_text(struct buf *to, const char *text)
 {
     if (buf_append(to, BYTES(text)) != ERR_OK)
         abort(); /* no memory for a short value */
 }
 
-static void add_number(struct check *c, struct buf *to)
+static void append_number(struct check *c, struct buf *to)
 {
     char text[32];
+    /* shifted, so that small numbers are as likely as large ones */
     uint64_t n = prng_u64(&c->prng) >> prng_below(&c->prng, 64);
     snprintf(text, sizeof text, "%s%llu%s", prng_chance(&c->prng, 1, 4) ? "-" : "",
              (unsigned long long)n, prng_chance(&c->prng, 1, 4) ? ".5" : "");
-    add_text(to, text);
+    append_text(to, text);
 }
 
-static void add_word(struct check *c, struct buf *to)
+static void append_word(struct check *c, struct buf *to)
 {
     static const char *const words[] = { "a", "b", "c", "aa", "ab", "B", "x y", "0", "10", "9" };
-    add_text(to, words[prng_below(&c->prng, sizeof words / sizeof *words)]);
+    append_text(to, words[prng_below(&c->prng, sizeof words / sizeof *words)]);
 }
 
 /* Appends 1 to 4 words, numbers, or pairs such as "a=5", with the same separator between all of them. */
-static void add_list(struct check *c, struct buf *to)
+static void append_list(struct check *c, struct buf *to)
 {
     static const char *const separators[] = { ",", ",", ";", "\n", " ", "|" };
     const char *separator = separators[prng_below(&c->prng, 6)];
-    uint64_t kind = prng_below(&c->prng, 3);
+    uint64_t kind = prng_below(&c->prng, 3); /* 0: words; 1: pairs; 2: numbers */
     for (uint64_t n = prng_range(&c->prng, 1, 4); n > 0; n--) {
         if (kind != 2)
-            add_word(c, to);
+            append_word(c, to);
         if (kind == 1)
-            add_text(to, "=");
+            append_text(to, "=");
         if (kind != 0)
-            add_number(c, to);
+            append_number(c, to);
         if (n > 1)
-            add_text(to, separator);
+            append_text(to, separator);
     }
 }
 
-static void add_random(struct check *c, struct buf *to)
+static void append_random_bytes(struct check *c, struct buf *to)
 {
     uint8_t random[12];
     prng_fill(&c->prng, random, sizeof random);
@@ -209,25 +210,27 @@ static void add_random(struct check *c, struct buf *to)
 }
 
 /* Appends a random value of c->pool without some of its bytes. Then may append another one in the same way. */
-static void add_changed(struct check *c, struct buf *to)
+static void append_changed_value(struct check *c, struct buf *to)
 {
     if (c->count == 0)
         return;
     struct bytes known = buf_bytes(&c->pool[prng_below(&c->prng, c->count)]);
-    size_t from = prng_below(&c->prng, known.len + 1), end = prng_range(&c->prng, from, known.len);
-    if (buf_append(to, bytes_from(known.data, from)) != ERR_OK ||
-        buf_append(to, bytes_from(known.data + end, known.len - end)) != ERR_OK)
+    size_t cut_begin = prng_below(&c->prng, known.len + 1),
+           cut_end = prng_range(&c->prng, cut_begin, known.len);
+    if (buf_append(to, bytes_from(known.data, cut_begin)) != ERR_OK ||
+        buf_append(to, bytes_from(known.data + cut_end, known.len - cut_end)) != ERR_OK)
         abort(); /* no memory for a short value */
     if (prng_chance(&c->prng, 1, 2))
-        add_changed(c, to);
+        append_changed_value(c, to);
 }
 
 /* Sets `ret` to a random value of a random kind. */
 static void generate(struct check *c, struct buf *ret)
 {
-    static void (*const kinds[])(struct check *,
-                                 struct buf *) = { add_number, add_word,    add_list,   add_list,
-                                                   add_random, add_changed, add_changed };
+    static void (*const kinds[])(struct check *, struct buf *) = {
+        append_number,       append_word,          append_list,         append_list,
+        append_random_bytes, append_changed_value, append_changed_value
+    };
     buf_clear(ret);
     kinds[prng_below(&c->prng, sizeof kinds / sizeof *kinds)](c, ret);
 }
@@ -239,8 +242,8 @@ static bool add_examples(struct check *c, struct err *e)
     uint32_t len;
     for (unsigned i = 1;
          !budget_is_used_up(c) && take_u32(&all, &len) && take_bytes(&all, len, &example); i++)
-        if (!add_value(c, example)) {
-            /* add_value() has dropped the text of the error, so the merge is repeated */
+        if (!add_to_pool(c, example)) {
+            /* add_to_pool() has dropped the text of the error, so the merge is repeated */
             struct side normal = { 0 };
             merge(c->m, example, example, &normal);
             err_set(e, ERR_FAILED_PRECONDITION, "the merge function refuses its example %u: %.*s",
@@ -261,13 +264,13 @@ static void fill_pool(struct check *c)
                                          " ",  "\n",  "1e3", "0x1", "a\nb", "b,,a" };
     struct buf value = { 0 };
     for (size_t i = 0; i < sizeof edges / sizeof *edges && !budget_is_used_up(c); i++)
-        add_value(c, BYTES(edges[i]));
-    add_value(c, bytes_from("\0", 1));
-    add_value(c, BYTES("18446744073709551615"));
-    add_value(c, BYTES("18446744073709551616"));
+        add_to_pool(c, BYTES(edges[i]));
+    add_to_pool(c, bytes_from("\0", 1));
+    add_to_pool(c, BYTES("18446744073709551615"));
+    add_to_pool(c, BYTES("18446744073709551616"));
     for (unsigned i = 0; i < 4 * GENERATED && c->count < GENERATED && !budget_is_used_up(c); i++) {
         generate(c, &value);
-        add_value(c, buf_bytes(&value));
+        add_to_pool(c, buf_bytes(&value));
     }
     buf_free(&value);
     for (unsigned i = 0; c->count > 0 && i < 2 * POOL && c->count < POOL && !budget_is_used_up(c);
@@ -288,7 +291,7 @@ static void fill_pool(struct check *c)
 struct counterexample {
     const struct law *law;
     struct buf values[3];
-    unsigned calls; /* how often try_value() may still be called for it */
+    unsigned calls_left; /* how often try_value() may still be called for it */
 };
 
 static void borrow_values(const struct counterexample *x, struct bytes ret[3])
@@ -322,9 +325,9 @@ static bool try_value(struct check *c, struct counterexample *x, unsigned i, str
     struct side normal = { 0 }, sides[2] = { 0 };
     struct bytes v[3];
     bool better = false;
-    if (x->calls == 0 || script_merge_instructions(c->m) > 2 * INSTRUCTIONS_MAX)
+    if (x->calls_left == 0 || script_merge_instructions(c->m) > 2 * INSTRUCTIONS_MAX)
         return false;
-    x->calls--;
+    x->calls_left--;
     merge(c->m, raw, raw, &normal);
     borrow_values(x, v);
     if (!normal.failed && is_smaller(buf_bytes(&normal.value), v[i])) {
@@ -399,12 +402,13 @@ static void shrink(struct check *c, struct counterexample *x)
 static void show_value(struct buf *to, const char *name, struct bytes v)
 {
     err_t rc = buf_printf(to, "\n  %s = \"", name);
-    for (size_t i = 0; i < v.len && i < SHOWN && rc == ERR_OK; i++) {
+    for (size_t i = 0; i < v.len && i < VALUE_SHOWN && rc == ERR_OK; i++) {
         bool plain = v.data[i] >= ' ' && v.data[i] < 127 && v.data[i] != '\\' && v.data[i] != '"';
         rc = buf_printf(to, plain ? "%c" : "\\x%02x", v.data[i]);
     }
     if (rc == ERR_OK)
-        rc = v.len > SHOWN ? buf_printf(to, "\"... (%zu bytes)", v.len) : buf_printf(to, "\"");
+        rc =
+            v.len > VALUE_SHOWN ? buf_printf(to, "\"... (%zu bytes)", v.len) : buf_printf(to, "\"");
     if (rc != ERR_OK)
         abort(); /* no memory for a short text */
 }
@@ -449,9 +453,10 @@ static err_t report(struct check *c, const struct counterexample *x, struct err 
 /* ---- The check ---------------------------------------------------------------------------- */
 
 /* Reports that the values `v` break the law, after making them as short and simple as possible. */
-static err_t refute(struct check *c, const struct law *law, const struct bytes v[3], struct err *e)
+static err_t shrink_and_report(struct check *c, const struct law *law, const struct bytes v[3],
+                               struct err *e)
 {
-    struct counterexample x = { .law = law, .calls = SHRINK_CALLS };
+    struct counterexample x = { .law = law, .calls_left = SHRINK_CALLS };
     for (unsigned i = 0; i < 3; i++)
         if (buf_append(&x.values[i], v[i]) != ERR_OK)
             abort(); /* no memory for short values */
@@ -469,7 +474,7 @@ static err_t check_triple(struct check *c, const struct bytes v[3], struct err *
     err_t rc = ERR_OK;
     for (size_t i = 0; i < LAWS && rc == ERR_OK; i++)
         if (!holds(c, &laws[i], v, sides))
-            rc = refute(c, &laws[i], v, e);
+            rc = shrink_and_report(c, &laws[i], v, e);
     buf_free(&sides[0].value);
     buf_free(&sides[1].value);
     return rc;
@@ -497,6 +502,7 @@ static err_t check_pool(struct check *c, struct err *e)
             c->refused);
     for (unsigned i = 0; i < TRIPLES; i++) {
         struct bytes v[3];
+        /* in the first triples, `a` is each value of the pool in turn; all others are random */
         for (unsigned k = 0; k < 3; k++)
             v[k] = buf_bytes(&c->pool[i < c->count && k == 0 ? i : prng_below(&c->prng, c->count)]);
         err_t rc = check_triple(c, v, e);

@@ -95,11 +95,12 @@ TEST(script_merge_functions_remember_nothing)
     static const char counts[] = "local n = 0 return function(a, b) n = n + 1 "
                                  "return (n > 1 or a > b) and a or b end";
     CHECK_OK(script_merge_check(BYTES(counts), 1, &e), e);
+    CHECK_CONTAINS(refusal("return function(a, b) last = a return last end", /* seed */ 1,
+                           ERR_FAILED_PRECONDITION),
+                   "refuses all");
     CHECK_CONTAINS(
-        refusal("return function(a, b) last = a return last end", 1, ERR_FAILED_PRECONDITION),
-        "refuses all");
-    CHECK_CONTAINS(refusal("last = 1\nreturn function(a, b) return a end", 1, ERR_SCRIPT),
-                   "use local variables");
+        refusal("last = 1\nreturn function(a, b) return a end", /* seed */ 1, ERR_SCRIPT),
+        "use local variables");
 }
 
 TEST(script_merge_check_needs_values_that_the_function_accepts)
@@ -109,11 +110,13 @@ TEST(script_merge_check_needs_values_that_the_function_accepts)
         "  assert(a:match '^<%%d>$' and b:match '^<%%d>$', 'no number in <>')\n"
         "  return %s\nend\nreturn { merge = merge, examples = { %s } }";
     char text[300];
+    /* a correct function, first without examples and then with them */
     snprintf(text, sizeof text, file_format, "a > b and a or b", "");
     CHECK_CONTAINS(refusal(text, 1, ERR_FAILED_PRECONDITION), "examples = { ... }");
     snprintf(text, sizeof text, file_format, "a > b and a or b", "'<1>', '<2>', '<3>'");
     struct err e = { 0 };
     CHECK_OK(script_merge_check(BYTES(text), 1, &e), e);
+    /* a wrong function, and then an example that the function refuses */
     snprintf(text, sizeof text, file_format, "a", "'<1>', '<2>', '<3>'");
     CHECK_CONTAINS(refusal(text, 1, ERR_FAILED_PRECONDITION), "is not commutative");
     snprintf(text, sizeof text, file_format, "a", "'<1>', '2'");
@@ -139,12 +142,14 @@ TEST(script_merge_ends_functions_that_exceed_their_limits)
         CHECK_EQ(script_merge_values(m, BYTES(cases[i].value), BYTES("x"), &value, &e),
                  cases[i].rc);
         CHECK_EQ(value.len, 0);
+        /* the next call still works */
         CHECK_OK(script_merge_values(m, BYTES("next"), BYTES(""), &value, &e), e);
         CHECK_BYTES(buf_bytes(&value), BYTES("next"));
         buf_clear(&value);
     }
     buf_free(&value);
     script_merge_close(m);
+    /* files without a function are refused */
     CHECK_EQ(script_merge_open(BYTES("return 5"), &m, &e), ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "must return a function");
     CHECK_EQ(script_merge_open(BYTES("return function("), &m, &e), ERR_SCRIPT);
@@ -155,7 +160,7 @@ TEST(script_merge_ends_functions_that_exceed_their_limits)
 TEST(script_merge_check_ends_soon_for_functions_that_never_return)
 {
     clock_t begun = clock();
-    CHECK_CONTAINS(refusal("return function(a, b) while true do end end", 1, ERR_BUDGET),
+    CHECK_CONTAINS(refusal("return function(a, b) while true do end end", /* seed */ 1, ERR_BUDGET),
                    "is too slow");
     CHECK_CONTAINS(
         refusal("return function(a, b) if a == b then return a end while true do end end", 1,

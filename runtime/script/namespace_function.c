@@ -3,7 +3,8 @@
 #include "sources.h"
 
 /* Fields of Lua's registry: the compiled file, and the metatable of the table with its global variables. */
-static const char compiled[] = "script.function", globals[] = "script.function.globals";
+static const char COMPILED_FIELD[] = "script.function",
+                  GLOBALS_META_FIELD[] = "script.function.globals";
 
 static int refuse_global(lua_State *L)
 {
@@ -40,6 +41,7 @@ static int find_global(lua_State *L)
     }
     if (lua_istable(L, 3))
         copy_table(L);
+    /* variables[name] = the value; it stays on the stack as the result */
     lua_pushvalue(L, 2);
     lua_pushvalue(L, 3);
     lua_rawset(L, 1);
@@ -50,7 +52,7 @@ void script_function_compile(lua_State *L, struct bytes text, const char *name)
 {
     if (script_sources_compile(L, text, name) != 0)
         lua_error(L);
-    lua_setfield(L, LUA_REGISTRYINDEX, compiled);
+    lua_setfield(L, LUA_REGISTRYINDEX, COMPILED_FIELD);
     lua_newtable(L);
     lua_pushcfunction(L, find_global);
     lua_setfield(L, -2, "__index");
@@ -58,14 +60,14 @@ void script_function_compile(lua_State *L, struct bytes text, const char *name)
     lua_setfield(L, -2, "__newindex");
     lua_pushliteral(L, "locked");
     lua_setfield(L, -2, "__metatable");
-    lua_setfield(L, LUA_REGISTRYINDEX, globals);
+    lua_setfield(L, LUA_REGISTRYINDEX, GLOBALS_META_FIELD);
 }
 
 void script_function_run(lua_State *L)
 {
-    lua_getfield(L, LUA_REGISTRYINDEX, compiled);
+    lua_getfield(L, LUA_REGISTRYINDEX, COMPILED_FIELD);
     lua_newtable(L);
-    lua_getfield(L, LUA_REGISTRYINDEX, globals);
+    lua_getfield(L, LUA_REGISTRYINDEX, GLOBALS_META_FIELD);
     lua_setmetatable(L, -2);
     lua_setfenv(L, -2);
     lua_call(L, 0, 1);

@@ -84,16 +84,18 @@ static int l_next(lua_State *L)
 {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 2);
-    bool first = lua_isnil(L, 2), found = false;
-    struct key after = { 0 }, best = { 0 };
-    if (!first)
+    bool wants_first = lua_isnil(L, 2), found = false;
+    struct key after = { 0 }, smallest = { 0 };
+    if (!wants_first)
         after = read_key(L, 2);
     uint64_t seen = 0;
     for (lua_pushnil(L); lua_next(L, 1) != 0; lua_pop(L, 1), seen++) {
         struct key key = read_key(L, -2);
-        if ((!first && compare(&key, &after) <= 0) || (found && compare(&key, &best) >= 0))
+        /* looks for the smallest key that is greater than `after` */
+        if ((!wants_first && compare(&key, &after) <= 0) ||
+            (found && compare(&key, &smallest) >= 0))
             continue;
-        best = key;
+        smallest = key;
         found = true;
     }
     script_limit_charge(L, seen);
@@ -101,7 +103,7 @@ static int l_next(lua_State *L)
         lua_pushnil(L);
         return 1;
     }
-    push_key(L, &best);
+    push_key(L, &smallest);
     lua_pushvalue(L, -1);
     lua_rawget(L, 1);
     return 2;
@@ -185,6 +187,7 @@ static int l_pairs(lua_State *L)
         push_key(L, &ordered[i]);
         lua_rawseti(L, 3, (int)i + 1);
     }
+    /* the upvalues of next_pair(): the table (2), the sorted keys (3), and the index 0 */
     lua_settop(L, 3);
     lua_pushinteger(L, 0);
     lua_pushcclosure(L, next_pair, 3);

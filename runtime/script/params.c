@@ -39,7 +39,7 @@ static bool fits(lua_State *L, const char *type, const struct value *v)
         return v->kind == VALUE_BYTES;
     return v->kind == VALUE_NUMBER && v->number >= bound_at(L, "min", -INFINITY) &&
            v->number <= bound_at(L, "max", INFINITY) &&
-           (type[0] != 'i' || v->number == floor(v->number));
+           (type[0] != 'i' /* "integer" */ || v->number == floor(v->number));
 }
 
 /* Writes what the schema allows, such as "an integer from 1 to 9". */
@@ -89,11 +89,12 @@ static void push_value(lua_State *L, const struct value *v)
 static bool set_one(lua_State *L, const char *name, const struct value *v,
                     char why[SCRIPT_PARAMS_WHY_MAX])
 {
-    char type[16], doc[120], has[80], wants[120];
+    char type[16], doc[120], given[80], allowed[120];
     text_at(L, "type", type, sizeof type);
     if (!fits(L, type, v)) {
         snprintf(why, SCRIPT_PARAMS_WHY_MAX, ".%s: %s is not %s (%s)", name,
-                 describe_value(v, has, sizeof has), describe_schema(L, type, wants, sizeof wants),
+                 describe_value(v, given, sizeof given),
+                 describe_schema(L, type, allowed, sizeof allowed),
                  text_at(L, "doc", doc, sizeof doc));
         return false;
     }
@@ -136,18 +137,18 @@ static void names_of(lua_State *L, struct names *n)
  * table `params` is on top of the stack. */
 static void describe_unknown(lua_State *L, const char *name, char why[SCRIPT_PARAMS_WHY_MAX])
 {
-    struct names n;
-    names_of(L, &n);
-    const char *meant = nearest(name, n.at, n.count);
+    struct names names;
+    names_of(L, &names);
+    const char *meant = nearest(name, names.at, names.count);
     int used = snprintf(why, SCRIPT_PARAMS_WHY_MAX, ".%s: there is no such parameter; ", name);
     if (meant != NULL)
         used += snprintf(why + used, (size_t)(SCRIPT_PARAMS_WHY_MAX - used), "did you mean \"%s\"?",
                          meant);
     else
         used += snprintf(why + used, (size_t)(SCRIPT_PARAMS_WHY_MAX - used), "it has %s",
-                         n.count == 0 ? "none" : n.at[0]);
-    for (size_t i = 1; meant == NULL && i < n.count && used < SCRIPT_PARAMS_WHY_MAX; i++)
-        used += snprintf(why + used, (size_t)(SCRIPT_PARAMS_WHY_MAX - used), ", %s", n.at[i]);
+                         names.count == 0 ? "none" : names.at[0]);
+    for (size_t i = 1; meant == NULL && i < names.count && used < SCRIPT_PARAMS_WHY_MAX; i++)
+        used += snprintf(why + used, (size_t)(SCRIPT_PARAMS_WHY_MAX - used), ", %s", names.at[i]);
 }
 
 /* Pushes the schema of the parameter `name`, or nil. The table `params` is on top of the stack. Also finds a parameter
@@ -167,7 +168,7 @@ static void push_schema(lua_State *L, const char *name)
         bool found = lua_type(L, -1) == LUA_TSTRING && strcmp(lua_tostring(L, -1), name) == 0;
         lua_pop(L, 1);
         if (found) {
-            lua_remove(L, -2);
+            lua_remove(L, -2); /* the key; the schema stays */
             return;
         }
     }
@@ -179,9 +180,9 @@ static bool set_named(lua_State *L, const char *name, const struct value *v,
                       char why[SCRIPT_PARAMS_WHY_MAX])
 {
     push_schema(L, name);
-    bool there = lua_istable(L, -1), ok = there && set_one(L, name, v, why);
+    bool exists = lua_istable(L, -1), ok = exists && set_one(L, name, v, why);
     lua_pop(L, 1);
-    if (!there)
+    if (!exists)
         describe_unknown(L, name, why);
     return ok;
 }
@@ -212,6 +213,7 @@ void script_params_push(lua_State *L, int module)
                 lua_pop(L, 1);
                 lua_getfield(L, -2, "default");
             }
+            /* stack: result, params, name, schema, name, value */
             lua_rawset(L, -6);
         }
     lua_pop(L, 1);

@@ -9,11 +9,11 @@
 #include <ctype.h>
 
 enum {
-    CAPTURES = 32,
-    DEPTH = 180,   /* limit of nested calls of match(), because each needs a C frame */
-    OPEN = -1,     /* `len` of a capture whose ")" was not reached yet */
-    POSITION = -2, /* `len` of "()", which captures a position and no text */
-    STEPS = 64,    /* this many steps are charged at once */
+    CAPTURES_MAX = 32,
+    DEPTH_MAX = 180, /* limit of nested calls of match(), because each needs a C frame */
+    OPEN = -1,       /* `len` of a capture whose ")" was not reached yet */
+    POSITION = -2,   /* `len` of "()", which captures a position and no text */
+    STEPS = 64,      /* this many steps are charged at once */
 };
 
 /* The state of a search. Its pointers are borrowed from strings that stay on Lua's stack. */
@@ -26,11 +26,11 @@ struct matcher {
     struct {
         const char *at;
         ptrdiff_t len;
-    } capture[CAPTURES];
+    } capture[CAPTURES_MAX];
 };
 
 /* Counts a step of the matcher. After STEPS steps, charges them to the script's budget. */
-static void step(struct matcher *m)
+static void count_step(struct matcher *m)
 {
     if (++m->steps == STEPS) {
         m->steps = 0;
@@ -41,7 +41,7 @@ static void step(struct matcher *m)
 /* ---- One item of a pattern ----------------------------------------------------------------- */
 
 /* Returns the position after the "]" of a set. `p` is the position after its "[". */
-static const char *set_end(struct matcher *m, const char *p)
+static const char *end_of_set(struct matcher *m, const char *p)
 {
     if (p < m->pattern_end && *p == '^')
         p++;
@@ -59,7 +59,7 @@ static const char *set_end(struct matcher *m, const char *p)
 static const char *item_end(struct matcher *m, const char *p)
 {
     if (*p == '[')
-        return set_end(m, p + 1);
+        return end_of_set(m, p + 1);
     if (*p != '%')
         return p + 1;
     if (p + 1 >= m->pattern_end)
@@ -71,42 +71,42 @@ static const char *item_end(struct matcher *m, const char *p)
  * "%A" is every character that "%a" is not. A `name` that is no class, as in "%.", matches only itself. */
 static bool in_class(unsigned char c, char name)
 {
-    bool is;
-    switch (name | 0x20) {
+    bool belongs;
+    switch (name | 0x20) { /* in lower case */
     case 'a':
-        is = isalpha(c);
+        belongs = isalpha(c);
         break;
     case 'c':
-        is = iscntrl(c);
+        belongs = iscntrl(c);
         break;
     case 'd':
-        is = isdigit(c);
+        belongs = isdigit(c);
         break;
     case 'l':
-        is = islower(c);
+        belongs = islower(c);
         break;
     case 'p':
-        is = ispunct(c);
+        belongs = ispunct(c);
         break;
     case 's':
-        is = isspace(c);
+        belongs = isspace(c);
         break;
     case 'u':
-        is = isupper(c);
+        belongs = isupper(c);
         break;
     case 'w':
-        is = isalnum(c);
+        belongs = isalnum(c);
         break;
     case 'x':
-        is = isxdigit(c);
+        belongs = isxdigit(c);
         break;
     case 'z':
-        is = c == 0;
+        belongs = c == 0;
         break;
     default:
         return name == (char)c;
     }
-    return (name & 0x20) != 0 ? is : !is;
+    return (name & 0x20) != 0 ? belongs : !belongs;
 }
 
 /* Returns true if `c` is in a set. [p, end) is the text between "[" and "]". */
@@ -114,7 +114,7 @@ static bool in_set(struct matcher *m, unsigned char c, const char *p, const char
 {
     bool inverted = *p == '^';
     for (p += inverted; p < end; p++) {
-        step(m);
+        count_step(m);
         if (*p == '%' && p + 1 < end) {
             if (in_class(c, *++p))
                 return !inverted;
@@ -132,7 +132,7 @@ static bool in_set(struct matcher *m, unsigned char c, const char *p, const char
 /* Returns true if the character at `s` matches the single item [p, end). */
 static bool match_one(struct matcher *m, const char *s, const char *p, const char *end)
 {
-    step(m);
+    count_step(m);
     if (s >= m->end)
         return false;
     unsigned char c = (unsigned char)*s;
@@ -184,8 +184,8 @@ static const char *match_shortest(struct matcher *m, const char *s, const char *
 static const char *begin_capture(struct matcher *m, const char *s, const char *p)
 {
     bool position = p < m->pattern_end && *p == ')';
-    if (m->captures == CAPTURES)
-        luaL_error(m->L, "a pattern with more than %d captures", CAPTURES);
+    if (m->captures == CAPTURES_MAX)
+        luaL_error(m->L, "a pattern with more than %d captures", CAPTURES_MAX);
     m->capture[m->captures].at = s;
     m->capture[m->captures].len = position ? POSITION : OPEN;
     m->captures++;
@@ -220,7 +220,7 @@ static const char *match_balanced(struct matcher *m, const char *s, const char *
         return NULL;
     size_t open = 1;
     for (const char *at = s + 1; at < m->end; at++) {
-        step(m);
+        count_step(m);
         if (*at == p[1]) {
             if (--open == 0)
                 return at + 1;
@@ -256,7 +256,7 @@ static const char *match_capture(struct matcher *m, const char *s, char digit)
 static const char *match_rest(struct matcher *m, const char *s, const char *p)
 {
     while (p < m->pattern_end) {
-        step(m);
+        count_step(m);
         if (*p == '(')
             return begin_capture(m, s, p + 1);
         if (*p == ')')
@@ -272,7 +272,7 @@ static const char *match_rest(struct matcher *m, const char *s, const char *p)
         if (*p == '%' && p + 1 < m->pattern_end && p[1] == 'f') {
             if (p + 2 >= m->pattern_end || p[2] != '[')
                 luaL_error(m->L, "malformed pattern: \"%%f\" needs a set");
-            const char *end = set_end(m, p + 3);
+            const char *end = end_of_set(m, p + 3);
             if (!match_frontier(m, s, p + 3, end - 1))
                 return NULL;
             p = end;
@@ -292,15 +292,15 @@ static const char *match_rest(struct matcher *m, const char *s, const char *p)
             return match_one(m, s, p, end) ? match_longest(m, s + 1, p, end) : NULL;
         if (suffix == '-')
             return match_shortest(m, s, p, end);
-        bool one = match_one(m, s, p, end);
+        bool item_matches = match_one(m, s, p, end);
         if (suffix == '?') {
-            const char *rest = one ? match(m, s + 1, end + 1) : NULL;
+            const char *rest = item_matches ? match(m, s + 1, end + 1) : NULL;
             if (rest != NULL)
                 return rest;
             p = end + 1;
             continue;
         }
-        if (!one)
+        if (!item_matches)
             return NULL;
         s++;
         p = end;
@@ -311,7 +311,7 @@ static const char *match_rest(struct matcher *m, const char *s, const char *p)
 /* Like match_rest(), with a limit for nested calls. */
 static const char *match(struct matcher *m, const char *s, const char *p)
 {
-    if (++m->depth > DEPTH)
+    if (++m->depth > DEPTH_MAX)
         luaL_error(m->L, "the pattern is too complex");
     const char *rest = match_rest(m, s, p);
     m->depth--;
@@ -400,14 +400,15 @@ static int search(lua_State *L, bool find)
 {
     struct matcher m;
     const char *p = matcher_open(&m, L, 1, 2);
-    ptrdiff_t len = m.end - m.begin, init = luaL_optinteger(L, 3, 1);
-    init = init < 0 ? len + init : init - 1;
-    if (init < 0)
-        init = 0;
-    if (init > len)
-        init = len; /* as in Lua 5.1: a start position after the end of the text means its end */
-    const char *s = m.begin + init;
-    if (find && (lua_toboolean(L, 4) || is_plain(p, m.pattern_end)))
+    ptrdiff_t len = m.end - m.begin, start = luaL_optinteger(L, 3, 1);
+    /* Lua counts from 1, and negative positions from the end */
+    start = start < 0 ? len + start : start - 1;
+    if (start < 0)
+        start = 0;
+    if (start > len)
+        start = len; /* as in Lua 5.1: a start position after the end of the text means its end */
+    const char *s = m.begin + start;
+    if (find && (lua_toboolean(L, /* plain */ 4) || is_plain(p, m.pattern_end)))
         return find_plain(&m, s, p);
     bool anchored = p < m.pattern_end && *p == '^';
     p += anchored;
@@ -517,6 +518,7 @@ static void add_replacement(struct matcher *m, luaL_Buffer *out, const char *s, 
     luaL_addvalue(out);
 }
 
+/* string.gsub(text, pattern, replacement, max): the replacement is at stack index 3. */
 static int l_gsub(lua_State *L)
 {
     struct matcher m;
@@ -529,7 +531,7 @@ static int l_gsub(lua_State *L)
                   3, "a string, function or table is expected");
     if (type == LUA_TNUMBER) /* replaces the argument by its text, once for all matches */
         lua_tostring(L, 3);
-    lua_Number max = luaL_optnumber(L, 4, (lua_Number)(m.end - m.begin + 1));
+    lua_Number replacements_max = luaL_optnumber(L, 4, (lua_Number)(m.end - m.begin + 1));
     script_limit_check_depth(L);
     script_limit_charge_bytes(L, (size_t)(m.end - m.begin));
     bool anchored = p < m.pattern_end && *p == '^';
@@ -537,12 +539,13 @@ static int l_gsub(lua_State *L)
     int count = 0;
     const char *s = m.begin;
     luaL_buffinit(L, &out);
-    while (count < max) {
+    while (count < replacements_max) {
         const char *end = match_at(&m, s, p);
         if (end != NULL) {
             count++;
             add_replacement(&m, &out, s, end);
         }
+        /* after an empty match, or none, one character is copied, so that the search advances */
         if (end != NULL && end > s)
             s = end;
         else if (s < m.end)

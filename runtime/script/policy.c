@@ -15,7 +15,7 @@ struct planning {
     struct script_plan *plan;
 };
 
-enum need { NONE, MAY, MUST }; /* whether a proposal has a field */
+enum need { NEVER, MAY, MUST }; /* whether a proposal has a field */
 
 /* The fields of each kind of proposal besides `kind`, `region` and `reason`. If `from` and `to` are both optional, the
  * proposal must have at least one of them. */
@@ -23,14 +23,14 @@ static const struct {
     const char *name;
     enum pd_kind kind;
     enum need from, to, key;
-} kinds[] = { { "split", PD_SPLIT, NONE, NONE, MUST },
-              { "move", PD_MOVE, MAY, MAY, NONE },
-              { "merge", PD_MERGE, NONE, NONE, NONE },
-              { "transfer_leader", PD_TRANSFER_LEADER, NONE, MUST, NONE },
-              { "add", PD_ADD, NONE, MUST, NONE },
-              { "swap", PD_SWAP, MAY, MAY, NONE },
-              { "remove", PD_REMOVE, MUST, NONE, NONE },
-              { "cancel", PD_CANCEL, NONE, NONE, NONE } };
+} kinds[] = { { "split", PD_SPLIT, NEVER, NEVER, MUST },
+              { "move", PD_MOVE, MAY, MAY, NEVER },
+              { "merge", PD_MERGE, NEVER, NEVER, NEVER },
+              { "transfer_leader", PD_TRANSFER_LEADER, NEVER, MUST, NEVER },
+              { "add", PD_ADD, NEVER, MUST, NEVER },
+              { "swap", PD_SWAP, MAY, MAY, NEVER },
+              { "remove", PD_REMOVE, MUST, NEVER, NEVER },
+              { "cancel", PD_CANCEL, NEVER, NEVER, NEVER } };
 enum { KINDS = sizeof kinds / sizeof kinds[0] };
 
 /* ---- Reading a proposal -------------------------------------------------------------------- */
@@ -58,11 +58,11 @@ static int refuse_proposal(lua_State *L, size_t number, const char *what)
 
 static const char *const fields[] = { "kind", "region", "from", "to", "key", "reason" };
 
-/* Raises an error if a proposal has an unknown field. This and the following functions get the stack index `at` of the
+/* Raises an error if a proposal has an unknown field. This and the following functions get the stack `index` of the
  * proposal, and its `number` in the list that plan() has returned (from 1). */
-static void check_fields(lua_State *L, int at, size_t number)
+static void check_fields(lua_State *L, int index, size_t number)
 {
-    for (lua_pushnil(L); lua_next(L, at) != 0; lua_pop(L, 1)) {
+    for (lua_pushnil(L); lua_next(L, index) != 0; lua_pop(L, 1)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "?";
         size_t i = 0;
         while (i < sizeof fields / sizeof fields[0] && strcmp(fields[i], name) != 0)
@@ -73,9 +73,9 @@ static void check_fields(lua_State *L, int at, size_t number)
 }
 
 /* Returns the index in `kinds` of the proposal's kind. */
-static size_t read_kind(lua_State *L, int at, size_t number)
+static size_t read_kind(lua_State *L, int index, size_t number)
 {
-    lua_getfield(L, at, "kind");
+    lua_getfield(L, index, "kind");
     const char *name = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "";
     size_t i = 0;
     while (i < KINDS && strcmp(kinds[i].name, name) != 0)
@@ -87,10 +87,10 @@ static size_t read_kind(lua_State *L, int at, size_t number)
     return i;
 }
 
-static const struct pd_region_view *read_region(lua_State *L, int at, size_t number)
+static const struct pd_region_view *read_region(lua_State *L, int index, size_t number)
 {
     const struct pd_region_view *region;
-    lua_getfield(L, at, "region");
+    lua_getfield(L, index, "region");
     if (!script_object_to_region(L, -1, &region))
         refuse_proposal(L, number, "region is the id of a region (u64), or a region of this view");
     if (region == NULL)
@@ -109,31 +109,32 @@ static bool has_replica(const struct pd_region_view *region, uint64_t store)
 
 /* Returns the id of the store in `field`; 0: the proposal has no such field, and needs none. `from` may name a store
  * that is no longer in the view, if the region still has a replica there. */
-static uint64_t read_store(lua_State *L, int at, size_t number, struct view *view,
+static uint64_t read_store(lua_State *L, int index, size_t number, struct view *view,
                            const struct pd_region_view *region, const char *field, enum need need)
 {
     uint64_t id = 0;
-    lua_getfield(L, at, field);
-    bool named = !lua_isnil(L, -1);
-    if (named && need == NONE)
+    lua_getfield(L, index, field);
+    bool is_set = !lua_isnil(L, -1);
+    if (is_set && need == NEVER)
         raise_plan_error(L, "gave proposal %d: this kind has no %s", (int)number, field);
-    if (need == MUST && !named)
+    if (need == MUST && !is_set)
         raise_plan_error(L, "gave proposal %d: this kind wants %s, the id of a store", (int)number,
                          field);
-    if (named && (!script_u64_from(L, -1, &id) ||
-                  (script_view_find_store(view, id) == SCRIPT_VIEW_NONE &&
-                   (strcmp(field, "from") != 0 || !has_replica(region, id)))))
+    if (is_set && (!script_u64_from(L, -1, &id) ||
+                   (script_view_find_store(view, id) == SCRIPT_VIEW_NONE &&
+                    (strcmp(field, "from") != 0 || !has_replica(region, id)))))
         refuse_proposal(L, number, "from and to are ids of stores of the view");
     lua_pop(L, 1);
     return id;
 }
 
 /* Reads the fields `from` and `to` into `proposal`. `kind`: index in `kinds`. */
-static void read_stores(lua_State *L, int at, size_t number, struct view *view, size_t kind,
+static void read_stores(lua_State *L, int index, size_t number, struct view *view, size_t kind,
                         const struct pd_region_view *region, struct pd_proposal *proposal)
 {
-    proposal->from_store = read_store(L, at, number, view, region, "from", kinds[kind].from);
-    proposal->to_store = read_store(L, at, number, view, region, "to", kinds[kind].to);
+    proposal->from_store = read_store(L, index, number, view, region, "from", kinds[kind].from);
+    proposal->to_store = read_store(L, index, number, view, region, "to", kinds[kind].to);
+    /* the checks below are for kinds in which both stores are optional */
     if (kinds[kind].from != MAY)
         return;
     if (proposal->from_store == 0 && proposal->to_store == 0)
@@ -143,11 +144,11 @@ static void read_stores(lua_State *L, int at, size_t number, struct view *view, 
 }
 
 /* Reads the key at which a region is to be split. It must lie inside the region. */
-static void read_key(lua_State *L, int at, size_t number, const struct pd_region_view *region,
+static void read_key(lua_State *L, int index, size_t number, const struct pd_region_view *region,
                      struct buf *ret)
 {
     size_t len = 0;
-    lua_getfield(L, at, "key");
+    lua_getfield(L, index, "key");
     if (lua_type(L, -1) != LUA_TSTRING)
         refuse_proposal(L, number, "a split wants its key");
     const char *text = lua_tolstring(L, -1, &len);
@@ -163,18 +164,18 @@ static void read_key(lua_State *L, int at, size_t number, const struct pd_region
 }
 
 /* Raises an error if the proposal has a key. */
-static void refuse_key(lua_State *L, int at, size_t number)
+static void refuse_key(lua_State *L, int index, size_t number)
 {
-    lua_getfield(L, at, "key");
+    lua_getfield(L, index, "key");
     if (!lua_isnil(L, -1))
         refuse_proposal(L, number, "only a split has a key");
     lua_pop(L, 1);
 }
 
-static void read_reason(lua_State *L, int at, size_t number, char *out, size_t size)
+static void read_reason(lua_State *L, int index, size_t number, char *out, size_t size)
 {
     size_t len = 0;
-    lua_getfield(L, at, "reason");
+    lua_getfield(L, index, "reason");
     const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tolstring(L, -1, &len) : NULL;
     if (text == NULL || len == 0 || len >= size || strlen(text) != len)
         raise_plan_error(L, "gave proposal %zu: a reason of 1 to %zu bytes is expected", number,
@@ -186,35 +187,35 @@ static void read_reason(lua_State *L, int at, size_t number, char *out, size_t s
 /* Reads proposal `number`, which is on top of the stack. Raises a Lua error if it is not valid. */
 static void read_proposal(lua_State *L, struct planning *p, size_t number)
 {
-    int at = lua_gettop(L);
+    int index = lua_gettop(L);
     struct pd_proposal *proposal = &p->plan->proposals[number - 1];
-    if (!lua_istable(L, at))
+    if (!lua_istable(L, index))
         refuse_proposal(L, number, "it is no table");
-    check_fields(L, at, number);
-    size_t kind = read_kind(L, at, number);
-    const struct pd_region_view *region = read_region(L, at, number);
+    check_fields(L, index, number);
+    size_t kind = read_kind(L, index, number);
+    const struct pd_region_view *region = read_region(L, index, number);
     *proposal = (struct pd_proposal){ .kind = kinds[kind].kind,
                                       .region_id = region->id,
                                       .conf_ver = region->conf_ver,
                                       .version = region->version };
     p->plan->count = number; /* from here on script_policy_free() frees this proposal */
-    read_stores(L, at, number, p->view, kind, region, proposal);
+    read_stores(L, index, number, p->view, kind, region, proposal);
     if (kinds[kind].key == MUST)
-        read_key(L, at, number, region, &proposal->split_key);
+        read_key(L, index, number, region, &proposal->split_key);
     else
-        refuse_key(L, at, number);
-    read_reason(L, at, number, proposal->reason, sizeof proposal->reason);
+        refuse_key(L, index, number);
+    read_reason(L, index, number, proposal->reason, sizeof proposal->reason);
 }
 
 /* ---- The plan ------------------------------------------------------------------------------ */
 
-static void read_proposals(lua_State *L, int at, struct planning *p)
+static void read_proposals(lua_State *L, int index, struct planning *p)
 {
-    if (lua_isnil(L, at))
+    if (lua_isnil(L, index))
         return;
-    if (!lua_istable(L, at))
-        raise_plan_error(L, "must return a list of proposals, not a %s", luaL_typename(L, at));
-    size_t n = lua_objlen(L, at);
+    if (!lua_istable(L, index))
+        raise_plan_error(L, "must return a list of proposals, not a %s", luaL_typename(L, index));
+    size_t n = lua_objlen(L, index);
     if (n > SCRIPT_PROPOSALS_MAX)
         raise_plan_error(L, "gave more than %d proposals", SCRIPT_PROPOSALS_MAX);
     p->plan->proposals = calloc(n + 1, sizeof *p->plan->proposals);
@@ -222,7 +223,7 @@ static void read_proposals(lua_State *L, int at, struct planning *p)
         luaL_error(L, "no memory for %d proposals", (int)n);
     for (size_t i = 1; i <= n; i++) {
         script_limit_charge(L, 10);
-        lua_rawgeti(L, at, (int)i);
+        lua_rawgeti(L, index, (int)i);
         read_proposal(L, p, i);
         lua_pop(L, 1);
     }
@@ -235,26 +236,26 @@ static void add_note(lua_State *L, struct buf *notes)
     script_sandbox_tostring(L, -1);
     const char *text = lua_tolstring(L, -1, &len);
     lua_pop(L, 1);
-    if (notes->len + len + 2 > SCRIPT_NOTES_MAX)
+    if (notes->len + len + 2 > SCRIPT_NOTES_MAX) /* with a newline and the final NUL */
         return;
     if ((notes->len > 0 && buf_append(notes, BYTES("\n")) != ERR_OK) ||
         buf_append(notes, bytes_from(text, len)) != ERR_OK)
         luaL_error(L, "no memory for notes");
 }
 
-/* Reads the notes that plan() has returned, at stack index `at`: nil, one note, or a list. Only the first 100 of a list
+/* Reads the notes that plan() has returned, at stack `index`: nil, one note, or a list. Only the first 100 of a list
  * are read. */
-static void read_notes(lua_State *L, int at, struct planning *p)
+static void read_notes(lua_State *L, int index, struct planning *p)
 {
-    if (lua_isnil(L, at))
+    if (lua_isnil(L, index))
         return;
-    if (!lua_istable(L, at)) {
-        lua_pushvalue(L, at);
+    if (!lua_istable(L, index)) {
+        lua_pushvalue(L, index);
         add_note(L, &p->plan->notes);
         return;
     }
-    for (size_t i = 1; i <= lua_objlen(L, at) && i <= 100; i++) {
-        lua_rawgeti(L, at, (int)i);
+    for (size_t i = 1; i <= lua_objlen(L, index) && i <= 100; i++) {
+        lua_rawgeti(L, index, (int)i);
         add_note(L, &p->plan->notes);
         lua_pop(L, 1);
     }
@@ -277,7 +278,7 @@ static int call_plan(lua_State *L)
 }
 
 /* Ends the content of the buffer with a NUL, and returns it. */
-static const char *text_of(struct buf *b)
+static const char *terminate_text(struct buf *b)
 {
     if (buf_append(b, bytes_from("", 1)) != ERR_OK)
         abort();
@@ -292,20 +293,21 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
     struct err e = { 0 };
     *ret = (struct script_plan){ 0 };
     s->view = view;
-    s->plan++;
+    s->plan++; /* objects and iterators of earlier plans become invalid */
     prng_seed(&s->prng, script_view_pd(view)->decision_id);
     err_t rc = script_state_run(s, stop, call_plan, &planning, &e);
     s->view = NULL;
+    /* the error text is the message, and the traceback if there is one */
     if (rc != ERR_OK &&
         (buf_append(&ret->error, BYTES(e.msg)) != ERR_OK ||
          (s->trace.len > 0 && (buf_append(&ret->error, BYTES("\n")) != ERR_OK ||
                                buf_append(&ret->error, buf_bytes(&s->trace)) != ERR_OK))))
         abort();
     ret->pd = (struct pd_plan){ .rc = rc,
-                                .error = rc != ERR_OK ? text_of(&ret->error) : NULL,
+                                .error = rc != ERR_OK ? terminate_text(&ret->error) : NULL,
                                 .proposals = rc == ERR_OK ? ret->proposals : NULL,
                                 .count = rc == ERR_OK ? ret->count : 0,
-                                .notes = text_of(&ret->notes),
+                                .notes = terminate_text(&ret->notes),
                                 .instructions = s->used };
 }
 

@@ -63,12 +63,12 @@ static void done_planning(void *user, const struct pd_plan *plan)
 int main(int argc, char **argv)
 {
     int reloads = argc > 1 ? atoi(argv[1]) : 10000;
-    long allowed = argc > 2 ? atol(argv[2]) : 1024, before = 0;
+    long allowed_kib = argc > 2 ? atol(argv[2]) : 1024, warm_kib = 0;
     char dir[] = "/tmp/flotilla-soak-XXXXXX", path[600];
     struct err e = { 0 };
     struct world *world = NULL;
     struct script_host *host = NULL;
-    struct bytes split = { 0 };
+    struct bytes split_text = { 0 };
     if (mkdtemp(dir) == NULL || world_open(NULL, &world, &e) != ERR_OK)
         return 2;
     snprintf(path, sizeof path, "%s/lib", dir);
@@ -76,7 +76,7 @@ int main(int argc, char **argv)
     struct script_sources *sources = script_sources_embedded(NULL, (struct bytes){ 0 });
     for (size_t i = 0; i < script_sources_count(sources); i++)
         write_file(dir, script_sources_name(sources, i), script_sources_text(sources, i), "");
-    if (!script_sources_find(sources, "split.lua", &split))
+    if (!script_sources_find(sources, "split.lua", &split_text))
         return 2;
     const struct script_limits limits = { 32 << 20, 10000000, 10000 };
     const struct script_config config = { .lua_dir = dir, .policy = limits, .session = limits };
@@ -92,8 +92,8 @@ int main(int argc, char **argv)
         char comment[40];
         snprintf(comment, sizeof comment, "-- edit %d\n", i);
         if (i == WARM_UP)
-            before = resident_kib();
-        write_file(dir, "split.lua", split, comment);
+            warm_kib = resident_kib();
+        write_file(dir, "split.lua", split_text, comment);
         script_reload(host, on_reload, &r);
         world_run(world);
         if (r.rc != ERR_OK || !r.changed)
@@ -103,11 +103,11 @@ int main(int argc, char **argv)
         if (r.rc != ERR_OK)
             return 2;
     }
-    long after = resident_kib();
+    long final_kib = resident_kib();
     struct script_bundle_info info;
     script_bundle(host, &info);
     printf("%llu reloads; resident memory %ld KiB after %d, %ld KiB at the end: %+ld KiB\n",
-           (unsigned long long)info.reloads, before, WARM_UP, after, after - before);
+           (unsigned long long)info.reloads, warm_kib, WARM_UP, final_kib, final_kib - warm_kib);
     script_host_close(host);
     world_close(world);
     for (size_t i = 0; i < script_sources_count(sources); i++) {
@@ -118,5 +118,5 @@ int main(int argc, char **argv)
     snprintf(path, sizeof path, "%s/lib", dir);
     rmdir(path);
     rmdir(dir);
-    return allowed > 0 && reloads > WARM_UP && after - before > allowed;
+    return allowed_kib > 0 && reloads > WARM_UP && final_kib - warm_kib > allowed_kib;
 }

@@ -63,7 +63,7 @@ static void put_number(struct out *o, double x)
     else if (isinf(x))
         snprintf(text, sizeof text, "%smath.huge", x < 0 ? "-" : "");
     else if (x == floor(x) && fabs(x) < 1e15)
-        snprintf(text, sizeof text, "%.0f", x == 0 ? 0.0 : x);
+        snprintf(text, sizeof text, "%.0f", x == 0 ? 0.0 : x); /* -0 becomes 0 */
     else
         for (int digits = 14; digits <= 17; digits++) {
             snprintf(text, sizeof text, "%.*g", digits, x);
@@ -140,13 +140,13 @@ static void put_lua(struct out *o, const struct value *v, size_t depth)
 
 /* ---- Tables -------------------------------------------------------------------------------- */
 
-/* Appends text for a terminal: invisible characters become \xNN. `line_ends`: newlines and tabs are kept. */
-static void put_plain(struct out *o, struct bytes s, bool line_ends)
+/* Appends text for a terminal: invisible characters become \xNN. `keep_line_ends`: newlines and tabs are kept. */
+static void put_escaped(struct out *o, struct bytes s, bool keep_line_ends)
 {
     char text[8];
     for (size_t i = 0, n; i < s.len; i += n) {
         uint8_t c = s.data[i];
-        n = line_ends && (c == '\n' || c == '\t')
+        n = keep_line_ends && (c == '\n' || c == '\t')
                 ? 1
                 : utf8_next_visible(bytes_from(s.data + i, s.len - i));
         if (n > 0) {
@@ -160,11 +160,11 @@ static void put_plain(struct out *o, struct bytes s, bool line_ends)
 }
 
 /* Returns the key of a map as text for a terminal. The caller frees it. */
-static struct buf name_of(struct bytes key)
+static struct buf escaped_key(struct bytes key)
 {
     struct buf name = { 0 };
     struct out o = { &name, ERR_OK };
-    put_plain(&o, key, /* line_ends */ false);
+    put_escaped(&o, key, /* keep_line_ends */ false);
     if (o.rc != ERR_OK)
         abort(); /* no memory for a short name */
     return name;
@@ -182,7 +182,7 @@ static struct buf cell_of(const struct value *v, size_t max)
         put_text(&o, "-");
         break;
     case VALUE_BYTES:
-        put_plain(&o, buf_bytes(&v->bytes), /* line_ends */ false);
+        put_escaped(&o, buf_bytes(&v->bytes), /* keep_line_ends */ false);
         break;
     case VALUE_U64:
         snprintf(text, sizeof text, "%llu", (unsigned long long)v->u64);
@@ -213,7 +213,7 @@ static size_t width_of(struct bytes s)
 {
     size_t width = 0;
     for (size_t i = 0; i < s.len; i++)
-        width += (s.data[i] & 0xC0) != 0x80;
+        width += (s.data[i] & 0xC0) != 0x80; /* continuation bytes of UTF-8 do not count */
     return width;
 }
 
@@ -257,14 +257,14 @@ static const struct value *item_of(const struct value *row, struct bytes key)
     return NULL;
 }
 
-/* Appends a cell of a table. `right`: aligned to the right; `last`: no other cell follows in the line. */
-static void put_cell(struct out *o, struct bytes cell, size_t width, bool right, bool last)
+/* Appends a cell of a table. `last`: no other cell follows in the line. */
+static void put_cell(struct out *o, struct bytes cell, size_t width, bool align_right, bool last)
 {
     size_t pad = width - width_of(cell);
-    if (right)
+    if (align_right)
         put_spaces(o, pad);
     put(o, cell);
-    if (!right && !last)
+    if (!align_right && !last)
         put_spaces(o, pad);
     put_text(o, last ? "" : "  ");
 }
@@ -274,40 +274,41 @@ static void put_rows(struct out *o, const struct value *list, const struct bytes
                      size_t count)
 {
     size_t widths[COLUMNS_MAX];
-    bool right[COLUMNS_MAX];
+    bool align_right[COLUMNS_MAX];
+    /* finds the width and alignment of each column, then prints the head and the rows */
     for (size_t c = 0; c < count; c++) {
-        struct buf name = name_of(columns[c]);
+        struct buf name = escaped_key(columns[c]);
         widths[c] = width_of(buf_bytes(&name));
         buf_free(&name);
-        right[c] = true;
+        align_right[c] = true;
         for (size_t i = 0; i < list->count; i++) {
             const struct value *v = item_of(&list->items[i], columns[c]);
             struct buf cell = cell_of(v, CELL_MAX);
             size_t width = width_of(buf_bytes(&cell));
             widths[c] = width > widths[c] ? width : widths[c];
-            right[c] = right[c] && (v == NULL || is_right_aligned(v));
+            align_right[c] = align_right[c] && (v == NULL || is_right_aligned(v));
             buf_free(&cell);
         }
     }
     for (size_t c = 0; c < count; c++) {
-        struct buf name = name_of(columns[c]);
-        put_cell(o, buf_bytes(&name), widths[c], right[c], c + 1 == count);
+        struct buf name = escaped_key(columns[c]);
+        put_cell(o, buf_bytes(&name), widths[c], align_right[c], c + 1 == count);
         buf_free(&name);
     }
     for (size_t i = 0; i < list->count; i++) {
         put_text(o, "\n");
         for (size_t c = 0; c < count; c++) {
             struct buf cell = cell_of(item_of(&list->items[i], columns[c]), CELL_MAX);
-            put_cell(o, buf_bytes(&cell), widths[c], right[c], c + 1 == count);
+            put_cell(o, buf_bytes(&cell), widths[c], align_right[c], c + 1 == count);
             buf_free(&cell);
         }
     }
 }
 
-static void put_table(struct out *o, const struct value *v, size_t depth);
+static void put_in_table_format(struct out *o, const struct value *v, size_t depth);
 
 /* Returns true for a text with several lines, which is printed below its name. */
-static bool is_block(const struct value *v)
+static bool is_multiline(const struct value *v)
 {
     return v->kind == VALUE_BYTES && v->bytes.len > 0 &&
            memchr(v->bytes.data, '\n', v->bytes.len) != NULL;
@@ -324,11 +325,11 @@ static void put_indented(struct out *o, struct bytes block, size_t depth)
 }
 
 /* Appends a text with several lines, each indented by 2 * `depth` spaces. */
-static void put_block(struct out *o, const struct value *v, size_t depth)
+static void put_multiline(struct out *o, const struct value *v, size_t depth)
 {
     struct buf block = { 0 };
     struct out inner = { &block, ERR_OK };
-    put_plain(&inner, buf_bytes(&v->bytes), /* line_ends */ true);
+    put_escaped(&inner, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     put_indented(o, buf_bytes(&block), depth);
     buf_free(&block);
     o->rc = o->rc == ERR_OK ? inner.rc : o->rc;
@@ -338,25 +339,25 @@ static void put_block(struct out *o, const struct value *v, size_t depth)
  * their name. */
 static void put_map(struct out *o, const struct value *v, size_t depth)
 {
-    size_t width = 0;
+    size_t width = 0; /* of the longest name with a scalar value */
     for (size_t i = 0; i < v->count; i++) {
-        struct buf name = name_of(buf_bytes(&v->keys[i]));
+        struct buf name = escaped_key(buf_bytes(&v->keys[i]));
         size_t w = width_of(buf_bytes(&name));
         width = w > width && is_scalar(&v->items[i]) ? w : width;
         buf_free(&name);
     }
     for (size_t i = 0; i < v->count; i++) {
         const struct value *item = &v->items[i];
-        struct buf name = name_of(buf_bytes(&v->keys[i]));
+        struct buf name = escaped_key(buf_bytes(&v->keys[i]));
         size_t name_width = width_of(buf_bytes(&name));
         if (i > 0)
             put_text(o, "\n");
         put_spaces(o, 2 * depth);
         put(o, buf_bytes(&name));
         buf_free(&name);
-        if (is_block(item)) {
+        if (is_multiline(item)) {
             put_text(o, "\n");
-            put_block(o, item, depth + 1);
+            put_multiline(o, item, depth + 1);
         } else if (is_scalar(item)) {
             struct buf cell = cell_of(item, VALUE_MAX);
             put_spaces(o, width - name_width + 2);
@@ -366,7 +367,7 @@ static void put_map(struct out *o, const struct value *v, size_t depth)
             put_text(o, "  (none)");
         } else {
             put_text(o, "\n");
-            put_table(o, item, depth + 1);
+            put_in_table_format(o, item, depth + 1);
         }
     }
 }
@@ -385,7 +386,7 @@ static void put_list(struct out *o, const struct value *v, size_t depth)
 }
 
 /* Appends any value in the format "table" (render.h). */
-static void put_table(struct out *o, const struct value *v, size_t depth)
+static void put_in_table_format(struct out *o, const struct value *v, size_t depth)
 {
     struct bytes columns[COLUMNS_MAX];
     size_t count;
@@ -404,7 +405,7 @@ static void put_table(struct out *o, const struct value *v, size_t depth)
     } else if (v->kind == VALUE_LIST || v->kind == VALUE_MAP) {
         put_text(o, "(none)");
     } else if (v->kind == VALUE_BYTES) {
-        put_plain(o, buf_bytes(&v->bytes), /* line_ends */ true);
+        put_escaped(o, buf_bytes(&v->bytes), /* keep_line_ends */ true);
     } else if (v->kind == VALUE_U64) {
         struct buf cell = cell_of(v, VALUE_MAX);
         put(o, buf_bytes(&cell));
@@ -422,6 +423,6 @@ err_t script_render(const struct value *v, const char *format, struct buf *ret)
     if (strcmp(format, "lua") == 0)
         put_lua(&o, v, 0);
     else
-        put_table(&o, v, 0);
+        put_in_table_format(&o, v, 0);
     return o.rc;
 }

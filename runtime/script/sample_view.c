@@ -30,9 +30,9 @@ static struct pd_store_view store(uint64_t id, const char *state, const struct p
 
 enum { FOLLOWER = false, LEADER = true };
 
-static struct pd_peer_view voter(uint64_t id, uint64_t on, bool leader)
+static struct pd_peer_view voter(uint64_t id, uint64_t store_id, bool leader)
 {
-    return (struct pd_peer_view){ .id = id, .store = on, .leader = leader, .alive = true };
+    return (struct pd_peer_view){ .id = id, .store = store_id, .leader = leader, .alive = true };
 }
 
 static struct pd_region_view idle_region(uint64_t id, struct bytes start, struct bytes end,
@@ -117,6 +117,7 @@ err_t script_view_sample(struct view **ret)
     for (size_t i = 0; i < sizeof regions / sizeof regions[0]; i++)
         regions[i].replicas = 3;
     regions[0].split_namespace = 1;
+    /* the move of region 3, from store 5 to store 4 */
     stores[3].incoming = stores[4].outgoing = 1;
     /* now_ms, decision_id, stores, store_count, regions, region_count, session_ms, cluster_version */
     const struct pd_view view = { 1767323045678, 1, stores, 5, regions, 6, 60000, 2 };

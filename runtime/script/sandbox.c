@@ -173,11 +173,12 @@ static int l_xpcall(lua_State *L)
     return lua_gettop(L);
 }
 
-/* Resumes the coroutine with the `n` values on top of the stack. Returns the number of results, which are then on the
- * stack; -1: the coroutine has failed, and its error is on the stack. */
-static int resume(lua_State *L, lua_State *co, int n)
+/* Resumes the coroutine with the `arg_count` values on top of the stack. Returns the number of results, which are then
+ * on the stack; -1: the coroutine has failed, and its error is on the stack. */
+static int resume(lua_State *L, lua_State *co, int arg_count)
 {
     script_limit_check_depth(L);
+    /* running, ended by an error, or finished: a finished one has status 0 and an empty stack */
     if (co == L || lua_status(co) > LUA_YIELD || (lua_status(co) == 0 && lua_gettop(co) == 0)) {
         lua_pushliteral(L, "cannot resume a coroutine that is dead or running");
         return -1;
@@ -189,10 +190,10 @@ static int resume(lua_State *L, lua_State *co, int n)
             return -1;
         }
     }
-    if (!lua_checkstack(co, n))
+    if (!lua_checkstack(co, arg_count))
         luaL_error(L, "too many arguments to a coroutine");
-    lua_xmove(L, co, n);
-    int status = lua_resume(co, n);
+    lua_xmove(L, co, arg_count);
+    int status = lua_resume(co, arg_count);
     int result_count = status == 0 || status == LUA_YIELD ? lua_gettop(co) : 1;
     if (!lua_checkstack(L, result_count + 1)) {
         lua_settop(co, 0);
@@ -206,10 +207,11 @@ static int l_resume(lua_State *L)
 {
     lua_State *co = lua_tothread(L, 1);
     luaL_argcheck(L, co != NULL, 1, "a coroutine is expected");
-    int n = resume(L, co, lua_gettop(L) - 1);
-    lua_pushboolean(L, n >= 0);
-    lua_insert(L, n >= 0 ? -(n + 1) : -2);
-    return n >= 0 ? n + 1 : 2;
+    int result_count = resume(L, co, lua_gettop(L) - 1);
+    /* returns true and the results, or false and the error */
+    lua_pushboolean(L, result_count >= 0);
+    lua_insert(L, result_count >= 0 ? -(result_count + 1) : -2);
+    return result_count >= 0 ? result_count + 1 : 2;
 }
 
 /* The function that coroutine.wrap() returns. */
@@ -235,14 +237,16 @@ static int l_wrap(lua_State *L)
 static int l_random(lua_State *L)
 {
     struct prng *prng = &script_state_of(L)->prng;
-    int n = lua_gettop(L);
-    if (n == 0) {
+    int arg_count = lua_gettop(L);
+    if (arg_count == 0) {
         lua_pushnumber(L, prng_unit(prng));
         return 1;
     }
-    lua_Number lo = n > 1 ? luaL_checknumber(L, 1) : 1, hi = luaL_checknumber(L, n > 1 ? 2 : 1);
+    lua_Number lo = arg_count > 1 ? luaL_checknumber(L, 1) : 1,
+               hi = luaL_checknumber(L, arg_count > 1 ? 2 : 1);
     const lua_Number max = (lua_Number)SCRIPT_U64_EXACT;
-    luaL_argcheck(L, lo >= -max && hi <= max && lo <= hi, n > 1 ? 2 : 1, "the interval is empty");
+    luaL_argcheck(L, lo >= -max && hi <= max && lo <= hi, arg_count > 1 ? 2 : 1,
+                  "the interval is empty");
     lua_pushnumber(L, lo + (lua_Number)prng_below(prng, (uint64_t)(hi - lo) + 1));
     return 1;
 }
@@ -253,6 +257,7 @@ static int l_require(lua_State *L)
     struct script_state *s = script_state_of(L);
     const char *name = luaL_checkstring(L, 1);
     lua_settop(L, 1);
+    /* stack: 1 the name, 2 the table of loaded modules, 3 its entry for the name (false: still running) */
     lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
     lua_pushvalue(L, 1);
     lua_rawget(L, 2);
@@ -383,6 +388,7 @@ int script_sandbox_open(lua_State *L)
     lua_newtable(L);
     lua_setfield(L, LUA_REGISTRYINDEX, "script.modules");
 
+    /* the new globals, at stack index 1 */
     lua_newtable(L);
     copy_functions(L, LUA_GLOBALSINDEX, base_names, COUNT(base_names));
     copy_library(L, "math", math_names, COUNT(math_names));

@@ -87,7 +87,7 @@ static err_t expectation(const struct script *script)
     return ERR_INTERNAL;
 }
 
-static uint64_t budget(const struct script *script)
+static uint64_t budget_of(const struct script *script)
 {
     static const char mark[] = "-- instructions: ";
     const char *at = memmem(script->text.data, script->text.len, mark, sizeof mark - 1);
@@ -95,7 +95,7 @@ static uint64_t budget(const struct script *script)
 }
 
 /* Calls `each` for every script. Returns how many there are. */
-static int for_each(void (*each)(struct script *script))
+static int for_each_script(void (*each)(struct script *script))
 {
     char dir[512], path[1024];
     const char *source = getenv("FLOTILLA_SOURCE");
@@ -111,7 +111,7 @@ static int for_each(void (*each)(struct script *script))
             snprintf(path, sizeof path, "%s/%s", dir, entries[i]->d_name);
             script.text = read_whole(path);
             script.expect = expectation(&script);
-            script.instructions = budget(&script);
+            script.instructions = budget_of(&script);
             each(&script);
             buf_free(&script.text);
             count++;
@@ -130,7 +130,7 @@ static int unexpected_results;
 static void check_budget(struct script *script)
 {
     uint64_t used[2];
-    bool by_memory = false;
+    bool hit_memory_limit = false;
     for (int i = 0; i < 2; i++) {
         struct err e = { 0 };
         struct script_state *s = open_state(script->instructions);
@@ -145,7 +145,7 @@ static void check_budget(struct script *script)
         if (s->memory_peak > MEMORY)
             fail_msg("%s: %llu bytes, above the cap", script->name,
                      (unsigned long long)s->memory_peak);
-        by_memory = s->breach == ERR_NOMEM;
+        hit_memory_limit = s->breach == ERR_NOMEM;
         if (getenv("VERBOSE") != NULL)
             print_message("%s: %s after %llu\n", script->name, err_name(rc),
                           (unsigned long long)s->used);
@@ -154,7 +154,7 @@ static void check_budget(struct script *script)
     }
     /* If a script ends at its memory limit, its two runs may differ by up to 2 % (limit.c). */
     uint64_t difference = used[0] > used[1] ? used[0] - used[1] : used[1] - used[0];
-    if (difference > (by_memory ? used[0] / 50 : 0)) {
+    if (difference > (hit_memory_limit ? used[0] / 50 : 0)) {
         print_message("%s: ended at instruction %llu, then at %llu\n", script->name,
                       (unsigned long long)used[0], (unsigned long long)used[1]);
         unexpected_results++;
@@ -163,7 +163,7 @@ static void check_budget(struct script *script)
 
 TEST(hostile_scripts_end_within_their_budget)
 {
-    int count = for_each(check_budget);
+    int count = for_each_script(check_budget);
     print_message("%d hostile scripts\n", count);
     CHECK(count >= 40);
     CHECK_EQ(unexpected_results, 0);
@@ -183,10 +183,10 @@ TEST(hostile_bytecode_is_refused)
 
 /* ---- Without a budget: cancelled ----------------------------------------------------------- */
 
-struct watched {
+struct script_thread {
     struct script *script;
     struct script_stop stop;
-    atomic_int ended; /* 0: the script runs; 1: it has ended; 2: the thread may end, too */
+    atomic_int phase; /* 0: the script runs; 1: it has ended; 2: the thread may end, too */
     err_t rc;
 };
 
@@ -198,15 +198,15 @@ static uint64_t cpu_ns(clockid_t clock)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-static void *run_watched(void *arg)
+static void *thread_main(void *arg)
 {
-    struct watched *w = arg;
+    struct script_thread *w = arg;
     struct err e = { 0 };
     struct script_state *s = open_state(UINT64_MAX / 2);
     w->rc = script_state_run(s, &w->stop, load_and_call, w->script, &e);
-    atomic_store(&w->ended, 1);
+    atomic_store(&w->phase, 1);
     /* wait until the other thread has read this thread's clock */
-    while (atomic_load(&w->ended) != 2)
+    while (atomic_load(&w->phase) != 2)
         usleep(100);
     script_state_close(s);
     return NULL;
@@ -217,20 +217,20 @@ static uint64_t slowest_ns;
 /* Runs a script without a budget, cancels it, and checks that it ends soon. */
 static void check_cancel(struct script *script)
 {
-    struct watched w = { .script = script };
+    struct script_thread w = { .script = script };
     pthread_t thread;
     clockid_t clock;
-    if (pthread_create(&thread, NULL, run_watched, &w) != 0 ||
+    if (pthread_create(&thread, NULL, thread_main, &w) != 0 ||
         pthread_getcpuclockid(thread, &clock) != 0)
         fail_msg("no thread");
-    while (atomic_load(&w.ended) == 0 && cpu_ns(clock) < CANCEL_AFTER_MS * 1000000u)
+    while (atomic_load(&w.phase) == 0 && cpu_ns(clock) < CANCEL_AFTER_MS * 1000000u)
         usleep(500);
     uint64_t cancelled_at = cpu_ns(clock);
     atomic_store(&w.stop.reason, ERR_CANCELLED);
-    while (atomic_load(&w.ended) == 0)
+    while (atomic_load(&w.phase) == 0)
         usleep(200);
     uint64_t took = cpu_ns(clock) - cancelled_at;
-    atomic_store(&w.ended, 2);
+    atomic_store(&w.phase, 2);
     pthread_join(thread, NULL);
     slowest_ns = took > slowest_ns ? took : slowest_ns;
     if (took > END_WITHIN_MS * 1000000ull)
@@ -246,7 +246,7 @@ static void check_cancel(struct script *script)
 
 TEST(hostile_scripts_can_be_cancelled)
 {
-    for_each(check_cancel);
+    for_each_script(check_cancel);
     print_message("the slowest needed %.1f ms of its thread's time after it was cancelled\n",
                   (double)slowest_ns / 1e6);
 }

@@ -88,6 +88,7 @@ static int evaluate(lua_State *L)
         w->incomplete = is_incomplete(L);
         return lua_error(L);
     }
+    /* leaves only the compiled function on the stack */
     lua_replace(L, 1);
     lua_settop(L, 1);
     lua_call(L, 0, LUA_MULTRET);
@@ -146,20 +147,21 @@ static err_t make_state(struct script_session *session, const struct script_stop
 }
 
 /* Appends the error message to the output, and the traceback if it has a line that the user has typed. */
-static void show_error(struct session_work *w, const struct script_state *s, const struct err *e)
+static void append_error(struct session_work *w, const struct script_state *s, const struct err *e)
 {
-    static const char typed[] = "\n\tconsole:";
-    bool traced = w->rc == ERR_SCRIPT && s != NULL && !w->incomplete && s->trace.len > 0 &&
-                  memmem(s->trace.data, s->trace.len, typed, sizeof typed - 1) != NULL;
+    static const char console_frame[] = "\n\tconsole:";
+    bool with_traceback =
+        w->rc == ERR_SCRIPT && s != NULL && !w->incomplete && s->trace.len > 0 &&
+        memmem(s->trace.data, s->trace.len, console_frame, sizeof console_frame - 1) != NULL;
     if (buf_append(&w->output,
                    s != NULL && s->text.len > 0 ? buf_bytes(&s->text) : BYTES(e->msg)) != ERR_OK ||
-        (traced && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
-                    buf_append(&w->output, buf_bytes(&s->trace)) != ERR_OK)))
+        (with_traceback && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
+                            buf_append(&w->output, buf_bytes(&s->trace)) != ERR_OK)))
         abort();
 }
 
 /* Appends the values that a statement has returned to the output, each with a newline. */
-static void show_values(struct session_work *w, const struct value *values)
+static void append_values(struct session_work *w, const struct value *values)
 {
     for (size_t i = 0; i < values->count; i++) {
         static const struct value nothing = { .kind = VALUE_NIL };
@@ -196,11 +198,11 @@ static void eval_run(struct script_task *task)
             abort();
         struct value *values = script_marshal_take(s);
         if (w->rc == ERR_OK)
-            show_values(w, values);
+            append_values(w, values);
         value_free(values);
     }
     if (w->rc != ERR_OK)
-        show_error(w, s, &e);
+        append_error(w, s, &e);
     session->caller.stop = NULL;
     w->elapsed_ns = env_now(env) - begin;
 }
@@ -279,7 +281,7 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
                          uint32_t budget_ms,
                          void (*done)(void *user, const struct script_answer *answer), void *user)
 {
-    uint32_t limit = session->host->config.session.deadline_ms;
+    uint32_t deadline_ms = session->host->config.session.deadline_ms;
     struct session_work *w = make_work(session, text, user);
     snprintf(w->format, sizeof w->format, "%s",
              format != NULL && format[0] != '\0' ? format : "table");
@@ -288,7 +290,7 @@ void script_session_eval(struct script_session *session, struct bytes text, cons
     w->task.done = eval_done;
     session->running = w;
     script_task_start(&w->task, session->host, session->lane,
-                      budget_ms > 0 && budget_ms < limit ? budget_ms : limit);
+                      budget_ms > 0 && budget_ms < deadline_ms ? budget_ms : deadline_ms);
 }
 
 void script_session_cancel(struct script_session *session)
@@ -306,7 +308,7 @@ void script_session_complete(struct script_session *session, struct bytes line,
     w->completed = done;
     w->task.run = complete_run;
     w->task.done = complete_done;
-    script_task_start(&w->task, session->host, session->lane, 1000);
+    script_task_start(&w->task, session->host, session->lane, /* deadline_ms */ 1000);
 }
 
 err_t script_session_open(struct script_host *host, const char *who, struct script_session **ret,

@@ -31,7 +31,7 @@ static void push_function(lua_State *L)
 }
 
 /* Compiles the file, and checks that it returns a function. */
-static int load(lua_State *L)
+static int load_function(lua_State *L)
 {
     const struct script_shard *s = lua_touserdata(L, 1);
     script_function_compile(L, s->text, chunk);
@@ -47,7 +47,7 @@ static err_t open_state(struct script_shard *s, struct err *e)
     s->state = NULL;
     err_t rc = script_state_open(&config, &s->state, e);
     if (rc == ERR_OK)
-        rc = script_state_run(s->state, NULL, load, s, e);
+        rc = script_state_run(s->state, NULL, load_function, s, e);
     if (rc != ERR_OK) {
         script_state_close(s->state);
         s->state = NULL;
@@ -84,7 +84,7 @@ struct call {
 };
 
 /* Calls the function, and appends its result to c->ret. */
-static int call(lua_State *L)
+static int call_function(lua_State *L)
 {
     const struct call *c = lua_touserdata(L, 1);
     size_t len;
@@ -109,11 +109,11 @@ static int call(lua_State *L)
 
 static err_t call_once(struct script_shard *s, struct call *c, struct err *e)
 {
-    size_t before = c->ret->len;
+    size_t len_before = c->ret->len;
     prng_seed(&s->state->prng, 0); /* math.random gives every call the same numbers */
-    err_t rc = script_state_run(s->state, NULL, call, c, e);
+    err_t rc = script_state_run(s->state, NULL, call_function, c, e);
     if (rc != ERR_OK)
-        c->ret->len = before;
+        c->ret->len = len_before;
     return rc;
 }
 
@@ -138,10 +138,10 @@ struct check {
     struct script_shard *shards[2];
     /* an input is a key, or a subject and a predicate */
     struct buf inputs[INPUTS][2], results[INPUTS];
-    bool pairs;
+    bool pairs; /* the inputs are subjects and predicates, not keys */
 };
 
-static void add(struct buf *to, const char *text, size_t len)
+static void append(struct buf *to, const char *text, size_t len)
 {
     if (buf_append(to, bytes_from(text, len)) != ERR_OK)
         abort(); /* no memory for a short text */
@@ -155,27 +155,28 @@ static void generate(struct prng *prng, bool text_only, size_t max, struct buf *
                                          "2026-01-02", "/",     ":",          "-",        ".",
                                          "#",          " ",     "%",          "\xc3\xa9", "items",
                                          "@",          "0",     "\t",         "=" };
-    bool raw = !text_only && prng_chance(prng, 1, 8), very_long = prng_chance(prng, 1, 50);
+    bool random_bytes = !text_only && prng_chance(prng, 1, 8), very_long = prng_chance(prng, 1, 50);
     uint64_t count = very_long ? UINT64_MAX : prng_range(prng, 1, 8);
     char text[24];
     for (uint64_t i = 0; i < count; i++) {
         const char *part = parts[prng_below(prng, sizeof parts / sizeof *parts)];
         size_t len = strlen(part);
-        if (raw || prng_chance(prng, 1, 3)) {
-            len =
-                raw ? 1
-                    : (size_t)snprintf(text, sizeof text, "%u", (unsigned)prng_below(prng, 100000));
-            text[0] = raw ? (char)prng_below(prng, 256) : text[0];
+        /* a random byte or a number takes the place of the part */
+        if (random_bytes || prng_chance(prng, 1, 3)) {
+            len = random_bytes ? 1
+                               : (size_t)snprintf(text, sizeof text, "%u",
+                                                  (unsigned)prng_below(prng, 100000));
+            text[0] = random_bytes ? (char)prng_below(prng, 256) : text[0];
             part = text;
         }
         if (ret->len + len > max)
             return;
-        add(ret, part, len);
+        append(ret, part, len);
     }
 }
 
 /* Appends a line with a name and its value to an error text. Only the first SHOWN bytes of the value are shown. */
-static void show(struct buf *to, const char *name, struct bytes value)
+static void show_value(struct buf *to, const char *name, struct bytes value)
 {
     err_t rc = buf_printf(to, "\n  %s = \"", name);
     for (size_t i = 0; i < value.len && i < SHOWN && rc == ERR_OK; i++) {
@@ -194,12 +195,12 @@ static err_t refuse(const struct check *c, unsigned i, const char *what, const s
                     struct err *e)
 {
     struct buf text = { 0 };
-    show(&text, c->pairs ? "subject" : "key", buf_bytes(&c->inputs[i][0]));
+    show_value(&text, c->pairs ? "subject" : "key", buf_bytes(&c->inputs[i][0]));
     if (c->pairs)
-        show(&text, "predicate", buf_bytes(&c->inputs[i][1]));
+        show_value(&text, "predicate", buf_bytes(&c->inputs[i][1]));
     if (again != NULL) {
-        show(&text, "result", buf_bytes(&c->results[i]));
-        show(&text, "result in another Lua state", buf_bytes(again));
+        show_value(&text, "result", buf_bytes(&c->results[i]));
+        show_value(&text, "result in another Lua state", buf_bytes(again));
     }
     err_set(e, ERR_FAILED_PRECONDITION, "the shard function %s%.*s", what, (int)text.len,
             (const char *)text.data);
@@ -230,10 +231,10 @@ static err_t compare_results(struct check *c, struct err *e)
     struct buf again = { 0 };
     err_t rc = ERR_OK;
     for (unsigned i = 0; i < INPUTS && rc == ERR_OK; i++)
-        rc = call_for(c, 0, i, &c->results[i], e);
+        rc = call_for(c, /* state */ 0, i, &c->results[i], e);
     for (unsigned i = INPUTS; i > 0 && rc == ERR_OK; i--) {
         buf_clear(&again);
-        rc = call_for(c, 1, i - 1, &again, e);
+        rc = call_for(c, /* state */ 1, i - 1, &again, e);
         if (rc == ERR_OK && !bytes_equal(buf_bytes(&again), buf_bytes(&c->results[i - 1])))
             rc = refuse(c, i - 1, "has different results for the same input", &again, e);
     }
@@ -251,7 +252,7 @@ err_t script_shard_check(struct bytes text, bool pairs, uint64_t seed, struct er
     prng_seed(&prng, seed);
     /* a key has at most 4094 bytes, a subject 1024 and a predicate 256 */
     for (unsigned i = 0; i < INPUTS; i++) {
-        generate(&prng, pairs, pairs ? 1024 : 4094, &c->inputs[i][0]);
+        generate(&prng, /* text_only */ pairs, pairs ? 1024 : 4094, &c->inputs[i][0]);
         generate(&prng, /* text_only */ true, 256, &c->inputs[i][1]);
     }
     err_t rc = script_shard_open(text, &c->shards[0], e);
