@@ -8,15 +8,16 @@
 
 static err_t check(const char *text, bool pairs, struct err *e)
 {
-    return script_shard_check(BYTES(text), pairs, 1, e);
+    return script_shard_check(BYTES(text), pairs, /* seed */ 1, e);
 }
 
-static void check_refused(const char *text, const char *with, const char *and_with)
+static void check_refused(const char *text, const char *message_part,
+                          const char *other_message_part)
 {
     struct err e = { 0 };
     CHECK_EQ(check(text, /* pairs */ false, &e), ERR_FAILED_PRECONDITION);
-    CHECK_CONTAINS(e.msg, with);
-    CHECK_CONTAINS(e.msg, and_with);
+    CHECK_CONTAINS(e.msg, message_part);
+    CHECK_CONTAINS(e.msg, other_message_part);
 }
 
 TEST(shard_function_is_called_with_one_or_two_texts)
@@ -44,7 +45,7 @@ static void check_remembers_nothing(const char *text)
     memset(key, 'x', sizeof key);
     CHECK_OK(script_shard_open(BYTES(text), &s, &e), e);
     for (unsigned i = 0; i <= CALLS; i++) {
-        unsigned number = i % CALLS;
+        unsigned number = i % CALLS; /* the last call has the key of the first one */
         memcpy(key, &number, sizeof number);
         buf_clear(&ret);
         CHECK_OK(script_shard_call(s, bytes_from(key, LEN), (struct bytes){ 0 },

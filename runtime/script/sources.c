@@ -174,23 +174,24 @@ static bool is_linked_folder(const struct reading *r, const char *name)
 static err_t read_entry(void *user, const char *name, bool is_dir)
 {
     struct reading *r = user;
-    char full[512];
+    char path_in_root[512];
     if (name[0] == '.')
         return ERR_OK;
     is_dir = is_dir || (!is_script(name) && is_linked_folder(r, name));
     bool has_editor_stubs = is_dir && r->prefix[0] == '\0' && strcmp(name, "types") == 0;
     if (has_editor_stubs || (!is_dir && !is_script(name)))
         return ERR_OK;
-    int n = snprintf(full, sizeof full, is_dir ? "%s%s/" : "%s%s", r->prefix, name);
-    if (n < 0 || (size_t)n >= sizeof full)
-        return err_set(r->e, ERR_TOO_LARGE, "a path of more than %zu bytes", sizeof full - 1);
+    int n = snprintf(path_in_root, sizeof path_in_root, is_dir ? "%s%s/" : "%s%s", r->prefix, name);
+    if (n < 0 || (size_t)n >= sizeof path_in_root)
+        return err_set(r->e, ERR_TOO_LARGE, "a path of more than %zu bytes",
+                       sizeof path_in_root - 1);
     if (!is_dir)
-        return read_file(r, full);
+        return read_file(r, path_in_root);
     if (r->depth == SCRIPT_FOLDERS_MAX)
-        return err_set(r->e, ERR_TOO_LARGE, "%s: more than %d levels of folders", full,
+        return err_set(r->e, ERR_TOO_LARGE, "%s: more than %d levels of folders", path_in_root,
                        SCRIPT_FOLDERS_MAX);
     struct reading inner = *r;
-    inner.prefix = full;
+    inner.prefix = path_in_root;
     inner.depth++;
     err_t rc = read_folder(&inner);
     r->total = inner.total;
@@ -282,6 +283,7 @@ bool script_sources_find(const struct script_sources *s, const char *name, struc
     return false;
 }
 
+/* In the messages, `chunk + 1` is the name without its prefix, "@" or "=". */
 int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
 {
     struct err e = { 0 };

@@ -13,7 +13,7 @@
 struct script_state *script_state_of(lua_State *L)
 {
     void *s;
-    lua_getallocf(L, &s);
+    lua_getallocf(L, &s); /* script_state_open() has made the state the allocator's argument */
     return s;
 }
 
@@ -117,12 +117,12 @@ static void add_source_line(struct script_state *s)
 {
     char name[128], out[400];
     unsigned line;
-    int begin = 0;
+    int prefix_len = 0;
     if (buf_append(&s->text, bytes_from("", 1)) != ERR_OK)
         return;
     s->text.len--; /* the NUL stays behind the text, for sscanf() */
     const char *text = (const char *)s->text.data;
-    if (sscanf(text, "%127[^:\n]:%u:%n", name, &line, &begin) != 2 || begin == 0)
+    if (sscanf(text, "%127[^:\n]:%u:%n", name, &line, &prefix_len) != 2 || prefix_len == 0)
         return;
     struct bytes source;
     if (!script_sources_find(s->sources, name, &source))
@@ -134,8 +134,8 @@ static void add_source_line(struct script_state *s)
     }
     if (at == NULL || at >= end || line == 0)
         return;
-    const uint8_t *stop = memchr(at, '\n', (size_t)(end - at));
-    size_t len = (size_t)((stop != NULL ? stop : end) - at);
+    const uint8_t *line_end = memchr(at, '\n', (size_t)(end - at));
+    size_t len = (size_t)((line_end != NULL ? line_end : end) - at);
     int n = snprintf(out, sizeof out, "\n  %u | %.*s", line, (int)(len < 300 ? len : 300),
                      (const char *)at);
     if (n > 0 && buf_append(&s->text, bytes_from(out, (size_t)n)) != ERR_OK)
@@ -148,19 +148,20 @@ static err_t run_result(struct script_state *s, int status, struct err *e)
     char text[96];
     if (status == 0 && s->breach == ERR_OK)
         return ERR_OK;
+    /* if no limit was exceeded, the script has raised the error; the memory limit is reported as ERR_BUDGET */
     err_t rc = s->breach == ERR_OK ? ERR_SCRIPT : s->breach == ERR_NOMEM ? ERR_BUDGET : s->breach;
     if (status == LUA_ERRMEM && s->breach == ERR_OK) { /* there is no memory left on the machine */
         s->breach = ERR_NOMEM;
         rc = ERR_BUDGET;
     }
-    const char *why = script_limit_text(s, text, sizeof text);
+    const char *limit_text = script_limit_text(s, text, sizeof text);
     /* An exceeded limit has ended the run, even if the script has caught the error or raised another one afterwards. So
      * the message must name the limit. */
-    bool mentioned =
-        s->breach == ERR_OK ||
-        (s->text.len >= strlen(why) && memmem(s->text.data, s->text.len, why, strlen(why)) != NULL);
+    bool mentioned = s->breach == ERR_OK ||
+                     (s->text.len >= strlen(limit_text) &&
+                      memmem(s->text.data, s->text.len, limit_text, strlen(limit_text)) != NULL);
     if (!mentioned)
-        set_text(&s->text, why, strlen(why));
+        set_text(&s->text, limit_text, strlen(limit_text));
     add_source_line(s);
     return err_set(e, rc, "%.*s", (int)s->text.len,
                    s->text.len > 0 ? (const char *)s->text.data : "");

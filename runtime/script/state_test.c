@@ -48,7 +48,8 @@ static void check_value(const char *text, const char *json)
 }
 
 /* Runs `text` with this budget of instructions. It must end with the error `rc` and a message that contains `part`. */
-static void check_end(const char *text, uint64_t instructions, err_t rc, const char *part)
+static void check_error_with_budget(const char *text, uint64_t instructions, err_t rc,
+                                    const char *part)
 {
     struct err e = { 0 };
     struct script_state *s = open_state(16 << 20, instructions);
@@ -59,7 +60,7 @@ static void check_end(const char *text, uint64_t instructions, err_t rc, const c
 
 static void check_error(const char *text, err_t rc, const char *part)
 {
-    check_end(text, 1000000, rc, part);
+    check_error_with_budget(text, 1000000, rc, part);
 }
 
 TEST(state_values)
@@ -196,9 +197,10 @@ TEST(state_pcall_cannot_catch_an_exceeded_budget)
                 ERR_BUDGET, "budget");
     check_error("local c = coroutine.wrap(function() while true do end end) pcall(c) return 1",
                 ERR_BUDGET, "budget");
-    check_end("local t, x = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = x .. i end", 100000000,
-              ERR_BUDGET, "memory");
-    check_end(
+    /* with so many instructions, the limit of memory is exceeded first */
+    check_error_with_budget("local t, x = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = x .. i end",
+                            100000000, ERR_BUDGET, "memory");
+    check_error_with_budget(
         "pcall(function() local t, x = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = x .. i end end) return 1",
         100000000, ERR_BUDGET, "memory");
 }
@@ -253,6 +255,7 @@ TEST(state_patterns)
     check_error("('x'):match('(')", ERR_SCRIPT, "capture");
     check_error("('x'):match('[a')", ERR_SCRIPT, "set");
     check_error("('x'):match('%')", ERR_SCRIPT, "malformed");
+    /* backtracking counts against the budget */
     check_error("('a'):rep(32):find(('a-'):rep(32) .. 'b')", ERR_BUDGET, "budget");
     check_error("('a'):rep(200000):find('.-.-.-b')", ERR_BUDGET, "budget");
 }
@@ -314,15 +317,15 @@ TEST(state_survives_failed_allocations)
         "local c = coroutine.wrap(function() coroutine.yield(('%s %q'):format(s, s)) end) "
         "pcall(error, {}) return {o, s, c(), ('ab'):rep(100), next(t), xpcall(function() error('x') end, tostring)}";
     uint64_t fail_at = 1;
-    int failures = 0, done = 0;
-    for (; done < 3; fail_at++) {
+    int failures = 0, successes = 0;
+    for (; successes < 3; fail_at++) {
         struct err e = { 0 };
         struct script_state *s = NULL;
         const struct script_state_config config = { 16 << 20, 10000000, .fail_at = fail_at };
         err_t rc = script_state_open(&config, &s, &e);
         if (rc == ERR_OK) {
             rc = run_text(s, text, &e);
-            done += rc == ERR_OK;
+            successes += rc == ERR_OK;
             script_state_close(s);
         }
         if (rc != ERR_OK) {

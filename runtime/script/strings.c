@@ -81,13 +81,13 @@ static void charge_result(lua_State *L, uint64_t len)
 
 static int l_rep(lua_State *L)
 {
-    size_t len, gap_len;
+    size_t len, separator_len;
     const char *s = luaL_checklstring(L, 1, &len);
     lua_Number n = luaL_checknumber(L, 2);
-    const char *gap = luaL_optlstring(L, 3, "", &gap_len);
+    const char *separator = luaL_optlstring(L, 3, "", &separator_len);
     uint64_t count = n >= 1 ? (n < 1e15 ? (uint64_t)n : (uint64_t)1e15) : 0;
     uint64_t total = 0;
-    if (count > 0 && (__builtin_mul_overflow(count, (uint64_t)len + gap_len, &total)))
+    if (count > 0 && (__builtin_mul_overflow(count, (uint64_t)len + separator_len, &total)))
         total = UINT64_MAX;
     charge_result(L, total);
     script_limit_charge(L, total > 0 ? count : 0);
@@ -95,8 +95,8 @@ static int l_rep(lua_State *L)
     luaL_buffinit(L, &out);
     for (uint64_t i = 0; total > 0 && i < count; i++) {
         luaL_addlstring(&out, s, len);
-        if (gap_len > 0 && i + 1 < count)
-            luaL_addlstring(&out, gap, gap_len);
+        if (separator_len > 0 && i + 1 < count)
+            luaL_addlstring(&out, separator, separator_len);
     }
     luaL_pushresult(&out);
     return 1;
@@ -145,35 +145,36 @@ struct format_item {
 };
 
 /* Reads an item of a format string. `p` points to the character after "%". Returns the position after the item. */
-static const char *read_item(lua_State *L, const char *p, const char *end, struct format_item *d)
+static const char *read_item(lua_State *L, const char *p, const char *end, struct format_item *item)
 {
     size_t n = 0, digits;
-    d->text[n++] = '%';
+    item->text[n++] = '%';
+    /* copies at most six flags, then the width, then the precision */
     while (p < end && *p != '\0' && strchr("-+ #0", *p) != NULL && n < 7)
-        d->text[n++] = *p++;
+        item->text[n++] = *p++;
     for (digits = 0; p < end && isdigit((unsigned char)*p) && digits < 2; digits++)
-        d->text[n++] = *p++;
+        item->text[n++] = *p++;
     if (p < end && *p == '.') {
-        d->text[n++] = *p++;
+        item->text[n++] = *p++;
         for (digits = 0; p < end && isdigit((unsigned char)*p) && digits < 2; digits++)
-            d->text[n++] = *p++;
+            item->text[n++] = *p++;
     }
     if (p >= end || isdigit((unsigned char)*p))
         luaL_error(
             L, "format: a width or precision can have at most two digits, and a conversion must "
                "follow it");
-    d->plain = n == 1;
-    d->len = n;
-    d->conversion = *p;
+    item->plain = n == 1;
+    item->len = n;
+    item->conversion = *p;
     return p + 1;
 }
 
 /* Appends the last argument, a number or text, as printf() does. `modifier`: its length modifier, such as "ll". */
-static void add_printed(luaL_Buffer *out, const struct format_item *d, const char *modifier, ...)
+static void add_printed(luaL_Buffer *out, const struct format_item *item, const char *modifier, ...)
 {
     char spec[48], text[512]; /* %99.99f of 1e308 has 409 bytes */
     va_list args;
-    snprintf(spec, sizeof spec, "%.*s%s%c", (int)d->len, d->text, modifier, d->conversion);
+    snprintf(spec, sizeof spec, "%.*s%s%c", (int)item->len, item->text, modifier, item->conversion);
     va_start(args, modifier);
     int n = vsnprintf(text, sizeof text, spec, args);
     va_end(args);
@@ -181,19 +182,19 @@ static void add_printed(luaL_Buffer *out, const struct format_item *d, const cha
 }
 
 /* Appends an integer. A u64 has no sign, so %d prints it like %u. */
-static void add_integer(lua_State *L, luaL_Buffer *out, struct format_item *d, int index)
+static void add_integer(lua_State *L, luaL_Buffer *out, struct format_item *item, int index)
 {
     uint64_t x;
     if (script_u64_is(L, index, &x)) {
-        if (d->conversion == 'd' || d->conversion == 'i')
-            d->conversion = 'u';
-        add_printed(out, d, "ll", (unsigned long long)x);
+        if (item->conversion == 'd' || item->conversion == 'i')
+            item->conversion = 'u';
+        add_printed(out, item, "ll", (unsigned long long)x);
         return;
     }
     lua_Number number = luaL_checknumber(L, index);
     luaL_argcheck(L, number >= -9223372036854775808.0 && number < 9223372036854775808.0, index,
                   "a number within 64 bits is expected");
-    add_printed(out, d, "ll", (long long)number);
+    add_printed(out, item, "ll", (long long)number);
 }
 
 /* Appends the string at `index` in quotes (%q), so that Lua can read it back. */
@@ -219,17 +220,17 @@ static void add_quoted(lua_State *L, luaL_Buffer *out, int index)
 }
 
 /* Appends the string or number at `index` (%s). */
-static void add_text(lua_State *L, luaL_Buffer *out, const struct format_item *d, int index)
+static void add_text(lua_State *L, luaL_Buffer *out, const struct format_item *item, int index)
 {
     size_t len;
     const char *s = lua_tolstring(L, index, &len);
     script_limit_charge_bytes(L, len);
-    bool has_precision = memchr(d->text, '.', d->len) != NULL;
-    if (d->plain ||
+    bool has_precision = memchr(item->text, '.', item->len) != NULL;
+    if (item->plain ||
         (len >= 100 && !has_precision)) /* a width is at most 99, so it adds no spaces */
         luaL_addlstring(out, s, len);
     else
-        add_printed(out, d, "", s);
+        add_printed(out, item, "", s);
 }
 
 static int l_format(lua_State *L)
@@ -258,12 +259,12 @@ static int l_format(lua_State *L)
             luaL_addchar(&out, *p++);
             continue;
         }
-        struct format_item d;
+        struct format_item item;
         uint64_t x;
-        p = read_item(L, p, end, &d);
+        p = read_item(L, p, end, &item);
         if (++index > top)
             return luaL_argerror(L, index, "no value for this conversion");
-        switch (d.conversion) {
+        switch (item.conversion) {
         case 'c':
             luaL_addchar(&out, (char)luaL_checkinteger(L, index));
             break;
@@ -273,28 +274,28 @@ static int l_format(lua_State *L)
         case 'o':
         case 'x':
         case 'X':
-            add_integer(L, &out, &d, index);
+            add_integer(L, &out, &item, index);
             break;
         case 'e':
         case 'E':
         case 'f':
         case 'g':
         case 'G':
-            add_printed(&out, &d, "", luaL_checknumber(L, index));
+            add_printed(&out, &item, "", luaL_checknumber(L, index));
             break;
         case 'q':
             add_quoted(L, &out, index);
             break;
         case 's':
             if (script_u64_is(L, index, &x)) {
-                d.conversion = 'u';
-                add_printed(&out, &d, "ll", (unsigned long long)x);
+                item.conversion = 'u';
+                add_printed(&out, &item, "ll", (unsigned long long)x);
             } else {
-                add_text(L, &out, &d, index);
+                add_text(L, &out, &item, index);
             }
             break;
         default:
-            return luaL_error(L, "format: there is no conversion %%%c", d.conversion);
+            return luaL_error(L, "format: there is no conversion %%%c", item.conversion);
         }
     }
     luaL_pushresult(&out);

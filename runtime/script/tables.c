@@ -48,9 +48,9 @@ static int l_remove(lua_State *L)
 
 static int l_concat(lua_State *L)
 {
-    size_t gap_len;
+    size_t separator_len;
     int n = length(L, 1);
-    const char *gap = luaL_optlstring(L, 2, "", &gap_len);
+    const char *separator = luaL_optlstring(L, 2, "", &separator_len);
     int first = luaL_optint(L, 3, 1), last = luaL_optint(L, 4, n);
     luaL_Buffer out;
     luaL_buffinit(L, &out);
@@ -62,9 +62,9 @@ static int l_concat(lua_State *L)
                               luaL_typename(L, -1));
         luaL_addvalue(&out);
         if (i < last)
-            luaL_addlstring(&out, gap, gap_len);
+            luaL_addlstring(&out, separator, separator_len);
         script_limit_charge(L, 1);
-        script_limit_charge_bytes(L, len + gap_len);
+        script_limit_charge_bytes(L, len + separator_len);
     }
     luaL_pushresult(&out);
     return 1;

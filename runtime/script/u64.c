@@ -25,7 +25,7 @@ void script_u64_push(lua_State *L, uint64_t x)
         lua_pushvalue(L, -2);
         lua_rawset(L, -5);
     }
-    lua_replace(L, -3);
+    lua_replace(L, -3); /* of pool, key and object, only the object stays on the stack */
     lua_pop(L, 1);
 }
 
@@ -35,11 +35,11 @@ bool script_u64_is(lua_State *L, int index, uint64_t *ret)
     if (p == NULL || lua_islightuserdata(L, index) || !lua_getmetatable(L, index))
         return false;
     lua_getfield(L, LUA_REGISTRYINDEX, META);
-    bool is = lua_rawequal(L, -1, -2) == 1;
+    bool is_u64 = lua_rawequal(L, -1, -2) == 1;
     lua_pop(L, 2);
-    if (is)
+    if (is_u64)
         *ret = *(const uint64_t *)p;
-    return is;
+    return is_u64;
 }
 
 bool script_u64_from(lua_State *L, int index, uint64_t *ret)

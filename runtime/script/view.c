@@ -71,7 +71,7 @@ struct parts {
 static void *reserve_bytes(struct view *view, size_t *used, size_t size)
 {
     void *at = view != NULL ? view->block + *used : NULL;
-    *used += (size + 15) & ~(size_t)15;
+    *used += (size + 15) & ~(size_t)15; /* the next array is aligned to 16 bytes too */
     return at;
 }
 
@@ -261,8 +261,8 @@ static void add_region(struct view *view, const struct pd_region_view *r,
                        struct script_view_summary *summary)
 {
     uint32_t *store_indexes = &view->store_indexes[r->peers - view->peers];
-    bool arrived = false;
-    unsigned voters = 0, alive = 0;
+    bool arrived = false; /* the store `r->to` of the directive already has its replica */
+    unsigned voters = 0, alive_voters = 0;
     *summary = (struct script_view_summary){ .ops_per_s = r->reads_per_s + r->writes_per_s,
                                              .bytes = r->approx_bytes,
                                              .measured = r->measured,
@@ -274,7 +274,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
         arrived = arrived || p->store == r->to;
         summary->silent = summary->silent || !p->alive;
         voters += !p->learner;
-        alive += !p->learner && (p->alive || p->leader);
+        alive_voters += !p->learner && (p->alive || p->leader);
         if (store_indexes[i] == SCRIPT_VIEW_NONE || p->store == r->from)
             continue; /* its store is not in the view, or the replica is about to be removed */
         view->expected[store_indexes[i]].regions++;
@@ -283,7 +283,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
     uint32_t leader =
         r->leader_store != 0 ? script_view_find_store(view, r->leader_store) : SCRIPT_VIEW_NONE;
     if (leader != SCRIPT_VIEW_NONE) {
-        summary->quorum = (voters == 0 || 2 * alive > voters) &&
+        summary->quorum = (voters == 0 || 2 * alive_voters > voters) &&
                           view->pd.stores[leader].last_heartbeat_ms < PD_DOWN_MS;
         view->expected[leader].leaders++;
         view->expected[leader].ops_per_s += summary->ops_per_s;

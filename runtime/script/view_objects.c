@@ -101,9 +101,9 @@ static void push_end_key(lua_State *L, struct view *view, size_t index)
 static void push_next(lua_State *L, struct view *view, size_t index)
 {
     const struct pd_region_view *r = region_at(view, index);
-    bool next = index + 1 < script_view_pd(view)->region_count && !r->end_unbounded &&
-                bytes_equal(r->end_key, r[1].start_key);
-    if (next)
+    bool has_next = index + 1 < script_view_pd(view)->region_count && !r->end_unbounded &&
+                    bytes_equal(r->end_key, r[1].start_key);
+    if (has_next)
         script_u64_push(L, r[1].id);
     else
         lua_pushnil(L);
@@ -415,10 +415,10 @@ bool script_object_to_region(lua_State *L, int stack_index, const struct pd_regi
     if (lua_type(L, stack_index) != LUA_TUSERDATA || !lua_getmetatable(L, stack_index))
         return false;
     luaL_getmetatable(L, REGION);
-    bool is = lua_rawequal(L, -1, -2) == 1;
+    bool is_region = lua_rawequal(L, -1, -2) == 1;
     lua_pop(L, 2);
     const struct handle *h = lua_touserdata(L, stack_index);
-    if (!is || h->plan != s->plan)
+    if (!is_region || h->plan != s->plan)
         return false;
     *ret = region_at(s->view, h->index);
     return true;

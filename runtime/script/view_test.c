@@ -14,8 +14,8 @@
 #include "policy.h"
 #include "sources.h"
 
-static const struct pd_label a[] = { { "zone", "a" }, { "disk", "ssd" } },
-                             b[] = { { "zone", "b" } }, c[] = { { "zone", "c" } };
+static const struct pd_label zone_a[] = { { "zone", "a" }, { "disk", "ssd" } },
+                             zone_b[] = { { "zone", "b" } }, zone_c[] = { { "zone", "c" } };
 #define VOTER(number, on)                                                                          \
     {                                                                                              \
         .id = (number), .store = (on), .alive = true                                               \
@@ -29,17 +29,21 @@ static const struct pd_label a[] = { { "zone", "a" }, { "disk", "ssd" } },
 static struct view *cluster(uint64_t decision)
 {
     struct pd_store_view stores[] = {
-        { .id = 1, .address = "here:1", .state = "up", .labels = a, .label_count = 2 },
+        { .id = 1, .address = "here:1", .state = "up", .labels = zone_a, .label_count = 2 },
         { .id = 2,
           .state = "up",
-          .labels = b,
+          .labels = zone_b,
           .label_count = 1,
           .capacity_bytes = 100,
           .outgoing = 2 },
-        { .id = 3, .state = "down", .labels = c, .label_count = 1, .last_heartbeat_ms = 99000 },
+        { .id = 3,
+          .state = "down",
+          .labels = zone_c,
+          .label_count = 1,
+          .last_heartbeat_ms = 99000 },
         { .id = 4,
           .state = "up",
-          .labels = b,
+          .labels = zone_b,
           .label_count = 1,
           .incoming = 1,
           .reads_per_s = 1.5,
@@ -118,7 +122,8 @@ static struct view *cluster(uint64_t decision)
  * result. */
 static struct script_plan run(const char *body, uint64_t decision)
 {
-    static const struct script_limits limits = { 32 << 20, 20000000, 0 };
+    static const struct script_limits limits = { 32 << 20, /* instructions */ 20000000,
+                                                 /* deadline_ms */ 0 };
     struct err e = { 0 };
     struct script_bundle *bundle = NULL;
     struct view *view = cluster(decision);
@@ -144,7 +149,7 @@ static void check_expression(const char *expression, const char *expected)
 {
     char body[2048];
     snprintf(body, sizeof body, "return {}, tostring(%s)", expression);
-    struct script_plan plan = run(body, 77);
+    struct script_plan plan = run(body, /* decision */ 77);
     if (plan.pd.rc != ERR_OK)
         fail_msg("%s: %s", expression, plan.pd.error);
     CHECK_STR(plan.pd.notes, expected);
@@ -271,23 +276,24 @@ TEST(filter_returns_matching_regions)
  * every region after some plans. */
 TEST(filter_sampled_begins_at_a_random_region)
 {
-    unsigned first_regions = 0;
+    unsigned first_regions = 0; /* a bit for each region that has come first */
     for (uint64_t decision = 1; decision <= 40; decision++) {
         struct script_plan plan =
             run("local s = '' for r in view:regions{ sampled = true } do s = s .. r.id end\n"
                 "return {}, s",
                 decision);
         CHECK_EQ(strlen(plan.pd.notes), 5);
+        /* the regions are in their order, and region 1 follows region 5 */
         CHECK(strstr("1234512345", plan.pd.notes) != NULL);
         first_regions |= 1u << (plan.pd.notes[0] - '1');
         script_policy_free(&plan);
     }
-    CHECK_EQ(first_regions, 31);
+    CHECK_EQ(first_regions, 31); /* all five bits */
 }
 
 static void check_refused(const char *body, const char *expected)
 {
-    struct script_plan plan = run(body, 77);
+    struct script_plan plan = run(body, /* decision */ 77);
     if (plan.pd.rc != ERR_SCRIPT || plan.pd.count != 0)
         fail_msg("accepted: %s", body);
     CHECK_CONTAINS(plan.pd.error, expected);
@@ -337,7 +343,7 @@ TEST(policy_takes_every_kind)
         char body[300];
         snprintf(body, sizeof body, "return {{ region = view:region(2), reason = 'r', %s }}",
                  cases[i].fields);
-        struct script_plan plan = run(body, 77);
+        struct script_plan plan = run(body, /* decision */ 77);
         if (plan.pd.rc != ERR_OK)
             fail_msg("%s: %s", cases[i].fields, plan.pd.error);
         const struct pd_proposal *p = plan.pd.proposals;

@@ -170,7 +170,7 @@ static struct layout_apply_state *next_state_of(struct apply *apply, uint64_t id
     struct progress_region *region = progress_region(apply->progress, id);
     if (region == NULL)
         return NULL;
-    if (region->batch_id == apply->batch_id)
+    if (region->batch_id == apply->batch_id) /* the region is already in this batch */
         return &next->states[region->place];
     if (next->count == next->cap) {
         uint32_t cap = next->cap == 0 ? 16 : next->cap * 2;
@@ -209,14 +209,14 @@ err_t apply_advance(struct apply *apply, uint64_t region, raft_index index, raft
 err_t apply_snapshot(struct apply *apply, uint64_t region, const struct layout_apply_state *state,
                      struct err *e)
 {
-    struct layout_apply_state *have = next_state_of(apply, region);
-    if (have == NULL)
+    struct layout_apply_state *next = next_state_of(apply, region);
+    if (next == NULL)
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
     /* The indexes are equal if a split has created this replica, and the leader took the snapshot right after the same
      * split. After a crash, a split may be applied again while the engine still has an older replica of its right half,
      * which had been removed before. The right half begins again at STORAGE_FIRST_INDEX then. */
-    assert(state->index >= have->index || state->index == STORAGE_FIRST_INDEX);
-    *have = *state;
+    assert(state->index >= next->index || state->index == STORAGE_FIRST_INDEX);
+    *next = *state;
     return ERR_OK;
 }
 
@@ -304,27 +304,27 @@ err_t apply_read(const struct engine_ops *ops, struct engine *engine, uint32_t n
     struct buf encoded_key = { 0 }, record = { 0 };
     struct bytes value = { 0 };
     uint64_t found_version = 0;
-    bool exists = false, sound = true;
+    bool exists = false, is_well_formed = true;
     err_t rc = layout_key(ns, key, &encoded_key);
     if (rc == ERR_OK)
         rc = ops->get(engine, ENGINE_CAS, buf_bytes(&encoded_key), cached_only, &record, e);
     if (rc == ERR_OK) {
         exists = true;
         rc = layout_take_cas_value(buf_bytes(&record), &found_version, &value);
-        sound = rc == ERR_OK;
-    } else if (rc == ERR_NOT_FOUND) {
+        is_well_formed = rc == ERR_OK;
+    } else if (rc == ERR_NOT_FOUND) { /* the key has no value, but may have a tombstone */
         buf_clear(&encoded_key);
         rc = layout_tombstone_key(ns, key, &encoded_key);
         if (rc == ERR_OK)
             rc = ops->get(engine, ENGINE_META, buf_bytes(&encoded_key), cached_only, &record, e);
         if (rc == ERR_OK) {
             rc = layout_take_tombstone(buf_bytes(&record), &found_version);
-            sound = rc == ERR_OK;
+            is_well_formed = rc == ERR_OK;
         } else if (rc == ERR_NOT_FOUND) {
             rc = ERR_OK;
         }
     }
-    if (!sound)
+    if (!is_well_formed)
         err_set(e, rc, "the record of a versioned key is damaged (%zu bytes)", record.len);
     if (rc == ERR_OK && exists && ret != NULL)
         rc = buf_append(ret, value);
@@ -371,6 +371,7 @@ static err_t read_current(struct apply *apply, const struct command *command, st
     if (rc != ERR_NOT_FOUND)
         /* a damaged block of the engine is a failure of this machine, not a result */
         return rc == ERR_CORRUPTION ? ERR_IO : rc;
+    /* the key has no value, but may have a tombstone */
     buf_clear(&apply->key);
     rc = layout_tombstone_key(command->namespace_id, command->key, &apply->key);
     if (rc != ERR_OK)
@@ -472,6 +473,7 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
             (struct storage_result){ .rc = ERR_NOT_FOUND, .version = now.version, .absent = true };
         return ERR_OK;
     }
+    /* a command expects version 0 for a key without a value, also if the key has a tombstone */
     bool match =
         now.live ? now.version == command->expected_version : command->expected_version == 0;
     if (erase && !command->conditional)
@@ -495,7 +497,7 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
                             struct storage_result *result, struct err *e)
 {
     struct current now;
-    struct eventual_row have, new;
+    struct eventual_row stored, incoming;
     err_t rc = read_current(apply, command, &now, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
@@ -503,21 +505,21 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
     }
     if (rc != ERR_OK)
         return rc;
-    bool sound = eventual_row_take(command->value, &new);
-    assert(sound); /* the value was checked when the command was decoded */
+    bool is_well_formed = eventual_row_take(command->value, &incoming);
+    assert(is_well_formed); /* the value was checked when the command was decoded */
     result->version = now.version;
     if (now.live) {
-        if (!eventual_row_take_version(now.version, now.value, &have)) {
+        if (!eventual_row_take_version(now.version, now.value, &stored)) {
             result->rc = ERR_CORRUPTION;
             return ERR_OK;
         }
-        if (eventual_row_compare(&have, &new) >= 0)
+        if (eventual_row_compare(&stored, &incoming) >= 0)
             return ERR_OK;
     }
     struct command row = *command;
     row.value = eventual_row_after_stamp(command->value);
-    result->version = new.stamp;
-    return write_version(apply, &row, /* live */ true, new.stamp, e);
+    result->version = incoming.stamp;
+    return write_version(apply, &row, /* live */ true, incoming.stamp, e);
 }
 
 /* Stores a versioned row of a backup, unless the key already has this version or a newer one. So rows may come in any
@@ -652,8 +654,8 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
 
 /* Adds the key's value to a recorded conflict, which does not include it. Adds nothing if the key no longer has the
  * version in the result. */
-static err_t find_current_value(struct apply *apply, const struct command *command,
-                                struct storage_result *result, struct err *e)
+static err_t add_current_value(struct apply *apply, const struct command *command,
+                               struct storage_result *result, struct err *e)
 {
     struct current now;
     err_t rc = read_current(apply, command, &now, e);
@@ -673,7 +675,7 @@ err_t apply_deduplicated(struct apply *apply, uint64_t region, const struct comm
         return rc;
     if (!is_new)
         return result->rc == ERR_CONFLICT && command->want_current
-                   ? find_current_value(apply, command, result, e)
+                   ? add_current_value(apply, command, result, e)
                    : ERR_OK;
     rc = apply_command(apply, command, hlc, result, e);
     return rc == ERR_OK ? sessions_record(apply->sessions, region, command, result, apply->batch, e)

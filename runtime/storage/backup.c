@@ -54,7 +54,7 @@ static err_t to_backup_row(enum engine_family family, struct bytes key, struct b
         ret->kind = BACKUP_DELETED;
         ret->value = (struct bytes){ 0 };
         rc = layout_take_tombstone(value, &ret->version);
-        key = bytes_from(key.data + 1, key.len - 1);
+        key = bytes_from(key.data + 1, key.len - 1); /* without the prefix LAYOUT_TOMBSTONE */
     }
     if (rc != ERR_OK || key.len <= LAYOUT_KEY_HEAD)
         return ERR_CORRUPTION;
@@ -124,25 +124,25 @@ static err_t set_after(struct buf *after, unsigned part, struct bytes key)
 }
 
 /* Appends rows of one part of the range to `rows`. Begins after the row that `after` names, or with the first row if
- * `after` is empty. When `rows` reaches `max` bytes, stops and sets `*full` and `after`. */
+ * `after` is empty. When `rows` reaches `max_len` bytes, stops and sets `*full` and `after`. */
 static err_t read_part(const struct storage_backup *backup, const struct range *range,
-                       unsigned part, size_t max, struct buf *rows, struct buf *after, bool *full,
-                       struct err *e)
+                       unsigned part, size_t max_len, struct buf *rows, struct buf *after,
+                       bool *full, struct err *e)
 {
     const struct engine_ops *ops = backup->store->ops;
     const struct range_part *bounds = &range->parts[part];
     struct engine_iter *iter;
     struct bytes start = bounds->start, key, value;
-    struct buf next = { 0 };
+    struct buf resume_key = { 0 };
     /* parts[1] is that of family `cas` (range.h) */
     struct values values = { .backup = backup, .end = range->parts[1].end };
     err_t rc = ERR_OK;
     *full = false;
     if (after->len > 0) { /* the smallest key after the one in `after` */
-        rc = buf_append(&next, bytes_from(after->data + 1, after->len - 1));
+        rc = buf_append(&resume_key, bytes_from(after->data + 1, after->len - 1));
         if (rc == ERR_OK)
-            rc = buf_append(&next, bytes_from("", 1));
-        start = buf_bytes(&next);
+            rc = buf_append(&resume_key, bytes_from("", 1));
+        start = buf_bytes(&resume_key);
     }
     if (rc == ERR_OK)
         rc = ops->scan_at(backup->store->engine, backup->rows, bounds->family, start, bounds->end,
@@ -150,7 +150,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     else
         err_set(e, rc, "no memory for a key");
     if (rc != ERR_OK) {
-        buf_free(&next);
+        buf_free(&resume_key);
         return rc;
     }
     while (rc == ERR_OK && !*full && ops->iter_next(iter, &key, &value)) {
@@ -167,7 +167,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
             break;
         }
         rc = backup_row_put(rows, &row);
-        *full = rc == ERR_OK && rows->len >= max;
+        *full = rc == ERR_OK && rows->len >= max_len;
         if (*full)
             rc = set_after(after, part, key);
         if (rc != ERR_OK)
@@ -177,7 +177,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
         rc = ops->iter_error(iter, e); /* a corrupt block ends the iteration too */
     ops->iter_close(iter);
     err_t values_rc = values_close(&values, rc == ERR_OK ? e : NULL);
-    buf_free(&next);
+    buf_free(&resume_key);
     return rc == ERR_OK ? values_rc : rc;
 }
 
@@ -194,9 +194,10 @@ err_t storage_backup_read(const struct storage_backup *backup, const struct stor
     if (rc != ERR_OK)
         return rc;
     unsigned part = after->len > 0 ? after->data[0] : 0;
-    struct bytes last = after->len > 0 ? bytes_from(after->data + 1, after->len - 1) : BYTES("");
+    struct bytes last_key =
+        after->len > 0 ? bytes_from(after->data + 1, after->len - 1) : BYTES("");
     if (after->len > 0 && (part >= parts.count || !has_client_keys(&parts.parts[part]) ||
-                           !range_holds(&parts, parts.parts[part].family, last)))
+                           !range_holds(&parts, parts.parts[part].family, last_key)))
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the place to continue from is not in the region");
     if (rc == ERR_OK && buf_append(&next_after, buf_bytes(after)) != ERR_OK)
         rc = err_set(e, ERR_NOMEM, "no memory for a key");
@@ -204,7 +205,7 @@ err_t storage_backup_read(const struct storage_backup *backup, const struct stor
         if (has_client_keys(&parts.parts[part]))
             rc = read_part(backup, &parts, part, rows_before + max_bytes, rows, &next_after, &full,
                            e);
-        if (!full)
+        if (!full) /* this part has ended: the next one is read from its first row */
             buf_clear(&next_after);
     }
     range_free(&parts);

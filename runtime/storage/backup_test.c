@@ -38,6 +38,7 @@ static void check_rows(const struct storage_backup *b, const char *start, const 
     struct buf from = { 0 }, to = { 0 }, rows = { 0 }, after = { 0 }, text = { 0 };
     struct err e = { 0 };
     struct backup_row row;
+    /* keys of a range begin with the namespace, here 1; an empty `start` stays empty */
     CHECK_EQ(buf_append(&from, bytes_from("\0\0\0\1", start[0] != 0 ? 4 : 0)), ERR_OK);
     CHECK_EQ(buf_append(&from, BYTES(start)), ERR_OK);
     CHECK_EQ(buf_append(&to, bytes_from("\0\0\0\1", 4)), ERR_OK);
@@ -76,7 +77,7 @@ TEST(backup_reads_the_rows_of_its_moment)
     CHECK_EQ(storage_entry_begin(&entry, 900, 1), ERR_OK);
     add_row(&entry, "b", 7, "seven");
     add_row(&entry, "gone", 9, NULL);
-    apply_entry(&fixture, 4, &entry, 2, ERR_OK);
+    apply_entry(&fixture, /* index */ 4, &entry, /* count */ 2, ERR_OK);
     struct storage_backup *b = storage_backup_open(fixture.store);
     for (size_t part_bytes = 1; part_bytes < 200; part_bytes += 30) {
         check_rows(b, "", "", part_bytes,
@@ -84,6 +85,7 @@ TEST(backup_reads_the_rows_of_its_moment)
         check_rows(b, "b", "c", part_bytes, "1 1/b=2@0 2 1/b=seven@7 ");
         check_rows(b, "x", "y", part_bytes, "");
     }
+    /* the open backup does not see later writes; a new backup does */
     CHECK_EQ(storage_entry_begin(&entry, 901, 1), ERR_OK);
     add_row(&entry, "b", 8, NULL);
     add_row(&entry, "gone", 10, "back");
@@ -113,6 +115,7 @@ TEST(restored_rows_may_come_in_any_order_and_twice)
         for (unsigned i = 0; i < 5; i++) {
             uint64_t v = versions[(first + i) % 5];
             CHECK_EQ(storage_entry_begin(&entry, 900 + i, 1), ERR_OK);
+            /* odd versions are tombstones */
             add_row(&entry, "k", v, v % 2 == 1 ? NULL : v == 8 ? "eight" : "four");
             add_row(&entry, "other", 1 + i, "x");
             apply_entry(&fixture, 1 + i, &entry, 2, ERR_OK);
@@ -157,8 +160,8 @@ TEST(restored_row_does_not_count_as_stored_if_its_key_stays_deleted)
 }
 
 /* Adds a command that creates or renames a namespace. For a rename, `name` is the new name and `mode` the old one. */
-static void add_name(struct buf *entry, enum command_kind kind, uint32_t id, const char *name,
-                     const char *mode)
+static void add_namespace_command(struct buf *entry, enum command_kind kind, uint32_t id,
+                                  const char *name, const char *mode)
 {
     struct command c = { .kind = kind,
                          .namespace_id = id,
@@ -174,9 +177,10 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
     struct buf entry = { 0 };
     struct storage_namespace ns;
     CHECK_EQ(storage_entry_begin(&entry, 900, 1), ERR_OK);
-    add_name(&entry, COMMAND_NAMESPACE, 2, "draft", "hash:8\nreturn function() end");
-    add_name(&entry, COMMAND_NAMESPACE, 3, "other", "strong");
+    add_namespace_command(&entry, COMMAND_NAMESPACE, 2, "draft", "hash:8\nreturn function() end");
+    add_namespace_command(&entry, COMMAND_NAMESPACE, 3, "other", "strong");
     apply_entry(&fixture, 1, &entry, 2, ERR_OK);
+    /* the namespace is marked as being restored, also after a crash */
     for (int round = 0; round < 2; round++) {
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("draft"), &ns), ERR_OK);
         CHECK(ns.restoring);
@@ -184,12 +188,13 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
         fixture_reopen(&fixture);
     }
     CHECK_EQ(storage_entry_begin(&entry, 901, 1), ERR_OK);
-    add_name(&entry, COMMAND_RENAME, 2, "other", "draft");
+    /* refused, because namespace 3 has this name */
+    add_namespace_command(&entry, COMMAND_RENAME, 2, "other", "draft");
     apply_entry(&fixture, 2, &entry, 1, ERR_ALREADY_EXISTS);
     CHECK_EQ(storage_entry_begin(&entry, 902, 1), ERR_OK);
-    add_name(&entry, COMMAND_RENAME, 2, "orders", "draft");
+    add_namespace_command(&entry, COMMAND_RENAME, 2, "orders", "draft");
     /* refused, because no namespace is called "draft" any more */
-    add_name(&entry, COMMAND_RENAME, 2, "again", "draft");
+    add_namespace_command(&entry, COMMAND_RENAME, 2, "again", "draft");
     apply_entry(&fixture, 3, &entry, 2, ERR_NOT_FOUND);
     for (int round = 0; round < 2; round++) {
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("draft"), &ns), ERR_NOT_FOUND);

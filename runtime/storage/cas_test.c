@@ -7,7 +7,7 @@
 /* A step in the life of a versioned key, and its expected result. DELETE_IF deletes the key only if it has the version
  * `expected`. */
 enum action { CAS, DELETE, DELETE_IF, REOPEN, CRASH };
-struct row {
+struct step {
     enum action action;
     uint64_t expected;
     const char *value;
@@ -16,7 +16,7 @@ struct row {
     bool absent;      /* in the result: the key has no value */
 };
 
-static const struct row life_of_a_key[] = {
+static const struct step life_of_a_key[] = {
     { DELETE, 0, "", ERR_NOT_FOUND, 0, true }, /* never written */
     { DELETE_IF, 0, "", ERR_NOT_FOUND, 0, true },
     { CAS, 1, "x", ERR_CONFLICT, 0, true },  /* a key that never existed has version 0, not 1 */
@@ -44,14 +44,14 @@ static const struct row life_of_a_key[] = {
 };
 
 /* Does one step, and checks its result. `value` keeps what the last successful CAS has written. */
-static void do_action(struct fixture *fixture, const struct row *row, char *value)
+static void do_action(struct fixture *fixture, const struct step *step, char *value)
 {
     struct err e = { 0 };
     struct storage_result result = { 0 };
     struct bytes key = BYTES("key");
     err_t rc = ERR_OK;
-    if (row->action == REOPEN || row->action == CRASH) {
-        if (row->action == REOPEN) {
+    if (step->action == REOPEN || step->action == CRASH) {
+        if (step->action == REOPEN) {
             storage_close(fixture->store);
             fixture->store = NULL;
         } else {
@@ -60,20 +60,20 @@ static void do_action(struct fixture *fixture, const struct row *row, char *valu
         fixture_reopen(fixture);
         return;
     }
-    if (row->action == CAS)
-        rc = storage_cas(fixture->store, 1, key, row->expected, BYTES(row->value),
+    if (step->action == CAS)
+        rc = storage_cas(fixture->store, 1, key, step->expected, BYTES(step->value),
                          /* want_current */ true, &result, &e);
     else
-        rc = storage_delete_cas(fixture->store, 1, key, row->action == DELETE_IF, row->expected,
+        rc = storage_delete_cas(fixture->store, 1, key, step->action == DELETE_IF, step->expected,
                                 &result, &e);
-    CHECK_EQ(rc, row->rc);
-    CHECK_EQ(result.version, row->version);
-    CHECK_EQ(result.absent, row->absent);
-    CHECK_EQ(result.has_value, row->action == CAS && rc == ERR_CONFLICT && !row->absent);
+    CHECK_EQ(rc, step->rc);
+    CHECK_EQ(result.version, step->version);
+    CHECK_EQ(result.absent, step->absent);
+    CHECK_EQ(result.has_value, step->action == CAS && rc == ERR_CONFLICT && !step->absent);
     if (result.has_value)
         CHECK_BYTES(buf_bytes(&result.value), BYTES(value));
-    if (rc == ERR_OK && row->action == CAS)
-        snprintf(value, 32, "%s", row->value);
+    if (rc == ERR_OK && step->action == CAS)
+        snprintf(value, 32, "%s", step->value);
     storage_result_free(&result);
 }
 
@@ -83,16 +83,16 @@ TEST(d50_life_of_a_versioned_key)
     char value[32] = "";
     for (size_t i = 0; i < sizeof life_of_a_key / sizeof life_of_a_key[0]; i++) {
         do_action(&fixture, &life_of_a_key[i], value);
-        const struct row *row = &life_of_a_key[i];
-        if (row->action == REOPEN || row->action == CRASH)
+        const struct step *step = &life_of_a_key[i];
+        if (step->action == REOPEN || step->action == CRASH)
             continue;
         struct buf got = { 0 };
         uint64_t version = 99;
         struct err e = { 0 };
-        bool live = row->rc == ERR_OK ? row->action == CAS : !row->absent;
+        bool live = step->rc == ERR_OK ? step->action == CAS : !step->absent;
         CHECK_EQ(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e),
                  live ? ERR_OK : ERR_NOT_FOUND);
-        CHECK_EQ(version, row->version);
+        CHECK_EQ(version, step->version);
         if (live)
             CHECK_BYTES(buf_bytes(&got), BYTES(value));
         buf_free(&got);
@@ -117,6 +117,7 @@ TEST(cas_values_of_one_entry_have_a_limit)
     uint32_t slot;
     size_t bytes = 0;
     CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
+    /* the first command creates the key; the others expect version 0 too, and so conflict */
     fixture_add(&entry, &c);
     c.value = BYTES("other");
     for (unsigned i = 0; i < CONFLICTS; i++)
@@ -131,7 +132,7 @@ TEST(cas_values_of_one_entry_have_a_limit)
         CHECK_EQ(r->no_room, !r->has_value);
         bytes += r->value.len;
     }
-    CHECK_EQ(bytes, 16 * sizeof large);
+    CHECK_EQ(bytes, 16 * sizeof large); /* CONFLICT_BYTES_MAX in apply.c */
     storage_apply_free(apply);
     buf_free(&entry);
     fixture_free(&fixture);
@@ -145,20 +146,20 @@ TEST(d49_commands_of_one_entry_see_each_other)
     struct err e = { 0 };
     struct storage_apply *apply = storage_apply_new(fixture.store);
     struct buf entry = { 0 };
-    size_t rows = sizeof life_of_a_key / sizeof life_of_a_key[0];
+    size_t steps = sizeof life_of_a_key / sizeof life_of_a_key[0];
     uint16_t count = 0;
     uint32_t slot;
-    CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
-    for (size_t i = 0; i < rows; i++) {
-        const struct row *row = &life_of_a_key[i];
-        if (row->action == REOPEN || row->action == CRASH)
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 1), ERR_OK);
+    for (size_t i = 0; i < steps; i++) {
+        const struct step *step = &life_of_a_key[i];
+        if (step->action == REOPEN || step->action == CRASH)
             continue;
-        struct command c = { .kind = row->action == CAS ? COMMAND_CAS : COMMAND_CAS_DELETE,
+        struct command c = { .kind = step->action == CAS ? COMMAND_CAS : COMMAND_CAS_DELETE,
                              .namespace_id = 1,
                              .key = BYTES("key"),
-                             .value = BYTES(row->value),
-                             .expected_version = row->expected,
-                             .conditional = row->action == DELETE_IF };
+                             .value = BYTES(step->value),
+                             .expected_version = step->expected,
+                             .conditional = step->action == DELETE_IF };
         fixture_add(&entry, &c);
         count++;
     }
@@ -168,20 +169,20 @@ TEST(d49_commands_of_one_entry_see_each_other)
     CHECK_EQ(storage_apply_outcome(apply, slot), ERR_OK);
     CHECK_EQ(storage_apply_commands(apply, slot), count);
     CHECK_EQ(storage_apply_hlc(apply, slot), 5);
-    for (size_t i = 0, at = 0; i < rows; i++) {
-        const struct row *row = &life_of_a_key[i];
-        if (row->action == REOPEN || row->action == CRASH)
+    for (size_t i = 0, at = 0; i < steps; i++) {
+        const struct step *step = &life_of_a_key[i];
+        if (step->action == REOPEN || step->action == CRASH)
             continue;
         const struct command *command;
         const struct storage_result *result =
             storage_apply_result(apply, slot, (uint32_t)at++, &command);
-        CHECK_EQ(result->rc, row->rc);
-        CHECK_EQ(result->version, row->version);
-        CHECK_EQ(command->expected_version, row->expected);
+        CHECK_EQ(result->rc, step->rc);
+        CHECK_EQ(result->version, step->version);
+        CHECK_EQ(command->expected_version, step->expected);
     }
     storage_apply_free(apply);
     buf_free(&entry);
-    for (unsigned again = 0; again < 2; again++) {
+    for (unsigned round = 0; round < 2; round++) {
         struct buf got = { 0 };
         uint64_t version = 0;
         CHECK_OK(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e), e);
@@ -288,34 +289,36 @@ TEST(empty_values_binary_keys_and_limits)
     struct err e = { 0 };
     struct storage_result result;
     struct buf got = { 0 };
-    static uint8_t much[COMMAND_VALUE_MAX + 1];
-    struct bytes odd = bytes_from("\0\xff\0", 3);
-    CHECK_OK(storage_put_raw(fixture.store, 1, odd, BYTES(""), &e), e);
-    CHECK_OK(storage_get_raw(fixture.store, 1, odd, &got, &e), e);
+    static uint8_t zeros[COMMAND_VALUE_MAX + 1];
+    struct bytes binary_key = bytes_from("\0\xff\0", 3);
+    CHECK_OK(storage_put_raw(fixture.store, 1, binary_key, BYTES(""), &e), e);
+    CHECK_OK(storage_get_raw(fixture.store, 1, binary_key, &got, &e), e);
     CHECK_EQ(got.len, 0);
     CHECK_EQ(storage_get_raw(fixture.store, 1, bytes_from("\0\xff", 2), &got, &e), ERR_NOT_FOUND);
     CHECK_EQ(storage_put_raw(fixture.store, 1, BYTES(""), BYTES("v"), &e), ERR_INVALID_ARGUMENT);
     CHECK_EQ(storage_get_raw(fixture.store, 1, BYTES(""), &got, &e), ERR_INVALID_ARGUMENT);
-    CHECK_OK(storage_put_raw(fixture.store, 1, bytes_from(much, COMMAND_KEY_MAX), BYTES("v"), &e),
+    CHECK_OK(storage_put_raw(fixture.store, 1, bytes_from(zeros, COMMAND_KEY_MAX), BYTES("v"), &e),
              e);
     CHECK_EQ(
-        storage_put_raw(fixture.store, 1, bytes_from(much, COMMAND_KEY_MAX + 1), BYTES("v"), &e),
+        storage_put_raw(fixture.store, 1, bytes_from(zeros, COMMAND_KEY_MAX + 1), BYTES("v"), &e),
         ERR_TOO_LARGE);
     CHECK_CONTAINS(e.msg, "key_max");
-    CHECK_EQ(storage_cas(fixture.store, 1, BYTES("k"), 0, bytes_from(much, COMMAND_VALUE_MAX + 1),
+    CHECK_EQ(storage_cas(fixture.store, 1, BYTES("k"), 0, bytes_from(zeros, COMMAND_VALUE_MAX + 1),
                          /* want_current */ false, &result, &e),
              ERR_TOO_LARGE);
     CHECK_CONTAINS(e.msg, "value_max");
-    CHECK_EQ(storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(much, FIXTURE_SEGMENT), &e),
+    /* this value is within its limit, but does not fit into a segment of the log */
+    CHECK_EQ(storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(zeros, FIXTURE_SEGMENT), &e),
              ERR_TOO_LARGE);
     CHECK_CONTAINS(e.msg, "segment_bytes is too small");
     CHECK_EQ(storage_health(fixture.store, &e), ERR_OK);
     storage_close(fixture.store);
     fixture.store = NULL;
+    /* with larger segments the largest value is accepted, and survives a crash */
     fixture.config.segment_bytes = 4 << 20;
     fixture_reopen(&fixture);
-    CHECK_OK(storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(much, COMMAND_VALUE_MAX), &e),
-             e);
+    CHECK_OK(
+        storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(zeros, COMMAND_VALUE_MAX), &e), e);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
     CHECK_OK(storage_get_raw(fixture.store, 1, BYTES("k"), &got, &e), e);
@@ -331,13 +334,13 @@ TEST(a_log_batch_of_exactly_the_maximum_size_is_accepted)
     struct fixture fixture = fixture_ready(6);
     struct err e = { 0 };
     static uint8_t data[FIXTURE_SEGMENT];
-    /* `other`: the size of a record without an entry. The first entry is one byte too large to leave room for such a
-     * record. */
-    size_t max = storage_entry_max(fixture.store), other = WAL_RECORD_HEADER + WAL_APPEND_HEADER;
+    /* At first the entry is one byte too large to leave room for a second record, even one without an entry. */
+    size_t entry_max = storage_entry_max(fixture.store),
+           empty_record_bytes = WAL_RECORD_HEADER + WAL_APPEND_HEADER;
     struct storage_records *records = storage_records_new(fixture.store);
     struct raft_hs hs = { 1, 1, 0 };
     struct raft_ent ent = {
-        .term = 1, .index = 1, .len = (uint32_t)(max - other + 1), .data = data
+        .term = 1, .index = 1, .len = (uint32_t)(entry_max - empty_record_bytes + 1), .data = data
     };
     CHECK_EQ(storage_records_append(records, 1, hs, &ent, 1), ERR_OK);
     CHECK_EQ(storage_records_append(records, 2, hs, NULL, 0), ERR_TOO_LARGE);
@@ -466,7 +469,7 @@ TEST(namespaces_are_durable_and_separate)
     CHECK_OK(storage_cas(fixture.store, 3, BYTES("k"), 0, BYTES("three"), /* want_current */ false,
                          &result, &e),
              e);
-    for (unsigned again = 0; again < 3; again++) {
+    for (unsigned round = 0; round < 3; round++) {
         buf_clear(&got);
         storage_namespaces(fixture.store, print_namespace, &got);
         CHECK_BYTES(buf_bytes(&got), BYTES("1:default:strong 3:events:strong 7:orders:strong "));
@@ -481,7 +484,7 @@ TEST(namespaces_are_durable_and_separate)
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("order"), &ns), ERR_NOT_FOUND);
         CHECK(storage_namespace_exists(fixture.store, 3) &&
               !storage_namespace_exists(fixture.store, 4));
-        if (again == 0) {
+        if (round == 0) {
             fixture_crash(&fixture, SIM_CRASH_LOSE);
         } else {
             storage_close(fixture.store);
@@ -517,14 +520,15 @@ TEST(namespaces_have_a_limit)
 TEST(entry_stamps_always_increase)
 {
     struct fixture fixture = fixture_ready(12);
-    uint64_t last = 0;
+    uint64_t last_hlc = 0;
     for (unsigned i = 0; i < 12; i++) {
         fixture_put(&fixture, "k", "v");
         struct layout_apply_state applied;
         progress_applied(fixture.store->progress, 1, &applied);
         uint64_t hlc = applied.hlc;
-        CHECK(hlc > last);
-        last = hlc;
+        CHECK(hlc > last_hlc);
+        last_hlc = hlc;
+        /* the wall clock goes back by one hour, or by two hours during a restart */
         if (i % 3 == 1)
             sim_world_step_wall(fixture.world, -3600000000000);
         if (i % 3 == 2) {
@@ -568,22 +572,22 @@ TEST(only_blocking_writes_check_that_a_namespace_exists)
 /* ---- Scans ---- */
 
 /* Appends a row to the text `user`: "key/version=value ". */
-static err_t add_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+static err_t print_row(void *user, struct bytes key, uint64_t version, struct bytes value)
 {
     struct buf *rows = user;
     return buf_printf(rows, "%.*s/%d=%.*s ", (int)key.len, (const char *)key.data, (int)version,
                       (int)value.len, (const char *)value.data);
 }
 
-/* Runs a scan. `want`: its rows, as add_row() prints them; `next`: the key at which the next scan must continue; NULL:
- * no rows are left. */
+/* Runs a scan. `want`: its rows, as print_row() prints them; `next`: the key at which the next scan must continue;
+ * NULL: no rows are left. */
 static void check_scan(struct fixture *fixture, struct storage_scan scan, const char *want,
                        const char *next)
 {
     struct err e = { 0 };
     struct buf rows = { 0 }, from = { 0 };
-    bool more = !next;
-    CHECK_OK(storage_scan(fixture->store, &scan, add_row, &rows, &more, &from, &e), e);
+    bool more = !next; /* the wrong value, so that the scan must set it */
+    CHECK_OK(storage_scan(fixture->store, &scan, print_row, &rows, &more, &from, &e), e);
     CHECK_BYTES(buf_bytes(&rows), BYTES(want));
     CHECK_EQ(more, next != NULL);
     CHECK_BYTES(buf_bytes(&from), BYTES(next != NULL ? next : ""));
@@ -658,16 +662,18 @@ TEST(scans)
                "a/0=m b/0=m c/0=m ", "d");
     check_scan(&fixture, (struct storage_scan){ .ns = UINT32_MAX, .limit = 9, .limit_bytes = all },
                "a/0=m b/0=m c/0=m d/0=m e/0=m ", NULL);
+    /* errors: the callback fails; the namespace does not exist; a row is too short for its version */
     struct buf next = { 0 };
     bool more = false;
     struct storage_scan scan = { .ns = 1, .limit = 5, .limit_bytes = all };
     CHECK_EQ(storage_scan(fixture.store, &scan, refuse_row, NULL, &more, &next, &e), ERR_CANCELLED);
     scan.ns = 9;
-    CHECK_EQ(storage_scan(fixture.store, &scan, add_row, NULL, &more, &next, &e), ERR_NOT_FOUND);
+    CHECK_EQ(storage_scan(fixture.store, &scan, print_row, NULL, &more, &next, &e), ERR_NOT_FOUND);
     write_engine_row(&fixture, ENGINE_CAS, bytes_from("\0\0\0\1cc", 6), "0001");
     struct buf rows = { 0 };
     scan = (struct storage_scan){ .cas = true, .ns = 1, .limit = 5, .limit_bytes = all };
-    CHECK_EQ(storage_scan(fixture.store, &scan, add_row, &rows, &more, &next, &e), ERR_CORRUPTION);
+    CHECK_EQ(storage_scan(fixture.store, &scan, print_row, &rows, &more, &next, &e),
+             ERR_CORRUPTION);
     buf_free(&rows);
     buf_free(&next);
     fixture_free(&fixture);

@@ -89,12 +89,12 @@ static const struct field context_fields[FIELDS_MAX] = {
     [9] = FIELD(FIELD_FIXED64, seq),    [10] = FIELD(FIELD_FIXED64, answered)
 };
 
-/* Reads a varint of at most `max` bytes and drops the bits above the 64th. Returns false if it is
+/* Reads a varint of at most `max_bytes` bytes and drops the bits above the 64th. Returns false if it is
  * cut off or longer. */
-static bool take_loose_varint(struct bytes *in, unsigned max, uint64_t *ret)
+static bool take_loose_varint(struct bytes *in, unsigned max_bytes, uint64_t *ret)
 {
     uint64_t v = 0;
-    for (unsigned i = 0; i < max && i < in->len; i++) {
+    for (unsigned i = 0; i < max_bytes && i < in->len; i++) {
         v |= (uint64_t)(in->data[i] & 0x7f) << (7 * i);
         if ((in->data[i] & 0x80) == 0) {
             in->data += i + 1;
@@ -110,7 +110,7 @@ static bool take_loose_varint(struct bytes *in, unsigned max, uint64_t *ret)
 static bool take_sized(struct bytes *in, struct bytes *ret)
 {
     uint64_t len;
-    if (!take_loose_varint(in, 5, &len) || len > INT_MAX || len > in->len)
+    if (!take_loose_varint(in, /* max_bytes */ 5, &len) || len > INT_MAX || len > in->len)
         return false;
     *ret = bytes_from(in->data, (size_t)len);
     in->data += len;
@@ -130,7 +130,8 @@ static bool take_field(struct bytes *in, enum pb_type wire, uint64_t *number, st
 {
     if (wire == PB_BYTES)
         return take_sized(in, bytes);
-    return wire == PB_FIXED64 ? take_u64(in, number) : take_loose_varint(in, 10, number);
+    return wire == PB_FIXED64 ? take_u64(in, number)
+                              : take_loose_varint(in, /* max_bytes */ 10, number);
 }
 
 /* Decodes a command's body, or the context in it, into the members of `ret` that `table` names. */
@@ -140,16 +141,16 @@ static err_t take_fields(struct bytes in, const struct field *table, struct comm
     bool has_context = false;
     while (in.len > 0) {
         uint64_t tag, number = 0;
-        if (!take_loose_varint(&in, 5, &tag))
+        if (!take_loose_varint(&in, /* max_bytes */ 5, &tag))
             return err_set(e, ERR_INVALID_ARGUMENT, "malformed message: a tag is cut off");
         const uint64_t id = tag >> 3; /* at most 32 bits, as in protobuf-c */
         const struct field *field = id < FIELDS_MAX ? &table[id] : NULL;
         if (field == NULL || field->type == FIELD_NONE)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "unknown field %" PRIu64 ": is the client newer than this node?", id);
-        const enum pb_type want = type_on_wire(field->type);
+        const enum pb_type wire_type = type_on_wire(field->type);
         struct bytes bytes = { 0 };
-        if ((tag & 7) != want || !take_field(&in, want, &number, &bytes))
+        if ((tag & 7) != wire_type || !take_field(&in, wire_type, &number, &bytes))
             return err_set(e, ERR_INVALID_ARGUMENT, "malformed message: field %" PRIu64, id);
         void *to = (char *)ret + field->offset;
         switch (field->type) {
@@ -193,14 +194,15 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
 /* Returns true for a mode such as "hash:64" or "assertion:64". */
 static bool has_buckets(struct bytes mode)
 {
-    static const char *const heads[] = { "assertion:", "hash:" };
-    for (size_t k = 0; k < sizeof heads / sizeof *heads; k++) {
-        size_t head = strlen(heads[k]);
-        bool sound = mode.len > head && mode.len <= LAYOUT_MODE_MAX &&
-                     memcmp(mode.data, heads[k], head) == 0 && mode.data[head] != '0';
-        for (size_t i = head; sound && i < mode.len; i++)
-            sound = mode.data[i] >= '0' && mode.data[i] <= '9';
-        if (sound)
+    static const char *const prefixes[] = { "assertion:", "hash:" };
+    for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++) {
+        size_t prefix_len = strlen(prefixes[k]);
+        bool matches = mode.len > prefix_len && mode.len <= LAYOUT_MODE_MAX &&
+                       memcmp(mode.data, prefixes[k], prefix_len) == 0 &&
+                       mode.data[prefix_len] != '0';
+        for (size_t i = prefix_len; matches && i < mode.len; i++)
+            matches = mode.data[i] >= '0' && mode.data[i] <= '9';
+        if (matches)
             return true;
     }
     return false;
@@ -224,12 +226,12 @@ static bool is_valid_mode(struct bytes mode)
 
 static bool is_valid_name(struct bytes name)
 {
-    bool sound = name.len >= 1 && name.len <= LAYOUT_NAME_MAX;
-    for (size_t i = 0; sound && i < name.len; i++) {
+    bool is_valid = name.len >= 1 && name.len <= LAYOUT_NAME_MAX;
+    for (size_t i = 0; is_valid && i < name.len; i++) {
         uint8_t c = name.data[i];
-        sound = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '-';
+        is_valid = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '_' || c == '-';
     }
-    return sound;
+    return is_valid;
 }
 
 static err_t check_namespace(const struct command *command, struct err *e)
@@ -300,6 +302,7 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
         *ret = (struct command){ .kind = kind, .value = body };
         return ERR_OK;
     }
+    /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to RENAME */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
         kind > COMMAND_RENAME)
         return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d is of a later version", (int)kind);
@@ -320,7 +323,8 @@ void storage_result_free(struct storage_result *result)
 
 /* ---- Encoding ---- */
 
-/* Writes what the log needs of the context: the fields of an exactly-once write. */
+/* Writes what the log needs of the context: the fields of an exactly-once write. Their numbers are
+ * those of `context_fields`. */
 static void put_context(uint8_t **at, uint32_t id, const struct command *command)
 {
     size_t size = pb_fixed64_size(8, command->client_id) + pb_fixed64_size(9, command->seq) +

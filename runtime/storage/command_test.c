@@ -102,6 +102,7 @@ static bool is_refused_on_purpose(enum command_kind kind, struct bytes in)
         bool_field = 4;
     while (in.len > 0) {
         uint64_t tag = take_any_varint(&in), wire = tag & 7;
+        /* skips the value; wire types: 0 varint, 1 fixed64, 2 bytes with a length, 5 fixed32 */
         size_t len = wire == 5 ? 4 : wire == 1 ? 8 : 0;
         if (wire == 0 || wire == 2) {
             uint64_t number = take_any_varint(&in);
@@ -109,6 +110,7 @@ static bool is_refused_on_purpose(enum command_kind kind, struct bytes in)
         }
         in.data += len;
         in.len -= len;
+        /* only requests, the kinds before NAMESPACE, have a context: field 1 */
         contexts += tag >> 3 == 1 && kind < COMMAND_NAMESPACE;
         if (contexts > 1 || (bool_field != 0 && tag >> 3 == bool_field && wire != 0))
             return true;
@@ -161,7 +163,7 @@ static uint64_t draw_unusual_number(struct prng *prng)
 }
 
 /* Writes a varint with up to three bytes more than necessary. */
-static void put_loose(struct buf *b, struct prng *prng, uint64_t v)
+static void put_loose_varint(struct buf *b, struct prng *prng, uint64_t v)
 {
     uint8_t bytes[VARINT_MAX], *at = bytes;
     put_varint(&at, v);
@@ -180,12 +182,13 @@ static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
     for (uint64_t n = prng_below(prng, 8); n > 0; n--) {
         uint64_t id =
             prng_chance(prng, 1, 12) ? prng_below(prng, 1ull << 33) : 1 + prng_below(prng, 6);
+        /* wire type 2 is bytes with a length, 0 is a varint; field 1 of a request is its context */
         unsigned wire = prng_chance(prng, 1, 10) ? (unsigned)prng_below(prng, 8)
                         : id == 3 || (id == 1 && depth == 0) || id == 5 ? 2
                                                                         : 0;
         if (prng_chance(prng, 1, 3) && (id == 4 || id == 2))
             wire = wire == 0 ? 2 : 0;
-        put_loose(b, prng, id << 3 | wire);
+        put_loose_varint(b, prng, id << 3 | wire);
         if (wire == 2) {
             struct buf inner = { 0 };
             if (id == 1 && depth == 0)
@@ -193,11 +196,12 @@ static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
             else
                 for (uint64_t k = prng_below(prng, 20); k > 0; k--)
                     CHECK_EQ(buf_append(&inner, bytes_from(&"strong"[k % 6], 1)), ERR_OK);
-            put_loose(b, prng, inner.len + (prng_chance(prng, 1, 30) ? prng_below(prng, 300) : 0));
+            put_loose_varint(b, prng,
+                             inner.len + (prng_chance(prng, 1, 30) ? prng_below(prng, 300) : 0));
             CHECK_EQ(buf_append(b, buf_bytes(&inner)), ERR_OK);
             buf_free(&inner);
         } else {
-            put_loose(b, prng, draw_unusual_number(prng));
+            put_loose_varint(b, prng, draw_unusual_number(prng));
         }
     }
 }
@@ -211,6 +215,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
         enum command_kind kind = (enum command_kind)(1 + i % 5);
         struct buf drawn = { 0 };
         draw_message(&prng, &drawn, 0);
+        /* some messages get a damaged byte, and some are cut off */
         if (drawn.len > 0 && prng_chance(&prng, 1, 3))
             drawn.data[prng_below(&prng, drawn.len)] = (uint8_t)prng_u64(&prng);
         size_t len = drawn.len > 0 && prng_chance(&prng, 1, 5)
@@ -226,6 +231,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
         free(exact);
         buf_free(&drawn);
     }
+    /* the drawn messages include enough valid ones and enough malformed ones */
     CHECK(accepted > 1000 && accepted_by_protobuf_c > 10000 && accepted_by_protobuf_c < 59000);
 }
 
@@ -350,13 +356,13 @@ TEST(encoding_gives_the_same_bytes_as_protobuf_c)
 }
 
 /* Returns the result of decoding a command whose key and value have these sizes. */
-static err_t check_sizes(enum command_kind kind, size_t key, size_t value)
+static err_t decode_with_sizes(enum command_kind kind, size_t key_len, size_t value_len)
 {
-    static uint8_t much[COMMAND_VALUE_MAX + 1];
+    static uint8_t zeros[COMMAND_VALUE_MAX + 1];
     struct command c = { .kind = kind,
                          .namespace_id = 1,
-                         .key = bytes_from(much, key),
-                         .value = bytes_from(much, value) };
+                         .key = bytes_from(zeros, key_len),
+                         .value = bytes_from(zeros, value_len) };
     struct command back;
     struct buf body = { 0 };
     CHECK_EQ(command_encode(&c, &body), ERR_OK);
@@ -369,14 +375,14 @@ TEST(limits_at_their_edges)
 {
     static const enum command_kind kinds[] = { COMMAND_RAW_PUT, COMMAND_CAS };
     for (size_t i = 0; i < 2; i++) {
-        CHECK_EQ(check_sizes(kinds[i], 0, 1), ERR_INVALID_ARGUMENT);
-        CHECK_EQ(check_sizes(kinds[i], 1, 0), ERR_OK);
-        CHECK_EQ(check_sizes(kinds[i], COMMAND_KEY_MAX - 1, 1), ERR_OK);
-        CHECK_EQ(check_sizes(kinds[i], COMMAND_KEY_MAX, 1), ERR_OK);
-        CHECK_EQ(check_sizes(kinds[i], COMMAND_KEY_MAX + 1, 1), ERR_TOO_LARGE);
-        CHECK_EQ(check_sizes(kinds[i], 1, COMMAND_VALUE_MAX - 1), ERR_OK);
-        CHECK_EQ(check_sizes(kinds[i], 1, COMMAND_VALUE_MAX), ERR_OK);
-        CHECK_EQ(check_sizes(kinds[i], 1, COMMAND_VALUE_MAX + 1), ERR_TOO_LARGE);
+        CHECK_EQ(decode_with_sizes(kinds[i], 0, 1), ERR_INVALID_ARGUMENT);
+        CHECK_EQ(decode_with_sizes(kinds[i], 1, 0), ERR_OK);
+        CHECK_EQ(decode_with_sizes(kinds[i], COMMAND_KEY_MAX - 1, 1), ERR_OK);
+        CHECK_EQ(decode_with_sizes(kinds[i], COMMAND_KEY_MAX, 1), ERR_OK);
+        CHECK_EQ(decode_with_sizes(kinds[i], COMMAND_KEY_MAX + 1, 1), ERR_TOO_LARGE);
+        CHECK_EQ(decode_with_sizes(kinds[i], 1, COMMAND_VALUE_MAX - 1), ERR_OK);
+        CHECK_EQ(decode_with_sizes(kinds[i], 1, COMMAND_VALUE_MAX), ERR_OK);
+        CHECK_EQ(decode_with_sizes(kinds[i], 1, COMMAND_VALUE_MAX + 1), ERR_TOO_LARGE);
     }
 }
 
@@ -475,7 +481,7 @@ TEST(entries_of_the_first_format_are_read)
         uint16_t count;
         uint64_t hlc, version;
         err_t rc = command_take_entry(&in, &count, &hlc, &version, NULL);
-        CHECK_EQ(rc, n < 12 ? ERR_CORRUPTION : ERR_OK);
+        CHECK_EQ(rc, n < 12 ? ERR_CORRUPTION : ERR_OK); /* the header has 12 bytes */
         if (rc != ERR_OK)
             continue;
         CHECK_EQ(hlc, 0x0102030405060708);
@@ -493,6 +499,7 @@ TEST(a_tso_window_must_be_above_zero)
     CHECK_BYTES(buf_bytes(&body), buf_bytes(&want));
     CHECK_EQ(command_decode(COMMAND_TSO, buf_bytes(&body), &back, NULL), ERR_OK);
     CHECK_EQ(back.window_ms, c.window_ms);
+    /* an empty body means a window of 0; the other prefixes are malformed */
     for (size_t n = 0; n < body.len; n++)
         CHECK_EQ(command_decode(COMMAND_TSO, bytes_from(body.data, n), &back, NULL),
                  ERR_INVALID_ARGUMENT);

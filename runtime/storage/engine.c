@@ -28,7 +28,7 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
                           struct err *e)
 {
     struct buf path = { 0 };
-    bool is_dir, data = false;
+    bool is_dir, has_data_files = false;
     uint64_t size;
     err_t rc = env_stat(env, config->path, &is_dir, &size, NULL);
     if (rc == ERR_NOT_FOUND && config->create) {
@@ -46,10 +46,11 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
     *found = rc == ERR_OK;
     if (rc != ERR_NOT_FOUND)
         return rc;
-    rc = env_dir_list(env, config->path, find_data_file, &data, e);
+    rc = env_dir_list(env, config->path, find_data_file, &has_data_files, e);
     if (rc != ERR_OK)
         return rc;
-    if (config->create && !data) /* data files without CURRENT mean that the database is damaged */
+    /* data files without CURRENT mean that the database is damaged */
+    if (config->create && !has_data_files)
         return ERR_OK;
     return err_set(e, ERR_DATA_LOSS,
                    "\"%s\" has no CURRENT file: the database is damaged, and opening it would make "

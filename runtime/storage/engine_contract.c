@@ -159,7 +159,7 @@ void engine_contract_write(subject_t t, struct engine *engine, uint64_t n)
     t->ops->batch_free(batch);
 }
 
-uint64_t engine_contract_check_prefix(subject_t t, struct engine *engine, uint64_t most)
+uint64_t engine_contract_check_prefix(subject_t t, struct engine *engine, uint64_t check_up_to)
 {
     uint64_t last = last_batch_of(t, engine);
     char text[32], row[32];
@@ -167,7 +167,7 @@ uint64_t engine_contract_check_prefix(subject_t t, struct engine *engine, uint64
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
         if (family != ENGINE_TICK)
             check_get(t, engine, (enum engine_family)family, BYTES("n"), last != 0 ? text : NULL);
-    for (uint64_t n = 1; n <= most; n++) {
+    for (uint64_t n = 1; n <= check_up_to; n++) {
         snprintf(row, sizeof row, "row-%llu", (unsigned long long)n);
         snprintf(text, sizeof text, "%llu", (unsigned long long)n);
         check_get(t, engine, ENGINE_CAS, BYTES(row), n <= last ? text : NULL);
@@ -271,34 +271,34 @@ void engine_contract_last_write_of_a_batch_wins(subject_t t)
 void engine_contract_numbers_grow_and_durable_follows(subject_t t)
 {
     struct engine *engine = engine_contract_create(t);
-    uint64_t seen = 0, advanced = 0;
+    uint64_t durable_before = 0, advances = 0;
     char value[1024];
     memset(value, 'v', sizeof value - 1);
     value[sizeof value - 1] = '\0';
     /* Without flush(), older batches become durable when enough bytes follow. */
-    uint64_t most = 20 * t->memtable_bytes / sizeof value;
-    for (uint64_t n = 1; n <= most; n++) {
+    uint64_t batches = 20 * t->memtable_bytes / sizeof value;
+    for (uint64_t n = 1; n <= batches; n++) {
         put_one(t, engine, ENGINE_DEFAULT, "k", value);
         CHECK_EQ(last_batch_of(t, engine), n);
         uint64_t durable = durable_of(t, engine);
-        CHECK(durable >= seen);
+        CHECK(durable >= durable_before);
         CHECK(durable <= n);
-        advanced += durable > seen;
-        seen = durable;
+        advances += durable > durable_before;
+        durable_before = durable;
     }
-    CHECK(advanced > 0);
+    CHECK(advances > 0);
     flush_all(t, engine);
-    CHECK_EQ(durable_of(t, engine), most);
+    CHECK_EQ(durable_of(t, engine), batches);
     t->ops->close(engine);
     engine = engine_contract_open(t);
-    CHECK_EQ(last_batch_of(t, engine), most);
+    CHECK_EQ(last_batch_of(t, engine), batches);
     t->ops->close(engine);
 }
 
 void engine_contract_close_undoes_only_the_newest_batches(subject_t t)
 {
     struct engine *engine = engine_contract_create(t);
-    uint64_t most = 0; /* the highest number that was ever written */
+    uint64_t highest_written = 0;
     /* each round writes 50 batches that a flush makes durable, and 30 that close() may undo */
     for (int round = 0; round < 4; round++) {
         uint64_t first = last_batch_of(t, engine) + 1;
@@ -307,13 +307,13 @@ void engine_contract_close_undoes_only_the_newest_batches(subject_t t)
         flush_all(t, engine);
         for (uint64_t n = first + 50; n < first + 80; n++)
             engine_contract_write(t, engine, n);
-        if (first + 79 > most)
-            most = first + 79;
+        if (first + 79 > highest_written)
+            highest_written = first + 79;
         uint64_t durable = durable_of(t, engine);
         CHECK(durable >= first + 49);
         t->ops->close(engine);
         engine = engine_contract_open(t);
-        CHECK(engine_contract_check_prefix(t, engine, most) >= durable);
+        CHECK(engine_contract_check_prefix(t, engine, highest_written) >= durable);
     }
     t->ops->close(engine);
 }
@@ -357,6 +357,7 @@ void engine_contract_get_returns_exact_bytes(subject_t t)
                 bytes_from(large, sizeof large));
     CHECK_OK(t->ops->write(engine, batch, 1, &e), e);
     t->ops->batch_free(batch);
+    /* the second round reads after a flush and a new open */
     for (int round = 0; round < 2; round++) {
         struct buf have = { 0 };
         check_get(t, engine, ENGINE_DEFAULT, BYTES("empty value"), "");
@@ -581,22 +582,22 @@ static void model_check(subject_t t, struct engine_iter *iter, const uint32_t st
 {
     struct bytes key, value;
     struct err e = { 0 };
-    size_t rows = 0, want = 0;
-    char before[16] = "";
+    size_t rows = 0, want_rows = 0;
+    char last_key[16] = "";
     while (t->ops->iter_next(iter, &key, &value)) {
-        CHECK(bytes_compare(BYTES(before), key) < 0);
+        CHECK(bytes_compare(BYTES(last_key), key) < 0);
         CHECK(key.len == 3);
-        memcpy(before, key.data, 3);
-        uint32_t at = (uint32_t)(before[1] - '0') * 10 + (uint32_t)(before[2] - '0');
-        CHECK(at < MODEL_KEYS);
-        CHECK_EQ(strtoull((const char *)value.data, NULL, 10), state[at]);
+        memcpy(last_key, key.data, 3);
+        uint32_t key_number = (uint32_t)(last_key[1] - '0') * 10 + (uint32_t)(last_key[2] - '0');
+        CHECK(key_number < MODEL_KEYS);
+        CHECK_EQ(strtoull((const char *)value.data, NULL, 10), state[key_number]);
         rows++;
     }
     CHECK_OK(t->ops->iter_error(iter, &e), e);
     t->ops->iter_close(iter);
     for (size_t i = 0; i < MODEL_KEYS; i++)
-        want += state[i] != 0;
-    CHECK_EQ(rows, want);
+        want_rows += state[i] != 0;
+    CHECK_EQ(rows, want_rows);
 }
 
 /* Checks that a scan of a random range returns the same rows in descending order as in ascending order. */
@@ -637,18 +638,18 @@ void engine_contract_agrees_with_a_model(subject_t t)
     memset(&model, 0, sizeof model);
     model.random = 2;
     struct engine *engine = engine_contract_create(t);
-    /* a scan that stays open while batches after `old_n` are written */
-    struct engine_iter *old = NULL;
-    uint64_t old_n = 0, n = 0;
+    /* a scan that stays open while batches after `open_scan_n` are written */
+    struct engine_iter *open_scan = NULL;
+    uint64_t open_scan_n = 0, n = 0;
     for (int step = 0; step < 1200 && n < MODEL_BATCHES; step++) {
         model_write(t, engine, &model, ++n);
         uint32_t family = draw(&model, MODEL_FAMILIES);
-        if (old == NULL && draw(&model, 10) == 0) {
-            old = scan(t, engine, ENGINE_CAS, "", NULL);
-            old_n = n;
-        } else if (old != NULL && draw(&model, 10) == 0) {
-            model_check(t, old, model.history[old_n][ENGINE_CAS]);
-            old = NULL;
+        if (open_scan == NULL && draw(&model, 10) == 0) {
+            open_scan = scan(t, engine, ENGINE_CAS, "", NULL);
+            open_scan_n = n;
+        } else if (open_scan != NULL && draw(&model, 10) == 0) {
+            model_check(t, open_scan, model.history[open_scan_n][ENGINE_CAS]);
+            open_scan = NULL;
         }
         if (draw(&model, 5) == 0)
             model_check(t, scan(t, engine, (enum engine_family)family, "", NULL),
@@ -657,7 +658,8 @@ void engine_contract_agrees_with_a_model(subject_t t)
             model_check_down(t, engine, &model, (enum engine_family)family);
         if (draw(&model, 40) == 0)
             flush_all(t, engine);
-        if (old == NULL && draw(&model, 30) == 0) {
+        /* a close may undo the newest batches; the model then goes back to the last one that is left */
+        if (open_scan == NULL && draw(&model, 30) == 0) {
             uint64_t durable = durable_of(t, engine);
             t->ops->close(engine);
             engine = engine_contract_open(t);
@@ -669,8 +671,8 @@ void engine_contract_agrees_with_a_model(subject_t t)
                             model.history[n][f]);
         }
     }
-    if (old != NULL)
-        model_check(t, old, model.history[old_n][ENGINE_CAS]);
+    if (open_scan != NULL)
+        model_check(t, open_scan, model.history[open_scan_n][ENGINE_CAS]);
     t->ops->close(engine);
 }
 
@@ -714,7 +716,7 @@ static void *scan_repeatedly(void *argument)
 {
     struct reader *reader = argument;
     subject_t t = reader->t;
-    uint64_t before = 0;
+    uint64_t previous_n = 0;
     while (!atomic_load(&reader->stop) && reader->wrong == NULL) {
         struct engine_iter *iter = NULL;
         struct bytes key, value;
@@ -733,9 +735,9 @@ static void *scan_repeatedly(void *argument)
         if (t->ops->iter_error(iter, NULL) != ERR_OK || (rows != 0 && rows != READER_KEYS))
             reader->wrong = "a scan lost rows";
         t->ops->iter_close(iter);
-        if (n < before)
+        if (n < previous_n)
             reader->wrong = "a scan went back in time";
-        before = n;
+        previous_n = n;
         atomic_fetch_add(&reader->scans, 1);
     }
     return NULL;

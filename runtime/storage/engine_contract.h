@@ -48,6 +48,6 @@ struct engine *engine_contract_open(const struct engine_subject *subject);
  * `cas`. */
 void engine_contract_write(const struct engine_subject *subject, struct engine *engine, uint64_t n);
 /* Returns the number of the last batch in the engine. Checks that the engine has exactly what engine_contract_write()
- * has written up to this batch, and nothing of the later batches up to `most`. */
+ * has written up to this batch, and nothing of the later batches up to `check_up_to`. */
 uint64_t engine_contract_check_prefix(const struct engine_subject *subject, struct engine *engine,
-                                      uint64_t most);
+                                      uint64_t check_up_to);

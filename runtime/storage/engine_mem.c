@@ -158,9 +158,10 @@ static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
             return ERR_CORRUPTION;
         memcpy(&key_len, rows.data + 2, 4);
         memcpy(&value_len, rows.data + 6, 4);
-        uint64_t whole = (uint64_t)ROW_HEADER + key_len + value_len;
+        uint64_t row_bytes = (uint64_t)ROW_HEADER + key_len + value_len;
         uint8_t kind = rows.data[0], family = rows.data[1];
-        if (whole > rows.len || family >= ENGINE_FAMILIES || kind < ROW_PUT || kind > ROW_DELETE)
+        if (row_bytes > rows.len || family >= ENGINE_FAMILIES || kind < ROW_PUT ||
+            kind > ROW_DELETE)
             return ERR_CORRUPTION;
         struct bytes key = bytes_from(rows.data + ROW_HEADER, key_len);
         struct bytes value = bytes_from(rows.data + ROW_HEADER + key_len, value_len);
@@ -168,7 +169,7 @@ static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
                                 kind == ROW_PUT ? &value : NULL, n);
         if (rc != ERR_OK)
             return rc;
-        rows = bytes_from(rows.data + whole, rows.len - whole);
+        rows = bytes_from(rows.data + row_bytes, rows.len - row_bytes);
     }
     return ERR_OK;
 }
@@ -266,12 +267,12 @@ static err_t mem_write(struct engine *engine, struct engine_batch *batch, uint64
     uint8_t number[8];
     engine_tick_encode(n, number);
     add_row(&batch->rows, ROW_PUT, ENGINE_TICK, engine_tick_key(), bytes_from(number, 8));
-    size_t was = engine->pending.len;
+    size_t pending_before = engine->pending.len;
     err_t rc = frame_append(&engine->pending, n, buf_bytes(&batch->rows));
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for batch %llu", (unsigned long long)n);
-    engine->next_end += engine->pending.len - was;
-    engine->unsynced_bytes += engine->pending.len - was;
+    engine->next_end += engine->pending.len - pending_before;
+    engine->unsynced_bytes += engine->pending.len - pending_before;
     rc = buf_append(&engine->ends, bytes_from(&engine->next_end, sizeof engine->next_end));
     env_lock_enter(engine->lock);
     if (rc == ERR_OK)
@@ -295,7 +296,7 @@ static err_t load_batches(struct engine *engine, struct bytes content, uint64_t 
 {
     size_t at = sizeof magic;
     while (content.len - at >= FRAME_HEADER) {
-        uint64_t head[3];
+        uint64_t head[3]; /* length, number of the batch, checksum */
         memcpy(head, content.data + at, sizeof head);
         if (head[0] > content.len - at - FRAME_HEADER)
             break;
@@ -314,6 +315,7 @@ static err_t load_batches(struct engine *engine, struct bytes content, uint64_t 
     return ERR_OK;
 }
 
+/* Syncs the directory of the file: `engine->path` without "/CURRENT". */
 static err_t sync_directory(const struct engine *engine, struct err *e)
 {
     struct buf path = { 0 };
@@ -360,7 +362,7 @@ static err_t load_file(struct engine *engine, struct err *e)
     engine->file_end = engine->next_end = end;
     engine->durable = engine->last;
     prune_versions(engine);
-    mem_rows_cool(engine->rows);
+    mem_rows_cool(engine->rows); /* after an open no key counts as cached */
     return ERR_OK;
 }
 
@@ -589,8 +591,8 @@ static err_t mem_scan_down(struct engine *engine, enum engine_family family, str
 static bool seek_up(const struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
     struct bytes from = buf_bytes(iter->begun ? &iter->key : &iter->from);
-    return mem_rows_seek(iter->engine->rows, iter->family, from, iter->begun, iter->as_of, key,
-                         value) &&
+    return mem_rows_seek(iter->engine->rows, iter->family, from, /* exclusive */ iter->begun,
+                         iter->as_of, key, value) &&
            (!iter->bounded || bytes_compare(*key, buf_bytes(&iter->end)) < 0);
 }
 

@@ -113,6 +113,7 @@ TEST(no_key_is_cached_after_a_restart)
     CHECK_OK(engine_mem.get(engine, ENGINE_CAS, BYTES("n"), ENGINE_CACHED_ONLY, &have, &e), e);
     CHECK_EQ(engine_mem.get(engine, ENGINE_META, BYTES("n"), ENGINE_CACHED_ONLY, &have, &e),
              ERR_UNAVAILABLE);
+    /* a write puts its keys into the cache, as a read from the disk does */
     engine_contract_write(&fixture.subject, engine, 2);
     CHECK_OK(engine_mem.get(engine, ENGINE_META, BYTES("n"), ENGINE_CACHED_ONLY, &have, &e), e);
     engine_mem.close(engine);
@@ -221,9 +222,9 @@ TEST(the_file_does_not_grow_with_overwrites)
  * have the batches 1 to n, where n is at least the last durable one. The test has a run for each effect, and
  * repeats these runs with several seeds, because the seed decides which unsynced data survives. */
 
-/* Writes until the machine stops or `most` batches are written. Returns the number of the last batch that is known to
- * be durable. */
-static uint64_t write_until_stopped(const struct engine_subject *subject, uint64_t most)
+/* Writes until the machine stops or `max_batches` are written. Returns the number of the last batch that is known to
+ * be durable. The rows are those of engine_contract_write(), which would fail the test at an error. */
+static uint64_t write_until_stopped(const struct engine_subject *subject, uint64_t max_batches)
 {
     char path[64];
     snprintf(path, sizeof path, "%s/db", subject->dir);
@@ -233,7 +234,7 @@ static uint64_t write_until_stopped(const struct engine_subject *subject, uint64
     if (subject->ops->open(subject->env, &config, &engine, NULL) != ERR_OK)
         return 0;
     err_t rc = env_dir_sync(subject->env, subject->dir, NULL);
-    for (uint64_t n = last_batch(engine) + 1; n <= most && rc == ERR_OK; n++) {
+    for (uint64_t n = last_batch(engine) + 1; n <= max_batches && rc == ERR_OK; n++) {
         struct engine_batch *batch = engine_mem.batch_new(engine);
         char text[32], row[32];
         snprintf(text, sizeof text, "%llu", (unsigned long long)n);
@@ -255,14 +256,15 @@ static uint64_t write_until_stopped(const struct engine_subject *subject, uint64
 
 TEST(power_cut_before_every_effect)
 {
-    enum { MOST = 40 };
-    uint64_t cut = 0, kept = 0;
+    enum { MAX_BATCHES = 40 };
+    uint64_t power_cuts = 0, runs_with_extra_batches = 0;
     for (uint64_t seed = 1; seed <= 4; seed++) {
+        /* ends with the first run that has fewer effects than `effect` */
         bool stopped = true;
         for (uint64_t effect = 1; stopped; effect++) {
             struct fixture fixture = fixture_new(seed * 1000 + effect);
             sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + effect);
-            uint64_t durable = write_until_stopped(&fixture.subject, MOST);
+            uint64_t durable = write_until_stopped(&fixture.subject, MAX_BATCHES);
             stopped = sim_disk_stopped(fixture.disk);
             sim_world_close(fixture.world);
             sim_disk_crash(fixture.disk, SIM_CRASH_RANDOM);
@@ -274,16 +276,17 @@ TEST(power_cut_before_every_effect)
             struct engine *engine = NULL;
             struct err e = { 0 };
             CHECK_OK(engine_mem.open(fixture.subject.env, &config, &engine, &e), e);
-            uint64_t last = engine_contract_check_prefix(&fixture.subject, engine, MOST);
-            CHECK(last >= durable && last <= MOST);
-            kept += last > durable;
+            uint64_t last = engine_contract_check_prefix(&fixture.subject, engine, MAX_BATCHES);
+            CHECK(last >= durable && last <= MAX_BATCHES);
+            runs_with_extra_batches += last > durable;
             engine_mem.close(engine);
             fixture_free(&fixture);
-            cut++;
+            power_cuts++;
         }
     }
-    CHECK(cut > 100);
-    CHECK(kept > 0); /* at least one crash has kept batches that were not durable */
+    CHECK(power_cuts > 100);
+    /* at least one crash has kept batches that were not durable */
+    CHECK(runs_with_extra_batches > 0);
 }
 
 TEST(failed_sync_is_an_error_and_loses_nothing_durable)

@@ -295,10 +295,10 @@ static err_t families_init(struct families *families, const char *path, bool fou
             return set_rocks_error(e, text, "could not list the families");
         }
     }
-    size_t most = ENGINE_FAMILIES + families->listed_count + 1;
-    families->names = abort_if_null(calloc(most, sizeof *families->names));
-    families->options = abort_if_null(calloc(most, sizeof *families->options));
-    families->handles = abort_if_null(calloc(most, sizeof *families->handles));
+    size_t capacity = ENGINE_FAMILIES + families->listed_count + 1; /* 1 for `extra_family` */
+    families->names = abort_if_null(calloc(capacity, sizeof *families->names));
+    families->options = abort_if_null(calloc(capacity, sizeof *families->options));
+    families->handles = abort_if_null(calloc(capacity, sizeof *families->handles));
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
         if (family != ENGINE_TICK || !shape->without_tick)
             add_family(families, engine_family_name((enum engine_family)family),
@@ -322,6 +322,7 @@ static void families_free(struct families *families)
 
 /* ---- Open and close ---- */
 
+/* Returns a numeric property of RocksDB; 0 if it cannot be read. */
 static uint64_t property(struct engine *engine, const char *name)
 {
     uint64_t value = 0;
@@ -598,14 +599,14 @@ static void pause_for(struct engine *engine, uint64_t ns)
  * until the flush has ended. Stalled writes are dropped, so the buffer is filled again each second. */
 static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill, struct err *e)
 {
-    uint64_t progress_at = env_now(engine->env), filled_at = 0, durable = 0, seen = 0;
+    uint64_t progress_at = env_now(engine->env), filled_at = 0, durable = 0, durable_before = 0;
     for (;;) {
         err_t rc = rocks_durable(engine, &durable, e);
         if (rc != ERR_OK || durable >= want)
             return rc;
         uint64_t now = env_now(engine->env);
-        if (durable != seen) {
-            seen = durable;
+        if (durable != durable_before) {
+            durable_before = durable;
             progress_at = now;
         }
         if (now - progress_at > flush_limit_ns)
@@ -810,7 +811,7 @@ static void rocks_iter_close(struct engine_iter *iter)
 
 /* ---- Statistics ---- */
 
-static uint64_t count_files(struct engine *engine)
+static uint64_t count_sst_files(struct engine *engine)
 {
     uint64_t sum = 0;
     for (int level = 0; level < LEVELS; level++) {
@@ -831,7 +832,7 @@ static void rocks_stats(struct engine *engine, struct engine_stats *ret)
     *ret = (struct engine_stats){
         .memtable_bytes = property_sum(engine, "rocksdb.cur-size-all-mem-tables"),
         .block_cache_bytes = property(engine, "rocksdb.block-cache-usage"),
-        .sst_files = count_files(engine),
+        .sst_files = count_sst_files(engine),
         .running_compactions = property(engine, "rocksdb.num-running-compactions"),
         .running_flushes = property(engine, "rocksdb.num-running-flushes"),
         .background_errors = property(engine, background_errors),

@@ -216,18 +216,19 @@ TEST(corrupt_block_is_an_error_not_a_short_scan)
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
 
+    /* damages the largest data file, which has the rows */
     struct search largest = { 0 };
-    uint64_t most = 0;
+    uint64_t largest_size = 0;
     for (int number = 0; number < 40; number++) {
         char file[700];
         snprintf(file, sizeof file, "%s/%06d.sst", path, number);
-        if (env_stat(machine(), file, &is_dir, &size, NULL) == ERR_OK && size > most) {
-            most = size;
+        if (env_stat(machine(), file, &is_dir, &size, NULL) == ERR_OK && size > largest_size) {
+            largest_size = size;
             snprintf(largest.found, sizeof largest.found, "%s", file);
         }
     }
-    CHECK(most > DAMAGE_ROWS * 150);
-    invert_bytes(largest.found, most / 2, 64); /* in the middle of the data blocks */
+    CHECK(largest_size > DAMAGE_ROWS * 150);
+    invert_bytes(largest.found, largest_size / 2, 64); /* in the middle of the data blocks */
 
     engine = engine_contract_open(&subject);
     struct engine_iter *iter = NULL;
@@ -331,12 +332,14 @@ static bool is_still_split(struct split_search *split_search)
         usleep(100);
     bool equal = durable_numbers_are_equal(split_search, now);
     /* waits until the numbers are equal, or 20 reads in a row have found them unchanged and no flush running */
-    for (int still = 0; !equal && still < 20;) {
+    for (int quiet_reads = 0; !equal && quiet_reads < 20;) {
         memcpy(before, now, sizeof before);
         usleep(5000);
         engine_rocks.stats(split_search->engine, &stats);
         equal = durable_numbers_are_equal(split_search, now);
-        still = stats.running_flushes == 0 && memcmp(before, now, sizeof now) == 0 ? still + 1 : 0;
+        quiet_reads = stats.running_flushes == 0 && memcmp(before, now, sizeof now) == 0
+                          ? quiet_reads + 1
+                          : 0;
     }
     atomic_store(&split_search->pause, false);
     return !equal;
@@ -356,7 +359,7 @@ static uint64_t numbers_to_see(void)
 static bool find_split_batch(struct engine *engine, uint64_t to_see)
 {
     struct split_search split_search = { .engine = engine };
-    uint64_t numbers[ENGINE_FAMILIES], seen = 0, last = 0, looks = 0;
+    uint64_t numbers[ENGINE_FAMILIES], seen = 0, last_durable = 0, looks = 0;
     pthread_t writer;
     bool split = false;
     CHECK_EQ(pthread_create(&writer, NULL, search_writer, &split_search), 0);
@@ -366,8 +369,8 @@ static bool find_split_batch(struct engine *engine, uint64_t to_see)
             split = is_still_split(&split_search);
         /* short enough: a split batch can be seen for some milliseconds, until the next flush */
         usleep(50);
-        seen += numbers[ENGINE_TICK] != last;
-        last = numbers[ENGINE_TICK];
+        seen += numbers[ENGINE_TICK] != last_durable;
+        last_durable = numbers[ENGINE_TICK];
     }
     atomic_store(&split_search.stop, true);
     pthread_join(writer, NULL);
@@ -448,19 +451,19 @@ static int child_fails_to_flush(const char *dir)
         engine_rocks.put(batch, ENGINE_DEFAULT, bytes_from(&n, sizeof n),
                          bytes_from(value, sizeof value));
         err_t rc = engine_rocks.write(engine, batch, n, &e);
-        err_t reported = engine_rocks.durable(engine, &durable, &e);
-        if (reported != ERR_OK || rc != ERR_OK) {
+        err_t durable_rc = engine_rocks.durable(engine, &durable, &e);
+        if (durable_rc != ERR_OK || rc != ERR_OK) {
             engine_rocks.batch_free(batch);
-            err_t forced = engine_rocks.flush(engine, &e);
+            err_t flush_rc = engine_rocks.flush(engine, &e);
             engine_rocks.close(engine);
-            return reported == ERR_IO && forced != ERR_OK ? 42 : 2;
+            return durable_rc == ERR_IO && flush_rc != ERR_OK ? 42 : 2;
         }
     }
     return 3;
 }
 
-/* Starts this program again as a child process. `what`: its first argument; `from`: a pipe with its output. */
-static pid_t spawn(const char *what, const char *dir, int *from)
+/* Starts this program again as a child process. `argument`: its first argument; `output_fd`: a pipe with its output. */
+static pid_t spawn(const char *argument, const char *dir, int *output_fd)
 {
     int ends[2];
     CHECK_EQ(pipe(ends), 0);
@@ -470,28 +473,29 @@ static pid_t spawn(const char *what, const char *dir, int *from)
         dup2(ends[1], STDOUT_FILENO);
         close(ends[0]);
         close(ends[1]);
-        execl("/proc/self/exe", "child", what, dir, (char *)NULL);
+        execl("/proc/self/exe", "child", argument, dir, (char *)NULL);
         _exit(127);
     }
     close(ends[1]);
-    *from = ends[0];
+    *output_fd = ends[0];
     return child;
 }
 
 TEST(kill_undoes_only_the_newest_batches)
 {
     struct engine_subject subject = subject_new();
-    int from, status;
+    int output_fd, status;
     uint64_t reported = 0, n;
-    pid_t child = spawn("--writes", subject.dir, &from);
-    for (int i = 0; i < 5 && read(from, &n, sizeof n) == sizeof n; i++)
+    pid_t child = spawn("--writes", subject.dir, &output_fd);
+    /* kills the child after five reports of a durable batch, and then reads its remaining reports */
+    for (int i = 0; i < 5 && read(output_fd, &n, sizeof n) == sizeof n; i++)
         reported = n;
     CHECK_EQ(kill(child, SIGKILL), 0);
-    while (read(from, &n, sizeof n) == sizeof n)
+    while (read(output_fd, &n, sizeof n) == sizeof n)
         reported = n;
     CHECK_EQ(waitpid(child, &status, 0), child);
     CHECK(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-    close(from);
+    close(output_fd);
     CHECK(reported > 0);
     struct engine *engine = engine_contract_open(&subject);
     CHECK(engine_contract_check_prefix(&subject, engine, reported + 100) >= reported);
@@ -502,15 +506,15 @@ TEST(kill_undoes_only_the_newest_batches)
 TEST(failed_flush_is_reported_and_stays)
 {
     struct engine_subject subject = subject_new();
-    int from, status;
+    int output_fd, status;
     char line[1024];
-    pid_t child = spawn("--fails-to-flush", subject.dir, &from);
-    while (read(from, line, sizeof line) > 0)
+    pid_t child = spawn("--fails-to-flush", subject.dir, &output_fd);
+    while (read(output_fd, line, sizeof line) > 0)
         ;
     CHECK_EQ(waitpid(child, &status, 0), child);
     CHECK(WIFEXITED(status));
-    CHECK_EQ(WEXITSTATUS(status), 42);
-    close(from);
+    CHECK_EQ(WEXITSTATUS(status), 42); /* see child_fails_to_flush() */
+    close(output_fd);
     subject_free(&subject);
 }
 
