@@ -39,9 +39,10 @@ static bool is_written_by_compaction(int fd)
 static bool has_no_room(int fd)
 {
     struct stat st;
-    int now = atomic_load(&shortage);
-    if (now < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
-        (now == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
+    int current = atomic_load(&shortage);
+    /* the kinds before NO_SPACE let writes succeed */
+    if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
+        (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
         return false;
     atomic_fetch_add(&refused, 1);
     errno = ENOSPC;
@@ -111,25 +112,25 @@ static err_t put(struct engine *engine, uint64_t n, struct err *e)
     return rc;
 }
 
-/* Writes up to `most` batches after batch `*n`, until one fails. `*n` becomes the last written one. */
-static err_t put_many(struct engine *engine, uint64_t *n, unsigned most, struct err *e)
+/* Writes up to `count` batches after batch `*n`, until one fails. `*n` becomes the last written one. */
+static err_t put_many(struct engine *engine, uint64_t *n, unsigned count, struct err *e)
 {
     err_t rc = ERR_OK;
-    for (; most > 0 && (rc = put(engine, *n + 1, e)) == ERR_OK; most--)
+    for (; count > 0 && (rc = put(engine, *n + 1, e)) == ERR_OK; count--)
         ++*n;
     return rc;
 }
 
-/* Opens the engine again, and returns the number of its last batch, which must be at least `least`. The number in
+/* Opens the engine again, and returns the number of its last batch, which must be at least `min_last`. The number in
  * family `meta` must be the same. */
-static uint64_t reopen(struct engine_subject *subject, struct engine **engine, uint64_t least)
+static uint64_t reopen(struct engine_subject *subject, struct engine **engine, uint64_t min_last)
 {
     struct err e = { 0 };
     struct buf row = { 0 };
     uint64_t last = 0, n;
     *engine = engine_contract_open(subject);
     CHECK_OK(engine_rocks.last(*engine, &last, &e), e);
-    CHECK(last >= least);
+    CHECK(last >= min_last);
     err_t rc = engine_rocks.get(*engine, ENGINE_META, BYTES("n"), ENGINE_READ_DISK, &row, &e);
     if (last == 0) { /* the shortage came before the first flush */
         CHECK_EQ(rc, ERR_NOT_FOUND);
@@ -172,18 +173,18 @@ static void run_child_with(enum shortage kind)
     struct engine_subject subject = subject_new();
     struct err e = { 0 };
     int status;
-    char what[2] = { (char)('0' + kind), 0 };
+    char kind_text[2] = { (char)('0' + kind), 0 };
     pid_t pid = fork();
     CHECK(pid >= 0);
     if (pid == 0) {
-        execl("/proc/self/exe", "child", "--short", what, subject.dir, (char *)NULL);
+        execl("/proc/self/exe", "child", "--short", kind_text, subject.dir, (char *)NULL);
         _exit(127);
     }
     CHECK_EQ(waitpid(pid, &status, 0), pid);
     CHECK(WIFEXITED(status));
     CHECK_EQ(WEXITSTATUS(status), CHILD_REPORTED);
     struct engine *engine;
-    uint64_t n = reopen(&subject, &engine, 0);
+    uint64_t n = reopen(&subject, &engine, /* min_last */ 0);
     CHECK_OK(put_many(engine, &n, 100, &e), e);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);

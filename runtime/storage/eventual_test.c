@@ -5,12 +5,13 @@
 #include "base/pb.h"
 #include "eventual/row.h"
 
-enum { WRITES = 5, ORDERS = 120 };
+enum { WRITES = 5, ORDERS = 120 }; /* ORDERS: all permutations of the writes */
 
 /* Adds to `entry` the command that writes `row` under `key` in namespace 1. */
 static void add_write(struct buf *entry, const char *key, const struct eventual_row *row)
 {
     struct buf body = { 0 };
+    /* the fields of COMMAND_EVENTUAL: 2 namespace, 3 key, 4 value */
     pb_append_u64(&body, 2, 1);
     pb_append_bytes(&body, 3, BYTES(key));
     pb_append_head(&body, 4, EVENTUAL_ROW_HEAD + row->value.len);
@@ -58,6 +59,7 @@ static void apply_all(struct fixture *fixture, const struct eventual_row *writes
     for (unsigned i = 0; i < 2 * WRITES; i++) {
         if (entry.len == 0)
             CHECK_EQ(storage_entry_begin(&entry, 100 + index, 1), ERR_OK);
+        /* 3 and WRITES have no common divisor, so each write occurs twice */
         add_write(&entry, "key", &writes[permutation[i * 3 % WRITES]]);
         if (!together)
             apply_one_entry(fixture, index++, &entry, 1);
@@ -86,7 +88,7 @@ TEST(d63_eventual_writes_converge_in_any_order)
         struct buf got = { 0 };
         struct err e = { 0 };
         uint64_t version;
-        apply_all(&fixture, writes, order, order % 2 == 0);
+        apply_all(&fixture, writes, order, /* together */ order % 2 == 0);
         CHECK_OK(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e), e);
         if (order == 0) {
             first = buf_take(&got);

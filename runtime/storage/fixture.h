@@ -82,6 +82,7 @@ static inline struct fixture fixture_ready(uint64_t seed)
     return fixture;
 }
 
+/* Opens the store; that must succeed. Closes nothing: the store must not be open. */
 static inline void fixture_reopen(struct fixture *fixture)
 {
     struct err e = { 0 };
@@ -167,15 +168,15 @@ static inline err_t fixture_copy_region(void *user, const struct storage_region_
                                         struct err *e)
 {
     (void)e;
-    struct fixture_region_copy *look = user;
-    if (group->region != look->group.region)
+    struct fixture_region_copy *copy = user;
+    if (group->region != copy->group.region)
         return ERR_OK;
-    look->group = *group;
-    look->group.snap = NULL;
-    look->group.removed_peer = NULL;
-    look->group.runs = NULL;
-    buf_clear(&look->meta);
-    return buf_append(&look->meta, group->meta);
+    copy->group = *group;
+    copy->group.snap = NULL;
+    copy->group.removed_peer = NULL;
+    copy->group.runs = NULL;
+    buf_clear(&copy->meta);
+    return buf_append(&copy->meta, group->meta);
 }
 
 /* Returns the state of a region as storage_each_region() reports it. Its pointers must not be used. If the store does
@@ -183,9 +184,9 @@ static inline err_t fixture_copy_region(void *user, const struct storage_region_
 static inline struct storage_region_state fixture_group(struct fixture *fixture, uint64_t region)
 {
     struct err e = { 0 };
-    struct fixture_region_copy look = { .group = { .region = region } };
-    CHECK_OK(storage_each_region(fixture->store, fixture_copy_region, &look, &e), e);
-    buf_free(&look.meta);
-    look.group.meta = (struct bytes){ 0 };
-    return look.group;
+    struct fixture_region_copy copy = { .group = { .region = region } };
+    CHECK_OK(storage_each_region(fixture->store, fixture_copy_region, &copy, &e), e);
+    buf_free(&copy.meta);
+    copy.group.meta = (struct bytes){ 0 };
+    return copy.group;
 }

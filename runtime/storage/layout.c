@@ -135,6 +135,7 @@ void layout_namespace_key(uint32_t id, uint8_t out[5])
 err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring, struct buf *ret)
 {
     bool has_function = mode.len > LAYOUT_MODE_MAX;
+    /* one byte each for the format and the length of the name; 4 or 1 for the length of the mode */
     size_t len = (has_function ? 6 : 3) + name.len + mode.len;
     uint8_t *at = buf_reserve(ret, len);
     if (at == NULL)
@@ -166,12 +167,12 @@ static bool take_mode(struct bytes *in, uint8_t version, struct bytes *ret)
 err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, struct bytes *name,
                             struct bytes *mode, bool *restoring)
 {
-    uint8_t kind, version, length;
+    uint8_t kind, version, name_len;
     uint32_t number;
     struct bytes stored_name, stored_mode;
     if (!take_u8(&key, &kind) || kind != 'n' || !take_u32_be(&key, &number) || key.len != 0 ||
-        !take_u8(&value, &version) || !take_u8(&value, &length) || length > LAYOUT_NAME_MAX ||
-        !take_bytes(&value, length, &stored_name) ||
+        !take_u8(&value, &version) || !take_u8(&value, &name_len) || name_len > LAYOUT_NAME_MAX ||
+        !take_bytes(&value, name_len, &stored_name) ||
         !take_mode(&value, version & ~NAMESPACE_RESTORING, &stored_mode) || value.len != 0)
         return ERR_CORRUPTION;
     *id = number;
@@ -185,7 +186,7 @@ err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, 
 
 /* A zero byte in a key is written as 0 255, and the end of the key as 0 1. So a key sorts before all longer keys that
  * begin with it. */
-enum { ZERO = 255, END = 1 };
+enum { ESCAPED_ZERO = 255, END_OF_KEY = 1 };
 
 err_t layout_system_key(struct bytes key, uint64_t commit_ts, struct buf *ret)
 {
@@ -195,11 +196,11 @@ err_t layout_system_key(struct bytes key, uint64_t commit_ts, struct buf *ret)
     for (size_t i = 0; i < key.len; i++) {
         put_u8(&at, key.data[i]);
         if (key.data[i] == 0)
-            put_u8(&at, ZERO);
+            put_u8(&at, ESCAPED_ZERO);
     }
     put_u8(&at, 0);
-    put_u8(&at, END);
-    put_u64_be(&at, ~commit_ts);
+    put_u8(&at, END_OF_KEY);
+    put_u64_be(&at, ~commit_ts); /* inverted, so that the newest version sorts first */
     ret->len += (size_t)(at - begin);
     return ERR_OK;
 }
@@ -213,9 +214,9 @@ static err_t take_escaped(struct bytes *in, struct buf *ret)
         return ERR_NOMEM;
     while (take_u8(in, &byte)) {
         if (byte == 0) {
-            if (!take_u8(in, &next) || (next != ZERO && next != END))
+            if (!take_u8(in, &next) || (next != ESCAPED_ZERO && next != END_OF_KEY))
                 return ERR_CORRUPTION;
-            if (next == END) {
+            if (next == END_OF_KEY) {
                 ret->len += (size_t)(at - begin);
                 return ERR_OK;
             }

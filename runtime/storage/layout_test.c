@@ -96,6 +96,7 @@ TEST(system_rows_sort_by_key_and_age)
             CHECK_BYTES(buf_bytes(&key), buf_bytes(&want));
             CHECK(version.commit_ts == stamps[i] && !version.removed);
             CHECK_BYTES(version.value, BYTES("v"));
+            /* each truncated key is refused */
             for (size_t n = 0; n < row.len; n++)
                 CHECK_EQ(layout_take_system(bytes_from(row.data, n), BYTES("\1\1"), &key, &version),
                          ERR_CORRUPTION);
@@ -164,7 +165,7 @@ TEST(truncated_states_and_namespaces_are_corruption)
     CHECK_EQ(back.index, 3);
     CHECK_EQ(back.term, 2);
     CHECK_EQ(back.hlc, 1);
-    bytes[0] = 2;
+    bytes[0] = 2; /* an unknown format */
     CHECK_EQ(layout_take_apply_state(bytes_from(bytes, 25), &back), ERR_CORRUPTION);
 
     struct buf value = { 0 };
@@ -192,6 +193,7 @@ TEST(truncated_states_and_namespaces_are_corruption)
     CHECK_EQ(
         layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
         ERR_CORRUPTION);
+    /* a mode with a function has another format */
     buf_clear(&value);
     CHECK_EQ(layout_namespace(BYTES("sets"), BYTES("eventual+merge\nreturn"), /* restoring */ false,
                               &value),
@@ -205,7 +207,7 @@ TEST(truncated_states_and_namespaces_are_corruption)
         ERR_OK);
     CHECK_BYTES(mode, BYTES("eventual+merge\nreturn"));
     CHECK(!restoring);
-    value.data[0] |= 128;
+    value.data[0] |= 128; /* the mark of a namespace that is being restored */
     CHECK_EQ(
         layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
         ERR_OK);

@@ -111,7 +111,7 @@ static unsigned draw_height(struct mem_rows *rows)
     x ^= x << 17;
     rows->height_state = x;
     unsigned height = 1;
-    while (height < HEIGHT_MAX && (x & 3) == 0) {
+    while (height < HEIGHT_MAX && (x & 3) == 0) { /* each further level has a chance of 1 in 4 */
         x >>= 2;
         height++;
     }

@@ -70,12 +70,12 @@ static const struct storage_namespace *find_or_add_row(struct namespaces *all, u
                                                        bool restoring)
 {
     const struct table *table = current_table(all);
-    const struct storage_namespace *same = table != NULL ? find_by_id(table, id) : NULL;
+    const struct storage_namespace *existing = table != NULL ? find_by_id(table, id) : NULL;
     struct bytes function = split_mode(&mode);
-    if (same != NULL && bytes_equal(BYTES(same->name), name) &&
-        bytes_equal(BYTES(same->mode), mode) && bytes_equal(same->function, function) &&
-        same->restoring == restoring)
-        return same;
+    if (existing != NULL && bytes_equal(BYTES(existing->name), name) &&
+        bytes_equal(BYTES(existing->mode), mode) && bytes_equal(existing->function, function) &&
+        existing->restoring == restoring)
+        return existing;
     struct row *row = calloc(1, sizeof *row + function.len);
     if (row == NULL)
         return NULL;
@@ -122,6 +122,7 @@ static err_t load_rows(struct namespaces *all, const struct engine_ops *ops, str
     struct bytes key, value, name, mode;
     uint32_t id;
     bool restoring;
+    /* the keys of namespaces begin with 'n' (layout.h) */
     err_t rc = ops->scan(engine, ENGINE_META, BYTES("n"), BYTES("o"), &iter, e);
     if (rc != ERR_OK)
         return rc;
@@ -179,6 +180,7 @@ void namespaces_close(struct namespaces *all)
 {
     if (all == NULL)
         return;
+    /* frees the staged table, the current one and all older ones as one list */
     struct table *table = all->staged, *rest = atomic_load(&all->current);
     if (table != NULL)
         table->older = rest;
@@ -230,6 +232,7 @@ err_t namespaces_stage_name(struct namespaces *all, uint32_t id, struct bytes fr
     const struct table *base = newest_table(all);
     const struct storage_namespace *old = find_by_id(base, id);
     struct buf mode = { 0 };
+    /* namespace 1, "default", cannot be renamed */
     if (old == NULL || id == 1 || !bytes_equal(BYTES(old->name), from))
         return ERR_NOT_FOUND;
     if (find_by_name(base, to) != NULL)

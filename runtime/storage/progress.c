@@ -22,7 +22,7 @@ struct progress {
     uint64_t durable_changes; /* see progress_durable_changes() */
 };
 
-static err_t damaged(struct err *e, uint64_t id)
+static err_t set_damaged_error(struct err *e, uint64_t id)
 {
     return err_set(e, ERR_CORRUPTION, "the apply state of region %llu in the engine is damaged",
                    (unsigned long long)id);
@@ -39,7 +39,7 @@ static err_t read_durable(const struct progress *progress, uint64_t id, struct b
     err_t rc = progress->ops->get_durable(progress->engine, ENGINE_RAFT_STATE,
                                           bytes_from(key, sizeof key), scratch, e);
     if (rc == ERR_OK && layout_take_apply_state(buf_bytes(scratch), &state) != ERR_OK)
-        return damaged(e, id);
+        return set_damaged_error(e, id);
     if (rc != ERR_OK && rc != ERR_NOT_FOUND)
         return rc;
     *ret = state.index;
@@ -61,7 +61,8 @@ static err_t load_row(struct progress *progress, struct bytes key, struct bytes 
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
     if (kind != LAYOUT_APPLY_STATE)
         return ERR_OK;
-    return layout_take_apply_state(value, &region->applied) == ERR_OK ? ERR_OK : damaged(e, id);
+    return layout_take_apply_state(value, &region->applied) == ERR_OK ? ERR_OK
+                                                                      : set_damaged_error(e, id);
 }
 
 static err_t load_regions(struct progress *progress, struct err *e)
@@ -83,14 +84,14 @@ static err_t load_regions(struct progress *progress, struct err *e)
 /* Sets the durable indexes. After most starts all batches are durable, and nothing has to be read. */
 static err_t load_durable(struct progress *progress, struct err *e)
 {
-    uint64_t last = 0, durable = 0;
+    uint64_t last_batch = 0, durable_batch = 0;
     struct buf scratch = { 0 };
-    err_t rc = progress->ops->last(progress->engine, &last, e);
+    err_t rc = progress->ops->last(progress->engine, &last_batch, e);
     if (rc == ERR_OK)
-        rc = progress->ops->durable(progress->engine, &durable, e);
+        rc = progress->ops->durable(progress->engine, &durable_batch, e);
     map_for_each(entry, &progress->regions) {
         struct progress_region *region = entry->value;
-        if (rc == ERR_OK && durable == last)
+        if (rc == ERR_OK && durable_batch == last_batch)
             region->durable = region->applied.index;
         else if (rc == ERR_OK)
             rc = read_durable(progress, region->id, &scratch, &region->durable, e);
@@ -261,17 +262,18 @@ static err_t refresh_one(struct progress *progress, uint64_t durable_batch, stru
 
 err_t progress_refresh(struct progress *progress, uint32_t max, struct err *e)
 {
-    uint64_t durable = 0;
-    err_t rc = progress->ops->durable(progress->engine, &durable, e);
+    uint64_t durable_batch = 0;
+    err_t rc = progress->ops->durable(progress->engine, &durable_batch, e);
     env_lock_enter(progress->lock);
-    if (rc == ERR_OK && durable != progress->refreshed_batch) {
+    /* more batches are durable, or progress_advance() has asked for a refresh: all queued regions must be read */
+    if (rc == ERR_OK && durable_batch != progress->refreshed_batch) {
         progress->to_refresh = progress->count;
-        progress->refreshed_batch = durable;
+        progress->refreshed_batch = durable_batch;
     }
     env_lock_leave(progress->lock);
     struct buf scratch = { 0 };
     for (; max > 0 && progress->to_refresh > 0 && rc == ERR_OK; max--, progress->to_refresh--)
-        rc = refresh_one(progress, durable, &scratch, e);
+        rc = refresh_one(progress, durable_batch, &scratch, e);
     buf_free(&scratch);
     return rc;
 }

@@ -101,6 +101,7 @@ TEST(a_refresh_reads_only_regions_with_new_entries_after_a_flush)
     CHECK_EQ(engine_reads, 6);
     for (uint64_t id = 1; id <= 10; id++)
         CHECK_EQ(progress_durable(s.progress, id), 5);
+    /* only region 3 applies another entry: it alone is read, and only after the next flush */
     put_state(&s, 3, 6);
     write_batch(&s);
     advance_region(&s, 3, 6);
@@ -110,7 +111,7 @@ TEST(a_refresh_reads_only_regions_with_new_entries_after_a_flush)
     refresh(&s, 100);
     CHECK_EQ(engine_reads, 1);
     CHECK_EQ(progress_durable(s.progress, 3), 6);
-    CHECK_EQ(progress_durable(s.progress, 77), 0);
+    CHECK_EQ(progress_durable(s.progress, 77), 0); /* an unknown region */
     state_close(&s);
 }
 
@@ -147,10 +148,12 @@ TEST(index_of_a_deleted_replica_is_not_durable_for_the_next_one)
     write_batch(&s);
     advance_region(&s, 2, 1);
     flush_engine(&s); /* without a flush, the next refresh would read nothing from the engine */
+    /* index 0: the replica is deleted */
     put_state(&s, 1, 0);
     write_batch(&s);
     advance_region(&s, 1, 0);
     CHECK_EQ(progress_durable(s.progress, 1), 0);
+    /* the next replica has applied index 4, which is durable only after the flush */
     put_state(&s, 1, 4);
     write_batch(&s);
     advance_region(&s, 1, 4);
@@ -191,6 +194,7 @@ TEST(damaged_apply_states_are_reported)
     state_open(&s);
     progress_close(s.progress);
     s.progress = NULL;
+    /* a malformed key and a malformed value: the open reports the key, and without that row the value */
     engine_mem.put(s.batch, ENGINE_RAFT_STATE, (struct bytes){ 0 }, BYTES("x"));
     uint8_t key[9];
     layout_raft_state_key(5, LAYOUT_APPLY_STATE, key);

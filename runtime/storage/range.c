@@ -23,27 +23,30 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
     uint8_t *at = buf_reserve(&range.keys, 2 + from->start.len + from->end.len + REGION_IDS);
     if (at == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a range of keys");
+    /* `keys` gets:  't' start | 't' end | region id | region id + 1 */
     put_u8(&at, LAYOUT_TOMBSTONE);
     put_bytes(&at, from->start);
     put_u8(&at, LAYOUT_TOMBSTONE);
     if (!from->end_unbounded)
         put_bytes(&at, from->end);
-    struct bytes region = bytes_from(at, sizeof from->region);
+    struct bytes region_id = bytes_from(at, sizeof from->region);
     put_u64_be(&at, from->region);
     put_u64_be(&at, from->region + 1);
 
-    size_t first = 1 + from->start.len;
-    struct bytes start = bytes_from(range.keys.data, first);
-    struct bytes end =
-        bytes_from(range.keys.data + first, (size_t)(region.data - range.keys.data) - first);
-    struct bytes key_start = bytes_from(start.data + 1, start.len - 1);
-    struct bytes key_end = from->end_unbounded ? none : bytes_from(end.data + 1, end.len - 1);
+    size_t start_len = 1 + from->start.len;
+    struct bytes tombstone_start = bytes_from(range.keys.data, start_len);
+    struct bytes tombstone_end = bytes_from(range.keys.data + start_len,
+                                            (size_t)(region_id.data - range.keys.data) - start_len);
+    struct bytes key_start = bytes_from(tombstone_start.data + 1, tombstone_start.len - 1);
+    struct bytes key_end =
+        from->end_unbounded ? none : bytes_from(tombstone_end.data + 1, tombstone_end.len - 1);
     bool has_system_rows = from->start.len == 0;
     add_part(&range, ENGINE_DEFAULT, key_start, key_end);
     add_part(&range, ENGINE_CAS, key_start, key_end);
     if (has_system_rows)
-        add_part(&range, ENGINE_META, BYTES(""), start);
-    add_part(&range, ENGINE_META, start, from->end_unbounded ? BYTES(LAYOUT_TOMBSTONES_END) : end);
+        add_part(&range, ENGINE_META, BYTES(""), tombstone_start);
+    add_part(&range, ENGINE_META, tombstone_start,
+             from->end_unbounded ? BYTES(LAYOUT_TOMBSTONES_END) : tombstone_end);
     if (has_system_rows) {
         add_part(&range, ENGINE_META, BYTES(LAYOUT_TOMBSTONES_END), none);
         /* The row with the last commit and the floor is a part of its own, before the versions. storage_delete_range()
@@ -53,7 +56,8 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
         add_part(&range, ENGINE_SYSTEM, versions, none);
     }
     if (from->region != 0)
-        add_part(&range, ENGINE_SESSIONS, region, bytes_from(region.data + region.len, region.len));
+        add_part(&range, ENGINE_SESSIONS, region_id,
+                 bytes_from(region_id.data + region_id.len, region_id.len));
     *ret = range;
     return ERR_OK;
 }
@@ -79,9 +83,9 @@ int storage_key_compare(uint32_t ns, struct bytes key, struct bytes encoded)
 {
     uint8_t head[LAYOUT_KEY_HEAD];
     store_u32_be(head, ns);
-    size_t first = encoded.len < sizeof head ? encoded.len : sizeof head;
-    int order = first > 0 ? memcmp(head, encoded.data, first) : 0;
-    if (order != 0 || first < sizeof head)
+    size_t compared_len = encoded.len < sizeof head ? encoded.len : sizeof head;
+    int order = compared_len > 0 ? memcmp(head, encoded.data, compared_len) : 0;
+    if (order != 0 || compared_len < sizeof head)
         /* `encoded` may be shorter than a namespace id; if it is a prefix of `head`, it is the smaller key */
         return order != 0 ? order : 1;
     return bytes_compare(key, bytes_from(encoded.data + sizeof head, encoded.len - sizeof head));

@@ -120,8 +120,9 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
             rc = next_row(export, &export->held, &ended, e);
         if (rc != ERR_OK || ended)
             break;
-        size_t have = out->len - before, more = row_size(&export->held);
-        export->holds = have > 0 && (have >= max_bytes || more > max_bytes - have);
+        size_t chunk_bytes = out->len - before, row_bytes = row_size(&export->held);
+        export->holds =
+            chunk_bytes > 0 && (chunk_bytes >= max_bytes || row_bytes > max_bytes - chunk_bytes);
         if (export->holds)
             break;
         rc = put_row(out, &export->held);
@@ -263,12 +264,13 @@ err_t storage_delete_range(struct storage *store, const struct storage_range *ra
 static bool take_row(struct bytes *in, struct row *ret)
 {
     uint8_t family;
-    uint64_t key, value;
-    if (!take_u8(in, &family) || family >= ENGINE_FAMILIES || !take_varint(in, &key) ||
-        !take_varint(in, &value) || key > in->len || value > in->len)
+    uint64_t key_len, value_len;
+    if (!take_u8(in, &family) || family >= ENGINE_FAMILIES || !take_varint(in, &key_len) ||
+        !take_varint(in, &value_len) || key_len > in->len || value_len > in->len)
         return false;
     ret->family = (enum engine_family)family;
-    return take_bytes(in, (size_t)key, &ret->key) && take_bytes(in, (size_t)value, &ret->value);
+    return take_bytes(in, (size_t)key_len, &ret->key) &&
+           take_bytes(in, (size_t)value_len, &ret->value);
 }
 
 /* Checks the length of a key. In `default`, `cas` and tombstones, a user key of at least one byte follows the

@@ -51,7 +51,7 @@ static void subject_free(struct subject *subject)
 }
 
 /* Runs a test with both engines, each with two stores. */
-static void with_both(void (*run)(struct storage *from, struct storage *to))
+static void with_both_engines(void (*run)(struct storage *from, struct storage *to))
 {
     for (unsigned rocks = 0; rocks < 2; rocks++) {
         struct subject from = subject_new(rocks, 1), to = subject_new(rocks, 2);
@@ -186,12 +186,13 @@ static void run_copy(struct storage *from, struct storage *to)
     range_of("1:b", "1:d", &inner);
     range_of("", "1:b", &below);
     range_of("1:d", NULL, &above);
-    struct digest under = digest_range(to, &below.range), over = digest_range(to, &above.range);
+    struct digest below_before = digest_range(to, &below.range),
+                  above_before = digest_range(to, &above.range);
     /* one chunk for each row: raw keys b, c and ca; versioned key c; tombstones of b and ca */
-    CHECK_EQ(copy_range(from, to, &inner.range, 1), 3 + 1 + 2);
+    CHECK_EQ(copy_range(from, to, &inner.range, /* max */ 1), 3 + 1 + 2);
     CHECK_EQ(copy_range(from, to, &inner.range, 1 << 20), 1); /* again, over the existing rows */
-    CHECK_SAME(under, digest_range(to, &below.range));
-    CHECK_SAME(over, digest_range(to, &above.range));
+    CHECK_SAME(below_before, digest_range(to, &below.range));
+    CHECK_SAME(above_before, digest_range(to, &above.range));
     CHECK_EQ(storage_get_raw(to, 1, BYTES("bb"), &got, &e), ERR_NOT_FOUND);
     cas(to, 1, "bc", 0, "its tombstone has gone too", 1);
     cas(to, 1, "b", 0, "and this one has come", 4);
@@ -202,7 +203,7 @@ static void run_copy(struct storage *from, struct storage *to)
 }
 TEST(an_export_has_all_rows_of_its_range_and_no_others)
 {
-    with_both(run_copy);
+    with_both_engines(run_copy);
 }
 
 /* The range that begins with the empty key also has the namespaces and the TSO window. */
@@ -214,6 +215,7 @@ static void run_copy_system(struct storage *from, struct storage *to)
     struct engine_batch *batch = from->ops->batch_new(from->engine);
     uint8_t window[9], bounds[LAYOUT_SYSTEM_BOUNDS];
     struct buf key = { 0 }, got = { 0 };
+    /* `from` gets a TSO window, and a system row at timestamp 3; the last commit is 5, the floor 2 */
     layout_tso(4711, window);
     layout_system_bounds(5, 2, bounds);
     CHECK_EQ(layout_system_key(BYTES("s"), 3, &key), ERR_OK);
@@ -225,6 +227,7 @@ static void run_copy_system(struct storage *from, struct storage *to)
     from->ops->batch_free(batch);
     fill_namespaces(from, "new");
     CHECK_OK(storage_create_namespace(to, 3, BYTES("gone"), BYTES("strong"), &e), e);
+    /* the other range does not bring the namespaces; the first one does */
     range_of("1:c", NULL, &rest);
     (void)copy_range(from, to, &rest.range, 100);
     CHECK_EQ(storage_namespace_find(to, BYTES("two"), &ns), ERR_NOT_FOUND);
@@ -254,7 +257,7 @@ static void run_copy_system(struct storage *from, struct storage *to)
 }
 TEST(the_first_range_includes_the_system_rows)
 {
-    with_both(run_copy_system);
+    with_both_engines(run_copy_system);
 }
 
 /* A delete of a versioned key moves it from family `cas` to `meta`. If that happens during an export, the export has
@@ -268,7 +271,7 @@ static void run_change_during_export(struct storage *from, struct storage *to)
     bool end = false;
     fill_namespaces(from, "then");
     range_of("", NULL, &all);
-    struct digest then = digest_range(from, &all.range), sent;
+    struct digest at_open = digest_range(from, &all.range), sent;
     CHECK_OK(storage_export_open(from, &all.range, &export, &e), e);
     put(from, 1, "a", "now");
     del(from, 1, "a");
@@ -279,14 +282,14 @@ static void run_change_during_export(struct storage *from, struct storage *to)
         CHECK_OK(storage_export_next(export, 50, &chunk, &end, &e), e);
     storage_export_digest(export, &sent);
     storage_export_close(export);
-    CHECK_SAME(then, sent);
+    CHECK_SAME(at_open, sent);
     CHECK_OK(storage_import(to, &all.range, buf_bytes(&chunk), &e), e);
-    CHECK_SAME(then, digest_range(to, &all.range));
+    CHECK_SAME(at_open, digest_range(to, &all.range));
     buf_free(&chunk);
 }
 TEST(an_export_is_consistent)
 {
-    with_both(run_change_during_export);
+    with_both_engines(run_change_during_export);
 }
 
 /* A range has all keys between its start and its end, of any namespace and length, and their tombstones. */
@@ -356,26 +359,27 @@ TEST(a_malformed_chunk_writes_nothing)
     for (size_t n = 1; n < chunk.len; n++) {
         struct bytes rest = bytes_from(chunk.data, n);
         uint8_t family;
-        uint64_t key, value;
-        while (rest.len > 0 && take_u8(&rest, &family) && take_varint(&rest, &key) &&
-               take_varint(&rest, &value) && key + value <= rest.len)
-            rest = bytes_from(rest.data + key + value, rest.len - key - value);
+        uint64_t key_len, value_len;
+        while (rest.len > 0 && take_u8(&rest, &family) && take_varint(&rest, &key_len) &&
+               take_varint(&rest, &value_len) && key_len + value_len <= rest.len)
+            rest = bytes_from(rest.data + key_len + value_len, rest.len - key_len - value_len);
+        /* a cut between two rows is only counted */
         if (rest.len == 0 && rest.data == chunk.data + n && ++valid_cuts)
             continue;
         check_refused(&fixture, bytes_from(chunk.data, n), "malformed at byte");
     }
     CHECK(valid_cuts >= 5);
-    size_t whole = chunk.len;
+    size_t valid_len = chunk.len;
     /* a row with a key outside of the range */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x00\x05\x00\0\0\0\1d", 8)), ERR_OK);
     check_refused(&fixture, buf_bytes(&chunk), "one of family default");
-    chunk.len = whole;
+    chunk.len = valid_len;
     /* a row of a family that is part of no range */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x06\x05\x00\0\0\0\1c", 8)), ERR_OK);
     check_refused(&fixture, buf_bytes(&chunk), "one of family tick");
-    chunk.data[whole] = ENGINE_FAMILIES;
+    chunk.data[valid_len] = ENGINE_FAMILIES;
     check_refused(&fixture, buf_bytes(&chunk), "malformed at byte");
-    chunk.len = whole;
+    chunk.len = valid_len;
     CHECK_OK(storage_import(fixture.store, &text.range, buf_bytes(&chunk), &e), e);
     fixture_expect(&fixture, "ca", "v");
     buf_free(&chunk);
@@ -384,18 +388,18 @@ TEST(a_malformed_chunk_writes_nothing)
 
 /* ---- A damaged block ---- */
 
-static struct engine_ops failing; /* engine_mem, but its scans fail after `left` rows */
-static unsigned left;
+static struct engine_ops failing; /* engine_mem, but its scans fail after `rows_left` rows */
+static unsigned rows_left;
 
-static bool fail_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
+static bool failing_iter_next(struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
-    return left > 0 && left-- && engine_mem.iter_next(iter, key, value);
+    return rows_left > 0 && rows_left-- && engine_mem.iter_next(iter, key, value);
 }
 
-static err_t fail_error(struct engine_iter *iter, struct err *e)
+static err_t failing_iter_error(struct engine_iter *iter, struct err *e)
 {
     (void)engine_mem.iter_error(iter, e);
-    return left > 0 ? ERR_OK : err_set(e, ERR_CORRUPTION, "a damaged block");
+    return rows_left > 0 ? ERR_OK : err_set(e, ERR_CORRUPTION, "a damaged block");
 }
 
 TEST(a_damaged_block_is_an_error_not_a_short_export)
@@ -408,8 +412,8 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
     fill_namespaces(fixture.store, "v");
     range_of("", NULL, &all);
     failing = engine_mem;
-    failing.iter_next = fail_next;
-    failing.iter_error = fail_error;
+    failing.iter_next = failing_iter_next;
+    failing.iter_error = failing_iter_error;
     fixture.store->ops = &failing;
     for (unsigned rows = 0; rows < 30; rows += 7) {
         struct storage_export *export;
@@ -417,7 +421,7 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
         bool end = false;
         err_t rc = ERR_OK;
         CHECK_EQ(buf_append(&chunk, BYTES("kept")), ERR_OK);
-        left = rows;
+        rows_left = rows;
         CHECK_OK(storage_export_open(fixture.store, &all.range, &export, &e), e);
         while (rc == ERR_OK) {
             CHECK(!end);
@@ -428,16 +432,16 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
         CHECK_BYTES(buf_bytes(&chunk), BYTES("kept"));
         storage_export_close(export);
         buf_free(&chunk);
-        left = rows;
+        rows_left = rows;
         CHECK_EQ(storage_digest_range(fixture.store, &all.range, &digest, &e), ERR_CORRUPTION);
         /* the scan fails earlier here, because measuring reads fewer rows: no tombstones, no
          * system rows */
-        left = rows / 2;
+        rows_left = rows / 2;
         CHECK_EQ(storage_measure(fixture.store, &all.range, &size, &e), ERR_CORRUPTION);
         CHECK_EQ(size.keys, 99);
     }
     CHECK_EQ(storage_health(fixture.store, &e), ERR_OK);
-    left = 5; /* the scan fails after 5 rows, so the range is not deleted completely */
+    rows_left = 5; /* the scan fails after 5 rows, so the range is not deleted completely */
     CHECK_EQ(storage_delete_range(fixture.store, &all.range, &e), ERR_CORRUPTION);
     CHECK_EQ(storage_health(fixture.store, &e), ERR_CORRUPTION);
     fixture.store->ops = &engine_mem;
@@ -446,6 +450,7 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
 
 /* ---- Sizes ---- */
 
+/* Measures a range; keys are written as for encode(). `middle` "": the range has no key at which it can be split. */
 static void expect_size(struct fixture *fixture, const char *start, const char *end, uint64_t bytes,
                         uint64_t keys, const char *middle)
 {
@@ -496,7 +501,7 @@ static uint64_t engine_last(struct storage *store)
  * between. */
 TEST(delete_and_import_write_small_batches)
 {
-    enum { ROWS = 3000, BATCH = 128 };
+    enum { ROWS = 3000, BATCH = 128 }; /* BATCH: BATCH_ROWS in rows.c */
     struct err e = { 0 };
     struct fixture fixture = fixture_ready(6);
     struct range_text all;
@@ -505,6 +510,7 @@ TEST(delete_and_import_write_small_batches)
     for (unsigned i = 0; i < ROWS; i++) {
         uint8_t key[4];
         store_u32_be(key, i);
+        /* a row begins: family `default`, key length 8, value length 1, namespace 1 */
         CHECK_EQ(buf_append(&chunk, bytes_from("\x00\x08\x01\0\0\0\1", 7)), ERR_OK);
         CHECK_EQ(buf_append(&chunk, bytes_from(key, 4)), ERR_OK);
         CHECK_EQ(buf_append(&chunk, BYTES("v")), ERR_OK);
@@ -583,7 +589,7 @@ static err_t install_snapshot(struct fixture *fixture, const struct storage_rang
     /* an earlier attempt may have applied the snapshot; then only the COMPACT record is missing */
     if (rc == ERR_OK && fixture_group(fixture, REGION).applied < INDEX) {
         struct storage_apply *apply = storage_apply_new(fixture->store);
-        CHECK_EQ(storage_apply_snapshot(apply, REGION, INDEX, TERM, 7), ERR_OK);
+        CHECK_EQ(storage_apply_snapshot(apply, REGION, INDEX, TERM, /* hlc */ 7), ERR_OK);
         CHECK_EQ(storage_apply_meta(apply, REGION, BYTES("meta")), ERR_OK);
         rc = storage_apply_run(fixture->store, apply, e);
         storage_apply_free(apply);
@@ -633,7 +639,7 @@ TEST(d25_a_snapshot_is_installed_completely_after_any_crash)
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE };
     struct fixture from = fixture_ready(7);
     struct range_text all;
-    unsigned pending = 0, done = 0;
+    unsigned repeated = 0, finished_before_crash = 0;
     fill_namespaces(from.store, "new");
     fill_system(from.store, 400);
     range_of("", NULL, &all);
@@ -651,23 +657,23 @@ TEST(d25_a_snapshot_is_installed_completely_after_any_crash)
         err_t rc = sync_record(&fixture, WAL_SNAPSHOT, &e);
         if (rc == ERR_OK)
             rc = install_snapshot(&fixture, &all.range, &snapshot, &e);
-        bool stopped = sim_disk_stopped(fixture.disk), waits = false;
+        bool stopped = sim_disk_stopped(fixture.disk), is_pending = false;
         CHECK(stopped || rc == ERR_OK);
         fixture_crash(&fixture, kinds[n % 3]);
         fixture_reopen(&fixture);
-        CHECK_OK(storage_each_region(fixture.store, find_snapshot_record, &waits, &e), e);
-        if (waits)
+        CHECK_OK(storage_each_region(fixture.store, find_snapshot_record, &is_pending, &e), e);
+        if (is_pending)
             CHECK_OK(install_snapshot(&fixture, &all.range, &snapshot, &e), e);
         bool installed = fixture_group(&fixture, REGION).base == INDEX;
         CHECK_SAME(installed ? snapshot.digest : old, digest_range(fixture.store, &all.range));
         CHECK(installed || rc != ERR_OK);
-        pending += waits;
-        done += installed && !waits;
+        repeated += is_pending;
+        finished_before_crash += installed && !is_pending;
         fixture_free(&fixture);
         if (!stopped)
             break;
     }
-    CHECK(pending > 5 && done > 0);
+    CHECK(repeated > 5 && finished_before_crash > 0);
     for (unsigned i = 0; i < 3; i++)
         buf_free(&snapshot.rows[i]);
     fixture_free(&from);

@@ -43,7 +43,7 @@ uint64_t session_newest(const struct session *s)
 
 /* ---- Adding and forgetting ---- */
 
-static err_t reserve(struct session *s)
+static err_t reserve_run(struct session *s)
 {
     if (s->count < s->cap)
         return ERR_OK;
@@ -75,19 +75,19 @@ static bool continues_run(const struct session_run *run, const struct session_ru
            run->code == next->code && run->absent == next->absent;
 }
 
-err_t session_add(struct session *s, const struct session_run *answer)
+err_t session_add(struct session *s, const struct session_run *run)
 {
-    uint32_t at = place_of(s, answer->seq);
-    assert(answer->count > 0 && (at == 0 || last_of(&s->runs[at - 1]) < answer->seq));
-    if (at > 0 && continues_run(&s->runs[at - 1], answer)) {
-        s->runs[at - 1].count += answer->count;
+    uint32_t at = place_of(s, run->seq);
+    assert(run->count > 0 && (at == 0 || last_of(&s->runs[at - 1]) < run->seq));
+    if (at > 0 && continues_run(&s->runs[at - 1], run)) {
+        s->runs[at - 1].count += run->count;
         return ERR_OK;
     }
-    err_t rc = reserve(s);
+    err_t rc = reserve_run(s);
     if (rc != ERR_OK)
         return rc;
     memmove(s->runs + at + 1, s->runs + at, (s->count - at) * sizeof *s->runs);
-    s->runs[at] = *answer;
+    s->runs[at] = *run;
     s->count++;
     if (s->count > SESSION_RUNS_MAX)
         drop_first(s, 1);
@@ -136,19 +136,20 @@ err_t session_merge(struct session *s, const struct session *from)
 
 err_t session_encode(const struct session *s, struct buf *ret)
 {
+    /* 9 bytes for the format and the floor */
     uint8_t *begin = buf_reserve(ret, 9 + (size_t)s->count * RUN_BYTES), *at = begin;
-    uint64_t next = 0;
+    uint64_t next_seq = 0;
     if (begin == NULL)
         return ERR_NOMEM;
     put_u8(&at, FORMAT);
     put_u64_be(&at, s->floor);
     for (uint32_t i = 0; i < s->count; i++) {
         const struct session_run *run = &s->runs[i];
-        put_varint(&at, run->seq - next);
+        put_varint(&at, run->seq - next_seq);
         put_varint(&at, run->count);
         put_u8(&at, (uint8_t)(run->code | (run->absent ? ABSENT : 0)));
         put_varint(&at, run->version);
-        next = run->seq + run->count;
+        next_seq = run->seq + run->count;
     }
     ret->len += (size_t)(at - begin);
     return ERR_OK;
@@ -176,14 +177,14 @@ err_t session_decode(struct bytes in, struct session *ret)
 {
     struct session s = { .client = ret->client };
     struct session_run run;
-    uint64_t next = 0;
+    uint64_t next_seq = 0;
     uint8_t format;
     err_t rc = take_u8(&in, &format) && format == FORMAT && take_u64_be(&in, &s.floor)
                    ? ERR_OK
                    : ERR_CORRUPTION;
     while (rc == ERR_OK && in.len > 0) {
-        bool sound = s.count < SESSION_RUNS_MAX && take_run(&in, s.count == 0, &next, &run);
-        rc = sound ? reserve(&s) : ERR_CORRUPTION;
+        bool is_valid = s.count < SESSION_RUNS_MAX && take_run(&in, s.count == 0, &next_seq, &run);
+        rc = is_valid ? reserve_run(&s) : ERR_CORRUPTION;
         if (rc == ERR_OK)
             s.runs[s.count++] = run;
     }

@@ -40,7 +40,7 @@ const struct session_run *session_find(const struct session *s, uint64_t seq);
 /* Returns the highest recorded number; 0: none. */
 uint64_t session_newest(const struct session *s);
 /* Adds a run of results. None of its writes may be recorded yet. ERR_NOMEM. */
-MUST_USE err_t session_add(struct session *s, const struct session_run *answer);
+MUST_USE err_t session_add(struct session *s, const struct session_run *run);
 /* Call it when the client has received the results of all its writes below `answered`, and will not repeat them. Raises
  * the floor to the last of these writes, and deletes their results, except those in a run that also has later
  * writes. */

@@ -4,14 +4,14 @@
 #include "base/prng.h"
 #include "base/test.h"
 
-static struct session_run answer(uint64_t seq, uint8_t code, uint64_t version)
+static struct session_run run_of_one(uint64_t seq, uint8_t code, uint64_t version)
 {
     return (struct session_run){ .seq = seq, .count = 1, .code = code, .version = version };
 }
 
 static void add_result(struct session *s, uint64_t seq, uint8_t code, uint64_t version)
 {
-    struct session_run a = answer(seq, code, version);
+    struct session_run a = run_of_one(seq, code, version);
     CHECK_EQ(session_add(s, &a), ERR_OK);
 }
 
@@ -21,6 +21,7 @@ TEST(session_consecutive_equal_results_form_one_run)
     for (uint64_t seq = 10; seq < 5000; seq++)
         add_result(&s, seq, 0, 0);
     CHECK_EQ(s.count, 1);
+    /* three more runs: another version, another code, and the same result after a gap */
     add_result(&s, 5000, 0, 3);
     add_result(&s, 5001, 18, 3);
     add_result(&s, 5003, 18, 3);
@@ -39,9 +40,10 @@ TEST(session_too_many_runs_raise_the_floor)
 {
     struct session s = { 0 };
     for (uint64_t i = 1; i <= SESSION_RUNS_MAX + 3; i++)
+        /* only even numbers, so that each write is a run of its own */
         add_result(&s, 2 * i, 0, 1);
     CHECK_EQ(s.count, SESSION_RUNS_MAX);
-    CHECK_EQ(s.floor, 6);
+    CHECK_EQ(s.floor, 6);    /* the runs of the writes 2, 4 and 6 were deleted */
     add_result(&s, 7, 0, 1); /* arrives late: its run is the oldest, and is deleted at once */
     CHECK_EQ(s.floor, 7);
     CHECK(session_find(&s, 7) == NULL && session_find(&s, 8) != NULL);
@@ -84,6 +86,7 @@ TEST(session_merge_combines_copies_that_have_diverged)
     prng_seed(&prng, 11);
     for (int round = 0; round < 300; round++) {
         struct session side[2] = { 0 };
+        /* version 0: there was no write with this number */
         uint64_t version[NUMBERS] = { 0 }, split_seq = prng_range(&prng, 1, NUMBERS / 2);
         for (uint64_t seq = 1; seq < NUMBERS; seq++) {
             if (prng_chance(&prng, 1, 3))

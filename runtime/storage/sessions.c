@@ -177,7 +177,7 @@ static err_t find_or_load_table(struct sessions *s, uint64_t region, struct tabl
     if (t == NULL)
         return no_memory(e);
     t->region = region;
-    err_t rc = add_record(s, t, 0) != NULL ? load_rows(s, t, e) : no_memory(e);
+    err_t rc = add_record(s, t, /* client */ 0) != NULL ? load_rows(s, t, e) : no_memory(e);
     if (rc == ERR_OK && map_put_u64(&s->tables, region, t, NULL) != ERR_OK)
         rc = no_memory(e);
     if (rc != ERR_OK) {
@@ -209,16 +209,16 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
         return rc;
     const struct row *row = find_record(t, command->client_id);
     const struct session *session = row != NULL ? &row->session : floor_record(t);
-    const struct session_run *answer = session_find(session, command->seq);
-    *is_new = answer == NULL && command->seq > session->floor;
+    const struct session_run *recorded = session_find(session, command->seq);
+    *is_new = recorded == NULL && command->seq > session->floor;
     if (*is_new)
         return ERR_OK;
     /* if the record has no result for this number, the write may have been applied, and its result deleted later */
     *ret = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
-    if (answer != NULL)
-        *ret = (struct storage_result){ .rc = (err_t)answer->code,
-                                        .version = answer->version,
-                                        .absent = answer->absent };
+    if (recorded != NULL)
+        *ret = (struct storage_result){ .rc = (err_t)recorded->code,
+                                        .version = recorded->version,
+                                        .absent = recorded->absent };
     return ERR_OK;
 }
 
@@ -226,7 +226,7 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
  * the region's floor to this number, so that no write of this client is applied again. */
 static void evict_oldest(struct sessions *s, struct table *t, struct engine_batch *batch)
 {
-    while (t->count - 1 > SESSIONS_MAX) {
+    while (t->count - 1 > SESSIONS_MAX) { /* rows[0] is the floor record, not a client */
         uint32_t oldest = 1;
         for (uint32_t i = 2; i < t->count; i++)
             if (session_newest(&t->rows[i]->session) < session_newest(&t->rows[oldest]->session))
@@ -248,22 +248,22 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
     if (rc != ERR_OK)
         return rc;
     struct row *row = find_record(t, command->client_id);
-    bool first = row == NULL;
-    if (first && (row = add_record(s, t, command->client_id)) == NULL)
+    bool is_new_client = row == NULL;
+    if (is_new_client && (row = add_record(s, t, command->client_id)) == NULL)
         return no_memory(e);
-    if (first)
+    if (is_new_client)
         row->session.floor = floor_record(t)->floor;
-    struct session_run answer = { .seq = command->seq,
-                                  .count = 1,
-                                  .version = result->version,
-                                  .code = (uint8_t)result->rc,
-                                  .absent = result->absent };
+    struct session_run run = { .seq = command->seq,
+                               .count = 1,
+                               .version = result->version,
+                               .code = (uint8_t)result->rc,
+                               .absent = result->absent };
     assert((unsigned)result->rc < 64);
     session_forget(&row->session, command->answered);
-    if (session_add(&row->session, &answer) != ERR_OK)
+    if (session_add(&row->session, &run) != ERR_OK)
         return no_memory(e);
     mark_dirty(s, row);
-    if (first)
+    if (is_new_client)
         evict_oldest(s, t, batch);
     return ERR_OK;
 }

@@ -67,6 +67,7 @@ static struct storage_result write_one(struct regions *r, uint64_t region, struc
     return write_times(r, region, c, 1);
 }
 
+/* Returns an exactly-once compare-and-swap: write number `seq` of `client`. */
 static struct command cas(uint64_t client, uint64_t seq, const char *key, uint64_t expected,
                           const char *value)
 {
@@ -83,20 +84,21 @@ static struct command cas(uint64_t client, uint64_t seq, const char *key, uint64
 TEST(d51_sessions_a_repeated_write_returns_its_first_result)
 {
     struct regions r = regions_open(1);
-    struct storage_result a = write_times(&r, REGION, cas(7, 1, "k", 0, "one"), 3);
-    CHECK(a.rc == ERR_OK && a.version == 1);
+    struct storage_result result = write_times(&r, REGION, cas(7, 1, "k", 0, "one"), /* times */ 3);
+    CHECK(result.rc == ERR_OK && result.version == 1);
     CHECK_EQ(write_one(&r, REGION, cas(7, 2, "k", 1, "two")).version, 2);
-    a = write_one(&r, REGION, cas(7, 1, "k", 0, "one"));
-    CHECK(a.rc == ERR_OK && a.version == 1);
-    a = write_one(&r, REGION, cas(8, 1, "k", 0, "other")); /* another client */
-    CHECK(a.rc == ERR_CONFLICT && a.version == 2 && a.has_value);
-    a = write_one(&r, REGION, cas(8, 1, "k", 0, "other"));
-    CHECK(a.rc == ERR_CONFLICT && a.version == 2 && a.has_value);
+    result = write_one(&r, REGION, cas(7, 1, "k", 0, "one"));
+    CHECK(result.rc == ERR_OK && result.version == 1);
+    result = write_one(&r, REGION, cas(8, 1, "k", 0, "other")); /* another client */
+    CHECK(result.rc == ERR_CONFLICT && result.version == 2 && result.has_value);
+    result = write_one(&r, REGION, cas(8, 1, "k", 0, "other"));
+    CHECK(result.rc == ERR_CONFLICT && result.version == 2 && result.has_value);
     CHECK_BYTES(buf_bytes(&r.value), BYTES("two"));
     CHECK_EQ(write_one(&r, REGION, cas(7, 3, "k", 2, "three")).version, 3);
-    a = write_one(&r, REGION, cas(8, 1, "k", 0, "other"));
+    result = write_one(&r, REGION, cas(8, 1, "k", 0, "other"));
     /* the key has another version by now, so the repeated result has no value */
-    CHECK(a.rc == ERR_CONFLICT && a.version == 2 && !a.has_value);
+    CHECK(result.rc == ERR_CONFLICT && result.version == 2 && !result.has_value);
+    /* a repeated delete stays NOT_FOUND, although the key exists by then */
     struct command erase = { .kind = COMMAND_CAS_DELETE,
                              .namespace_id = 1,
                              .key = BYTES("none"),
@@ -104,8 +106,8 @@ TEST(d51_sessions_a_repeated_write_returns_its_first_result)
                              .seq = 2 };
     CHECK_EQ(write_one(&r, REGION, erase).rc, ERR_NOT_FOUND);
     CHECK_EQ(write_one(&r, REGION, cas(9, 1, "none", 0, "now")).rc, ERR_OK);
-    a = write_one(&r, REGION, erase);
-    CHECK(a.rc == ERR_NOT_FOUND && a.absent);
+    result = write_one(&r, REGION, erase);
+    CHECK(result.rc == ERR_NOT_FOUND && result.absent);
     regions_close(&r);
 }
 
@@ -200,10 +202,12 @@ TEST(sessions_a_split_copies_and_a_merge_combines)
     append_session_rows(&r, RIGHT, &right);
     CHECK(left.len > 0);
     CHECK_BYTES(buf_bytes(&left), buf_bytes(&right));
+    /* the right half recognizes a write from before the split; then both halves get new writes */
     CHECK_EQ(write_one(&r, RIGHT, cas(8, 1, "z", 0, "v")).version, 1);
     CHECK_EQ(write_one(&r, RIGHT, cas(8, 2, "z", 1, "w")).version, 2);
     CHECK_EQ(write_one(&r, RIGHT, cas(9, 1, "y", 0, "w")).version, 1);
     CHECK_EQ(write_one(&r, REGION, cas(7, 3, "a", 1, "w")).version, 2);
+    /* the merged region recognizes the writes of both halves, and RIGHT has no records left */
     change_range(&r, MERGE);
     CHECK_EQ(write_one(&r, REGION, cas(8, 2, "z", 1, "w")).version, 2);
     CHECK_EQ(write_one(&r, REGION, cas(9, 1, "y", 0, "w")).version, 1);
@@ -240,6 +244,7 @@ TEST(sessions_are_part_of_an_export)
     CHECK_OK(storage_digest_range(from.fixture.store, &range, &a, &e), e);
     CHECK_OK(storage_digest_range(to.fixture.store, &range, &b, &e), e);
     CHECK(digest_equal(&a, &b));
+    /* the write of client 7 is recognized as a repetition; that of client 8 no longer is */
     CHECK_EQ(write_one(&to, REGION, cas(7, 1, "a", 0, "v")).version, 1);
     CHECK_EQ(write_one(&to, REGION, cas(8, 1, "a", 0, "old")).rc, ERR_CONFLICT);
     buf_free(&rows);
@@ -382,6 +387,7 @@ TEST(sessions_a_merge_refuses_writes_that_either_half_has_forgotten)
         struct err e = { 0 };
         CHECK(write_once(&run, KNOWS, CLIENT, 1500));
         CHECK(write_once(&run, FORGETS, CLIENT, 11));
+        /* so many other clients write that FORGETS deletes the record of CLIENT */
         for (uint64_t other = 1; other <= SESSIONS_MAX; other++)
             CHECK(write_once(&run, FORGETS, other, 100 + other));
         CHECK(!write_once(&run, FORGETS, CLIENT, 11));

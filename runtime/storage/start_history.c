@@ -83,6 +83,7 @@ err_t storage_starts_decode(struct bytes in, struct storage_starts *ret)
         return ERR_CORRUPTION;
     for (unsigned i = 0; i < kept_starts(starts.count); i++) {
         struct storage_start *start = &starts.last[i];
+        /* the newest start comes first, so `began` must not grow */
         if (!take_u64(&in, &start->id) || !take_u64(&in, &start->began) || start->id == 0 ||
             (i > 0 && start->began > start[-1].began))
             return ERR_CORRUPTION;

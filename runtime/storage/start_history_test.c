@@ -14,7 +14,7 @@ struct store {
 
 static void start(struct store *s, struct prng *p)
 {
-    storage_starts_add(&s->starts, prng_u64(p) | 1, s->synced);
+    storage_starts_add(&s->starts, prng_u64(p) | 1, s->synced); /* an id is not 0 */
 }
 
 static struct storage_last_report report_of(const struct store *s)
@@ -53,7 +53,7 @@ TEST(starts_a_store_with_its_own_history_is_accepted)
 TEST(starts_d24_an_older_copy_is_refused)
 {
     struct prng p;
-    unsigned found = 0, accepted = 0;
+    unsigned refused = 0, accepted = 0;
     prng_seed(&p, 2);
     for (int round = 0; round < 2000; round++) {
         struct store s = { 0 }, copy;
@@ -63,11 +63,13 @@ TEST(starts_d24_an_older_copy_is_refused)
             if (prng_chance(&p, 1, 3))
                 start(&s, &p);
         }
+        /* after the copy was made, the store writes more, and may start again; others see that */
         copy = s;
         s.synced += 1 + prng_below(&p, 5);
         for (uint64_t i = prng_below(&p, 3); i > 0; i--)
             start(&s, &p);
         struct storage_last_report seen = report_of(&s);
+        /* then the copy is used in its place */
         uint64_t starts = 1 + prng_below(&p, 12);
         for (uint64_t i = 0; i < starts; i++) {
             start(&copy, &p);
@@ -77,12 +79,12 @@ TEST(starts_d24_an_older_copy_is_refused)
          * is an older copy. It does not always show it. */
         if (copy.starts.count - seen.starts < STORAGE_STARTS || copy.starts.count < seen.starts) {
             CHECK_EQ(check(&copy, seen), ERR_DATA_LOSS);
-            found++;
+            refused++;
         } else {
             accepted += check(&copy, seen) == ERR_OK;
         }
     }
-    CHECK(found > 1000 && accepted < 500);
+    CHECK(refused > 1000 && accepted < 500);
 }
 
 TEST(starts_a_refusal_has_the_reason)

@@ -152,7 +152,7 @@ void storage_apply_split(struct storage_apply *apply, uint64_t right)
 
 void storage_apply_merge(struct storage_apply *apply, uint64_t right)
 {
-    storage_apply_split(apply, right);
+    storage_apply_split(apply, right); /* only sets `right` of the last item */
     apply->items[apply->count - 1].merges = true;
 }
 
@@ -456,7 +456,7 @@ err_t storage_entry_begin(struct buf *ret, uint64_t hlc, uint64_t version)
     uint8_t *at = buf_reserve(ret, COMMAND_ENTRY_HEADER);
     if (at == NULL)
         return ERR_NOMEM;
-    command_put_entry_header(at, 0, hlc, version);
+    command_put_entry_header(at, /* count */ 0, hlc, version);
     ret->len += COMMAND_ENTRY_HEADER;
     return ERR_OK;
 }
@@ -476,7 +476,7 @@ err_t storage_entry_add(struct buf *ret, enum command_kind kind, struct bytes bo
 void storage_entry_end(struct buf *ret, uint16_t count)
 {
     assert(ret->len >= COMMAND_ENTRY_HEADER);
-    store_u16(ret->data + 2, count);
+    store_u16(ret->data + 2, count); /* the field `count` of the header (command.h) */
 }
 
 bool storage_entry_admin(struct bytes entry, enum command_kind *kind, struct bytes *body)

@@ -21,8 +21,8 @@ struct model {
 struct run {
     struct fixture fixture;
     struct prng prng;
-    /* `sure`: all acknowledged writes; `maybe`: also the command that was running at the crash */
-    struct model sure, maybe;
+    /* `acknowledged`: all acknowledged writes; `with_running`: also the command that was running at the crash */
+    struct model acknowledged, with_running;
     uint64_t done; /* number of acknowledged commands */
 };
 
@@ -32,22 +32,23 @@ static struct bytes key_of(char *out, char kind, uint64_t i)
     return BYTES(out);
 }
 
-/* Runs one random command on the store, and on the model run->maybe. Returns the store's error. */
+/* Runs one random command on the store, and on the model run->with_running. Returns the store's error. */
 static err_t random_command(struct run *run, struct err *e)
 {
-    struct model *to = &run->maybe;
+    struct model *to = &run->with_running;
     char name[32], value[32];
-    uint64_t what = prng_below(&run->prng, 10), number = run->done;
+    uint64_t choice = prng_below(&run->prng, 10), number = run->done;
     snprintf(value, sizeof value, "v%d", (int)number);
     struct storage *store = run->fixture.store;
     struct storage_result result = { 0 };
-    *to = run->sure;
-    if (what < 4) {
+    *to = run->acknowledged;
+    /* of 10 commands, 4 are raw puts, 1 a raw delete, 4 are CAS, and 1 deletes a versioned key if it has a value */
+    if (choice < 4) {
         uint64_t i = prng_below(&run->prng, RAW_KEYS);
         memcpy(to->raw[i], value, sizeof value);
         return storage_put_raw(store, 1, key_of(name, 'r', i), BYTES(value), e);
     }
-    if (what < 5) {
+    if (choice < 5) {
         uint64_t i = prng_below(&run->prng, RAW_KEYS);
         to->raw[i][0] = '\0';
         return storage_delete_raw(store, 1, key_of(name, 'r', i), e);
@@ -55,7 +56,7 @@ static err_t random_command(struct run *run, struct err *e)
     uint64_t i = prng_below(&run->prng, CAS_KEYS);
     uint64_t version = to->cas[i].version;
     to->cas[i].version++;
-    if (what < 9 || !to->cas[i].live) {
+    if (choice < 9 || !to->cas[i].live) {
         uint64_t expected = to->cas[i].live ? version : 0;
         to->cas[i].live = true;
         memcpy(to->cas[i].value, value, sizeof value);
@@ -112,11 +113,11 @@ static void check_model(struct run *run, const char *when, uint64_t at)
 {
     struct model have;
     read_model(run->fixture.store, &have);
-    if (!same_model(&have, &run->sure) && !same_model(&have, &run->maybe))
+    if (!same_model(&have, &run->acknowledged) && !same_model(&have, &run->with_running))
         fail_msg(
             "%s, effect %d: the store holds neither what was acknowledged nor one command more",
             when, (int)at);
-    run->sure = run->maybe = have;
+    run->acknowledged = run->with_running = have;
 }
 
 static struct run run_new(uint64_t seed)
@@ -138,7 +139,7 @@ static err_t random_commands(struct run *run, unsigned ops)
             rc = storage_preallocate(run->fixture.store, &e);
         if (rc != ERR_OK)
             return rc;
-        run->sure = run->maybe;
+        run->acknowledged = run->with_running;
         run->done++;
     }
     return ERR_OK;
@@ -227,7 +228,7 @@ TEST(crash_at_every_effect_of_recovery)
         err_t rc = fixture_open(&run.fixture, &e);
         bool stopped = sim_disk_stopped(run.fixture.disk);
         CHECK(stopped || rc == ERR_OK);
-        sim_disk_stop_at(run.fixture.disk, 0);
+        sim_disk_stop_at(run.fixture.disk, 0); /* cancels the stop */
         fixture_crash(&run.fixture, kind_of(n / 7));
         fixture_reopen(&run.fixture);
         check_model(&run, "after a crash in recovery", n);
@@ -313,6 +314,7 @@ TEST(engine_loses_any_suffix)
         uint64_t last = 0;
         CHECK_OK(engine_mem.last(store->engine, &last, &e), e);
         CHECK(last >= 40);
+        /* engine_mem_crash() frees the engine, so the store must let go of it first */
         apply_close(store->apply);
         store->apply = NULL;
         progress_close(store->progress);
@@ -355,10 +357,10 @@ TEST(damage_to_an_unacknowledged_last_batch_loses_nothing_else)
     run.fixture.world = NULL;
     struct buf content = { 0 };
     CHECK_EQ(sim_disk_read_file(run.fixture.disk, path, &content), ERR_OK);
-    uint32_t used;
+    uint32_t used; /* the length of the batch without padding: its first field */
     memcpy(&used, content.data + offset, sizeof used);
     CHECK(used > WAL_BATCH_HEADER && used < len);
-    unsigned gone = 0, there = 0;
+    unsigned batch_ignored = 0, batch_kept = 0;
     for (uint64_t at = 0; at < len; at += at < used ? 1 : 97) {
         struct run copy = run;
         copy.fixture.disk = sim_disk_copy(run.fixture.disk, at);
@@ -368,16 +370,16 @@ TEST(damage_to_an_unacknowledged_last_batch_loses_nothing_else)
         struct model have;
         read_model(copy.fixture.store, &have);
         if (at < used) {
-            CHECK(same_model(&have, &run.sure)); /* a batch with a changed bit is ignored */
-            gone++;
+            CHECK(same_model(&have, &run.acknowledged)); /* a batch with a changed bit is ignored */
+            batch_ignored++;
         } else {
             /* a changed bit in the padding after the batch has no effect */
-            CHECK(same_model(&have, &run.maybe));
-            there++;
+            CHECK(same_model(&have, &run.with_running));
+            batch_kept++;
         }
         fixture_free(&copy.fixture);
     }
-    CHECK(gone == used && there > 0);
+    CHECK(batch_ignored == used && batch_kept > 0);
     buf_free(&content);
     sim_disk_free(run.fixture.disk);
 }
@@ -422,6 +424,7 @@ TEST(damage_in_the_middle_is_data_loss_with_segment_and_offset)
     segment_path(&run.fixture, path);
     fixture_crash(&run.fixture, SIM_CRASH_LOSE);
     sim_world_close(run.fixture.world);
+    /* each batch is one block, after the block with the header of the segment */
     for (unsigned batch = 0; batch < 9; batch++)
         for (unsigned at = 0; at < 90; at += 7) {
             struct run copy = run;
@@ -446,9 +449,9 @@ TEST(a_lost_log_is_never_taken_for_an_empty_one)
     struct err e = { 0 };
     CHECK_EQ(random_commands(&run, 60), ERR_OK);
     CHECK(wal_segment(run.fixture.store->wal) > 3);
-    char path[64], first[64];
-    segment_path(&run.fixture, path);
-    snprintf(first, sizeof first, "/store/wal/%016x.seg",
+    char newest_segment[64], oldest_segment[64];
+    segment_path(&run.fixture, newest_segment);
+    snprintf(oldest_segment, sizeof oldest_segment, "/store/wal/%016x.seg",
              (unsigned)wal_oldest(run.fixture.store->wal));
     fixture_crash(&run.fixture, SIM_CRASH_LOSE);
     sim_world_close(run.fixture.world);
@@ -459,21 +462,22 @@ TEST(a_lost_log_is_never_taken_for_an_empty_one)
         err_t want = ERR_DATA_LOSS;
         if (how == 0)
             /* removes the segment that was being written; a spare segment may follow it */
-            CHECK_EQ(sim_disk_remove_name(copy.fixture.disk, path), ERR_OK);
+            CHECK_EQ(sim_disk_remove_name(copy.fixture.disk, newest_segment), ERR_OK);
         if (how == 1)
-            CHECK_EQ(sim_disk_truncate_file(copy.fixture.disk, path, 0), ERR_OK);
+            CHECK_EQ(sim_disk_truncate_file(copy.fixture.disk, newest_segment, 0), ERR_OK);
         if (how == 2)
-            CHECK_EQ(sim_disk_truncate_file(copy.fixture.disk, path, FIXTURE_SEGMENT / 2), ERR_OK);
+            CHECK_EQ(sim_disk_truncate_file(copy.fixture.disk, newest_segment, FIXTURE_SEGMENT / 2),
+                     ERR_OK);
         if (how == 3)
-            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, path, 0, WAL_BLOCK), ERR_OK);
+            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, newest_segment, 0, WAL_BLOCK), ERR_OK);
         if (how == 4) {
-            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, path, WAL_BLOCK,
+            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, newest_segment, WAL_BLOCK,
                                          FIXTURE_SEGMENT - WAL_BLOCK),
                      ERR_OK);
             want = ERR_AMNESIA;
         }
         if (how == 5)
-            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, first, WAL_BLOCK,
+            CHECK_EQ(sim_disk_zero_bytes(copy.fixture.disk, oldest_segment, WAL_BLOCK,
                                          FIXTURE_SEGMENT - WAL_BLOCK),
                      ERR_OK);
         err_t rc = fixture_open(&copy.fixture, &e);

@@ -35,14 +35,14 @@ static err_t find_parts(struct storage *store, uint64_t id, raft_index lo, raft_
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     bool found = region != NULL && wal_index_find(region, lo, &at);
     for (; found && n < PLACES_MAX && at < region->place_count && lo < hi; at++) {
-        raft_index next =
+        raft_index part_end =
             at + 1 < region->place_count ? region->places[at + 1].first : region->last + 1;
-        if (next > hi)
-            next = hi;
+        if (part_end > hi)
+            part_end = hi;
         parts[n++] = (struct part){ .place = region->places[at],
                                     .first = lo,
-                                    .count = (uint32_t)(next - lo) };
-        lo = next;
+                                    .count = (uint32_t)(part_end - lo) };
+        lo = part_end;
     }
     env_lock_leave(store->wal_index_lock);
     *count = n;
@@ -58,12 +58,13 @@ struct copying {
     struct raft_ent *ents; /* `data` is set last, by set_data_pointers() */
 };
 
-/* True if an entry of `more` bytes would exceed a limit. The first entry may have any size. */
-static bool is_full(const struct copying *copying, size_t more)
+/* True if an entry of size `entry_bytes` would exceed a limit. The first entry may have any size. */
+static bool is_full(const struct copying *copying, size_t entry_bytes)
 {
-    size_t have = copying->bytes->len - copying->from;
+    size_t copied_bytes = copying->bytes->len - copying->from;
     return copying->n == copying->cap ||
-           (copying->n > 0 && (have > copying->max_bytes || more > copying->max_bytes - have));
+           (copying->n > 0 &&
+            (copied_bytes > copying->max_bytes || entry_bytes > copying->max_bytes - copied_bytes));
 }
 
 /* Copies the entries of `part` from `batch` to `copying`. Sets `*full` if a limit of `copying` is reached.
@@ -246,13 +247,13 @@ err_t store_each_region(struct storage *store,
                         void *user, struct err *e)
 {
     struct buf ids = { 0 };
-    uint64_t id, before = 0;
+    uint64_t id, previous_id = 0;
     err_t rc = list_region_ids(store, &ids);
     if (rc != ERR_OK)
         err_set(e, rc, "no memory for the store's regions");
-    for (size_t at = 0; at < ids.len && rc == ERR_OK; at += sizeof id, before = id) {
+    for (size_t at = 0; at < ids.len && rc == ERR_OK; at += sizeof id, previous_id = id) {
         memcpy(&id, ids.data + at, sizeof id);
-        if (at == 0 || id != before)
+        if (at == 0 || id != previous_id)
             rc = each(user, store, id, e);
     }
     buf_free(&ids);
@@ -336,8 +337,8 @@ void storage_release(struct storage *store, uint64_t id, raft_index index, raft_
     env_lock_enter(store->wal_index_lock);
     struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     if (region != NULL) {
-        raft_term have = wal_index_term(region, index);
-        assert(have == 0 || have == term);
+        raft_term logged_term = wal_index_term(region, index);
+        assert(logged_term == 0 || logged_term == term); /* 0: the log does not have the entry */
         if (region->released < index)
             region->released = index;
     }

@@ -114,13 +114,13 @@ TEST(a_log_batch_without_disk_space_never_reappears)
  * this data from the cache. So it must write the data again before it answers requests. */
 TEST(data_that_a_start_has_read_survives_a_power_cut)
 {
-    for (unsigned failed = 0; failed < 2; failed++) {
+    for (unsigned sync_fails = 0; sync_fails < 2; sync_fails++) {
         struct fixture fixture = fixture_ready(5);
         struct err e = { 0 };
         fixture_put(&fixture, "k", "v");
-        if (failed)
+        if (sync_fails)
             sim_disk_plan_fault(fixture.disk, SIM_FAULT_SYNC, ".seg", 1);
-        else
+        else /* stops after the write of the next batch, before its sync */
             sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + 2);
         CHECK(put(&fixture, "maybe", &e) != ERR_OK);
         fixture.config.accept_panic = true;
@@ -141,6 +141,7 @@ TEST(a_segment_that_a_start_has_found_survives_a_power_cut)
 {
     struct err e = { 0 };
     struct fixture fixture = fixture_ready(16);
+    /* a first run only counts the disk operations of storage_preallocate() */
     uint64_t before = sim_disk_effects(fixture.disk);
     CHECK_OK(storage_preallocate(fixture.store, &e), e);
     uint64_t effects = sim_disk_effects(fixture.disk) - before;
@@ -239,7 +240,7 @@ TEST(a_full_disk_refuses_writes_and_recovers)
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
     CHECK_EQ(put(&fixture, "more", &e), ERR_DISK_FULL);
-    sim_disk_set_capacity(fixture.disk, 0);
+    sim_disk_set_capacity(fixture.disk, 0); /* no limit */
     CHECK_OK(put(&fixture, "more", &e), e);
     for (unsigned i = 0; i < done; i++) {
         snprintf(key, sizeof key, "k%u", i);
@@ -446,7 +447,7 @@ TEST(segments_are_freed_oldest_first_and_reused)
     struct err e = { 0 };
     fixture_local(&fixture, STORAGE_LOCAL_TSO, BYTES("window"));
     struct storage_stats stats;
-    uint64_t most = 0;
+    uint64_t peak_segments = 0;
     char value[32];
     for (unsigned i = 0; i < 400; i++) {
         snprintf(value, sizeof value, "v%u", i);
@@ -456,11 +457,11 @@ TEST(segments_are_freed_oldest_first_and_reused)
             CHECK_OK(storage_preallocate(fixture.store, &e), e);
         }
         storage_stats(fixture.store, &stats);
-        most = stats.segments > most ? stats.segments : most;
+        peak_segments = stats.segments > peak_segments ? stats.segments : peak_segments;
         CHECK(stats.durable <= stats.applied && stats.applied <= stats.last);
     }
     CHECK(wal_oldest(fixture.store->wal) > 10); /* many segments were created and freed */
-    CHECK(most < 16);
+    CHECK(peak_segments < 16);
     CHECK_OK(storage_preallocate(fixture.store, &e), e);
     storage_stats(fixture.store, &stats);
     CHECK_EQ(stats.spare_segments, 1);
@@ -547,7 +548,7 @@ TEST(a_new_segment_size_is_used_after_a_restart)
     fixture_free(&fixture);
 }
 
-static err_t slow_flush(struct engine *engine, struct err *e)
+static err_t flush_that_times_out(struct engine *engine, struct err *e)
 {
     (void)engine;
     return err_set(e, ERR_DEADLINE_EXCEEDED, "nothing became durable for a minute");
@@ -565,7 +566,7 @@ TEST(a_slow_flush_is_not_a_failure)
     CHECK_OK(fixture_init(&fixture, &e), e);
     fixture_reopen(&fixture);
     fixture_put(&fixture, "a", "1");
-    slow.flush = slow_flush;
+    slow.flush = flush_that_times_out;
     CHECK_OK(storage_flush(fixture.store, &e), e);
     CHECK(!exists(&fixture, "/store/PANIC"));
     CHECK_EQ(storage_health(fixture.store, &e), ERR_OK);
@@ -607,6 +608,7 @@ struct stalled {
     uint32_t bytes;            /* size of one entry */
 };
 
+/* Appends the entries of the stalled regions to the log. The first region has id 7, and each log begins at index 2. */
 static void put_stalled(struct fixture *fixture, const struct stalled *stalled, const uint8_t *data)
 {
     struct err e = { 0 };
@@ -648,7 +650,7 @@ static void check_stalled(struct stalled stalled)
     data[0] = 'x';
     put_stalled(&fixture, &stalled, data);
     storage_stats(fixture.store, &stats);
-    uint64_t at_first = stats.segments;
+    uint64_t segments_at_first = stats.segments;
     for (unsigned i = 0; i < 3000; i++) {
         fixture_put(&fixture, "a", "1");
         if (i % 50 == 0) {
@@ -657,7 +659,7 @@ static void check_stalled(struct stalled stalled)
         }
     }
     storage_stats(fixture.store, &stats);
-    CHECK(stats.segments <= at_first + 3 * STORE_SEGMENTS_MAX);
+    CHECK(stats.segments <= segments_at_first + 3 * STORE_SEGMENTS_MAX);
     expect_stalled(&fixture, &stalled, data);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
@@ -683,14 +685,14 @@ TEST(a_busy_region_without_quorum_does_not_fill_the_disk)
     check_stalled((struct stalled){ .regions = 1, .entries = 40, .bytes = 16 << 10 });
 }
 
-static const struct env_ops *real;
+static const struct env_ops *real_ops;
 static unsigned reads;
 
 static err_t counting_read(struct env_file *file, uint64_t offset, void *out, size_t len,
                            size_t *got, struct err *e)
 {
     reads++;
-    return real->file_read(file, offset, out, len, got, e);
+    return real_ops->file_read(file, offset, out, len, got, e);
 }
 
 /* Before the entries of a stalled region are copied to the end of the log (store_relocate.c), they are read from the
@@ -703,10 +705,11 @@ TEST(entries_that_are_too_large_to_rewrite_are_read_once)
     uint8_t *data = calloc(1, stalled.bytes);
     fixture.store->relocate_bytes_max = 64 << 10;
     put_stalled(&fixture, &stalled, data);
+    /* the store may read the entries here; after that, the reads are counted */
     for (unsigned i = 0; i < stalled.regions; i++)
         CHECK_OK(storage_maintain(fixture.store, &e), e);
-    real = fixture.env->ops;
-    struct env_ops counting = *real;
+    real_ops = fixture.env->ops;
+    struct env_ops counting = *real_ops;
     counting.file_read = counting_read;
     fixture.env->ops = &counting;
     for (unsigned i = 0; i < 4; i++) {
@@ -715,7 +718,7 @@ TEST(entries_that_are_too_large_to_rewrite_are_read_once)
         CHECK_OK(storage_maintain(fixture.store, &e), e);
     }
     CHECK_EQ(reads, 0);
-    fixture.env->ops = real;
+    fixture.env->ops = real_ops;
     expect_stalled(&fixture, &stalled, data);
     free(data);
     fixture_free(&fixture);
@@ -774,9 +777,9 @@ TEST(entries_after_a_waiting_snapshot_are_rewritten)
         ents[i] = (struct raft_ent){ .term = 1, .index = 2 + i, .len = 1, .data = "x" };
     CHECK_OK(fixture_append(&fixture, 7, (struct raft_hs){ 1, 1, 0 }, ents, 10, &e), e);
     struct storage_records *records = storage_records_new(fixture.store);
-    CHECK_EQ(
-        storage_records_snapshot(records, 7, 6, 1, /* keeps_log */ true, BYTES("c"), BYTES("f")),
-        ERR_OK);
+    CHECK_EQ(storage_records_snapshot(records, 7, /* index */ 6, /* term */ 1, /* keeps_log */ true,
+                                      BYTES("c"), BYTES("f")),
+             ERR_OK);
     CHECK_OK(storage_sync(fixture.store, records, &e), e);
     storage_records_free(records);
     for (unsigned i = 0; i < 3000; i++) {

@@ -10,9 +10,9 @@
 #include "store_int.h"
 
 struct names {
-    struct buf text; /* names, each with a zero byte after it */
-    bool foreign;    /* one of the names is no file of a store */
-    bool begun;      /* one of the names is the mark INIT: the store is incomplete */
+    struct buf text;    /* names, each with a zero byte after it */
+    bool has_foreign;   /* one of the names is no file of a store */
+    bool has_init_mark; /* one of the names is the mark INIT: the store is incomplete */
 };
 
 /* Adds the name of a file or directory to `names`, and checks whether a store has such a file or directory. */
@@ -30,8 +30,8 @@ static err_t names_add(void *user, const char *name, bool is_dir)
         ours = ours || strcmp(name, known[i]) == 0;
     for (size_t i = 0; i < sizeof directories / sizeof directories[0]; i++)
         ours = ours || (is_dir && strcmp(name, directories[i]) == 0);
-    names->begun = names->begun || strcmp(name, "INIT") == 0;
-    names->foreign = names->foreign || !ours;
+    names->has_init_mark = names->has_init_mark || strcmp(name, "INIT") == 0;
+    names->has_foreign = names->has_foreign || !ours;
     return buf_append(&names->text, bytes_from(name, strlen(name) + 1));
 }
 
@@ -39,7 +39,7 @@ static err_t remove_tree(struct env *env, const char *path, struct err *e);
 
 /* Deletes everything in a directory, except lost+found. The directory itself stays, because it may be a volume of its
  * own. Succeeds if it does not exist. */
-static err_t empty_directory(struct env *env, const char *path, struct err *e)
+static err_t clear_directory(struct env *env, const char *path, struct err *e)
 {
     struct names names = { 0 };
     err_t rc = env_dir_list(env, path, names_add, &names, e);
@@ -65,14 +65,14 @@ static err_t remove_tree(struct env *env, const char *path, struct err *e)
     uint64_t size;
     err_t rc = env_stat(env, path, &is_dir, &size, e);
     if (rc == ERR_OK && is_dir)
-        rc = empty_directory(env, path, e);
+        rc = clear_directory(env, path, e);
     return rc == ERR_OK ? env_remove(env, path, e) : rc;
 }
 
 /* Sets `*ret` to true if the store's directory `name` has files, and otherwise leaves it unchanged. A "lost+found" does
  * not count. */
-static err_t has_files(struct env *env, const char *store, const char *name, bool *ret,
-                       struct err *e)
+static err_t set_if_has_files(struct env *env, const char *store, const char *name, bool *ret,
+                              struct err *e)
 {
     struct names names = { 0 };
     char *path = store_path_join(store, name);
@@ -94,7 +94,7 @@ static char *directory_above(const char *path)
     if (slash == NULL)
         strcpy(above, "."); /* fits, because `above` was allocated for the path and a "/" */
     else
-        slash[slash == above] = '\0';
+        slash[slash == above] = '\0'; /* cuts at the slash, but keeps it if it is the root */
     return above;
 }
 
@@ -121,7 +121,7 @@ static void put_first_region(const struct engine_ops *ops, struct engine_batch *
     layout_raft_state_key(first->region, LAYOUT_META, key);
     ops->put(batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), first->meta);
     /* A new cluster has a TSO window from the beginning, so that a missing window later shows that data was lost. */
-    layout_tso(1, window);
+    layout_tso(/* window_ms */ 1, window);
     ops->put(batch, ENGINE_META, BYTES(LAYOUT_TSO_KEY), bytes_from(window, sizeof window));
 }
 
@@ -180,9 +180,9 @@ static err_t make_parts(struct env *env, const struct storage_config *config,
         complete.min_version = STORAGE_VERSION;
     err_t rc = env_write_file(env, init_mark, BYTES("init has begun and not ended\n"), e);
     if (rc == ERR_OK)
-        rc = empty_directory(env, wal, e);
+        rc = clear_directory(env, wal, e);
     if (rc == ERR_OK)
-        rc = empty_directory(env, db, e);
+        rc = clear_directory(env, db, e);
     if (rc == ERR_OK)
         rc = wal_create(env, &log, e);
     if (rc == ERR_OK)
@@ -228,14 +228,14 @@ err_t storage_init(struct env *env, const struct storage_config *config,
         else if (rc == ERR_NOT_FOUND)
             rc = env_dir_list(env, config->path, names_add, &names, e);
     }
-    if (rc == ERR_OK && names.foreign)
+    if (rc == ERR_OK && names.has_foreign)
         rc = err_set(e, ERR_ALREADY_EXISTS,
                      "the directory is not empty, and what it holds is no store's");
     if (rc == ERR_OK)
-        rc = has_files(env, config->path, "wal", &has_data, e);
+        rc = set_if_has_files(env, config->path, "wal", &has_data, e);
     if (rc == ERR_OK)
-        rc = has_files(env, config->path, "db", &has_data, e);
-    if (rc == ERR_OK && has_data && !names.begun)
+        rc = set_if_has_files(env, config->path, "db", &has_data, e);
+    if (rc == ERR_OK && has_data && !names.has_init_mark)
         rc = err_set(
             e, ERR_ALREADY_EXISTS,
             "the directory holds the data of a store that has lost its IDENT; move it away first");
