@@ -109,6 +109,7 @@ void group_send(struct group *g, const struct raft_msg *m, const struct member *
      * delayed election message soon after a member has got a lease. */
     msg->sent = g->event;
     if (election ? g->swarm.hold > 0 && prng_chance(&g->prng, 1, 3) : chance(g, g->swarm.hold)) {
+        /* 32 to 8192 events later; short and long delays are both common */
         msg->not_before = g->event + prng_range(&g->prng, 32, 64) * (1u << prng_below(&g->prng, 8));
         msg->until_lease = election && (g->swarm.flags & RAFT_LEASE_READ) != 0;
         c->held_back++;
@@ -135,7 +136,7 @@ static void maybe_restart(struct member *m, const struct raft_msg *request)
     if ((request->type != RAFT_MSG_VOTE && request->type != RAFT_MSG_PREVOTE) ||
         g->swarm.crash == 0 || !prng_chance(&g->prng, 1, 16))
         return;
-    member_crash(m, m->nwrites);
+    member_crash(m, /* keep */ m->nwrites);
     restart(m);
 }
 
@@ -532,8 +533,9 @@ static void run_ordinary_event(struct group *g)
     unsigned sum = 0, choice = 0;
     for (unsigned i = 0; i < sizeof weights / sizeof weights[0]; i++)
         sum += weights[i];
-    for (unsigned at = (unsigned)prng_below(&g->prng, sum); at >= weights[choice]; choice++)
-        at -= weights[choice];
+    /* draws the kind of event, each with a chance in proportion to its weight */
+    for (unsigned rest = (unsigned)prng_below(&g->prng, sum); rest >= weights[choice]; choice++)
+        rest -= weights[choice];
     if (choice == EVENT_DELIVER) {
         unsigned at = pick_message(g);
         if (at < g->in_flight_count)

@@ -111,11 +111,11 @@ static void print_failure(const struct group_plan *plan, const struct group_resu
     printf("FAIL at event %" PRIu64 ": %s\n  repeat:  raft_sim --seed %" PRIu64
            " --events %" PRIu64,
            ret->event, ret->why, plan->seed, plan->events);
-    const char *before = " --without ";
+    const char *separator = " --without ";
     for (unsigned i = 0; i < GROUP_SWITCHES; i++)
         if (plan->without >> i & 1) {
-            printf("%s%s", before, group_switches[i]);
-            before = ",";
+            printf("%s%s", separator, group_switches[i]);
+            separator = ",";
         }
     printf(" --no-shrink --trace\n");
     fflush(stdout);
@@ -141,17 +141,17 @@ int main(int argc, char **argv)
                                              { "trace", no_argument, NULL, 't' },
                                              { "help", no_argument, NULL, 'h' },
                                              { NULL, 0, NULL, 0 } };
-    struct group_plan first = { .seed = 1, .events = EVENTS_MIN };
+    struct group_plan first_plan = { .seed = 1, .events = EVENTS_MIN };
     uint64_t seeds = 1, ran = 0, failed = 0, failures_max = FAILURES_MAX;
     bool trace = false, shrink = true;
     for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         if (c == 's')
-            first.seed = strtoull(optarg, NULL, 0);
+            first_plan.seed = strtoull(optarg, NULL, 0);
         else if (c == 'n')
             seeds = strtoull(optarg, NULL, 0);
         else if (c == 'e')
-            first.events = strtoull(optarg, NULL, 0);
-        else if (c == 'w' && !parse_without(optarg, &first.without))
+            first_plan.events = strtoull(optarg, NULL, 0);
+        else if (c == 'w' && !parse_without(optarg, &first_plan.without))
             return EXIT_USAGE;
         else if (c == 'f')
             failures_max = 1, shrink = false;
@@ -159,15 +159,15 @@ int main(int argc, char **argv)
             shrink = false;
         else if (c == 't')
             trace = true;
-        else if (c != 'w')
+        else if (c != 'w') /* --help, or an unknown option */
             return help(c == 'h' ? stdout : stderr, c == 'h' ? 0 : EXIT_USAGE);
     }
     struct group_counts sum = { 0 };
     printf("raft_sim: %" PRIu64 " seeds from %" PRIu64 ", %" PRIu64 " events each\n", seeds,
-           first.seed, first.events);
+           first_plan.seed, first_plan.events);
     fflush(stdout); /* if an assertion of the Raft core fails, buffered output is lost */
     for (; ran < seeds && failed < failures_max; ran++) {
-        struct group_plan plan = first;
+        struct group_plan plan = first_plan;
         struct group_result ret, again;
         plan.seed += ran;
         group_run(&plan, trace ? stdout : NULL, &ret);
@@ -196,9 +196,9 @@ int main(int argc, char **argv)
     if (failed > 0)
         return EXIT_FAILED;
     const char *fault = never_happened(&sum);
-    if (first.events < EVENTS_MIN)
+    if (first_plan.events < EVENTS_MIN)
         printf("void: fewer than %d events a seed\n", EVENTS_MIN);
     else if (fault != NULL)
         printf("void: the runs had no %s\n", fault);
-    return first.events < EVENTS_MIN || fault != NULL ? EXIT_VOID : 0;
+    return first_plan.events < EVENTS_MIN || fault != NULL ? EXIT_VOID : 0;
 }

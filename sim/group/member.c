@@ -25,8 +25,8 @@ static uint64_t ent_bytes(const struct group_ent *ent)
 }
 
 /* Drops the entries of an array from position `at` on, and appends the `n` entries of `more`. */
-static void set_ents(struct group_ent **ents, uint32_t *count, uint32_t *cap, uint32_t at,
-                     const struct group_ent *more, uint32_t n)
+static void truncate_and_append(struct group_ent **ents, uint32_t *count, uint32_t *cap,
+                                uint32_t at, const struct group_ent *more, uint32_t n)
 {
     if (at + n > *cap) {
         *cap = 2 * (at + n) + 16;
@@ -56,7 +56,8 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
             group_fail(m->g, "member %lu took a change that does not decode", (unsigned long)m->id);
         ent.term = ents[i].term;
         ent.type = ents[i].type;
-        set_ents(&m->log, &m->count, &m->cap, (uint32_t)(ents[i].index - m->first), &ent, 1);
+        truncate_and_append(&m->log, &m->count, &m->cap, (uint32_t)(ents[i].index - m->first), &ent,
+                            1);
     }
 }
 
@@ -124,7 +125,7 @@ static void send(struct member *m, const struct raft_msg *out)
     struct group_msg msg = { .m = *out };
     struct group_ent *ents = check_alloc(malloc((out->nents + 1u) * sizeof *ents));
     for (uint32_t i = 0; i < out->nents; i++) {
-        if (out->ents == NULL)
+        if (out->ents == NULL) /* the entries are in the log */
             ents[i] = *entry_at(m, out->first + i);
         else if (out->ents[i].len == sizeof *ents) /* a forwarded proposal */
             memcpy(&ents[i], out->ents[i].data, sizeof *ents);
@@ -196,7 +197,8 @@ static void make_durable(struct member *m, struct group_write *w)
     if (w->nents > 0) {
         uint32_t at = (uint32_t)(w->first - m->durable_snap.index - 1);
         assert(at <= m->durable_count);
-        set_ents(&m->durable_log, &m->durable_count, &m->durable_cap, at, w->ents, w->nents);
+        truncate_and_append(&m->durable_log, &m->durable_count, &m->durable_cap, at, w->ents,
+                            w->nents);
     }
 }
 
@@ -287,6 +289,7 @@ static void apply(struct member *m, struct raft_range range, const struct group_
                        (unsigned long)i, (unsigned long)m->applied);
             return;
         }
+        /* `| 1`: the hash is never 0, which stands for "not applied" in state_hash_at */
         uint64_t x = m->state_hash ^ (ent.value * 0x9e3779b97f4a7c15u) ^ (ent.term << 40) ^ i ^
                      (uint64_t)ent.type << 60;
         m->state_hash = (x ^ (x >> 29)) * 0xbf58476d1ce4e5b9u | 1;
@@ -325,14 +328,15 @@ bool member_apply_one(struct member *m)
 void member_compact(struct member *m)
 {
     raft_index index = m->applied;
-    raft_term term = 0, durable = 0;
+    raft_term term = 0, durable_term = 0;
     bool has_entry = raft_term_of(m->r, index, &term);
-    bool is_durable =
-        m->nwrites == 0 && has_entry && member_durable_term(m, index, &durable) && durable == term;
+    bool is_durable = m->nwrites == 0 && has_entry &&
+                      member_durable_term(m, index, &durable_term) && durable_term == term;
     if (index <= m->durable_snap.index || !is_durable)
         return;
     if (raft_compacted(m->r, index) != ERR_OK)
         return;
+    /* on the disk: a snapshot replaces the entries up to `index` */
     uint32_t removed = (uint32_t)(index - m->durable_snap.index);
     if (m->durable_count > removed)
         memmove(m->durable_log, m->durable_log + removed,
@@ -342,6 +346,7 @@ void member_compact(struct member *m)
     m->durable_state_hash = m->state_hash;
     if (m->durable_hs.commit < index)
         m->durable_hs.commit = index;
+    /* the log in memory loses these entries too */
     removed = (uint32_t)(index + 1 - m->first);
     if (m->count > removed)
         memmove(m->log, m->log + removed, (m->count - removed) * sizeof *m->log);
@@ -352,6 +357,7 @@ void member_compact(struct member *m)
 
 /* ---- Ready -------------------------------------------------------------------------------------------------- */
 
+/* Rarely crashes the member while it handles a Ready. Returns true if it has crashed. */
 static bool maybe_crash(struct member *m)
 {
     struct group *g = m->g;
@@ -474,7 +480,7 @@ void member_open(struct member *m)
         return;
     }
     m->first = m->durable_snap.index + 1;
-    set_ents(&m->log, &m->count, &m->cap, 0, m->durable_log, m->durable_count);
+    truncate_and_append(&m->log, &m->count, &m->cap, 0, m->durable_log, m->durable_count);
     m->applied = m->durable_snap.index;
     m->state_hash = m->durable_state_hash;
     m->conf = m->durable_snap.conf;
@@ -513,6 +519,7 @@ void member_create(struct group *g, raft_id id, const struct raft_conf *conf)
     struct member *m = &g->members[id - 1];
     const struct group_swarm *s = &g->swarm;
     *m = (struct member){ .g = g, .id = id };
+    /* the member's clock is up to clock_skew / 2 percent faster or slower than true time */
     m->period = 100 - s->clock_skew / 2 + (uint32_t)prng_below(&g->prng, s->clock_skew + 1);
     m->phase = prng_below(&g->prng, 100);
     m->cfg = (struct raft_cfg){ .id = id,

@@ -78,11 +78,11 @@ static void send_requests(struct group *g, struct member *m, unsigned round)
 static void check_progress(struct group *g)
 {
     const char *why = NULL;
-    raft_index before = g->committed;
-    uint64_t served = g->ret->counts.reads_served;
+    raft_index committed_before = g->committed;
+    uint64_t served_before = g->ret->counts.reads_served;
     for (unsigned round = 0; round < TICKS_MAX && !group_failed(g); round++) {
         run_until_idle(g);
-        if (g->committed > before && g->ret->counts.reads_served > served &&
+        if (g->committed > committed_before && g->ret->counts.reads_served > served_before &&
             check_converged(g, NULL))
             return;
         for (unsigned i = 0; i < g->swarm.members && !group_failed(g); i++)
@@ -91,9 +91,9 @@ static void check_progress(struct group *g)
     }
     if (group_failed(g))
         return;
-    if (g->committed <= before)
+    if (g->committed <= committed_before)
         group_fail(g, "nothing commits after all faults ended (I20)");
-    else if (g->ret->counts.reads_served <= served)
+    else if (g->ret->counts.reads_served <= served_before)
         group_fail(g, "no read is served after all faults ended (I20)");
     else if (!check_converged(g, &why))
         group_fail(g, "after all faults ended, %s (I20)", why);
@@ -102,7 +102,7 @@ static void check_progress(struct group *g)
 /* ---- Message cost (I22) -------------------------------------------------------------------------------------- */
 
 /* Returns the leader of the latest term, with its status in `ret`; NULL: there is no leader. */
-static struct member *leader_of(struct group *g, struct raft_status *ret)
+static struct member *find_leader(struct group *g, struct raft_status *ret)
 {
     struct member *leader = NULL;
     struct raft_status s;
@@ -120,9 +120,10 @@ static struct member *leader_of(struct group *g, struct raft_status *ret)
 static void check_message_cost(struct group *g)
 {
     struct raft_status s;
-    struct member *leader = leader_of(g, &s);
+    struct member *leader = find_leader(g, &s);
+    /* the counters so far; after the proposals, by how much they have grown */
     uint64_t entries = g->sent_entries, messages = g->sent;
-    raft_index last = s.last;
+    raft_index last_before = s.last;
     for (unsigned i = 0; i < ENTRIES && !group_failed(g); i++) {
         group_propose(leader);
         run_until_idle(g);
@@ -130,7 +131,7 @@ static void check_message_cost(struct group *g)
     raft_status(leader->r, &s);
     entries = g->sent_entries - entries;
     messages = g->sent - messages;
-    uint64_t others = s.conf.n - 1u, added = s.last - last;
+    uint64_t others = s.conf.n - 1u, added = s.last - last_before;
     if (!group_failed(g) && entries != added * others)
         group_fail(g, "%lu entries for %lu others were sent %lu times (I22)", (unsigned long)added,
                    (unsigned long)others, (unsigned long)entries);
@@ -155,7 +156,7 @@ static void check_undisturbed(struct group *g, const struct member *leader, raft
                               const char *by)
 {
     struct raft_status s = { 0 };
-    if (!group_failed(g) && (leader_of(g, &s) != leader || s.term != term))
+    if (!group_failed(g) && (find_leader(g, &s) != leader || s.term != term))
         group_fail(
             g,
             "%lu led term %lu, and %lu leads term %lu: a member that %s caused an election (I21)",
@@ -164,13 +165,13 @@ static void check_undisturbed(struct group *g, const struct member *leader, raft
 }
 
 /* Returns true if the group keeps its leader and a majority without member `id`. */
-static bool can_lose_member(const struct raft_status *s, raft_id id)
+static bool can_lose_member(const struct raft_status *leader, raft_id id)
 {
-    unsigned left = 0;
-    for (unsigned i = 0; i < s->conf.n; i++)
-        left += s->conf.id[i] != id && (s->conf.voters >> i & 1) != 0;
-    return id != s->id && s->conf.outgoing == 0 &&
-           2 * left > (unsigned)__builtin_popcount(s->conf.voters);
+    unsigned other_voters = 0;
+    for (unsigned i = 0; i < leader->conf.n; i++)
+        other_voters += leader->conf.id[i] != id && (leader->conf.voters >> i & 1) != 0;
+    return id != leader->id && leader->conf.outgoing == 0 &&
+           2 * other_voters > (unsigned)__builtin_popcount(leader->conf.voters);
 }
 
 /* Isolates a member, lets it return, and removes it. The leader and the term must stay the same. Only groups with the
@@ -179,7 +180,7 @@ static void check_stability(struct group *g)
 {
     const unsigned needed = RAFT_PREVOTE | RAFT_CHECK_QUORUM;
     struct raft_status s;
-    const struct member *leader = leader_of(g, &s);
+    const struct member *leader = find_leader(g, &s);
     raft_id isolated = s.conf.id[prng_below(&g->prng, s.conf.n)];
     raft_term term = s.term;
     if ((g->swarm.flags & needed) != needed || !can_lose_member(&s, isolated))

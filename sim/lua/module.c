@@ -44,7 +44,7 @@ static struct lua_cluster *check_cluster(lua_State *L)
 }
 
 /* Returns the index (from 0) of the node whose number (from 1) is argument `at`. */
-static unsigned node_at(lua_State *L, int at)
+static unsigned node_argument(lua_State *L, int at)
 {
     const struct lua_cluster *r = check_cluster(L);
     lua_Number n = luaL_checknumber(L, at);
@@ -115,6 +115,7 @@ static void set_param(lua_State *L, struct config *config, const char *script, c
     } else {
         p.number = luaL_checknumber(L, -1);
     }
+    /* replaces the parameter if it is set already, else appends it */
     uint32_t i = 0;
     while (i < config->policy.params.count &&
            (strcmp(config->policy.params.items[i].script, p.script) != 0 ||
@@ -154,7 +155,7 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
 static int l_configure(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     struct config *config = sim_cluster_node_config(r->c, node);
     luaL_checktype(L, 3, LUA_TTABLE);
     const char *labels = text_field(L, 3, "labels"), *join = text_field(L, 3, "join"),
@@ -183,7 +184,7 @@ static int l_write(lua_State *L)
     struct err e = { 0 };
     size_t len;
     const char *path = luaL_checkstring(L, 3), *text = luaL_checklstring(L, 4, &len);
-    err_t rc = sim_cluster_write(r->c, node_at(L, 2), path, bytes_from(text, len), &e);
+    err_t rc = sim_cluster_write(r->c, node_argument(L, 2), path, bytes_from(text, len), &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
 }
@@ -192,7 +193,7 @@ static int l_start(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
     struct err e = { 0 };
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     sim_cluster_allow_restart(r->c, node);
     err_t rc = sim_cluster_start(r->c, node, &e);
     lua_pushboolean(L, 1);
@@ -203,9 +204,9 @@ static int l_start(lua_State *L)
 static int l_kill(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     sim_cluster_keep_down(r->c, node);
-    sim_cluster_crash(r->c, node, SIM_CRASH_LOSE, SECOND);
+    sim_cluster_crash(r->c, node, SIM_CRASH_LOSE, /* max_ns */ SECOND);
     return 0;
 }
 
@@ -213,7 +214,7 @@ static int l_kill(lua_State *L)
 static int l_keep_down(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    sim_cluster_keep_down(r->c, node_at(L, 2));
+    sim_cluster_keep_down(r->c, node_argument(L, 2));
     return 0;
 }
 
@@ -221,7 +222,7 @@ static int l_keep_down(lua_State *L)
 static int l_stop(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     sim_cluster_keep_down(r->c, node);
     sim_cluster_stop_gracefully(r->c, node);
     return 0;
@@ -231,7 +232,7 @@ static int l_stop(lua_State *L)
 static int l_store(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     if (!sim_cluster_is_up(r->c, node))
         return push_error(L, ERR_UNAVAILABLE, sim_cluster_start_error(r->c, node));
     lua_pushnumber(L, (double)storage_ident(node_storage(sim_cluster_node(r->c, node)))->store_id);
@@ -240,7 +241,7 @@ static int l_store(lua_State *L)
 
 static int l_address(lua_State *L)
 {
-    lua_pushstring(L, sim_cluster_address(check_cluster(L)->c, node_at(L, 2)));
+    lua_pushstring(L, sim_cluster_address(check_cluster(L)->c, node_argument(L, 2)));
     return 1;
 }
 
@@ -262,7 +263,7 @@ static int l_pd_leader(lua_State *L)
 static int l_cut(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    sim_cluster_cut_link(r->c, node_at(L, 2), node_at(L, 3));
+    sim_cluster_cut_link(r->c, node_argument(L, 2), node_argument(L, 3));
     return 0;
 }
 
@@ -302,7 +303,7 @@ static void call_done(void *user, err_t rc, const char *error, struct value *res
 static int l_call(lua_State *L)
 {
     struct lua_cluster *r = check_cluster(L);
-    unsigned node = node_at(L, 2);
+    unsigned node = node_argument(L, 2);
     const char *name = luaL_checkstring(L, 3);
     struct node *n = sim_cluster_node(r->c, node);
     if (n == NULL || node_scripts(n) == NULL)
@@ -323,13 +324,13 @@ static int l_call(lua_State *L)
     q->abandoned = !q->done;
     if (q->abandoned)
         return push_error(L, ERR_DEADLINE_EXCEEDED, "there was no response within 30 s");
-    int count = 1;
+    int results = 1;
     if (q->rc == ERR_OK)
         values_push(L, q->result);
     else
-        count = push_error(L, q->rc, q->error);
+        results = push_error(L, q->rc, q->error);
     pending_call_free(q);
-    return count;
+    return results;
 }
 
 /* ---- Data ----------------------------------------------------------------------------------- */
@@ -377,6 +378,7 @@ static int l_op(lua_State *L)
     return 1;
 }
 
+/* Returns a field of the table of load(), which is argument 2. Raises an error unless it is a number in [min, max]. */
 static double number_field(lua_State *L, const char *name, double min, double max)
 {
     lua_getfield(L, 2, name);
@@ -454,7 +456,7 @@ static int l_new(lua_State *L)
     for (unsigned i = 0; i < config.nodes; i++)
         sim_cluster_keep_down(r->c, i);
     for (unsigned i = 0; i < CLIENTS; i++)
-        sim_client_number_writes(sim_cluster_client(r->c, i), i + 1);
+        sim_client_number_writes(sim_cluster_client(r->c, i), /* id */ i + 1);
     return 1;
 }
 
@@ -465,6 +467,7 @@ static int l_close(lua_State *L)
         load_stop(r->loads[i]);
     sim_cluster_free(r->c);
     r->c = NULL;
+    /* only now: until the cluster is freed, operations of the loads may be in progress */
     for (unsigned i = 0; i < r->load_count; i++)
         load_free(r->loads[i]);
     r->load_count = 0;

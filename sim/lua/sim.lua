@@ -87,12 +87,12 @@ end
 local function list_stores(stores, zones)
   if type(stores) == 'table' then return stores end
   local list = {}
-  for i = 1, stores do list[i] = { zone = string.char(97 + (i - 1) % zones) } end
+  for i = 1, stores do list[i] = { zone = string.char(97 + (i - 1) % zones) } end -- 'a', 'b', ...
   return list
 end
 
 -- Returns the addresses of up to three stores that are up, for a joining node.
-local function addresses(self)
+local function join_addresses(self)
   local ids, list = {}, {}
   for id, node in pairs(self.nodes) do
     if self.core:store(node) then ids[#ids + 1] = id end
@@ -102,6 +102,7 @@ local function addresses(self)
   return table.concat(list, ',')
 end
 
+-- Configures a node as `store`: { zone =, host =, capacity = }. `join`: addresses of stores; nil for an initial store.
 local function configure(self, node, store, join)
   local host = store.host or (store.zone or 'host') .. node
   self.core:configure(node, {
@@ -135,6 +136,7 @@ function sim.cluster(options)
   local initial = math.min(#stores, 3)
   assert(#stores >= 1 and #stores <= core.nodes_max, ('a cluster has 1 to %d stores'):format(core.nodes_max))
   local self = setmetatable({
+    -- all nodes exist from the start, and are down; those after the initial ones join when c:add() starts them
     core = core.new(o.seed or 1, core.nodes_max, core.nodes_max - initial, o.log),
     scripts = o.policies and read_folder(o.policies, '', {}) or core.scripts(),
     params = o.params, limits = o.limits or {},
@@ -210,7 +212,7 @@ function cluster:add(store)
   local node = self.count + 1
   assert(node <= core.nodes_max, ('a cluster has at most %d stores'):format(core.nodes_max))
   self.count = node
-  configure(self, node, store or {}, addresses(self))
+  configure(self, node, store or {}, join_addresses(self))
   start_node(self, node)
   local id = self:wait(function() return self.core:store(node) end, WAIT_SECONDS, 'the new store is up')
   self.nodes[id] = node
@@ -302,10 +304,13 @@ local NAMESPACE = '\0\0\0\1' -- the id of the namespace `default`. The bounds of
 function cluster:regions(prefix)
   local zones, some = {}, {}
   for _, store in ipairs(self:ask 'store.list') do zones[store.id] = store.labels.zone end
-  local from = NAMESPACE .. (prefix or '')
+  local first_key = NAMESPACE .. (prefix or '')
   for _, region in ipairs(self:ask('region.list', { limit = 10000 })) do
-    local starts_after = region.start_key > from and region.start_key:sub(1, #from) ~= from
-    if not prefix or not starts_after and (not region.end_key or region.end_key > from) then some[#some + 1] = region end
+    -- the region begins after all keys with the prefix
+    local starts_after = region.start_key > first_key and region.start_key:sub(1, #first_key) ~= first_key
+    if not prefix or not starts_after and (not region.end_key or region.end_key > first_key) then
+      some[#some + 1] = region
+    end
     for _, peer in ipairs(region.peers) do peer.zone = zones[peer.store] end
   end
   return some
@@ -343,12 +348,12 @@ function cluster:copy_decisions(limit)
   local node = self.core:pd_leader()
   local list = node and self.core:call(node, 'policy.decisions', { limit = limit }) or {}
   if limit < 64 and #list == limit and not self.by_id[list[limit].id] then return self:copy_decisions(64) end
-  for i = #list, 1, -1 do
+  for i = #list, 1, -1 do -- the list has the newest first
     local decision = list[i]
-    local at = self.by_id[decision.id] or #self.recorded + 1
+    local index = self.by_id[decision.id] or #self.recorded + 1
     decision.at = decision.at_ms / 1000 - self.began
     if #decision.proposals > 0 or not decision.ok then
-      self.recorded[at], self.by_id[decision.id] = decision, at
+      self.recorded[index], self.by_id[decision.id] = decision, index
     end
   end
 end
@@ -391,17 +396,18 @@ function cluster:policy() return self:ask 'policy.list' end
 
 -- ---- Data -----------------------------------------------------------------------------------------------------
 
-local function operate(self, ...)
+-- Runs an operation of the client: its kind, the key, and for a put the value. Raises an error if it fails.
+local function run_operation(self, ...)
   local answer, code, why = self.core:op(...)
   if code then error(('%s %s: %s: %s'):format((...), (select(2, ...)), code, why), 3) end
   return answer
 end
 
-function cluster:put(key, value) operate(self, 'put', key, value) end
-function cluster:delete(key) operate(self, 'delete', key) end
+function cluster:put(key, value) run_operation(self, 'put', key, value) end
+function cluster:delete(key) run_operation(self, 'delete', key) end
 
 -- Returns the value, or nil if there is none.
-function cluster:get(key) return operate(self, 'get', key) or nil end
+function cluster:get(key) return run_operation(self, 'get', key) or nil end
 
 -- Sends operations at even intervals: { keys = 1000, seconds = 10 } writes user000001 to user001000 within ten
 -- seconds. More options:

@@ -32,7 +32,8 @@ static const struct storm_leader *random_leader(struct storm *s)
 }
 
 /* Returns the right neighbour of the region; NULL: it has no leader, or does not exist. */
-static const struct storm_leader *neighbour_of(const struct storm *s, const struct storm_leader *l)
+static const struct storm_leader *right_neighbour_of(const struct storm *s,
+                                                     const struct storm_leader *l)
 {
     for (unsigned i = 0; i < s->leader_count && !l->info.end_unbounded; i++)
         if (bytes_equal(s->leaders[i].info.start, l->info.end))
@@ -60,12 +61,12 @@ static struct region_epoch epoch_of(const struct region_info *info)
 
 /* ---- Single steps ---------------------------------------------------------------------------- */
 
-static void trace_step(const struct storm_leader *l, const char *what, uint64_t with)
+static void trace_step(const struct storm_leader *l, const char *what, uint64_t id)
 {
     char who[8];
     snprintf(who, sizeof who, "s%u", (unsigned)l->machine->id);
     storm_trace(l->machine->storm, who, "change region %llu: %s %llu",
-                (unsigned long long)l->info.id, what, (unsigned long long)with);
+                (unsigned long long)l->info.id, what, (unsigned long long)id);
 }
 
 /* Sets a new goal: the region that a split has just created moves away from the store that leads it. Sometimes makes
@@ -123,11 +124,12 @@ bool storm_change_split(struct storm *s, const struct storm_leader *l)
  * region with the keys of the old neighbour. A store that has missed both changes still has a replica of the old
  * neighbour, and may also get one of the new region. Returns false if it has not tried to split, for example
  * because the merge is not done yet. */
-static bool split_merged(struct storm *s)
+static bool undo_last_merge(struct storm *s)
 {
     struct bytes key = bytes_from(s->merged.key, s->merged.key_len);
     for (unsigned i = 0; i < s->leader_count; i++) {
         const struct storm_leader *l = &s->leaders[i];
+        /* until the merge is done, the region still ends at the key */
         if (l->info.id != s->merged.region || storm_now(s) > s->merged.until_ns ||
             (!l->info.end_unbounded && bytes_compare(l->info.end, key) <= 0))
             continue;
@@ -142,7 +144,7 @@ static bool split_merged(struct storm *s)
  * leadership of the neighbour. Until that is done the merge is refused, and a later step tries again. */
 static void merge(struct storm *s, const struct storm_leader *l)
 {
-    const struct storm_leader *right = neighbour_of(s, l);
+    const struct storm_leader *right = right_neighbour_of(s, l);
     if (right == NULL)
         return;
     if (right->machine != l->machine) {
@@ -160,7 +162,7 @@ static void merge(struct storm *s, const struct storm_leader *l)
     storm_fault_after_change(s, &right->info, 4 * SECOND);
     /* sometimes also merges this region into its left neighbour, while its own merge is still under way */
     for (unsigned i = 0; i < s->leader_count; i++)
-        if (neighbour_of(s, &s->leaders[i]) == l && storm_chance(s, 400000))
+        if (right_neighbour_of(s, &s->leaders[i]) == l && storm_chance(s, 400000))
             merge(s, &s->leaders[i]);
 }
 
@@ -249,15 +251,15 @@ void storm_change_move(struct storm *s, const struct storm_leader *l, unsigned w
     bool can_demote = m.extra != NULL && m.extra->id != info->peer_id; /* not the leader */
     struct peer_changes c = { .count = 0 };
     if (m.learner != NULL && has_store(want, m.learner->store)) {
-        add_change(&c, RAFT_CC_VOTER, m.learner->id, 0);
+        add_change(&c, RAFT_CC_VOTER, m.learner->id, /* store */ 0);
         if (can_demote)
-            add_change(&c, RAFT_CC_LEARNER, m.extra->id, 0);
+            add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
     } else if (m.learner != NULL) {
-        add_change(&c, RAFT_CC_REMOVE, m.learner->id, 0);
+        add_change(&c, RAFT_CC_REMOVE, m.learner->id, /* store */ 0);
     } else if (missing != 0) {
         add_change(&c, RAFT_CC_LEARNER, ++s->last_peer, (uint64_t)__builtin_ctz(missing));
     } else if (can_demote) {
-        add_change(&c, RAFT_CC_LEARNER, m.extra->id, 0);
+        add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
     } else if (m.extra != NULL && m.successor != NULL) {
         /* the leader itself is on a store that the region has to leave */
         transfer(l, m.successor->store);
@@ -270,7 +272,8 @@ void storm_change_move(struct storm *s, const struct storm_leader *l, unsigned w
 static void change_peers_at_random(struct storm *s, const struct storm_leader *l)
 {
     const struct region_info *info = &l->info;
-    const struct storm_leader *right = neighbour_of(s, l);
+    const struct storm_leader *right = right_neighbour_of(s, l);
+    /* a random set of stores */
     unsigned want = (unsigned)storm_random(s, 0, (2u << s->draw.stores) - 1);
     if (right != NULL && storm_chance(s, 800000))
         want = storm_stores_of(&right->info);
@@ -280,12 +283,12 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
     if (m.learner != NULL) {
         bool promote = (has_store(want, m.learner->store) && !s->draw.singles) ||
                        storm_chance(s, s->draw.singles ? 500000 : 200000);
-        add_change(&c, promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE, m.learner->id, 0);
+        add_change(&c, promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE, m.learner->id, /* store */ 0);
         if (promote && can_demote && m.voters >= 3)
-            add_change(&c, RAFT_CC_LEARNER, m.extra->id, 0);
+            add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
     } else if (can_demote && m.voters > (s->draw.singles ? 1 : 2) &&
                storm_chance(s, m.voters > 3 || s->draw.singles ? 700000 : 200000)) {
-        add_change(&c, RAFT_CC_LEARNER, m.extra->id, 0);
+        add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
     } else {
         uint64_t store = storm_random(s, 1, s->draw.stores);
         if (!has_store(storm_stores_of(info), store) &&
@@ -302,14 +305,14 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
 static unsigned stores_without_leader(struct storm *s, const struct storm_leader *l)
 {
     unsigned stores = storm_stores_of(&l->info),
-             first = (unsigned)storm_random(s, 1, s->draw.stores);
-    unsigned rest = stores & ~(1u << l->machine->id);
+             first_to_try = (unsigned)storm_random(s, 1, s->draw.stores);
+    unsigned others = stores & ~(1u << l->machine->id);
     for (unsigned i = 0; i < s->draw.stores; i++) {
-        unsigned store = (first + i - 1) % s->draw.stores + 1;
+        unsigned store = (first_to_try + i - 1) % s->draw.stores + 1;
         if (!has_store(stores, store))
-            return rest | 1u << store;
+            return others | 1u << store;
     }
-    return rest;
+    return others;
 }
 
 /* Chooses a region that is to move to other stores, or to merge with its right neighbour. */
@@ -340,13 +343,13 @@ static void step_move(struct storm *s, const struct storm_leader *l)
  * stores. */
 static void step_merge(struct storm *s, const struct storm_leader *l)
 {
-    const struct storm_leader *right = neighbour_of(s, l);
+    const struct storm_leader *right = right_neighbour_of(s, l);
     unsigned stores = storm_stores_of(&l->info);
-    if (l->info.end_unbounded)
+    if (l->info.end_unbounded) /* the last region has no right neighbour: ends the goal */
         s->goal.until_ns = 0;
     if (right == NULL)
         return;
-    if (members_of(&l->info, stores).learner != NULL)
+    if (members_of(&l->info, stores).learner != NULL) /* a merge needs regions with only voters */
         storm_change_move(s, l, stores);
     else if (storm_stores_of(&right->info) != stores)
         storm_change_move(s, right, stores);
@@ -456,7 +459,7 @@ void storm_change_step(struct storm *s)
         return;
     }
     storm_leaders_find(s);
-    if (s->leader_count == 0 || (storm_chance(s, 300000) && split_merged(s)))
+    if (s->leader_count == 0 || (storm_chance(s, 300000) && undo_last_merge(s)))
         return;
     if (storm_chance(s, s->draw.goal_ppm)) {
         step_goal(s);

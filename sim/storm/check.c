@@ -105,7 +105,7 @@ static bool is_in_place(struct storm *s, const struct region_info *info, struct 
     struct storage_range range = range_of(info);
     for (unsigned i = 0; i < s->draw.stores; i++) {
         struct storm_machine *m = &s->machines[i];
-        struct region_info other = { 0 };
+        struct region_info replica = { 0 };
         struct storage_size size = { 0 };
         struct err e = { 0 };
         bool member = (storm_stores_of(info) >> m->id & 1) != 0;
@@ -114,16 +114,16 @@ static bool is_in_place(struct storm *s, const struct region_info *info, struct 
                            (unsigned long long)info->id, i + 1);
         if (m == s->lost)
             continue;
-        bool here = region_info(m->regions, info->id, &other) == ERR_OK;
-        if (here != member)
+        bool has_replica = region_info(m->regions, info->id, &replica) == ERR_OK;
+        if (has_replica != member)
             return not_yet(why, "region %llu is%s on store %u", (unsigned long long)info->id,
-                           here ? "" : " not", i + 1);
-        if (here && (other.applied != info->applied || other.conf_ver != info->conf_ver ||
-                     other.version != info->version))
+                           has_replica ? "" : " not", i + 1);
+        if (has_replica && (replica.applied != info->applied ||
+                            replica.conf_ver != info->conf_ver || replica.version != info->version))
             return not_yet(why, "region %llu has applied %llu of %llu on store %u",
-                           (unsigned long long)info->id, (unsigned long long)other.applied,
+                           (unsigned long long)info->id, (unsigned long long)replica.applied,
                            (unsigned long long)info->applied, i + 1);
-        if (here)
+        if (has_replica)
             continue;
         if (storage_measure(m->storage, &range, &size, &e) != ERR_OK)
             storm_fail(s, "store %u cannot be read: %s", i + 1, e.msg);
@@ -163,36 +163,38 @@ static bool is_settled(struct storm *s, struct reason *why)
                            (unsigned long long)s->leaders[i].info.id);
     }
     for (unsigned i = 0; i < s->draw.stores; i++) {
-        struct leaderless x = { .storm = s };
+        struct leaderless leaderless = { .storm = s };
         if (&s->machines[i] == s->lost)
             continue;
-        region_each(s->machines[i].regions, find_leaderless, &x);
-        if (x.id != 0)
+        region_each(s->machines[i].regions, find_leaderless, &leaderless);
+        if (leaderless.id != 0)
             return not_yet(why, "store %u has region %llu, which has no leader", i + 1,
-                           (unsigned long long)x.id);
+                           (unsigned long long)leaderless.id);
     }
     return true;
 }
 
 void storm_check_settles(struct storm *s, const char *when)
 {
-    /* The run fails if one reason keeps the regions from being settled for `limit_ns`. While slow snapshots follow each
-     * other, the reason changes again and again, so the run also fails after `most_ns`. For `alone_ns` the stores must
-     * find out themselves which replicas to delete. Then storm_change_delete_removed() tells them. */
-    static const uint64_t limit_ns = 240 * SECOND, most_ns = 1200 * SECOND, alone_ns = 20 * SECOND;
-    uint64_t began = storm_now(s), changed = began;
-    struct reason why, before = { "" };
+    /* The run fails if one reason keeps the regions from being settled for `same_reason_max_ns`. While slow snapshots
+     * follow each other, the reason changes again and again, so the run also fails after `total_max_ns`. For
+     * `unaided_ns` the stores must find out themselves which replicas to delete. Then storm_change_delete_removed()
+     * tells them. */
+    static const uint64_t same_reason_max_ns = 240 * SECOND, total_max_ns = 1200 * SECOND,
+                          unaided_ns = 20 * SECOND;
+    uint64_t began = storm_now(s), reason_since = began;
+    struct reason why, previous_why = { "" };
     /* restarts a store that has stopped since the last update, because it has noticed a disk failure late */
     storm_machines_update(s);
     while (!is_settled(s, &why)) {
         uint64_t now = storm_now(s);
-        if (strcmp(why.text, before.text) != 0)
-            changed = now;
-        before = why;
-        if (now - changed > limit_ns || now - began > most_ns)
+        if (strcmp(why.text, previous_why.text) != 0)
+            reason_since = now;
+        previous_why = why;
+        if (now - reason_since > same_reason_max_ns || now - began > total_max_ns)
             storm_fail(s, "not at rest %s, after %llu s: %s", when,
                        (unsigned long long)((now - began) / SECOND), why.text);
-        if (now - began > alone_ns)
+        if (now - began > unaided_ns)
             storm_change_delete_removed(s);
         if (s->lost != NULL)
             storm_lose_replace(s);
@@ -267,7 +269,7 @@ static void compare_replicas(struct storm *s, const struct region_info *info, co
 {
     struct storage_range range = range_of(info);
     struct storm_machine *first = NULL;
-    struct digest digests[2];
+    struct digest digests[2]; /* of the first replica, and of the one that is compared with it */
     struct err e = { 0 };
     for (unsigned i = 0; i < s->draw.stores; i++) {
         struct storm_machine *m = &s->machines[i];

@@ -11,7 +11,7 @@
 static struct storm_machine *find_leader(struct storm *s, unsigned key)
 {
     struct storm_machine *best = NULL;
-    raft_term term = 0;
+    raft_term best_term = 0;
     char text[4 + 8] = { 0, 0, 0, 1 }; /* namespace 1, then a text of three bytes */
     storm_key_text(key, text + 4);
     bool any_store = storm_chance(s, 100000);
@@ -20,9 +20,9 @@ static struct storm_machine *find_leader(struct storm *s, unsigned key)
         struct region_info info;
         if (m->world != NULL && !sim_world_crashed(m->world) &&
             region_info_at(m->regions, bytes_from(text, 4 + 3), &info) == ERR_OK && info.leads &&
-            info.term >= term) {
+            info.term >= best_term) {
             best = m;
-            term = info.term;
+            best_term = info.term;
         }
     }
     return best != NULL ? best : storm_machine_random(s);
@@ -55,6 +55,7 @@ static void make_stale(struct storm_op *op)
         op->stale_ms = storm_random_scaled(s, 10, 3000);
     else
         op->at = writes_recent_stamp(s->writes, storm_random(s, 0, WRITES_BACK));
+    /* the store counts `stale_ms` back from its own clock, which may be behind the client's */
     op->stale_stamp =
         op->stale_ms != 0 ? hlc_pack(now_ms - op->stale_ms - CLOCKS_DIFFER_MS, 0) : op->at;
     op->stale_called = writes_now(s->writes);
@@ -169,8 +170,8 @@ void storm_clients_finish(struct storm *s)
  * nearly that long: while a lane still stalls, a new leader may soon lose its leadership again. */
 static void read_key(struct storm *s, enum storm_kind kind, unsigned key)
 {
-    uint64_t before = s->result->counts.acknowledged, end = storm_now(s) + 30 * SECOND;
-    while (s->result->counts.acknowledged == before) {
+    uint64_t acknowledged_before = s->result->counts.acknowledged, end = storm_now(s) + 30 * SECOND;
+    while (s->result->counts.acknowledged == acknowledged_before) {
         struct storm_machine *to = find_leader(s, key);
         if (storm_now(s) > end)
             storm_fail(s, "k%02u cannot be read although all is calm", key);

@@ -139,7 +139,7 @@ static void draw_scenes(struct storm *s)
 /* Draws how often each kind of fault occurs, and how long faults last. */
 static void draw_faults(struct storm *s)
 {
-    static const uint64_t least_ms[STORM_FAULTS] = {
+    static const uint64_t every_min_ms[STORM_FAULTS] = {
         [STORM_CRASH] = 300,   [STORM_CRASH_AT_EFFECT] = 300, [STORM_STOP] = 2000,
         [STORM_FREEZE] = 300,  [STORM_STALL] = 100,           [STORM_CUT] = 300,
         [STORM_ISOLATE] = 500, [STORM_DISK_FULL] = 1000,      [STORM_DISK_ERROR] = 2000,
@@ -149,7 +149,7 @@ static void draw_faults(struct storm *s)
      * fewer faults, so more changes succeed: above all merges, for which all members must be up. */
     bool only_aimed = storm_chance(s, 400000);
     for (unsigned i = 0; i < STORM_FAULTS; i++) {
-        uint64_t every = random_or_zero(s, 600000, least_ms[i] * MS, least_ms[i] * 30 * MS);
+        uint64_t every = random_or_zero(s, 600000, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
         s->draw.fault_every_ns[i] = only_aimed ? 0 : every;
     }
     s->draw.aim_ppm = (uint32_t)storm_random(s, only_aimed ? 500000 : 0, 900000);
@@ -161,12 +161,12 @@ static void draw_faults(struct storm *s)
 /* Draws how often a store is paused, transfers all its leaderships, or gets other limits. */
 static void draw_services(struct storm *s)
 {
-    static const uint64_t least_ms[STORM_SERVICES] = {
+    static const uint64_t every_min_ms[STORM_SERVICES] = {
         [STORM_PAUSE] = 50, [STORM_TRANSFER_ALL] = 500, [STORM_CHANGE_LIMITS] = 200
     };
     for (unsigned i = 0; i < STORM_SERVICES; i++)
         s->draw.service_every_ns[i] =
-            random_or_zero(s, 600000, least_ms[i] * MS, least_ms[i] * 30 * MS);
+            random_or_zero(s, 600000, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
 }
 
 void storm_draw(struct storm *s)

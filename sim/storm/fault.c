@@ -76,16 +76,17 @@ static void cut(struct storm *s, const struct storm_machine *m, uint64_t ns)
 /* Cuts the connections of a store to all others, for `ns`: in both directions or in one. */
 static void isolate(struct storm *s, const struct storm_machine *m, uint64_t ns)
 {
-    bool in = storm_chance(s, 700000), out = !in || storm_chance(s, 700000);
+    bool cut_incoming = storm_chance(s, 700000),
+         cut_outgoing = !cut_incoming || storm_chance(s, 700000);
     storm_trace(s, "fault", "s%u is isolated for %.3f s%s", (unsigned)m->id, (double)ns / 1e9,
-                in && out ? ""
-                : in      ? ", and can send"
-                          : ", and can receive");
+                cut_incoming && cut_outgoing ? ""
+                : cut_incoming               ? ", and can send"
+                                             : ", and can receive");
     s->result->counts.cuts++;
     for (uint64_t i = 1; i <= s->draw.stores; i++) {
-        if (in)
+        if (cut_incoming)
             storm_wire_cut(s, i, m->id, ns);
-        if (out)
+        if (cut_outgoing)
             storm_wire_cut(s, m->id, i, ns);
     }
 }
@@ -102,7 +103,7 @@ static void cause_shortage(struct storm *s, struct storm_machine *m, uint64_t ns
     storm_disk_fill(m, kind, storm_random_scaled(s, 512, 1 << 20), ns);
     /* administrators may stop a store while its disk has no room */
     if (storm_chance(s, 300000))
-        plan_fault(s, STORM_STOP, m, storm_random(s, 0, ns), 0);
+        plan_fault(s, STORM_STOP, m, storm_random(s, 0, ns), /* lasts_ns */ 0);
 }
 
 /* Makes disk operations of a random kind fail with a random probability, for `ns`. */
@@ -124,8 +125,8 @@ static void set_clock(struct storm *s, struct storm_machine *m)
     uint64_t ns = storm_random_scaled(s, 100 * MS, 20 * SECOND);
     static const uint64_t year_ns = 365 * 86400 * SECOND;
     bool slight = storm_chance(s, 500000);
-    uint64_t most_ns = s->draw.region.max_offset_ms * MS / 4;
-    int64_t error_ns = (int64_t)storm_random_scaled(s, MS, slight ? most_ns : year_ns);
+    uint64_t slight_max_ns = s->draw.region.max_offset_ms * MS / 4;
+    int64_t error_ns = (int64_t)storm_random_scaled(s, MS, slight ? slight_max_ns : year_ns);
     if (storm_chance(s, 500000))
         error_ns = -error_ns;
     storm_trace(s, "fault", "s%u has a clock that is %.3f s off, for %.3f s", (unsigned)m->id,
@@ -177,7 +178,7 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
     case STORM_FAULTS:
         for (unsigned i = 0; i < s->draw.stores; i++)
             if (s->machines[i].world != NULL)
-                crash(s, &s->machines[i], 0);
+                crash(s, &s->machines[i], /* down_ns */ 0);
         return;
     }
 }
@@ -193,17 +194,19 @@ static void stop_full_stores(struct storm *s)
             continue;
         m->full_noticed = true;
         if (storm_chance(s, 500000))
-            plan_fault(s, STORM_STOP, m, storm_random_scaled(s, MS / 5, 300 * MS), 0);
+            plan_fault(s, STORM_STOP, m, storm_random_scaled(s, MS / 5, 300 * MS),
+                       /* lasts_ns */ 0);
     }
 }
 
 void storm_fault_step(struct storm *s, uint64_t step_ns)
 {
     stop_full_stores(s);
+    /* a chance of step_ns in fault_every_ns gives one fault per fault_every_ns on average */
     for (unsigned i = 0; i < STORM_FAULTS; i++)
         if (s->draw.fault_every_ns[i] != 0 &&
             prng_below(&s->prng, s->draw.fault_every_ns[i]) < step_ns)
-            inject(s, (enum storm_fault)i, storm_machine_random(s), 0);
+            inject(s, (enum storm_fault)i, storm_machine_random(s), /* lasts_ns */ 0);
     for (unsigned i = 0; i < STORM_PLANNED_MAX; i++)
         if (s->planned_faults[i].at_ns != 0 && s->planned_faults[i].at_ns <= storm_now(s)) {
             struct storm_machine *m = s->planned_faults[i].machine;
@@ -232,8 +235,9 @@ void storm_fault_after_change(struct storm *s, const struct region_info *region,
         early ? storm_random_scaled(s, MS / 5, lasts_ns) : storm_random(s, 0, lasts_ns);
     for (unsigned i = 0; i < FAULTS_MAX && storm_chance(s, s->draw.aim_ppm); i++) {
         uint64_t later_ns = i > 0 ? storm_random_scaled(s, MS / 5, SECOND) : 0;
+        /* any kind up to STORM_DISK_FULL: no disk error, wrong clock or crash of all machines */
         enum storm_fault fault = (enum storm_fault)storm_random(s, 0, STORM_DISK_FULL);
-        plan_fault(s, fault, draw_victim(s, region), first_ns + later_ns, 0);
+        plan_fault(s, fault, draw_victim(s, region), first_ns + later_ns, /* lasts_ns */ 0);
     }
 }
 
@@ -256,7 +260,8 @@ void storm_fault_after_offer(struct storm_machine *from, uint64_t to)
     for (uint64_t i = 1; i <= s->draw.stores; i++)
         if (i != from->id && i != to) {
             storm_wire_cut(s, from->id, i, away_ns);
-            plan_fault(s, STORM_CRASH, &s->machines[i - 1], MS / 10, 5 * MS);
+            plan_fault(s, STORM_CRASH, &s->machines[i - 1], /* after_ns */ MS / 10,
+                       /* lasts_ns */ 5 * MS);
         }
 }
 
@@ -266,7 +271,7 @@ void storm_fault_end_all(struct storm *s)
     s->calm = true;
     memset(s->cut_until, 0, sizeof s->cut_until);
     for (unsigned i = 0; i < s->draw.stores; i++) {
-        sim_disk_stop_at(s->machines[i].disk, 0);
+        sim_disk_stop_at(s->machines[i].disk, /* never */ 0);
         if (s->machines[i].world != NULL)
             storm_lanes_set(&s->machines[i]);
     }

@@ -18,6 +18,7 @@ void storm_key_text(unsigned key, char out[8])
 unsigned storm_key_number(struct storm *s, struct bytes key)
 {
     char text[8];
+    /* the two digits of "k07"; 100 is the number of no key */
     unsigned number = key.len == 3 ? (key.data[1] - '0') * 10u + (key.data[2] - '0') : 100;
     storm_key_text(number, text);
     if (number >= s->draw.keys || !bytes_equal(key, BYTES(text)))
@@ -28,6 +29,7 @@ unsigned storm_key_number(struct storm *s, struct bytes key)
 
 /* ---- Values ---------------------------------------------------------------------------------- */
 
+/* Returns how many bytes follow the number in the value of a write: a hash of the number, below `value_max`. */
 static size_t filler_length(const struct storm *s, uint64_t number)
 {
     return (size_t)((number * UINT64_C(0x9e3779b97f4a7c15) >> 33) % s->draw.value_max);
@@ -55,11 +57,11 @@ uint64_t storm_value_number(struct storm *s, struct bytes key, struct bytes valu
     uint64_t number = 0;
     if (value.len >= NUMBER_BYTES)
         memcpy(&number, value.data, NUMBER_BYTES);
-    bool whole = number >= 1 && number <= writes_count(s->writes) &&
-                 value.len == NUMBER_BYTES + filler_length(s, number);
-    for (size_t i = 0; whole && i + NUMBER_BYTES < value.len; i++)
-        whole = value.data[NUMBER_BYTES + i] == filler_byte(number, i);
-    if (!whole)
+    bool intact = number >= 1 && number <= writes_count(s->writes) &&
+                  value.len == NUMBER_BYTES + filler_length(s, number);
+    for (size_t i = 0; intact && i + NUMBER_BYTES < value.len; i++)
+        intact = value.data[NUMBER_BYTES + i] == filler_byte(number, i);
+    if (!intact)
         storm_fail(s, "key %.*s has a value that no client wrote: %zu bytes, number %llu",
                    (int)key.len, (const char *)key.data, value.len, (unsigned long long)number);
     return number;
@@ -161,17 +163,17 @@ void storm_history_writes(struct storm_op *op, enum writes_outcome outcome)
     uint64_t stamp = answered ? op->write.hlc : 0;
     char why[200];
     for (unsigned i = 0; i < op->count; i++) {
-        enum writes_outcome one = outcome;
+        enum writes_outcome own_outcome = outcome;
         if (op->kind == STORM_CAS && op->write.rc == ERR_OK &&
             region_write_result(&op->write, i)->rc != ERR_OK)
-            one = WRITES_NOT_DONE;
+            own_outcome = WRITES_NOT_DONE;
         else if (answered && op->tries > 1)
             /* an earlier try may have been done, with an earlier stamp */
-            one = WRITES_UNDETERMINED;
-        add_write(op, i, one);
-        if (!writes_end(s->writes, op->writes[i].number, one, stamp, why))
+            own_outcome = WRITES_UNDETERMINED;
+        add_write(op, i, own_outcome);
+        if (!writes_end(s->writes, op->writes[i].number, own_outcome, stamp, why))
             storm_fail(s, "%s", why);
-        if (one == WRITES_DONE && stamp != 0) {
+        if (own_outcome == WRITES_DONE && stamp != 0) {
             check_after_reads(op, op->writes[i].key, stamp);
             stamps_of(s, op->writes[i].number)->exact = stamp;
             check_stamps(s, op->writes[i].number);
@@ -206,12 +208,13 @@ void storm_history_read(struct storm_op *op, unsigned key, uint64_t number, uint
     if (number != 0) {
         char text[8];
         storm_key_text(key, text);
-        uint64_t hlc = region_read_hlc(op->machine->regions, 0, 1, BYTES(text));
+        uint64_t hlc =
+            region_read_hlc(op->machine->regions, /* region */ 0, /* ns */ 1, BYTES(text));
         struct storm_stamps *t = stamps_of(s, number);
         t->read = t->read == 0 || hlc < t->read ? hlc : t->read;
         check_stamps(s, number);
     }
-    if (op->at > s->read_at[key].at) {
+    if (op->at > s->read_at[key].at) { /* for check_after_reads() */
         s->read_at[key].at = op->at;
         s->read_at[key].returned_ns = storm_now(s);
     }

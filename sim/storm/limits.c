@@ -3,12 +3,12 @@
 uint64_t limits_random(struct prng *prng, uint64_t lo, uint64_t hi)
 {
     uint64_t top = lo;
-    unsigned powers = 0;
+    unsigned doublings = 0;
     while (top < hi) {
         top *= 2;
-        powers++;
+        doublings++;
     }
-    uint64_t from = lo << prng_range(prng, 0, powers > 0 ? powers - 1 : 0);
+    uint64_t from = lo << prng_range(prng, 0, doublings > 0 ? doublings - 1 : 0);
     return prng_range(prng, from, from * 2 < hi ? from * 2 : hi);
 }
 

@@ -18,6 +18,7 @@
 static void store_failed(void *user, err_t rc, const char *why)
 {
     struct storm_machine *m = user;
+    /* true if the disk has a fault, or has had one lately */
     m->stopped = m->shortage_until != 0 || m->io_errors_until != 0;
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
@@ -276,22 +277,22 @@ static void end_faults(struct storm_machine *m)
                                              SIM_FAULT_READ };
     const struct storm *s = m->storm;
     if (m->shortage_until != 0 && is_over(s, &m->shortage_until)) {
-        sim_disk_set_capacity(m->disk, 0);
+        sim_disk_set_capacity(m->disk, /* the default */ 0);
         clear_fault_rates(m->disk, shortages, 2);
     }
     if (m->io_errors_until != 0 && is_over(s, &m->io_errors_until))
         clear_fault_rates(m->disk, errors, 4);
     if (m->clock_until != 0 && (s->calm || m->clock_until <= storm_now(s)))
-        storm_clock_set(m, 0, 0);
+        storm_clock_set(m, /* error_ns */ 0, /* ns */ 0);
 }
 
 /* Starts the machine. If its store does not open, the machine crashes again. During the storm, half of the starts also
  * plan a crash before one of the next 200 effects of the disk. */
-static void go_up(struct storm_machine *m)
+static void start_machine(struct storm_machine *m)
 {
-    static const uint32_t often = 500000, effects_max = 200;
+    static const uint32_t crash_ppm = 500000, effects_max = 200;
     struct storm *s = m->storm;
-    if (!s->calm && storm_chance(s, often))
+    if (!s->calm && storm_chance(s, crash_ppm))
         sim_disk_stop_at(m->disk,
                          sim_disk_effects(m->disk) + storm_random_scaled(s, 1, effects_max));
     /* the starts of other machines have taken virtual time, so a fault may be over now */
@@ -332,7 +333,7 @@ void storm_machines_update(struct storm *s)
             storm_machine_crash(m, SIM_CRASH_KILL);
         }
         if (m->world == NULL && m != s->lost && (s->calm || m->up_at_ns <= storm_now(s)))
-            go_up(m);
+            start_machine(m);
     }
 }
 

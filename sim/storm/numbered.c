@@ -36,19 +36,21 @@ struct attempt {
 
 /* Checks the result of an attempt. The first result of a write must be a success, and ends the write. If another
  * attempt succeeds too, it must return the same version. */
-static void take_result(struct attempt *c, const struct storage_result *r)
+static void take_result(struct attempt *attempt, const struct storage_result *r)
 {
-    struct storm_slot *slot = c->slot;
-    bool first = slot->seq == c->seq, again = slot->last_seq == c->seq;
-    if ((first && r->rc != ERR_OK) || (again && r->rc == ERR_OK && r->version != slot->version))
-        storm_fail(c->storm,
+    struct storm_slot *slot = attempt->slot;
+    bool is_first_result = slot->seq == attempt->seq,
+         is_repeated_result = slot->last_seq == attempt->seq;
+    if ((is_first_result && r->rc != ERR_OK) ||
+        (is_repeated_result && r->rc == ERR_OK && r->version != slot->version))
+        storm_fail(attempt->storm,
                    "numbered write %llu of %s has the result %s, version %llu; the key had version "
                    "%llu",
-                   (unsigned long long)c->seq, slot->key, err_name(r->rc),
+                   (unsigned long long)attempt->seq, slot->key, err_name(r->rc),
                    (unsigned long long)r->version, (unsigned long long)slot->version);
-    if (!first)
+    if (!is_first_result)
         return;
-    c->storm->result->counts.numbered++;
+    attempt->storm->result->counts.numbered++;
     slot->last_seq = slot->seq;
     slot->seq = 0;
     slot->version = r->version;
@@ -57,12 +59,12 @@ static void take_result(struct attempt *c, const struct storage_result *r)
 /* Called when an attempt has ended. If it has no result, a later step sends the write again. */
 static void write_done(struct region_write *w)
 {
-    struct attempt *c = container_of(w, struct attempt, write);
-    c->slot->attempts--;
-    if (w->rc == ERR_OK && !c->machine->dead)
-        take_result(c, region_write_result(w, 0));
-    buf_free(&c->bytes);
-    free(c);
+    struct attempt *attempt = container_of(w, struct attempt, write);
+    attempt->slot->attempts--;
+    if (w->rc == ERR_OK && !attempt->machine->dead)
+        take_result(attempt, region_write_result(w, 0));
+    buf_free(&attempt->bytes);
+    free(attempt);
 }
 
 /* ---- Sending --------------------------------------------------------------------------------- */
@@ -84,8 +86,8 @@ static struct storm_machine *find_leader(struct storm *s, const struct storm_slo
     return found;
 }
 
-/* Returns the number of the oldest write without a result; `next`: there is none. */
-static uint64_t lowest_open(const struct storm *s, uint64_t next)
+/* Returns the number of the oldest write without a result, or `next` if there is none. */
+static uint64_t oldest_unanswered(const struct storm *s, uint64_t next)
 {
     uint64_t lowest = next;
     for (unsigned i = 0; i < STORM_SLOTS; i++)
@@ -99,7 +101,7 @@ static uint64_t lowest_open(const struct storm *s, uint64_t next)
 static bool begin_write(struct storm *s, struct storm_slot *slot)
 {
     uint64_t next = s->last_seq + 1;
-    if (next - lowest_open(s, next) >= WRITES_AHEAD_MAX)
+    if (next - oldest_unanswered(s, next) >= WRITES_AHEAD_MAX)
         return false;
     s->last_seq = next;
     slot->seq = next;
@@ -107,22 +109,23 @@ static bool begin_write(struct storm *s, struct storm_slot *slot)
 }
 
 /* Encodes the slot's write, and decodes it again, as a server decodes a request. */
-static void make_command(struct attempt *c)
+static void make_command(struct attempt *attempt)
 {
     struct err e = { 0 };
-    c->command = (struct command){ .kind = COMMAND_CAS,
-                                   .namespace_id = 1,
-                                   .key = BYTES(c->slot->key),
-                                   .value = BYTES("numbered"),
-                                   .expected_version = c->slot->version,
-                                   .client_id = CLIENT_ID,
-                                   .seq = c->seq,
-                                   .answered = lowest_open(c->storm, c->seq) };
-    if (command_encode(&c->command, &c->bytes) != ERR_OK)
+    attempt->command =
+        (struct command){ .kind = COMMAND_CAS,
+                          .namespace_id = 1,
+                          .key = BYTES(attempt->slot->key),
+                          .value = BYTES("numbered"),
+                          .expected_version = attempt->slot->version,
+                          .client_id = CLIENT_ID,
+                          .seq = attempt->seq,
+                          .answered = oldest_unanswered(attempt->storm, attempt->seq) };
+    if (command_encode(&attempt->command, &attempt->bytes) != ERR_OK)
         abort();
-    c->body = buf_bytes(&c->bytes);
-    if (command_decode(COMMAND_CAS, c->body, &c->command, &e) != ERR_OK)
-        storm_fail(c->storm, "a command does not decode: %s", e.msg);
+    attempt->body = buf_bytes(&attempt->bytes);
+    if (command_decode(COMMAND_CAS, attempt->body, &attempt->command, &e) != ERR_OK)
+        storm_fail(attempt->storm, "a command does not decode: %s", e.msg);
 }
 
 /* Sends the slot's write, which may have been sent before. If the slot has no write, begins one. Does nothing if the
@@ -132,20 +135,20 @@ static void send(struct storm *s, struct storm_slot *slot)
     struct storm_machine *m = find_leader(s, slot);
     if (m == NULL || slot->attempts >= ATTEMPTS_MAX || (slot->seq == 0 && !begin_write(s, slot)))
         return;
-    struct attempt *c = calloc(1, sizeof *c);
-    if (c == NULL)
+    struct attempt *attempt = calloc(1, sizeof *attempt);
+    if (attempt == NULL)
         abort();
-    c->storm = s;
-    c->machine = m;
-    c->slot = slot;
-    c->seq = slot->seq;
-    make_command(c);
-    c->write = (struct region_write){
-        .commands = &c->command, .bodies = &c->body, .count = 1, .done = write_done
+    attempt->storm = s;
+    attempt->machine = m;
+    attempt->slot = slot;
+    attempt->seq = slot->seq;
+    make_command(attempt);
+    attempt->write = (struct region_write){
+        .commands = &attempt->command, .bodies = &attempt->body, .count = 1, .done = write_done
     };
-    c->write.deadline = env_now(m->env) + storm_random_scaled(s, 20 * MS, 10 * SECOND);
+    attempt->write.deadline = env_now(m->env) + storm_random_scaled(s, 20 * MS, 10 * SECOND);
     slot->attempts++;
-    region_propose(m->regions, &c->write);
+    region_propose(m->regions, &attempt->write);
     storm_machine_wake(m);
 }
 
@@ -169,8 +172,8 @@ void storm_numbered_step(struct storm *s, uint64_t step_ns)
 /* Sends the slot's write until it has a result. If the slot has no write, begins one. */
 static void finish_write(struct storm *s, struct storm_slot *slot)
 {
-    uint64_t end = storm_now(s) + 60 * SECOND, last = slot->last_seq;
-    while (slot->last_seq == last) {
+    uint64_t end = storm_now(s) + 60 * SECOND, last_seq_before = slot->last_seq;
+    while (slot->last_seq == last_seq_before) {
         if (storm_now(s) > end)
             storm_fail(s, "numbered write %llu of %s has no result although all is calm",
                        (unsigned long long)slot->seq, slot->key);

@@ -16,8 +16,8 @@ void storm_op_end(struct storm_op *op)
     struct storm_client *c = op->client;
     struct storm *s = c->storm;
     /* storm_clients_step() soon sends a numbered write without a result again */
-    uint64_t most_ns = op->numbered ? 50 * MS : s->draw.think_max_ns;
-    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->numbered ? MS : 1000, most_ns);
+    uint64_t pause_max_ns = op->numbered ? 50 * MS : s->draw.think_max_ns;
+    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->numbered ? MS : 1000, pause_max_ns);
     if (op->kind == STORM_SCAN)
         buf_free(&op->scan.next);
     if (op->numbered) {
@@ -61,7 +61,7 @@ static void write_done(struct region_write *w)
         counts->acknowledged++;
         record_versions(op);
         storm_history_writes(op, WRITES_DONE);
-        op->numbered = false;
+        op->numbered = false; /* so that it is not sent again */
     } else if (w->rc == ERR_TOO_LARGE && !op->machine->dead) {
         /* The write is too large for this store, but another store may have done it at an earlier try. */
         counts->refused++;
@@ -121,7 +121,7 @@ static void scan_done(struct region_scan *scan)
             storm_key_text(k, text);
             if (k >= op->key && k < op->end &&
                 (!scan->more || bytes_compare(BYTES(text), buf_bytes(&scan->next)) < 0))
-                storm_history_read(op, k, op->rows[k], 0);
+                storm_history_read(op, k, op->rows[k], /* version */ 0);
             else if (op->rows[k] != 0)
                 storm_fail(s, "a page has key %s, which is outside of what it covers", text);
         }
@@ -209,7 +209,7 @@ void storm_ops_lost(struct storm_machine *m)
         if (op->machine != m || op->arrived)
             continue;
         env_timer_stop(m->env, &op->arrive);
-        if (op->count > 0 && !op->numbered) {
+        if (op->count > 0 && !op->numbered) { /* writes that will not be sent again */
             op->write = (struct region_write){ .rc = ERR_UNAVAILABLE };
             storm_history_writes(op, WRITES_NOT_DONE);
         }
@@ -248,8 +248,8 @@ static void add_command(struct storm_op *op, enum command_kind kind, struct stor
     /* Field numbers in proto/kvrpc.proto. PutRequest: `value` 4. CasRequest: `expected_version` 4, `value` 5.
      * CasDeleteRequest: `conditional` 4, `expected_version` 5. */
     put_context(op, &w->bytes);
-    pb_append_u64(&w->bytes, 2, NAMESPACE);
-    pb_append_bytes(&w->bytes, 3, BYTES(text));
+    pb_append_u64(&w->bytes, /* namespace */ 2, NAMESPACE);
+    pb_append_bytes(&w->bytes, /* key */ 3, BYTES(text));
     if (kind == COMMAND_CAS_DELETE)
         pb_append_u64(&w->bytes, 4, 1);
     if (cas)

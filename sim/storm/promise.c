@@ -18,7 +18,7 @@ struct promise {
 void promises_init(struct promises *p)
 {
     *p = (struct promises){ 0 };
-    map_init(&p->by_peer, 1);
+    map_init(&p->by_peer, /* seed */ 1);
 }
 
 void promises_free(struct promises *p)
@@ -78,6 +78,7 @@ static void add_ack(struct promises *p, const struct raft_msg *m)
     if (replaced || m->index > one->acked)
         one->acked = m->index;
     one->acked_in = m->term;
+    /* the peer has acknowledged entries after a snapshot that an earlier leader has offered to it */
     if (one->offered != 0 && m->term > one->offered_in && m->index > one->offered) {
         p->overtaken = true;
         one->offered = 0;
@@ -91,6 +92,7 @@ static void add_entries(struct promises *p, const struct raft_msg *m)
     struct promise *to = promise_of(p, m->to);
     if (m->term > to->replaced_in)
         to->replaced_in = m->term;
+    /* records the offer of a snapshot, but only to a peer that has acknowledged entries before */
     if (m->type != RAFT_MSG_SNAP || to->acked == 0)
         return;
     to->offered = m->snap->index;

@@ -70,7 +70,7 @@ static void begin(struct storm *s)
 static void run_storm(struct storm *s)
 {
     static const uint64_t check_every_ns = 5 * MS;
-    uint64_t end = storm_now(s) + s->draw.length_ns, check_ns = 0;
+    uint64_t end = storm_now(s) + s->draw.length_ns, next_check_ns = 0;
     while (storm_now(s) < end) {
         uint64_t step_ns = storm_random_scaled(s, 20000, 2 * MS);
         storm_run_for(s, step_ns);
@@ -84,12 +84,12 @@ static void run_storm(struct storm *s)
         storm_clients_step(s);
         storm_numbered_step(s, step_ns);
         storm_system_step(s, step_ns);
-        if (storm_now(s) < check_ns)
+        if (storm_now(s) < next_check_ns)
             continue;
         storm_check_ranges(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
             storm_wire_check(&s->machines[i]);
-        check_ns = storm_now(s) + check_every_ns;
+        next_check_ns = storm_now(s) + check_every_ns;
     }
 }
 
@@ -159,7 +159,7 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     s->seed = seed;
     s->trace = trace;
     s->result = ret;
-    s->home = sim_world_new(seed, NULL);
+    s->home = sim_world_new(seed, /* disk */ NULL);
     prng_seed(&s->prng, seed);
     if (setjmp(s->failed) != 0) { /* storm_fail() was called: the memory of the run is not freed */
         ret->verdict = STORM_FAILED;

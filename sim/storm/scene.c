@@ -78,11 +78,11 @@ static unsigned count_voters(const struct region_info *info)
 static void add_unsent_entries(struct storm *s, struct storm_machine *m, uint64_t region)
 {
     struct region_info info;
-    uint64_t end = storm_now(s) + 2 * SECOND, entries = storm_random(s, 2, s->draw.clients);
+    uint64_t end = storm_now(s) + 2 * SECOND, entries_wanted = storm_random(s, 2, s->draw.clients);
     bool splits = storm_chance(s, 700000);
-    raft_index first = find_replica(m, region, &info) ? info.last : 0;
-    while (find_replica(m, region, &info) && info.leads && info.last < first + entries &&
-           storm_now(s) < end)
+    raft_index last_before = find_replica(m, region, &info) ? info.last : 0;
+    while (find_replica(m, region, &info) && info.leads &&
+           info.last < last_before + entries_wanted && storm_now(s) < end)
         run_with_clients(s, MS / 2);
     if (splits && find_replica(m, region, &info) && info.leads)
         storm_change_split(s, &(struct storm_leader){ m, info });
@@ -106,9 +106,10 @@ static void lead_again(struct storm *s, struct storm_machine *m, uint64_t region
  * whole log. A fenced region may refuse them. */
 static void check_accepts_changes(struct storm *s, struct storm_machine *m, uint64_t region)
 {
-    static const uint64_t most_ns = 4 * SECOND;
+    static const uint64_t refusal_max_ns = 4 * SECOND;
     struct region_info info;
-    for (uint64_t end = storm_now(s) + most_ns; storm_now(s) < end; storm_run_for(s, 10 * MS))
+    for (uint64_t end = storm_now(s) + refusal_max_ns; storm_now(s) < end;
+         storm_run_for(s, 10 * MS))
         if (!find_replica(m, region, &info) || !region_leads(m->regions, region, NULL) ||
             info.fenced || info.applied != info.last ||
             storm_accepts_changes(&(struct storm_leader){ m, info }))
@@ -138,6 +139,7 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
         storm_machine_crash(old, storm_crash_kind(old));
     }
     s->quiet = quiet;
+    /* waits until another member leads */
     for (uint64_t end = storm_now(s) + 10 * SECOND; next == NULL && storm_now(s) < end;) {
         run_with_clients(s, MS / 2);
         next = leader_except(s, info.id, old);
@@ -145,6 +147,7 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
     if (misses && next != NULL && (third = member_except(s, &info, old, next)) != NULL)
         cut_off(s, third, /* from_it_too */ true);
     run_with_clients(s, storm_random_scaled(s, MS, 500 * MS));
+    /* the old leader returns, and the new one replaces its entries */
     connect(s, old);
     run_with_clients(s, storm_random_scaled(s, 10 * MS, SECOND));
     lead_again(s, old, info.id);
@@ -177,10 +180,12 @@ static void delay_member(struct storm *s, const struct storm_leader *l)
     storm_trace(s, "scene", "region %llu: s%u gets a split late", (unsigned long long)info.id,
                 (unsigned)late->id);
     storm_machine_wake(leader);
+    /* waits until the log of the member has grown, by the entry of the split */
     for (uint64_t end = storm_now(s) + SECOND; storm_now(s) < end; storm_run_for(s, MS / 20))
         if (!find_replica(late, info.id, &late_info) || late_info.last > info.last)
             break;
     cut_off(s, late, /* from_it_too */ false);
+    /* waits until the leader has deleted the next entry that the member needs */
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end; run_with_clients(s, 2 * MS))
         if (leader == NULL || !find_replica(leader, info.id, &leader_info) || !leader_info.leads)
             leader = leader_except(s, info.id, NULL);

@@ -133,6 +133,7 @@ int storm_seeds(const struct storm_plan *plan, FILE *out)
     struct job jobs[JOBS_MAX];
     unsigned at_once = plan->jobs < 1 ? 1 : plan->jobs > JOBS_MAX ? JOBS_MAX : plan->jobs;
     struct sum sum = { .last_progress = time(NULL) };
+    /* `jobs` is a ring: keeps `at_once` runs going, and waits for them in the order of their seeds */
     for (uint64_t started = 0; sum.ended < plan->count;) {
         for (; started < plan->count && started < sum.ended + at_once; started++) {
             struct job *job = &jobs[started % at_once];

@@ -24,7 +24,7 @@ static struct storm_result result_of(uint64_t seed, bool traced)
     struct run_args args = { seed, traced };
     struct storm_result r;
     char why[200];
-    struct sim_process p = sim_process_start(run, &args, sizeof r, 250);
+    struct sim_process p = sim_process_start(run, &args, sizeof r, /* seconds_max */ 250);
     if (!sim_process_end(&p, &r, sizeof r, why, sizeof why))
         fail_msg("flotilla sim --storm --seed %lu: %s", (unsigned long)seed, why);
     if (r.verdict != STORM_PASSED)
@@ -58,7 +58,7 @@ static err_t send_message(struct promises *p, struct raft_msg m)
     struct err e = { 0 };
     if (m.from == RAFT_NONE)
         message.raft.from = 11;
-    CHECK_EQ(region_batch_begin(&batch, 1, 2, 1), ERR_OK);
+    CHECK_EQ(region_batch_begin(&batch, /* from_store */ 1, /* to_store */ 2, /* hlc */ 1), ERR_OK);
     CHECK_EQ(region_batch_add(&batch, &message), ERR_OK);
     err_t rc = promises_add(p, buf_bytes(&batch), &e);
     buf_free(&batch);
@@ -76,19 +76,21 @@ TEST(promise_of_a_term_and_a_vote)
 {
     struct promises p;
     promises_init(&p);
-    CHECK_EQ(check_state(&p, 0, 0), ERR_OK);
+    CHECK_EQ(check_state(&p, /* term */ 0, /* last */ 0), ERR_OK);
+    /* a peer that has requested votes in term 5 must not return to term 4 */
     CHECK_EQ(send_message(&p, (struct raft_msg){ .type = RAFT_MSG_VOTE, .to = 12, .term = 5 }),
              ERR_OK);
-    CHECK_EQ(check_state(&p, 4, 9), ERR_DATA_LOSS);
-    CHECK_EQ(check_state(&p, 5, 0), ERR_OK);
+    CHECK_EQ(check_state(&p, /* term */ 4, /* last */ 9), ERR_DATA_LOSS);
+    CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 0), ERR_OK);
 
+    /* it may refuse another candidate in term 5, but vote for one only in a later term */
     struct raft_msg vote = { .type = RAFT_MSG_VOTE_RESP, .to = 13, .term = 5, .reject = true };
     CHECK_EQ(send_message(&p, vote), ERR_OK);
     vote.reject = false;
     CHECK_EQ(send_message(&p, vote), ERR_DATA_LOSS); /* it has voted for itself */
     vote.term = 6;
     CHECK_EQ(send_message(&p, vote), ERR_OK);
-    CHECK_EQ(check_state(&p, 5, 0), ERR_DATA_LOSS);
+    CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 0), ERR_DATA_LOSS);
     CHECK_EQ(send_message(&p, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT, .to = 12, .term = 6 }),
              ERR_DATA_LOSS); /* it leads a term in which it has voted for another peer */
     promises_free(&p);
@@ -100,15 +102,16 @@ TEST(promise_of_a_log)
     promises_init(&p);
     struct raft_msg ack = { .type = RAFT_MSG_APP_RESP, .to = 12, .term = 5, .index = 40 };
     CHECK_EQ(send_message(&p, ack), ERR_OK);
-    CHECK_EQ(check_state(&p, 5, 39), ERR_DATA_LOSS);
-    CHECK_EQ(check_state(&p, 5, 40), ERR_OK);
-    CHECK_EQ(check_state(&p, 6, 39), ERR_DATA_LOSS); /* a new term alone replaces no entries */
+    CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 39), ERR_DATA_LOSS);
+    CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 40), ERR_OK);
+    /* a new term alone replaces no entries */
+    CHECK_EQ(check_state(&p, /* term */ 6, /* last */ 39), ERR_DATA_LOSS);
 
     /* a leader may replace the entries, so a shorter log is allowed if the peer is in the term of that leader */
     struct raft_msg append = { .type = RAFT_MSG_APP, .from = 13, .to = 11, .term = 6 };
     CHECK_EQ(send_message(&p, append), ERR_OK);
-    CHECK_EQ(check_state(&p, 5, 39), ERR_DATA_LOSS);
-    CHECK_EQ(check_state(&p, 6, 39), ERR_OK);
+    CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 39), ERR_DATA_LOSS);
+    CHECK_EQ(check_state(&p, /* term */ 6, /* last */ 39), ERR_OK);
     promises_free(&p);
 }
 

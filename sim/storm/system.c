@@ -22,7 +22,7 @@ struct storm_system_write {
     struct buf bytes; /* the body of the command */
     struct bytes body;
     struct storm_machine *machine;
-    bool counts; /* raises the row "count" */
+    bool raises_count; /* the write adds 1 to the row "count" */
 };
 
 /* ---- Results --------------------------------------------------------------------------------- */
@@ -32,10 +32,10 @@ static void record_success(struct storm *s, const struct storm_system_write *w)
 {
     struct storm_system *sys = &s->system;
     s->result->counts.system_writes++;
-    sys->counted += w->counts;
+    sys->counted += w->raises_count;
     if (w->command.kind == COMMAND_TSO && w->command.window_ms > sys->window_ms)
         sys->window_ms = w->command.window_ms;
-    if (w->command.kind == COMMAND_NAMESPACE)
+    if (w->command.kind == COMMAND_NAMESPACE) /* its name is the one that was tried last */
         sys->namespaces[sys->names - 1] = w->command.namespace_id;
 }
 
@@ -46,7 +46,7 @@ static void write_done(struct region_write *write)
     struct storm *s = w->machine->storm;
     err_t rc = write->rc == ERR_OK ? region_write_result(write, 0)->rc : write->rc;
     if (w->machine->dead || rc == ERR_UNDETERMINED)
-        s->system.perhaps_counted += w->counts;
+        s->system.perhaps_counted += w->raises_count;
     else if (rc == ERR_OK)
         record_success(s, w);
     s->system.write = NULL;
@@ -88,15 +88,16 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
     char keys[ROWS_OF_BATCH][8];
     uint8_t count[8];
     struct err e = { 0 };
-    uint64_t last = rows->last_commit_ts(rows->self);
-    struct mvcc_batch batch = { .mutations = mutations, .start_ts = last };
+    uint64_t last_ts = rows->last_commit_ts(rows->self);
+    struct mvcc_batch batch = { .mutations = mutations, .start_ts = last_ts };
     batch.commit_ts = region_hlc(w->machine->regions);
-    /* sometimes up to an hour after the last batch, so that old versions of rows are deleted */
+    /* Sometimes up to an hour after the last batch, so that old versions of rows are deleted. The lowest 16 bits
+     * of a stamp are its counter. */
     if (storm_chance(s, 300000))
-        batch.commit_ts = last + (storm_random(s, 0, 3600 * 1000) << 16);
-    w->counts = storm_chance(s, 500000);
-    if (w->counts) {
-        store_u64(count, read_count(w->machine, last) + 1);
+        batch.commit_ts = last_ts + (storm_random(s, 0, 3600 * 1000) << 16);
+    w->raises_count = storm_chance(s, 500000);
+    if (w->raises_count) {
+        store_u64(count, read_count(w->machine, last_ts) + 1);
         mutations[batch.count++] =
             (struct mvcc_mutation){ .key = BYTES("count"), .value = bytes_from(count, 8) };
     }
@@ -122,7 +123,7 @@ static void make_window(struct storm *s, struct storm_system_write *w)
         abort();
 }
 
-static void name_of(unsigned number, char out[16])
+static void namespace_name(unsigned number, char out[16])
 {
     snprintf(out, 16, "namespace%u", number);
 }
@@ -131,7 +132,7 @@ static void name_of(unsigned number, char out[16])
 static void make_namespace(struct storm *s, struct storm_system_write *w)
 {
     char name[16];
-    name_of(s->system.names++, name);
+    namespace_name(s->system.names++, name);
     w->command = (struct command){ .kind = COMMAND_NAMESPACE,
                                    .namespace_id = storage_namespace_next(w->machine->storage),
                                    .key = BYTES(name),
@@ -187,7 +188,7 @@ static void check_namespaces(struct storm *s, const struct storm_machine *leader
     for (unsigned i = 0; i < s->system.names; i++) {
         struct storage_namespace found = { 0 };
         char name[16];
-        name_of(i, name);
+        namespace_name(i, name);
         if (s->system.namespaces[i] != 0 &&
             (storage_namespace_find(leader->storage, BYTES(name), &found) != ERR_OK ||
              found.id != s->system.namespaces[i]))

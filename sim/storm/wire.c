@@ -150,7 +150,7 @@ void storm_wire_down(struct storm_machine *m, bool reset)
         const struct storm_machine *other = &s->machines[i];
         s->arrival[i + 1][m->id] = 0;
         if (reset && other != m && other->world != NULL && !other->dead)
-            send(s, m->id, i + 1, NULL);
+            send(s, m->id, i + 1, /* body */ NULL);
     }
 }
 
@@ -163,7 +163,8 @@ void storm_wire_up(struct storm_machine *m)
             continue;
         one->held = false;
         /* some senders connect again at once, others after up to 2 s */
-        uint64_t most_ns = storm_chance(s, 500000) ? 2 * s->draw.wire.delay_max_ns : 2 * SECOND;
-        env_timer_start(m->env, &one->timer, storm_random(s, 0, most_ns));
+        uint64_t reconnect_max_ns =
+            storm_chance(s, 500000) ? 2 * s->draw.wire.delay_max_ns : 2 * SECOND;
+        env_timer_start(m->env, &one->timer, storm_random(s, 0, reconnect_max_ns));
     }
 }

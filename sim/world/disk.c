@@ -92,14 +92,14 @@ struct disk_inode *disk_names_get(const struct disk_names *names, const char *na
 void disk_names_set(struct disk_names *names, const char *name, struct disk_inode *inode)
 {
     size_t at = lower_bound(names, name);
-    bool there = at < names->len && strcmp(names->entries[at].name, name) == 0;
+    bool exists = at < names->len && strcmp(names->entries[at].name, name) == 0;
     if (inode != NULL)
         disk_inode_ref(inode);
-    if (there && inode != NULL) {
+    if (exists && inode != NULL) {
         struct disk_inode *old = names->entries[at].inode;
         names->entries[at].inode = inode;
         disk_inode_unref(old);
-    } else if (there) {
+    } else if (exists) {
         struct disk_name old = names->entries[at];
         names->len--;
         memmove(&names->entries[at], &names->entries[at + 1],
@@ -263,18 +263,19 @@ err_t disk_rename(struct sim_disk *disk, const char *from, const char *to, struc
     struct disk_inode *to_dir = disk_find_parent(disk, to, to_name);
     struct disk_inode *inode =
         from_dir == NULL ? NULL : disk_names_get(&from_dir->current_names, from_name);
-    struct disk_inode *old =
+    struct disk_inode *replaced =
         to_dir == NULL ? NULL : disk_names_get(&to_dir->current_names, to_name);
     if (inode == NULL || to_dir == NULL)
         return err_set(e, ERR_NOT_FOUND,
                        "could not rename \"%s\" to \"%s\": no such file or directory", from, to);
     size_t len = strlen(from);
-    if ((old != NULL && (old->is_dir || inode->is_dir)) ||
+    /* only a file may replace a file, and a directory cannot move into itself */
+    if ((replaced != NULL && (replaced->is_dir || inode->is_dir)) ||
         (strncmp(from, to, len) == 0 && to[len] == '/'))
         return err_set(e, ERR_IO, "could not rename \"%s\" to \"%s\": a directory is in the way",
                        from, to);
     err_t rc = begin_new_name_effect(disk, "rename", to, inode->id, e);
-    if (rc != ERR_OK || old == inode)
+    if (rc != ERR_OK || replaced == inode)
         return rc;
     struct disk_name_op *op = name_op_new(disk);
     /* so that the inode is not freed between the removal of the old name and the addition of the new one */
@@ -337,7 +338,7 @@ struct sim_disk *sim_disk_new(uint64_t seed)
     list_init(&disk->plans);
     disk->next_id = 1;
     disk->stall_ns = 1000000000;
-    sim_disk_set_capacity(disk, 0);
+    sim_disk_set_capacity(disk, /* the default */ 0);
     disk->root = disk_inode_new(disk, /* is_dir */ true);
     disk_inode_ref(disk->root);
     return disk;

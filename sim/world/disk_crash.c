@@ -17,13 +17,14 @@ struct crash_outcome {
 };
 
 /* Returns true if the unsynced name operation with the number `seq` survives the crash. */
-static bool name_op_survives(struct sim_disk *disk, const struct crash_outcome *s, uint64_t seq)
+static bool name_op_survives(struct sim_disk *disk, const struct crash_outcome *outcome,
+                             uint64_t seq)
 {
-    switch (s->how) {
+    switch (outcome->how) {
     case SIM_CRASH_KEEP:
         return true;
     case SIM_CRASH_PREFIX:
-        return seq < s->seq_end;
+        return seq < outcome->seq_end;
     case SIM_CRASH_SECTORS:
         return prng_chance(&disk->prng, 1, 2);
     default:
@@ -96,13 +97,13 @@ static void crash_prefix(struct disk_inode *inode, uint64_t seq_end)
 }
 
 /* Chooses which unsynced writes of a file survive the crash, and sets its contents. */
-static void crash_content(struct disk_inode *inode, const struct crash_outcome *s)
+static void crash_content(struct disk_inode *inode, const struct crash_outcome *outcome)
 {
     bool was_synced = list_empty(&inode->unsynced) && !inode->diverged;
-    if (s->how == SIM_CRASH_SECTORS)
+    if (outcome->how == SIM_CRASH_SECTORS)
         crash_sectors(inode);
-    else if (s->how != SIM_CRASH_LOSE)
-        crash_prefix(inode, s->seq_end); /* KEEP: seq_end is after all operations */
+    else if (outcome->how != SIM_CRASH_LOSE)
+        crash_prefix(inode, outcome->seq_end); /* KEEP: seq_end is after all operations */
     disk_drop_unsynced(inode);
     inode->locked_by = NULL;
     if (was_synced)
@@ -123,13 +124,14 @@ static void crash_names(struct disk_inode *dir)
 
 /* Calls `each` for every inode. Holds references to all inodes meanwhile: `each` may remove names, which would free
  * inodes. */
-static void for_all_inodes(struct sim_disk *disk, const struct crash_outcome *s,
-                           void (*each)(struct disk_inode *inode, const struct crash_outcome *s))
+static void for_all_inodes(struct sim_disk *disk, const struct crash_outcome *outcome,
+                           void (*each)(struct disk_inode *inode,
+                                        const struct crash_outcome *outcome))
 {
     list_for_each(at, &disk->inodes)
         disk_inode_ref(container_of(at, struct disk_inode, link));
     list_for_each(at, &disk->inodes)
-        each(container_of(at, struct disk_inode, link), s);
+        each(container_of(at, struct disk_inode, link), outcome);
     /* Each unref may free several inodes, so it must not happen while disk->inodes is iterated. */
     size_t count = 0;
     list_for_each(at, &disk->inodes)
@@ -143,17 +145,17 @@ static void for_all_inodes(struct sim_disk *disk, const struct crash_outcome *s,
     free(held);
 }
 
-static void crash_inode(struct disk_inode *inode, const struct crash_outcome *s)
+static void crash_inode(struct disk_inode *inode, const struct crash_outcome *outcome)
 {
     if (inode->is_dir)
         crash_names(inode);
     else
-        crash_content(inode, s);
+        crash_content(inode, outcome);
 }
 
-static void unlock_inode(struct disk_inode *inode, const struct crash_outcome *s)
+static void unlock_inode(struct disk_inode *inode, const struct crash_outcome *outcome)
 {
-    (void)s;
+    (void)outcome;
     inode->locked_by = NULL;
 }
 
@@ -165,23 +167,23 @@ static struct crash_outcome choose_outcome(struct sim_disk *disk, enum sim_crash
                                                  SIM_CRASH_SECTORS, SIM_CRASH_SECTORS };
     if (how == SIM_CRASH_RANDOM)
         how = power_cuts[prng_below(&disk->prng, sizeof power_cuts / sizeof power_cuts[0])];
-    struct crash_outcome s = { how, disk->seq };
+    struct crash_outcome outcome = { how, disk->seq };
     if (how != SIM_CRASH_PREFIX)
-        return s;
-    uint64_t first = disk->seq;
+        return outcome;
+    uint64_t oldest_unsynced = disk->seq;
     list_for_each(at, &disk->inodes) {
         struct disk_inode *inode = container_of(at, struct disk_inode, link);
         if (!list_empty(&inode->unsynced)) {
             uint64_t seq = container_of(inode->unsynced.next, struct disk_write, link)->seq;
-            first = seq < first ? seq : first;
+            oldest_unsynced = seq < oldest_unsynced ? seq : oldest_unsynced;
         }
     }
     if (!list_empty(&disk->name_ops)) {
         uint64_t seq = container_of(disk->name_ops.next, struct disk_name_op, link)->seq;
-        first = seq < first ? seq : first;
+        oldest_unsynced = seq < oldest_unsynced ? seq : oldest_unsynced;
     }
-    s.seq_end = prng_range(&disk->prng, first, disk->seq);
-    return s;
+    outcome.seq_end = prng_range(&disk->prng, oldest_unsynced, disk->seq);
+    return outcome;
 }
 
 void sim_disk_crash(struct sim_disk *disk, enum sim_crash how)
@@ -194,15 +196,15 @@ void sim_disk_crash(struct sim_disk *disk, enum sim_crash how)
         for_all_inodes(disk, NULL, unlock_inode);
         return;
     }
-    struct crash_outcome s = choose_outcome(disk, how);
-    disk->crashes[s.how]++;
+    struct crash_outcome outcome = choose_outcome(disk, how);
+    disk->crashes[outcome.how]++;
     list_for_each_safe(at, &disk->name_ops) {
         struct disk_name_op *op = container_of(at, struct disk_name_op, link);
-        if (name_op_survives(disk, &s, op->seq))
+        if (name_op_survives(disk, &outcome, op->seq))
             disk_name_op_make_durable(op);
         disk_name_op_free(op);
     }
-    for_all_inodes(disk, &s, crash_inode);
+    for_all_inodes(disk, &outcome, crash_inode);
 }
 
 /* ---- A copy ---- */
@@ -216,6 +218,7 @@ static void copy_names(struct disk_names *to, const struct disk_names *from)
 struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
 {
     struct sim_disk *to = sim_disk_new(seed);
+    /* the inodes, with their contents and unsynced writes */
     list_for_each(at, &from->inodes) {
         struct disk_inode *old = container_of(at, struct disk_inode, link);
         struct disk_inode *inode = old == from->root ? to->root : disk_inode_new(to, old->is_dir);
@@ -237,11 +240,13 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
             list_push_back(&inode->unsynced, &new_write->link);
         }
     }
+    /* the names, now that each inode has its copy */
     list_for_each(at, &from->inodes) {
         struct disk_inode *old = container_of(at, struct disk_inode, link);
         copy_names(&old->copy->current_names, &old->current_names);
         copy_names(&old->copy->durable_names, &old->durable_names);
     }
+    /* the unsynced name operations */
     list_for_each(at, &from->name_ops) {
         struct disk_name_op *old_op = container_of(at, struct disk_name_op, link);
         struct disk_name_op *new_op = sim_alloc(sizeof *new_op);

@@ -129,6 +129,7 @@ err_t disk_write(struct disk_inode *inode, const char *path, uint64_t offset,
                      "could not write \"%s\": all %llu bytes of the simulated disk are used", path,
                      (unsigned long long)disk->capacity);
         uint64_t room = disk->used < disk->capacity ? disk->capacity - disk->used : 0;
+        /* the bytes that overwrite existing ones need no room */
         w->len = len - growth + room < len ? (size_t)(len - growth + room) : len;
     }
     disk_take_time(disk, path, OP_NS + len / BYTES_PER_NS);
