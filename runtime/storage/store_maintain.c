@@ -37,9 +37,9 @@ static err_t free_oldest(struct storage *store, struct err *e)
         size_t from = next;
         wal_batch_reset(batch);
         env_lock_enter(store->wal_index_lock);
-        bool any = wal_index_rewrite(&store->wal_index, &next, batch, max);
+        bool has_records = wal_index_rewrite(&store->wal_index, &next, batch, max);
         env_lock_leave(store->wal_index_lock);
-        if (!any)
+        if (!has_records)
             break;
         err_t rc = store_write_batch(store, batch, e);
         if (rc != ERR_OK)
@@ -114,6 +114,7 @@ err_t store_maintain_log(struct storage *store, struct err *e)
     rc = progress_refresh(store->progress, STORE_REFRESH_MAX, e);
     if (rc != ERR_OK)
         return store_fail(store, rc, e);
+    /* to free a segment, its live records must be written first, even on a full disk */
     wal_allow_last_spare(store->wal, true);
     rc = free_unused_segments(store, e);
     wal_allow_last_spare(store->wal, false);
@@ -135,15 +136,17 @@ err_t storage_maintain(struct storage *store, struct err *e)
 static bool engine_holds_oldest(struct storage *store)
 {
     bool holds = false;
-    raft_index index;
+    raft_index last_in_oldest;
     const struct wal_index_region *holder;
     env_lock_enter(store->wal_index_lock);
     for (size_t next = store->wal_index.checked;
-         !holds && (holder = wal_index_next_holder(&store->wal_index, &next, &index)) != NULL;
+         !holds &&
+         (holder = wal_index_next_holder(&store->wal_index, &next, &last_in_oldest)) != NULL;
          next++) {
         struct layout_apply_state applied;
         progress_applied(store->progress, holder->id, &applied);
-        holds = progress_durable(store->progress, holder->id) < index && applied.index >= index;
+        holds = progress_durable(store->progress, holder->id) < last_in_oldest &&
+                applied.index >= last_in_oldest;
     }
     env_lock_leave(store->wal_index_lock);
     return holds;

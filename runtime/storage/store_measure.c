@@ -60,6 +60,7 @@ static void reader_close(struct reader *reader)
 /* Returns the size of the user's key and value in the current row, without the bytes that layout.h adds. */
 static uint64_t user_bytes(const struct reader *reader, unsigned side)
 {
+    /* a row of `cas` (side 1) also has a version */
     size_t head = LAYOUT_KEY_HEAD + (side == 1 ? LAYOUT_VERSION : 0);
     size_t all = reader->keys[side].len + reader->values[side].len;
     return all > head ? all - head : 0;
@@ -72,10 +73,11 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
     *end = !reader->has[0] && !reader->has[1];
     if (*end)
         return ERR_OK;
-    unsigned first =
+    /* the side whose next key is the lower one */
+    unsigned lower_side =
         !reader->has[0] || (reader->has[1] && bytes_compare(reader->keys[1], reader->keys[0]) < 0);
     buf_clear(key);
-    err_t rc = buf_append(key, reader->keys[first]);
+    err_t rc = buf_append(key, reader->keys[lower_side]);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for a key");
     *ret = (struct key_size){ .key = buf_bytes(key) };

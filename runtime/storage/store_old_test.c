@@ -113,7 +113,7 @@ static void expect_locals(struct fixture *fixture)
     CHECK_EQ(storage_tso_window(fixture->store), YEAR_2023_MS + WINDOW);
 }
 
-static err_t count_group(void *user, const struct storage_region_state *group, struct err *e)
+static err_t count_region(void *user, const struct storage_region_state *group, struct err *e)
 {
     (void)group;
     (void)e;
@@ -148,10 +148,13 @@ TEST(a_first_format_store_opens_for_consensus)
     struct storage_region_state group = fixture_group(&fixture, 1);
     CHECK(group.hs.term == 1 && group.hs.vote == 1 && group.hs.commit == 3);
     CHECK(group.base == 0 && group.last == 4 && group.applied == 2 && group.applied_term == 1);
+    /* applies entries 3 and 4, which the engine lacks, as the region layer would */
     struct raft_ent ents[2];
     struct buf bytes = { 0 };
     uint32_t n = 0, slot;
-    CHECK_OK(storage_entries(fixture.store, 1, 3, 5, 1 << 20, 2, &bytes, ents, &n, &e), e);
+    CHECK_OK(storage_entries(fixture.store, 1, /* lo */ 3, /* hi */ 5, 1 << 20, /* cap */ 2, &bytes,
+                             ents, &n, &e),
+             e);
     CHECK_EQ(n, 2);
     CHECK_EQ(storage_entry_hlc(bytes_from(ents[0].data, ents[0].len)), YEAR_2023_MS << 16 | 5);
     struct storage_apply *apply = storage_apply_new(fixture.store);
@@ -178,12 +181,12 @@ TEST(an_empty_first_format_store_differs_from_one_that_joins)
         CHECK_OK(fixture_init(&fixture, &e), e);
         if (old) /* in the first format, the engine of a new store had no batch */
             CHECK_EQ(sim_disk_truncate_file(fixture.disk, "/store/db/CURRENT", 8), ERR_OK);
-        for (unsigned again = 0; again < 3; again++) {
+        for (unsigned start = 0; start < 3; start++) {
             fixture_reopen(&fixture);
-            CHECK_OK(storage_each_region(fixture.store, count_group, &regions, &e), e);
+            CHECK_OK(storage_each_region(fixture.store, count_region, &regions, &e), e);
             CHECK_EQ(regions, 0);
             CHECK_EQ(storage_has_first_batch(fixture.store), !old);
-            if (again == 0)
+            if (start == 0)
                 fixture_crash(&fixture, SIM_CRASH_LOSE);
             else
                 storage_close(fixture.store), fixture.store = NULL;

@@ -30,12 +30,12 @@ err_t storage_read(struct storage *store, bool cas, uint32_t ns, struct bytes ke
         return rc == ERR_NOT_FOUND ? err_set(e, rc, "the key is absent") : rc;
     }
     bool live;
-    uint64_t found;
-    rc = apply_read(store->ops, store->engine, ns, key, cached_only, &live, &found, ret, e);
+    uint64_t found_version;
+    rc = apply_read(store->ops, store->engine, ns, key, cached_only, &live, &found_version, ret, e);
     if (rc != ERR_OK)
         return rc;
     if (version != NULL)
-        *version = found;
+        *version = found_version;
     return live ? ERR_OK : err_set(e, ERR_NOT_FOUND, "the key is absent");
 }
 
@@ -78,6 +78,7 @@ static err_t pass_row(struct scanning *scanning, struct bytes encoded_key, struc
     if (scan->keys_only)
         value = (struct bytes){ 0 };
     size_t bytes = key.len + value.len;
+    /* the first row is passed even if it alone exceeds `limit_bytes` */
     *full = scanning->rows == scan->limit ||
             (scanning->rows > 0 && scanning->bytes + bytes > scan->limit_bytes);
     if (*full)
@@ -125,6 +126,7 @@ err_t storage_scan(struct storage *store, const struct storage_scan *scan,
     struct scanning scanning = { .scan = scan, .row = row, .user = user };
     struct buf start = { 0 }, end = { 0 };
     rc = layout_key(scan->ns, scan->start, &start);
+    /* without an end key, the scan ends where the next namespace begins, if there can be one */
     if (rc == ERR_OK && scan->end.data != NULL)
         rc = layout_key(scan->ns, scan->end, &end);
     else if (rc == ERR_OK && scan->ns != UINT32_MAX)

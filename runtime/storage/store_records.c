@@ -98,8 +98,9 @@ size_t storage_records_max(const struct storage *store)
 
 size_t storage_entry_max(const struct storage *store)
 {
-    size_t around = WAL_BATCH_HEADER + WAL_RECORD_HEADER + WAL_APPEND_HEADER + WAL_ENTRY_HEADER;
-    size_t fits = storage_records_max(store) - around;
+    size_t header_bytes =
+        WAL_BATCH_HEADER + WAL_RECORD_HEADER + WAL_APPEND_HEADER + WAL_ENTRY_HEADER;
+    size_t fits = storage_records_max(store) - header_bytes;
     return fits < COMMAND_ENTRY_MAX ? fits : COMMAND_ENTRY_MAX;
 }
 
@@ -263,9 +264,9 @@ err_t storage_records_local(struct storage_records *records, enum storage_local 
 static unsigned bucket_of(uint64_t ns)
 {
     unsigned bucket = 0;
-    for (uint64_t edge = 1000; bucket + 1 < STORE_BUCKETS && ns >= edge; bucket++)
+    for (uint64_t limit_ns = 1000; bucket + 1 < STORE_BUCKETS && ns >= limit_ns; bucket++)
         /* bucket limits: 1, 1.5, 2, 3, 4, 6 ... us */
-        edge = bucket % 2 == 0 ? edge + edge / 2 : edge / 3 * 4;
+        limit_ns = bucket % 2 == 0 ? limit_ns + limit_ns / 2 : limit_ns / 3 * 4;
     return bucket;
 }
 
@@ -274,12 +275,12 @@ uint64_t store_histogram_quantile(const struct store_histogram *histogram, unsig
     uint64_t total = 0, seen = 0;
     for (unsigned i = 0; i < STORE_BUCKETS; i++)
         total += histogram->now[i] + histogram->before[i];
-    uint64_t edge = 1000;
+    uint64_t limit_ns = 1000; /* upper limit of bucket i in ns, as in bucket_of() */
     for (unsigned i = 0; i < STORE_BUCKETS && total > 0; i++) {
         seen += histogram->now[i] + histogram->before[i];
         if (seen * 100 >= total * percent)
-            return edge;
-        edge = i % 2 == 0 ? edge + edge / 2 : edge / 3 * 4;
+            return limit_ns;
+        limit_ns = i % 2 == 0 ? limit_ns + limit_ns / 2 : limit_ns / 3 * 4;
     }
     return 0;
 }

@@ -24,7 +24,8 @@ struct recovery {
     struct storage *store;
     struct raft_run *runs; /* terms and kinds of one record's entries; the array is reused */
     uint32_t run_count, run_cap;
-    uint64_t clean; /* number of the batch with the newest mark of a clean stop; 0: none */
+    /* number of the batch with the newest mark of a clean stop; 0: none */
+    uint64_t clean_stop_batch;
 };
 
 /* Adds term and kind of an entry to `runs`. `at`: the entry's position in its record, from 1. */
@@ -66,7 +67,7 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
     struct bytes rest = record->append.entries;
     struct raft_ent ent;
     err_t rc = ERR_OK;
-    raft_index change = 0;
+    raft_index change = 0; /* index of the last administrative entry; 0: none */
     recovery->run_count = 0;
     for (uint32_t at = 1; rc == ERR_OK && wal_format_take_entry(&rest, &ent); at++) {
         rc = add_run(recovery, at, &ent);
@@ -77,13 +78,14 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
         if (hlc > recovery->store->log_hlc)
             recovery->store->log_hlc = hlc;
     }
-    const uint8_t *begin = record->append.entries.data - WAL_APPEND_HEADER - WAL_RECORD_HEADER;
+    const uint8_t *record_begin =
+        record->append.entries.data - WAL_APPEND_HEADER - WAL_RECORD_HEADER;
     struct wal_index_entries entries = { .first = record->append.first,
                                          .count = record->append.count,
                                          .runs = recovery->runs,
                                          .run_count = recovery->run_count,
                                          .offset = place->offset,
-                                         .at = (uint32_t)(begin - place->batch.data),
+                                         .at = (uint32_t)(record_begin - place->batch.data),
                                          .change = change };
     if (rc == ERR_OK)
         rc = wal_index_append(wal_index, record->region, record->append.hs, &entries);
@@ -111,7 +113,7 @@ static err_t replay_local(struct recovery *recovery, const struct wal_place *pla
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "the log carries a local record of a later version");
     if (record->local.kind == STORAGE_LOCAL_CLEAN)
-        recovery->clean = place->number;
+        recovery->clean_stop_batch = place->number;
     return wal_index_local(&recovery->store->wal_index, record->local.kind, record->local.value);
 }
 
@@ -185,10 +187,10 @@ static err_t replay_record(void *user, const struct wal_place *place,
 static err_t check_batches(struct storage *store, const struct recovery *recovery, struct err *e)
 {
     uint64_t number = wal_last_batch(store->wal), synced = 0;
-    bool clean = number != 0 && recovery->clean == number;
+    bool ends_with_clean_stop = number != 0 && recovery->clean_stop_batch == number;
     if (store->watermark != NULL)
         synced = watermark_batch(store->watermark);
-    else if (!clean)
+    else if (!ends_with_clean_stop)
         return err_set(
             e, ERR_AMNESIA,
             "WATERMARK is missing or broken, and the log does not end with a clean stop: nobody knows "
@@ -221,6 +223,7 @@ static err_t check_gap(const struct wal_index_region *region, struct err *e)
  * again. Region 1 is never created by a split. */
 static bool is_from_split(const struct wal_index_region *region)
 {
+    /* base_segment == 0: no COMPACT or SNAPSHOT record has set the base */
     return region->id != STORE_REGION && region->base == STORAGE_FIRST_INDEX &&
            region->base_segment == 0;
 }
@@ -247,15 +250,15 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
                        " was applied: its end is lost. "
                        "Replace this replica, or restore the store",
                        group->region, group->last, group->applied);
-    raft_term logged = group->base_term;
+    raft_term logged_term = group->base_term;
     if (region != NULL && group->applied > group->base)
-        logged = wal_index_term(region, group->applied);
-    if (group->applied >= group->base && logged != group->applied_term)
+        logged_term = wal_index_term(region, group->applied);
+    if (group->applied >= group->base && logged_term != group->applied_term)
         return err_set(e, ERR_DATA_LOSS,
                        "the log of region %" PRIu64 " has another entry at index %" PRIu64
                        " than the one that was applied: its terms are %" PRIu64 " and %" PRIu64
                        ". Replace this replica",
-                       group->region, group->applied, logged, group->applied_term);
+                       group->region, group->applied, logged_term, group->applied_term);
     /* After the start, the region layer continues the installation of a snapshot, which brings the engine up to `base`.
      * In a store without Raft, nothing continues it for region 1. */
     bool is_installing =
@@ -336,7 +339,7 @@ static err_t load_locals(struct storage *store, const struct recovery *recovery,
 {
     err_t rc = ERR_OK;
     for (unsigned kind = 0; kind < WAL_LOCAL_KINDS && rc == ERR_OK; kind++)
-        if (kind != STORAGE_LOCAL_CLEAN || recovery->clean == wal_last_batch(store->wal))
+        if (kind != STORAGE_LOCAL_CLEAN || recovery->clean_stop_batch == wal_last_batch(store->wal))
             rc = buf_append(&store->locals[kind], buf_bytes(&store->wal_index.locals[kind].value));
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for local records");
@@ -366,19 +369,21 @@ static err_t read_log(struct storage *store, struct recovery *recovery, struct e
 
 err_t store_recover(struct storage *store, struct err *e)
 {
-    char *mark = store_path_join(store->path, "WATERMARK");
+    char *watermark_path = store_path_join(store->path, "WATERMARK");
     struct recovery recovery = { .store = store };
-    err_t rc = watermark_open(store->env, mark, store->ident.incarnation, &store->watermark, e);
+    err_t rc =
+        watermark_open(store->env, watermark_path, store->ident.incarnation, &store->watermark, e);
+    /* check_batches() decides whether the store may start without a watermark */
     if (rc == ERR_OK || rc == ERR_NOT_FOUND)
         rc = read_log(store, &recovery, e);
     if (rc == ERR_OK && store->config.without_raft)
         rc = apply_log(store, e);
     if (rc == ERR_OK)
-        rc = record_start(store, mark, e);
+        rc = record_start(store, watermark_path, e);
     if (rc == ERR_OK)
         rc = load_locals(store, &recovery, e);
     free(recovery.runs);
-    free(mark);
+    free(watermark_path);
     if (rc != ERR_OK)
         return rc;
     struct layout_apply_state applied;

@@ -26,10 +26,10 @@ struct group {
     raft_index base, last, applied, released;
     raft_index durable; /* the newest result of storage_durable_index() */
     raft_term base_term;
-    struct entry log[LOG_MAX]; /* entries by index */
-    raft_index snap;           /* index of the snapshot that is being installed; 0: none */
-    uint64_t gone, peer;       /* ids of peers: the last removed one, and the newest one */
-    uint32_t meta;             /* seed of the metadata in the engine; 0: none */
+    struct entry log[LOG_MAX];   /* entries by index */
+    raft_index snap;             /* index of the snapshot that is being installed; 0: none */
+    uint64_t removed_peer, peer; /* ids of peers: the last removed one, and the newest one */
+    uint32_t meta;               /* seed of the metadata in the engine; 0: none */
 };
 
 struct model {
@@ -155,13 +155,14 @@ static bool same_group(const struct storage_region_state *have, const struct gro
            have->base >= want->base && (have->base == want->base || have->base <= want->released) &&
            have->base_term == base_term && (have->snap != NULL) == (want->snap > 0) &&
            (have->snap == NULL || (have->snap->index == want->snap && have->base == want->snap)) &&
-           (have->removed_peer != NULL ? have->removed_peer->peer : 0) == want->gone &&
+           (have->removed_peer != NULL ? have->removed_peer->peer : 0) == want->removed_peer &&
            same_runs(have, want);
 }
 
+/* True if the log has no record of the region. */
 static bool is_absent(const struct group *want)
 {
-    return want->hs.term == 0 && want->last == 0 && want->gone == 0;
+    return want->hs.term == 0 && want->last == 0 && want->removed_peer == 0;
 }
 
 /* Compares one region in the store with the model. The regions come by ascending id. A region that the store leaves out
@@ -192,7 +193,7 @@ static bool log_equals(struct run *run, const struct model *want)
 }
 
 /* Checks a region's applied index and metadata after a start, and copies the index to the model. */
-static err_t take_applied(void *user, const struct storage_region_state *have, struct err *e)
+static err_t adopt_applied_index(void *user, const struct storage_region_state *have, struct err *e)
 {
     (void)e;
     struct run *run = user;
@@ -220,15 +221,16 @@ static void read_range(struct run *run, unsigned g, raft_index lo, raft_index hi
     struct err e = { 0 };
     struct buf bytes = { 0 }, data = { 0 };
     struct raft_ent ents[40];
-    size_t max = below(run, 20000);
+    size_t max_bytes = below(run, 20000);
     uint32_t cap = 1 + (uint32_t)below(run, 40);
     while (lo < hi) {
         uint32_t n = 0;
         buf_clear(&bytes);
-        CHECK_OK(
-            storage_entries(run->fixture.store, ids[g], lo, hi, max, cap, &bytes, ents, &n, &e), e);
+        CHECK_OK(storage_entries(run->fixture.store, ids[g], lo, hi, max_bytes, cap, &bytes, ents,
+                                 &n, &e),
+                 e);
         CHECK(n > 0 && n <= cap && lo + n <= hi);
-        CHECK(n == 1 || bytes.len <= max);
+        CHECK(n == 1 || bytes.len <= max_bytes);
         for (uint32_t i = 0; i < n; i++, lo++) {
             struct raft_ent want;
             make_entry(ids[g], run->sure.groups[g].log[lo].seed, &want, &data);
@@ -357,7 +359,7 @@ static void run_crash(struct run *run, enum sim_crash how, const char *when, uin
         fail_msg("%s, %d: the log holds neither what was promised nor one batch more", when,
                  (int)at);
     struct err e = { 0 };
-    CHECK_OK(storage_each_region(run->fixture.store, take_applied, run, &e), e);
+    CHECK_OK(storage_each_region(run->fixture.store, adopt_applied_index, run, &e), e);
     /* only durable entries may have been released */
     for (unsigned g = 0; g < REGIONS; g++)
         if (run->sure.groups[g].released > run->sure.groups[g].durable)
@@ -373,9 +375,10 @@ static void draw_entries(struct run *run, unsigned g, struct raft_ent *ents, uin
 {
     struct group *group = &run->maybe.groups[g];
     raft_index first = group->last + 1;
-    raft_index least = group->applied > group->base ? group->applied : group->base;
-    if (chance(run, 1, 4) && group->last > least) {
-        first = least + 1 + below(run, group->last - least);
+    /* entries up to this index cannot be replaced */
+    raft_index last_fixed = group->applied > group->base ? group->applied : group->base;
+    if (chance(run, 1, 4) && group->last > last_fixed) {
+        first = last_fixed + 1 + below(run, group->last - last_fixed);
         run->replaced++;
     }
     if (first + n >= LOG_MAX)
@@ -397,10 +400,11 @@ static void draw_entries(struct run *run, unsigned g, struct raft_ent *ents, uin
     CHECK_EQ(storage_records_append(run->records, ids[g], group->hs, ents, n), ERR_OK);
 }
 
+/* Adds a SNAPSHOT or a PEER_REMOVED record of region NOT_APPLIED to the batch and to `maybe`. */
 static void draw_snapshot_or_removal(struct run *run)
 {
     struct group *group = &run->maybe.groups[NOT_APPLIED];
-    if (chance(run, 1, 2) && group->last + 100 < LOG_MAX && group->peer > group->gone) {
+    if (chance(run, 1, 2) && group->last + 100 < LOG_MAX && group->peer > group->removed_peer) {
         raft_index index = group->last + 1 + below(run, 20);
         group->base = group->last = group->snap = index;
         group->base_term = group->hs.term;
@@ -408,9 +412,10 @@ static void draw_snapshot_or_removal(struct run *run)
                                           /* keeps_log */ false, BYTES("conf"), BYTES("files")),
                  ERR_OK);
     } else {
-        uint64_t gone = ++group->peer;
-        *group = (struct group){ .gone = gone, .peer = gone + 1 };
-        CHECK_EQ(storage_records_peer_removed(run->records, ids[NOT_APPLIED], gone, 1, 1), ERR_OK);
+        uint64_t removed_peer = ++group->peer;
+        *group = (struct group){ .removed_peer = removed_peer, .peer = removed_peer + 1 };
+        CHECK_EQ(storage_records_peer_removed(run->records, ids[NOT_APPLIED], removed_peer, 1, 1),
+                 ERR_OK);
     }
 }
 
@@ -472,8 +477,8 @@ static err_t step_apply(struct run *run, struct err *e)
         }
     }
     err_t rc = storage_apply_run(run->fixture.store, run->apply, e);
-    /* After an error the batch may have been written or not: the model assumes that it was, and take_applied() corrects
-     * that after the next start. */
+    /* After an error the batch may have been written or not: the model assumes that it was, and adopt_applied_index()
+     * corrects that after the next start. */
     for (unsigned g = 0; g < NOT_APPLIED; g++) {
         run->sure.groups[g].applied = run->maybe.groups[g].applied = next.groups[g].applied;
         run->sure.groups[g].meta = run->maybe.groups[g].meta = next.groups[g].meta;
@@ -547,8 +552,8 @@ static err_t random_steps(struct run *run, unsigned steps)
 
 /* ---- Tests ---- */
 
-static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE,
-                                        SIM_CRASH_PREFIX, SIM_CRASH_KEEP };
+static const enum sim_crash crash_kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE,
+                                              SIM_CRASH_PREFIX, SIM_CRASH_KEEP };
 
 TEST(the_log_equals_the_model)
 {
@@ -556,20 +561,21 @@ TEST(the_log_equals_the_model)
     for (uint64_t seed = 1; seed <= 12; seed++) {
         struct run *run = run_new(seed);
         for (unsigned i = 0; i < 25; i++) {
-            bool stop = chance(run, 1, 2);
-            if (stop)
+            bool plans_stop = chance(run, 1, 2);
+            if (plans_stop)
                 sim_disk_stop_at(run->fixture.disk,
                                  sim_disk_effects(run->fixture.disk) + 1 + below(run, 60));
             err_t rc = random_steps(run, 5 + (unsigned)below(run, 40));
             CHECK(rc == ERR_OK || sim_disk_stopped(run->fixture.disk));
             sim_disk_stop_at(run->fixture.disk, 0);
-            run_crash(run, kinds[below(run, 5)], "seed", seed);
+            run_crash(run, crash_kinds[below(run, 5)], "seed", seed);
         }
         freed += run->freed;
         reads += run->reads;
         replaced += run->replaced;
         run_free(run);
     }
+    /* the random steps have reached the cases that matter */
     CHECK(freed > 50);
     CHECK(reads > 10000);
     CHECK(replaced > 500);
@@ -578,17 +584,18 @@ TEST(the_log_equals_the_model)
 TEST(a_crash_at_every_effect_loses_no_synced_record)
 {
     unsigned crashes = 0;
-    uint64_t freed = 0;
+    uint64_t freed_max = 0;
     for (uint64_t n = 1;; n++) {
         struct run *run = run_new(77);
         sim_disk_stop_at(run->fixture.disk, sim_disk_effects(run->fixture.disk) + n);
         err_t rc = random_steps(run, 260);
         bool stopped = sim_disk_stopped(run->fixture.disk);
         CHECK(stopped || rc == ERR_OK);
-        freed = run->freed > freed ? run->freed : freed;
+        freed_max = run->freed > freed_max ? run->freed : freed_max;
         if (stopped) {
-            run_crash(run, kinds[n % 5], "effect", n);
+            run_crash(run, crash_kinds[n % 5], "effect", n);
             crashes++;
+            /* the recovered store accepts writes, and survives another crash */
             CHECK_EQ(random_steps(run, 6), ERR_OK);
             run_crash(run, SIM_CRASH_LOSE, "after effect", n);
         }
@@ -596,9 +603,9 @@ TEST(a_crash_at_every_effect_loses_no_synced_record)
         if (!stopped)
             break;
     }
-    print_message("%u crashes, %u segments freed\n", crashes, (unsigned)freed);
+    print_message("%u crashes, %u segments freed\n", crashes, (unsigned)freed_max);
     CHECK(crashes > 250);
-    CHECK(freed > 3);
+    CHECK(freed_max > 3);
 }
 
 TEST_MAIN()

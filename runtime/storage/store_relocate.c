@@ -80,6 +80,7 @@ static err_t read_suffix(struct storage *store, const struct log_suffix *suffix,
         if (bytes->len + (size_t)count * WAL_ENTRY_HEADER > store->relocate_bytes_max)
             return set_too_large(store, suffix);
     }
+    /* points the entries to their payloads anew, because a later read may have moved `bytes` */
     size_t at = 0;
     for (uint32_t i = 0; i < count; at += ents[i++].len)
         ents[i].data = ents[i].len > 0 ? bytes->data + at : NULL;
@@ -103,7 +104,7 @@ static err_t add_suffix(struct storage *store, const struct log_suffix *suffix,
 err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e)
 {
     struct storage_records *records = store_records_large(store);
-    struct buf *bytes = calloc(REGIONS_AT_ONCE, sizeof *bytes);
+    struct buf *bytes = calloc(REGIONS_AT_ONCE, sizeof *bytes); /* payloads, per region */
     size_t next = 0;
     struct log_suffix suffix;
     err_t rc = bytes != NULL ? ERR_OK : ERR_NOMEM;

@@ -75,6 +75,7 @@ static void write_round(struct machine *machine, uint64_t round, size_t len)
     free(value);
 }
 
+/* Checks that all keys are as write_round() with the same arguments has left them. */
 static void check_round(struct machine *machine, uint64_t round, size_t len)
 {
     struct err e = { 0 };
@@ -104,6 +105,7 @@ TEST(the_log_restores_what_rocksdb_loses)
         CHECK(machine.store->replayed >= 2 * KEYS);
         check_round(&machine, round, 100);
     }
+    /* a clean stop flushes, so nothing is left to replay */
     storage_close(machine.store);
     machine_open(&machine);
     CHECK_EQ(machine.store->replayed, 0);

@@ -18,7 +18,7 @@ static void check_no_panic_file(struct fixture *fixture)
 }
 
 /* Opens the store. Tries again if a shortage prevents it. */
-static void open_again(struct fixture *fixture)
+static void open_with_retries(struct fixture *fixture)
 {
     struct err e = { 0 };
     err_t rc = ERR_DISK_FULL;
@@ -29,7 +29,7 @@ static void open_again(struct fixture *fixture)
 }
 
 /* Puts `value`, and tries again after a shortage. Returns false if the store has failed. */
-static bool put(struct fixture *fixture, const char *key, const char *value)
+static bool put_with_retries(struct fixture *fixture, const char *key, const char *value)
 {
     struct err e = { 0 };
     err_t rc = ERR_DISK_FULL;
@@ -46,19 +46,19 @@ static void restart(struct fixture *fixture)
     storage_close(fixture->store);
     fixture->store = NULL;
     check_no_panic_file(fixture);
-    open_again(fixture);
+    open_with_retries(fixture);
 }
 
 /* Uses every part of a store: segments are created, filled, freed and reused; the engine writes its file; the store is
- * closed and opened. `may_stop`: a shortage may make the store fail; then the store is opened again. */
-static void use_every_part(struct fixture *fixture, bool may_stop)
+ * closed and opened. `may_fail`: a shortage may make the store fail; then the store is opened again. */
+static void use_every_part(struct fixture *fixture, bool may_fail)
 {
     struct err e = { 0 };
     char key[16];
     for (unsigned i = 0; i < PUTS; i++) {
         snprintf(key, sizeof key, "k%u", i);
-        while (!put(fixture, key, "v")) {
-            CHECK(may_stop);
+        while (!put_with_retries(fixture, key, "v")) {
+            CHECK(may_fail);
             restart(fixture);
         }
         if (i % 8 != 0 || storage_health(fixture->store, NULL) != ERR_OK)
@@ -70,9 +70,9 @@ static void use_every_part(struct fixture *fixture, bool may_stop)
         sim_world_run_for(fixture->world, 300000000);
     }
     restart(fixture);
-    CHECK(put(fixture, "last", "v"));
+    CHECK(put_with_retries(fixture, "last", "v"));
     fixture_crash(fixture, SIM_CRASH_LOSE);
-    open_again(fixture);
+    open_with_retries(fixture);
     for (unsigned i = 0; i < PUTS; i++) {
         snprintf(key, sizeof key, "k%u", i);
         fixture_expect(fixture, key, "v");
@@ -82,15 +82,15 @@ static void use_every_part(struct fixture *fixture, bool may_stop)
 
 /* Each run uses a new store and causes one shortage: in the first run at the first operation on files below `part`, in
  * the second run at the second, and so on, until there are no more operations. */
-static void run_with_fault_at_every_operation(const char *part, bool may_stop)
+static void run_with_fault_at_every_operation(const char *part, bool may_fail)
 {
     for (unsigned kind = 0; kind < sizeof shortages / sizeof shortages[0]; kind++) {
-        uint64_t n = 0, hits = 1;
-        while (hits > 0) {
+        uint64_t n = 0, faults_caused = 1;
+        while (faults_caused > 0) {
             struct fixture fixture = fixture_ready(n + 1);
             sim_disk_plan_fault(fixture.disk, shortages[kind], part, ++n);
-            use_every_part(&fixture, may_stop);
-            hits = sim_disk_fault_count(fixture.disk, shortages[kind]);
+            use_every_part(&fixture, may_fail);
+            faults_caused = sim_disk_fault_count(fixture.disk, shortages[kind]);
             fixture_free(&fixture);
         }
         print_message("%s, %s: %llu operations\n", part, sim_fault_name(shortages[kind]),
@@ -100,17 +100,17 @@ static void run_with_fault_at_every_operation(const char *part, bool may_stop)
 
 TEST(a_shortage_in_the_log_does_not_stop_the_store)
 {
-    run_with_fault_at_every_operation("/store/wal", /* may_stop */ false);
+    run_with_fault_at_every_operation("/store/wal", /* may_fail */ false);
 }
 
 TEST(a_shortage_in_the_watermark_does_not_stop_the_store)
 {
-    run_with_fault_at_every_operation("/store/WATERMARK", /* may_stop */ false);
+    run_with_fault_at_every_operation("/store/WATERMARK", /* may_fail */ false);
 }
 
 TEST(a_start_after_a_shortage_in_the_engine_needs_no_accept_panic)
 {
-    run_with_fault_at_every_operation("/store/db", /* may_stop */ true);
+    run_with_fault_at_every_operation("/store/db", /* may_fail */ true);
 }
 
 /* The shortage lasts until the test ends it. Meanwhile writes are refused unless log segments become free, reads work,
@@ -122,7 +122,8 @@ TEST(a_lasting_shortage_refuses_writes_and_starts)
         struct err e = { 0 };
         err_t rc = ERR_OK;
         fixture_put(&fixture, "k", "v");
-        sim_disk_set_fault_rate(fixture.disk, shortages[kind], 1000000);
+        sim_disk_set_fault_rate(fixture.disk, shortages[kind], /* per_million */ 1000000);
+        /* writes work until the log needs more room */
         for (unsigned i = 0; i < 1000 && rc == ERR_OK; i++)
             rc = storage_put_raw(fixture.store, 1, BYTES("more"), BYTES("v"), &e);
         CHECK_EQ(rc, ERR_DISK_FULL);
@@ -139,13 +140,15 @@ TEST(a_lasting_shortage_refuses_writes_and_starts)
             sim_world_run_for(fixture.world, 1000000000);
         }
         CHECK(refused > 0);
+        /* a stop and a start during the shortage */
         storage_close(fixture.store);
         check_no_panic_file(&fixture);
         rc = fixture_open(&fixture, &e);
         CHECK(rc == ERR_OK || err_is_shortage(rc));
+        /* the shortage ends */
         sim_disk_set_fault_rate(fixture.disk, shortages[kind], 0);
         if (rc != ERR_OK)
-            open_again(&fixture);
+            open_with_retries(&fixture);
         fixture_put(&fixture, "more", "w");
         fixture_expect(&fixture, "k", "v");
         fixture_free(&fixture);

@@ -28,16 +28,16 @@ static struct fixture open_store(uint64_t seed)
  * version 1. */
 static void build_entry(struct buf *data, uint64_t region, raft_index index)
 {
-    struct command count = { .kind = COMMAND_CAS,
-                             .namespace_id = (uint32_t)region,
-                             .key = BYTES("n"),
-                             .expected_version = index - 1 - (region == CHILD) };
+    struct command increment = { .kind = COMMAND_CAS,
+                                 .namespace_id = (uint32_t)region,
+                                 .key = BYTES("n"),
+                                 .expected_version = index - 1 - (region == CHILD) };
     buf_clear(data);
     CHECK_EQ(storage_entry_begin(data, HLC + index, 1), ERR_OK);
     if (region == PARENT && index >= SPLIT)
         CHECK_EQ(storage_entry_add(data, COMMAND_SPLIT, BYTES("the region layer's own")), ERR_OK);
     else
-        fixture_add(data, &count);
+        fixture_add(data, &increment);
     storage_entry_end(data, 1);
 }
 
@@ -82,7 +82,7 @@ static err_t apply_one(struct fixture *fixture, uint64_t region, raft_index inde
 }
 
 /* Fills a segment with unrelated records, so that older segments can be freed. */
-static err_t rotate(struct fixture *fixture, struct err *e)
+static err_t fill_segment(struct fixture *fixture, struct err *e)
 {
     static const uint8_t filler[STORAGE_LOCAL_MAX];
     uint64_t until = wal_segment(fixture->store->wal) + 1;
@@ -116,7 +116,7 @@ static err_t split_and_write(struct fixture *fixture, bool flushes, raft_index l
     for (raft_index i = 2; i <= LAST && rc == ERR_OK; i++) {
         rc = log_one(fixture, CHILD, i, e);
         if (rc == ERR_OK)
-            logged[1] = i, rc = rotate(fixture, e);
+            logged[1] = i, rc = fill_segment(fixture, e);
         if (rc == ERR_OK)
             rc = apply_one(fixture, CHILD, i, e);
         if (rc == ERR_OK && flushes)
@@ -124,10 +124,11 @@ static err_t split_and_write(struct fixture *fixture, bool flushes, raft_index l
         if (rc == ERR_OK)
             rc = storage_maintain(fixture->store, e);
         if (rc == ERR_OK)
-            storage_release(fixture->store, CHILD, storage_durable_index(fixture->store, CHILD), 1);
+            storage_release(fixture->store, CHILD, storage_durable_index(fixture->store, CHILD),
+                            /* term */ 1);
         if (rc == ERR_OK)
             storage_release(fixture->store, PARENT, storage_durable_index(fixture->store, PARENT),
-                            1);
+                            /* term */ 1);
     }
     return rc == ERR_OK ? storage_maintain(fixture->store, e) : rc;
 }
@@ -147,12 +148,13 @@ static void apply_rest_of_logs(struct fixture *fixture)
     }
 }
 
-static void expect_version(struct fixture *fixture, uint32_t ns, uint64_t want)
+/* Checks the version of the key that the entries of `region` increment. Its namespace has the number of the region. */
+static void expect_version(struct fixture *fixture, uint32_t region, uint64_t want)
 {
     struct err e = { 0 };
     struct buf value = { 0 };
     uint64_t version = 0;
-    CHECK_OK(storage_read(fixture->store, /* cas */ true, ns, BYTES("n"), ENGINE_READ_DISK,
+    CHECK_OK(storage_read(fixture->store, /* cas */ true, region, BYTES("n"), ENGINE_READ_DISK,
                           &version, &value, &e),
              e);
     CHECK_EQ(version, want);
@@ -165,7 +167,7 @@ TEST(a_region_from_a_split_survives_any_crash)
 {
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE };
     /* how many starts found the child only in the engine, only in the log, in both, and with a shortened log */
-    unsigned engine_alone = 0, log_alone = 0, both = 0, cut = 0;
+    unsigned engine_alone = 0, log_alone = 0, both = 0, shortened = 0;
     for (unsigned flushes = 0; flushes < 2; flushes++)
         for (uint64_t n = 1;; n++) {
             struct fixture fixture = open_store(20);
@@ -180,15 +182,17 @@ TEST(a_region_from_a_split_survives_any_crash)
             struct storage_region_state child = fixture_group(&fixture, CHILD);
             struct storage_region_state parent = fixture_group(&fixture, PARENT);
             CHECK(parent.last >= logged[0] && child.last >= logged[1]);
+            /* the start has found the child */
             if (child.last > 0) {
                 CHECK(child.base >= STORAGE_FIRST_INDEX && child.base_term == STORAGE_FIRST_TERM);
                 CHECK(child.applied == 0 || child.applied >= STORAGE_FIRST_INDEX);
                 engine_alone += child.last == STORAGE_FIRST_INDEX;
                 log_alone += child.applied == 0;
                 both += child.applied > 0 && child.last > STORAGE_FIRST_INDEX;
-                cut += child.base > STORAGE_FIRST_INDEX;
+                shortened += child.base > STORAGE_FIRST_INDEX;
             }
             apply_rest_of_logs(&fixture);
+            /* the split is in the log, so the child exists now */
             if (parent.last == SPLIT) {
                 child = fixture_group(&fixture, CHILD);
                 /* further entries are accepted */
@@ -204,7 +208,7 @@ TEST(a_region_from_a_split_survives_any_crash)
             if (!stopped)
                 break;
         }
-    CHECK(engine_alone > 0 && log_alone > 5 && both > 5 && cut > 5);
+    CHECK(engine_alone > 0 && log_alone > 5 && both > 5 && shortened > 5);
 }
 
 /* Region 1 is never created by a split. So if its log begins with entry 2, entry 1 is lost. */
@@ -295,7 +299,7 @@ TEST(admin_commands_change_no_row)
     static const struct storage_range all = { .end_unbounded = true };
     struct digest before, after;
     CHECK_OK(storage_digest_range(fixture.store, &all, &before, &e), e);
-    CHECK_EQ(storage_entry_begin(&entry, 5, 7), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 7), ERR_OK);
     CHECK_EQ(storage_entry_add(&entry, COMMAND_FENCE, BYTES("x")), ERR_OK);
     storage_entry_end(&entry, 1);
     for (raft_index index = 1; index <= 2; index++) {
@@ -304,6 +308,7 @@ TEST(admin_commands_change_no_row)
         };
         const struct command *command;
         uint32_t slot;
+        /* the region has the entry's epoch version at entry 1, and a later one at entry 2 */
         CHECK_EQ(storage_apply_entry(apply, 5, &ent, index == 1 ? 7 : 8, &slot), ERR_OK);
         CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
         CHECK_EQ(storage_apply_outcome(apply, slot), index == 1 ? ERR_OK : ERR_EPOCH_NOT_MATCH);
@@ -328,7 +333,7 @@ TEST(a_split_replaces_an_older_replica_of_the_child)
     struct fixture fixture = open_store(21);
     struct err e = { 0 };
     struct storage_apply *older = storage_apply_new(fixture.store);
-    CHECK_EQ(storage_apply_snapshot(older, CHILD, 100, 3, HLC), ERR_OK);
+    CHECK_EQ(storage_apply_snapshot(older, CHILD, /* index */ 100, /* term */ 3, HLC), ERR_OK);
     CHECK_EQ(storage_apply_meta(older, CHILD, BYTES("older child")), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, older, &e), e);
     storage_apply_free(older);

@@ -26,6 +26,7 @@ static void proposal_build(struct proposal *p, raft_index index, uint64_t versio
 {
     buf_clear(&p->data);
     if (command != NULL) {
+        /* the stamp is 100 + index */
         CHECK_EQ(storage_entry_begin(&p->data, 100 + index, version), ERR_OK);
         fixture_add(&p->data, command);
         storage_entry_end(&p->data, 1);
@@ -43,7 +44,7 @@ static struct command put_of(const char *key, const char *value)
 }
 
 /* Returns the number of the last engine batch. */
-static uint64_t engine_last(struct fixture *fixture)
+static uint64_t last_engine_batch(struct fixture *fixture)
 {
     struct err e = { 0 };
     uint64_t n = 0;
@@ -67,42 +68,42 @@ TEST(entries_of_many_regions_are_one_batch)
     struct fixture fixture = open_store(1);
     struct err e = { 0 };
     struct storage_apply *apply = storage_apply_new(fixture.store);
-    struct proposal p[8] = { 0 };
+    struct proposal proposals[8] = { 0 };
     struct command put = put_of("k", "1");
     uint32_t slot;
-    raft_index next[3] = { 1, 1, 1 };
-    /* the regions are mixed; each region's entries are in order */
+    raft_index next_index[3] = { 1, 1, 1 };
+    /* the regions are mixed; each region's entries are in order; the entry in slot 3 is empty */
     for (unsigned i = 0; i < 8; i++) {
         unsigned which = i * 5 % 3;
-        proposal_build(&p[i], next[which]++, 1, i == 3 ? NULL : &put);
-        CHECK_EQ(storage_apply_entry(apply, 256 + which, &p[i].ent, 1, &slot), ERR_OK);
+        proposal_build(&proposals[i], next_index[which]++, 1, i == 3 ? NULL : &put);
+        CHECK_EQ(storage_apply_entry(apply, 256 + which, &proposals[i].ent, 1, &slot), ERR_OK);
         CHECK_EQ(slot, i);
     }
     CHECK_EQ(storage_apply_meta(apply, 256, BYTES("of 256")), ERR_OK);
     CHECK_EQ(storage_apply_meta(apply, 9, BYTES("a child")), ERR_OK);
     CHECK_EQ(storage_apply_count(apply), 8);
     CHECK(storage_apply_bytes(apply) > 8 * STORAGE_COMMAND_HEADER);
-    uint64_t before = engine_last(&fixture);
+    uint64_t before = last_engine_batch(&fixture);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
-    CHECK_EQ(engine_last(&fixture), before + 1);
+    CHECK_EQ(last_engine_batch(&fixture), before + 1);
     CHECK_EQ(storage_apply_commands(apply, 3), 0);
     CHECK_EQ(storage_apply_hlc(apply, 3), 0);
-    CHECK_EQ(storage_apply_hlc(apply, 7), 100 + p[7].ent.index);
+    CHECK_EQ(storage_apply_hlc(apply, 7), 100 + proposals[7].ent.index);
     for (unsigned which = 0; which < 3; which++) {
         struct layout_apply_state applied;
         progress_applied(fixture.store->progress, 256 + which, &applied);
-        CHECK_EQ(applied.index, next[which] - 1);
+        CHECK_EQ(applied.index, next_index[which] - 1);
         CHECK_EQ(applied.term, 1);
     }
     storage_apply_free(apply);
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
-    CHECK_EQ(storage_durable_index(fixture.store, 256), next[0] - 1);
+    CHECK_EQ(storage_durable_index(fixture.store, 256), next_index[0] - 1);
     expect_meta(&fixture, 256, "of 256");
     expect_meta(&fixture, 9, "a child"); /* this region has only metadata */
     CHECK_EQ(fixture_group(&fixture, 9).applied, 0);
     for (unsigned i = 0; i < 8; i++)
-        buf_free(&p[i].data);
+        buf_free(&proposals[i].data);
     fixture_free(&fixture);
 }
 
@@ -115,9 +116,9 @@ TEST(runs_without_commands_are_one_batch_or_none)
     struct storage_apply *apply = storage_apply_new(fixture.store);
     struct raft_ent conf = { .term = 1, .len = 3, .type = RAFT_ENT_CONF, .data = "abc" };
     uint32_t slot;
-    uint64_t before = engine_last(&fixture);
+    uint64_t before = last_engine_batch(&fixture);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
-    CHECK_EQ(engine_last(&fixture), before);
+    CHECK_EQ(last_engine_batch(&fixture), before);
     storage_apply_reset(apply);
     for (uint64_t region = 1; region <= 50; region++) {
         conf.index = 1;
@@ -126,7 +127,7 @@ TEST(runs_without_commands_are_one_batch_or_none)
         CHECK_EQ(storage_apply_entry(apply, region, &empty, 7, &slot), ERR_OK);
     }
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
-    CHECK_EQ(engine_last(&fixture), before + 1);
+    CHECK_EQ(last_engine_batch(&fixture), before + 1);
     for (uint32_t i = 0; i < 100; i++) {
         CHECK_EQ(storage_apply_outcome(apply, i), ERR_OK);
         CHECK_EQ(storage_apply_commands(apply, i), 0);
@@ -143,18 +144,20 @@ TEST(d01_an_entry_with_another_epoch_version_is_skipped)
     struct fixture fixture = open_store(3);
     struct err e = { 0 };
     struct storage_apply *apply = storage_apply_new(fixture.store);
-    struct proposal p[4] = { 0 };
+    struct proposal proposals[4] = { 0 };
     struct command a = put_of("a", "1"), b = put_of("b", "2"), c = put_of("c", "3");
     struct buf got = { 0 };
     uint32_t slot;
-    proposal_build(&p[0], 1, 4, &a);
-    proposal_build(&p[1], 2, 4, &b); /* proposed before the split that increased the version to 5 */
-    proposal_build(&p[2], 3, 6, &b); /* from a leader that has already applied another split */
-    proposal_build(&p[3], 4, 5, &c);
-    CHECK_EQ(storage_apply_entry(apply, 7, &p[0].ent, 4, &slot), ERR_OK);
-    CHECK_EQ(storage_apply_entry(apply, 7, &p[1].ent, 5, &slot), ERR_OK);
-    CHECK_EQ(storage_apply_entry(apply, 7, &p[2].ent, 5, &slot), ERR_OK);
-    CHECK_EQ(storage_apply_entry(apply, 7, &p[3].ent, 5, &slot), ERR_OK);
+    proposal_build(&proposals[0], 1, /* version */ 4, &a);
+    /* proposed before the split that increased the version to 5 */
+    proposal_build(&proposals[1], 2, /* version */ 4, &b);
+    /* from a leader that has already applied another split */
+    proposal_build(&proposals[2], 3, /* version */ 6, &b);
+    proposal_build(&proposals[3], 4, /* version */ 5, &c);
+    CHECK_EQ(storage_apply_entry(apply, 7, &proposals[0].ent, /* version */ 4, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 7, &proposals[1].ent, /* version */ 5, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 7, &proposals[2].ent, /* version */ 5, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 7, &proposals[3].ent, /* version */ 5, &slot), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     static const err_t want[] = { ERR_OK, ERR_EPOCH_NOT_MATCH, ERR_EPOCH_NOT_MATCH, ERR_OK };
     for (uint32_t i = 0; i < 4; i++) {
@@ -170,7 +173,7 @@ TEST(d01_an_entry_with_another_epoch_version_is_skipped)
     CHECK_EQ(fixture.store->commands, 2);
     storage_apply_free(apply);
     for (unsigned i = 0; i < 4; i++)
-        buf_free(&p[i].data);
+        buf_free(&proposals[i].data);
     fixture_free(&fixture);
 }
 
@@ -180,13 +183,16 @@ TEST(an_entry_that_cannot_be_decoded_stops_the_replica)
         const char *hex;
         err_t rc;
     } rows[] = {
+        /* an entry format of a later version */
         { "03000100000000000000000000000000000000000000000001", ERR_UPGRADE_REQUIRED },
-        { "0200", ERR_CORRUPTION },
+        { "0200", ERR_CORRUPTION }, /* the header is cut off */
         /* no commands, but a byte after the header */
         { "020000000000000000000000000000000100000000000000ff", ERR_CORRUPTION },
         /* one command, which is missing */
         { "020001000000000000000000000000000100000000000000", ERR_CORRUPTION },
+        /* a command whose body is invalid */
         { "0200010000000000000000000000000001000000000000000100000002000000ffff", ERR_CORRUPTION },
+        /* a command of the unknown kind 99 */
         { "0200010000000000000000000000000001000000000000006300000000000000",
           ERR_UPGRADE_REQUIRED },
     };
@@ -219,14 +225,14 @@ TEST(a_tso_window_grows_and_is_granted_once)
     struct fixture fixture = open_store(5);
     struct err e = { 0 };
     struct storage_apply *apply = storage_apply_new(fixture.store);
-    struct proposal p[5] = { 0 };
+    struct proposal proposals[5] = { 0 };
     static const uint64_t windows[] = { 1000, 3000, 3000, 2000, 3001 };
     static const err_t want[] = { ERR_OK, ERR_OK, ERR_CONFLICT, ERR_CONFLICT, ERR_OK };
     uint32_t slot;
     CHECK_EQ(storage_tso_window(fixture.store), 0);
     for (unsigned i = 0; i < 5; i++) {
         struct command tso = { .kind = COMMAND_TSO, .window_ms = windows[i] };
-        proposal_build(&p[i], i + 1, 1, &tso);
+        proposal_build(&proposals[i], i + 1, 1, &tso);
         if (i == 4) { /* the last entry is applied in a batch of its own */
             CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
             CHECK_EQ(storage_tso_window(fixture.store), 3000);
@@ -237,20 +243,23 @@ TEST(a_tso_window_grows_and_is_granted_once)
             }
             storage_apply_reset(apply);
         }
-        CHECK_EQ(storage_apply_entry(apply, 1, &p[i].ent, 1, &slot), ERR_OK);
+        CHECK_EQ(storage_apply_entry(apply, 1, &proposals[i].ent, 1, &slot), ERR_OK);
     }
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     CHECK_EQ(storage_tso_window(fixture.store), 3001);
     storage_apply_free(apply);
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
+
+    /* the window survives a crash; the start also needs the applied entries in the log */
     struct raft_hs hs = { .term = 1, .vote = 1 };
     struct raft_ent ents[5];
     for (unsigned i = 0; i < 5; i++)
-        ents[i] = p[i].ent;
+        ents[i] = proposals[i].ent;
     CHECK_OK(fixture_append(&fixture, 1, hs, ents, 5, &e), e);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
     CHECK_EQ(storage_tso_window(fixture.store), 3001);
+
     uint8_t local[8];
     /* only stores of the first format have such a record; it raises the window without a command */
     store_u64(local, 5000);
@@ -260,8 +269,8 @@ TEST(a_tso_window_grows_and_is_granted_once)
     CHECK_EQ(storage_tso_window(fixture.store), 5000);
     apply = storage_apply_new(fixture.store);
     struct command tso = { .kind = COMMAND_TSO, .window_ms = 4000 };
-    proposal_build(&p[0], 6, 1, &tso);
-    CHECK_EQ(storage_apply_entry(apply, 1, &p[0].ent, 1, &slot), ERR_OK);
+    proposal_build(&proposals[0], 6, 1, &tso);
+    CHECK_EQ(storage_apply_entry(apply, 1, &proposals[0].ent, 1, &slot), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     /* No conflict, although the TSO window is 5000 here: only this store has the record that raised it, and all
      * replicas must get the same result. */
@@ -269,7 +278,7 @@ TEST(a_tso_window_grows_and_is_granted_once)
     CHECK_EQ(storage_tso_window(fixture.store), 5000);
     storage_apply_free(apply);
     for (unsigned i = 0; i < 5; i++)
-        buf_free(&p[i].data);
+        buf_free(&proposals[i].data);
     fixture_free(&fixture);
 }
 
@@ -338,8 +347,8 @@ TEST(a_start_compares_log_and_engine_region_by_region)
 {
     struct fixture fixture = open_store(6);
     struct err e = { 0 };
-    write_entries(&fixture, 5, 4, 2);
-    write_entries(&fixture, 6, 3, 0);
+    write_entries(&fixture, 5, /* last */ 4, /* applied */ 2);
+    write_entries(&fixture, 6, /* last */ 3, /* applied */ 0);
     struct storage_apply *apply = storage_apply_new(fixture.store);
     CHECK_EQ(storage_apply_meta(apply, 8, BYTES("a child that nobody has written to")), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
@@ -361,7 +370,8 @@ TEST(a_start_compares_log_and_engine_region_by_region)
     layout_raft_state_key(6, LAYOUT_APPLY_STATE, key);
     layout_apply_state(&(struct layout_apply_state){ .index = 4, .term = 1 }, row);
     engine_mem.put(batch, ENGINE_RAFT_STATE, bytes_from(key, 9), bytes_from(row, 25));
-    CHECK_OK(engine_mem.write(fixture.store->engine, batch, engine_last(&fixture) + 1, &e), e);
+    CHECK_OK(engine_mem.write(fixture.store->engine, batch, last_engine_batch(&fixture) + 1, &e),
+             e);
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     engine_mem.batch_free(batch);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
@@ -382,17 +392,18 @@ static void write_log(struct fixture *fixture, void (*build)(struct wal_batch *b
     wal_batch_free(&batch);
 }
 
+/* Batches for write_log(). Before them, region 5 has the entries 1 to 4, of which 2 are applied; region 77 has none. */
 static const struct raft_hs some_hs = { 1, 1, 1 };
 
 static void write_log_with_gap(struct wal_batch *batch)
 {
     struct raft_ent ent = { .term = 1 };
-    wal_batch_append(batch, 5, some_hs, 6, &ent, 1);
+    wal_batch_append(batch, 5, some_hs, /* first */ 6, &ent, 1);
 }
 static void write_log_without_beginning(struct wal_batch *batch)
 {
     struct raft_ent ent = { .term = 1 };
-    wal_batch_append(batch, 77, some_hs, 6, &ent, 1);
+    wal_batch_append(batch, 77, some_hs, /* first */ 6, &ent, 1);
 }
 static void write_log_with_late_beginning(struct wal_batch *batch)
 {
@@ -403,14 +414,14 @@ static void write_log_with_late_beginning(struct wal_batch *batch)
 static void write_entry_of_older_term(struct wal_batch *batch)
 {
     struct raft_ent ents[2] = { { .term = 2 }, { .term = 1 } };
-    wal_batch_append(batch, 5, some_hs, 5, ents, 2);
+    wal_batch_append(batch, 5, some_hs, /* first */ 5, ents, 2);
 }
 
 /* Replaces entry 2, which was already applied. */
 static void write_another_applied_entry(struct wal_batch *batch)
 {
     struct raft_ent ent = { .term = 2 };
-    wal_batch_append(batch, 5, some_hs, 2, &ent, 1);
+    wal_batch_append(batch, 5, some_hs, /* first */ 2, &ent, 1);
 }
 
 /* The first record has entry 6, and entries 1 to 5 are missing. But the last record has entry 1, which replaces all
@@ -419,8 +430,8 @@ static void write_gap_and_replace_it(struct wal_batch *batch)
 {
     struct raft_ent ent = { .term = 1 };
     write_log_without_beginning(batch);
-    wal_batch_append(batch, 77, some_hs, 4, &ent, 1);
-    wal_batch_append(batch, 77, some_hs, 1, &ent, 1);
+    wal_batch_append(batch, 77, some_hs, /* first */ 4, &ent, 1);
+    wal_batch_append(batch, 77, some_hs, /* first */ 1, &ent, 1);
 }
 
 TEST(gaps_in_the_log_are_reported_with_segment_and_offset)
@@ -447,7 +458,7 @@ TEST(gaps_in_the_log_are_reported_with_segment_and_offset)
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct fixture fixture = open_store(7);
         struct err e = { 0 };
-        write_entries(&fixture, 5, 4, 2);
+        write_entries(&fixture, 5, /* last */ 4, /* applied */ 2);
         write_log(&fixture, rows[i].build);
         fixture_crash(&fixture, SIM_CRASH_LOSE);
         CHECK_EQ(fixture_open(&fixture, &e), rows[i].rc);
@@ -464,8 +475,8 @@ TEST(gaps_in_the_log_are_reported_with_segment_and_offset)
 /* What a start finds of a region's snapshot, removed peer and log. */
 struct log_state {
     uint64_t region;
-    raft_index index; /* index of the snapshot that is being installed; 0: none */
-    uint64_t gone;    /* id of the removed peer; 0: none */
+    raft_index snap_index; /* index of the snapshot that is being installed; 0: none */
+    uint64_t removed_peer; /* id of the removed peer; 0: none */
     raft_index base, last;
 };
 
@@ -474,18 +485,18 @@ struct log_state {
 static err_t copy_log_state(void *user, const struct storage_region_state *group, struct err *e)
 {
     (void)e;
-    struct log_state *p = user;
-    if (group->region != p->region)
+    struct log_state *state = user;
+    if (group->region != state->region)
         return ERR_OK;
-    p->base = group->base;
-    p->last = group->last;
-    p->index = group->snap != NULL ? group->snap->index : 0;
+    state->base = group->base;
+    state->last = group->last;
+    state->snap_index = group->snap != NULL ? group->snap->index : 0;
     if (group->snap != NULL) {
         CHECK_EQ(group->snap->term, 3);
         CHECK_BYTES(group->snap->conf, BYTES("who"));
         CHECK_BYTES(group->snap->files, BYTES("which files"));
     }
-    p->gone = group->removed_peer != NULL ? group->removed_peer->peer : 0;
+    state->removed_peer = group->removed_peer != NULL ? group->removed_peer->peer : 0;
     if (group->removed_peer != NULL)
         CHECK(group->removed_peer->conf_ver == 5 && group->removed_peer->version == 6);
     return ERR_OK;
@@ -494,9 +505,9 @@ static err_t copy_log_state(void *user, const struct storage_region_state *group
 static struct log_state log_state_of(struct fixture *fixture, uint64_t region)
 {
     struct err e = { 0 };
-    struct log_state p = { .region = region };
-    CHECK_OK(storage_each_region(fixture->store, copy_log_state, &p, &e), e);
-    return p;
+    struct log_state state = { .region = region };
+    CHECK_OK(storage_each_region(fixture->store, copy_log_state, &state, &e), e);
+    return state;
 }
 
 static err_t sync_snapshot(struct fixture *fixture, uint64_t region, raft_index index,
@@ -537,11 +548,11 @@ TEST(a_lost_end_is_amnesia_although_an_older_peer_was_removed)
     struct fixture fixture = open_store(32);
     struct err e = { 0 };
     struct raft_ent ent = { .term = 3, .index = 11 };
-    CHECK_OK(sync_peer_removed(&fixture, 7, 1, &e), e);
-    CHECK_OK(sync_snapshot(&fixture, 7, 10, &e), e);
+    CHECK_OK(sync_peer_removed(&fixture, 7, /* peer */ 1, &e), e);
+    CHECK_OK(sync_snapshot(&fixture, 7, /* index */ 10, &e), e);
     struct storage_apply *apply = storage_apply_new(fixture.store);
     /* the engine has applied more entries than the log has */
-    CHECK_EQ(storage_apply_snapshot(apply, 7, 12, 3, 1), ERR_OK);
+    CHECK_EQ(storage_apply_snapshot(apply, 7, /* index */ 12, /* term */ 3, /* hlc */ 1), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     storage_apply_free(apply);
@@ -557,8 +568,8 @@ TEST(a_lost_end_is_amnesia_although_an_older_peer_was_removed)
 enum maintenance { UNMAINTAINED, MAINTAINED };
 
 /* Writes LOCAL records until there are `more` new segments. With MAINTAINED, also frees old segments. */
-static err_t rotate(struct fixture *fixture, unsigned more, enum maintenance maintenance,
-                    struct err *e)
+static err_t fill_segments(struct fixture *fixture, unsigned more, enum maintenance maintenance,
+                           struct err *e)
 {
     static const uint8_t filler[STORAGE_LOCAL_MAX];
     uint64_t until = wal_segment(fixture->store->wal) + more;
@@ -593,17 +604,18 @@ static err_t install(struct fixture *fixture, enum install_step *step, struct er
     struct raft_ent ent = { .term = 3, .index = 101 };
     struct storage_apply *apply = storage_apply_new(fixture->store);
     *step = WRITES_SNAPSHOT;
-    err_t rc = sync_snapshot(fixture, 5, 100, e);
+    err_t rc = sync_snapshot(fixture, 5, /* index */ 100, e);
     if (rc == ERR_OK)
-        *step = FREES_SEGMENTS, rc = rotate(fixture, 4, MAINTAINED, e);
+        *step = FREES_SEGMENTS, rc = fill_segments(fixture, 4, MAINTAINED, e);
     if (rc == ERR_OK)
-        rc = rotate(fixture, 1, UNMAINTAINED, e);
+        rc = fill_segments(fixture, 1, UNMAINTAINED, e);
     if (rc == ERR_OK)
         rc = fixture_append(fixture, 5, hs, &ent, 1, e);
     if (rc == ERR_OK)
         *step = REPEATS_SNAPSHOT, rc = storage_maintain(fixture->store, e);
     if (rc == ERR_OK) {
-        CHECK_EQ(storage_apply_snapshot(apply, 5, 100, 3, 7), ERR_OK);
+        CHECK_EQ(storage_apply_snapshot(apply, 5, /* index */ 100, /* term */ 3, /* hlc */ 7),
+                 ERR_OK);
         CHECK_EQ(storage_apply_meta(apply, 5, BYTES("new")), ERR_OK);
         rc = storage_apply_run(fixture->store, apply, e);
     }
@@ -617,7 +629,7 @@ static err_t install(struct fixture *fixture, enum install_step *step, struct er
         rc = sync_compact(fixture, 5, 100, e);
     }
     if (rc == ERR_OK)
-        *step = IS_DONE, rc = rotate(fixture, 2, MAINTAINED, e);
+        *step = IS_DONE, rc = fill_segments(fixture, 2, MAINTAINED, e);
     storage_apply_free(apply);
     return rc;
 }
@@ -630,9 +642,10 @@ TEST(a_snapshot_is_pending_until_its_compact_record)
         struct fixture fixture = open_store(8);
         struct err e = { 0 };
         enum install_step step;
-        write_entries(&fixture, 5, 4, 2);
-        write_entries(&fixture, 6, 2, 2);
+        write_entries(&fixture, 5, /* last */ 4, /* applied */ 2);
+        write_entries(&fixture, 6, /* last */ 2, /* applied */ 2);
         CHECK_OK(storage_maintain(fixture.store, &e), e);
+        /* so that region 6 does not keep the oldest segment */
         storage_release(fixture.store, 6, storage_durable_index(fixture.store, 6), 1);
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + n);
         err_t rc = install(&fixture, &step, &e);
@@ -640,18 +653,20 @@ TEST(a_snapshot_is_pending_until_its_compact_record)
         CHECK(stopped || rc == ERR_OK);
         fixture_crash(&fixture, kinds[n % 3]);
         fixture_reopen(&fixture);
-        struct log_state p = log_state_of(&fixture, 5);
+        struct log_state found = log_state_of(&fixture, 5);
         seen[step]++;
-        if (step == WRITES_SNAPSHOT && p.index == 0)
-            CHECK(p.base == 0 && p.last == 4);
+        /* the old log is left only if the SNAPSHOT record has not reached the disk */
+        if (step == WRITES_SNAPSHOT && found.snap_index == 0)
+            CHECK(found.base == 0 && found.last == 4);
         else if (step <= FREES_SEGMENTS)
-            CHECK(p.index == 100 && p.base == 100 && (p.last == 100 || p.last == 101));
+            CHECK(found.snap_index == 100 && found.base == 100 &&
+                  (found.last == 100 || found.last == 101));
         else
-            CHECK(p.base == 100 && p.last == 101); /* the entry after the snapshot stays */
+            CHECK(found.base == 100 && found.last == 101); /* the entry after the snapshot stays */
         if (step == FREES_SEGMENTS || step == REPEATS_SNAPSHOT)
-            CHECK_EQ(p.index, 100);
+            CHECK_EQ(found.snap_index, 100);
         if (step == IS_DONE)
-            CHECK_EQ(p.index, 0);
+            CHECK_EQ(found.snap_index, 0);
         if (step >= WRITES_COMPACT)
             expect_meta(&fixture, 5, "new");
         CHECK_EQ(log_state_of(&fixture, 6).last, 2);
@@ -673,9 +688,9 @@ TEST(a_later_compact_record_also_ends_a_snapshot)
     struct raft_hs hs = { .term = 3, .vote = 2 };
     struct raft_ent ent = { .term = 3, .index = 101 };
     uint32_t slot;
-    CHECK_OK(sync_snapshot(&fixture, 5, 100, &e), e);
+    CHECK_OK(sync_snapshot(&fixture, 5, /* index */ 100, &e), e);
     CHECK_OK(fixture_append(&fixture, 5, hs, &ent, 1, &e), e);
-    CHECK_EQ(storage_apply_snapshot(apply, 5, 100, 3, 7), ERR_OK);
+    CHECK_EQ(storage_apply_snapshot(apply, 5, /* index */ 100, /* term */ 3, /* hlc */ 7), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     storage_apply_reset(apply);
     CHECK_EQ(storage_apply_entry(apply, 5, &ent, 1, &slot), ERR_OK);
@@ -684,12 +699,13 @@ TEST(a_later_compact_record_also_ends_a_snapshot)
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, 5), 101);
     storage_release(fixture.store, 5, 101, 3);
-    CHECK_OK(rotate(&fixture, 3, MAINTAINED, &e), e);
+    CHECK_OK(fill_segments(&fixture, 3, MAINTAINED, &e), e);
     CHECK(wal_oldest(fixture.store->wal) > 1);
     storage_apply_free(apply);
-    for (unsigned again = 0; again < 2; again++) {
-        struct log_state p = log_state_of(&fixture, 5);
-        CHECK(p.index == 0 && p.base == 101 && p.last == 101);
+    /* before and after a crash */
+    for (unsigned crashed = 0; crashed < 2; crashed++) {
+        struct log_state found = log_state_of(&fixture, 5);
+        CHECK(found.snap_index == 0 && found.base == 101 && found.last == 101);
         CHECK_EQ(fixture_group(&fixture, 5).base_term, 3);
         CHECK_EQ(fixture_group(&fixture, 5).hs.vote, 2);
         fixture_crash(&fixture, SIM_CRASH_LOSE);
@@ -704,24 +720,24 @@ TEST(a_removed_peer_stays_recorded_and_affects_no_other_region)
 {
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE };
     static const uint64_t others[] = { 1, 257, (uint64_t)1 << 63 };
-    unsigned gone = 0;
+    unsigned removals_found = 0;
     for (uint64_t n = 1;; n++) {
         struct fixture fixture = open_store(10);
         struct err e = { 0 };
         struct raft_hs hs = { .term = 9, .vote = 8 };
-        write_entries(&fixture, 256, 4, 2);
+        write_entries(&fixture, 256, /* last */ 4, /* applied */ 2);
         for (unsigned i = 0; i < 3; i++)
-            write_entries(&fixture, others[i], 3, 3);
+            write_entries(&fixture, others[i], /* last */ 3, /* applied */ 3);
         CHECK_OK(storage_maintain(fixture.store, &e), e);
         for (unsigned i = 0; i < 3; i++)
             storage_release(fixture.store, others[i], 3, 1);
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + n);
         bool recorded = false, voted = false;
-        err_t rc = sync_peer_removed(&fixture, 256, 33, &e);
+        err_t rc = sync_peer_removed(&fixture, 256, /* peer */ 33, &e);
         if (rc == ERR_OK)
-            recorded = true, rc = rotate(&fixture, 2, MAINTAINED, &e);
+            recorded = true, rc = fill_segments(&fixture, 2, MAINTAINED, &e);
         if (rc == ERR_OK)
-            rc = rotate(&fixture, 1, UNMAINTAINED, &e);
+            rc = fill_segments(&fixture, 1, UNMAINTAINED, &e);
         if (rc == ERR_OK)
             /* the first vote of the region's new peer */
             rc = fixture_append(&fixture, 256, hs, NULL, 0, &e);
@@ -729,15 +745,15 @@ TEST(a_removed_peer_stays_recorded_and_affects_no_other_region)
             /* the record of the removed peer is written again, now after the vote */
             voted = true, rc = storage_maintain(fixture.store, &e);
         if (rc == ERR_OK)
-            rc = rotate(&fixture, 3, MAINTAINED, &e);
+            rc = fill_segments(&fixture, 3, MAINTAINED, &e);
         bool stopped = sim_disk_stopped(fixture.disk);
         CHECK(stopped || rc == ERR_OK);
         fixture_crash(&fixture, kinds[n % 3]);
         fixture_reopen(&fixture);
-        struct log_state p = log_state_of(&fixture, 256);
-        CHECK(p.gone == 33 || (!recorded && p.gone == 0));
-        CHECK_EQ(p.last, p.gone == 0 ? 4 : 0);
-        gone += p.gone != 0;
+        struct log_state found = log_state_of(&fixture, 256);
+        CHECK(found.removed_peer == 33 || (!recorded && found.removed_peer == 0));
+        CHECK_EQ(found.last, found.removed_peer == 0 ? 4 : 0);
+        removals_found += found.removed_peer != 0;
         if (voted)
             CHECK(fixture_group(&fixture, 256).hs.term == 9 &&
                   fixture_group(&fixture, 256).hs.vote == 8);
@@ -749,7 +765,7 @@ TEST(a_removed_peer_stays_recorded_and_affects_no_other_region)
         if (!stopped)
             break;
     }
-    CHECK(gone > 50);
+    CHECK(removals_found > 50);
 }
 
 /* Empty metadata deletes the metadata and the apply state of a region. Regions with similar ids keep theirs. */
@@ -760,7 +776,7 @@ TEST(a_removed_region_is_deleted_from_the_engine)
     static const uint64_t ids[] = { 1, 255, 256, 257, (uint64_t)1 << 63, UINT64_MAX };
     struct storage_apply *apply = storage_apply_new(fixture.store);
     for (unsigned i = 0; i < 6; i++) {
-        write_entries(&fixture, ids[i], 2, 2);
+        write_entries(&fixture, ids[i], /* last */ 2, /* applied */ 2);
         CHECK_EQ(storage_apply_meta(apply, ids[i], BYTES("meta")), ERR_OK);
     }
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
@@ -768,7 +784,7 @@ TEST(a_removed_region_is_deleted_from_the_engine)
     CHECK_EQ(storage_apply_meta(apply, 256, (struct bytes){ 0 }), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     storage_apply_free(apply);
-    CHECK_OK(sync_peer_removed(&fixture, 256, 3, &e), e);
+    CHECK_OK(sync_peer_removed(&fixture, 256, /* peer */ 3, &e), e);
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);

@@ -11,12 +11,12 @@ TEST(four_steps_on_a_fresh_directory)
     struct storage_result result;
     struct fixture fixture = fixture_ready(1);
     CHECK_OK(storage_put_raw(fixture.store, 1, BYTES("k1"), BYTES("v1"), &e), e);
-    CHECK_OK(storage_cas(fixture.store, 1, BYTES("k1"), 0, BYTES("v"), /* want_current */ false,
-                         &result, &e),
+    CHECK_OK(storage_cas(fixture.store, 1, BYTES("k1"), /* expected */ 0, BYTES("v"),
+                         /* want_current */ false, &result, &e),
              e);
     CHECK_EQ(result.version, 1);
-    CHECK_EQ(storage_cas(fixture.store, 1, BYTES("k1"), 0, BYTES("w"), /* want_current */ true,
-                         &result, &e),
+    CHECK_EQ(storage_cas(fixture.store, 1, BYTES("k1"), /* expected */ 0, BYTES("w"),
+                         /* want_current */ true, &result, &e),
              ERR_CONFLICT);
     CHECK_EQ(result.version, 1);
     CHECK_BYTES(buf_bytes(&result.value), BYTES("v"));
@@ -49,26 +49,26 @@ TEST(digest_covers_exactly_the_data_that_replicas_share)
     struct fixture a = fixture_ready(3), b = fixture_ready(4);
     struct err e = { 0 };
     struct storage_result result;
-    struct digest before = digest_of_store(&a), one, other;
+    struct digest before = digest_of_store(&a), of_a, of_b;
     for (struct fixture *fixture = &a; fixture != NULL; fixture = fixture == &a ? &b : NULL) {
         fixture_put(fixture, "k", "v");
-        CHECK_OK(storage_cas(fixture->store, 1, BYTES("k"), 0, BYTES("v"), /* want_current */ false,
-                             &result, &e),
+        CHECK_OK(storage_cas(fixture->store, 1, BYTES("k"), /* expected */ 0, BYTES("v"),
+                             /* want_current */ false, &result, &e),
                  e);
     }
     fixture_crash(&b, SIM_CRASH_KILL);
     fixture_reopen(&b); /* its log was replayed */
-    one = digest_of_store(&a);
-    other = digest_of_store(&b);
-    CHECK(digest_equal(&one, &other) && !digest_equal(&one, &before));
+    of_a = digest_of_store(&a);
+    of_b = digest_of_store(&b);
+    CHECK(digest_equal(&of_a, &of_b) && !digest_equal(&of_a, &before));
     fixture_put(&a, "k", "w");
-    CHECK_OK(
-        storage_cas(b.store, 1, BYTES("k"), 1, BYTES("w"), /* want_current */ false, &result, &e),
-        e);
-    one = digest_of_store(&a);
-    other = digest_of_store(&b);
+    CHECK_OK(storage_cas(b.store, 1, BYTES("k"), /* expected */ 1, BYTES("w"),
+                         /* want_current */ false, &result, &e),
+             e);
+    of_a = digest_of_store(&a);
+    of_b = digest_of_store(&b);
     /* the same key and value, but one is raw and one versioned */
-    CHECK(!digest_equal(&one, &other));
+    CHECK(!digest_equal(&of_a, &of_b));
     fixture_free(&a);
     fixture_free(&b);
 }
@@ -84,8 +84,8 @@ TEST(writes_survive_a_clean_stop_a_kill_and_a_power_cut)
     CHECK_EQ(fixture.store->replayed, 0); /* because the close has flushed the engine */
     CHECK_EQ(storage_local(fixture.store, STORAGE_LOCAL_CLEAN).len, 8);
     fixture_put(&fixture, "killed", "2");
-    CHECK_OK(storage_cas(fixture.store, 1, BYTES("c"), 0, BYTES("x"), /* want_current */ false,
-                         &result, &e),
+    CHECK_OK(storage_cas(fixture.store, 1, BYTES("c"), /* expected */ 0, BYTES("x"),
+                         /* want_current */ false, &result, &e),
              e);
     fixture_crash(&fixture, SIM_CRASH_KILL);
     fixture_reopen(&fixture);

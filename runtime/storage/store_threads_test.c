@@ -60,25 +60,26 @@ struct caller {
 static void *compete(void *arg)
 {
     struct caller *caller = arg;
-    uint64_t seen = 0;
-    while (seen < VERSIONS) {
+    uint64_t seen_version = 0;
+    while (seen_version < VERSIONS) {
         struct err e = { 0 };
         struct storage_result result;
         char value[32];
         snprintf(value, sizeof value, "%u", caller->id);
-        err_t rc = storage_cas(caller->fixture->store, 1, BYTES("counter"), seen, BYTES(value),
-                               /* want_current */ true, &result, &e);
+        err_t rc =
+            storage_cas(caller->fixture->store, 1, BYTES("counter"), seen_version, BYTES(value),
+                        /* want_current */ true, &result, &e);
         if (rc == ERR_OK) {
             atomic_fetch_add(&caller->winners[result.version], 1);
             caller->wins++;
         } else if (rc == ERR_CONFLICT) {
             caller->conflicts++;
             /* versions never decrease */
-            THREAD_CHECK(result.version > seen || result.version == 0);
+            THREAD_CHECK(result.version > seen_version || result.version == 0);
         } else {
             THREAD_OK(rc, e);
         }
-        seen = result.version;
+        seen_version = result.version;
         storage_result_free(&result);
     }
     return NULL;
@@ -176,6 +177,7 @@ TEST(writers_share_syncs_and_no_write_is_lost)
     raft_index entries = stats.last - before.last;
     print_message("%d commands in %d entries\n", (int)stats.commands, (int)entries);
     CHECK(entries <= stats.commands - WRITERS / 2); /* some commands have shared an entry */
+    /* the last value of each writer survives a kill */
     storage_abandon(fixture.store);
     fixture_open(&fixture);
     for (unsigned i = 0; i < WRITERS; i++) {
@@ -233,6 +235,7 @@ enum { LANES_REGIONS = 6, LANES_TURNS = 1500 };
 
 struct lanes {
     struct fixture *fixture;
+    /* element r is for the region with the id r + 1 */
     _Atomic raft_index synced[LANES_REGIONS], applied[LANES_REGIONS];
     _Atomic bool done;
     _Atomic uint64_t reads;
@@ -378,6 +381,7 @@ TEST(readers_find_entries_beside_writers_and_freed_segments)
 {
     struct fixture fixture = fixture_new();
     struct err e = { 0 };
+    /* opens the store again as a node does; with small sizes, so that segments are freed during the test */
     storage_close(fixture.store);
     fixture.config.without_raft = false;
     fixture.config.segment_bytes = 64 << 10;
@@ -396,6 +400,7 @@ TEST(readers_find_entries_beside_writers_and_freed_segments)
     print_message("%d entries read back, segments %d to %d\n", (int)lanes->reads,
                   (int)wal_oldest(fixture.store->wal), (int)wal_segment(fixture.store->wal));
     CHECK(lanes->reads > 0);
+    /* after a flush all entries are durable, and their segments can be freed */
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     for (unsigned r = 0; r < LANES_REGIONS; r++) {

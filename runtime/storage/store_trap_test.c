@@ -26,7 +26,8 @@ enum { KINDS = sizeof kinds / sizeof kinds[0] };
 
 /* Builds an entry that raises the version of the region's key from index - 1 to `index`. Its command succeeds only if
  * every earlier entry was applied exactly once. */
-static void build_count(uint64_t region, raft_index index, struct raft_ent *ent, struct buf *data)
+static void build_increment(uint64_t region, raft_index index, struct raft_ent *ent,
+                            struct buf *data)
 {
     char key[32];
     snprintf(key, sizeof key, "%d", (int)region);
@@ -44,14 +45,14 @@ static void build_count(uint64_t region, raft_index index, struct raft_ent *ent,
     };
 }
 
-/* Writes `n` entries of build_count() to the log, from index `first` on. Does not apply them. */
-static err_t append_counts(struct fixture *fixture, uint64_t region, raft_index first, uint32_t n,
-                           struct err *e)
+/* Writes `n` entries of build_increment() to the log, from index `first` on. Does not apply them. */
+static err_t append_increments(struct fixture *fixture, uint64_t region, raft_index first,
+                               uint32_t n, struct err *e)
 {
     struct raft_ent ents[8];
     struct buf data[8] = { 0 };
     for (uint32_t i = 0; i < n; i++)
-        build_count(region, first + i, &ents[i], &data[i]);
+        build_increment(region, first + i, &ents[i], &data[i]);
     struct raft_hs hs = { .term = 1, .vote = 1, .commit = first - 1 };
     err_t rc = fixture_append(fixture, region, hs, ents, n, e);
     for (uint32_t i = 0; i < n; i++)
@@ -94,19 +95,20 @@ TEST(d24_a_new_store_takes_no_data_of_the_old_one)
 {
     struct fixture fixture = open_store(1);
     struct err e = { 0 };
-    CHECK_OK(append_counts(&fixture, A, 1, 3, &e), e);
+    CHECK_OK(append_increments(&fixture, A, 1, 3, &e), e);
     storage_abandon(fixture.store);
     fixture.store = NULL;
-    struct sim_disk *old = sim_disk_copy(fixture.disk, 1);
-    static const char *const all[] = { "/store/IDENT",
-                                       "/store/LOCK",
-                                       "/store/WATERMARK",
-                                       "/store/db/CURRENT",
-                                       "/store/wal/0000000000000001.seg",
-                                       "/store/db",
-                                       "/store/wal" };
-    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
-        CHECK_OK(env_remove(fixture.env, all[i], &e), e);
+    struct sim_disk *old_disk = sim_disk_copy(fixture.disk, 1);
+    /* deletes the store, and creates a new one in its place */
+    static const char *const paths[] = { "/store/IDENT",
+                                         "/store/LOCK",
+                                         "/store/WATERMARK",
+                                         "/store/db/CURRENT",
+                                         "/store/wal/0000000000000001.seg",
+                                         "/store/db",
+                                         "/store/wal" };
+    for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++)
+        CHECK_OK(env_remove(fixture.env, paths[i], &e), e);
     struct storage_ident ident = { .cluster_id = { 1, 2, 3 },
                                    .store_id = 7,
                                    .incarnation = 0x4321 };
@@ -117,12 +119,12 @@ TEST(d24_a_new_store_takes_no_data_of_the_old_one)
     storage_abandon(fixture.store);
     /* replaces the new log segment by the old one */
     struct buf segment = { 0 };
-    CHECK_EQ(sim_disk_read_file(old, all[4], &segment), ERR_OK);
-    CHECK_EQ(sim_disk_overwrite(fixture.disk, all[4], 0, buf_bytes(&segment)), ERR_OK);
+    CHECK_EQ(sim_disk_read_file(old_disk, paths[4], &segment), ERR_OK);
+    CHECK_EQ(sim_disk_overwrite(fixture.disk, paths[4], 0, buf_bytes(&segment)), ERR_OK);
     CHECK_EQ(fixture_open(&fixture, &e), ERR_DATA_LOSS);
     CHECK_CONTAINS(e.msg, "another store");
     buf_free(&segment);
-    sim_disk_free(old);
+    sim_disk_free(old_disk);
     fixture_free(&fixture);
 }
 
@@ -154,7 +156,7 @@ TEST(d30_an_acknowledged_vote_is_durable)
  * of both regions in this batch, or none of them. The test fails if wal_format_batch_crc() covers only the header. */
 TEST(d31_hard_state_and_entries_are_written_atomically)
 {
-    unsigned old = 0, new = 0;
+    unsigned batch_lost = 0, batch_kept = 0;
     static uint8_t large[12000];
     for (uint64_t seed = 1; seed <= 150; seed++) {
         struct fixture fixture = open_store(seed);
@@ -176,36 +178,39 @@ TEST(d31_hard_state_and_entries_are_written_atomically)
         fixture_crash(&fixture, kinds[seed % KINDS]);
         fixture_reopen(&fixture);
         struct storage_region_state a = fixture_group(&fixture, A), b = fixture_group(&fixture, B);
+        /* term and last index are both 1 without the batch, and both 2 with it */
         CHECK(a.hs.term == a.last && b.hs.term == b.last && a.last == b.last);
         CHECK_EQ(a.hs.vote, a.last == 2 ? 3 : 1);
-        old += a.last == 1;
-        new += a.last == 2;
+        batch_lost += a.last == 1;
+        batch_kept += a.last == 2;
         fixture_free(&fixture);
     }
-    CHECK(old > 30 && new > 30);
+    CHECK(batch_lost > 30 && batch_kept > 30);
 }
 
 /* After a failed sync or a failed rename of a segment, the store writes nothing any more, and does not try the failed
  * operation again. The test fails if wal_fail() does not set `broken`. */
 TEST(d32_a_failed_sync_ends_the_store)
 {
-    for (unsigned name = 0; name < 2; name++) {
+    for (unsigned rename_fails = 0; rename_fails < 2; rename_fails++) {
         struct fixture fixture = open_store(3);
         struct err e = { 0 };
-        CHECK_OK(append_counts(&fixture, A, 1, 3, &e), e);
-        if (name) {
+        CHECK_OK(append_increments(&fixture, A, 1, 3, &e), e);
+        if (rename_fails) {
             sim_disk_plan_fault(fixture.disk, SIM_FAULT_NAME, ".seg", 1);
             CHECK(storage_preallocate(fixture.store, &e) != ERR_OK);
         } else {
             sim_disk_plan_fault(fixture.disk, SIM_FAULT_SYNC, ".seg", 1);
-            CHECK(append_counts(&fixture, A, 4, 1, &e) != ERR_OK);
+            CHECK(append_increments(&fixture, A, 4, 1, &e) != ERR_OK);
         }
+        /* every later call fails without an effect on the disk */
         uint64_t effects = sim_disk_effects(fixture.disk);
-        CHECK_EQ(append_counts(&fixture, A, 4, 1, &e), ERR_IO);
+        CHECK_EQ(append_increments(&fixture, A, 4, 1, &e), ERR_IO);
         CHECK_CONTAINS(e.msg, "has stopped after a failed write");
         CHECK_EQ(apply_all(&fixture, A, 0, 3, &e), ERR_IO);
         CHECK_EQ(storage_maintain(fixture.store, &e), ERR_IO);
         CHECK_EQ(sim_disk_effects(fixture.disk), effects);
+        /* the next start needs `accept_panic` */
         fixture_crash(&fixture, SIM_CRASH_LOSE);
         fixture.config.accept_panic = false;
         CHECK_EQ(fixture_open(&fixture, &e), ERR_PANIC_MARK);
@@ -216,19 +221,19 @@ TEST(d32_a_failed_sync_ends_the_store)
     }
 }
 
-/* Writes 32 entries of build_count() for region A and 16 for region B, and applies them. Stops at the first error, and
- * sets `*rc` to it. `last`: the last applied index of A and of B, which this function updates. */
+/* Writes 32 entries of build_increment() for region A and 16 for region B, and applies them. Stops at the first error,
+ * and sets `*rc` to it. `last`: the last applied index of A and of B, which this function updates. */
 static void write_and_apply_both(struct fixture *fixture, raft_index last[2], err_t *rc,
                                  struct err *e)
 {
     for (unsigned i = 0; i < 24 && *rc == ERR_OK; i++) {
-        unsigned which = i % 3 == 0;
-        uint64_t region = which ? B : A;
-        *rc = append_counts(fixture, region, last[which] + 1, 2, e);
+        unsigned is_b = i % 3 == 0;
+        uint64_t region = is_b ? B : A;
+        *rc = append_increments(fixture, region, last[is_b] + 1, 2, e);
         if (*rc == ERR_OK)
-            *rc = apply_all(fixture, region, last[which], last[which] + 2, e);
+            *rc = apply_all(fixture, region, last[is_b], last[is_b] + 2, e);
         if (*rc == ERR_OK)
-            last[which] += 2;
+            last[is_b] += 2;
     }
 }
 
@@ -237,11 +242,11 @@ static raft_index apply_lost(struct fixture *fixture, const raft_index last[2])
 {
     struct err e = { 0 };
     raft_index lost = 0;
-    for (unsigned which = 0; which < 2; which++) {
-        struct storage_region_state group = fixture_group(fixture, which ? B : A);
-        CHECK(group.last >= last[which] && group.applied <= group.last);
+    for (unsigned is_b = 0; is_b < 2; is_b++) {
+        struct storage_region_state group = fixture_group(fixture, is_b ? B : A);
+        CHECK(group.last >= last[is_b] && group.applied <= group.last);
         lost += group.last - group.applied;
-        CHECK_OK(apply_all(fixture, which ? B : A, group.applied, group.last, &e), e);
+        CHECK_OK(apply_all(fixture, is_b ? B : A, group.applied, group.last, &e), e);
     }
     return lost;
 }
@@ -251,12 +256,12 @@ static raft_index apply_lost(struct fixture *fixture, const raft_index last[2])
 TEST(d33_applied_index_and_rows_are_one_batch)
 {
     uint64_t batches = 1; /* the batch of storage_init(), which is durable */
-    for (uint64_t keep = 1; keep <= batches; keep++) {
+    for (uint64_t last_kept = 1; last_kept <= batches; last_kept++) {
         struct fixture fixture = open_store(9);
         struct err e = { 0 };
         err_t rc = ERR_OK;
         raft_index last[2] = { 0 };
-        engine_mem_hold(fixture.store->engine, true);
+        engine_mem_hold(fixture.store->engine, true); /* no flush unless one is requested */
         write_and_apply_both(&fixture, last, &rc, &e);
         CHECK_EQ(rc, ERR_OK);
         CHECK_OK(engine_mem.last(fixture.store->engine, &batches, &e), e);
@@ -265,11 +270,12 @@ TEST(d33_applied_index_and_rows_are_one_batch)
         progress_close(fixture.store->progress);
         fixture.store->apply = NULL;
         fixture.store->progress = NULL;
-        CHECK_OK(engine_mem_crash(fixture.store->engine, keep, &e), e);
+        CHECK_OK(engine_mem_crash(fixture.store->engine, last_kept, &e), e);
         fixture.store->engine = NULL;
         fixture_crash(&fixture, SIM_CRASH_KILL);
         fixture_reopen(&fixture);
-        CHECK_EQ(apply_lost(&fixture, last), 2 * (batches - keep));
+        /* each lost batch had two entries */
+        CHECK_EQ(apply_lost(&fixture, last), 2 * (batches - last_kept));
         fixture_free(&fixture);
     }
     CHECK_EQ(batches, 1 + 24);
@@ -279,7 +285,7 @@ TEST(d33_applied_index_and_rows_are_one_batch)
 TEST(d33_a_crash_at_every_effect_counts_once)
 {
     unsigned crashes = 0;
-    raft_index again = 0;
+    raft_index applied_again = 0;
     for (uint64_t n = 1;; n++) {
         struct fixture fixture = open_store(9);
         struct err e = { 0 };
@@ -295,14 +301,14 @@ TEST(d33_a_crash_at_every_effect_counts_once)
         CHECK(stopped || rc == ERR_OK);
         fixture_crash(&fixture, kinds[n % KINDS]);
         fixture_reopen(&fixture);
-        again += apply_lost(&fixture, last);
+        applied_again += apply_lost(&fixture, last);
         fixture_free(&fixture);
         crashes += stopped;
         if (!stopped)
             break;
     }
     CHECK(crashes > 90);
-    CHECK(again > 500);
+    CHECK(applied_again > 500);
 }
 
 static void segment_path(struct fixture *fixture, char *out)
@@ -313,14 +319,14 @@ static void segment_path(struct fixture *fixture, char *out)
 /* Returns a disk with a store that is not running; call fixture_boot() to use it. The log has three entries for each
  * of regions 1 to 3, and then a last batch with one record for each region. `path`, `offset` and `len` say where this
  * batch is. `acknowledged`: the batch was synced; otherwise the machine stopped between its write and its sync. */
-static struct fixture three_regions(bool acknowledged, char path[64], uint64_t *offset,
-                                    uint64_t *len)
+static struct fixture store_with_three_regions(bool acknowledged, char path[64], uint64_t *offset,
+                                               uint64_t *len)
 {
     struct fixture fixture = open_store(21);
     struct err e = { 0 };
     for (raft_index i = 1; i <= 3; i++)
         for (uint64_t region = 1; region <= 3; region++)
-            CHECK_OK(append_counts(&fixture, region, i, 1, &e), e);
+            CHECK_OK(append_increments(&fixture, region, i, 1, &e), e);
     struct storage_records *records = storage_records_new(fixture.store);
     struct raft_hs hs = { .term = 2, .vote = 2, .commit = 1 };
     struct raft_ent ent = { .term = 2, .index = 3, .len = 5, .data = "other" };
@@ -377,22 +383,23 @@ TEST(d34_an_incomplete_end_is_dropped_and_damage_is_reported)
 {
     char path[64];
     uint64_t offset = 0, len = 0;
-    struct fixture fixture = three_regions(/* acknowledged */ false, path, &offset, &len);
+    struct fixture fixture =
+        store_with_three_regions(/* acknowledged */ false, path, &offset, &len);
     struct buf content = { 0 };
     CHECK_EQ(sim_disk_read_file(fixture.disk, path, &content), ERR_OK);
     /* a batch begins with its length, without the padding */
-    uint32_t used;
-    memcpy(&used, content.data + offset, sizeof used);
-    CHECK(used > 200 && used < len);
-    for (uint64_t at = 0; at < len; at += at < used ? 1 : 97) {
+    uint32_t unpadded_len;
+    memcpy(&unpadded_len, content.data + offset, sizeof unpadded_len);
+    CHECK(unpadded_len > 200 && unpadded_len < len);
+    for (uint64_t at = 0; at < len; at += at < unpadded_len ? 1 : 97) {
         struct fixture copy = fixture;
         copy.disk = sim_disk_copy(fixture.disk, at);
         fixture_boot(&copy);
         CHECK_EQ(sim_disk_flip_bit(copy.disk, path, offset + at, at % 8), ERR_OK);
         fixture_reopen(&copy);
-        if (at < used)
-            expect_without_last_batch(
-                &copy); /* the damaged batch is dropped: it was not acknowledged */
+        if (at < unpadded_len)
+            /* the damaged batch is dropped: it was not acknowledged */
+            expect_without_last_batch(&copy);
         else
             expect_with_last_batch(&copy); /* a damaged padding has no effect */
         fixture_free(&copy);
@@ -409,6 +416,7 @@ TEST(d34_an_incomplete_end_is_dropped_and_damage_is_reported)
         char want[96];
         snprintf(want, sizeof want, "segment \"%s\" at offset %d", path,
                  (int)(at / WAL_BLOCK * WAL_BLOCK));
+        /* each of these batches takes one block; after `length` bytes comes its padding */
         CHECK_EQ(rc, at % WAL_BLOCK < length ? ERR_DATA_LOSS : ERR_OK);
         if (rc != ERR_OK)
             CHECK_CONTAINS(e.msg, want);
@@ -424,7 +432,7 @@ TEST(d34_a_lost_end_that_was_acknowledged_is_amnesia)
 {
     char path[64];
     uint64_t offset = 0, len = 0;
-    struct fixture fixture = three_regions(/* acknowledged */ true, path, &offset, &len);
+    struct fixture fixture = store_with_three_regions(/* acknowledged */ true, path, &offset, &len);
     fixture_boot(&fixture);
     fixture_reopen(&fixture); /* writes the watermark */
     expect_with_last_batch(&fixture);
@@ -444,18 +452,19 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
     struct err e = { 0 };
     uint64_t holder;
     raft_index last = 1;
-    CHECK_OK(append_counts(&fixture, A, 1, 1, &e), e);
+    CHECK_OK(append_increments(&fixture, A, 1, 1, &e), e);
     CHECK_OK(apply_all(&fixture, A, 0, 1, &e), e);
     /* region B does not release its entries yet, as if a slow follower needed them */
-    CHECK_OK(append_counts(&fixture, B, 1, 2, &e), e);
+    CHECK_OK(append_increments(&fixture, B, 1, 2, &e), e);
     CHECK_OK(apply_all(&fixture, B, 0, 2, &e), e);
+    /* region A writes and releases entries until the log is too long */
     while (wal_segment(fixture.store->wal) < STORE_SEGMENTS_MAX + 2) {
-        CHECK_OK(append_counts(&fixture, A, last + 1, 8, &e), e);
+        CHECK_OK(append_increments(&fixture, A, last + 1, 8, &e), e);
         CHECK_OK(apply_all(&fixture, A, last, last + 8, &e), e);
         last += 8;
         CHECK_OK(storage_maintain(fixture.store, &e), e);
-        storage_release(fixture.store, A, storage_durable_index(fixture.store, A), 1);
-        /* because the log is long, this flushes the engine */
+        storage_release(fixture.store, A, storage_durable_index(fixture.store, A), /* term */ 1);
+        /* once the log is long, this may flush the engine */
         CHECK_OK(storage_preallocate(fixture.store, &e), e);
     }
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
@@ -467,12 +476,13 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
     fixture_reopen(&fixture);
     CHECK_EQ(fixture_group(&fixture, B).base, 0); /* the whole log is there */
     CHECK_EQ(fixture_group(&fixture, A).base, 0);
-    storage_release(fixture.store, A, storage_durable_index(fixture.store, A), 1);
+    storage_release(fixture.store, A, storage_durable_index(fixture.store, A), /* term */ 1);
     /* releases one of two entries, so the segment is still needed */
-    storage_release(fixture.store, B, 1, 1);
+    storage_release(fixture.store, B, /* index */ 1, /* term */ 1);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK_EQ(wal_oldest(fixture.store->wal), 1);
-    storage_release(fixture.store, B, 2, 1);
+    /* releases the second one too: now old segments are freed */
+    storage_release(fixture.store, B, /* index */ 2, /* term */ 1);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK(wal_oldest(fixture.store->wal) + 1 >= wal_segment(fixture.store->wal));
     CHECK(!storage_log_is_long(fixture.store, &holder));
@@ -482,7 +492,7 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
     CHECK_EQ(fixture_group(&fixture, B).base_term, 1);
     CHECK_EQ(fixture_group(&fixture, B).last, 2);
     CHECK_EQ(fixture_group(&fixture, A).last, last);
-    CHECK_OK(append_counts(&fixture, B, 3, 1, &e), e); /* further entries are accepted */
+    CHECK_OK(append_increments(&fixture, B, 3, 1, &e), e); /* further entries are accepted */
     fixture_free(&fixture);
 }
 
@@ -492,8 +502,8 @@ TEST(d35_entries_of_an_idle_region_are_flushed)
 {
     struct fixture fixture = open_store(32);
     struct err e = { 0 };
-    engine_mem_hold(fixture.store->engine, true);
-    CHECK_OK(append_counts(&fixture, B, 1, 1, &e), e);
+    engine_mem_hold(fixture.store->engine, true); /* no flush unless one is requested */
+    CHECK_OK(append_increments(&fixture, B, 1, 1, &e), e);
     CHECK_OK(apply_all(&fixture, B, 0, 1, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, B), 0);
     for (unsigned i = 1; wal_segment(fixture.store->wal) < STORE_SEGMENTS_MAX + 2; i++)
@@ -507,7 +517,7 @@ TEST(d35_entries_of_an_idle_region_are_flushed)
     CHECK_EQ(storage_durable_index(fixture.store, B), 1);
     CHECK(storage_log_is_long(fixture.store, &holder));
     CHECK_EQ(holder, B);
-    storage_release(fixture.store, B, 1, 1);
+    storage_release(fixture.store, B, /* index */ 1, /* term */ 1);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK(wal_oldest(fixture.store->wal) + 1 >= wal_segment(fixture.store->wal));
     fixture_free(&fixture);
@@ -526,7 +536,7 @@ TEST(d95_the_log_continues_after_the_last_complete_batch)
         struct raft_ent ent = { .term = 1, .index = 3, .len = sizeof large, .data = large };
         /* Not zeros: the rest of the segment has zeros, so an incomplete write of zeros would look complete. */
         memset(large, 0xab, sizeof large);
-        CHECK_OK(append_counts(&fixture, A, 1, 2, &e), e);
+        CHECK_OK(append_increments(&fixture, A, 1, 2, &e), e);
         sim_disk_plan_fault(fixture.disk, SIM_FAULT_WRITE, ".seg", 1);
         CHECK_EQ(fixture_append(&fixture, A, hs, &ent, 1, &e), ERR_IO);
         CHECK_EQ(fixture_append(&fixture, A, hs, &ent, 1, &e), ERR_IO);
@@ -535,10 +545,11 @@ TEST(d95_the_log_continues_after_the_last_complete_batch)
         /* 3 if the whole batch was written before the error */
         raft_index last = fixture_group(&fixture, A).last;
         CHECK(last == 2 || last == 3);
+        /* one block each for the segment's header and the first batch, five for the large batch */
         CHECK_EQ(fixture.store->wal->end, last == 2 ? 2 * WAL_BLOCK : 7 * WAL_BLOCK);
         torn += last == 2;
-        CHECK_OK(append_counts(&fixture, A, 3, 1, &e), e);
-        CHECK_OK(append_counts(&fixture, A, 4, 1, &e), e);
+        CHECK_OK(append_increments(&fixture, A, 3, 1, &e), e);
+        CHECK_OK(append_increments(&fixture, A, 4, 1, &e), e);
         fixture_crash(&fixture, SIM_CRASH_LOSE);
         fixture_reopen(&fixture);
         CHECK_EQ(fixture_group(&fixture, A).last, 4);

@@ -117,6 +117,7 @@ static void fail_calls(struct call *calls, err_t rc, const struct err *why)
 /* Returns the stamp for a new log entry: the time of the wall clock, or the last stamp + 1 if that is higher. */
 static uint64_t next_stamp(struct storage *store)
 {
+    /* a stamp has the milliseconds above a counter of 16 bits */
     uint64_t wall = env_wall(store->env) / 1000000 << 16, last = atomic_load(&store->stamp), next;
     do
         next = wall > last ? wall : last + 1;
@@ -158,6 +159,7 @@ static err_t log_entry(struct storage *store, struct store_write_group *group, s
     store_stage_enter(&store->log);
     const struct wal_index_region *region = wal_index_region(&store->wal_index, STORE_REGION);
     raft_index last = region != NULL ? region->last : 0;
+    /* there are no elections: the entry gets the highest term in the log, or 1 in a new store */
     raft_term term = region != NULL ? wal_index_term(region, last) : 0;
     if (region != NULL && region->hs.term > term)
         term = region->hs.term;
@@ -196,6 +198,7 @@ static err_t apply_entry(struct storage *store, struct store_write_group *group,
     err_t rc = storage_apply_entry(group->apply, STORE_REGION, ent, STORE_EPOCH_VERSION, &slot);
     if (rc != ERR_OK)
         return store_fail(store, err_set(e, rc, "no memory to apply an entry"), e);
+    /* like store_stage_enter(), but also waits until this entry is the next one, or the store has failed */
     env_lock_enter(stage->lock);
     while (stage->busy || !(is_next_to_apply(store, ent->index) || atomic_load(&store->failed)))
         env_lock_wait(stage->lock, UINT64_MAX);

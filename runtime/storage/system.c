@@ -40,7 +40,7 @@ static uint64_t newest_readable(const struct system *system)
 }
 
 /* Implements last_commit_ts() of struct mvcc: returns the newest timestamp that can be read. */
-static uint64_t read_last(void *self)
+static uint64_t read_last_commit_ts(void *self)
 {
     struct system *system = self;
     env_lock_enter(system->lock);
@@ -50,13 +50,13 @@ static uint64_t read_last(void *self)
 }
 
 /* Implements get_at() of struct mvcc. A `ts` above the newest readable state reads that state. */
-static err_t read_get(void *self, struct bytes key, uint64_t ts, struct buf *ret, struct err *e)
+static err_t read_get_at(void *self, struct bytes key, uint64_t ts, struct buf *ret, struct err *e)
 {
     struct system *system = self;
     struct bytes value;
     env_lock_enter(system->lock);
-    uint64_t last = newest_readable(system);
-    err_t rc = mvcc_mem_get(system->mem, key, ts < last ? ts : last, &value, e);
+    uint64_t newest_ts = newest_readable(system);
+    err_t rc = mvcc_mem_get(system->mem, key, ts < newest_ts ? ts : newest_ts, &value, e);
     if (rc == ERR_OK && (rc = buf_append(ret, value)) != ERR_OK)
         err_set(e, rc, "no memory for a row of %zu bytes", value.len);
     env_lock_leave(system->lock);
@@ -107,19 +107,20 @@ static err_t copy_page(struct system *system, const struct mvcc_range *range, st
 
 /* Implements scan_at() of struct mvcc. Copies one page of rows after the other, and holds no lock while it calls
  * `each`. */
-static err_t read_scan(void *self, const struct mvcc_range *range,
-                       err_t (*each)(void *user, struct bytes key, struct bytes value,
-                                     struct err *e),
-                       void *user, struct err *e)
+static err_t read_scan_at(void *self, const struct mvcc_range *range,
+                          err_t (*each)(void *user, struct bytes key, struct bytes value,
+                                        struct err *e),
+                          void *user, struct err *e)
 {
     struct system *system = self;
     struct mvcc_range rest = *range;
     struct page page = { 0 };
     struct buf start = { 0 };
-    uint64_t last = read_last(system);
+    uint64_t newest_ts = read_last_commit_ts(system);
     err_t rc = ERR_OK;
-    if (rest.ts > last)
-        rest.ts = last; /* so that all pages show the same state, even if there are new commits */
+    if (rest.ts > newest_ts)
+        rest.ts =
+            newest_ts; /* so that all pages show the same state, even if there are new commits */
     do {
         struct bytes key = { 0 }, value;
         uint32_t key_len, value_len;
@@ -205,13 +206,13 @@ err_t system_load(struct system *system, struct err *e)
     rc = load_rows(system, iter, mem, e);
     system->ops->iter_close(iter);
     if (rc == ERR_OK) {
-        struct mvcc_mem *before = system->mem;
+        struct mvcc_mem *old_mem = system->mem;
         mvcc_mem_stats(mem, &stats);
         env_lock_enter(system->lock);
         system->mem = mem;
         system->visible = stats.last_commit_ts;
         env_lock_leave(system->lock);
-        mem = before; /* the old rows are freed below */
+        mem = old_mem; /* the old rows are freed below */
     }
     mvcc_mem_free(mem);
     return rc;
@@ -225,10 +226,10 @@ err_t system_open(struct env *env, const struct engine_ops *ops, struct engine *
         abort(); /* small allocations do not fail in practice */
     system->ops = ops;
     system->engine = engine;
-    system->interface = (struct mvcc){ .get_at = read_get,
-                                       .scan_at = read_scan,
+    system->interface = (struct mvcc){ .get_at = read_get_at,
+                                       .scan_at = read_scan_at,
                                        .apply = refuse_apply,
-                                       .last_commit_ts = read_last,
+                                       .last_commit_ts = read_last_commit_ts,
                                        .self = system };
     arena_init(&system->arena, SIZE_MAX, NULL, 0);
     err_t rc = env_lock_new(env, &system->lock, e);
@@ -281,9 +282,9 @@ static void drop_row(void *user, struct bytes key, uint64_t commit_ts)
 static err_t trim_history(struct system *system, struct engine_batch *batch,
                           uint64_t last_commit_ts, uint64_t commit_ts)
 {
-    const uint64_t step = SYSTEM_KEPT / 16;
+    const uint64_t quarter_hour = SYSTEM_KEPT / 16;
     struct dropping dropping = { .system = system, .batch = batch };
-    if (last_commit_ts / step == commit_ts / step || commit_ts <= SYSTEM_KEPT)
+    if (last_commit_ts / quarter_hour == commit_ts / quarter_hour || commit_ts <= SYSTEM_KEPT)
         return ERR_OK;
     uint64_t floor = mvcc_mem_find_commit(system->mem, commit_ts - SYSTEM_KEPT);
     env_lock_enter(system->lock);

@@ -35,8 +35,8 @@ static void entry_begin(struct entry *entry, uint64_t hlc)
 
 /* Adds a change, with the given mutations, to the entry. `start_ts`: the last commit that its writer has read; later
  * commits of the same keys are conflicts. */
-static void entry_change(struct entry *entry, const struct mvcc_mutation *mutations, size_t count,
-                         uint64_t start_ts)
+static void entry_add_change(struct entry *entry, const struct mvcc_mutation *mutations,
+                             size_t count, uint64_t start_ts)
 {
     struct mvcc_batch batch = { .mutations = mutations, .count = count, .start_ts = start_ts };
     struct buf body = { 0 };
@@ -53,7 +53,7 @@ static void entry_change(struct entry *entry, const struct mvcc_mutation *mutati
 static void entry_put(struct entry *entry, const char *key, const char *value, uint64_t start_ts)
 {
     struct mvcc_mutation mutation = { .key = BYTES(key), .value = BYTES(value) };
-    entry_change(entry, &mutation, 1, start_ts);
+    entry_add_change(entry, &mutation, 1, start_ts);
 }
 
 static uint64_t last_commit(struct storage *store)
@@ -110,9 +110,10 @@ static err_t log_and_apply(struct fixture *fixture, struct entry *entries, raft_
 }
 
 /* Creates a random entry with a few changes. `*hlc`: stamp of the previous entry; gets that of the new one, which is
- * sometimes hours later. `last`: timestamp of the last commit. Some changes have a lower `start_ts`, so they may
- * conflict. */
-static void draw_entry(struct entry *entry, struct prng *prng, uint64_t *hlc, uint64_t last)
+ * sometimes hours later. `last_commit_ts`: timestamp of the last commit. Some changes have a lower `start_ts`, so they
+ * may conflict. */
+static void draw_entry(struct entry *entry, struct prng *prng, uint64_t *hlc,
+                       uint64_t last_commit_ts)
 {
     static const char *const values[] = { "", "a", "some value" };
     *hlc += prng_chance(prng, 1, 20) ? prng_below(prng, 3 * HOUR) : prng_below(prng, HOUR / 60);
@@ -132,9 +133,11 @@ static void draw_entry(struct entry *entry, struct prng *prng, uint64_t *hlc, ui
             if (!mutations[k].remove)
                 mutations[k].value = BYTES(values[prng_below(prng, 3)]);
         }
-        uint64_t start =
-            prng_chance(prng, 1, 4) ? last - (last > HOUR ? prng_below(prng, HOUR) : 0) : last;
-        entry_change(entry, mutations, count, start);
+        uint64_t start_ts =
+            prng_chance(prng, 1, 4)
+                ? last_commit_ts - (last_commit_ts > HOUR ? prng_below(prng, HOUR) : 0)
+                : last_commit_ts;
+        entry_add_change(entry, mutations, count, start_ts);
     }
 }
 
@@ -181,26 +184,27 @@ static struct buf rows_at(struct fixture *fixture, uint64_t ts)
 
 /* ---- Replicas ---- */
 
-/* Replaces the rows of store `c` by a snapshot of store `a`, which has applied the entries up to `index`. `hlc`: the
- * stamp of entry `index`. */
-static void install_snapshot(struct fixture *c, struct fixture *a, raft_index index, uint64_t hlc)
+/* Replaces the rows of store `to` by a snapshot of store `from`, which has applied the entries up to `index`. `hlc`:
+ * the stamp of entry `index`. */
+static void install_snapshot(struct fixture *to, struct fixture *from, raft_index index,
+                             uint64_t hlc)
 {
     struct err e = { 0 };
     struct storage_export *export;
     struct buf chunk = { 0 };
-    CHECK_OK(storage_delete_range(c->store, &all, &e), e);
-    CHECK_OK(storage_export_open(a->store, &all, &export, &e), e);
+    CHECK_OK(storage_delete_range(to->store, &all, &e), e);
+    CHECK_OK(storage_export_open(from->store, &all, &export, &e), e);
     for (bool end = false; !end;) {
         buf_clear(&chunk);
         CHECK_OK(storage_export_next(export, 500, &chunk, &end, &e), e);
-        CHECK_OK(storage_import(c->store, &all, buf_bytes(&chunk), &e), e);
+        CHECK_OK(storage_import(to->store, &all, buf_bytes(&chunk), &e), e);
     }
     storage_export_close(export);
     buf_free(&chunk);
-    CHECK_OK(storage_reload(c->store, &e), e);
-    struct storage_apply *apply = storage_apply_new(c->store);
+    CHECK_OK(storage_reload(to->store, &e), e);
+    struct storage_apply *apply = storage_apply_new(to->store);
     CHECK_EQ(storage_apply_snapshot(apply, 1, index, 1, hlc), ERR_OK);
-    CHECK_OK(storage_apply_run(c->store, apply, &e), e);
+    CHECK_OK(storage_apply_run(to->store, apply, &e), e);
     storage_apply_free(apply);
 }
 
@@ -216,6 +220,7 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     uint64_t hlc = 100 * HOUR, stamps[LOG + 1] = { 0 };
     unsigned conflicts = 0, crashes = 0, trimmed = 0;
     prng_seed(&prng, 5);
+    /* stores `a` and `c` */
     for (raft_index i = 1; i <= LOG; i++) {
         draw_entry(&entries[i], &prng, &hlc, last_commit(a.store));
         CHECK_OK(log_and_apply(&a, entries, i, 1, STORE_RESULTS, &e), e);
@@ -229,6 +234,7 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
         else if (i > SNAPSHOT)
             CHECK_OK(apply_some(&c, entries, i, 1, COMPARE_RESULTS, &e), e);
     }
+    /* store `b` */
     for (raft_index i = 1; i <= LOG;) {
         uint32_t n = 1 + (uint32_t)prng_below(&prng, 9);
         n = i + n > LOG + 1 ? (uint32_t)(LOG + 1 - i) : n;
@@ -243,16 +249,17 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     }
     check_same(&a, &b);
     check_same(&a, &c);
+    /* all have the same history, and have trimmed only what is older than four hours */
     for (raft_index i = 1; i <= LOG; i += 7) {
-        struct buf want = rows_at(&a, stamps[i]), got = rows_at(&b, stamps[i]),
-                   too = rows_at(&c, stamps[i]);
-        CHECK_BYTES(buf_bytes(&got), buf_bytes(&want));
-        CHECK_BYTES(buf_bytes(&too), buf_bytes(&want));
+        struct buf want = rows_at(&a, stamps[i]), got_b = rows_at(&b, stamps[i]),
+                   got_c = rows_at(&c, stamps[i]);
+        CHECK_BYTES(buf_bytes(&got_b), buf_bytes(&want));
+        CHECK_BYTES(buf_bytes(&got_c), buf_bytes(&want));
         trimmed += bytes_equal(buf_bytes(&want), BYTES("trimmed"));
         CHECK(!bytes_equal(buf_bytes(&want), BYTES("trimmed")) || stamps[i] + 4 * HOUR < hlc);
         buf_free(&want);
-        buf_free(&got);
-        buf_free(&too);
+        buf_free(&got_b);
+        buf_free(&got_c);
     }
     CHECK(conflicts > 50 && crashes > 5 && trimmed > 20 && trimmed < LOG / 7 - 3);
     for (raft_index i = 1; i <= LOG; i++)
@@ -269,7 +276,7 @@ TEST(a_crash_at_every_effect_changes_nothing)
     enum { LOG = 24 };
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE };
     struct entry entries[LOG + 1];
-    struct fixture whole = fixture_ready(1);
+    struct fixture never_crashed = fixture_ready(1);
     struct prng prng;
     struct err e = { 0 };
     uint64_t hlc = 100 * HOUR;
@@ -277,8 +284,8 @@ TEST(a_crash_at_every_effect_changes_nothing)
     prng_seed(&prng, 6);
     for (raft_index i = 1; i <= LOG; i++) {
         hlc += HOUR / 2; /* so that history is deleted too */
-        draw_entry(&entries[i], &prng, &hlc, last_commit(whole.store));
-        CHECK_OK(log_and_apply(&whole, entries, i, 1, STORE_RESULTS, &e), e);
+        draw_entry(&entries[i], &prng, &hlc, last_commit(never_crashed.store));
+        CHECK_OK(log_and_apply(&never_crashed, entries, i, 1, STORE_RESULTS, &e), e);
     }
     for (uint64_t n = 1;; n++) {
         struct fixture fixture = fixture_ready(2);
@@ -296,7 +303,7 @@ TEST(a_crash_at_every_effect_changes_nothing)
         fixture_reopen(&fixture);
         for (raft_index i = fixture_group(&fixture, 1).applied + 1; i <= LOG; i++)
             CHECK_OK(log_and_apply(&fixture, entries, i, 1, COMPARE_RESULTS, &e), e);
-        check_same(&fixture, &whole);
+        check_same(&fixture, &never_crashed);
         fixture_free(&fixture);
         crashes += stopped;
         if (!stopped)
@@ -305,7 +312,7 @@ TEST(a_crash_at_every_effect_changes_nothing)
     CHECK(crashes > 20);
     for (raft_index i = 1; i <= LOG; i++)
         buf_free(&entries[i].data);
-    fixture_free(&whole);
+    fixture_free(&never_crashed);
 }
 
 /* ---- One store ---- */
@@ -318,12 +325,12 @@ TEST(of_two_writers_one_wins)
         struct fixture fixture = fixture_ready(4);
         struct err e = { 0 };
         struct entry entries[3];
-        entry_begin(&entries[1], 5000);
+        entry_begin(&entries[1], /* hlc */ 5000);
         /* the second entry has a lower stamp than the first; the commit timestamps increase nevertheless */
-        entry_begin(&entries[2], 4000);
-        entry_put(&entries[1], "k", "first", 0);
-        entry_put(&entries[apart == 0 ? 1 : 2], "k", "second", 0);
-        entry_put(&entries[2], "other", "is free", 0);
+        entry_begin(&entries[2], /* hlc */ 4000);
+        entry_put(&entries[1], "k", "first", /* start_ts */ 0);
+        entry_put(&entries[apart == 0 ? 1 : 2], "k", "second", /* start_ts */ 0);
+        entry_put(&entries[2], "other", "is free", /* start_ts */ 0);
         if (apart < 2)
             CHECK_OK(log_and_apply(&fixture, entries, 1, 2, STORE_RESULTS, &e), e);
         for (raft_index i = 1; apart == 2 && i <= 2; i++)
@@ -379,7 +386,8 @@ TEST(scans_are_whole_over_many_pages)
     /* few rows in each entry, because segments are small in this test */
     for (raft_index i = 1; i <= ROWS / AT_ONCE; i++) {
         entry_begin(&entries[i], 9);
-        entry_change(&entries[i], rows + (i - 1) * AT_ONCE, AT_ONCE, last_commit(fixture.store));
+        entry_add_change(&entries[i], rows + (i - 1) * AT_ONCE, AT_ONCE,
+                         last_commit(fixture.store));
         CHECK_OK(log_and_apply(&fixture, entries, i, 1, STORE_RESULTS, &e), e);
         buf_free(&entries[i].data);
     }
@@ -393,6 +401,7 @@ TEST(scans_are_whole_over_many_pages)
     };
     CHECK_OK(seen.interface->scan_at(seen.interface->self, &range, check_row, &seen, &e), e);
     CHECK_EQ(seen.rows, 1400);
+    /* without a limit, check_row() ends the scan */
     seen.rows = seen.next = 0;
     range.limit = SIZE_MAX;
     CHECK_EQ(seen.interface->scan_at(seen.interface->self, &range, check_row, &seen, &e),

@@ -58,7 +58,7 @@ static void *apply_changes(void *arg)
 }
 
 /* Called for each row of a scan: copies the value of row `a` to seen[0], or that of row `b` to seen[1]. */
-static err_t take_row(void *user, struct bytes key, struct bytes value, struct err *e)
+static err_t copy_row_value(void *user, struct bytes key, struct bytes value, struct err *e)
 {
     uint64_t *seen = user;
     (void)e;
@@ -74,7 +74,7 @@ static bool read_once(const struct mvcc *interface, uint64_t ts, uint64_t *ret)
     uint64_t seen[2] = { 0 };
     struct mvcc_range range = { .start = BYTES("a"), .end = BYTES("c"), .limit = 9, .ts = ts };
     struct buf b = { 0 };
-    err_t rc = interface->scan_at(interface->self, &range, take_row, seen, &e);
+    err_t rc = interface->scan_at(interface->self, &range, copy_row_value, seen, &e);
     if (rc == ERR_OK)
         rc = interface->get_at(interface->self, BYTES("b"), ts, &b, &e);
     if (rc == ERR_OK) {
@@ -94,13 +94,13 @@ static void *read_rows(void *arg)
 {
     struct shared *shared = arg;
     const struct mvcc *interface = storage_system(shared->store);
-    uint64_t before = 0;
+    uint64_t previous = 0;
     while (!atomic_load(&shared->done)) {
         uint64_t seen;
         if (!read_once(interface, interface->last_commit_ts(interface->self), &seen))
             continue;
-        THREAD_CHECK(seen >= before);
-        before = seen;
+        THREAD_CHECK(seen >= previous);
+        previous = seen;
         atomic_fetch_add(&shared->reads, 1);
     }
     return NULL;
@@ -112,7 +112,7 @@ static void *move_rows(void *arg)
     struct shared *shared = arg;
     static const struct storage_range range = { .start = { (const uint8_t *)"\0\0\0\x09", 4 },
                                                 .end_unbounded = true };
-    struct buf chunk = { 0 }, again = { 0 };
+    struct buf chunk = { 0 }, exported = { 0 };
     struct err e = { 0 };
     for (uint32_t i = 0; i < ROWS; i++) {
         /* family, length of the key, length of the value, key, value */
@@ -129,18 +129,19 @@ static void *move_rows(void *arg)
         THREAD_CHECK(size.keys == ROWS && size.middle.len == 8);
         buf_free(&size.middle);
         THREAD_OK(storage_export_open(shared->store, &range, &export, &e), e);
+        /* the open export still returns the deleted rows */
         THREAD_OK(storage_delete_range(shared->store, &range, &e), e);
-        buf_clear(&again);
+        buf_clear(&exported);
         while (!end)
-            THREAD_OK(storage_export_next(export, 1000, &again, &end, &e), e);
+            THREAD_OK(storage_export_next(export, 1000, &exported, &end, &e), e);
         storage_export_close(export);
-        THREAD_CHECK(bytes_equal(buf_bytes(&chunk), buf_bytes(&again)));
+        THREAD_CHECK(bytes_equal(buf_bytes(&chunk), buf_bytes(&exported)));
         THREAD_OK(storage_measure(shared->store, &range, &size, &e), e);
         THREAD_CHECK(size.keys == 0);
         THREAD_OK(storage_reload(shared->store, &e), e); /* readers must not notice the reload */
     }
     buf_free(&chunk);
-    buf_free(&again);
+    buf_free(&exported);
     return NULL;
 }
 

@@ -39,10 +39,11 @@ static void expect(const struct unapplied *unapplied, uint64_t region, const cha
 TEST(unapplied_entries_are_returned_in_log_order)
 {
     struct unapplied unapplied;
-    unapplied_init(&unapplied, 1, 1000);
-    add_entries(&unapplied, 7, 5, 2, 1);
-    add_entries(&unapplied, 8, 9, 1, 3);
-    add_entries(&unapplied, 7, 6, 2, 2); /* replaces entry 6, and adds entry 7 */
+    unapplied_init(&unapplied, 1, /* max */ 1000);
+    add_entries(&unapplied, 7, /* first */ 5, /* count */ 2, /* term */ 1);
+    add_entries(&unapplied, 8, /* first */ 9, /* count */ 1, /* term */ 3);
+    /* replaces entry 6, and adds entry 7 */
+    add_entries(&unapplied, 7, /* first */ 6, /* count */ 2, /* term */ 2);
     expect(&unapplied, 7, "5:1 6:1 6:2 7:2");
     expect(&unapplied, 8, "9:3");
     expect(&unapplied, 9, "");
@@ -56,12 +57,13 @@ TEST(unapplied_entries_are_returned_in_log_order)
 TEST(unapplied_entries_without_room_drop_earlier_ones)
 {
     struct unapplied unapplied;
-    unapplied_init(&unapplied, 1, 100);
-    add_entries(&unapplied, 7, 5, 2, 1);
-    add_entries(&unapplied, 8, 1, 1, 1);
-    add_entries(&unapplied, 7, 5, 2, 2);
+    unapplied_init(&unapplied, 1, /* max */ 100);
+    add_entries(&unapplied, 7, /* first */ 5, /* count */ 2, /* term */ 1);
+    add_entries(&unapplied, 8, /* first */ 1, /* count */ 1, /* term */ 1);
+    /* 75 bytes are in use, and this record needs 46 */
+    add_entries(&unapplied, 7, /* first */ 5, /* count */ 2, /* term */ 2);
     expect(&unapplied, 7, "");
-    add_entries(&unapplied, 7, 7, 1, 2);
+    add_entries(&unapplied, 7, /* first */ 7, /* count */ 1, /* term */ 2);
     expect(&unapplied, 7, "7:2");
     expect(&unapplied, 8, "1:1");
     unapplied_free(&unapplied);

@@ -43,7 +43,7 @@ err_t wal_create(struct env *env, const struct wal_config *config, struct err *e
     if (rc == ERR_ALREADY_EXISTS)
         rc = ERR_OK;
     if (rc == ERR_OK)
-        rc = wal_segment_make(wal, 1, 0, config->segment_bytes, &first, e);
+        rc = wal_segment_make(wal, /* number */ 1, /* from */ 0, config->segment_bytes, &first, e);
     env_file_close(first.file);
     wal_close(wal);
     return rc;
@@ -62,10 +62,11 @@ static err_t make_spare(struct wal *wal, struct err *e)
 {
     assert(!wal->preparing && wal->spare_count < WAL_SPARES_MAX);
     wal->preparing = true;
-    uint64_t from = wal->freed_count > 0 ? wal->freed[--wal->freed_count] : 0;
+    /* number of a freed file to reuse; 0: none */
+    uint64_t recycled = wal->freed_count > 0 ? wal->freed[--wal->freed_count] : 0;
     env_lock_leave(wal->lock);
     struct wal_segment made;
-    err_t rc = wal_segment_make(wal, wal->next, from, wal->config.segment_bytes, &made, e);
+    err_t rc = wal_segment_make(wal, wal->next, recycled, wal->config.segment_bytes, &made, e);
     if (rc != ERR_OK && rc != ERR_DISK_FULL)
         wal_fail(wal, rc);
     env_lock_enter(wal->lock);
@@ -73,8 +74,8 @@ static err_t make_spare(struct wal *wal, struct err *e)
     if (rc == ERR_OK) {
         wal->spares[wal->spare_count++] = made;
         wal->next++;
-    } else if (from != 0) {
-        wal_segment_push_freed(wal, from); /* the next attempt uses this file */
+    } else if (recycled != 0) {
+        wal_segment_push_freed(wal, recycled); /* the next attempt uses this file */
     }
     env_lock_wake(wal->lock);
     return rc;
@@ -101,13 +102,13 @@ size_t wal_spares(struct wal *wal)
 
 /* Frees all spare segments if one of them does not have the configured size. It begins with the newest one, so that the
  * numbers of the segments have no gap if an error or a crash ends the loop. */
-static err_t drop_odd_spares(struct wal *wal, struct err *e)
+static err_t free_spares_if_size_differs(struct wal *wal, struct err *e)
 {
-    bool odd = false;
+    bool size_differs = false;
     for (size_t i = 0; i < wal->spare_count; i++)
-        odd = odd || wal->spares[i].bytes != wal->config.segment_bytes;
+        size_differs = size_differs || wal->spares[i].bytes != wal->config.segment_bytes;
     err_t rc = ERR_OK;
-    while (odd && wal->spare_count > 0 && rc == ERR_OK) {
+    while (size_differs && wal->spare_count > 0 && rc == ERR_OK) {
         struct wal_segment *last = &wal->spares[wal->spare_count - 1];
         rc = wal_segment_free(wal, last, e);
         if (rc == ERR_OK) {
@@ -127,7 +128,7 @@ static err_t ensure_room(struct wal *wal, struct wal_segment *segment, uint64_t 
     struct wal_segment made;
     err_t rc = wal_segment_open(wal, segment, e);
     if (rc == ERR_OK && segment->bytes < WAL_BLOCK + bytes) {
-        rc = wal_segment_make(wal, segment->number, 0, WAL_BLOCK + bytes, &made, e);
+        rc = wal_segment_make(wal, segment->number, /* from */ 0, WAL_BLOCK + bytes, &made, e);
         /* closes the old file even after an error, because the new one may already have replaced it */
         env_file_close(segment->file);
         segment->file = NULL;
@@ -174,6 +175,7 @@ static err_t rotate(struct wal *wal, uint64_t bytes, struct err *e)
     wal->spare_count--;
     memmove(wal->spares, wal->spares + 1, wal->spare_count * sizeof wal->spares[0]);
     assert(next.number == full->number + 1 && next.file != NULL);
+    /* a cursor that needs the file later opens it again */
     if (full->readers == 0) {
         env_file_close(full->file);
         full->file = NULL;
@@ -194,7 +196,7 @@ err_t wal_open(struct env *env, const struct wal_config *config, wal_visit *visi
     if (rc == ERR_OK)
         rc = wal_replay(wal, visit, user, e);
     if (rc == ERR_OK)
-        rc = drop_odd_spares(wal, e);
+        rc = free_spares_if_size_differs(wal, e);
     if (rc != ERR_OK) {
         wal_close(wal);
         return rc;
@@ -242,12 +244,12 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
     if (rc != ERR_OK)
         return rc;
     segment = &wal->live[wal->live_count - 1];
-    unsigned n;
-    rc = wal_batch_seal(batch, wal->number + 1, segment->seed, &n);
+    unsigned iov_count;
+    rc = wal_batch_seal(batch, wal->number + 1, segment->seed, &iov_count);
     if (rc != ERR_OK)
         return err_set(e, rc,
                        rc == ERR_NOMEM ? "no memory for a log batch" : "a log batch is too large");
-    rc = env_file_write(segment->file, wal->end, batch->iov, n, e);
+    rc = env_file_write(segment->file, wal->end, batch->iov, iov_count, e);
     if (err_is_shortage(rc) && (rc = check_partial_write(wal, segment, e)) == ERR_DISK_FULL)
         return rc;
     if (rc == ERR_OK)

@@ -81,6 +81,7 @@ uint8_t *wal_batch_room(struct wal_batch *batch, size_t n)
         return NULL;
     }
     struct wal_piece *last = batch->piece_count > 0 ? &batch->pieces[batch->piece_count - 1] : NULL;
+    /* the bytes extend the last piece if that piece is in `scratch` too */
     if (last == NULL || last->borrowed != NULL) {
         last = piece_new(batch);
         if (last == NULL) {
@@ -121,7 +122,7 @@ static void record_begin(struct wal_batch *batch, enum wal_kind kind)
     batch->record_at = batch->scratch.len;
     uint8_t *at = wal_batch_room(batch, WAL_RECORD_HEADER);
     if (at != NULL)
-        wal_format_put_record(&at, kind, 0);
+        wal_format_put_record(&at, kind, /* length */ 0);
     batch->payload_start = batch->length;
 }
 
@@ -168,11 +169,12 @@ void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft
                            raft_term term, raft_index index, uint8_t type)
 {
     append_begin(batch, region, hs, index, 1);
-    put_entry_header(batch, term, type, 0);
+    put_entry_header(batch, term, type, /* length */ 0);
 }
 
 void wal_batch_entry_end(struct wal_batch *batch)
 {
+    /* sets the length in the entry's header, which was not known when the header was written */
     if (batch->rc == ERR_OK)
         store_u32(batch->scratch.data + batch->entry_at + 8,
                   (uint32_t)(batch->length - batch->entry_data_start));

@@ -33,14 +33,15 @@ void wal_format_segment_header(const struct wal_segment_header *header, uint8_t 
 
 err_t wal_format_take_segment_header(struct bytes in, struct wal_segment_header *ret)
 {
-    struct bytes whole = in, seen;
+    struct bytes whole = in, found_magic;
     struct wal_segment_header header;
     uint32_t format, zero, crc;
-    if (!take_bytes(&in, sizeof magic, &seen) || !take_u32(&in, &format) || !take_u32(&in, &zero) ||
-        !take_u64(&in, &header.number) || !take_u64(&in, &header.incarnation) ||
-        !take_u64(&in, &header.bytes) || !take_u64(&in, &header.salt) || !take_u32(&in, &crc))
+    if (!take_bytes(&in, sizeof magic, &found_magic) || !take_u32(&in, &format) ||
+        !take_u32(&in, &zero) || !take_u64(&in, &header.number) ||
+        !take_u64(&in, &header.incarnation) || !take_u64(&in, &header.bytes) ||
+        !take_u64(&in, &header.salt) || !take_u32(&in, &crc))
         return ERR_SHORT;
-    if (!bytes_equal(seen, bytes_from(magic, sizeof magic)) ||
+    if (!bytes_equal(found_magic, bytes_from(magic, sizeof magic)) ||
         crc != crc32c(0, bytes_from(whole.data, WAL_SEGMENT_HEADER - 4)))
         return ERR_CORRUPTION;
     if (format != WAL_FORMAT || zero != 0)
@@ -91,6 +92,7 @@ uint32_t wal_format_batch_crc(uint32_t seed, struct bytes whole)
 {
     static const uint8_t zero[4];
     assert(whole.len >= WAL_BATCH_HEADER);
+    /* bytes 4 to 7 are the field `crc`, which counts as 0 */
     uint32_t crc = crc32c(seed, bytes_from(whole.data, 4));
     crc = crc32c(crc, bytes_from(zero, sizeof zero));
     return crc32c(crc, bytes_from(whole.data + 8, whole.len - 8));
@@ -143,12 +145,12 @@ static err_t take_append(struct bytes in, struct wal_record *ret)
     for (uint32_t i = 0; i < ret->append.count; i++) {
         uint64_t term;
         uint32_t length;
-        uint16_t rest;
+        uint16_t pad2;
         uint8_t type, pad;
         struct bytes data;
         if (!take_u64(&in, &term) || !take_u32(&in, &length) || !take_u8(&in, &type) ||
-            !take_u8(&in, &pad) || !take_u16(&in, &rest) || !take_bytes(&in, length, &data) ||
-            type > RAFT_ENT_CONF || pad != 0 || rest != 0)
+            !take_u8(&in, &pad) || !take_u16(&in, &pad2) || !take_bytes(&in, length, &data) ||
+            type > RAFT_ENT_CONF || pad != 0 || pad2 != 0)
             return ERR_CORRUPTION;
     }
     return in.len == 0 ? ERR_OK : ERR_CORRUPTION;
@@ -156,11 +158,11 @@ static err_t take_append(struct bytes in, struct wal_record *ret)
 
 static err_t take_snap(struct bytes in, struct wal_record *ret)
 {
-    uint32_t conf, files;
+    uint32_t conf_len, files_len;
     if (!take_u64(&in, &ret->region) || !take_u64(&in, &ret->snap.index) ||
-        !take_u64(&in, &ret->snap.term) || !take_u32(&in, &conf) ||
-        !take_bytes(&in, conf, &ret->snap.conf) || !take_u32(&in, &files) ||
-        !take_bytes(&in, files, &ret->snap.files) || in.len != 0)
+        !take_u64(&in, &ret->snap.term) || !take_u32(&in, &conf_len) ||
+        !take_bytes(&in, conf_len, &ret->snap.conf) || !take_u32(&in, &files_len) ||
+        !take_bytes(&in, files_len, &ret->snap.files) || in.len != 0)
         return ERR_CORRUPTION;
     return ERR_OK;
 }
@@ -191,7 +193,7 @@ static err_t take_payload(uint8_t kind, struct bytes in, struct wal_record *ret)
             return ERR_CORRUPTION;
         ret->local.value = in;
         return ERR_OK;
-    case 0:
+    case 0: /* no version uses this kind */
         return ERR_CORRUPTION;
     default:
         return ERR_UPGRADE_REQUIRED;
@@ -221,11 +223,11 @@ err_t wal_format_take_record(struct bytes *in, struct wal_record *ret)
 
 bool wal_format_take_entry(struct bytes *entries, struct raft_ent *ret)
 {
-    uint16_t rest;
+    uint16_t pad2;
     uint8_t pad;
     struct bytes data;
     if (!take_u64(entries, &ret->term) || !take_u32(entries, &ret->len) ||
-        !take_u8(entries, &ret->type) || !take_u8(entries, &pad) || !take_u16(entries, &rest) ||
+        !take_u8(entries, &ret->type) || !take_u8(entries, &pad) || !take_u16(entries, &pad2) ||
         !take_bytes(entries, ret->len, &data))
         return false;
     ret->data = data.data;

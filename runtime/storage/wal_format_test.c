@@ -12,7 +12,7 @@ static const struct wal_segment_header segment = {
 static const struct raft_hs hs = { .term = 2, .vote = 3, .commit = 4 };
 
 /* Builds a batch with one record of every kind, except for the *_AGAIN kinds. */
-static void build(struct wal_batch *batch)
+static void build_golden_batch(struct wal_batch *batch)
 {
     struct raft_ent ents[2] = { { .term = 6, .len = 2, .type = RAFT_ENT_NORMAL, .data = "ab" },
                                 { .term = 7, .len = 1, .type = RAFT_ENT_CONF, .data = "c" } };
@@ -37,7 +37,7 @@ static struct buf bytes_of(struct wal_batch *batch, uint64_t number, uint32_t se
     return all;
 }
 
-/* the records of build() */
+/* the records of build_golden_batch() */
 #define GOLDEN_RECORDS                                                                             \
     "0100000053000000"                                                                             \
     "0100000000000000"                                                                             \
@@ -87,12 +87,13 @@ static struct buf bytes_of(struct wal_batch *batch, uint64_t number, uint32_t se
 TEST(batch_golden_bytes)
 {
     struct wal_batch batch = { 0 };
-    build(&batch);
+    build_golden_batch(&batch);
     uint32_t seed = wal_format_seed(&segment);
     struct buf have = bytes_of(&batch, 42, seed);
     struct buf records = test_hex(GOLDEN_RECORDS);
     CHECK_EQ(batch.length, WAL_BATCH_HEADER + records.len);
     CHECK_BYTES(bytes_from(have.data + WAL_BATCH_HEADER, records.len), buf_bytes(&records));
+    /* builds the expected header by hand */
     uint8_t head[WAL_BATCH_HEADER];
     store_u32(head, (uint32_t)batch.length);
     store_u64(head + 4, 42);
@@ -132,23 +133,24 @@ TEST(segment_header_golden_bytes)
     CHECK_BYTES(bytes_from(out, want.len), buf_bytes(&want));
     CHECK_EQ(load_u32(out + want.len), crc32c(0, buf_bytes(&want)));
     buf_free(&want);
-    struct wal_segment_header back = { .number = 99 };
+    /* a truncated header leaves the output unchanged, and every flipped bit is detected */
+    struct wal_segment_header decoded = { .number = 99 };
     for (size_t n = 0; n < sizeof out; n++) {
-        CHECK_EQ(wal_format_take_segment_header(bytes_from(out, n), &back), ERR_SHORT);
-        CHECK_EQ(back.number, 99);
+        CHECK_EQ(wal_format_take_segment_header(bytes_from(out, n), &decoded), ERR_SHORT);
+        CHECK_EQ(decoded.number, 99);
     }
     for (size_t i = 0; i < sizeof out * 8; i++) {
         out[i / 8] ^= (uint8_t)(1 << i % 8);
-        CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &back),
+        CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &decoded),
                  ERR_CORRUPTION);
         out[i / 8] ^= (uint8_t)(1 << i % 8);
     }
-    CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &back), ERR_OK);
-    CHECK_EQ(back.number, 7);
-    CHECK_EQ(back.bytes, 1 << 20);
+    CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &decoded), ERR_OK);
+    CHECK_EQ(decoded.number, 7);
+    CHECK_EQ(decoded.bytes, 1 << 20);
     store_u32(out + 8, 2); /* format 2, with a valid crc */
     store_u32(out + 48, crc32c(0, bytes_from(out, 48)));
-    CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &back),
+    CHECK_EQ(wal_format_take_segment_header(bytes_from(out, sizeof out), &decoded),
              ERR_UPGRADE_REQUIRED);
 }
 
@@ -161,7 +163,7 @@ TEST(a_batch_belongs_to_its_segment_and_store)
     others[1].incarnation++;
     others[2].salt++;
     struct wal_batch batch = { 0 };
-    build(&batch);
+    build_golden_batch(&batch);
     uint32_t seed = wal_format_seed(&segment);
     struct buf have = bytes_of(&batch, 42, seed);
     struct bytes whole = bytes_from(have.data, batch.length);
@@ -202,14 +204,14 @@ TEST(batch_header_with_impossible_lengths_is_refused)
         struct wal_batch_header header = { .length = rows[i].length,
                                            .number = rows[i].number,
                                            .records = rows[i].records },
-                                back = { .length = 7 };
-        wal_format_batch_header(&header, 3, bytes);
-        CHECK_EQ(
-            wal_format_take_batch_header(bytes_from(bytes, sizeof bytes), 3, rows[i].room, &back),
-            rows[i].rc);
-        CHECK_EQ(back.length, rows[i].rc == ERR_OK ? rows[i].length : 7);
+                                decoded = { .length = 7 };
+        wal_format_batch_header(&header, /* seed */ 3, bytes);
+        CHECK_EQ(wal_format_take_batch_header(bytes_from(bytes, sizeof bytes), 3, rows[i].room,
+                                              &decoded),
+                 rows[i].rc);
+        CHECK_EQ(decoded.length, rows[i].rc == ERR_OK ? rows[i].length : 7);
         for (size_t n = 0; n < sizeof bytes; n++)
-            CHECK_EQ(wal_format_take_batch_header(bytes_from(bytes, n), 3, rows[i].room, &back),
+            CHECK_EQ(wal_format_take_batch_header(bytes_from(bytes, n), 3, rows[i].room, &decoded),
                      ERR_SHORT);
     }
 }
@@ -229,10 +231,10 @@ TEST(every_truncation_of_every_record)
         size_t size = before.len - in.len;
         for (size_t n = 0; n < size; n++) {
             struct bytes cut = bytes_from(before.data, n);
-            struct wal_record none = { .region = 77 };
-            CHECK_EQ(wal_format_take_record(&cut, &none), ERR_SHORT);
+            struct wal_record untouched = { .region = 77 };
+            CHECK_EQ(wal_format_take_record(&cut, &untouched), ERR_SHORT);
             CHECK_EQ(cut.len, n);
-            CHECK_EQ(none.region, 77);
+            CHECK_EQ(untouched.region, 77);
         }
         /* Tries all lengths in the record's header. With a wrong one, the payload ends too early or too late. */
         uint8_t *copy = malloc(size + 8);
@@ -240,11 +242,11 @@ TEST(every_truncation_of_every_record)
             memcpy(copy, before.data, size);
             memset(copy + size, 1, 8);
             store_u32(copy + 4, (uint32_t)(n - WAL_RECORD_HEADER));
-            struct bytes lie = bytes_from(copy, size + 8);
-            err_t rc = wal_format_take_record(&lie, &record);
+            struct bytes with_other_length = bytes_from(copy, size + 8);
+            err_t rc = wal_format_take_record(&with_other_length, &record);
             /* a LOCAL record may have any length, because its value is the rest of the payload */
-            bool plain = kinds[k] == WAL_LOCAL && n >= WAL_RECORD_HEADER + 8;
-            CHECK_EQ(rc, n == size || plain ? ERR_OK : ERR_CORRUPTION);
+            bool any_length = kinds[k] == WAL_LOCAL && n >= WAL_RECORD_HEADER + 8;
+            CHECK_EQ(rc, n == size || any_length ? ERR_OK : ERR_CORRUPTION);
         }
         free(copy);
     }
@@ -292,14 +294,14 @@ TEST(records_hold_what_was_written)
 
 TEST(unknown_kinds_require_an_upgrade_and_unknown_flags_are_damage)
 {
-    struct buf bytes = test_hex("0800000000000000");
+    struct buf bytes = test_hex("0800000000000000"); /* an empty record of kind 8 */
     struct bytes in = buf_bytes(&bytes);
     struct wal_record record;
     CHECK_EQ(wal_format_take_record(&in, &record), ERR_UPGRADE_REQUIRED);
     bytes.data[0] = 0;
     CHECK_EQ(wal_format_take_record(&in, &record), ERR_CORRUPTION);
     bytes.data[0] = WAL_LOCAL;
-    bytes.data[1] = 1;
+    bytes.data[1] = 1; /* this byte must be 0 */
     CHECK_EQ(wal_format_take_record(&in, &record), ERR_CORRUPTION);
     buf_free(&bytes);
 }
@@ -320,6 +322,7 @@ TEST(rewritten_records_have_kinds_of_their_own)
     for (size_t k = 0; k < 4; k++) {
         size_t size = WAL_RECORD_HEADER + (k < 2 ? 42 : 32);
         CHECK_EQ(in.data[0], kinds[k]);
+        /* after its kind, a copy equals the record before it */
         if (k % 2 == 1)
             CHECK_BYTES(bytes_from(in.data + 1, size - 1),
                         bytes_from(in.data + 1 - size, size - 1));
@@ -420,23 +423,26 @@ TEST(entry_in_parts_equals_entry_in_one)
 
 TEST(a_batch_has_a_limit)
 {
-    static uint8_t much[WAL_BATCH_MAX];
+    static uint8_t zeros[WAL_BATCH_MAX];
     struct wal_batch batch = { 0 };
     unsigned n;
     wal_batch_reset(&batch);
+    /* a batch of exactly the limit has no room for another record */
     wal_batch_local(&batch, 1,
-                    bytes_from(much, WAL_BATCH_MAX - WAL_BATCH_HEADER - WAL_RECORD_HEADER - 8));
+                    bytes_from(zeros, WAL_BATCH_MAX - WAL_BATCH_HEADER - WAL_RECORD_HEADER - 8));
     CHECK_EQ(wal_batch_seal(&batch, 1, 1, &n), ERR_OK);
     CHECK_EQ(wal_batch_bytes(&batch), WAL_BATCH_MAX);
     wal_batch_local(&batch, 1, BYTES(""));
     CHECK_EQ(wal_batch_seal(&batch, 1, 1, &n), ERR_TOO_LARGE);
+    /* a reset clears the error */
     wal_batch_reset(&batch);
     wal_batch_local(&batch, 1, BYTES("again"));
     CHECK_EQ(wal_batch_seal(&batch, 1, 1, &n), ERR_OK);
+    /* a large batch may exceed WAL_BATCH_MAX */
     batch.large = true;
     wal_batch_reset(&batch);
     for (unsigned i = 0; i < 2000; i++) /* more parts than one system call takes (1024) */
-        wal_batch_local(&batch, 1, bytes_from(much, 40 << 10));
+        wal_batch_local(&batch, 1, bytes_from(zeros, 40 << 10));
     CHECK_EQ(wal_batch_seal(&batch, 1, 1, &n), ERR_OK);
     CHECK(n <= 1024);
     CHECK(wal_batch_bytes(&batch) > 2000 * (40 << 10));

@@ -93,7 +93,7 @@ static bool grow(void **array, uint32_t *cap, uint32_t count, uint32_t more, siz
 static struct wal_index_region *region_for_record(struct wal_index *wal_index, uint64_t id)
 {
     struct wal_index_region *region = wal_index_region(wal_index, id);
-    struct wal_index_segment *list = newest_segment(wal_index);
+    struct wal_index_segment *newest = newest_segment(wal_index);
     if (region == NULL) {
         region = calloc(1, sizeof *region);
         if (region == NULL)
@@ -104,18 +104,18 @@ static struct wal_index_region *region_for_record(struct wal_index *wal_index, u
             return NULL;
         }
     }
-    if (region->listed_in == list->segment)
+    if (region->listed_in == newest->segment)
         return region;
-    if (list->count == list->cap) {
-        size_t cap = list->cap == 0 ? 4 : list->cap * 2;
-        struct wal_index_region **regions = realloc(list->regions, cap * sizeof regions[0]);
+    if (newest->count == newest->cap) {
+        size_t cap = newest->cap == 0 ? 4 : newest->cap * 2;
+        struct wal_index_region **regions = realloc(newest->regions, cap * sizeof regions[0]);
         if (regions == NULL)
             return NULL;
-        list->regions = regions;
-        list->cap = cap;
+        newest->regions = regions;
+        newest->cap = cap;
     }
-    list->regions[list->count++] = region;
-    region->listed_in = list->segment;
+    newest->regions[newest->count++] = region;
+    region->listed_in = newest->segment;
     return region;
 }
 
@@ -151,6 +151,7 @@ raft_term wal_index_term(const struct wal_index_region *region, raft_index index
 {
     if (index == region->base)
         return region->base_term;
+    /* during a replay, there may be a gap between the base and the first place */
     if (index < region->base || index > region->last || index < region->places[0].first)
         return 0;
     return region->runs[runs_below(region, index)].term;
@@ -185,8 +186,9 @@ static void truncate_log(struct wal_index_region *region, raft_index index)
 /* Drops the entries up to `index`, which becomes the new base. */
 static void set_base(struct wal_index_region *region, raft_index index, raft_term term)
 {
+    /* drops the places that begin at or below entry index + 1 ... */
     uint32_t drop = index >= region->last ? region->place_count : places_below(region, index + 2);
-    /* keeps the record with entry index + 1, which may begin earlier */
+    /* ... except for the last of them, which has that entry */
     if (index < region->last && drop > 0)
         drop--;
     region->place_count -= drop;
@@ -472,10 +474,10 @@ static struct records_to_rewrite records_to_rewrite(const struct wal_index_regio
     /* A COMPACT would end the installation of a snapshot. So none is written while a snapshot is being installed,
      * unless the segment has entries after the snapshot's index: they are released, so the rows of the snapshot are
      * durable too. */
-    bool snap = region->snap != NULL && last == 0;
+    bool installing = region->snap != NULL && last == 0;
     return (struct records_to_rewrite){
-        .compact = last > 0 || (region->base_segment == segment && !snap),
-        .snap = snap && region->snap->segment == segment,
+        .compact = last > 0 || (region->base_segment == segment && !installing),
+        .snap = installing && region->snap->segment == segment,
         .hs = region->hs_segment == segment,
         .removed_peer = region->removed_peer != NULL && region->removed_peer->segment == segment,
         .index = last > 0 ? last : region->base,
@@ -518,6 +520,7 @@ bool wal_index_rewrite(const struct wal_index *wal_index, size_t *next, struct w
             return true;
         rewrite_region(region, oldest->segment, batch);
     }
+    /* after the regions, `*next` counts through the kinds of LOCAL records */
     for (; *next < oldest->count + WAL_LOCAL_KINDS; ++*next) {
         unsigned kind = (unsigned)(*next - oldest->count);
         struct bytes value = buf_bytes(&wal_index->locals[kind].value);
@@ -540,28 +543,29 @@ static err_t region_rewritten(struct wal_index *wal_index, struct wal_index_regi
         return ERR_OK;
     if (region_for_record(wal_index, region->id) == NULL)
         return ERR_NOMEM;
-    uint64_t now = newest_segment(wal_index)->segment;
+    uint64_t newest = newest_segment(wal_index)->segment;
     if (live.snap)
-        region->snap->segment = region->base_segment = now;
+        region->snap->segment = region->base_segment = newest;
     if (live.removed_peer)
-        region->removed_peer->segment = now;
+        region->removed_peer->segment = newest;
     if (live.hs)
-        region->hs_segment = now;
+        region->hs_segment = newest;
     return live.compact ? wal_index_compact(wal_index, region->id, live.index, live.term) : ERR_OK;
 }
 
 err_t wal_index_rewritten(struct wal_index *wal_index, size_t from, size_t to)
 {
     uint64_t segment = wal_index->segments[0].segment;
-    size_t regions = wal_index->segments[0].count;
+    size_t region_count = wal_index->segments[0].count;
     assert(newest_segment(wal_index)->segment != segment);
-    for (; from < to && from < regions; from++) {
+    for (; from < to && from < region_count; from++) {
         err_t rc = region_rewritten(wal_index, wal_index->segments[0].regions[from], segment);
         if (rc != ERR_OK)
             return rc;
     }
+    /* positions after the regions stand for the kinds of LOCAL records */
     for (; from < to; from++) {
-        size_t kind = from - regions;
+        size_t kind = from - region_count;
         if (wal_index->locals[kind].segment == segment)
             wal_index->locals[kind].segment =
                 kind == STORAGE_LOCAL_CLEAN ? 0 : newest_segment(wal_index)->segment;

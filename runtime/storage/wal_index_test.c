@@ -21,7 +21,7 @@ static void append(struct wal_index *wal_index, uint64_t id, raft_index first, u
 
 /* Compares the region's log with `want`, for example "1-5:1 6-6:2 / 1 6": entries 1 to 5 have term 1, entry 6 has term
  * 2; one record begins with entry 1, the next with entry 6. */
-static void expect(const struct wal_index *wal_index, uint64_t id, const char *want)
+static void expect_log(const struct wal_index *wal_index, uint64_t id, const char *want)
 {
     const struct wal_index_region *region = wal_index_region(wal_index, id);
     struct buf have = { 0 };
@@ -55,15 +55,15 @@ TEST(appends_continue_or_replace_the_log)
     append(&wal_index, R, 4, 2, 1, ERR_OK);
     append(&wal_index, R, 7, 1, 1, ERR_DATA_LOSS); /* leaves a gap */
     append(&wal_index, R, 6, 1, 2, ERR_OK);
-    expect(&wal_index, R, "1-5:1 6-6:2 / 1 4 6");
+    expect_log(&wal_index, R, "1-5:1 6-6:2 / 1 4 6");
     append(&wal_index, R, 7, 1, 1, ERR_CORRUPTION); /* terms never decrease */
     append(&wal_index, R, 5, 4, 3, ERR_OK);
-    expect(&wal_index, R, "1-4:1 5-8:3 / 1 4 5");
+    expect_log(&wal_index, R, "1-4:1 5-8:3 / 1 4 5");
     CHECK(place_of(&wal_index, 3) == 0 && place_of(&wal_index, 4) == 1 &&
           place_of(&wal_index, 5) == 2 && place_of(&wal_index, 8) == 2);
     CHECK(place_of(&wal_index, 0) == UINT32_MAX && place_of(&wal_index, 9) == UINT32_MAX);
     append(&wal_index, R, 1, 1, 4, ERR_OK);
-    expect(&wal_index, R, "1-1:4 / 1");
+    expect_log(&wal_index, R, "1-1:4 / 1");
     wal_index_free(&wal_index);
 }
 
@@ -75,18 +75,18 @@ TEST(compact_keeps_the_record_with_the_next_entry)
     append(&wal_index, R, 1, 3, 1, ERR_OK);
     append(&wal_index, R, 4, 3, 2, ERR_OK);
     CHECK_EQ(wal_index_compact(&wal_index, R, 2, 1), ERR_OK);
-    expect(&wal_index, R, "3-3:1 4-6:2 / 1 4");
+    expect_log(&wal_index, R, "3-3:1 4-6:2 / 1 4");
     CHECK(place_of(&wal_index, 2) == UINT32_MAX && place_of(&wal_index, 3) == 0);
     CHECK_EQ(wal_index_compact(&wal_index, R, 3, 1), ERR_OK);
-    expect(&wal_index, R, "4-6:2 / 4");
+    expect_log(&wal_index, R, "4-6:2 / 4");
     CHECK_EQ(wal_index_term(wal_index_region(&wal_index, R), 3), 1);
     /* an older COMPACT changes nothing */
     CHECK_EQ(wal_index_compact(&wal_index, R, 1, 1), ERR_OK);
     append(&wal_index, R, 3, 1, 2, ERR_DATA_LOSS); /* compacted entries cannot be replaced */
     CHECK_EQ(wal_index_compact(&wal_index, R, 6, 2), ERR_OK);
-    expect(&wal_index, R, "/");
+    expect_log(&wal_index, R, "/");
     append(&wal_index, R, 7, 1, 2, ERR_OK);
-    expect(&wal_index, R, "7-7:2 / 7");
+    expect_log(&wal_index, R, "7-7:2 / 7");
     wal_index_free(&wal_index);
 }
 
@@ -110,14 +110,14 @@ TEST(the_log_of_a_region_from_a_split_begins_with_entry_2)
         /* Only a replay accepts entry 1. Such an entry proves that no split has created region R: its earlier records
          * were the end of a longer log. So the test needs another region from a split, R + 1. */
         if (replaying) {
-            expect(&wal_index, R, "1-1:5 / 1");
+            expect_log(&wal_index, R, "1-1:5 / 1");
             append(&wal_index, R + 1, 2, 2, 5, ERR_OK);
             CHECK_EQ(wal_index_region(&wal_index, R + 1)->base, 0);
             wal_index_end_replay(&wal_index);
             CHECK_EQ(wal_index_region(&wal_index, R)->base, 0);
         }
         const struct wal_index_region *child = wal_index_region(&wal_index, R + replaying);
-        expect(&wal_index, child->id, "2-3:5 / 2");
+        expect_log(&wal_index, child->id, "2-3:5 / 2");
         CHECK(child->base == STORAGE_FIRST_INDEX && child->released == STORAGE_FIRST_INDEX);
         CHECK_EQ(wal_index_term(child, 1), STORAGE_FIRST_TERM);
         wal_index_free(&wal_index);
@@ -139,7 +139,7 @@ TEST(a_replayed_log_may_begin_with_any_entry)
     /* begins before the first entry of the log, and so replaces all entries */
     append(&wal_index, R, 6, 2, 2, ERR_OK);
     CHECK_EQ(wal_index_compact(&wal_index, R, 5, 1), ERR_OK);
-    expect(&wal_index, R, "6-7:2 / 6");
+    expect_log(&wal_index, R, "6-7:2 / 6");
     /* in region 8, no later record has the entries 6 to 8. The start of the store detects this gap (check_gap) */
     CHECK_EQ(wal_index_compact(&wal_index, 8, 5, 1), ERR_OK);
     append(&wal_index, 8, 9, 1, 1, ERR_OK);
@@ -159,21 +159,21 @@ TEST(a_snapshot_resets_the_log_and_its_copy_does_not)
     append(&wal_index, R, 1, 3, 1, ERR_OK);
     CHECK_EQ(wal_index_snapshot(&wal_index, R, /* again */ false, 50, 2, BYTES("c"), BYTES("f")),
              ERR_OK);
-    expect(&wal_index, R, "/");
+    expect_log(&wal_index, R, "/");
     append(&wal_index, R, 51, 2, 2, ERR_OK);
     CHECK_EQ(wal_index_snapshot(&wal_index, R, /* again */ true, 50, 2, BYTES("c"), BYTES("f")),
              ERR_OK);
-    expect(&wal_index, R, "51-52:2 / 51");
+    expect_log(&wal_index, R, "51-52:2 / 51");
     CHECK(wal_index_region(&wal_index, R)->snap != NULL);
     CHECK_EQ(wal_index_compact(&wal_index, R, 50, 2), ERR_OK);
     CHECK(wal_index_region(&wal_index, R)->snap == NULL);
     /* the removal of a peer resets the log too, and a copy of its record does not */
     CHECK_EQ(wal_index_peer_removed(&wal_index, R, 3, 4, 5), ERR_OK);
-    expect(&wal_index, R, "/");
+    expect_log(&wal_index, R, "/");
     CHECK_EQ(wal_index_region(&wal_index, R)->hs_segment, 0);
     append(&wal_index, R, 1, 1, 1, ERR_OK);
     CHECK_EQ(wal_index_peer_removed_again(&wal_index, R, 3, 4, 5), ERR_OK);
-    expect(&wal_index, R, "1-1:1 / 1");
+    expect_log(&wal_index, R, "1-1:1 / 1");
     wal_index_free(&wal_index);
 }
 
@@ -187,9 +187,9 @@ TEST(entries_replace_the_rest_of_a_record_after_a_snapshot)
     append(&wal_index, R, 1, 9, 1, ERR_OK);
     CHECK_EQ(wal_index_snapshot(&wal_index, R, /* again */ true, 5, 1, BYTES("c"), BYTES("f")),
              ERR_OK);
-    expect(&wal_index, R, "6-9:1 / 1");
+    expect_log(&wal_index, R, "6-9:1 / 1");
     append(&wal_index, R, 6, 1, 2, ERR_OK);
-    expect(&wal_index, R, "6-6:2 / 6");
+    expect_log(&wal_index, R, "6-6:2 / 6");
     CHECK_EQ(place_of(&wal_index, 6), 0);
     wal_index_free(&wal_index);
 }
@@ -212,6 +212,7 @@ TEST(live_records_are_rewritten_in_several_batches)
     CHECK(!wal_index_oldest_is_unused(&wal_index));
     wal_index_begin_segment(&wal_index, 2);
     append(&wal_index, 9, 3, 1, 1, ERR_OK);
+    /* each region keeps segment 1 until it has released both of its entries there */
     for (uint64_t id = 1; id <= 300; id++) {
         struct wal_index_region *holder = wal_index_next_holder(&wal_index, &at, &index);
         CHECK(holder != NULL && holder->id == id && index == 2);
@@ -234,12 +235,13 @@ TEST(live_records_are_rewritten_in_several_batches)
     CHECK(batches > 5 && batches < 20);
     /* 300 COMPACT records; 299 hard states, because region 9 has a newer one; 1 local record */
     CHECK_EQ(records, 300 + 299 + 1);
+    /* nothing is left to rewrite, and the index points to segment 2 */
     size_t next = 0;
     wal_batch_reset(&batch);
     CHECK(!wal_index_rewrite(&wal_index, &next, &batch, 4096));
     wal_index_drop_oldest(&wal_index);
-    expect(&wal_index, 9, "3-3:1 / 3");
-    expect(&wal_index, 10, "/");
+    expect_log(&wal_index, 9, "3-3:1 / 3");
+    expect_log(&wal_index, 10, "/");
     CHECK_EQ(wal_index_region(&wal_index, 10)->last, 2);
     CHECK_EQ(wal_index_region(&wal_index, 10)->hs_segment, 2);
     CHECK_EQ(wal_index_region(&wal_index, 10)->base_segment, 2);
