@@ -16,6 +16,7 @@
 
 enum { WINDOW = 1 << 20 }; /* bytes of one read */
 
+/* Returns where the next batch begins, if the batch at `offset` has `length` bytes without its padding. */
 static uint64_t next_offset(uint64_t offset, uint32_t length)
 {
     return offset + ((uint64_t)length + WAL_BLOCK - 1) / WAL_BLOCK * WAL_BLOCK;
@@ -102,17 +103,18 @@ static err_t check_nothing_follows(struct replay *replay, size_t segment, uint64
 /* Visits the batches of a segment up to the end of the log, and checks that no newer batch follows in this segment. */
 static err_t replay_segment(struct replay *replay, size_t segment, struct err *e)
 {
-    struct wal_segment *file = &replay->wal->live[segment];
-    err_t rc = wal_segment_open(replay->wal, file, e);
+    struct wal_segment *opened = &replay->wal->live[segment];
+    err_t rc = wal_segment_open(replay->wal, opened, e);
     if (rc != ERR_OK)
         return rc;
-    wal_cursor_point(&replay->cursor, file);
+    wal_cursor_point(&replay->cursor, opened);
 
     uint64_t offset = WAL_BLOCK;
-    while (!replay->ended && offset + WAL_BLOCK <= file->bytes) {
+    while (!replay->ended && offset + WAL_BLOCK <= opened->bytes) {
         struct wal_batch_header header;
         struct bytes batch;
         rc = wal_cursor_take(&replay->cursor, offset, &header, &batch, e);
+        /* no valid batch is at this offset */
         if (rc == ERR_CORRUPTION)
             break;
         if (rc != ERR_OK)
@@ -174,14 +176,16 @@ err_t wal_replay(struct wal *wal, wal_visit *visit, void *user, struct err *e)
         return rc;
     wal->number = replay.number;
     wal->end = replay.end_offset;
-    size_t live = replay.end_segment + 1, spares = wal->live_count - live;
+    /* the segments after the end of the log become spare ones */
+    size_t live_count = replay.end_segment + 1, spares = wal->live_count - live_count;
     if (spares > sizeof wal->spares / sizeof wal->spares[0])
         return err_set(e, ERR_DATA_LOSS, "%zu log segments without a batch in \"%s\"", spares,
                        wal->dir);
-    memcpy(wal->spares, wal->live + live, spares * sizeof wal->spares[0]);
+    memcpy(wal->spares, wal->live + live_count, spares * sizeof wal->spares[0]);
     wal->spare_count = spares;
-    wal->live_count = live;
-    for (size_t i = 0; i + 1 < live; i++) {
+    wal->live_count = live_count;
+    /* only the segment that is being written stays open */
+    for (size_t i = 0; i + 1 < live_count; i++) {
         env_file_close(wal->live[i].file);
         wal->live[i].file = NULL;
     }

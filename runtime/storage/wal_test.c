@@ -17,7 +17,7 @@ struct model {
     struct prng prng;
     uint64_t seed;
     struct {
-        uint32_t records; /* crc of the records; 0: no such batch */
+        uint32_t checksum; /* crc of the records; 0: no such batch */
         uint64_t segment, offset;
     } batches[BATCHES_MAX + 1];
     uint64_t synced, written; /* numbers of the last synced and the last written batch */
@@ -41,7 +41,7 @@ static err_t check_record(void *user, const struct wal_place *place,
     if (place->number != model->last) { /* the first record of a batch */
         CHECK(model->last == 0 || place->number == model->last + 1);
         CHECK(place->number <= model->written);
-        CHECK_EQ(checksum_of_records(place->batch), model->batches[place->number].records);
+        CHECK_EQ(checksum_of_records(place->batch), model->batches[place->number].checksum);
         model->batches[place->number].segment = place->segment;
         model->batches[place->number].offset = place->offset;
         if (model->first == 0)
@@ -108,8 +108,8 @@ static void draw_batch(struct model *model)
     struct raft_hs hs = { 1, 2, 3 };
     wal_batch_reset(&model->batch);
     for (uint64_t n = 1 + prng_below(prng, 3); n > 0; n--) {
-        uint64_t most = prng_chance(prng, 1, 4) ? sizeof value / 3 : 300;
-        struct bytes bytes = bytes_from(value, (size_t)prng_below(prng, most));
+        uint64_t len_limit = prng_chance(prng, 1, 4) ? sizeof value / 3 : 300;
+        struct bytes bytes = bytes_from(value, (size_t)prng_below(prng, len_limit));
         struct raft_ent ent = { .term = 1, .len = (uint32_t)bytes.len, .data = value };
         prng_fill(prng, value, bytes.len < 64 ? bytes.len : 64);
         switch (prng_below(prng, 4)) {
@@ -137,12 +137,13 @@ static err_t write_one(struct model *model)
     unsigned n;
     draw_batch(model);
     struct buf all = { 0 };
+    /* seals the batch only to get its bytes; wal_write() seals it again, with the real number and seed */
     CHECK_EQ(wal_batch_seal(&model->batch, 1, 0, &n), ERR_OK);
     for (unsigned i = 0; i < n; i++)
         CHECK_EQ(buf_append(&all, model->batch.iov[i]), ERR_OK);
     uint64_t segment = wal_segment(model->wal);
     CHECK(model->synced + 1 <= BATCHES_MAX);
-    model->batches[model->synced + 1].records =
+    model->batches[model->synced + 1].checksum =
         checksum_of_records(bytes_from(all.data, model->batch.length));
     buf_free(&all);
     model->written = model->synced + 1;
@@ -168,7 +169,7 @@ static void read_one(struct model *model)
     CHECK_OK(wal_read(model->wal, model->batches[number].segment, model->batches[number].offset,
                       &batch, &e),
              e);
-    CHECK_EQ(checksum_of_records(buf_bytes(&batch)), model->batches[number].records);
+    CHECK_EQ(checksum_of_records(buf_bytes(&batch)), model->batches[number].checksum);
     buf_free(&batch);
 }
 
@@ -182,8 +183,8 @@ static void run_model(uint64_t seed)
     for (unsigned i = 0; i < 250; i++) {
         uint64_t what = prng_below(&model->prng, 20);
         err_t rc = ERR_OK;
-        bool stop = prng_chance(&model->prng, 1, 10);
-        if (stop)
+        bool plans_stop = prng_chance(&model->prng, 1, 10);
+        if (plans_stop)
             sim_disk_stop_at(model->disk,
                              sim_disk_effects(model->disk) + 1 + prng_below(&model->prng, 8));
         for (unsigned k = 0; k < 4 && rc == ERR_OK; k++) {
@@ -198,11 +199,11 @@ static void run_model(uint64_t seed)
             if (what == 19)
                 break;
         }
-        if (stop || rc != ERR_OK) {
+        if (plans_stop || rc != ERR_OK) {
             static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_LOSE,
                                                     SIM_CRASH_PREFIX, SIM_CRASH_SECTORS,
                                                     SIM_CRASH_KEEP };
-            CHECK(stop);
+            CHECK(plans_stop);
             model_crash(model, kinds[prng_below(&model->prng, 5)]);
             crashes++;
         }
@@ -235,7 +236,7 @@ TEST(a_large_batch_is_whole_or_absent)
         struct buf all = { 0 };
         for (unsigned i = 0; i < n; i++)
             CHECK_EQ(buf_append(&all, model->batch.iov[i]), ERR_OK);
-        model->batches[1].records = checksum_of_records(bytes_from(all.data, model->batch.length));
+        model->batches[1].checksum = checksum_of_records(bytes_from(all.data, model->batch.length));
         model->written = 1;
         buf_free(&all);
         /* stops after the write, before the sync */
@@ -261,6 +262,7 @@ TEST(old_batches_of_a_recycled_segment_are_ignored)
     struct model *model = model_new(3, FIXTURE_SEGMENT);
     struct err e = { 0 };
     bool more;
+    /* segment 1 is filled and freed; its file becomes segment 4 */
     while (wal_segment(model->wal) < 3)
         CHECK_EQ(write_one(model), ERR_OK);
     CHECK_OK(wal_free_oldest(model->wal, &e), e);
@@ -280,10 +282,10 @@ TEST(old_batches_of_a_recycled_segment_are_ignored)
     CHECK_EQ(wal_format_take_segment_header(buf_bytes(&after), &headers[1]), ERR_OK);
     /* the reused file has a new random salt, so a client that knows the old one cannot forge a batch */
     CHECK(headers[0].salt != headers[1].salt);
-    bool old = false;
+    bool has_old_bytes = false;
     for (size_t i = half; i < FIXTURE_SEGMENT; i++)
-        old = old || after.data[i] != 0;
-    CHECK(old);
+        has_old_bytes = has_old_bytes || after.data[i] != 0;
+    CHECK(has_old_bytes);
     model_crash(model, SIM_CRASH_LOSE);
     CHECK_EQ(model->last, model->synced);
     buf_free(&before);

@@ -53,11 +53,12 @@ static bool take_starts(struct bytes slot, struct storage_starts *ret)
 static bool take_slot(struct bytes in, struct watermark *ret)
 {
     *ret = (struct watermark){ 0 };
-    struct bytes whole = in, seen;
+    struct bytes whole = in, found_magic;
     uint32_t crc;
-    return take_bytes(&in, sizeof magic, &seen) &&
-           bytes_equal(seen, bytes_from(magic, sizeof magic)) && take_u64(&in, &ret->sequence) &&
-           take_u64(&in, &ret->batch) && take_u64(&in, &ret->incarnation) && take_u32(&in, &crc) &&
+    return take_bytes(&in, sizeof magic, &found_magic) &&
+           bytes_equal(found_magic, bytes_from(magic, sizeof magic)) &&
+           take_u64(&in, &ret->sequence) && take_u64(&in, &ret->batch) &&
+           take_u64(&in, &ret->incarnation) && take_u32(&in, &crc) &&
            crc == crc32c(0, bytes_from(whole.data, HEADER_BYTES - 4)) &&
            take_starts(whole, &ret->starts);
 }
@@ -67,6 +68,7 @@ err_t watermark_create(struct env *env, const char *path, uint64_t incarnation, 
     struct env_file *file = NULL;
     unsigned flags = ENV_OPEN_READ | ENV_OPEN_WRITE | ENV_OPEN_CREATE | ENV_OPEN_TRUNCATE;
     err_t rc = env_file_open(env, path, flags, &file, e);
+    /* writes both blocks */
     for (uint64_t sequence = 1; sequence <= 2 && rc == ERR_OK; sequence++)
         rc = write_slot(file,
                         &(struct watermark){ .sequence = sequence, .incarnation = incarnation }, e);

@@ -31,7 +31,7 @@ struct lookup {
     struct connecting *owner; /* NULL: the connection was cancelled */
 };
 
-static void drop_stream(struct connecting *c)
+static void close_attempt(struct connecting *c)
 {
     if (c->stream != NULL)
         env_stream_close(world_stream_env(c->stream));
@@ -43,7 +43,7 @@ static void finish_connect(struct connecting *c, err_t rc)
 {
     struct env_connect *user = c->user;
     if (rc != ERR_OK)
-        drop_stream(c);
+        close_attempt(c);
     struct env_stream *stream = c->stream != NULL ? world_stream_env(c->stream) : NULL;
     c->world->users--;
     uv_freeaddrinfo(c->found);
@@ -64,14 +64,14 @@ static int start_attempt(struct connecting *c, const struct sockaddr *address)
     uv_tcp_nodelay(tcp, 1);
     int rc = uv_tcp_connect(&c->request, tcp, address, on_connect);
     if (rc != 0)
-        drop_stream(c);
+        close_attempt(c);
     return rc;
 }
 
 /* Tries the next address of the host name. If there is none, the connect fails with `status`, an error of libuv. */
 static void try_next_address(struct connecting *c, int status)
 {
-    drop_stream(c);
+    close_attempt(c);
     while (c->next != NULL) {
         const struct addrinfo *a = c->next;
         c->next = a->ai_next;
@@ -79,6 +79,7 @@ static void try_next_address(struct connecting *c, int status)
         if (status == 0)
             return;
     }
+    /* errors of libuv are negative errno values; only the code is needed, no message */
     finish_connect(c, err_errno(NULL, -status, "%s", ""));
 }
 
@@ -97,10 +98,10 @@ static void on_connect(uv_connect_t *request, int status)
 
 static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *found)
 {
-    struct lookup *l = container_of(request, struct lookup, request);
-    struct connecting *c = l->owner;
-    l->world->lookups--;
-    free(l);
+    struct lookup *lookup = container_of(request, struct lookup, request);
+    struct connecting *c = lookup->owner;
+    lookup->world->lookups--;
+    free(lookup);
     if (c == NULL) {
         uv_freeaddrinfo(found);
         return;
@@ -118,16 +119,16 @@ static int look_up(struct connecting *c, const struct env_address *a)
 {
     char port[8];
     struct addrinfo hints = { .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM };
-    struct lookup *l = world_alloc(sizeof *l);
-    l->world = c->world;
-    l->owner = c;
+    struct lookup *lookup = world_alloc(sizeof *lookup);
+    lookup->world = c->world;
+    lookup->owner = c;
     snprintf(port, sizeof port, "%u", (unsigned)a->port);
-    int rc = uv_getaddrinfo(&c->world->loop, &l->request, on_resolved, a->host, port, &hints);
+    int rc = uv_getaddrinfo(&c->world->loop, &lookup->request, on_resolved, a->host, port, &hints);
     if (rc != 0) {
-        free(l);
+        free(lookup);
         return rc;
     }
-    c->lookup = l;
+    c->lookup = lookup;
     c->world->lookups++;
     return 0;
 }

@@ -42,7 +42,7 @@ err_t world_dir_sync(struct env *env, const char *path, struct err *e)
     return rc;
 }
 
-static int by_bytes(const struct dirent **a, const struct dirent **b)
+static int compare_names(const struct dirent **a, const struct dirent **b)
 {
     return strcmp((*a)->d_name, (*b)->d_name);
 }
@@ -70,7 +70,7 @@ err_t world_dir_list(struct env *env, const char *path,
 {
     (void)env;
     struct dirent **entries = NULL;
-    int n = scandir(path, &entries, is_listed, by_bytes);
+    int n = scandir(path, &entries, is_listed, compare_names);
     if (n < 0)
         return err_errno(e, errno, "could not list \"%s\"", path);
     err_t rc = ERR_OK;
@@ -94,11 +94,11 @@ err_t world_stat(struct env *env, const char *path, bool *is_dir, uint64_t *size
     return ERR_OK;
 }
 
-/* Returns `blocks * size`, but at most INT64_MAX: some file systems without a size limit report the highest possible
- * number of blocks. */
-static uint64_t bytes_of(uint64_t blocks, uint64_t size)
+/* Returns `blocks * block_size`, but at most INT64_MAX: some file systems without a size limit report the highest
+ * possible number of blocks. */
+static uint64_t bytes_of(uint64_t blocks, uint64_t block_size)
 {
-    return size > 0 && blocks > INT64_MAX / size ? INT64_MAX : blocks * size;
+    return block_size > 0 && blocks > INT64_MAX / block_size ? INT64_MAX : blocks * block_size;
 }
 
 err_t world_disk_free(struct env *env, const char *path, uint64_t *available, uint64_t *total,

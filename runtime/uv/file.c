@@ -98,6 +98,7 @@ static err_t write_all(struct file *file, uint64_t offset, struct iovec *v, int 
             return err_errno(e, errno, "could not write \"%s\" at %llu", file->path,
                              (unsigned long long)offset);
         offset += (uint64_t)wrote;
+        /* skips the buffers that were written completely, and then the written part of the next one */
         for (; n > 0 && (size_t)wrote >= v->iov_len; v++, n--)
             wrote -= (ssize_t)v->iov_len;
         if (n > 0) {
@@ -131,9 +132,10 @@ err_t world_file_write(struct env_file *base, uint64_t offset, const struct byte
     return ERR_OK;
 }
 
-err_t world_sync_failed(int number, const char *path, struct err *e)
+err_t world_sync_failed(int errno_value, const char *path, struct err *e)
 {
-    err_t rc = err_errno(e, number, "\"%s\"", path);
+    err_t rc = err_errno(e, errno_value, "\"%s\"", path);
+    /* not reported as a shortage, because the caller would repeat the sync */
     return err_wrap(e, err_is_shortage(rc) ? ERR_IO : rc, "could not sync");
 }
 

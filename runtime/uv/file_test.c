@@ -33,7 +33,7 @@ int fdatasync(int fd)
  * pages as clean, and a second sync succeeds without writing them. */
 TEST(a_sync_without_disk_space_is_a_failure_not_a_shortage)
 {
-    static const int numbers[] = { ENOSPC, EDQUOT, ENOMEM, EIO };
+    static const int errno_values[] = { ENOSPC, EDQUOT, ENOMEM, EIO };
     struct world *world = NULL;
     struct env_file *file = NULL;
     struct err e = { 0 };
@@ -42,10 +42,10 @@ TEST(a_sync_without_disk_space_is_a_failure_not_a_shortage)
     struct env *env = world_env(world);
     snprintf(path, sizeof path, "%s/f", dir);
     CHECK_OK(env_file_open(env, path, ENV_OPEN_WRITE | ENV_OPEN_CREATE, &file, &e), e);
-    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        fails_with = numbers[i];
+    for (size_t i = 0; i < sizeof errno_values / sizeof errno_values[0]; i++) {
+        fails_with = errno_values[i];
         CHECK_EQ(env_file_sync(file, &e), ERR_IO);
-        CHECK_CONTAINS(e.msg, strerror(numbers[i]));
+        CHECK_CONTAINS(e.msg, strerror(errno_values[i]));
         CHECK_EQ(env_dir_sync(env, dir, &e), ERR_IO);
         CHECK_CONTAINS(e.msg, dir);
     }

@@ -83,8 +83,10 @@ static void spin(struct lane *lane)
             found = atomic_load_explicit(&lane->added, memory_order_relaxed) != NULL;
         }
     while (!found && monotonic_ns() < until);
-    unsigned last = lane->last_spin_skips;
-    lane->last_spin_skips = found ? 1 : last < SPIN_SKIPS_MAX ? 2 * last + 1 : SPIN_SKIPS_MAX;
+    unsigned previous_skips = lane->last_spin_skips;
+    lane->last_spin_skips = found                             ? 1
+                            : previous_skips < SPIN_SKIPS_MAX ? 2 * previous_skips + 1
+                                                              : SPIN_SKIPS_MAX;
     lane->spin_skips = found ? 0 : lane->last_spin_skips;
 }
 

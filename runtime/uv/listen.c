@@ -144,8 +144,8 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 /* ---- Sockets ---- */
 
 /* Returns ERR_ADDRESS_IN_USE if a process listens on the socket file, or may do so. */
-static err_t check_unused(const char *path, const struct sockaddr_storage *a, socklen_t len,
-                          struct err *e)
+static err_t check_nobody_listens(const char *path, const struct sockaddr_storage *a, socklen_t len,
+                                  struct err *e)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
@@ -170,7 +170,7 @@ static err_t bind_unix(int fd, const char *path, const struct sockaddr_storage *
     if (stat(path, &st) == 0 && !S_ISSOCK(st.st_mode))
         return err_set(e, ERR_ADDRESS_IN_USE,
                        "\"%s\" exists and is no socket: remove it or choose another path", path);
-    err_t rc = check_unused(path, a, len, e);
+    err_t rc = check_nobody_listens(path, a, len, e);
     if (rc != ERR_OK)
         return rc;
     unlink(path);
@@ -208,9 +208,9 @@ static void set_listener_address(struct listener *l, const struct env_address *r
         return;
     }
     (void)!getsockname(l->fd, &a.any, &len);
-    bool six = requested->kind == ENV_ADDRESS_IP6;
-    snprintf(l->address, sizeof l->address, six ? "[%s]:%u" : "%s:%u", requested->host,
-             ntohs(six ? a.ip6.sin6_port : a.ip4.sin_port));
+    bool is_ip6 = requested->kind == ENV_ADDRESS_IP6;
+    snprintf(l->address, sizeof l->address, is_ip6 ? "[%s]:%u" : "%s:%u", requested->host,
+             ntohs(is_ip6 ? a.ip6.sin6_port : a.ip4.sin_port));
 }
 
 /* Creates a socket that listens on `address`, and returns its descriptor in `*ret`. `text`: the same address,

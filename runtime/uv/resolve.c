@@ -12,11 +12,11 @@
 /* Sets `kind` and `host` of `ret` to the IP address `a`. Returns false if `a` is no IP address. */
 static bool set_host(const struct sockaddr *a, struct env_address *ret)
 {
-    bool six = a->sa_family == AF_INET6;
+    bool is_ip6 = a->sa_family == AF_INET6;
     const void *binary =
-        six ? (const void *)&((const struct sockaddr_in6 *)(const void *)a)->sin6_addr
-            : (const void *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
-    ret->kind = six ? ENV_ADDRESS_IP6 : ENV_ADDRESS_IP4;
+        is_ip6 ? (const void *)&((const struct sockaddr_in6 *)(const void *)a)->sin6_addr
+               : (const void *)&((const struct sockaddr_in *)(const void *)a)->sin_addr;
+    ret->kind = is_ip6 ? ENV_ADDRESS_IP6 : ENV_ADDRESS_IP4;
     return inet_ntop(a->sa_family, binary, ret->host, sizeof ret->host) != NULL;
 }
 
@@ -29,10 +29,10 @@ err_t world_resolve(struct env_address *address, struct err *e)
     if (rc != 0)
         return err_set(e, ERR_NOT_FOUND, "could not resolve the name \"%s\": %s", address->host,
                        gai_strerror(rc));
-    const struct addrinfo *best = found;
-    while (best != NULL && best->ai_family != AF_INET)
-        best = best->ai_next;
-    bool is_ip = set_host(best != NULL ? best->ai_addr : found->ai_addr, address);
+    const struct addrinfo *first_ip4 = found;
+    while (first_ip4 != NULL && first_ip4->ai_family != AF_INET)
+        first_ip4 = first_ip4->ai_next;
+    bool is_ip = set_host(first_ip4 != NULL ? first_ip4->ai_addr : found->ai_addr, address);
     freeaddrinfo(found);
     return is_ip ? ERR_OK : err_set(e, ERR_NOT_FOUND, "\"%s\" has no IP address", address->host);
 }

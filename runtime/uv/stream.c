@@ -38,12 +38,12 @@ struct world_stream {
     err_t write_rc;       /* error of the first failed write; all later writes return it too */
     struct list dirty;    /* in world->dirty */
     struct env_write *first, *last; /* pending writes, the oldest first */
-    /* the bytes of the pending writes; the running uv_write() uses the first `flying` elements */
+    /* the bytes of the pending writes; the running uv_write() uses the first `in_flight_iovs` elements */
     uv_buf_t *iov;
-    unsigned iov_len, iov_cap, flying;
-    uint64_t written;    /* bytes that were passed to env_stream_write() */
-    uint64_t accepted;   /* how many of these bytes the kernel has accepted */
-    size_t flying_bytes; /* bytes of the running uv_write() */
+    unsigned iov_len, iov_cap, in_flight_iovs;
+    uint64_t written;       /* bytes that were passed to env_stream_write() */
+    uint64_t accepted;      /* how many of these bytes the kernel has accepted */
+    size_t in_flight_bytes; /* bytes of the running uv_write() */
     uv_write_t write;
     uv_shutdown_t shutdown;
 };
@@ -102,8 +102,9 @@ static void fail_writes(struct world_stream *s, err_t rc)
 {
     if (s->write_rc == ERR_OK)
         s->write_rc = rc;
-    s->iov_len = s->flying; /* the running uv_write() uses these elements until on_write() */
-    s->accepted = s->written;
+    /* the running uv_write() uses these elements until on_write() */
+    s->iov_len = s->in_flight_iovs;
+    s->accepted = s->written; /* no byte is pending any more */
     while (s->first != NULL) {
         struct env_write *write = s->first;
         s->first = write->next;
@@ -138,10 +139,10 @@ static void on_shutdown(uv_shutdown_t *request, int rc)
 static void on_write(uv_write_t *request, int rc)
 {
     struct world_stream *s = container_of(request, struct world_stream, write);
-    size_t bytes = s->flying_bytes;
-    drop_iov(s, s->flying);
-    s->flying = 0;
-    s->flying_bytes = 0;
+    size_t bytes = s->in_flight_bytes;
+    drop_iov(s, s->in_flight_iovs);
+    s->in_flight_iovs = 0;
+    s->in_flight_bytes = 0;
     s->in_flight = false;
     if (s->closing || s->write_rc != ERR_OK)
         return; /* fail_writes() has already ended all writes */
@@ -165,6 +166,7 @@ static void flush(struct world_stream *s)
             fail_writes(s, rc_of_uv(rc));
             return;
         }
+        /* the kernel's buffer is full */
         if (rc <= 0)
             break;
         drop_accepted(s, (size_t)rc);
@@ -173,13 +175,13 @@ static void flush(struct world_stream *s)
     count_accepted(s, 0); /* ends writes without bytes */
     if (s->iov_len > 0) {
         for (unsigned i = 0; i < s->iov_len; i++)
-            s->flying_bytes += s->iov[i].len;
-        s->flying = s->iov_len;
+            s->in_flight_bytes += s->iov[i].len;
+        s->in_flight_iovs = s->iov_len;
         int rc = uv_write(&s->write, &s->uv.stream, s->iov, s->iov_len, on_write);
         s->in_flight = rc == 0;
         if (rc != 0) {
-            s->flying = 0;
-            s->flying_bytes = 0;
+            s->in_flight_iovs = 0;
+            s->in_flight_bytes = 0;
             fail_writes(s, rc_of_uv(rc));
         }
     } else if (s->end_requested && !s->shutdown_called) {
@@ -233,7 +235,7 @@ size_t world_stream_backlog(const struct env_stream *base)
     const struct world_stream *s = (const struct world_stream *)(const void *)base;
     /* The kernel may have accepted a part of the running uv_write() that `accepted` does not contain yet. */
     size_t not_counted =
-        s->in_flight ? s->flying_bytes - uv_stream_get_write_queue_size(&s->uv.stream) : 0;
+        s->in_flight ? s->in_flight_bytes - uv_stream_get_write_queue_size(&s->uv.stream) : 0;
     return (size_t)(s->written - s->accepted) - not_counted;
 }
 

@@ -137,6 +137,7 @@ static bool serve_posts(struct world *world)
 
 void world_write_done(struct world *world, struct env_write *write, err_t rc)
 {
+    /* the pointer holds the error code, for world_complete_writes() */
     write->world = (void *)(uintptr_t)rc;
     write->next = NULL;
     if (world->done == NULL)
@@ -170,6 +171,7 @@ static void count_log2(uint64_t histogram[WORLD_HISTOGRAM], uint64_t ns)
 static void fire_timers(struct world *world)
 {
     uint64_t due = env_timers_next(&world->env);
+    /* no timer is started */
     if (due == UINT64_MAX)
         return;
     uint64_t now = ops_now(&world->env);
@@ -195,6 +197,7 @@ static void on_timer(uv_poll_t *timer, int status, int events)
 static bool arm_timer(struct world *world)
 {
     uint64_t due = env_timers_next(&world->env);
+    /* timer_fd already wakes the loop early enough, or no timer is started */
     if (due >= world->timer_due)
         return false;
     if (due <= ops_now(&world->env))
@@ -246,6 +249,7 @@ static void on_prepare(uv_prepare_t *prepare)
     /* Work that was queued before `asleep` was set has not woken the loop, so check again. */
     if (more || work_is_waiting(world)) {
         atomic_store(&world->asleep, false);
+        /* libuv does not sleep while an idle handle is active */
         uv_idle_start(&world->idle, do_nothing);
     } else {
         uv_idle_stop(&world->idle);

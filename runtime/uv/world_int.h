@@ -133,8 +133,8 @@ err_t world_file_read(struct env_file *file, uint64_t offset, void *out, size_t 
 err_t world_file_write(struct env_file *file, uint64_t offset, const struct bytes *iov, unsigned n,
                        struct err *e);
 err_t world_file_sync(struct env_file *file, struct err *e);
-/* Returns the error for a failed fsync() or fdatasync(); never a shortage (env.h). `number`: the value of errno. */
-err_t world_sync_failed(int number, const char *path, struct err *e);
+/* Returns the error for a failed fsync() or fdatasync(); never a shortage (env.h). */
+err_t world_sync_failed(int errno_value, const char *path, struct err *e);
 err_t world_file_size(struct env_file *file, uint64_t *ret, struct err *e);
 err_t world_file_truncate(struct env_file *file, uint64_t size, struct err *e);
 err_t world_file_lock(struct env_file *file, struct err *e);

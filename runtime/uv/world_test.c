@@ -90,14 +90,14 @@ struct thread_state {
 
 static void read_thread_state(struct env_job *job)
 {
-    struct thread_state *l = container_of(job, struct thread_state, job);
+    struct thread_state *thread = container_of(job, struct thread_state, job);
     sigset_t blocked;
-    l->policy = sched_getscheduler(0);
-    l->nice = getpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid));
+    thread->policy = sched_getscheduler(0);
+    thread->nice = getpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid));
     pthread_sigmask(SIG_BLOCK, NULL, &blocked);
-    l->blocks_sigterm = sigismember(&blocked, SIGTERM);
-    l->blocks_sigsegv = sigismember(&blocked, SIGSEGV);
-    pthread_getname_np(pthread_self(), l->name, sizeof l->name);
+    thread->blocks_sigterm = sigismember(&blocked, SIGTERM);
+    thread->blocks_sigsegv = sigismember(&blocked, SIGSEGV);
+    pthread_getname_np(pthread_self(), thread->name, sizeof thread->name);
 }
 
 static void state_was_read(struct env_job *job)
@@ -107,31 +107,31 @@ static void state_was_read(struct env_job *job)
 
 static struct thread_state thread_state_of(struct env *env, enum env_lane_kind kind)
 {
-    struct thread_state l = { .job = { .run = read_thread_state, .done = state_was_read } };
+    struct thread_state thread = { .job = { .run = read_thread_state, .done = state_was_read } };
     struct env_lane *lane;
     struct err e = { 0 };
     CHECK_OK(env_lane_open(env, kind, "fifteen letters", &lane, &e), e);
-    env_work(lane, &l.job);
+    env_work(lane, &thread.job);
     env_lane_close(lane);
-    CHECK(l.done);
-    return l;
+    CHECK(thread.done);
+    return thread;
 }
 
 TEST(lane_threads_have_their_priority)
 {
     struct env *env = machine_open(&machine);
-    int own = getpriority(PRIO_PROCESS, 0);
-    struct thread_state l = thread_state_of(env, ENV_LANE_LOG);
-    CHECK_EQ(l.policy, SCHED_OTHER);
-    CHECK_EQ(l.nice, own);
-    CHECK(l.blocks_sigterm && !l.blocks_sigsegv);
-    CHECK_STR(l.name, "fifteen letters");
-    l = thread_state_of(env, ENV_LANE_BULK);
-    CHECK_EQ(l.policy, SCHED_OTHER);
-    CHECK(l.nice >= 10);
-    l = thread_state_of(env, ENV_LANE_SCRIPT);
-    CHECK_EQ(l.policy, SCHED_IDLE);
-    CHECK_EQ(getpriority(PRIO_PROCESS, 0), own); /* the loop's thread keeps its own priority */
+    int own_nice = getpriority(PRIO_PROCESS, 0);
+    struct thread_state thread = thread_state_of(env, ENV_LANE_LOG);
+    CHECK_EQ(thread.policy, SCHED_OTHER);
+    CHECK_EQ(thread.nice, own_nice);
+    CHECK(thread.blocks_sigterm && !thread.blocks_sigsegv);
+    CHECK_STR(thread.name, "fifteen letters");
+    thread = thread_state_of(env, ENV_LANE_BULK);
+    CHECK_EQ(thread.policy, SCHED_OTHER);
+    CHECK(thread.nice >= 10);
+    thread = thread_state_of(env, ENV_LANE_SCRIPT);
+    CHECK_EQ(thread.policy, SCHED_IDLE);
+    CHECK_EQ(getpriority(PRIO_PROCESS, 0), own_nice); /* the loop's thread keeps its own priority */
     CHECK_EQ(sched_getscheduler(0), SCHED_OTHER);
     machine_close(&machine);
 }
@@ -224,6 +224,7 @@ TEST(lanes_start_in_an_ordinary_process_of_low_priority)
     if (child == 0) {
         struct world *world;
         CHECK(setpriority(PRIO_PROCESS, 0, 15) == 0);
+        /* root becomes the user `nobody` */
         CHECK(geteuid() != 0 || setresuid(65534, 65534, 65534) == 0);
         CHECK(world_open(NULL, &world, NULL) == ERR_OK);
         CHECK_EQ(thread_state_of(world_env(world), ENV_LANE_BULK).nice, 15);
@@ -264,6 +265,7 @@ TEST(unix_socket_files)
     snprintf(path, sizeof path, "%s/s", machine.dir);
     snprintf(address, sizeof address, "unix:%s", path);
     make_dead_socket(path);
+    /* so that the mode of the file does not come from the umask */
     mode_t mask = umask(0);
     /* replaces the file of the dead process */
     CHECK_OK(env_listen(env, address, close_at_once, NULL, &listener, &e), e);
@@ -301,11 +303,11 @@ TEST(unix_socket_without_descriptors_is_not_in_use)
     snprintf(path, sizeof path, "%s/s", machine.dir);
     snprintf(address, sizeof address, "unix:%s", path);
     make_dead_socket(path);
-    int next = dup(STDIN_FILENO);
-    close(next);
+    int lowest_free_fd = dup(STDIN_FILENO);
+    close(lowest_free_fd);
     getrlimit(RLIMIT_NOFILE, &before);
     low = before;
-    low.rlim_cur = (rlim_t)next + 1;
+    low.rlim_cur = (rlim_t)lowest_free_fd + 1;
     CHECK_EQ(setrlimit(RLIMIT_NOFILE, &low), 0);
     CHECK_EQ(env_listen(env, address, close_at_once, NULL, &listener, &e), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(setrlimit(RLIMIT_NOFILE, &before), 0);
@@ -318,7 +320,7 @@ TEST(unix_socket_without_descriptors_is_not_in_use)
 
 struct signals {
     struct env *env;
-    int got[2];
+    int got[2]; /* how often SIGUSR1 and SIGUSR2 have arrived */
 };
 
 static void on_signal(void *user, int signum)
@@ -338,6 +340,7 @@ TEST(signals_arrive_on_the_loop)
     CHECK(world_on_signal(machine.world, SIGKILL, on_signal, &s, &e) != ERR_OK);
     kill(getpid(), SIGUSR1);
     kill(getpid(), SIGUSR2);
+    /* on_signal() is called only when the loop runs */
     CHECK_EQ(s.got[0] + s.got[1], 0);
     world_run(machine.world);
     CHECK(s.got[0] == 1 && s.got[1] == 1);
@@ -353,7 +356,7 @@ struct crowd {
     struct env_stream *stream[CLIENTS];
     int accepted;
     int fd[CLIENTS];
-    uint64_t pause_seen[2];
+    uint64_t pause_seen_at[2];
 };
 
 static struct env_room one_byte(void *user, size_t suggested)
@@ -391,8 +394,8 @@ static bool paused_twice(void *user)
     struct world_stats stats;
     world_stats(machine.world, &stats);
     for (uint64_t i = 0; i < stats.accept_pauses && i < 2; i++)
-        if (c->pause_seen[i] == 0)
-            c->pause_seen[i] = env_now(c->env);
+        if (c->pause_seen_at[i] == 0)
+            c->pause_seen_at[i] = env_now(c->env);
     return stats.accept_pauses >= 2;
 }
 
@@ -433,7 +436,7 @@ TEST(accept_survives_without_descriptors)
     for (int i = 0; i < CLIENTS; i++)
         CHECK_EQ(connect(c.fd[i], (struct sockaddr *)&a, sizeof a), 0);
     struct rlimit before, low;
-    int kept[CLIENTS];
+    int free_fds[CLIENTS];
     getrlimit(RLIMIT_NOFILE, &before);
     low = before;
     /* enough for a few connections, but not for forty */
@@ -443,14 +446,15 @@ TEST(accept_survives_without_descriptors)
     struct world_stats stats;
     world_stats(machine.world, &stats);
     CHECK(c.accepted > 0 && c.accepted < CLIENTS);
-    int left = 0;
-    for (int fd = dup(STDERR_FILENO); fd >= 0 && left < CLIENTS; fd = dup(STDERR_FILENO))
-        kept[left++] = fd;
-    CHECK(left >= (int)low.rlim_cur / 8); /* connections leave these descriptors to files */
-    while (left > 0)
-        close(kept[--left]);
+    /* counts the free descriptors by taking them all */
+    int free_count = 0;
+    for (int fd = dup(STDERR_FILENO); fd >= 0 && free_count < CLIENTS; fd = dup(STDERR_FILENO))
+        free_fds[free_count++] = fd;
+    CHECK(free_count >= (int)low.rlim_cur / 8); /* connections leave these descriptors to files */
+    while (free_count > 0)
+        close(free_fds[--free_count]);
     /* a pause lasts 100 ms, so the loop does not try to accept all the time */
-    CHECK(c.pause_seen[1] - c.pause_seen[0] > 50000000);
+    CHECK(c.pause_seen_at[1] - c.pause_seen_at[0] > 50000000);
     setrlimit(RLIMIT_NOFILE, &before);
     /* one client was disconnected before each pause */
     int disconnected = 0;
@@ -470,22 +474,22 @@ TEST(accept_survives_without_descriptors)
 
 /* ---- Resolving host names ---- */
 
-struct named {
+struct name_test {
     struct env *env;
     struct env_connect connect;
     err_t rc;
     bool accepted;
 };
 
-static void accept_named(void *user, struct env_stream *stream)
+static void note_accepted(void *user, struct env_stream *stream)
 {
-    ((struct named *)user)->accepted = true;
+    ((struct name_test *)user)->accepted = true;
     env_stream_close(stream);
 }
 
-static void connected_named(struct env_connect *connect, err_t rc, struct env_stream *stream)
+static void note_connect_result(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
-    struct named *n = container_of(connect, struct named, connect);
+    struct name_test *n = container_of(connect, struct name_test, connect);
     n->rc = rc;
     if (stream != NULL)
         env_stream_close(stream);
@@ -499,8 +503,8 @@ TEST(names_are_resolved)
     struct err e = { 0 };
     char text[WORLD_ADDRESS_MAX];
     CHECK_OK(world_open(NULL, &world, &e), e);
-    struct named n = { .env = world_env(world), .connect.done = connected_named };
-    CHECK_OK(env_listen(n.env, "localhost:0", accept_named, &n, &listener, &e), e);
+    struct name_test n = { .env = world_env(world), .connect.done = note_connect_result };
+    CHECK_OK(env_listen(n.env, "localhost:0", note_accepted, &n, &listener, &e), e);
     const char *numeric = env_listener_address(listener);
     CHECK(strncmp(numeric, "127.", 4) == 0 || strncmp(numeric, "[::1]", 5) == 0);
     snprintf(text, sizeof text, "localhost%s", strrchr(numeric, ':'));
@@ -541,13 +545,13 @@ TEST(stats_show_a_long_turn)
     world_run(machine.world);
     struct world_stats stats;
     world_stats(machine.world, &stats);
-    uint64_t turns = 0, late = 0;
+    uint64_t turns = 0, timer_delays = 0;
     for (int i = 0; i < WORLD_HISTOGRAM; i++) {
         turns += stats.turn_log2[i];
-        late += stats.late_log2[i];
+        timer_delays += stats.late_log2[i];
     }
     CHECK_EQ(turns, stats.turns);
-    CHECK(late > 0);
+    CHECK(timer_delays > 0);
     CHECK(stats.longest_ns >= 3000000);
     CHECK(stats.busy_ns >= stats.longest_ns);
     machine_close(&machine);

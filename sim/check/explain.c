@@ -36,7 +36,7 @@ enum {
 
 static struct model copy_of(const struct model *m)
 {
-    struct model_op *ops = texts_calloc(m->count, sizeof *ops);
+    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
     memcpy(ops, m->ops, m->count * sizeof *ops);
     struct model copy;
     model_with_ops(&copy, m, ops, m->count);
@@ -66,13 +66,15 @@ static bool is_answered(const struct model_op *op)
     return op->ret != MODEL_NEVER;
 }
 
-/* Replaces `*m` by `*try` and returns true if `*try` is not linearizable either. Frees the model that is not kept. */
-static bool keep_if_impossible(struct model *m, struct model *try, struct search_limits *limits)
+/* Replaces `*m` by `*candidate` and returns true if `*candidate` is not linearizable either. Frees the model that is
+ * not kept. */
+static bool keep_if_impossible(struct model *m, struct model *candidate,
+                               struct search_limits *limits)
 {
-    bool impossible = is_impossible(try, limits);
-    struct model discarded = impossible ? *m : *try;
+    bool impossible = is_impossible(candidate, limits);
+    struct model discarded = impossible ? *m : *candidate;
     if (impossible)
-        *m = *try;
+        *m = *candidate;
     model_free(&discarded);
     return impossible;
 }
@@ -97,7 +99,7 @@ static int by_call(const void *one, const void *other)
  * become undetermined. */
 static struct model prefix_until(const struct model *m, uint64_t until)
 {
-    struct model_op *ops = texts_calloc(m->count, sizeof *ops);
+    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++) {
         if (m->ops[i].call > until)
@@ -117,7 +119,7 @@ static struct model prefix_until(const struct model *m, uint64_t until)
  * such a prefix, because the whole history is not linearizable. */
 static uint64_t find_end_of_impossible_prefix(const struct model *m, struct search_limits *limits)
 {
-    uint64_t *returns = texts_calloc(m->count, sizeof *returns);
+    uint64_t *returns = calloc_or_abort(m->count, sizeof *returns);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++)
         if (is_answered(&m->ops[i]))
@@ -126,12 +128,12 @@ static uint64_t find_end_of_impossible_prefix(const struct model *m, struct sear
     size_t lo = 0, hi = count > 0 ? count - 1 : 0;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        struct model try = prefix_until(m, returns[mid]);
-        if (is_impossible(&try, limits))
+        struct model candidate = prefix_until(m, returns[mid]);
+        if (is_impossible(&candidate, limits))
             hi = mid;
         else
             lo = mid + 1;
-        model_free(&try);
+        model_free(&candidate);
     }
     uint64_t ret = count > 0 ? returns[lo] : 0;
     free(returns);
@@ -155,7 +157,7 @@ static int by_number(const void *one, const void *other)
  * writes replaced, `*count` is 0. The caller frees the result. */
 static struct version *list_versions(const struct model *m, size_t *count)
 {
-    struct version *versions = texts_calloc(m->count, sizeof *versions);
+    struct version *versions = calloc_or_abort(m->count, sizeof *versions);
     *count = 0;
     for (size_t i = 0; i < m->count; i++) {
         if (!is_answered(&m->ops[i]) || model_is_read(&m->ops[i]))
@@ -177,15 +179,15 @@ static struct version *list_versions(const struct model *m, size_t *count)
 static struct model version_range(const struct model *m, const struct model_op *first,
                                   uint64_t above, uint64_t to)
 {
-    struct model_op *ops = texts_calloc(m->count, sizeof *ops);
+    struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
     size_t count = 0;
     for (size_t i = 0; i < m->count; i++) {
         struct model_op op = m->ops[i];
         uint64_t needs;
-        bool exact = model_required_state(m, &op, &needs), is_first = &m->ops[i] == first;
-        if (exact && !is_first && ((first != NULL && needs <= above) || needs > to))
+        bool needs_known = model_required_state(m, &op, &needs), is_first = &m->ops[i] == first;
+        if (needs_known && !is_first && ((first != NULL && needs <= above) || needs > to))
             continue;
-        if (!exact && is_answered(&op) && model_is_read(&op))
+        if (!needs_known && is_answered(&op) && model_is_read(&op))
             continue; /* it may have read a version outside the range */
         ops[count++] = op;
     }
@@ -199,6 +201,7 @@ static struct model versions_after(const struct model *m, const struct version *
 {
     const struct model_op *first = &m->ops[v->replaced_by];
     struct model ret = version_range(m, first, v->number, UINT64_MAX);
+    /* the register begins as `first` has found it: absent, or with a value that no answer shows */
     bool creates = first->kind == HISTORY_CAS && first->expected == 0;
     ret.start = (struct model_state){ v->number, creates ? MODEL_ABSENT : MODEL_UNSEEN };
     return ret;
@@ -217,12 +220,12 @@ static size_t count_removable_versions(const struct model *m, const struct versi
     size_t lo = 0, hi = count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        struct model try = versions_after(m, &versions[mid]);
-        if (is_impossible(&try, limits))
+        struct model candidate = versions_after(m, &versions[mid]);
+        if (is_impossible(&candidate, limits))
             lo = mid + 1;
         else
             hi = mid;
-        model_free(&try);
+        model_free(&candidate);
     }
     return lo;
 }
@@ -235,12 +238,12 @@ static size_t find_first_impossible_version(const struct model *m, const struct 
     size_t lo = 0, hi = count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        struct model try = versions_until(m, &versions[mid]);
-        if (is_impossible(&try, limits))
+        struct model candidate = versions_until(m, &versions[mid]);
+        if (is_impossible(&candidate, limits))
             hi = mid;
         else
             lo = mid + 1;
-        model_free(&try);
+        model_free(&candidate);
     }
     return lo;
 }
@@ -271,7 +274,7 @@ static void narrow_versions(struct model *m, struct search_limits *limits)
  * the result. */
 static uint32_t *count_readers(const struct model *m, const bool *dropped)
 {
-    uint32_t *readers = texts_calloc(m->values, sizeof *readers);
+    uint32_t *readers = calloc_or_abort(m->values, sizeof *readers);
     uint64_t value;
     for (size_t i = 0; i < m->count; i++)
         if (!dropped[i] && is_answered(&m->ops[i]) && model_required_state(m, &m->ops[i], &value))
@@ -311,18 +314,18 @@ static size_t drop_writes(const struct model *m, size_t from, size_t to, bool *d
  * Keeps the smaller model only if its operations still contradict each other. Returns true in that case. */
 static bool try_without(struct model *m, size_t from, size_t to, struct search_limits *limits)
 {
-    bool *dropped = texts_calloc(m->count, sizeof *dropped);
+    bool *dropped = calloc_or_abort(m->count, sizeof *dropped);
     bool smaller = false;
     size_t count = drop_reads(m, from, to, dropped);
     if (count + drop_writes(m, from, to, dropped) > 0) {
-        struct model_op *ops = texts_calloc(m->count, sizeof *ops);
+        struct model_op *ops = calloc_or_abort(m->count, sizeof *ops);
         count = 0;
         for (size_t i = 0; i < m->count; i++)
             if (!dropped[i])
                 ops[count++] = m->ops[i];
-        struct model try;
-        model_with_ops(&try, m, ops, count);
-        smaller = keep_if_impossible(m, &try, limits);
+        struct model candidate;
+        model_with_ops(&candidate, m, ops, count);
+        smaller = keep_if_impossible(m, &candidate, limits);
     }
     free(dropped);
     return smaller;
@@ -409,7 +412,7 @@ static void print_core(const struct history *h, const struct model *core, uint32
             core->count - count);
 }
 
-static bool is_in(const struct model *m, uint32_t number)
+static bool has_op(const struct model *m, uint32_t number)
 {
     for (size_t i = 0; i < m->count; i++)
         if (m->ops[i].number == number)
@@ -425,13 +428,14 @@ static void print_origin(const struct history *h, const struct model *core, uint
 {
     const struct history_op *reader = &h->ops[last];
     size_t writers = 0, outside_core = 0;
+    /* `saw` is 0 if the answer has no value */
     for (uint32_t i = 0; reader->saw != 0 && i < h->count; i++) {
         const struct history_op *op = &h->ops[i];
         if (op->key != reader->key || op->value != reader->saw ||
             history_is_versioned(op->kind) != history_is_versioned(reader->kind))
             continue;
         writers++;
-        if (is_in(core, i))
+        if (has_op(core, i))
             continue;
         if (outside_core == 0) {
             ADD(out, "  What number %" PRIu32 " saw is written by:\n", last);
@@ -455,7 +459,7 @@ static void print_concurrent(const struct history *h, const struct model *all,
         bool in_this_pass =
             is_answered(op) ? i < all->count : i >= all->count && !model_is_read(op);
         if (!in_this_pass || op->call > last->ret || op->ret < last->call ||
-            is_in(core, op->number))
+            has_op(core, op->number))
             continue;
         if (count == 0) {
             ADD(out, "  Also concurrent with number %" PRIu32 ":\n", last->number);
@@ -469,7 +473,7 @@ static void print_concurrent(const struct history *h, const struct model *all,
 }
 
 /* Returns the operation that returned last. Its return is the end of the prefix. */
-static struct model_op last_return(const struct model *m)
+static struct model_op last_returned_op(const struct model *m)
 {
     size_t last = 0;
     for (size_t i = 0; i < m->count; i++)
@@ -484,7 +488,7 @@ void explain(const struct history *h, const struct model *m, uint64_t budget, st
     struct search_limits limits = { .budget = budget < BUDGET_MAX ? budget : BUDGET_MAX };
     struct model prefix = prefix_until(m, find_end_of_impossible_prefix(m, &limits));
     struct model core = copy_of(&prefix);
-    struct model_op last = last_return(&prefix);
+    struct model_op last = last_returned_op(&prefix);
     if (prefix.family == MODEL_VERSIONED)
         narrow_versions(&core, &limits);
     shrink(&core, &limits);

@@ -81,7 +81,7 @@ static inline void fixture_execute_raw(struct fixture_register *r, struct fixtur
         int len = snprintf(whole, sizeof whole, "%s%s", r->exists ? r->text : "", op->value);
         assert(len < FIXTURE_TEXT);
         fixture_write(r, whole);
-    } else if (r->exists && strcmp(r->text, op->wanted) == 0) {
+    } else if (r->exists && strcmp(r->text, op->wanted) == 0) { /* a swap */
         fixture_write(r, op->value);
     } else {
         op->outcome = HISTORY_CONFLICT;
@@ -197,6 +197,7 @@ static inline void fixture_begin(struct fixture *f, struct fixture_client *c, un
                                .kind = fixture_random_kind(f),
                                .call = f->now };
     const struct fixture_register *r = &f->registers[op->key];
+    /* put, append, swap and cas write a value */
     if (op->kind != HISTORY_GET && op->kind != HISTORY_DELETE && op->kind < HISTORY_CAS_DELETE)
         fixture_random_value(f, op->value);
     if (op->kind == HISTORY_SWAP)
@@ -273,7 +274,7 @@ static inline void fixture_run(struct fixture *f, const struct fixture_plan *pla
     struct fixture_client *clients = calloc(plan->clients, sizeof *clients);
     unsigned *pending = calloc(plan->ops, sizeof *pending), pending_count = 0;
     CHECK(f->registers != NULL && f->ops != NULL && clients != NULL && pending != NULL);
-    unsigned busy = 1;
+    unsigned busy = 1; /* clients with an operation; counted only after the last one has begun */
     while (f->count < plan->ops || busy > 0) {
         unsigned client = (unsigned)prng_below(&f->prng, plan->clients);
         fixture_step(f, &clients[client], client, pending, &pending_count);

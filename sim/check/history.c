@@ -21,7 +21,7 @@ const char *const history_outcome_names[HISTORY_OUTCOMES] = {
 
 struct history *history_new(void)
 {
-    struct history *h = texts_calloc(1, sizeof *h);
+    struct history *h = calloc_or_abort(1, sizeof *h);
     texts_init(&h->texts);
     return h;
 }
@@ -129,7 +129,7 @@ static struct history_op *add_op(struct history *h, const struct history_call *c
     (void)rc;
     if (h->count == h->cap) {
         h->cap = h->cap == 0 ? 64 : 2 * h->cap;
-        h->ops = texts_check_alloc(realloc(h->ops, h->cap * sizeof *h->ops));
+        h->ops = abort_if_null(realloc(h->ops, h->cap * sizeof *h->ops));
     }
     struct history_op *op = &h->ops[h->count++];
     *op = (struct history_op){ .client = call->client,
@@ -190,9 +190,9 @@ size_t history_add(struct history *h, const struct history_call *call,
     struct history_op *op = add_op(h, call);
     if (answer != NULL)
         end_op(h, op, answer, answer->at);
-    uint64_t latest = answer != NULL ? answer->at : call->at;
-    if (latest > h->last)
-        h->last = latest;
+    uint64_t last_event_time = answer != NULL ? answer->at : call->at;
+    if (last_event_time > h->last)
+        h->last = last_event_time;
     return h->count - 1;
 }
 

@@ -134,10 +134,10 @@ static err_t read_fields(const struct value *map, struct line *line, struct err 
     }
     if (known != map->count)
         return err_set(e, ERR_INVALID_ARGUMENT, "there is an unknown field");
-    static const enum field always[] = { CLIENT, OP, KEY, CALL };
-    for (size_t i = 0; i < sizeof always / sizeof always[0]; i++)
-        if (!line->has[always[i]])
-            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[always[i]].name);
+    static const enum field required[] = { CLIENT, OP, KEY, CALL };
+    for (size_t i = 0; i < sizeof required / sizeof required[0]; i++)
+        if (!line->has[required[i]])
+            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[required[i]].name);
     return ERR_OK;
 }
 

@@ -4,7 +4,7 @@
 
 /* ---- Recording ----------------------------------------------------------------------------- */
 
-static size_t begin(struct history *h, uint64_t client, uint64_t at)
+static size_t begin_put(struct history *h, uint64_t client, uint64_t at)
 {
     return history_begin_call(h, &(struct history_call){ .client = client,
                                                          .at = at,
@@ -13,7 +13,7 @@ static size_t begin(struct history *h, uint64_t client, uint64_t at)
                                                          .value = BYTES("v") });
 }
 
-static void end(struct history *h, size_t number, uint64_t at)
+static void end_ok(struct history *h, size_t number, uint64_t at)
 {
     history_end_call(h, number, &(struct history_answer){ .at = at, .outcome = HISTORY_OK });
 }
@@ -22,12 +22,12 @@ static void end(struct history *h, size_t number, uint64_t at)
 TEST(history_keeps_the_order_of_events_with_equal_times)
 {
     struct history *h = history_new();
-    size_t a = begin(h, 1, 0);
-    end(h, a, 70);
-    size_t b = begin(h, 1, 70);
-    size_t c = begin(h, 2, 70);
-    end(h, c, 60); /* the clock was set back */
-    end(h, b, 500);
+    size_t a = begin_put(h, /* client */ 1, /* at */ 0);
+    end_ok(h, a, /* at */ 70);
+    size_t b = begin_put(h, /* client */ 1, /* at */ 70);
+    size_t c = begin_put(h, /* client */ 2, /* at */ 70);
+    end_ok(h, c, /* at */ 60); /* the clock was set back */
+    end_ok(h, b, /* at */ 500);
     CHECK_EQ(history_count(h), 3);
     CHECK_EQ(h->ops[a].call, 0);
     CHECK_EQ(h->ops[a].ret, 70);

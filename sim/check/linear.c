@@ -26,8 +26,9 @@ static size_t register_of(const struct history_op *op)
 static void group_by_register(const struct history *h, struct registers *r)
 {
     r->count = 2 * ((size_t)h->texts.count + 1);
-    r->ends = texts_calloc(r->count + 1, sizeof *r->ends);
-    r->numbers = texts_calloc(h->count, sizeof *r->numbers);
+    r->ends = calloc_or_abort(r->count + 1, sizeof *r->ends);
+    r->numbers = calloc_or_abort(h->count, sizeof *r->numbers);
+    /* a counting sort */
     for (size_t i = 0; i < h->count; i++)
         r->ends[register_of(&h->ops[i]) + 1]++;
     for (size_t k = 0; k < r->count; k++)
@@ -60,11 +61,11 @@ struct check {
     const struct history *h;
     struct model_value_map value_map; /* for the register that is being checked */
     uint64_t budget;
-    size_t explanations; /* how many more registers may be explained */
+    size_t explanations_left; /* how many more registers may be explained */
 };
 
-/* Checks one register. `numbers` are its operations in the history. Explains a violation if `c->explanations` is not 0
- * yet. */
+/* Checks one register. `numbers` are its operations in the history. Explains a violation if `c->explanations_left` is
+ * not 0 yet. */
 static struct linear_register check_register(struct check *c, const uint32_t *numbers, size_t count)
 {
     const struct history_op *first = &c->h->ops[numbers[0]];
@@ -76,8 +77,8 @@ static struct linear_register check_register(struct check *c, const uint32_t *nu
                                    .verdict = found.verdict,
                                    .operations = count,
                                    .search_states = found.search_states };
-    if (found.verdict == LINEAR_NO && c->explanations > 0) {
-        c->explanations--;
+    if (found.verdict == LINEAR_NO && c->explanations_left > 0) {
+        c->explanations_left--;
         explain(c->h, &m, c->budget, &ret.why);
     }
     model_free(&m);
@@ -93,12 +94,12 @@ enum linear_verdict linear_check(const struct history *h, const struct linear_op
     if (options != NULL && options->budget != 0)
         c.budget = options->budget;
     if (options != NULL)
-        c.explanations = options->explanations;
+        c.explanations_left = options->explanations;
     *ret = (struct linear_report){ .verdict = LINEAR_YES };
     count_ops(h, ret);
     group_by_register(h, &r);
     model_value_map_init(&c.value_map, h);
-    ret->registers = texts_calloc(r.count, sizeof *ret->registers);
+    ret->registers = calloc_or_abort(r.count, sizeof *ret->registers);
     for (size_t k = 0; k < r.count; k++) {
         size_t from = k > 0 ? r.ends[k - 1] : 0;
         if (r.ends[k] == from)

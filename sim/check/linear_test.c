@@ -314,8 +314,8 @@ TEST(linear_raw_and_versioned_keys_are_two_registers)
 /* ---- Many and large histories -------------------------------------------------------------- */
 
 /* Checks that the checker finds the history of a correct register linearizable, and visits on average at most
- * `most_per_op` search states for each operation. */
-static void check_accepted(const struct fixture_plan *plan, uint64_t most_per_op)
+ * `max_states_per_op` search states for each operation. */
+static void check_accepted(const struct fixture_plan *plan, uint64_t max_states_per_op)
 {
     struct fixture f;
     struct linear_report report;
@@ -330,7 +330,7 @@ static void check_accepted(const struct fixture_plan *plan, uint64_t most_per_op
                           (char *)report.registers[i].why.data);
     }
     CHECK_EQ(verdict, LINEAR_YES);
-    CHECK(search_states <= most_per_op * plan->ops);
+    CHECK(search_states <= max_states_per_op * plan->ops);
     CHECK_EQ(report.answered + report.undetermined + report.failed, plan->ops);
     linear_report_free(&report);
     history_free(h);
@@ -354,12 +354,12 @@ TEST(linear_accepts_histories_of_a_correct_register)
                                      .equal_times = seed % 3 == 0 };
         if (plan.family == FIXTURE_APPEND) /* appends must not exceed FIXTURE_TEXT */
             plan.ops = 10 + seed % 8, plan.values = 1 + seed % 4;
-        check_accepted(&plan, 1000);
+        check_accepted(&plan, /* max_states_per_op */ 1000);
     }
 }
 
 /* A plan in which 64 clients use one key 6,000 times. */
-static struct fixture_plan deep_plan(enum fixture_family family)
+static struct fixture_plan hot_key_plan(enum fixture_family family)
 {
     return (struct fixture_plan){ .seed = 7,
                                   .family = family,
@@ -374,12 +374,12 @@ static struct fixture_plan deep_plan(enum fixture_family family)
  * alternatives. */
 TEST(linear_one_hot_key_needs_no_search)
 {
-    struct fixture_plan plan = deep_plan(FIXTURE_PLAIN);
-    check_accepted(&plan, 1);
+    struct fixture_plan plan = hot_key_plan(FIXTURE_PLAIN);
+    check_accepted(&plan, /* max_states_per_op */ 1);
     plan.family = FIXTURE_VERSIONED;
-    check_accepted(&plan, 1);
+    check_accepted(&plan, /* max_states_per_op */ 1);
     plan.incomplete = 100;
-    check_accepted(&plan, 1);
+    check_accepted(&plan, /* max_states_per_op */ 1);
 }
 
 TEST(linear_checks_a_hundred_thousand_operations)
@@ -390,9 +390,9 @@ TEST(linear_checks_a_hundred_thousand_operations)
                                  .keys = BIG_KEYS,
                                  .lost = 10,
                                  .failed = 10 };
-    check_accepted(&plan, 1);
+    check_accepted(&plan, /* max_states_per_op */ 1);
     plan.family = FIXTURE_VERSIONED;
-    check_accepted(&plan, 1);
+    check_accepted(&plan, /* max_states_per_op */ 1);
 }
 
 /* ---- Wrong histories and explanations ------------------------------------------------------ */
@@ -416,6 +416,7 @@ static void check_refused(struct fixture *f, const unsigned *numbers, size_t cou
     CHECK_EQ(report.registers[0].verdict, LINEAR_NO);
     CHECK(count_lines(*why) < 30);
     CHECK_EQ(buf_append(why, bytes_from("", 1)), ERR_OK);
+    /* searches only the text from the core up to the list of concurrent operations */
     char *core = strstr((char *)why->data, "contradict"), *also = strstr((char *)why->data, "Also");
     CHECK(core != NULL);
     if (also != NULL)
@@ -442,7 +443,7 @@ static unsigned find_op(const struct fixture *f, enum history_kind kind,
 TEST(linear_finds_and_explains_a_stale_read)
 {
     struct fixture f;
-    struct fixture_plan plan = deep_plan(FIXTURE_PLAIN);
+    struct fixture_plan plan = hot_key_plan(FIXTURE_PLAIN);
     fixture_run(&f, &plan);
     unsigned get = find_op(&f, HISTORY_GET, HISTORY_OK, DEEP_OPS / 2);
     unsigned old = find_op(&f, HISTORY_GET, HISTORY_OK, DEEP_OPS / 4);
@@ -453,7 +454,7 @@ TEST(linear_finds_and_explains_a_stale_read)
 TEST(linear_finds_and_explains_a_read_of_a_failed_write)
 {
     struct fixture f;
-    struct fixture_plan plan = deep_plan(FIXTURE_PLAIN);
+    struct fixture_plan plan = hot_key_plan(FIXTURE_PLAIN);
     fixture_run(&f, &plan);
     unsigned get = find_op(&f, HISTORY_GET, HISTORY_OK, DEEP_OPS / 2);
     for (unsigned i = 0; i < f.count; i++)
@@ -465,7 +466,7 @@ TEST(linear_finds_and_explains_a_read_of_a_failed_write)
 TEST(linear_finds_and_explains_a_cas_that_succeeded_twice)
 {
     struct fixture f;
-    struct fixture_plan plan = deep_plan(FIXTURE_VERSIONED);
+    struct fixture_plan plan = hot_key_plan(FIXTURE_VERSIONED);
     fixture_run(&f, &plan);
     unsigned cas[2];
     cas[0] = find_op(&f, HISTORY_CAS, HISTORY_OK, DEEP_OPS / 2);
@@ -478,7 +479,7 @@ TEST(linear_finds_and_explains_a_cas_that_succeeded_twice)
 TEST(linear_finds_and_explains_a_read_from_the_future)
 {
     struct fixture f;
-    struct fixture_plan plan = deep_plan(FIXTURE_VERSIONED);
+    struct fixture_plan plan = hot_key_plan(FIXTURE_VERSIONED);
     fixture_run(&f, &plan);
     unsigned get = find_op(&f, HISTORY_CAS_GET, HISTORY_OK, DEEP_OPS / 2);
     f.ops[get].call = f.ops[DEEP_OPS / 4].call;

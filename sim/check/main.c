@@ -25,7 +25,7 @@ static const char usage[] =
     "Exit code: 0 linearizable; 1 not; 2 usage, or an invalid history; 3 void: nothing is wrong, and nothing is\n"
     "proved; 4 undecided: the budget ended first.\n";
 
-struct plan {
+struct settings {
     struct linear_options options;
     uint64_t min_ops;
     bool merge, quiet;
@@ -45,8 +45,8 @@ static bool read_stream(FILE *file, struct buf *ret)
 
 static bool read_file(const char *path, struct history *h)
 {
-    bool standard = strcmp(path, "-") == 0;
-    FILE *file = standard ? stdin : fopen(path, "rb");
+    bool is_stdin = strcmp(path, "-") == 0;
+    FILE *file = is_stdin ? stdin : fopen(path, "rb");
     struct buf text = { 0 };
     struct err e = { 0 };
     bool ok = file != NULL && read_stream(file, &text);
@@ -54,7 +54,7 @@ static bool read_file(const char *path, struct history *h)
         fprintf(stderr, "history_check: could not read %s: %s\n", path, strerror(errno));
     else if (history_read(buf_bytes(&text), h, &e) != ERR_OK)
         ok = false, fprintf(stderr, "history_check: %s: %s\n", path, e.msg);
-    if (file != NULL && !standard)
+    if (file != NULL && !is_stdin)
         fclose(file);
     buf_free(&text);
     return ok;
@@ -69,21 +69,21 @@ static void print_register(const struct linear_register *r)
         printf("%.*s", (int)r->why.len, (const char *)r->why.data);
 }
 
-static int exit_code_of(const struct plan *plan, const struct linear_report *r)
+static int exit_code_of(const struct settings *settings, const struct linear_report *r)
 {
     if (r->verdict != LINEAR_YES)
         return r->verdict == LINEAR_NO ? EXIT_NO : EXIT_UNDECIDED;
-    return r->answered < plan->min_ops ? EXIT_VOID : 0;
+    return r->answered < settings->min_ops ? EXIT_VOID : 0;
 }
 
 /* Checks a history and prints the results. Returns the exit code. */
-static int check(const struct plan *plan, const char *name, const struct history *h)
+static int check(const struct settings *settings, const char *name, const struct history *h)
 {
     struct linear_report r;
-    linear_check(h, &plan->options, &r);
-    int code = exit_code_of(plan, &r);
+    linear_check(h, &settings->options, &r);
+    int code = exit_code_of(settings, &r);
     for (size_t i = 0; i < r.count; i++)
-        if (!plan->quiet || r.registers[i].verdict != LINEAR_YES)
+        if (!settings->quiet || r.registers[i].verdict != LINEAR_YES)
             print_register(&r.registers[i]);
     printf("%s: %s%s, %zu registers, %zu operations (%zu answered, %zu undetermined, %zu failed)\n",
            name, code == EXIT_VOID ? "void: " : "", linear_verdict_name(r.verdict), r.count,
@@ -103,17 +103,17 @@ static int worse_exit_code(int a, int b)
 }
 
 /* Checks each file, or with --merge all files as one history. Returns the worst exit code. */
-static int run(const struct plan *plan, char **paths, int count)
+static int run(const struct settings *settings, char **paths, int count)
 {
     int code = 0;
     for (int i = 0; i < count;) {
         struct history *h = history_new();
-        const char *name = plan->merge ? "all files" : paths[i];
+        const char *name = settings->merge ? "all files" : paths[i];
         bool ok = true;
         do
             ok = read_file(paths[i++], h) && ok;
-        while (plan->merge && i < count);
-        code = worse_exit_code(code, ok ? check(plan, name, h) : EXIT_USAGE);
+        while (settings->merge && i < count);
+        code = worse_exit_code(code, ok ? check(settings, name, h) : EXIT_USAGE);
         history_free(h);
     }
     return code;
@@ -130,7 +130,7 @@ static bool parse_number(const char *text, uint64_t *ret)
     return false;
 }
 
-static int help(FILE *to, int code)
+static int print_usage(FILE *to, int code)
 {
     fputs(usage, to);
     return code;
@@ -147,27 +147,27 @@ int main(int argc, char **argv)
         { "help", no_argument, NULL, 'h' },
         { NULL, 0, NULL, 0 },
     };
-    struct plan plan = { .options = { .explanations = 3 }, .min_ops = 1 };
+    struct settings settings = { .options = { .explanations = 3 }, .min_ops = 1 };
     for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
         uint64_t number = 0;
         if (c == 'h')
-            return help(stdout, 0);
+            return print_usage(stdout, 0);
         if (c == '?')
-            return help(stderr, EXIT_USAGE);
+            return print_usage(stderr, EXIT_USAGE);
         if (optarg != NULL && !parse_number(optarg, &number))
             return EXIT_USAGE;
         if (c == 'm')
-            plan.min_ops = number;
+            settings.min_ops = number;
         else if (c == 'b')
-            plan.options.budget = number;
+            settings.options.budget = number;
         else if (c == 'e')
-            plan.options.explanations = number;
+            settings.options.explanations = number;
         else if (c == 'j')
-            plan.merge = true;
+            settings.merge = true;
         else if (c == 'q')
-            plan.quiet = true;
+            settings.quiet = true;
     }
     if (optind == argc)
-        return help(stderr, EXIT_USAGE);
-    return run(&plan, argv + optind, argc - optind);
+        return print_usage(stderr, EXIT_USAGE);
+    return run(&settings, argv + optind, argc - optind);
 }

@@ -2,7 +2,7 @@
 
 #include "texts.h"
 
-enum { CAP_LEAST = 1024 };
+enum { CAP_MIN = 1024 };
 
 /* SplitMix64's finalizer (Steele, Lea, Flood 2014). */
 static uint64_t scramble(uint64_t x)
@@ -32,8 +32,8 @@ static size_t place_of(const struct memo *m, struct fingerprint fingerprint)
 static void grow(struct memo *m)
 {
     struct memo old = *m;
-    m->cap = old.cap == 0 ? CAP_LEAST : 2 * old.cap;
-    m->table = texts_calloc(m->cap, sizeof *m->table);
+    m->cap = old.cap == 0 ? CAP_MIN : 2 * old.cap;
+    m->table = calloc_or_abort(m->cap, sizeof *m->table);
     for (size_t i = 0; i < old.cap; i++)
         if ((old.table[i].a | old.table[i].b) != 0)
             m->table[place_of(m, old.table[i])] = old.table[i];

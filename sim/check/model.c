@@ -4,36 +4,38 @@
 
 /* ---- Values -------------------------------------------------------------------------------- */
 
-void model_value_map_init(struct model_value_map *n, const struct history *h)
+void model_value_map_init(struct model_value_map *value_map, const struct history *h)
 {
     size_t texts = h->texts.count + 1;
-    *n = (struct model_value_map){ .local = texts_calloc(texts, sizeof *n->local),
-                                   .owner = texts_calloc(texts, sizeof *n->owner) };
+    *value_map =
+        (struct model_value_map){ .local = calloc_or_abort(texts, sizeof *value_map->local),
+                                  .owner = calloc_or_abort(texts, sizeof *value_map->owner) };
 }
 
-void model_value_map_free(struct model_value_map *n)
+void model_value_map_free(struct model_value_map *value_map)
 {
-    free(n->local);
-    free(n->owner);
-    *n = (struct model_value_map){ 0 };
+    free(value_map->local);
+    free(value_map->owner);
+    *value_map = (struct model_value_map){ 0 };
 }
 
 /* Gives the text a value of its own in the current register, unless it has one. */
-static void add_value(struct model *m, struct model_value_map *n, uint32_t text)
+static void add_value(struct model *m, struct model_value_map *value_map, uint32_t text)
 {
-    if (text == 0 || n->owner[text] == n->registers)
+    if (text == 0 || value_map->owner[text] == value_map->registers)
         return;
-    n->owner[text] = n->registers;
-    n->local[text] = m->values++;
+    value_map->owner[text] = value_map->registers;
+    value_map->local[text] = m->values++;
 }
 
 /* Returns the value that add_value() gave the text in the current register, or MODEL_UNSEEN if it gave none. In a
  * register with appends the value is the id of the text. */
-static uint32_t value_of(const struct model *m, const struct model_value_map *n, uint32_t text)
+static uint32_t value_of(const struct model *m, const struct model_value_map *value_map,
+                         uint32_t text)
 {
     if (m->family == MODEL_APPEND)
         return text;
-    return n->owner[text] == n->registers ? n->local[text] : MODEL_UNSEEN;
+    return value_map->owner[text] == value_map->registers ? value_map->local[text] : MODEL_UNSEEN;
 }
 
 /* ---- Building ------------------------------------------------------------------------------ */
@@ -64,22 +66,24 @@ void model_make_undetermined(struct model_op *op)
 }
 
 /* Converts operation `number` of the history to one of the model. */
-static struct model_op op_of(const struct model *m, const struct model_value_map *n,
+static struct model_op op_of(const struct model *m, const struct model_value_map *value_map,
                              const struct history_op *from, uint32_t number)
 {
-    struct model_op op = { .call = from->call,
-                           .ret = from->ret,
-                           .expected = from->expected,
-                           .version = from->version,
-                           .number = number,
-                           .value = from->value != 0 ? value_of(m, n, from->value) : MODEL_ABSENT,
-                           .wanted = from->wanted != 0 ? value_of(m, n, from->wanted) : MODEL_NONE,
-                           .saw = from->saw != 0 ? value_of(m, n, from->saw) : MODEL_NONE,
-                           .kind = from->kind,
-                           .outcome = from->outcome,
-                           .conditional = from->conditional,
-                           .has_version = from->has_version,
-                           .absent = from->absent };
+    struct model_op op = {
+        .call = from->call,
+        .ret = from->ret,
+        .expected = from->expected,
+        .version = from->version,
+        .number = number,
+        .value = from->value != 0 ? value_of(m, value_map, from->value) : MODEL_ABSENT,
+        .wanted = from->wanted != 0 ? value_of(m, value_map, from->wanted) : MODEL_NONE,
+        .saw = from->saw != 0 ? value_of(m, value_map, from->saw) : MODEL_NONE,
+        .kind = from->kind,
+        .outcome = from->outcome,
+        .conditional = from->conditional,
+        .has_version = from->has_version,
+        .absent = from->absent
+    };
     if (!history_is_answered(from->outcome))
         model_make_undetermined(&op);
     return op;
@@ -109,7 +113,7 @@ static struct write_identity write_identity_of(const struct model_op *op, uint32
 static void find_identical_writes(struct model *m)
 {
     struct map seen;
-    struct write_identity *all = texts_calloc(m->count, sizeof *all);
+    struct write_identity *all = calloc_or_abort(m->count, sizeof *all);
     map_init(&seen, /* seed */ 1);
     for (uint32_t i = 0; i < m->count; i++) {
         struct model_op *op = &m->ops[i];
@@ -143,7 +147,7 @@ static void infer_versions(struct model *m)
 {
     if (m->family != MODEL_VERSIONED)
         return;
-    struct origin *origins = texts_calloc(m->values, sizeof *origins);
+    struct origin *origins = calloc_or_abort(m->values, sizeof *origins);
     for (size_t i = 0; i < m->count; i++) {
         struct model_op *op = &m->ops[i];
         if (!model_is_read(op))
@@ -163,21 +167,22 @@ static void infer_versions(struct model *m)
 }
 
 void model_build(struct model *m, const struct history *h, const uint32_t *numbers, size_t count,
-                 struct model_value_map *n)
+                 struct model_value_map *value_map)
 {
     *m = (struct model){ .family = family_of(h, numbers, count),
-                         .ops = texts_calloc(count, sizeof *m->ops),
+                         .ops = calloc_or_abort(count, sizeof *m->ops),
                          .values = MODEL_UNSEEN + 1,
                          .known = &h->texts };
     texts_init(&m->appended);
-    n->registers++;
+    value_map->registers++; /* from now on, the values of earlier registers are invalid */
     for (size_t i = 0; i < count; i++) {
-        add_value(m, n, h->ops[numbers[i]].saw);
-        add_value(m, n, h->ops[numbers[i]].wanted);
+        /* only values that an answer shows or a swap expects get a number of their own */
+        add_value(m, value_map, h->ops[numbers[i]].saw);
+        add_value(m, value_map, h->ops[numbers[i]].wanted);
     }
     for (size_t i = 0; i < count; i++)
         if (h->ops[numbers[i]].outcome != HISTORY_FAILED)
-            m->ops[m->count++] = op_of(m, n, &h->ops[numbers[i]], numbers[i]);
+            m->ops[m->count++] = op_of(m, value_map, &h->ops[numbers[i]], numbers[i]);
     infer_versions(m);
     find_identical_writes(m);
 }
@@ -210,10 +215,10 @@ bool model_is_read(const struct model_op *op)
 /* Returns true if the condition of a cas or cas_delete holds. */
 static bool condition_holds(const struct model_op *op, struct model_state s)
 {
-    bool there = s.value != MODEL_ABSENT;
+    bool exists = s.value != MODEL_ABSENT;
     if (op->kind == HISTORY_CAS)
-        return op->expected == 0 ? !there : there && s.version == op->expected;
-    return there && (!op->conditional || s.version == op->expected);
+        return op->expected == 0 ? !exists : exists && s.version == op->expected;
+    return exists && (!op->conditional || s.version == op->expected);
 }
 
 /* Returns true if the answer fits state `s`. A value or version that the answer does not have fits every state. */
@@ -226,18 +231,18 @@ static bool matches_answer(const struct model_op *op, struct model_state s)
 /* model_accepts() for a register with versions. */
 static bool accepts_versioned(const struct model_op *op, struct model_state s)
 {
-    bool there = s.value != MODEL_ABSENT;
+    bool exists = s.value != MODEL_ABSENT;
     switch (op->outcome) {
     case HISTORY_CONFLICT:
-        if (op->kind == HISTORY_CAS_DELETE && !there)
+        if (op->kind == HISTORY_CAS_DELETE && !exists)
             return false; /* the outcome would be NOT_FOUND */
         return !condition_holds(op, s) && matches_answer(op, s) &&
-               (!op->has_version || op->absent == !there);
+               (!op->has_version || op->absent == !exists);
     case HISTORY_NOT_FOUND:
-        return !there && matches_answer(op, s);
+        return !exists && matches_answer(op, s);
     default:
         if (op->kind == HISTORY_CAS_GET)
-            return there && matches_answer(op, s);
+            return exists && matches_answer(op, s);
         return condition_holds(op, s) && (!op->has_version || op->version == s.version + 1);
     }
 }
@@ -293,12 +298,13 @@ static bool required_version(const struct model_op *op, uint64_t *ret)
         *ret = model_is_read(op) ? op->version : op->version - 1;
         return true;
     }
-    bool exact = op->outcome != HISTORY_CONFLICT && op->outcome != HISTORY_NOT_FOUND &&
-                 ((op->kind == HISTORY_CAS && op->expected > 0) ||
-                  (op->kind == HISTORY_CAS_DELETE && op->conditional));
-    if (exact)
+    /* otherwise only a write with a condition tells the version; a cas that expects 0 fits every tombstone */
+    bool has_exact_version = op->outcome != HISTORY_CONFLICT && op->outcome != HISTORY_NOT_FOUND &&
+                             ((op->kind == HISTORY_CAS && op->expected > 0) ||
+                              (op->kind == HISTORY_CAS_DELETE && op->conditional));
+    if (has_exact_version)
         *ret = op->expected;
-    return exact;
+    return has_exact_version;
 }
 
 bool model_required_state(const struct model *m, const struct model_op *op, uint64_t *ret)

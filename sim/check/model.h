@@ -56,13 +56,13 @@ struct model_value_map {
     uint32_t *owner;    /* for each text: number of the last register that has used it */
     uint32_t registers; /* number of registers so far */
 };
-void model_value_map_init(struct model_value_map *n, const struct history *h);
-void model_value_map_free(struct model_value_map *n);
+void model_value_map_init(struct model_value_map *value_map, const struct history *h);
+void model_value_map_free(struct model_value_map *value_map);
 
 /* Builds the model of a register. `numbers` are its operations in the history; failed ones are left out. Free the model
  * with model_free(). */
 void model_build(struct model *m, const struct history *h, const uint32_t *numbers, size_t count,
-                 struct model_value_map *n);
+                 struct model_value_map *value_map);
 /* Builds a copy of `from` with other operations. `m` takes ownership of `ops`. */
 void model_with_ops(struct model *m, const struct model *from, struct model_op *ops, size_t count);
 void model_free(struct model *m);

@@ -173,7 +173,7 @@ static size_t list_events(struct search *s, struct event *events)
 /* Fills the list at the start of the search. */
 static void make_list(struct search *s)
 {
-    struct event *events = texts_calloc(2 * s->m->count, sizeof *events);
+    struct event *events = calloc_or_abort(2 * s->m->count, sizeof *events);
     size_t count = list_events(s, events);
     uint32_t last = 0;
     for (size_t i = 0; i < count; i++) {
@@ -298,15 +298,15 @@ static void backtrack(struct search *s, size_t trail, struct model_state state)
  * state. */
 static void take_reads(struct search *s)
 {
-    for (uint32_t entry = s->next[0], then; is_call(entry); entry = then) {
+    for (uint32_t entry = s->next[0], following; is_call(entry); entry = following) {
         uint32_t i = op_of(entry);
         const struct model_op *op = &s->m->ops[i];
         bool accepted = model_is_read(op) && model_accepts(s->m, op, s->state);
         if (accepted)
             lift(s, i, LINEARIZED);
-        then = s->next[entry]; /* a lifted entry keeps its `next` */
-        if (accepted && then == entry + 1 && s->lifted[i])
-            then = s->next[then]; /* skip its own return, which was lifted too */
+        following = s->next[entry]; /* a lifted entry keeps its `next` */
+        if (accepted && following == entry + 1 && s->lifted[i])
+            following = s->next[following]; /* skip its own return, which was lifted too */
     }
 }
 
@@ -354,14 +354,14 @@ static void add_candidate(struct search *s, uint32_t i)
     if (s->candidates_len == s->candidates_cap) {
         s->candidates_cap = 2 * s->candidates_cap + 64;
         s->candidates =
-            texts_check_alloc(realloc(s->candidates, s->candidates_cap * sizeof *s->candidates));
+            abort_if_null(realloc(s->candidates, s->candidates_cap * sizeof *s->candidates));
     }
     s->candidates[s->candidates_len++] = i;
 }
 
 /* Adds an enabled write to the candidates. Of identical writes only the first to return is a candidate (rule 2 at the
  * top of this file). */
-static void add_write(struct search *s, uint32_t i)
+static void add_write_candidate(struct search *s, uint32_t i)
 {
     const struct model_op *ops = s->m->ops;
     uint32_t first_identical = ops[i].first_identical;
@@ -401,7 +401,7 @@ static uint32_t collect_enabled(struct search *s)
         if (model_is_read(op))
             count_enabled_read(s, i);
         else if (model_accepts(s->m, op, s->state))
-            add_write(s, i);
+            add_write_candidate(s, i);
     }
     return entry;
 }
@@ -467,7 +467,7 @@ static void push_frame(struct search *s)
 {
     if (s->depth == s->frames_cap) {
         s->frames_cap = 2 * s->frames_cap + 64;
-        s->frames = texts_check_alloc(realloc(s->frames, s->frames_cap * sizeof *s->frames));
+        s->frames = abort_if_null(realloc(s->frames, s->frames_cap * sizeof *s->frames));
     }
     size_t from = s->candidates_len;
     uint32_t first_return = collect_enabled(s);
@@ -487,6 +487,7 @@ static bool add_search_state(struct search *s)
 {
     if (s->open_candidates == 0)
         return true;
+    /* 1 + value: the pairs (i, 0) are the fingerprints of operations */
     return memo_add(&s->memo, fingerprint_xor(s->fingerprint, fingerprint_of(s->state.version,
                                                                              1 + s->state.value)));
 }
@@ -505,7 +506,7 @@ static void verify_order(struct search *s)
 {
     struct model *m = s->m;
     struct model_state state = m->start;
-    bool *in_order = texts_calloc(m->count, sizeof *in_order);
+    bool *in_order = calloc_or_abort(m->count, sizeof *in_order);
     for (size_t at = 0; at < s->trail_len; at++) {
         uint32_t i = s->trail[at];
         if (i & WITHOUT_EFFECT)
@@ -537,20 +538,21 @@ static void search_begin(struct search *s, struct model *m)
 {
     size_t n = m->count;
     *s = (struct search){ .m = m, .state = m->start };
+    /* n writes make at most n versions after the first one */
     s->value_count = m->family == MODEL_VERSIONED ? n + 1 : m->values;
-    s->next = texts_calloc(2 * n + 1, sizeof *s->next);
-    s->prev = texts_calloc(2 * n + 1, sizeof *s->prev);
-    s->needs = texts_calloc(n, sizeof *s->needs);
-    s->readers = texts_calloc(s->value_count, sizeof *s->readers);
-    s->writers = texts_calloc(s->value_count, sizeof *s->writers);
-    s->expiring_first = texts_calloc(s->value_count, sizeof *s->expiring_first);
-    s->expiring_next = texts_calloc(n, sizeof *s->expiring_next);
-    s->lifted = texts_calloc(n, sizeof *s->lifted);
-    s->trail = texts_calloc(n, sizeof *s->trail);
-    s->identical_round = texts_calloc(n, sizeof *s->identical_round);
-    s->identical_at = texts_calloc(n, sizeof *s->identical_at);
-    s->enabled_reads_round = texts_calloc(s->value_count, sizeof *s->enabled_reads_round);
-    s->enabled_reads = texts_calloc(s->value_count, sizeof *s->enabled_reads);
+    s->next = calloc_or_abort(2 * n + 1, sizeof *s->next);
+    s->prev = calloc_or_abort(2 * n + 1, sizeof *s->prev);
+    s->needs = calloc_or_abort(n, sizeof *s->needs);
+    s->readers = calloc_or_abort(s->value_count, sizeof *s->readers);
+    s->writers = calloc_or_abort(s->value_count, sizeof *s->writers);
+    s->expiring_first = calloc_or_abort(s->value_count, sizeof *s->expiring_first);
+    s->expiring_next = calloc_or_abort(n, sizeof *s->expiring_next);
+    s->lifted = calloc_or_abort(n, sizeof *s->lifted);
+    s->trail = calloc_or_abort(n, sizeof *s->trail);
+    s->identical_round = calloc_or_abort(n, sizeof *s->identical_round);
+    s->identical_at = calloc_or_abort(n, sizeof *s->identical_at);
+    s->enabled_reads_round = calloc_or_abort(s->value_count, sizeof *s->enabled_reads_round);
+    s->enabled_reads = calloc_or_abort(s->value_count, sizeof *s->enabled_reads);
     find_needs(s);
     init_versions(s);
     for (uint32_t i = 0; i < n; i++)
@@ -575,8 +577,8 @@ static void search_end(struct search *s)
     memo_free(&s->memo);
 }
 
-/* Searches depth-first. Returns LINEAR_UNKNOWN if `max` search states are not enough. */
-static enum linear_verdict search(struct search *s, uint64_t max)
+/* Searches depth-first. Returns LINEAR_UNKNOWN if `max_states` search states are not enough. */
+static enum linear_verdict search(struct search *s, uint64_t max_states)
 {
     take_reads(s);
     if (s->has_impossible_op || !is_feasible(s))
@@ -593,10 +595,11 @@ static enum linear_verdict search(struct search *s, uint64_t max)
             continue;
         }
         s->open_candidates--;
+        /* no frame is needed if the new search state is infeasible, complete, or was visited before */
         if (!take_write(s, s->candidates[top->at++]) || s->answered_left == 0 ||
             !add_search_state(s))
             continue;
-        if (s->search_states >= max)
+        if (s->search_states >= max_states)
             return LINEAR_UNKNOWN;
         push_frame(s);
     }
@@ -607,8 +610,8 @@ struct search_result search_run(struct model *m, uint64_t budget)
 {
     struct search s;
     search_begin(&s, m);
-    uint64_t max = budget < UINT64_MAX - m->count ? budget + m->count : UINT64_MAX;
-    enum linear_verdict verdict = search(&s, max);
+    uint64_t max_states = budget < UINT64_MAX - m->count ? budget + m->count : UINT64_MAX;
+    enum linear_verdict verdict = search(&s, max_states);
     if (verdict == LINEAR_YES)
         verify_order(&s);
     struct search_result ret = { verdict, s.search_states };

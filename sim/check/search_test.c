@@ -42,10 +42,10 @@ static bool may_follow(const struct fixture *f, unsigned used, unsigned i)
  * Unanswered operations may be left out. */
 static bool has_order(const struct fixture *f, unsigned used, struct fixture_register r)
 {
-    bool all = true;
+    bool all_answered_used = true;
     for (unsigned i = 0; i < f->count; i++)
-        all = all && (used >> i & 1 || !is_answered(&f->ops[i]));
-    if (all)
+        all_answered_used = all_answered_used && (used >> i & 1 || !is_answered(&f->ops[i]));
+    if (all_answered_used)
         return true;
     for (unsigned i = 0; i < f->count; i++) {
         if (!may_follow(f, used, i))
@@ -112,7 +112,7 @@ static void corrupt(struct fixture *f)
 /* ---- Comparison ---------------------------------------------------------------------------- */
 
 /* Returns the verdict of linear_check() on the history. */
-static enum linear_verdict check(const struct fixture *f)
+static enum linear_verdict checker_verdict(const struct fixture *f)
 {
     struct history *h = fixture_history(f);
     struct linear_report report;
@@ -160,10 +160,10 @@ static void compare(enum fixture_family family, unsigned histories)
         struct fixture f;
         struct fixture_plan plan = small_plan(seed, family);
         fixture_run(&f, &plan);
-        for (uint64_t times = seed % 4 * 2; times > 0; times--)
+        for (uint64_t corruptions = seed % 4 * 2; corruptions > 0; corruptions--)
             corrupt(&f);
         bool want = has_order(&f, 0, (struct fixture_register){ 0 });
-        enum linear_verdict have = check(&f);
+        enum linear_verdict have = checker_verdict(&f);
         if (have != (want ? LINEAR_YES : LINEAR_NO))
             print_fixture(&f);
         if (seed % 4 == 0)

@@ -33,7 +33,7 @@ uint32_t texts_find(const struct texts *t, struct bytes text)
 
 static struct text *text_new(struct bytes from, uint32_t id)
 {
-    struct text *text = texts_check_alloc(malloc(sizeof *text + from.len));
+    struct text *text = abort_if_null(malloc(sizeof *text + from.len));
     text->len = from.len;
     text->id = id;
     if (from.len > 0)
@@ -48,7 +48,7 @@ uint32_t texts_add(struct texts *t, struct bytes text)
         return id;
     if (t->count == t->cap) {
         t->cap = t->cap == 0 ? 64 : 2 * t->cap;
-        t->items = texts_check_alloc(realloc(t->items, t->cap * sizeof(struct text *)));
+        t->items = abort_if_null(realloc(t->items, t->cap * sizeof(struct text *)));
     }
     struct text *added = text_new(text, t->count + 1);
     if (map_put(&t->map, bytes_from(added->data, added->len), added, NULL) != ERR_OK)

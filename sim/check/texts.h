@@ -25,7 +25,7 @@ uint32_t texts_find(const struct texts *t, struct bytes text);
 struct bytes texts_get(const struct texts *t, uint32_t id);
 
 /* Returns `memory`, or aborts if it is NULL. */
-static inline void *texts_check_alloc(void *memory)
+static inline void *abort_if_null(void *memory)
 {
     if (memory == NULL)
         abort();
@@ -33,7 +33,7 @@ static inline void *texts_check_alloc(void *memory)
 }
 
 /* Allocates `count` zeroed objects, at least one. */
-static inline void *texts_calloc(size_t count, size_t size)
+static inline void *calloc_or_abort(size_t count, size_t size)
 {
-    return texts_check_alloc(calloc(count > 0 ? count : 1, size));
+    return abort_if_null(calloc(count > 0 ? count : 1, size));
 }

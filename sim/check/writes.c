@@ -86,24 +86,24 @@ static void update_max(uint64_t *newest, uint64_t stamp)
 bool writes_end(struct writes *w, uint64_t number, enum writes_outcome outcome, uint64_t stamp,
                 char why[200])
 {
-    struct write *one = &w->all[number - 1];
-    assert(number >= 1 && number <= w->count && one->returned == 0);
-    one->had_no_effect = outcome == WRITES_NOT_DONE;
-    one->exact_stamp = outcome == WRITES_DONE && stamp != 0;
-    one->stamp = stamp;
+    struct write *write = &w->all[number - 1];
+    assert(number >= 1 && number <= w->count && write->returned == 0);
+    write->had_no_effect = outcome == WRITES_NOT_DONE;
+    write->exact_stamp = outcome == WRITES_DONE && stamp != 0;
+    write->stamp = stamp;
     if (outcome != WRITES_UNDETERMINED || stamp != 0)
-        one->returned = ++w->clock;
+        write->returned = ++w->clock;
     if (stamp == 0)
         return true;
-    update_max(&w->key_stamps[one->key.versioned][one->key.key], stamp);
-    update_max(&w->client_stamps[one->key.client], stamp);
-    if (stamp > one->key_stamp && stamp > one->client_stamp)
+    update_max(&w->key_stamps[write->key.versioned][write->key.key], stamp);
+    update_max(&w->client_stamps[write->key.client], stamp);
+    if (stamp > write->key_stamp && stamp > write->client_stamp)
         return true;
     snprintf(why, 200,
              "write %" PRIu64 " of k%02u has the stamp %" PRIu64 ", one before it %s had %" PRIu64,
-             number, one->key.key, stamp,
-             stamp <= one->key_stamp ? "of that key" : "of that client",
-             stamp <= one->key_stamp ? one->key_stamp : one->client_stamp);
+             number, write->key.key, stamp,
+             stamp <= write->key_stamp ? "of that key" : "of that client",
+             stamp <= write->key_stamp ? write->key_stamp : write->client_stamp);
     return false;
 }
 
@@ -118,9 +118,9 @@ uint64_t writes_recent_stamp(const struct writes *w, uint64_t back)
 /* ---- Reading ------------------------------------------------------------------------------------------------ */
 
 /* Returns the previous write to the same key, or NULL. */
-static const struct write *previous_write(const struct writes *w, const struct write *one)
+static const struct write *previous_write(const struct writes *w, const struct write *write)
 {
-    return one->previous_write != 0 ? write_by_number(w, one->previous_write) : NULL;
+    return write->previous_write != 0 ? write_by_number(w, write->previous_write) : NULL;
 }
 
 static const struct write *last_write(const struct writes *w, struct writes_key key)
@@ -140,19 +140,21 @@ static const struct write *newest_until(const struct writes *w, struct writes_ke
                                         uint64_t stamp, uint64_t returned_until)
 {
     const struct write *newest = NULL;
-    for (const struct write *one = last_write(w, key); one != NULL; one = previous_write(w, one))
-        if (one->exact_stamp && one->returned <= returned_until && one->stamp <= stamp &&
-            (newest == NULL || one->stamp > newest->stamp))
-            newest = one;
+    for (const struct write *write = last_write(w, key); write != NULL;
+         write = previous_write(w, write))
+        if (write->exact_stamp && write->returned <= returned_until && write->stamp <= stamp &&
+            (newest == NULL || write->stamp > newest->stamp))
+            newest = write;
     return newest;
 }
 
 /* Returns true if some delete may have taken effect after this write. */
 static bool deleted_since(const struct writes *w, const struct write *put)
 {
-    for (const struct write *one = last_write(w, put->key); one != NULL;
-         one = previous_write(w, one))
-        if (one->deletes && !one->had_no_effect && (!one->exact_stamp || one->stamp >= put->stamp))
+    for (const struct write *write = last_write(w, put->key); write != NULL;
+         write = previous_write(w, write))
+        if (write->deletes && !write->had_no_effect &&
+            (!write->exact_stamp || write->stamp >= put->stamp))
             return true;
     return false;
 }
@@ -163,6 +165,7 @@ bool writes_check_stale_read(const struct writes *w, struct writes_key key, uint
     const struct write *newest = newest_until(w, key, stamp, called);
     if (newest == NULL)
         return true;
+    /* the read has found the key absent */
     if (number == 0) {
         if (newest->deletes || deleted_since(w, newest))
             return true;
@@ -195,15 +198,15 @@ bool writes_check_page(const struct writes *w, uint64_t a, uint64_t b, char why[
         return true;
     /* A page that shows the write `seen` has the whole effect of its batch. So it cannot show `other` as well if a
      * write of this batch has replaced `other`. */
-    for (const struct write *one = last_write(w, other->key); one != NULL && one != other;
-         one = previous_write(w, one)) {
-        if (one->batch != seen->batch || one->returned == 0 || one->had_no_effect ||
-            other->returned > one->called)
+    for (const struct write *write = last_write(w, other->key); write != NULL && write != other;
+         write = previous_write(w, write)) {
+        if (write->batch != seen->batch || write->returned == 0 || write->had_no_effect ||
+            other->returned > write->called)
             continue;
         snprintf(why, 200,
                  "a page shows write %" PRIu64 " of a batch, and write %" PRIu64
                  ", which write %zu of that batch had replaced",
-                 a, b, (size_t)(one - w->all) + 1);
+                 a, b, (size_t)(write - w->all) + 1);
         return false;
     }
     return true;

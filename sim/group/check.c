@@ -68,9 +68,9 @@ static void check_new_leader(struct member *m, const struct raft_status *s)
                    U(m->id));
     *leader = m->id;
     for (unsigned i = 0; i < s->conf.n; i++) {
-        bool own =
+        bool voted_for_itself =
             s->conf.id[i] == m->id && m->durable_hs.term == s->term && m->durable_hs.vote == m->id;
-        if (own || g->voted[s->term * GROUP_MEMBERS_MAX + s->conf.id[i] - 1] == m->id)
+        if (voted_for_itself || g->voted[s->term * GROUP_MEMBERS_MAX + s->conf.id[i] - 1] == m->id)
             granted |= (uint16_t)(1u << i);
     }
     if (!is_quorum(&s->conf, granted))
@@ -126,6 +126,7 @@ static void check_commit(struct member *m, const struct raft_status *s)
                    U(m->seen_commit), U(s->commit));
     if (s->commit == m->seen_commit)
         return;
+    /* only if it already led this term at the last check: otherwise another leader may have committed the entry */
     if (s->role == RAFT_LEADER && m->seen_role == RAFT_LEADER && m->seen_term == s->term)
         check_quorum_log(m, s);
     raft_index from = m->seen_commit + 1 > s->first ? m->seen_commit + 1 : s->first;
@@ -162,7 +163,7 @@ static void check_matches(struct member *m, const struct raft_status *s)
     for (unsigned i = 0; i < s->conf.n; i++) {
         const struct raft_peer_status *p = &s->peers[i];
         const struct member *peer = &g->members[p->id - 1];
-        raft_term mine, durable;
+        raft_term leader_log_term, durable;
         /* in a later term, the peer may have removed entries that it had acknowledged to this leader */
         bool has_later_term = peer->durable_hs.term > s->term;
         if (has_later_term)
@@ -171,10 +172,10 @@ static void check_matches(struct member *m, const struct raft_status *s)
             group_fail(g, "leader %lu believes that %lu has %lu, its disk ends at %lu (I12)",
                        U(m->id), U(p->id), U(p->match),
                        U(peer->durable_snap.index + peer->durable_count));
-        else if (raft_term_of(m->r, p->match, &mine) &&
-                 member_durable_term(peer, p->match, &durable) && mine != durable)
+        else if (raft_term_of(m->r, p->match, &leader_log_term) &&
+                 member_durable_term(peer, p->match, &durable) && leader_log_term != durable)
             group_fail(g, "leader %lu believes that %lu has %lu/%lu, it has %lu there (I12)",
-                       U(m->id), U(p->id), U(mine), U(p->match), U(durable));
+                       U(m->id), U(p->id), U(leader_log_term), U(p->match), U(durable));
         if (p->pending_snap != 0 && p->state != RAFT_SNAPSHOT)
             group_fail(g, "member %lu has a pending snapshot in another state (I14)", U(p->id));
         for (unsigned k = 0; same_term && k < RAFT_MAX_PEERS; k++)
@@ -287,11 +288,11 @@ void check_sent(struct group *g, const struct member *from, const struct raft_ms
     if (m->term >= GROUP_TERM_MAX)
         return;
     if (m->type == RAFT_MSG_VOTE_RESP && !m->reject) {
-        raft_id *to = &g->voted[m->term * GROUP_MEMBERS_MAX + from->id - 1];
-        if (*to != RAFT_NONE && *to != m->to)
-            group_fail(g, "%lu votes for %lu and for %lu in term %lu (I2)", U(from->id), U(*to),
-                       U(m->to), U(m->term));
-        *to = m->to;
+        raft_id *voted_for = &g->voted[m->term * GROUP_MEMBERS_MAX + from->id - 1];
+        if (*voted_for != RAFT_NONE && *voted_for != m->to)
+            group_fail(g, "%lu votes for %lu and for %lu in term %lu (I2)", U(from->id),
+                       U(*voted_for), U(m->to), U(m->term));
+        *voted_for = m->to;
     }
     bool promise = m->type == RAFT_MSG_APP_RESP || m->type == RAFT_MSG_VOTE_RESP;
     if (promise && m->term > from->durable_hs.term)
@@ -356,6 +357,7 @@ void check_read_served(struct member *m, const struct raft_read *read)
         struct group_pending_read *r = &g->reads[i];
         if (r->ctx != read->ctx || r->member != m->id)
             continue;
+        /* a request from before a crash of the member is not checked */
         if (r->crash_count == g->crash_count[m->id - 1] && read->index < r->committed)
             group_fail(
                 g, "a read on %lu is served at %lu, but %lu was committed before the request (I16)",
@@ -378,12 +380,13 @@ void check_logs(struct group *g)
                 (x->durable_snap.index > y->durable_snap.index ? x : y)->durable_snap.index + 1;
             raft_index end_x = x->durable_snap.index + x->durable_count,
                        end_y = y->durable_snap.index + y->durable_count;
-            bool agree = false;
+            bool terms_matched = false;
             for (raft_index i = end_x < end_y ? end_x : end_y; i >= lo; i--) {
                 const struct group_ent *p = &x->durable_log[i - x->durable_snap.index - 1];
                 const struct group_ent *q = &y->durable_log[i - y->durable_snap.index - 1];
-                agree = agree || p->term == q->term;
-                if (agree && (p->term != q->term || p->value != q->value || p->type != q->type)) {
+                terms_matched = terms_matched || p->term == q->term;
+                if (terms_matched &&
+                    (p->term != q->term || p->value != q->value || p->type != q->type)) {
                     group_fail(g, "the logs of %lu and %lu agree later and differ at %lu (I5)",
                                U(x->id), U(y->id), U(i));
                     return;
