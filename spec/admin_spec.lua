@@ -67,6 +67,7 @@ end)
 -- Returns a `host` for admin verbs, as recorder() does. This one has `count` regions, and lists at most 100 of them in
 -- each call. Their start keys have `size` bytes after the number of the namespace.
 local function node_with(count, size)
+  -- the start key of region i + 1; nil before the first region and after the last
   local function key(i) return i > 0 and i < count and '\0\0\0\1' .. ('k%05d'):format(i):rep(size / 6) or nil end
   return { call = function(name, arguments)
     local rows = {}
@@ -146,6 +147,7 @@ describe('admin', function()
     ['region.list'] = function(answer) return answer end, ['catalog.show'] = function(answer) return answer.routes end,
   } do
     it('returns as many rows as fit, and the others after the last start key: ' .. verb, function()
+      -- 700 regions with keys of 4 KB: too much for one result
       local node, seen, after = node_with(700, 4080), 0, nil
       repeat
         local rows = list_of(admin.call(verb, { after = after }, node))
@@ -225,9 +227,11 @@ describe('console', function()
   end)
 
   it('has a help that fits on 80 columns', function()
-    local calls, docs = 0, 0
-    for _, row in ipairs(console.globals(recorder()).help()) do calls, docs = math.max(calls, #row.call), math.max(docs, #row.doc) end
-    assert.is_true(calls + 2 + docs <= 80, calls + 2 + docs)
+    local call_width, doc_width = 0, 0
+    for _, row in ipairs(console.globals(recorder()).help()) do
+      call_width, doc_width = math.max(call_width, #row.call), math.max(doc_width, #row.doc)
+    end
+    assert.is_true(call_width + 2 + doc_width <= 80, call_width + 2 + doc_width)
   end)
 
   it('has help for a group of calls, for verbs and for their aliases', function()
@@ -279,6 +283,7 @@ describe('console', function()
 
   it('completes names, fields, verbs, arguments and topics', function()
     local globals = console.globals(recorder())
+    -- Returns the completions of the line as one text, and the position from which they replace it.
     local function words(line)
       local start, found = console.complete(line, globals)
       return table.concat(found, ' '), start

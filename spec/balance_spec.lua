@@ -23,6 +23,7 @@ describe('balance.replica', function()
 
   it('does nothing for regions that were not reported', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd' })
+    -- `unsure`: regions whose leader is not known; the difference of the weights must exceed their number too
     region.bytes, stores[1].weight, stores[4].weight, stores.unsure = 0, 9, 5, 2
     assert.equal('move 1 -> 4', from_first(region, stores))
     stores.unsure = 3
@@ -88,18 +89,19 @@ end)
 
 describe('balance.next_replica', function()
   it('considers no more than regions_per_pass regions, however many stores have too much', function()
-    local stores, tried, calls = { unsure = 0, params = { traffic_max = 4 } }, {}, 0
+    local stores, tried, regions_requested = { unsure = 0, params = { traffic_max = 4 } }, {}, 0
+    -- stores 1 to 300 have too much
     for i = 1, 400 do stores[i] = { id = u64(i), weight = i > 300 and 1 or 100, traffic = 0, online = true } end
     local view = {
       regions = function(_, filter)
-        tried[tostring(filter.on)], calls = true, calls + filter.limit
+        tried[tostring(filter.on)], regions_requested = true, regions_requested + filter.limit
         return function() end -- no region of this store can move
       end,
     }
     for _ = 1, 200 do
-      calls = 0
+      regions_requested = 0
       balance.next_replica(view, stores, { tolerance = 0.05, regions_per_pass = 32 }, function() return false end)
-      assert.equal(32, calls)
+      assert.equal(32, regions_requested)
     end
     for i = 1, 300 do assert.is_true(tried[tostring(u64(i))], i) end -- no store with too much is left out for ever
   end)

@@ -134,17 +134,20 @@ describe('the LuaJIT binding', function()
     for _, wrong in ipairs { 1.5, 1e300, 0 / 0 } do
       assert.has_error(function() key:sign { subject = 's', predicate = 'p', valid_from_ms = wrong } end)
     end
+    -- two new assertions, a duplicate, and bytes that are no assertion
     local results = assert(facts:append_assertions { first, second, first, 'no assertion' })
     assert.equal(id, results[1].id)
     assert.is_true(results[2].stamp > results[1].stamp)
     assert.is_true(results[3].duplicate)
     assert.same({ 'INVALID_ARGUMENT', 3 }, { results[4].error.code, results[4].error.fault })
+    -- pages have the newest assertion first
     local page = assert(facts:find_assertions { subject = 's', limit = 1 })
-    local said = assert(assertion.read(page[1].record))
-    assert.same({ '2', id, -5, 1 }, { said.object, said.supersedes[1], said.valid_from_ms, #page })
+    local statement = assert(assertion.read(page[1].record))
+    assert.same({ '2', id, -5, 1 }, { statement.object, statement.supersedes[1], statement.valid_from_ms, #page })
     page = assert(facts:find_assertions { subject = 's', after = page.next })
     assert.equal(first, page[1].record)
     assert.equal(1, #assert(facts:find_assertions { ids = { id } }))
+    -- wrong input
     assert.is_nil(assertion.read(first:sub(1, -2) .. '\0\0'))
     assert.has_error(function() facts:find_assertions { colour = 'red' } end)
     local function sign(supersedes, field) key:sign { subject = 's', predicate = 'p', object = '3', [field] = supersedes } end
@@ -321,6 +324,7 @@ describe('the LuaJIT binding', function()
       seen = seen + 1
     end
     assert.equal(500, seen)
+    -- one operation of each kind; the last argument is its tag
     assert(q:get('q7', 'a'))
     assert(q:get('absent', 'b'))
     assert(q:cas_put('q', 5, 'x', 'c'))
@@ -347,26 +351,27 @@ describe('the LuaJIT binding', function()
 
   -- The garbage collector must not free strings and batches while the queue needs them.
   it('queues writes that nothing else refers to', function()
+    -- the garbage collector runs very often
     local pause, step = collectgarbage('setpause', 10), collectgarbage('setstepmul', 1000)
     local q, failed = assert(db:queue()), 0
-    local function drain(most)
-      while q:pending() > most do
+    local function reduce_pending_to(count)
+      while q:pending() > count do
         if q:next().err then failed = failed + 1 end
       end
     end
     local function value(i) return ('value %d '):format(i) .. ('y'):rep(i % 50) end
     for i = 1, 2000 do
       assert(q:put(('gc/%06d'):format(i) .. ('x'):rep(i % 7), value(i), i))
-      for j = 1, 20 do local _ = ('waste %d'):format(i * 31 + j) .. ('z'):rep(40) end
-      drain(64)
+      for j = 1, 20 do local _ = ('waste %d'):format(i * 31 + j) .. ('z'):rep(40) end -- reuses freed memory
+      reduce_pending_to(64)
     end
     for i = 1, 500 do
       local batch = db:batch()
       for j = 1, 10 do batch:put(('gcb/%04d/%02d'):format(i, j), value(i + j)) end
       assert(q:batch(batch, i))
-      drain(64)
+      reduce_pending_to(64)
     end
-    drain(0)
+    reduce_pending_to(0)
     assert.equal(0, failed)
     local missing = 0
     for i = 1, 2000 do
@@ -458,6 +463,7 @@ describe('the LuaJIT binding', function()
       collectgarbage()
       collectgarbage()
     end
+    -- a scan and a queue outlive their handle
     local other = assert(flotilla.open { endpoint = node.endpoint })
     local scan, q = assert(other:open_scan()), assert(other:queue())
     other:close()

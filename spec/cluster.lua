@@ -31,12 +31,12 @@ local function new_peer(self, store, learner)
   return { id = u64(self.last_peer), store = store, learner = learner, behind = learner and 5000 or 0 }
 end
 
--- Adds a region with the range [from, to) and a replica on each of `stores`, which are ids. Keys are numbers here.
+-- Adds a region with the range [first, last) and a replica on each of `stores`, which are ids. Keys are numbers here.
 -- The fields region.from and region.to are not keys: they are the stores of the region's directive.
-local function new_region(self, from, to, stores)
+local function new_region(self, first, last, stores)
   self.last_region = self.last_region + 1
-  local region = { id = u64(self.last_region), first = from, last = to, bytes = 1e7, ops = 10, conf_ver = 1, version = 1,
-    born = self.now, peers = {}, leader = stores[1], moves = 0 }
+  local region = { id = u64(self.last_region), first = first, last = last, bytes = 1e7, ops = 10, conf_ver = 1,
+    version = 1, born = self.now, peers = {}, leader = stores[1], moves = 0 }
   for i, store in ipairs(stores) do region.peers[i] = new_peer(self, store) end
   self.regions[#self.regions + 1] = region
   return region
@@ -96,16 +96,16 @@ end
 -- Returns how many voters the region should have: the greatest number of replicas that a namespace in it has. Also
 -- returns the first key inside the region at which the number of replicas changes, or nil.
 function cluster:wanted(region)
-  local at_start, most, change = 3, 0, nil
+  local at_start, most_inside, change = 3, 0, nil
   for _, namespace in ipairs(self.namespaces) do
     if namespace.first <= region.first then
       at_start = namespace.replicas
     elseif namespace.first < region.last then
-      most = math.max(most, namespace.replicas)
+      most_inside = math.max(most_inside, namespace.replicas)
       change = change or namespace.replicas ~= at_start and namespace.first or nil
     end
   end
-  return math.max(at_start, most), change
+  return math.max(at_start, most_inside), change
 end
 
 -- Returns the region as policies see it.
@@ -147,11 +147,12 @@ end
 
 -- Returns the view of the cluster that a policy receives.
 function cluster:view()
-  local regions, stores, first = {}, {}, self.plans % math.max(1, #self.regions)
+  local regions, stores, offset = {}, {}, self.plans % math.max(1, #self.regions)
   for i, region in ipairs(self.regions) do regions[i] = show_region(self, region) end
   table.sort(regions, function(a, b) return a.start_key < b.start_key end)
   for i, region in ipairs(regions) do region.next = regions[i + 1] and regions[i + 1].id end
   for i, store in ipairs(self.stores) do stores[i] = show_store(self, store, regions) end
+  -- counts the replicas that directives move; one is incoming until it votes
   for _, region in ipairs(regions) do
     local to = region.to and self.by_id[region.to] and peer_on(region, region.to)
     for _, store in ipairs(stores) do
@@ -168,9 +169,11 @@ function cluster:view()
     stores = function() return each(stores) end,
     regions = function(_, filter)
       filter = filter or {}
-      local from = {} -- all regions; with `sampled` the list begins with another region in each plan
-      for i = 1, #regions do from[i] = regions[(filter.sampled or filter.drawn) and (i + first - 1) % #regions + 1 or i] end
-      return each(reference.regions(from, stores, filter))
+      local ordered = {} -- all regions; with `sampled` the list begins with another region in each plan
+      for i = 1, #regions do
+        ordered[i] = regions[(filter.sampled or filter.drawn) and (i + offset - 1) % #regions + 1 or i]
+      end
+      return each(reference.regions(ordered, stores, filter))
     end,
     region = function(_, id)
       for _, region in ipairs(regions) do
@@ -238,7 +241,7 @@ function carry_out.add(self, region, proposal)
   assert(region.to == proposal.to and not peer_on(region, proposal.to), 'not what the directive says')
   local store = self.by_id[proposal.to]
   assert(store.alive or self.now - store.died < DOWN_MS, 'that store is known to be dead')
-  region.peers[#region.peers + 1] = new_peer(self, proposal.to, true)
+  region.peers[#region.peers + 1] = new_peer(self, proposal.to, --[[ learner ]] true)
 end
 
 -- Makes the old replica a learner, and the new one a voter.
@@ -258,11 +261,11 @@ function carry_out.remove(_, region, proposal)
   table.remove(region.peers, at)
 end
 
--- Checks the invariants after a proposal was carried out. `before`: how many live voters the region had before. If
--- `distinct_zones` is set, no two voters of a region may share a zone.
-function cluster:check(region, before)
+-- Checks the invariants after a proposal was carried out. `alive_before`: how many live voters the region had before.
+-- If `distinct_zones` is set, no two voters of a region may share a zone.
+function cluster:check(region, alive_before)
   local alive, all = self:voters(region)
-  assert(alive >= math.min(before, (self:wanted(region))), 'fewer live voters than before')
+  assert(alive >= math.min(alive_before, (self:wanted(region))), 'fewer live voters than before')
   assert(alive * 2 > all, 'the region has lost its majority')
   local stores, zones = {}, {}
   for _, peer in ipairs(region.peers) do
@@ -288,10 +291,10 @@ end
 -- Carries out a proposal and checks the invariants.
 function cluster:apply(proposal)
   local region = self:region(proposal.region.id)
-  local before = self:voters(region)
+  local alive_before = self:voters(region)
   assert(#proposal.reason > 0 and #proposal.reason < 240, 'a reason')
   local ok, why = pcall(carry_out[proposal.kind], self, region, proposal)
-  if ok and proposal.kind ~= 'move' then ok, why = pcall(self.check, self, region, before) end
+  if ok and proposal.kind ~= 'move' then ok, why = pcall(self.check, self, region, alive_before) end
   if not ok then
     error(('%s of region %s, %s -> %s (%s): %s'):format(proposal.kind, tostring(region.id), tostring(proposal.from),
       tostring(proposal.to), proposal.reason, why), 0)
@@ -306,9 +309,11 @@ local function advance(self, region)
   region.measured = true
   local alive, all = self:voters(region)
   for _, peer in ipairs(region.peers) do
-    local can = is_alive(self, peer)
-    if can then peer.behind = math.floor(peer.behind / 10) end
-    if can and not peer.learner and alive * 2 > all and not self.by_id[region.leader].alive then region.leader = peer.store end
+    local reachable = is_alive(self, peer)
+    if reachable then peer.behind = math.floor(peer.behind / 10) end
+    if reachable and not peer.learner and alive * 2 > all and not self.by_id[region.leader].alive then
+      region.leader = peer.store
+    end
   end
 end
 
@@ -331,12 +336,12 @@ end
 -- Runs until nothing was proposed for `quiet` rounds; the default is longer than a cooldown. Returns the number of
 -- rounds before the quiet ones. Fails after `max` rounds.
 function cluster:settle(max, quiet)
-  local still, rounds = 0, 0
-  while still < (quiet or 70) do
-    still, rounds = #self:round() == 0 and still + 1 or 0, rounds + 1
+  local quiet_rounds, rounds = 0, 0
+  while quiet_rounds < (quiet or 70) do
+    quiet_rounds, rounds = #self:round() == 0 and quiet_rounds + 1 or 0, rounds + 1
     assert(rounds < max, 'the policy does not stop making proposals')
   end
-  return rounds - still
+  return rounds - quiet_rounds
 end
 
 -- Returns how many replicas a store has, and how many regions it leads.

@@ -32,9 +32,9 @@ describe('examples/policies/patient.lua', function()
   it('splits after five plans in a row', function()
     local c = cluster.new({ 'a', 'b', 'c' }, 3, { 1, 2, 3 }, dofile 'examples/policies/patient.lua')
     c:settle(500)
-    c.regions[2].bytes = 1e8
+    c.regions[2].bytes = 1e8 -- too large
     c:run(3)
-    c.regions[2].bytes = 1e7
+    c.regions[2].bytes = 1e7 -- small enough for one plan, so the count begins again
     c:run(1)
     c.regions[2].bytes = 1e8
     c:run(4)
@@ -83,8 +83,11 @@ describe('examples/lua/timezones.lua', function()
     -- The file has two parts: the second repeats the first with 64-bit times. The head of a part has 44 bytes. It ends
     -- with six counts: isut, isstd, leap seconds, times, types, characters.
     local function count(at, i) return unsigned(text, at + 16 + 4 * i) end
-    local second = 45 + count(1, 1) + count(1, 2) + count(1, 3) * 8 + count(1, 4) * 5 + count(1, 5) * 6 + count(1, 6)
-    local times, at, changes = count(second, 4), second + 44, {}
+    local second_part = 45 + count(1, 1) + count(1, 2) + count(1, 3) * 8 + count(1, 4) * 5 + count(1, 5) * 6
+      + count(1, 6)
+    local times, at, changes = count(second_part, 4), second_part + 44, {}
+    -- At `at`: the times (8 bytes each), the index of the type of each (1 byte), and the types (6 bytes each: the
+    -- offset, then 1 for summer time).
     for i = 0, times - 1 do
       local type_at = at + 9 * times + 6 * text:byte(at + 8 * times + i)
       local time = signed(text, at + 8 * i) * 2 ^ 32 + unsigned(text, at + 8 * i + 4)
@@ -99,10 +102,13 @@ describe('examples/lua/timezones.lua', function()
       if s.predicate == 'offset' and s.valid_from_ms then
         local zone = s.subject:match '^zone:(.*)'
         zones[zone] = zones[zone] or compiled(zone)
-        local after = zones[zone][s.valid_from_ms / 1000]
+        local system_offset = zones[zone][s.valid_from_ms / 1000]
         local sign, hours, minutes, seconds = s.object:match '^([+-])(%d+):(%d+):?(%d*)$'
         local offset = (hours * 3600 + minutes * 60 + (tonumber(seconds) or 0)) * (sign == '-' and -1 or 1)
-        if after == nil or after and after ~= offset then wrong[#wrong + 1] = s.subject .. ' ' .. s.valid_from_ms end
+        -- nil: the system has no change at this time; false: a change to summer time, whose offset is not compared
+        if system_offset == nil or system_offset and system_offset ~= offset then
+          wrong[#wrong + 1] = s.subject .. ' ' .. s.valid_from_ms
+        end
         checked = checked + 1
       end
     end
@@ -111,15 +117,15 @@ describe('examples/lua/timezones.lua', function()
   end)
 
   it('returns what has no date first, then the changes as they happened', function()
-    local before, of = -math.huge, {}
+    local before, last_object = -math.huge, {}
     for _, s in ipairs(statements) do
       local since = s.valid_from_ms or -math.huge
       assert.is_true(since >= before)
       before = since
-      of[s.subject .. ' ' .. s.predicate] = s.object
+      last_object[s.subject .. ' ' .. s.predicate] = s.object
     end
-    assert.equal('+13:00', of['zone:Pacific/Apia offset'])
-    assert.equal('Samoa (western)', of['country:WS name'])
-    assert.is_true(tonumber(of['UTC seconds behind TAI']) >= 37)
+    assert.equal('+13:00', last_object['zone:Pacific/Apia offset'])
+    assert.equal('Samoa (western)', last_object['country:WS name'])
+    assert.is_true(tonumber(last_object['UTC seconds behind TAI']) >= 37)
   end)
 end)

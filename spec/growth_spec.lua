@@ -21,13 +21,13 @@ describe('a namespace of 64 buckets, each in its own region', function()
       local c = cluster.new(zones, 64)
       c:settle(5000)
       local before, splits, merges, moves = owners(c), c.splits, c.merges, c.moves
-      local new = tostring(c:add('zone' .. n + 1).id)
+      local new_store = tostring(c:add('zone' .. n + 1).id)
       c:settle(5000)
       local moved = 0
       for region, on in pairs(owners(c)) do
         for store in pairs(on) do
           if not before[region][store] then
-            assert.equal(new, store)
+            assert.equal(new_store, store)
             moved = moved + 1
           end
         end

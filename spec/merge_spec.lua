@@ -86,7 +86,7 @@ describe('a cluster', function()
     for _, region in ipairs(c.regions) do region.bytes = 1000 end
     c.distinct_zones = true
     c:run(COOLDOWN_MS / 5000)
-    c:settle(500, 15)
+    c:settle(500, --[[ quiet ]] 15)
     return c
   end
 
@@ -103,7 +103,7 @@ describe('a cluster', function()
   end)
 
   it('moves no replicas and leaders for merges that the placement driver refuses until an upgrade is finalized', function()
-    local c = emptied({ 'a', 'b', 'c', 'a' }, 20, 1)
+    local c = emptied({ 'a', 'b', 'c', 'a' }, 20, --[[ version ]] 1)
     assert.same({ 20, 0 }, { #c.regions, c.merges })
   end)
 
@@ -113,7 +113,7 @@ describe('a cluster', function()
       local c = cluster.new({ 'a', 'b', 'c', 'd' }, 10)
       for _, region in ipairs(c.regions) do region.bytes, region.ops = math.random(0, 2e8), math.random(0, 40000) end
       c:run(COOLDOWN_MS / 5000)
-      c:settle(500, 15)
+      c:settle(500, --[[ quiet ]] 15)
       local splits, merges = c.splits, c.merges
       c:run(5 * COOLDOWN_MS / 5000)
       assert.same({ splits, merges }, { c.splits, c.merges })

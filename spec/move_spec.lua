@@ -6,10 +6,10 @@ describe('move.step', function()
   local params = values_of(move.params)
 
   -- Returns the next step as text, such as "swap 1 -> 4", or the reason to wait. Also returns the proposal itself.
-  -- `waited`: milliseconds since the last step. `silent`: milliseconds for which the new replica has not answered the
-  -- leader; nil: not known.
-  local function step(region, stores, waited, silent)
-    local proposal, why = move.step(region, stores, params, waited or 0, silent)
+  -- `waited_ms`: time since the last step. `silent_ms`: for how long the new replica has not answered the leader;
+  -- nil: not known.
+  local function step(region, stores, waited_ms, silent_ms)
+    local proposal, why = move.step(region, stores, params, waited_ms or 0, silent_ms)
     return proposal and ('%s %s -> %s'):format(proposal.kind, tostring(proposal.from), tostring(proposal.to)) or why, proposal
   end
 
@@ -41,7 +41,7 @@ describe('move.step', function()
 
   it('transfers leadership before the leader\'s replica is removed', function()
     local region, stores = moving(1, 4, { 1, 2, 3, 4 }, { 4 })
-    stores[2].lead = 9
+    stores[2].lead = 9 -- so store 3 leads less
     assert.equal('transfer_leader nil -> 3', step(region, stores))
   end)
 

@@ -163,9 +163,9 @@ describe('a cluster', function()
     local most = 0
     for _ = 1, rounds do
       c:round()
-      local now = 0
-      for _, region in ipairs(c.regions) do now = now + ((region.from or region.to) and 1 or 0) end
-      most = math.max(most, now)
+      local under_way = 0
+      for _, region in ipairs(c.regions) do under_way = under_way + ((region.from or region.to) and 1 or 0) end
+      most = math.max(most, under_way)
     end
     return most
   end
@@ -178,6 +178,7 @@ describe('a cluster', function()
     c:kill(3)
     assert.equal(8, most_at_once(c, 200))
     assert.equal(0, (c:count(3)))
+    -- adding missing replicas is a repair too
     c = cluster.new({ 'a', 'b', 'c', 'd' }, 30, { 1 })
     assert.equal(8, most_at_once(c, 10))
   end)
@@ -215,17 +216,18 @@ describe('a cluster', function()
 
   it('replaces a replica that stays unreachable although its store is up', function()
     local c = settled { 'a', 'b', 'c', 'd' }
-    local sick = c.regions[5].peers[2]
-    sick.silent = true
+    local unreachable = c.regions[5].peers[2]
+    unreachable.silent = true
     c:run(60) -- it is silent for 295 s, less than max_down_ms
-    assert.equal(sick, c.regions[5].peers[2])
+    assert.equal(unreachable, c.regions[5].peers[2])
     c:settle(500)
-    for _, peer in ipairs(c.regions[5].peers) do assert.is_true(peer ~= sick) end
+    for _, peer in ipairs(c.regions[5].peers) do assert.is_true(peer ~= unreachable) end
     assert.equal(3, #c.regions[5].peers)
   end)
 
   it('does not balance before all regions have reported', function()
     local c = settled()
+    -- store 2 has not reported the regions that it leads, so it seems to lead none
     for _, region in ipairs(c.regions) do
       if region.leader == c.stores[2].id then region.unreported = true end
     end

@@ -12,9 +12,9 @@ describe('placement.stores', function()
     local store = { id = u64(1), state = 'up', last_heartbeat_ms = 0, labels = {}, capacity_bytes = 100, available_bytes = 100,
       incoming = 0, outgoing = 0, expected = { regions = 0, leaders = 0, bytes = 0, ops_per_s = 0 } }
     for name, value in pairs(fields) do store[name] = value end
-    local rest = { store }
+    local not_yet_returned = { store }
     local function stores()
-      return function() return table.remove(rest) end
+      return function() return table.remove(not_yet_returned) end
     end
     return placement.stores({ region_count = 0, stores = stores }, params)[1]
   end
@@ -53,7 +53,7 @@ describe('placement.best', function()
     assert.equal('5', id_of(placement.best(stores, region)))
     stores[4].weight = 0
     assert.equal('4', id_of(placement.best(stores, region)))
-    stores[4].room, stores[5].room = region.bytes - 1, 0
+    stores[4].room, stores[5].room = region.bytes - 1, 0 -- zone c has no room
     local store, _, crowd = placement.best(stores, region)
     assert.equal('3', id_of(store))
     assert.equal(16, crowd) -- 16: one other replica is in the same zone, and none on the same host
@@ -61,21 +61,22 @@ describe('placement.best', function()
 
   it('tells hosts apart within a zone', function()
     local region, stores = cluster.one({ 'a', 'a', 'a' }, { 1 })
+    -- store 2 is the lightest, but on the host of store 1
     stores[2].labels.host, stores[2].weight = stores[1].labels.host, -5
     assert.equal('3', id_of(placement.best(stores, region)))
   end)
 
   it('does not count the replica that leaves, nor lost ones', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'a', 'b' }, { 1, 2, 3 })
-    assert.equal('4', id_of(placement.best(stores, region, u64(1))))
-    assert.equal('5', id_of(placement.best(stores, region, u64(2))))
+    assert.equal('4', id_of(placement.best(stores, region, --[[ leaving ]] u64(1))))
+    assert.equal('5', id_of(placement.best(stores, region, --[[ leaving ]] u64(2))))
     stores[1].lost = 'draining'
     assert.equal('4', id_of(placement.best(stores, region, u64(3))))
   end)
 
   it('waits for a busy store rather than choose a worse one', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'c', 'a' }, { 1, 2 })
-    stores[3].traffic = 4
+    stores[3].traffic = 4 -- traffic_max
     assert.equal('4', id_of(placement.best(stores, region))) -- store 3 would be as good, but it is busy
     stores[4].traffic = 4
     local store, why = placement.best(stores, region)
@@ -94,7 +95,7 @@ describe('placement.best', function()
   it('counts the moves of this plan', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd', 'd' }, { 1, 2, 3 })
     assert.equal('4', id_of(placement.best(stores, region, u64(1))))
-    placement.count(stores, region, u64(1), u64(4))
+    placement.count(stores, region, --[[ from ]] u64(1), --[[ to ]] u64(4))
     assert.equal('5', id_of(placement.best(stores, region, u64(1))))
     assert.equal(1, stores[4].traffic)
     assert.equal(1, stores[1].traffic)
@@ -106,7 +107,7 @@ describe('placement.leader', function()
   it('is a live voter that has caught up, on the store that leads least', function()
     local region, stores = cluster.one({ 'a', 'b', 'c' })
     stores[2].lead = 1
-    assert.equal('3', id_of(placement.leader(stores, region, u64(1))))
+    assert.equal('3', id_of(placement.leader(stores, region, --[[ without ]] u64(1))))
     region.peers[3].behind = 1001
     assert.equal('2', id_of(placement.leader(stores, region, u64(1))))
     region.peers[2].learner = true

@@ -13,7 +13,7 @@ local function random_cluster()
   local zones = {}
   for i = 1, math.random(3, 7) do zones[i] = zone_name(math.random(1, 4)) end
   local c = cluster.new(zones, math.random(1, 25))
-  c.params.rest_ms = COOLDOWN_MS
+  c.params.rest_ms = COOLDOWN_MS -- the former name of cooldown_ms
   for _, region in ipairs(c.regions) do
     region.bytes, region.ops = math.random(0, 6e7), math.random(0, 3000)
   end
@@ -64,15 +64,16 @@ describe('any cluster', function()
       c:settle(5000, QUIET)
       local wanted = math.min(3, count_usable(c))
       for _, region in ipairs(c.regions) do
-        local good = 0
+        local on_usable = 0
         for _, peer in ipairs(region.peers) do
           local store = c.by_id[peer.store]
           assert.is_falsy(peer.learner)
-          if store.alive and store.state == 'up' then good = good + 1 end
+          if store.alive and store.state == 'up' then on_usable = on_usable + 1 end
         end
         assert.is_nil(region.from or region.to)
-        assert.is_true(good >= wanted, ('region %s has %d of %d replicas'):format(tostring(region.id), good, wanted))
-        assert.is_true(#region.peers == 3 or good < 3)
+        assert.is_true(on_usable >= wanted,
+          ('region %s has %d of %d replicas'):format(tostring(region.id), on_usable, wanted))
+        assert.is_true(#region.peers == 3 or on_usable < 3)
         assert.is_true(region.moves <= 3, 'no replica moves twice')
       end
     end)

@@ -33,7 +33,7 @@ describe('repair.decide', function()
 
   it('limits the replicas that leave a draining store at a time', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd' })
-    stores[2].lost, stores[2].traffic = 'draining', 4
+    stores[2].lost, stores[2].traffic = 'draining', 4 -- traffic_max
     assert.equal('2 of 3 replicas: store 2 is draining, and has enough replicas moving', decide(region, stores))
     stores[2].online = false -- store 2 is down: other stores send the copies, so its limit does not count
     assert.equal('move 2 -> 4', decide(region, stores))

@@ -7,6 +7,7 @@ local repair = require 'repair'
 local function with_two_lost_stores()
   local c = cluster.new({ 'a', 'b', 'c', 'd', 'e' }, 100)
   for i, region in ipairs(c.regions) do
+    -- three distinct stores, in many combinations
     for k, peer in ipairs(region.peers) do peer.store = c.stores[(i * 2 + (k - 1) * (1 + i % 2)) % 5 + 1].id end
     region.leader = region.peers[1].store
   end
@@ -70,11 +71,11 @@ describe('a plan while some regions have lost their majority', function()
 
   it('does not wait for directives of regions without a leader', function()
     local c = with_two_lost_stores()
-    local held = 0
+    local stuck = 0
     for _, region in ipairs(c.regions) do
       local alive, all = c:voters(region)
-      if alive * 2 <= all and held < 8 then -- 8: as many directives as repair.moves_max allows
-        region.from, held = region.peers[1].store, held + 1
+      if alive * 2 <= all and stuck < 8 then -- 8: as many directives as repair.moves_max allows
+        region.from, stuck = region.peers[1].store, stuck + 1
       end
     end
     c:run(400)
@@ -103,6 +104,7 @@ describe('a store whose disk is nearly full', function()
     local c = cluster.new({ 'a', 'a', 'b', 'b' }, 100, { 1, 2, 3 })
     for _, region in ipairs(c.regions) do region.bytes = 5e7 end
     c:add('c', 4e9) -- the others have 1 TB
+    -- the regions grow, and every disk keeps more than 5 % free
     for _ = 1, 6 do
       c:run(240)
       for store in c:view():stores() do assert.is_true(store.available_bytes > 0.05 * store.capacity_bytes) end
@@ -139,6 +141,7 @@ describe('a new store that sends heartbeats, but that no other store can reach',
     for _ = 1, 120 do -- 10 minutes; the first 5 are max_down_ms
       for _, region in ipairs(c.regions) do
         for _, peer in ipairs(region.peers) do
+          -- replicas there never answer, and never catch up
           if peer.store == unreachable then peer.silent, peer.behind = true, 5000 end
         end
       end

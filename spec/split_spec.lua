@@ -35,7 +35,7 @@ describe('split.decide', function()
     assert.equal('m', split.decide(region { bytes = 1001, middle_key = 'm' }, params))
     assert.equal('k', split.decide(region { bytes = 1000, reads_per_s = 101, middle_key = 'm' }, params))
     assert.equal('m', split.decide(region { bytes = 1000, reads_per_s = 101, middle_key = 'm', samples = {} }, params))
-    assert.equal('k', split.decide(region { bytes = 1001, middle_key = 'a' }, params))
+    assert.equal('k', split.decide(region { bytes = 1001, middle_key = 'a' }, params)) -- 'a' is the start key
   end)
 
   it('waits while the rates or the size of a new region are estimates', function()

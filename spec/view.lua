@@ -29,6 +29,7 @@ local function urgency(region, by_id, wanted, lost, usable)
     if peer.learner or not by_id[peer.store] or has(lost, peer.store) then others = others + 1 else good = good + 1 end
   end
   if #region.peers == 0 or good == wanted and others == 0 then return nil end
+  -- in all other cases: the fewer good voters, the more urgent
   return good >= wanted and SURPLUS or good >= usable and HOPELESS or good + 1
 end
 

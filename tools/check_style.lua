@@ -53,7 +53,7 @@ end
 local function is_c(path) return path:match('%.[ch]$') ~= nil end
 
 -- Third-party headers, and for each the files that may include it (Lua patterns).
-local homes = {
+local third_party = {
   { '^uv%.h$', { '^runtime/uv/', '^client/uv', '^bench/' } },
   { '^rocksdb/', { '^runtime/storage/engine_rocks[^/]*%.c$', '^bench/' } },
   { '^sodium', { '^runtime/base/sign[^/]*%.c$', '^runtime/base/digest[^/]*%.c$', '^runtime/base/password%.c$',
@@ -71,10 +71,10 @@ local function check_includes(file)
   for n, line in lines(file.text) do
     local angled = line:match('^%s*#%s*include%s*<([^>]+)>')
     if angled then
-      for _, home in ipairs(homes) do
-        if angled:match(home[1]) then
+      for _, entry in ipairs(third_party) do
+        if angled:match(entry[1]) then
           local allowed = false
-          for _, place in ipairs(home[2]) do allowed = allowed or file.path:match(place) end
+          for _, place in ipairs(entry[2]) do allowed = allowed or file.path:match(place) end
           if not allowed then bad(file.path, n, ('<%s> may not be included here'):format(angled)) end
         end
       end
@@ -102,29 +102,31 @@ local other_prefixes = {
 local function check_names(file)
   local layer, stem = file.path:match('^runtime/([%w_]+)/([%w_]+)%.h$')
   if not layer or stem:match('_fixture$') then return end -- test fixtures have prefixes of their own
-  local ok = { layer, (stem:gsub('_int$', '')) }
-  for _, more in ipairs(other_prefixes[file.path] or {}) do ok[#ok + 1] = more end
+  local prefixes = { layer, (stem:gsub('_int$', '')) }
+  for _, more in ipairs(other_prefixes[file.path] or {}) do prefixes[#prefixes + 1] = more end
   for n, line in lines(file.text) do
     -- A declaration at the start of a line: type words, perhaps stars, a name, an opening parenthesis.
     local name = line:match('^[%a_][%w_%s%*]-[%s%*]([%a_][%w_]*)%s*%(')
     if name and not line:match('^%s*#') and not line:match('typedef') and not line:match('^return')
       and not line:match('__attribute__') and name:match('^%l') then
       local found = false
-      for _, prefix in ipairs(ok) do
+      for _, prefix in ipairs(prefixes) do
         found = found or name:sub(1, #prefix + 1) == prefix .. '_' or name == prefix
       end
       if not found then
-        bad(file.path, n, ('%s() should begin with %s_'):format(name, table.concat(ok, '_ or ')))
+        bad(file.path, n, ('%s() should begin with %s_'):format(name, table.concat(prefixes, '_ or ')))
       end
     end
   end
 end
 
-local limit = 900
+local lines_max = 900
 local function check_size(file)
   if not (is_c(file.path) or file.path:match('%.lua$') or file.path:match('%.sh$')) then return end
   local _, count = file.text:gsub('\n', '')
-  if count > limit then bad(file.path, count, ('%d lines: more than %d: split the file by subject'):format(count, limit)) end
+  if count > lines_max then
+    bad(file.path, count, ('%d lines: more than %d: split the file by subject'):format(count, lines_max))
+  end
 end
 
 -- Words that announce later work, and paths that exist on one machine only. Each is written in two halves, so that this
@@ -156,7 +158,7 @@ local function check_lines(file)
     for word in line:lower():gmatch('%a+') do
       if private_words[word] then bad(file.path, n, ('"%s": write %s'):format(word, private_words[word])) end
     end
-    local columns = #line:gsub('[\128-\191]', '')
+    local columns = #line:gsub('[\128-\191]', '') -- without the continuation bytes of UTF-8
     local text_row = line:match('^%s*{?%s*"') -- a line that begins with a string may be longer
     if is_c(file.path) and columns > 120 and not text_row then bad(file.path, n, ('%d columns'):format(columns)) end
     if line:match('[ \t]$') and (is_c(file.path) or file.path:match('%.lua$')) then

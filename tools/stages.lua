@@ -64,8 +64,8 @@ local function library_stage(frames)
 end
 
 -- Reads the samples. Each is a block of lines: the first line has the thread and the process id, the others are the
--- frames of the stack, innermost first. `places`: the source file of each innermost address that is in our program.
-local samples, places = {}, {}
+-- frames of the stack, innermost first. `source_of`: the source file of each innermost address that is in our program.
+local samples, source_of = {}, {}
 for block in (io.read '*a' .. '\n'):gmatch '(.-)\n\n' do
   local thread, pid = block:match '^%s*(%S+)[^\n]-(%d+)%s*\n'
   local sample = { thread = thread, pid = pid }
@@ -74,20 +74,20 @@ for block in (io.read '*a' .. '\n'):gmatch '(.-)\n\n' do
   end
   if pid and #sample > 0 then
     samples[#samples + 1] = sample
-    if sample[1].dso:sub(-#program) == program then places[sample[1].address] = '' end
+    if sample[1].dso:sub(-#program) == program then source_of[sample[1].address] = '' end
   end
 end
 
--- Fills `places` with one call of addr2line.
+-- Fills `source_of` with one call of addr2line.
 local list, order = os.tmpname(), {}
 local file = assert(io.open(list, 'w'))
-for address in pairs(places) do
+for address in pairs(source_of) do
   order[#order + 1] = address
   file:write(address, '\n')
 end
 file:close()
 local pipe = assert(io.popen(('addr2line -e %q < %s'):format(program, list)))
-for _, address in ipairs(order) do places[address] = pipe:read '*l' or '' end
+for _, address in ipairs(order) do source_of[address] = pipe:read '*l' or '' end
 pipe:close()
 os.remove(list)
 
@@ -95,11 +95,11 @@ os.remove(list)
 local function stage_of(sample)
   local inner = sample[1]
   if inner.dso:find 'kernel' then return kernel_stage(sample) end
-  local place = places[inner.address]
-  if not place then return library_stage(sample) end
-  if place:find 'crc32c' then return sample.thread == 'log' and 'log' or 'network' end
+  local source = source_of[inner.address]
+  if not source then return library_stage(sample) end
+  if source:find 'crc32c' then return sample.thread == 'log' and 'log' or 'network' end
   for _, layer in ipairs(layers) do
-    if place:find(layer[1], 1, true) then return layer[2] end
+    if source:find(layer[1], 1, true) then return layer[2] end
   end
   return 'network'
 end
@@ -111,11 +111,13 @@ for _, sample in ipairs(samples) do
   total[who] = total[who] + 1
 end
 
+-- Converts a number of samples to microseconds per operation.
 local function us(count) return (count or 0) / rate / operations * 1e6 end
 local line = '%-16s %9.2f %5.1f %%  %9.2f %5.1f %%   %s'
 print(('%-16s %17s  %17s'):format('us an operation', 'leader', 'two followers'))
 for _, stage in ipairs(stages) do
-  local a, b = spent[1][stage[1]] or 0, spent[2][stage[1]] or 0
-  print(line:format(stage[1], us(a), a / math.max(total[1], 1) * 100, us(b), b / math.max(total[2], 1) * 100, stage[2]))
+  local on_leader, on_others = spent[1][stage[1]] or 0, spent[2][stage[1]] or 0
+  print(line:format(stage[1], us(on_leader), on_leader / math.max(total[1], 1) * 100,
+    us(on_others), on_others / math.max(total[2], 1) * 100, stage[2]))
 end
 print(line:format('all', us(total[1]), 100, us(total[2]), 100, #samples .. ' samples'))

@@ -36,11 +36,11 @@ void disk_pages_zero(struct disk_pages *p, uint64_t offset, size_t len)
 
 void disk_pages_resize(struct disk_pages *p, uint64_t len)
 {
-    size_t count = (size_t)((len + PAGE - 1) / PAGE);
+    size_t page_count = (size_t)((len + PAGE - 1) / PAGE);
     if (len < p->len) /* the bytes after the end must be zeros when the file grows again */
         disk_pages_zero(p, len, (size_t)((p->len + PAGE - 1) / PAGE * PAGE - len));
-    if (count > p->cap) {
-        size_t cap = count > 2 * p->cap ? count : 2 * p->cap;
+    if (page_count > p->cap) {
+        size_t cap = page_count > 2 * p->cap ? page_count : 2 * p->cap;
         p->pages = realloc(p->pages, cap * sizeof *p->pages);
         if (p->pages == NULL)
             abort();

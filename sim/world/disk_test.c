@@ -3,6 +3,8 @@
 
 #include "sim_world/world.h"
 
+enum { ALWAYS_PPM = 1000000 }; /* a fault rate: the fault occurs at every operation */
+
 struct fixture {
     struct sim_disk *disk;
     struct sim_world *world;
@@ -28,7 +30,7 @@ static void reboot(struct fixture *f, enum sim_crash how)
 {
     sim_world_crash(f->world, how);
     sim_world_close(f->world);
-    f->world = sim_world_new(99, f->disk);
+    f->world = sim_world_new(/* seed */ 99, f->disk);
     f->env = sim_world_env(f->world);
 }
 
@@ -116,6 +118,7 @@ TEST(disk_name_without_dir_sync_may_be_lost)
     struct fixture f;
     start(&f, 1);
     env_file_close(durable_file(&f, "old", "1"));
+    /* a create and a rename are lost without a dir_sync */
     struct env_file *file = open_file(&f, "new", ENV_OPEN_CREATE);
     write_file(&f, file, 0, "2");
     CHECK_OK(env_file_sync(file, &f.e), f.e); /* makes the content durable, but not the name */
@@ -125,9 +128,11 @@ TEST(disk_name_without_dir_sync_may_be_lost)
     reboot(&f, SIM_CRASH_LOSE);
     check_content(&f, "old", "1");
     CHECK(!exists(&f, "new"));
+    /* so is a remove */
     CHECK_OK(env_remove(f.env, "old", &f.e), f.e);
     reboot(&f, SIM_CRASH_LOSE);
     check_content(&f, "old", "1");
+    /* after a dir_sync the remove is durable */
     CHECK_OK(env_remove(f.env, "old", &f.e), f.e);
     CHECK_OK(env_dir_sync(f.env, ".", &f.e), f.e);
     reboot(&f, SIM_CRASH_LOSE);
@@ -138,7 +143,7 @@ TEST(disk_name_without_dir_sync_may_be_lost)
 /* Wherever a crash interrupts env_write_file(), the file has its whole old content or the whole new one. */
 TEST(disk_write_file_is_atomic_at_every_effect)
 {
-    unsigned old = 0, new = 0;
+    unsigned old_runs = 0, new_runs = 0;
     for (uint64_t seed = 0; seed < 50; seed++) {
         for (uint64_t stop = 1;; stop++) {
             struct fixture f;
@@ -156,25 +161,26 @@ TEST(disk_write_file_is_atomic_at_every_effect)
             CHECK(is_new || bytes_equal(buf_bytes(&have), BYTES("old")));
             if (!stopped)
                 CHECK(is_new);
-            *(is_new ? &new : &old) += 1;
+            *(is_new ? &new_runs : &old_runs) += 1;
             buf_free(&have);
             end(&f);
             if (!stopped)
                 break;
         }
     }
-    CHECK(old > 50 && new > 50); /* both outcomes must occur */
+    CHECK(old_runs > 50 && new_runs > 50); /* both outcomes must occur */
 }
 
 TEST(disk_torn_write_ends_at_a_sector)
 {
     enum { SECTORS = 8 };
-    unsigned partial = 0, out_of_order = 0;
+    unsigned partial_runs = 0, out_of_order_runs = 0;
     for (uint64_t seed = 0; seed < 200; seed++) {
         struct fixture f;
         start(&f, seed);
         struct env_file *file = open_file(&f, "log", ENV_OPEN_CREATE);
         char text[SECTORS * SIM_SECTOR + 1];
+        /* durable sectors of 'o' (old) are overwritten with 'n' (new), without a sync */
         memset(text, 'o', sizeof text - 1);
         text[sizeof text - 1] = '\0';
         write_file(&f, file, 0, text);
@@ -187,24 +193,25 @@ TEST(disk_torn_write_ends_at_a_sector)
         struct buf have = { 0 };
         CHECK_OK(env_read_file(f.env, "log", sizeof text, &have, &f.e), f.e);
         CHECK_EQ(have.len, SECTORS * SIM_SECTOR);
-        unsigned count = 0;
+        unsigned new_sectors = 0;
         bool has_old = false, new_after_old = false;
-        for (size_t s = 0; s < SECTORS; s++) {
+        for (size_t sector = 0; sector < SECTORS; sector++) {
+            /* the whole sector is old, or new */
             for (size_t i = 1; i < SIM_SECTOR; i++)
-                CHECK_EQ(have.data[s * SIM_SECTOR + i], have.data[s * SIM_SECTOR]);
-            bool is_new = have.data[s * SIM_SECTOR] == 'n';
+                CHECK_EQ(have.data[sector * SIM_SECTOR + i], have.data[sector * SIM_SECTOR]);
+            bool is_new = have.data[sector * SIM_SECTOR] == 'n';
             new_after_old = new_after_old || (is_new && has_old);
             has_old = has_old || !is_new;
-            count += is_new;
+            new_sectors += is_new;
         }
         if (seed % 2 == 0)
             CHECK(!new_after_old); /* the new sectors are a prefix */
-        partial += count > 0 && count < SECTORS;
-        out_of_order += new_after_old;
+        partial_runs += new_sectors > 0 && new_sectors < SECTORS;
+        out_of_order_runs += new_after_old;
         buf_free(&have);
         end(&f);
     }
-    CHECK(partial > 50 && out_of_order > 20);
+    CHECK(partial_runs > 50 && out_of_order_runs > 20);
 }
 
 /* Two unsynced writes to one sector: the second one never survives without the first. */
@@ -239,7 +246,7 @@ TEST(disk_sync_after_a_failed_sync_reports_success)
     start(&f, 1);
     struct env_file *file = durable_file(&f, "a", "old");
     write_file(&f, file, 0, "new");
-    sim_disk_plan_fault(f.disk, SIM_FAULT_SYNC, "a", 1);
+    sim_disk_plan_fault(f.disk, SIM_FAULT_SYNC, "a", /* nth */ 1);
     CHECK_EQ(env_file_sync(file, &f.e), ERR_IO);
     CHECK_OK(env_file_sync(file, &f.e), f.e); /* this success is misleading: the data is lost */
     check_content(&f, "a", "new");
@@ -256,7 +263,7 @@ TEST(disk_lying_sync_makes_nothing_durable)
     start(&f, 1);
     struct env_file *file = durable_file(&f, "a", "old");
     write_file(&f, file, 0, "new");
-    sim_disk_set_fault_rate(f.disk, SIM_FAULT_LIE, 1000000);
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_LIE, ALWAYS_PPM);
     CHECK_OK(env_file_sync(file, &f.e), f.e);
     env_file_close(file);
     CHECK_EQ(sim_disk_fault_count(f.disk, SIM_FAULT_LIE), 1);
@@ -267,24 +274,24 @@ TEST(disk_lying_sync_makes_nothing_durable)
 
 TEST(disk_failed_writes_leave_a_prefix)
 {
-    bool some = false, none = false;
+    bool some_written = false, none_written = false;
     for (uint64_t seed = 0; seed < 50; seed++) {
         struct fixture f;
         start(&f, seed);
         struct env_file *file = durable_file(&f, "a", "");
         struct bytes b = BYTES("123");
-        sim_disk_plan_fault(f.disk, SIM_FAULT_WRITE, NULL, 2);
+        sim_disk_plan_fault(f.disk, SIM_FAULT_WRITE, NULL, /* nth */ 2);
         CHECK_OK(env_file_write(file, 0, &b, 1, &f.e), f.e);
         CHECK_EQ(env_file_write(file, 3, &b, 1, &f.e), ERR_IO);
         uint64_t size;
         CHECK_OK(env_file_size(file, &size, &f.e), f.e);
         CHECK(size >= 3 && size <= 6);
-        some = some || size > 3;
-        none = none || size == 3;
+        some_written = some_written || size > 3;
+        none_written = none_written || size == 3;
         env_file_close(file);
         end(&f);
     }
-    CHECK(some && none);
+    CHECK(some_written && none_written);
 }
 
 TEST(disk_write_beyond_the_capacity_fails)
@@ -316,7 +323,8 @@ TEST(disk_shortages_change_nothing)
     struct fixture f;
     start(&f, 5);
     struct env_file *file = durable_file(&f, "/a", "text"), *other = NULL;
-    sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, 1000000);
+    /* no inode is free */
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, ALWAYS_PPM);
     CHECK_EQ(env_file_open(f.env, "/b", ENV_OPEN_WRITE | ENV_OPEN_CREATE, &other, &f.e),
              ERR_DISK_FULL);
     CHECK_EQ(env_mkdir(f.env, "/b", &f.e), ERR_DISK_FULL);
@@ -324,13 +332,15 @@ TEST(disk_shortages_change_nothing)
     CHECK_EQ(env_write_file(f.env, "/a", BYTES("new"), &f.e), ERR_DISK_FULL);
     check_content(&f, "/a", "text");
     sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, 0);
-    sim_disk_set_fault_rate(f.disk, SIM_FAULT_DESCRIPTOR, 1000000);
+    /* no file descriptor is free */
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_DESCRIPTOR, ALWAYS_PPM);
     CHECK_EQ(env_file_open(f.env, "/a", ENV_OPEN_READ, &other, &f.e), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(env_dir_sync(f.env, "/", &f.e), ERR_RESOURCE_EXHAUSTED);
     write_file(&f, file, 0, "open"); /* a file that is already open still works */
     sim_disk_set_fault_rate(f.disk, SIM_FAULT_DESCRIPTOR, 0);
     check_content(&f, "/a", "open");
-    sim_disk_set_fault_rate(f.disk, SIM_FAULT_FULL, 1000000);
+    /* no space is free */
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_FULL, ALWAYS_PPM);
     CHECK_EQ(env_write_file(f.env, "/c", BYTES("new"), &f.e), ERR_DISK_FULL);
     bool is_dir;
     uint64_t size;
@@ -347,14 +357,14 @@ TEST(disk_reads_can_fail_or_flip_a_bit)
     struct env_file *file = durable_file(&f, "a", "abcd");
     char out[4];
     size_t got;
-    sim_disk_plan_fault(f.disk, SIM_FAULT_READ, "a", 1);
+    sim_disk_plan_fault(f.disk, SIM_FAULT_READ, "a", /* nth */ 1);
     CHECK_EQ(env_file_read(file, 0, out, 4, &got, &f.e), ERR_IO);
-    sim_disk_plan_fault(f.disk, SIM_FAULT_FLIP, "a", 1);
+    sim_disk_plan_fault(f.disk, SIM_FAULT_FLIP, "a", /* nth */ 1);
     CHECK_OK(env_file_read(file, 0, out, 4, &got, &f.e), f.e);
-    unsigned bits = 0;
+    unsigned flipped_bits = 0;
     for (size_t i = 0; i < 4; i++)
-        bits += (unsigned)__builtin_popcount((unsigned char)(out[i] ^ "abcd"[i]));
-    CHECK_EQ(bits, 1);
+        flipped_bits += (unsigned)__builtin_popcount((unsigned char)(out[i] ^ "abcd"[i]));
+    CHECK_EQ(flipped_bits, 1);
     CHECK_OK(env_file_read(file, 0, out, 4, &got, &f.e), f.e);
     CHECK(memcmp(out, "abcd", 4) == 0);
     env_file_close(file);
@@ -416,11 +426,12 @@ TEST(disk_copy_is_independent_and_damage_is_exact)
     CHECK_OK(env_dir_sync(f.env, "d", &f.e), f.e);
     env_file_close(file);
 
+    /* damages the file on a copy of the disk */
     struct fixture g = { .disk = sim_disk_copy(f.disk, 7) };
     g.world = sim_world_new(7, g.disk);
     g.env = sim_world_env(g.world);
-    CHECK_EQ(sim_disk_flip_bit(g.disk, "d/a", 0, 0), ERR_OK);
-    CHECK_EQ(sim_disk_zero_bytes(g.disk, "d/a", 8, 1), ERR_OK);
+    CHECK_EQ(sim_disk_flip_bit(g.disk, "d/a", /* offset */ 0, /* bit */ 0), ERR_OK);
+    CHECK_EQ(sim_disk_zero_bytes(g.disk, "d/a", /* offset */ 8, /* len */ 1), ERR_OK);
     CHECK_EQ(sim_disk_truncate_file(g.disk, "d/a", 9), ERR_OK);
     CHECK_EQ(sim_disk_flip_bit(g.disk, "d/b", 0, 0), ERR_NOT_FOUND);
     reboot(&g, SIM_CRASH_LOSE);
@@ -431,7 +442,7 @@ TEST(disk_copy_is_independent_and_damage_is_exact)
     CHECK_EQ(sim_disk_remove_name(g.disk, "d/a"), ERR_OK);
     CHECK(!exists(&g, "d/a"));
     end(&g);
-    check_content(&f, "d/a", "0123xyz789");
+    check_content(&f, "d/a", "0123xyz789"); /* the original is unchanged */
     end(&f);
 }
 
@@ -442,13 +453,14 @@ TEST(disk_report_counts_faults_and_crashes)
     size_t len = 0;
     start(&f, 1);
     struct env_file *file = durable_file(&f, "a", "old");
-    sim_disk_plan_fault(f.disk, SIM_FAULT_SYNC, "a", 1);
+    sim_disk_plan_fault(f.disk, SIM_FAULT_SYNC, "a", /* nth */ 1);
     CHECK_EQ(env_file_sync(file, &f.e), ERR_IO);
     env_file_close(file);
     uint64_t effects = sim_disk_effects(f.disk);
     sim_disk_crash(f.disk, SIM_CRASH_KILL);
     for (int i = 0; i < 30; i++)
         sim_disk_crash(f.disk, SIM_CRASH_RANDOM);
+    /* a random crash counts as the kind that it has chosen */
     CHECK_EQ(sim_disk_crash_count(f.disk, SIM_CRASH_RANDOM), 0);
     CHECK_EQ(sim_disk_crash_count(f.disk, SIM_CRASH_LOSE) +
                  sim_disk_crash_count(f.disk, SIM_CRASH_PREFIX) +
@@ -470,7 +482,7 @@ TEST(disk_same_seed_gives_same_history)
     uint64_t hash[3];
     for (int run = 0; run < 3; run++) {
         struct fixture f;
-        start(&f, run == 2 ? 6 : 5);
+        start(&f, run == 2 ? 6 : 5); /* runs 0 and 1 have the same seed */
         sim_disk_set_fault_rate(f.disk, SIM_FAULT_WRITE, 100000);
         for (int i = 0; i < 50; i++)
             (void)!env_write_file(f.env, i % 2 ? "a" : "b", BYTES("some text"), NULL);

@@ -79,7 +79,7 @@ err_t sim_file_read(struct env_file *base, uint64_t offset, void *out, size_t le
 }
 
 /* Notifies the watches of all directories that contain this file. */
-static void content_changed(struct file *file)
+static void notify_watches(struct file *file)
 {
     struct sim_disk *disk = file->inode->disk;
     list_for_each(at, &disk->inodes) {
@@ -101,21 +101,21 @@ err_t sim_file_write(struct env_file *base, uint64_t offset, const struct bytes 
     for (unsigned i = 0; i < n; i++)
         sim_hash_bytes(world_of(base->env)->sim, iov[i].data, iov[i].len);
     if (!list_empty(&world_of(base->env)->watches))
-        content_changed(file);
+        notify_watches(file);
     return rc;
 }
 
 err_t sim_file_sync(struct env_file *base, struct err *e)
 {
     struct file *file = container_of(base, struct file, base);
-    err_t rc = check_usable(file, 0, e);
+    err_t rc = check_usable(file, /* need */ 0, e);
     return rc == ERR_OK ? disk_sync(file->inode, file->path, e) : rc;
 }
 
 err_t sim_file_size(struct env_file *base, uint64_t *ret, struct err *e)
 {
     struct file *file = container_of(base, struct file, base);
-    err_t rc = check_usable(file, 0, e);
+    err_t rc = check_usable(file, /* need */ 0, e);
     if (rc == ERR_OK && (rc = disk_check_running(file->inode->disk, file->path, e)) == ERR_OK)
         *ret = file->inode->current.len;
     return rc;
@@ -131,7 +131,7 @@ err_t sim_file_truncate(struct env_file *base, uint64_t size, struct err *e)
 err_t sim_file_lock(struct env_file *base, struct err *e)
 {
     struct file *file = container_of(base, struct file, base);
-    err_t rc = check_usable(file, 0, e);
+    err_t rc = check_usable(file, /* need */ 0, e);
     if (rc != ERR_OK)
         return rc;
     if (file->inode->locked_by != NULL && file->inode->locked_by != file)

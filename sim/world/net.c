@@ -112,16 +112,16 @@ static err_t canonical_address(const char *address, struct env_address *a, char 
  * is on a crashed machine, returns that one: the caller decides whether the connect is refused or gets no answer. */
 static struct listener *find_listener(const struct sim_world *world, const char *name, bool is_unix)
 {
-    struct listener *dead = NULL;
+    struct listener *crashed = NULL;
     list_for_each(at, &world->sim->listeners) {
         struct listener *l = container_of(at, struct listener, link);
         if (strcmp(l->address, name) != 0 || (is_unix && l->world != world))
             continue;
         if (!sim_world_crashed(l->world))
             return l;
-        dead = l;
+        crashed = l;
     }
-    return dead;
+    return crashed;
 }
 
 static bool in_use(const struct sim_world *world, const char *name, bool is_unix)
@@ -216,11 +216,12 @@ static void syn_arrives(struct sim_event *event)
     struct pending_connect *c = container_of(event, struct pending_connect, event);
     struct sim *sim = c->world->sim;
     struct listener *l = find_listener(c->world, c->address, c->is_unix);
+    /* without a listener there is no other machine that could be silent: the connect is refused */
     struct sim_world *server = l == NULL ? c->world : l->world;
     bool cut = sim_net_is_cut(c->world, server) || sim_net_is_cut(server, c->world);
     if (cut || server->is_frozen || (sim_world_crashed(server) && server->power_lost)) {
         if (sim->now >= c->deadline)
-            finish_connect(c, ERR_DEADLINE_EXCEEDED, 0);
+            finish_connect(c, ERR_DEADLINE_EXCEEDED, /* after */ 0);
         else
             sim_schedule(sim, event, sim->now + 200000000); /* retransmit the SYN */
         return;
@@ -283,7 +284,7 @@ void sim_net_connect_cancel(struct env *env, struct env_connect *user)
     struct pending_connect *c = user->world;
     assert(c != NULL);
     drop_stream(c);
-    finish_connect(c, ERR_CANCELLED, 0);
+    finish_connect(c, ERR_CANCELLED, /* after */ 0);
 }
 
 /* ---- Crash and close ---- */
@@ -303,6 +304,7 @@ size_t sim_world_reset_streams(struct sim_world *world)
 /* Called when a world is closed: calls done() of its cancelled connects, so that their owners can free them. */
 static void report_cancelled(struct sim_world *world)
 {
+    /* searches again after each one, because its done() may change the list */
     for (;;) {
         struct pending_connect *found = NULL;
         list_for_each(at, &world->connects) {

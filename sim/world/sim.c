@@ -122,6 +122,7 @@ void sim_thaw(struct sim_event *event)
     struct sim_world *world = event->world;
     struct list *first;
     world->is_frozen = false;
+    /* an event may freeze the machine again */
     while (!world->is_frozen && (first = list_pop_front(&world->frozen)) != NULL)
         run_event(world->sim, container_of(first, struct sim_event, frozen_link));
 }
@@ -135,8 +136,8 @@ bool sim_turn(struct sim *sim, uint64_t until)
     sim->turns++;
     sim->now = top->due > sim->now ? top->due : sim->now;
     uint64_t due_by = sim->now;
-    uint64_t seq_limit =
-        sim->queue.seq; /* events scheduled during this turn belong to the next one */
+    /* events scheduled during this turn belong to the next one */
+    uint64_t seq_limit = sim->queue.seq;
     while ((top = heap_top(&sim->queue)) != NULL && top->due <= due_by && top->seq < seq_limit)
         run_event(sim, container_of(heap_pop(&sim->queue), struct sim_event, node));
     list_for_each(at, &sim->worlds) {

@@ -76,7 +76,7 @@ static struct sim_stream_end *stream_end_of(struct env_stream *stream)
 }
 
 /* Returns the other end of the connection. */
-static struct sim_stream_end *other(const struct sim_stream_end *end)
+static struct sim_stream_end *other_end(const struct sim_stream_end *end)
 {
     return &end->connection->end[end == &end->connection->end[0]];
 }
@@ -135,14 +135,14 @@ static void arrive(struct sim_event *event);
 /* Sends a segment to the other end. Segments keep their order, whatever their random latencies are. */
 static void send_segment(struct sim_stream_end *from, enum kind kind, struct bytes data)
 {
-    struct sim_stream_end *to = other(from);
+    struct sim_stream_end *to = other_end(from);
     struct sim *sim = from->connection->sim;
     if (to->world == NULL) { /* the machine has restarted, so it does not know this connection */
         if (kind == DATA)
             mark_reset(from);
         return;
     }
-    if (to->silent) {
+    if (to->silent) { /* the bytes never arrive, but fill the window */
         to->in_flight += data.len;
         return;
     }
@@ -173,7 +173,7 @@ static void send_segment(struct sim_stream_end *from, enum kind kind, struct byt
 /* Returns true if the link over which this end receives is blocked. */
 static bool is_blocked(const struct sim_stream_end *to)
 {
-    const struct sim_stream_end *from = other(to);
+    const struct sim_stream_end *from = other_end(to);
     return from->world != NULL && sim_net_is_cut(from->world, to->world);
 }
 
@@ -186,7 +186,7 @@ static void receive_segment(struct segment *s)
     } else if (s->kind == RESET) {
         mark_reset(to);
     } else if (to->closing) {
-        if (s->kind == DATA) {
+        if (s->kind == DATA) { /* a closed end answers bytes with a reset */
             to->reset = true;
             send_segment(to, RESET, (struct bytes){ 0 });
         }
@@ -228,7 +228,7 @@ void sim_stream_release(struct sim_world *from, struct sim_world *to)
     struct sim *sim = to->sim;
     list_for_each(at, &to->stream_ends) {
         struct sim_stream_end *end = container_of(at, struct sim_stream_end, link);
-        if (!list_empty(&end->held_back) && other(end)->world == from)
+        if (!list_empty(&end->held_back) && other_end(end)->world == from)
             sim_schedule(sim, &end->release,
                          sim->now +
                              sim_random(sim, sim->net.latency_min_ns, sim->net.latency_max_ns));
@@ -253,10 +253,10 @@ static bool drop_held_back_of_next_stream(struct sim_world *world)
     list_for_each(at, &world->stream_ends) {
         struct sim_stream_end *end = container_of(at, struct sim_stream_end, link);
         bool received = !list_empty(&end->held_back);
-        bool sent = world->power_lost && !list_empty(&other(end)->held_back);
+        bool sent = world->power_lost && !list_empty(&other_end(end)->held_back);
         if (!received && !sent)
             continue;
-        drop_held_back(received ? end : other(end));
+        drop_held_back(received ? end : other_end(end));
         return true;
     }
     return false;
@@ -267,6 +267,7 @@ static bool drop_held_back_of_next_stream(struct sim_world *world)
 /* Calls done() of the writes whose bytes were all sent. If `rc` is an error, calls done() of all pending writes. */
 static void finish_writes(struct sim_stream_end *end, err_t rc)
 {
+    /* the field `world` of a write is the value of `sent` at which the write is complete */
     while (end->first != NULL &&
            (rc != ERR_OK || (uint64_t)(uintptr_t)end->first->world <= end->sent)) {
         struct env_write *write = end->first;
@@ -279,7 +280,8 @@ static void finish_writes(struct sim_stream_end *end, err_t rc)
  * owner has finished writing. Then calls done() of the completed writes or, after a reset, of all. */
 static void pump(struct sim_event *event)
 {
-    struct sim_stream_end *end = container_of(event, struct sim_stream_end, pump), *to = other(end);
+    struct sim_stream_end *end = container_of(event, struct sim_stream_end, pump),
+                          *to = other_end(end);
     struct sim *sim = end->connection->sim;
     if (end->closing)
         return; /* run_close() completes the writes */
@@ -338,7 +340,7 @@ void sim_stream_write(struct env_stream *stream, const struct bytes *iov, unsign
         end->backlog += iov[i].len;
         end->written += iov[i].len;
     }
-    write->world = (void *)(uintptr_t)end->written;
+    write->world = (void *)(uintptr_t)end->written; /* for finish_writes() */
     if (!end->closing)
         schedule_soon(end, &end->pump);
 }
@@ -378,7 +380,7 @@ static void deliver(struct sim_event *event)
         end->in_at += len;
         if (end->in_at == end->in.len)
             end->in_at = end->in.len = 0;
-        schedule_soon(other(end), &other(end)->pump); /* the window has room again */
+        schedule_soon(other_end(end), &other_end(end)->pump); /* the window has room again */
         end->ops->read(end->user, len, ERR_OK);
     }
     bool all_read = end->fin_received && end->in_at == end->in.len;
@@ -491,12 +493,12 @@ void sim_stream_pair(struct sim_world *client, struct sim_world *server,
 void sim_stream_reset(struct sim_stream_end *end)
 {
     struct sim *sim = end->connection->sim;
-    if (end->reset || other(end)->reset)
+    if (end->reset || other_end(end)->reset)
         return;
     sim->resets++;
     sim_record_event(sim, end->world, "rst", end->connection->id, 0, 0);
     mark_reset(end);
-    mark_reset(other(end));
+    mark_reset(other_end(end));
 }
 
 size_t sim_stream_reset_all(struct sim_world *world)
@@ -530,6 +532,7 @@ void sim_stream_crash(struct sim_world *world)
 
 void sim_stream_run_closing(struct sim_world *world)
 {
+    /* searches again after each one, because a close may change the list */
     for (;;) {
         struct sim_stream_end *found = NULL;
         list_for_each(at, &world->stream_ends) {
@@ -561,7 +564,7 @@ bool sim_stream_cleanup(struct sim_world *world)
         list_remove(&end->link);
         end->connection->refs++; /* until the end of this loop body */
         drop_held_back(end);
-        drop_held_back(other(end));
+        drop_held_back(other_end(end));
         end->world = NULL;
         if (!end->closed) {
             clean = false;

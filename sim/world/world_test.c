@@ -53,7 +53,7 @@ struct machine {
     struct env_stream *stream;
     uint8_t room[512]; /* the bytes that were received last */
     size_t received;
-    int ends, closed; /* how often the stream's end was read, and how often it was closed */
+    int ends_read, closed; /* how often the stream's end was read, and how often it was closed */
 };
 
 struct load {
@@ -100,7 +100,7 @@ static void server_read(void *user, size_t len, err_t rc)
     l->server.received += len;
     if (len == 0) {
         CHECK_EQ(rc, ERR_CLOSED);
-        l->server.ends++;
+        l->server.ends_read++;
     }
     log_received(l);
 }
@@ -109,7 +109,7 @@ static void client_read(void *user, size_t len, err_t rc)
 {
     struct machine *m = user;
     CHECK(len == 0 && rc == ERR_CLOSED);
-    m->ends++;
+    m->ends_read++;
 }
 
 static void machine_closed(void *user)
@@ -125,8 +125,8 @@ static const struct env_stream_ops client_ops = { machine_room, client_read, mac
 static void write_log(struct env_job *job)
 {
     struct load *l = container_of(job, struct load, job);
-    size_t most = sizeof l->server.room;
-    struct bytes b = bytes_from(l->server.room, l->in_job < most ? l->in_job : most);
+    size_t room_bytes = sizeof l->server.room;
+    struct bytes b = bytes_from(l->server.room, l->in_job < room_bytes ? l->in_job : room_bytes);
     l->log_rc = env_file_write(l->log, l->logged, &b, 1, NULL);
     if (l->log_rc == ERR_OK)
         l->log_rc = env_file_sync(l->log, NULL);
@@ -231,6 +231,7 @@ TEST(sim_same_seed_gives_same_hash)
         load_free(l);
         if (run % 2 == 1)
             CHECK(hash[run] == hash[run - 1]);
+        /* other seeds have other hashes */
         for (uint64_t i = 0; run % 2 == 1 && i < run - 1; i++)
             CHECK(hash[i] != hash[run]);
     }
@@ -276,7 +277,8 @@ TEST(sim_blocked_link_delays_bytes)
     CHECK(before < ALL_BYTES);
     sim_world_run_for(l->server.world, 5000000000);
     CHECK_EQ(l->server.received, before);
-    CHECK_EQ(l->server.ends + l->client.ends, 0); /* nobody has read the end of the stream */
+    CHECK_EQ(l->server.ends_read + l->client.ends_read,
+             0); /* nobody has read the end of the stream */
     sim_world_cut_link(l->client.world, l->server.world, /* cut */ false);
     sim_world_run_for(l->server.world, 5000000000);
     CHECK_EQ(l->server.received, ALL_BYTES);
@@ -286,20 +288,21 @@ TEST(sim_blocked_link_delays_bytes)
 /* The bytes of a stream keep their order, however often its link is blocked and restored. */
 TEST(sim_flapping_link_keeps_the_order_of_bytes)
 {
-    static uint8_t counted[ALL_BYTES];
+    static uint8_t pattern[ALL_BYTES];
     for (size_t i = 0; i < ALL_BYTES; i++)
-        counted[i] = (uint8_t)(i ^ i >> 8);
+        pattern[i] = (uint8_t)(i ^ i >> 8);
     for (uint64_t s = 0; s < 50; s++) {
         struct load *l = load_new(s);
         struct sim_net net = sim_world_net_default();
         net.segment_max = 200; /* many segments are in flight at the same time */
         net.latency_max_ns = 5000000;
         l->no_log = true;
-        l->to_send = counted;
+        l->to_send = pattern;
         sim_world_set_net(l->server.world, &net);
+        /* blocks and restores the link in turn, at irregular intervals of up to 0.5 ms */
         for (unsigned i = 0; i < 200; i++) {
             sim_world_run_for(l->server.world, (s * 7919 + i * 104729) % 500000);
-            sim_world_cut_link(l->client.world, l->server.world, i % 2 == 0);
+            sim_world_cut_link(l->client.world, l->server.world, /* cut */ i % 2 == 0);
         }
         sim_world_run(l->server.world);
         CHECK_EQ(l->server.received, ALL_BYTES);
@@ -321,7 +324,7 @@ TEST(sim_power_cut_of_the_sender_loses_held_back_bytes)
     sim_world_cut_link(l->client.world, l->server.world, /* cut */ false);
     sim_world_run_for(l->server.world, 5000000000);
     CHECK_EQ(l->server.received, received);
-    CHECK_EQ(l->server.ends, 0);
+    CHECK_EQ(l->server.ends_read, 0);
     load_free(l);
 }
 
@@ -368,6 +371,7 @@ TEST(sim_frozen_machine_can_crash)
 
 TEST(sim_resets_are_counted_and_end_both_streams)
 {
+    /* random resets, which occur in some of the runs */
     unsigned reset_runs = 0;
     for (uint64_t s = 0; s < 20; s++) {
         struct load *l = load_new(s);
@@ -377,20 +381,21 @@ TEST(sim_resets_are_counted_and_end_both_streams)
         sim_world_run(l->server.world);
         if (sim_world_resets(l->server.world) > 0) {
             reset_runs++;
-            CHECK_EQ(l->server.ends, 1);
-            CHECK_EQ(l->client.ends, 1);
+            CHECK_EQ(l->server.ends_read, 1);
+            CHECK_EQ(l->client.ends_read, 1);
         } else {
             CHECK_EQ(l->server.received, ALL_BYTES);
         }
         load_free(l);
     }
     CHECK(reset_runs > 5 && reset_runs < 20);
+    /* a reset on request */
     struct load *l = load_new(5);
     while (l->server.received == 0)
         CHECK(sim_world_turn(l->server.world));
     CHECK_EQ(sim_world_reset_streams(l->server.world), 1);
     sim_world_run(l->server.world);
-    CHECK(l->server.ends == 1 && l->client.ends == 1 && l->server.received < ALL_BYTES);
+    CHECK(l->server.ends_read == 1 && l->client.ends_read == 1 && l->server.received < ALL_BYTES);
     load_free(l);
 }
 
@@ -406,7 +411,7 @@ TEST(sim_kill_resets_streams_and_power_cut_does_not)
         CHECK(!sim_world_run(l->server.world));
         size_t received = l->server.received, logged = l->logged;
         sim_world_run_for(l->client.world, 60000000000);
-        CHECK_EQ(l->client.ends, power_cut ? 0 : 1);
+        CHECK_EQ(l->client.ends_read, power_cut ? 0 : 1);
         CHECK_EQ(l->server.received, received); /* a crashed machine runs no events */
         CHECK_EQ(l->logged, logged);
         uint64_t size = 0;
@@ -428,6 +433,7 @@ TEST(sim_restarted_machine_listens_at_its_old_address)
     while (l->logged == 0)
         CHECK(sim_world_turn(l->server.world));
     sim_world_crash(l->server.world, SIM_CRASH_KILL);
+    /* the same workload again, between the old client machine and a new server machine */
     struct load *restarted = calloc(1, sizeof *restarted);
     restarted->server.world = sim_world_add(l->client.world, NULL);
     restarted->server.env = sim_world_env(restarted->server.world);
@@ -483,9 +489,11 @@ TEST(sim_clocks_step_and_drift)
     CHECK_EQ(env_wall(env_a), env_wall(env_b)); /* all wall clocks begin with the same time */
     CHECK(env_now(env_a) != env_now(env_b));    /* uptimes differ */
     uint64_t wall = env_wall(env_a), now = env_now(env_a);
+    /* a step changes only the wall clock */
     sim_world_step_wall(a, -3600 * (int64_t)second);
     CHECK_EQ(env_wall(env_a), wall - 3600 * second);
     CHECK_EQ(env_now(env_a), now);
+    /* both clocks of `b` run 10 % fast */
     sim_world_set_clock_rate(b, 1100000);
     uint64_t now_b = env_now(env_b), wall_b = env_wall(env_b);
     sim_world_run_for(a, 100 * second);
@@ -503,13 +511,13 @@ TEST(sim_clocks_step_and_drift)
 struct alarm {
     struct env_timer timer;
     struct env *env;
-    uint64_t due, at; /* when it should ring, and when it rang (0: not yet), by env_now() */
+    uint64_t due, rang_at; /* when it should ring, and when it rang (0: not yet), by env_now() */
 };
 
 static void ring(struct env_timer *timer)
 {
     struct alarm *a = container_of(timer, struct alarm, timer);
-    a->at = env_now(a->env);
+    a->rang_at = env_now(a->env);
 }
 
 TEST(sim_timers_follow_their_clock)
@@ -521,20 +529,20 @@ TEST(sim_timers_follow_their_clock)
     a.due = env_now(a.env) + second;
     env_timer_start(a.env, &a.timer, second);
     sim_world_run_for(world, second);
-    CHECK_EQ(a.at, 0);
+    CHECK_EQ(a.rang_at, 0);
     /* now twice as fast as true time: the remaining half second takes a quarter */
     sim_world_set_clock_rate(world, 2000000);
     sim_world_run_for(world, second / 4 + 1000000);
-    CHECK(a.at >= a.due && a.at < a.due + 10000000);
+    CHECK(a.rang_at >= a.due && a.rang_at < a.due + 10000000);
     sim_world_close(world);
 }
 
-static void job_nothing(struct env_job *job)
+static void run_nothing(struct env_job *job)
 {
     (void)job;
 }
 
-static void job_done(struct env_job *job)
+static void ignore_done(struct env_job *job)
 {
     (void)job;
 }
@@ -568,7 +576,7 @@ TEST(sim_stalled_lane_delays_its_job)
     struct env *env = sim_world_env(world);
     struct env_lane *lane;
     struct err e = { 0 };
-    struct env_job job = { .run = job_nothing, .done = job_done };
+    struct env_job job = { .run = run_nothing, .done = ignore_done };
     CHECK_OK(env_lane_open(env, ENV_LANE_LOG, "log", &lane, &e), e);
     sim_world_stall_lane(world, ENV_LANE_LOG, 5000000000);
     env_work(lane, &job);
@@ -604,13 +612,13 @@ static int load_free_after_server_crash(struct load *l, uint64_t ns)
     env_file_close(l->log);
     sim_world_close(l->server.world);
     sim_world_run_for(l->client.world, ns);
-    int ends = l->client.ends;
+    int ends_read = l->client.ends_read;
     env_stream_close(l->client.stream);
     env_timer_stop(l->client.env, &l->timer);
     sim_world_close(l->client.world);
     sim_disk_free(l->disk);
     free(l);
-    return ends;
+    return ends_read;
 }
 
 /* A client does not notice a power cut of its server. When the server's old world is closed, as after a restart, the
@@ -622,7 +630,7 @@ TEST(sim_restarted_machine_resets_old_streams)
         CHECK(sim_world_turn(l->server.world));
     sim_world_crash(l->server.world, SIM_CRASH_LOSE);
     sim_world_run_for(l->client.world, 5000000);
-    CHECK(l->sent < MESSAGES && l->client.ends == 0);
+    CHECK(l->sent < MESSAGES && l->client.ends_read == 0);
     CHECK_EQ(load_free_after_server_crash(l, 5000000), 1);
 }
 
@@ -662,10 +670,10 @@ TEST(sim_crashed_world_can_be_closed_with_open_streams)
     }
 }
 
-static void gave_up(struct env_connect *connect, err_t rc, struct env_stream *stream)
+static void connect_cancelled(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
     CHECK(connect->world == NULL && rc == ERR_CANCELLED && stream == NULL);
-    connect->done = NULL;
+    connect->done = NULL; /* shows the test that this function was called */
 }
 
 /* `done` of a cancelled connect is called even if its world closes at once, so that its owner can free it. */
@@ -673,9 +681,9 @@ TEST(sim_close_completes_cancelled_connects)
 {
     for (uint64_t s = 0; s < 20; s++) {
         struct sim_world *world = sim_world_new(s, NULL), *other = sim_world_add(world, NULL);
-        struct env_connect connect = { .done = gave_up };
+        struct env_connect connect = { .done = connect_cancelled };
         struct err e = { 0 };
-        sim_world_cut_link(world, other, s % 2 == 0);
+        sim_world_cut_link(world, other, /* cut */ s % 2 == 0);
         CHECK_OK(env_connect(sim_world_env(world), "127.0.0.1:7", &connect, &e), e);
         sim_world_run_for(world, s * 500);
         if (s % 3 == 0)

@@ -17,7 +17,7 @@ local SUBJECTS, PAUSE_MS, CHECK_S, DEADLINE = 10, 20, 20, os.time() + 60
 local db, facts
 -- Returns the result of f(), which uses the handles `db` and `facts`. If the request has failed, returns nil or false,
 -- and the next call opens new handles and tries the next endpoint first.
-local function ask(f)
+local function try_request(f)
   db = db or flotilla.open { endpoint = endpoints, timeout_ms = 1000, connect_ms = 300 }
   facts = facts or db and db:namespace 'facts'
   local answer = facts and f()
@@ -29,7 +29,7 @@ local function ask(f)
   return answer
 end
 
-local input = ffi.new('struct assertions_poll', 0, 1, 0)
+local input = ffi.new('struct assertions_poll', 0, 1, 0) -- for poll(): the standard input, POLLIN
 -- Waits PAUSE_MS. Returns false if the standard input is closed or the minute is over.
 local function goes_on() return ffi.C.poll(input, 1, PAUSE_MS) == 0 and os.time() < DEADLINE end
 
@@ -41,7 +41,7 @@ while goes_on() do
     subject = ('%s:%d'):format(run, count % SUBJECTS), predicate = 'number', object = tostring(count),
   })
   tries = tries + 1
-  local result = ask(function()
+  local result = try_request(function()
     db:set_seen(seen) -- a new handle does not know the last stamp, and might get a lower one
     local results = facts:append_assertions { record }
     return results and not results[1].error and results[1]
@@ -65,11 +65,11 @@ local function find(subject)
   return found
 end
 
-local stored, ends = 0, os.time() + CHECK_S
+local stored, check_deadline = 0, os.time() + CHECK_S
 for i = 0, SUBJECTS - 1 do
   local subject = ('%s:%d'):format(run, i)
   local found
-  repeat found = ask(function() return find(subject) end) until found or os.time() > ends
+  repeat found = try_request(function() return find(subject) end) until found or os.time() > check_deadline
   for _, one in ipairs(assert(found, 'no node returns the assertions')) do
     -- If `record` is not nil, it was never acknowledged, and may be stored or not.
     assert(one.record == record or acknowledged[one.record] == one.stamp, 'an assertion has another stamp, or is there twice')

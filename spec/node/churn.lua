@@ -31,11 +31,12 @@ local changes = {
     return 'region.move', ('{"id":%d,"from":%d,"to":%d}'):format(id, math.random(STORES), math.random(STORES))
   end,
 }
+-- the more often a change is listed here, the more often it is chosen
 local names = { 'split', 'split', 'merge', 'transfer', moves and 'move' or 'split' }
 
 local done = { split = 0, merge = 0, transfer = 0, move = 0 }
 -- Tries a random change. Returns false if the node does not respond.
-local function change(db)
+local function try_change(db)
   local name = names[math.random(#names)]
   local id = region_of(db, any_key())
   if not id then return false end
@@ -45,11 +46,11 @@ local function change(db)
 end
 
 math.randomseed(tonumber(run))
-local input = ffi.new('struct churn_poll', 0, 1, 0)
+local input = ffi.new('struct churn_poll', 0, 1, 0) -- for poll(): the standard input, POLLIN
 local db
 while ffi.C.poll(input, 1, PAUSE_MS) == 0 do
   db = db or flotilla.open { endpoint = endpoints, timeout_ms = 1000, connect_ms = 300 }
-  if db and not change(db) then
+  if db and not try_change(db) then
     db:close()
     db = nil
   end

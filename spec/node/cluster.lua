@@ -18,7 +18,7 @@ local KILL, TERM, CONT, STOP = 9, 15, 18, 19
 local MEMBERS = 3 -- nodes of the new cluster, and replicas of a region; the fourth node joins later
 local WAIT_S, WRITES_WAIT_S = 30, 10
 
-local program, power = os.getenv 'FLOTILLA', os.getenv 'POWER_STORE' -- paths of flotilla and power_store
+local program, power_store = os.getenv 'FLOTILLA', os.getenv 'POWER_STORE' -- paths of flotilla and power_store
 
 -- ---- Start and end --------------------------------------------------------------------------------------------
 
@@ -45,7 +45,9 @@ return {
     ("init = { store_id = %d, cluster_id = '%032x' }, cluster = { stores = { %s} },"):format(i, 0xfa017, stores)))
 end
 
-function cluster.new(dir, count) return setmetatable({ dir = dir, count = count, pids = {}, seen = {}, starts = 0 }, cluster) end
+function cluster.new(dir, count)
+  return setmetatable({ dir = dir, count = count, pids = {}, last_metrics = {}, starts = 0 }, cluster)
+end
 
 --- Creates and starts the cluster. If this program may mount file systems, the nodes' data is on a separate one: only
 --- then can cut_power() and fill_disk() be used.
@@ -58,7 +60,7 @@ function cluster:begin()
   end)
   for i = 1, self.count do
     write_config(dir, i)
-    self:set_machine(i, 0, 0)
+    self:set_clock_and_disk(i, --[[ ahead_s ]] 0, --[[ sync_ms ]] 0)
     if i > MEMBERS then self:find_leader() end -- a node can join only if there is a leader
     shell.run('%s init --config %s/%d.lua', program, dir, i)
     if i == MEMBERS then self:start(1, 2, 3) end
@@ -96,7 +98,7 @@ function cluster:start(...)
   end
   for _, i in ipairs { ... } do
     shell.await(WAIT_S, ('node %d gets ready'):format(i), function()
-      self:check_lives(i)
+      self:check_running(i)
       return shell.read(('%s/%d.out'):format(self.dir, i)):find '^ready'
     end)
   end
@@ -106,7 +108,7 @@ end
 function cluster:stop(signal, ...)
   for _, i in ipairs { ... } do shell.kill(self.pids[i], signal) end
   for _, i in ipairs { ... } do
-    shell.await(WAIT_S, ('node %d ends'):format(i), function() return not self:state(i) end)
+    shell.await(WAIT_S, ('node %d ends'):format(i), function() return not self:process_state(i) end)
     self.pids[i] = nil
   end
 end
@@ -115,7 +117,7 @@ end
 function cluster:restart_ended()
   local ended = {}
   for i in pairs(self.pids) do
-    if not self:state(i) then ended[#ended + 1] = i end
+    if not self:process_state(i) then ended[#ended + 1] = i end
   end
   self:start(unpack(ended))
   return #ended
@@ -125,7 +127,7 @@ function cluster:kill(...) self:stop(KILL, ...) end
 function cluster:terminate(...) self:stop(TERM, ...) end
 function cluster:pause(i) shell.kill(self.pids[i], STOP) end
 function cluster:resume(i) shell.kill(self.pids[i], CONT) end
-function cluster:state(i) return self.pids[i] and shell.state(self.pids[i]) end
+function cluster:process_state(i) return self.pids[i] and shell.state(self.pids[i]) end
 
 --- Returns the number of files and connections that node i has open.
 function cluster:open_files(i)
@@ -145,8 +147,8 @@ function cluster:fill_disk(free_mib)
 end
 
 --- Raises an error if node i has exited.
-function cluster:check_lives(i)
-  if self:state(i) then return end
+function cluster:check_running(i)
+  if self:process_state(i) then return end
   error(('node %d has exited by itself: %s'):format(i, shell.read(('%s/%d.log'):format(self.dir, i)):sub(-600)), 0)
 end
 
@@ -154,7 +156,7 @@ end
 
 --- Sets node i's wall clock ahead by `ahead_s` seconds, and makes each sync of its disk take `sync_ms` longer; -1:
 --- syncs hang.
-function cluster:set_machine(i, ahead_s, sync_ms)
+function cluster:set_clock_and_disk(i, ahead_s, sync_ms)
   local words = ffi.new('int64_t[2]', ahead_s * 1e9, sync_ms)
   shell.write(('%s/%d.machine'):format(self.dir, i), ffi.string(words, 16))
 end
@@ -167,7 +169,7 @@ end
 --- Cuts the power of nodes 1 to 3 at the same moment. Afterwards their disk works again, but the nodes are not started.
 --- Returns true if the cut has lost a file that was written without a sync.
 function cluster:cut_power()
-  shell.run('echo here >%s/disk/canary && %s cut %s/disk', self.dir, power, self.dir)
+  shell.run('echo here >%s/disk/canary && %s cut %s/disk', self.dir, power_store, self.dir)
   self:kill(1, 2, 3)
   shell.run('umount %s/disk', self.dir)
   -- `ip netns exec` has mounted the file system once more for each node. These mounts end soon after the processes.
@@ -192,12 +194,12 @@ end
 
 --- Returns true if node i reports that it leads regions (`what`: 'leads') or has replicas ('regions').
 function cluster:has(i, what)
-  local status = self:state(i) and with_node(i, function(db) return db:admin 'status' end)
+  local status = self:process_state(i) and with_node(i, function(db) return db:admin 'status' end)
   return status and status:match(('"%s": *"?[1-9]'):format(what)) ~= nil
 end
 
 --- Returns the nodes that have replicas.
-function cluster:holders()
+function cluster:nodes_with_replicas()
   local list = {}
   for i = 1, self.count do
     if self:has(i, 'regions') then list[#list + 1] = i end
@@ -208,7 +210,7 @@ end
 --- Waits until other stores have the replicas of `store`. Returns the ids of these stores as text.
 function cluster:wait_until_replaced(store)
   return shell.await(WAIT_S, ('store %d is replaced'):format(store), function()
-    local list = self:holders()
+    local list = self:nodes_with_replicas()
     return #list == MEMBERS and not self:has(store, 'regions') and table.concat(list, ', ')
   end)
 end
@@ -233,15 +235,15 @@ end
 --- node does not respond to two requests: on a busy machine the first may time out.
 function cluster:metric(i, name, label)
   local function ask() return with_node(i, function(db) return db:admin('metrics', ('{"prefix":"%s"}'):format(name)) end) end
-  local text = self:state(i) and (ask() or ask())
+  local text = self:process_state(i) and (ask() or ask())
   local pattern = ('"name":"%s","labels":"[^}]-%s[^}]-","value":([%%d.e+-]+)'):format(name, label or '')
   return text and tonumber(text:match(pattern))
 end
 
 --- Returns the increase of a metric since the last call with this name; nil: node i does not respond.
-function cluster:increase(i, name)
-  local before, now = self.seen[name] or 0, self:metric(i, name)
-  self.seen[name] = now
+function cluster:metric_growth(i, name)
+  local before, now = self.last_metrics[name] or 0, self:metric(i, name)
+  self.last_metrics[name] = now
   return now and now - before
 end
 
@@ -277,14 +279,16 @@ function cluster:rows(i)
     end
     return table.concat(rows, '\n')
   end)
+  -- node i must have answered both scans itself
   return scans(self, i) >= before + 2 and text or nil
 end
 
 --- Waits until `region check` finds that every region has its replicas.
 local function wait_until_whole(c)
   return shell.await(WAIT_S, 'every region has its replicas', function()
-    local said = with_node(c:find_leader(), function(db) return db:admin 'region.check' end)
-    return said and said:match '"ok": *true' and ('%s regions are whole'):format(said:match '"regions": *(%d+)')
+    local response = with_node(c:find_leader(), function(db) return db:admin 'region.check' end)
+    return response and response:match '"ok": *true'
+      and ('%s regions are whole'):format(response:match '"regions": *(%d+)')
   end)
 end
 
@@ -293,7 +297,7 @@ end
 function cluster:wait_until_equal()
   if self.count > MEMBERS then return wait_until_whole(self) end
   return shell.await(WAIT_S, 'all replicas have the same rows', function()
-    local holders = self:holders()
+    local holders = self:nodes_with_replicas()
     local first = #holders == MEMBERS and self:rows(holders[1])
     for i = 2, MEMBERS do
       if not first or self:rows(holders[i]) ~= first then return false end

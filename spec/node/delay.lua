@@ -23,7 +23,7 @@ assert(fd >= 0 and ffi.C.ioctl(fd, TUNSETIFF, device) == 0, 'no such device can 
 
 local time = ffi.new 'struct delay_time'
 local function now_ms()
-  ffi.C.clock_gettime(1, time)
+  ffi.C.clock_gettime(1, time) -- 1: CLOCK_MONOTONIC
   return tonumber(time.s) * 1000 + tonumber(time.ns) / 1e6
 end
 
@@ -58,4 +58,4 @@ end
 repeat
   ffi.C.poll(ready, 2, send())
   receive()
-until ready[0].revents ~= 0
+until ready[0].revents ~= 0 -- the standard input is closed

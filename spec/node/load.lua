@@ -15,7 +15,7 @@ int poll(struct load_poll *, unsigned long, int);
 ]]
 local endpoints, path, run, number, stale_ms = arg[1], arg[2], arg[3], tonumber(arg[4]), tonumber(arg[5])
 local CALLERS, KEYS, MAX_NS = 5, 10, 60e9
-local ONCE = number == 3 -- this process uses exactly-once writes
+local EXACTLY_ONCE = number == 3 -- this process uses exactly-once writes
 
 local time = ffi.new 'struct load_time'
 local function now()
@@ -91,6 +91,7 @@ end
 
 -- Sends a random operation for a caller.
 local function send_operation(caller)
+  -- the number of a client in the history: 100 * process + caller
   local op = new_operation(number * 100 + caller, kinds[math.random(#kinds)], random_key())
   op.call = now()
   assert(submit[op.kind](op))
@@ -120,7 +121,7 @@ local function record(op, outcome, version, saw)
   if version then versions[op.key] = (saw or outcome == 'ok' and op.kind == 'cas') and version or 0 end
   local absent = version and outcome == 'conflict' and op.kind == 'cas' and not saw
   -- If an exactly-once write was sent again, its response may have no value although the key has one.
-  if ONCE and absent then version, absent = nil, nil end
+  if EXACTLY_ONCE and absent then version, absent = nil, nil end
   history:write(('{"client":%d,"op":"%s","key":"%s","call":%.0f,"return":%.0f,"outcome":"%s"'):format(
     op.client, op.kind, op.key, op.call, at, outcome), text('value', op.value), field('expected', op.expected),
     field('version', version), text('saw', saw),
@@ -142,28 +143,28 @@ end
 
 -- ---- The load -------------------------------------------------------------------------------------------------
 
-local input = ffi.new('struct load_poll', 0, 1, 0)
+local input = ffi.new('struct load_poll', 0, 1, 0) -- for poll(): the standard input, POLLIN
 local deadline = now() + MAX_NS
 -- Returns true until the standard input is closed or the time is over.
 local function goes_on() return ffi.C.poll(input, 1, 0) == 0 and now() < deadline end
 
 -- Sends operations for a second, and records them. Each call opens a new handle, which tries another node first: an old
 -- handle would read only from the leader that it has found.
-local function one_second()
+local function send_for_one_second()
   db = flotilla.open { endpoint = endpoints, timeout_ms = 500, connect_ms = 300 }
   endpoints = endpoints:gsub('^([^,]*),(.*)$', '%2,%1')
   if not db then return ffi.C.poll(nil, 0, 20) end -- no node responds: pause before the next attempt
   if stale_ms then db:set_staleness(stale_ms) end
-  db:set_exactly_once(ONCE)
+  db:set_exactly_once(EXACTLY_ONCE)
   queue = assert(db:queue())
   local ends = now() + 1e9
   for caller = 1, CALLERS do send_operation(caller) end
   for done in queue:each() do -- until no operation is in progress
     if done.kind == 'batch' then record_batch(done.tag, done) else record(done.tag, outcome_of(done.tag, done)) end
-    if now() < ends and goes_on() then send_operation(done.tag.client % 100) end
+    if now() < ends and goes_on() then send_operation(done.tag.client % 100) end -- the same caller again
   end
   db:close()
 end
 
-while goes_on() do one_second() end
+while goes_on() do send_for_one_second() end
 history:close()

@@ -39,17 +39,17 @@ end
 local function stop_churn(c)
   c.churn:close()
   c.churn = nil
-  local said = shell.read(c.dir .. '/churn')
-  if not said:find '^%d+ splits' then error('churn failed: ' .. said, 0) end
-  return said:match '[^\n]*'
+  local output = shell.read(c.dir .. '/churn')
+  if not output:find '^%d+ splits' then error('churn failed: ' .. output, 0) end
+  return output:match '[^\n]*'
 end
 
 --- Ends the load. Returns the checker's summary and the number of answered operations. Raises an error if the history
 --- is not linearizable. With s.stale_ms, raises one if it is linearizable: the checker must find the stale reads.
-local function judge(pipes, dir, s)
+local function stop_load_and_check(pipes, dir, s)
   for _, pipe in ipairs(pipes) do pipe:close() end -- waits for the process
-  local said = shell.run('cat %s/load.?', dir)
-  if said ~= '' then error('the load failed: ' .. said, 0) end
+  local output = shell.run('cat %s/load.?', dir)
+  if output ~= '' then error('the load failed: ' .. output, 0) end
   local code, out = shell.run('%s --merge --quiet --min-ops %d %s/history.? >%s/verdict; echo $?; cat %s/verdict',
     os.getenv 'HISTORY_CHECK', ANSWERS_MIN, dir, dir, dir):match '^(%d+)\n(.*)'
   if tonumber(code) ~= (s.stale_ms and 1 or 0) then error(out, 0) end
@@ -82,7 +82,7 @@ local operations = 0 -- number of operations whose responses were checked
 -- Runs scenario `s` on cluster `c`. `number` determines the keys. Returns a summary. Raises an error if a check fails.
 local function run(s, c, number)
   c.leader = c:find_leader()
-  for _, i in ipairs(c:holders()) do
+  for _, i in ipairs(c:nodes_with_replicas()) do
     if i ~= c.leader then c.other = i end
   end
   c.starts = 0
@@ -96,16 +96,16 @@ local function run(s, c, number)
   local took = c:wait_for_write()
   shell.sleep(0.5)
   local changes = stop_churn(c)
-  local verdict, answered = judge(c.load, c.dir, s)
+  local verdict, answered = stop_load_and_check(c.load, c.dir, s)
   operations = operations + answered
   if not proof then error('void: nothing shows that the fault took effect', 0) end
-  for i in pairs(c.pids) do c:check_lives(i) end
+  for i in pairs(c.pids) do c:check_running(i) end
   return ('%s; %s; writes paused for %.1f s and worked %.1f s after the fault ended; %s; %s; %s'):format(
     proof, changes, longest_pause(c.dir), took, verdict, assertions_of(c.dir), c:wait_until_equal())
 end
 
 -- Returns why a scenario cannot run on this machine; nil if it can.
-local function lacks(s, c)
+local function why_skipped(s, c)
   if s.needs == 'network' and not network.own then return 'no network namespaces here, or no ip (package iproute2)' end
   if s.needs == 'delay' and not network.can_delay then return 'no network namespaces or no /dev/net/tun here' end
   if s.needs == 'disk' and not c.can_lose_power then return 'no mount: ' .. tostring(c.mount_error):match '[^\n]*\n?([^\n]*)' end
@@ -125,7 +125,7 @@ local c -- the cluster: scenarios share it, until one fails, has `ends`, or need
 -- Runs a scenario if this machine can. Returns 'ok' and the summary, or 'SKIP' and the reason.
 local function try(s, number)
   if not c.begun then c:begin() end
-  local why = lacks(s, c)
+  local why = why_skipped(s, c)
   if why then return 'SKIP', why end
   return 'ok', run(s, c, number)
 end
@@ -144,13 +144,13 @@ local function run_and_report(s, number)
   local began, nodes = shell.now(), s.nodes or 3
   if c and c.count ~= nodes then finish() end
   c = c or cluster.new(('%s/%d'):format(base, number), nodes)
-  local returned, result, said = pcall(try, s, number)
-  if not returned then result, said = 'FAIL', result end
+  local returned, result, output = pcall(try, s, number)
+  if not returned then result, output = 'FAIL', result end
   count[result] = count[result] + 1
   if result == 'SKIP' then
-    print(('SKIP: %s: %s'):format(s.name, said))
+    print(('SKIP: %s: %s'):format(s.name, output))
   else
-    print(('%-4s %s (%.1f s)\n     %s'):format(result, s.name, shell.now() - began, said))
+    print(('%-4s %s (%.1f s)\n     %s'):format(result, s.name, shell.now() - began, output))
   end
   io.flush()
   if result == 'FAIL' or s.ends then finish() end

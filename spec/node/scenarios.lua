@@ -24,7 +24,7 @@ local function others(c)
 end
 
 -- Returns how many packets were lost, as text; false: none.
-local function lost() return network.lost() > 0 and network.lost() .. ' packets lost' end
+local function proof_of_loss() return network.lost() > 0 and network.lost() .. ' packets lost' end
 -- Waits until another store leads. Returns a text that names it.
 local function led_by_another(c)
   local leader = c:find_leader(c.leader)
@@ -37,17 +37,17 @@ local function clock_steps(where, seconds)
   return {
     name = "the leader's clock steps " .. where,
     begin = function(c)
-      c:increase(c.leader, JUMPS)
-      c:set_machine(c.leader, seconds, 0)
+      c:metric_growth(c.leader, JUMPS) -- notes the value before the fault
+      c:set_clock_and_disk(c.leader, seconds, 0)
     end,
-    proof = function(c) return (c:increase(c.leader, JUMPS) or 0) > 0 and 'the node noticed the jump' end,
-    heal = function(c) c:set_machine(c.leader, 0, 0) end,
+    proof = function(c) return (c:metric_growth(c.leader, JUMPS) or 0) > 0 and 'the node noticed the jump' end,
+    heal = function(c) c:set_clock_and_disk(c.leader, 0, 0) end,
   }
 end
 
 -- Returns how many packets were delayed, and how long a write takes, as text. Returns false if no packet was delayed,
 -- or if the write takes 20 ms or less.
-local function delayed(c)
+local function proof_of_delay(c)
   local ms = c:wait_for_write() * 1000
   return network.delayed() > 0 and ms > 20 and ('%d packets delayed, a write took %d ms'):format(network.delayed(), ms)
 end
@@ -80,13 +80,13 @@ return {
   {
     name = 'a follower is killed',
     begin = function(c) c:kill(c.other) end,
-    proof = function(c) return not c:state(c.other) and 'it was gone' end,
+    proof = function(c) return not c:process_state(c.other) and 'it was gone' end,
     heal = function(c) c:start(c.other) end,
   },
   {
     name = 'the leader is stopped for a while, and continues',
     begin = function(c) c:pause(c.leader) end,
-    proof = function(c) return c:state(c.leader) == 'T' and led_by_another(c) end,
+    proof = function(c) return c:process_state(c.leader) == 'T' and led_by_another(c) end, -- T: stopped
     heal = function(c) c:resume(c.leader) end,
   },
   {
@@ -98,7 +98,7 @@ return {
         network.cut(c.leader, i)
       end
     end,
-    proof = function(c) return lost() and lost() .. ', ' .. led_by_another(c) end,
+    proof = function(c) return proof_of_loss() and proof_of_loss() .. ', ' .. led_by_another(c) end,
     heal = network.heal,
   },
   {
@@ -107,7 +107,7 @@ return {
     begin = function(c)
       for _, i in ipairs(others(c)) do network.cut(c.leader, i) end
     end,
-    proof = lost,
+    proof = proof_of_loss,
     heal = network.heal,
   },
   {
@@ -116,14 +116,14 @@ return {
     begin = function(c)
       for _, i in ipairs(others(c)) do network.cut(i, c.leader) end
     end,
-    proof = lost,
+    proof = proof_of_loss,
     heal = network.heal,
   },
   {
     name = 'all messages between the nodes are delayed',
     needs = 'delay',
     begin = network.slow_down,
-    proof = delayed,
+    proof = proof_of_delay,
     heal = network.heal,
   },
   {
@@ -141,7 +141,9 @@ return {
     name = 'all nodes are restarted',
     lasts = 0.5,
     begin = function(c) c:terminate(1, 2, 3) end,
-    proof = function(c) return not (c:state(1) or c:state(2) or c:state(3)) and 'no node was running' end,
+    proof = function(c)
+      return not (c:process_state(1) or c:process_state(2) or c:process_state(3)) and 'no node was running'
+    end,
     heal = function(c) c:start(1, 2, 3) end,
   },
   {
@@ -155,30 +157,30 @@ return {
   {
     name = "the leader's disk is slow",
     begin = function(c)
-      c:increase(c.leader, 'flotilla_log_sync_seconds_count')
-      c:set_machine(c.leader, 0, 100)
+      c:metric_growth(c.leader, 'flotilla_log_sync_seconds_count') -- notes the value before the fault
+      c:set_clock_and_disk(c.leader, 0, --[[ sync_ms ]] 100)
     end,
     proof = function(c)
-      local syncs = c:increase(c.leader, 'flotilla_log_sync_seconds_count')
+      local syncs = c:metric_growth(c.leader, 'flotilla_log_sync_seconds_count')
       return syncs and syncs < 60 and syncs .. ' syncs in this time' -- 100 ms each: about 30 in 3 s
     end,
-    heal = function(c) c:set_machine(c.leader, 0, 0) end,
+    heal = function(c) c:set_clock_and_disk(c.leader, 0, 0) end,
   },
   {
     name = "the leader's disk hangs",
-    begin = function(c) c:set_machine(c.leader, 0, -1) end,
+    begin = function(c) c:set_clock_and_disk(c.leader, 0, --[[ syncs hang ]] -1) end,
     proof = function(c)
       local age = c:metric(c.leader, 'flotilla_log_sync_running_seconds')
       return age and age > 1 and ('a sync hung for %.1f s'):format(age)
     end,
-    heal = function(c) c:set_machine(c.leader, 0, 0) end,
+    heal = function(c) c:set_clock_and_disk(c.leader, 0, 0) end,
   },
   {
     name = 'the disk of all nodes is full',
     needs = 'disk',
-    begin = function(c) c:fill_disk(24) end,
+    begin = function(c) c:fill_disk(--[[ free_mib ]] 24) end,
     proof = function(c)
-      return (not c:state(c.leader) or c:metric(c.leader, 'flotilla_disk_full') == 1) and 'the disk was full'
+      return (not c:process_state(c.leader) or c:metric(c.leader, 'flotilla_disk_full') == 1) and 'the disk was full'
     end,
     heal = function(c)
       c:fill_disk()
@@ -188,13 +190,13 @@ return {
   {
     name = 'the leader can open no more files',
     begin = function(c)
-      c.files = c:open_files(c.leader) + 2
-      c:limit_files(c.leader, c.files)
+      c.files_max = c:open_files(c.leader) + 2
+      c:limit_files(c.leader, c.files_max)
     end,
     proof = function(c)
-      if not c:state(c.leader) then return 'the node has exited' end -- RocksDB fails without descriptors
+      if not c:process_state(c.leader) then return 'the node has exited' end -- RocksDB fails without descriptors
       local open = c:open_files(c.leader)
-      return open >= c.files - 10 and ('%d of %d were open'):format(open, c.files)
+      return open >= c.files_max - 10 and ('%d of %d were open'):format(open, c.files_max)
     end,
     heal = function(c)
       if c:restart_ended() == 0 then c:limit_files(c.leader, 4096) end
@@ -208,13 +210,14 @@ return {
     lasts = 0.5,
     begin = function(c)
       network.slow_down()
-      for i = 1, c.count do c:set_machine(i, (i - 2) * 0.2, 10) end -- 0.2 s behind, correct, 0.2 s ahead
+      -- the clocks: 0.2 s behind, correct, 0.2 s ahead
+      for i = 1, c.count do c:set_clock_and_disk(i, (i - 2) * 0.2, --[[ sync_ms ]] 10) end
       kill_at_random(c, 5)
     end,
-    proof = function(c) return c.starts == 5 and delayed(c) end,
+    proof = function(c) return c.starts == 5 and proof_of_delay(c) end,
     heal = function(c)
       network.heal()
-      for i = 1, c.count do c:set_machine(i, 0, 0) end
+      for i = 1, c.count do c:set_clock_and_disk(i, 0, 0) end
     end,
   },
   {

@@ -35,7 +35,7 @@ end
 
 local time = ffi.new 'struct shell_time'
 function shell.now() -- seconds
-  ffi.C.clock_gettime(1, time)
+  ffi.C.clock_gettime(1, time) -- 1: CLOCK_MONOTONIC
   return tonumber(time.s) + tonumber(time.ns) / 1e9
 end
 
@@ -60,7 +60,7 @@ function shell.state(pid)
   local state, rest = shell.read(('/proc/%d/stat'):format(pid)):match '%) (%a) (.*)'
   -- A killed process is a zombie (Z) as soon as its first thread has ended. Its files stay open and locked until the
   -- last thread has ended, too.
-  local threads = tonumber((rest or ''):match(('%S+ '):rep(16) .. '(%d+)'))
+  local threads = tonumber((rest or ''):match(('%S+ '):rep(16) .. '(%d+)')) -- the 17th field after the state
   return (state ~= 'Z' or (threads or 0) > 1) and state or nil
 end
 

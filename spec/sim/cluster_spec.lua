@@ -10,16 +10,16 @@ local function run_cluster(seed)
   c:run(60)
   c:start(2)
   c:run(30)
-  local told, hash = c:describe(), c:hash()
+  local description, hash = c:describe(), c:hash()
   c:close()
-  return told, hash
+  return description, hash
 end
 
 describe('flotilla.sim', function()
   it('repeats every event for the same seed, and not for another seed', function()
-    local told, hash = run_cluster(7)
-    local told_again, hash_again = run_cluster(7)
-    assert.equal(told, told_again)
+    local description, hash = run_cluster(7)
+    local description_again, hash_again = run_cluster(7)
+    assert.equal(description, description_again)
     assert.equal(hash, hash_again)
     assert.not_equal(hash, (select(2, run_cluster(8))))
   end)
@@ -27,17 +27,19 @@ describe('flotilla.sim', function()
   it('partitions a network: the majority continues, the minority answers nothing', function()
     local c = sim.cluster { stores = 5 }
     c:put('k', 'before')
-    local held = {}
-    for _, peer in ipairs(c:regions()[1].peers) do held[#held + 1] = peer.store end
-    local alone, others = { held[1] }, {}
+    local holders = {}
+    for _, peer in ipairs(c:regions()[1].peers) do holders[#holders + 1] = peer.store end
+    local alone, others = { holders[1] }, {}
     for id = 1, 5 do
-      if id ~= held[1] then others[#others + 1] = id end
+      if id ~= holders[1] then others[#others + 1] = id end
     end
+    -- one replica is cut off: the other two are a majority
     c:partition(alone, others)
     c:run(10)
     c:put('k', 'after')
-    assert.not_equal(held[1], c:regions()[1].leader)
-    c:partition({ held[2] }, { held[3] })
+    assert.not_equal(holders[1], c:regions()[1].leader)
+    -- now these two are cut off from each other too
+    c:partition({ holders[2] }, { holders[3] })
     c:run(10)
     assert.has_error(function() c:put('k', 'nobody can decide') end)
     c:heal()

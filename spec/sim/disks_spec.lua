@@ -20,6 +20,7 @@ describe('a store that has less than a tenth of its disk left', function()
     c:run(5)
     if c:regions()[1].leader ~= 1 then c:admin('region.transfer_leader', { id = 1, store = 1 }) end
     c:wait(function() return c:regions()[1].leader == 1 end, 30, 'store 1 leads')
+    -- 6 MB of values, for a disk of 9 MB
     local load = c:load { keys = 12000, seconds = 1200, bytes = 500 }
     assert.equal(0, load.failed)
     assert.are_not.equal(1, c:regions()[1].leader)

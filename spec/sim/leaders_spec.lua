@@ -15,12 +15,13 @@ describe('region.transfer_leader', function()
     c:script('pd.lua', idle)
     local id = c:admin('region.split', { key = 'm' }).new_region
     for _ = 1, 12 do
-      local first, second
+      local pd_leader, other_leader
       for _, region in ipairs(c:regions()) do
-        if region.id == 1 then first = region.leader elseif region.id == id then second = region.leader end
+        if region.id == 1 then pd_leader = region.leader elseif region.id == id then other_leader = region.leader end
       end
-      assert.equal('done', c:admin('region.transfer_leader', { id = 1, store = first % 3 + 1 }).outcome)
-      assert.equal('done', c:admin('region.transfer_leader', { id = id, store = second % 3 + 1 }).outcome)
+      -- each to the next of the three stores; the transfer of region 1 changes the PD leader
+      assert.equal('done', c:admin('region.transfer_leader', { id = 1, store = pd_leader % 3 + 1 }).outcome)
+      assert.equal('done', c:admin('region.transfer_leader', { id = id, store = other_leader % 3 + 1 }).outcome)
     end
     c:close()
   end)

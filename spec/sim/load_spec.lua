@@ -2,7 +2,7 @@
 local small = require 'spec.sim.small'
 
 -- Returns the number of stores that lead at least one of these regions.
-local function leaders(regions)
+local function count_leading_stores(regions)
   local seen, count = {}, 0
   for _, region in ipairs(regions) do
     if not seen[region.leader] then seen[region.leader], count = true, count + 1 end
@@ -21,7 +21,7 @@ describe('a prefix', function()
     c:wait(function() return #c:regions 'log' >= 15 and c:is_healthy() end, 300, 'it was split')
     c:run(60)
     for _, region in ipairs(c:regions 'log') do assert.is_true(region.bytes <= 25000, c:describe()) end
-    assert.equal(4, leaders(c:regions 'log'))
+    assert.equal(4, count_leading_stores(c:regions 'log'))
     assert.matches('over max_bytes', c:proposals({ kind = 'split' })[1].reason)
   end)
 
@@ -33,13 +33,14 @@ describe('a prefix', function()
     c:load { prefix = 'hot', keys = 200, rate = 200, reads = 0.9, seconds = 240, bytes = 10 }
     assert.is_true(#c:regions 'hot' >= 3, c:describe())
     assert.is_true(#c:regions 'cold' <= 2, c:describe())
-    assert.is_true(leaders(c:regions 'hot') >= 2, c:describe())
+    assert.is_true(count_leading_stores(c:regions 'hot') >= 2, c:describe())
     local why = c:proposals({ kind = 'split' })[1].reason
     assert.matches('operations per second, over max_ops', why)
   end)
 
   it('with many reads is not merged after a leader change', function()
     c = small { stores = 3, params = { split = { max_bytes = 1e6, max_ops = 200 }, merge = { rest_ms = 20000 } } }
+    -- twelve small regions: only their reads keep them from being merged
     local names = { 'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i', 'j', 'k', 'l' }
     for _, name in ipairs(names) do c:load { prefix = name, keys = 20, seconds = 1 } end
     for _, name in ipairs(names) do c:admin('region.split', { key = name }) end

@@ -41,6 +41,7 @@ describe('a region', function()
     assert.is_true(#refused > 0, c:describe())
     assert.matches('2 replicas would be left, 3 are required', refused[#refused].verdict)
 
+    -- an administrator removes the replica of a follower: first without force, then with it
     local region = c:regions()[1]
     local from
     for _, peer in ipairs(region.peers) do from = peer.store ~= region.leader and peer.store or from end
@@ -52,30 +53,30 @@ describe('a region', function()
     c:close()
   end)
 
-  it('follow the number of their namespace', function()
+  it('gets the number of replicas of its namespace', function()
     local c = small { stores = 5 }
     -- Returns, as text, how many voters these regions have: region 1, and the region of the key `k` in each namespace.
-    local function numbers()
+    local function voter_counts()
       local found = { voters(c:admin('region.show', { id = 1 })) }
       for _, name in ipairs { 'default', 'accounts', 'later' } do
         found[#found + 1] = voters(c:ask('region.at', { namespace = name, key = 'k' }))
       end
       return table.concat(found, ' ')
     end
-    local function becomes(expected)
-      c:wait(function() return c:is_healthy() and numbers() == expected end, 300, expected)
+    local function wait_for_counts(expected)
+      c:wait(function() return c:is_healthy() and voter_counts() == expected end, 300, expected)
     end
     c:admin('namespace.create', { name = 'accounts', replicas = 5 })
     c:admin('namespace.create', { name = 'later' })
-    becomes '5 3 5 3'
+    wait_for_counts '5 3 5 3'
     c:kill(5) -- if it is the PD leader, the next one must know these numbers too
     c:run(20)
     c:start(5)
-    becomes '5 3 5 3'
+    wait_for_counts '5 3 5 3'
     c:admin('namespace.alter', { name = 'accounts', replicas = 1 })
-    becomes '3 3 1 3'
-    c:admin('namespace.alter', { name = 'accounts', replicas = 0 })
-    becomes '3 3 3 3'
+    wait_for_counts '3 3 1 3'
+    c:admin('namespace.alter', { name = 'accounts', replicas = 0 }) -- 0: the default
+    wait_for_counts '3 3 3 3'
     c:close()
   end)
 end)

@@ -12,7 +12,7 @@ describe('a script that is saved while the cluster runs', function()
   after_each(function() c:close() end)
 
   -- Returns pd.lua with `code` at the beginning of plan().
-  local function with(code)
+  local function plan_with(code)
     local text, count = good:gsub('function pd%.plan%b()', '%0 ' .. code:gsub('%%', '%%%%'))
     assert.equal(1, count)
     return text
@@ -38,7 +38,7 @@ describe('a script that is saved while the cluster runs', function()
   for _, case in ipairs(refused) do
     it('and ' .. case[1] .. ' is refused, and the last good one stays in use', function()
       local before = c:policy()
-      c:script('pd.lua', case[1] == 'is no Lua' and case[2] or with(case[2]))
+      c:script('pd.lua', case[1] == 'is no Lua' and case[2] or plan_with(case[2]))
       c:run(1)
       local after = c:policy()
       assert.equal(before.digest, after.digest)
@@ -61,15 +61,17 @@ describe('a script that is saved while the cluster runs', function()
     it('and ' .. case[1] .. ' only in this cluster is replaced by the built-in policy until it is corrected', function()
       c:load { keys = 300, seconds = 5 }
       c:wait(function() return #c:regions() > 1 and c:is_healthy() end, 120)
-      c:script('pd.lua', with('if view.store_count == 4 then ' .. case[2] .. ' end'))
+      c:script('pd.lua', plan_with('if view.store_count == 4 then ' .. case[2] .. ' end'))
       c:run(6)
       assert.is_nil(c:policy().last_error)
       local all = c:decisions()
       local last = all[#all]
       assert.is_false(last.ok)
       assert.matches(case[3], last.error)
+      -- the built-in policy repairs
       c:kill(2)
       wait_for_proposal('built-in, since the policies failed', c:now(), 120)
+      -- once the script is corrected, it makes all decisions again
       c:script('pd.lua', good)
       local saved = c:now()
       c:wait(function() return #c:regions_on(2) == 0 and c:is_healthy() end, 200, 'it is repaired')

@@ -15,15 +15,15 @@ local params = {
 }
 
 return function(options)
-  local o, all = {}, {}
+  local o, merged = {}, {}
   for name, value in pairs(options or {}) do o[name] = value end
-  for _, some in ipairs { params, o.params or {} } do
-    for script, values in pairs(some) do
-      all[script] = all[script] or {}
-      for name, value in pairs(values) do all[script][name] = value end
+  for _, given in ipairs { params, o.params or {} } do
+    for script, values in pairs(given) do
+      merged[script] = merged[script] or {}
+      for name, value in pairs(values) do merged[script][name] = value end
     end
   end
-  o.params = all
+  o.params = merged
   o.policies = o.policies or 'lua'
   o.seed = (o.seed or 1) + (tonumber(os.getenv 'SEED') or 0)
   return sim.cluster(o)

@@ -18,7 +18,7 @@ describe('a cluster', function()
   local c
 
   -- Creates a cluster with at least ten regions, and waits until it is balanced.
-  local function grow(options)
+  local function start_balanced(options)
     c = small(options)
     c:load { keys = 2000, seconds = 20 }
     c:settle()
@@ -28,7 +28,7 @@ describe('a cluster', function()
   after_each(function() c:close() end)
 
   it('replaces the replicas of a lost store in distinct zones, and says why', function()
-    grow { stores = 5 }
+    start_balanced { stores = 5 }
     local held = #c:regions_on(2)
     assert.is_true(held > 0)
     c:kill(2)
@@ -53,7 +53,7 @@ describe('a cluster', function()
   end)
 
   it('moves nothing when a store restarts', function()
-    grow { stores = 4 }
+    start_balanced { stores = 4 }
     c:kill(1)
     c:run(10)
     local before = c:now()
@@ -65,7 +65,7 @@ describe('a cluster', function()
 
   it('moves region 1 and the PD leader with it, which continues the directives', function()
     c = small { stores = 4, zones = 4 }
-    local leader, free = c:regions()[1].leader, { true, true, true, true }
+    local leader, free = c:regions()[1].leader, { true, true, true, true } -- `free`: stores without a replica
     for _, peer in ipairs(c:regions()[1].peers) do free[peer.store] = nil end
     local to = next(free)
     c:admin('region.move', { id = 1, from = leader, to = to })
@@ -75,14 +75,14 @@ describe('a cluster', function()
   end)
 
   it('drains the store of the PD leader: the next PD leader continues', function()
-    grow { stores = 4 }
+    start_balanced { stores = 4 }
     local pd_leader = c:regions()[1].leader
     c:admin('store.drain', { id = pd_leader })
     c:wait(holds_nothing(pd_leader), 120, 'it is empty')
   end)
 
   it('fills a new store, and then does nothing more', function()
-    grow { stores = 3 }
+    start_balanced { stores = 3 }
     local before = #c:proposals { kind = 'move' }
     local new = c:add { zone = 'a' }
     c:wait(function() return #c:regions_on(new) > 0 end, 60, 'it gets something')
@@ -98,7 +98,7 @@ describe('a cluster', function()
   end)
 
   it('empties a draining store, which can then be removed', function()
-    grow { stores = 4 }
+    start_balanced { stores = 4 }
     assert.has_error(function() c:admin('store.remove', { id = 4 }) end)
     c:admin('store.drain', { id = 4 })
     c:wait(holds_nothing(4), 300, 'store 4 is empty')
