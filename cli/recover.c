@@ -35,7 +35,8 @@ struct recovery {
     size_t page_count;
     struct recover_replica *replicas;
     size_t replica_count;
-    uint64_t greatest_id; /* that any of the stores remembers; 0: their program does not say it */
+    /* the greatest id, and `conf_ver` or `version`, that a store remembers; 0: their programs do not say it */
+    uint64_t greatest_id, greatest_epoch;
     struct recover_plan plan;
     /* The plan that was confirmed, with the responses that own its keys. Its `from` and `old` must not be used: they
      * point to replicas that make_plan() has freed. */
@@ -106,7 +107,7 @@ static void free_present_plan(struct recovery *r)
     r->pages = NULL;
     r->replicas = NULL;
     r->page_count = r->replica_count = 0;
-    r->greatest_id = 0;
+    r->greatest_id = r->greatest_epoch = 0;
 }
 
 /* Reads the list of store ids in the field `name` of `v`. Returns their number. */
@@ -151,8 +152,10 @@ static struct bytes add_page(struct recovery *r, struct value *page)
     if (r->pages == NULL || r->replicas == NULL)
         abort();
     r->pages[r->page_count++] = page;
-    uint64_t greatest = value_get_u64(page, "greatest_id", 0);
-    r->greatest_id = greatest > r->greatest_id ? greatest : r->greatest_id;
+    uint64_t id = value_get_u64(page, "greatest_id", 0);
+    uint64_t epoch = value_get_u64(page, "greatest_epoch", 0);
+    r->greatest_id = id > r->greatest_id ? id : r->greatest_id;
+    r->greatest_epoch = epoch > r->greatest_epoch ? epoch : r->greatest_epoch;
     for (size_t i = 0; i < count; i++)
         add_replica(r, value_get_u64(page, "store", 0), &list->items[i]);
     return count > 0 && value_get_bool(page, "more", false)
@@ -346,6 +349,7 @@ static int make_plan(struct recovery *r)
             r->replicas[i].has_quorum = r->replicas[i].leads && r->waited >= QUORUM_MS;
         recover_plan_make(r->replicas, r->replica_count, r->greatest_id,
                           r->fill ? recover_stores_lowest(&r->stores) : 0, &r->plan);
+        recover_plan_raise_epoch(&r->plan, r->greatest_epoch);
         if (r->plan.system_lost)
             return cli_fail(
                 r->cli, CLI_FAILED,

@@ -245,23 +245,21 @@ static void fill_missing(uint64_t next_id, uint64_t store, struct recover_plan *
 
 /* ---- The plan ----------------------------------------------------------------------------- */
 
-/* Returns the new `conf_ver` and `version` of all recovered regions, which is greater than these numbers of all
- * replicas. */
-static uint64_t next_epoch(const struct recover_replica *replicas, size_t count)
+void recover_plan_raise_epoch(struct recover_plan *plan, uint64_t known)
 {
-    uint64_t greatest = 0;
-    for (size_t i = 0; i < count; i++) {
-        greatest = replicas[i].conf_ver > greatest ? replicas[i].conf_ver : greatest;
-        greatest = replicas[i].version > greatest ? replicas[i].version : greatest;
-    }
-    return ((greatest >> 32) + 1)
-           << 32; /* the upper half counts recoveries (region/lost_majority.h) */
+    /* the upper half counts recoveries (region/lost_majority.h) */
+    if (plan->epoch <= known)
+        plan->epoch = ((known >> 32) + 1) << 32;
 }
 
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
                        uint64_t fill, struct recover_plan *ret)
 {
-    *ret = (struct recover_plan){ .epoch = next_epoch(replicas, count) };
+    *ret = (struct recover_plan){ 0 };
+    for (size_t i = 0; i < count; i++) {
+        recover_plan_raise_epoch(ret, replicas[i].conf_ver);
+        recover_plan_raise_epoch(ret, replicas[i].version);
+    }
     uint64_t next_id = first_unused_id(greatest_id, replicas, count);
     /* the start and end keys of all replicas cut the key space into fewer ranges than this */
     size_t most = 2 * count + 2;

@@ -74,6 +74,10 @@ struct recover_plan {
  * by something that does not change, such as the lowest id. */
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
                        uint64_t fill, struct recover_plan *ret);
+/* Makes the plan's epoch greater than `known`, a `conf_ver` or `version`. recover_plan_make() does so for all replicas.
+ * Call it for the regions that the placement driver knows too: they may have no replica left, and the placement driver
+ * ignores a region unless its version is greater than that of the former region with its keys. */
+void recover_plan_raise_epoch(struct recover_plan *plan, uint64_t known);
 /* Returns true if a later plan does not go beyond the confirmed one: it recovers no other keys, and no other keys are
  * missing. */
 bool recover_plan_is_within(const struct recover_plan *plan, const struct recover_plan *confirmed);

@@ -47,6 +47,10 @@ TEST(recover_plan_takes_the_longest_log)
     all[0].conf_ver = UINT64_C(1) << 32;
     recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
     CHECK_EQ(p.epoch, UINT64_C(2) << 32);
+    recover_plan_raise_epoch(&p, 7);
+    CHECK_EQ(p.epoch, UINT64_C(2) << 32);
+    recover_plan_raise_epoch(&p, p.epoch); /* that of a region without a replica */
+    CHECK_EQ(p.epoch, UINT64_C(3) << 32);
     recover_plan_free(&p);
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests `flotilla recover` with real processes: two of three stores are lost for good, and the third one still has all
-# regions.
+# regions. Then, in another cluster, the only replica of some keys is lost twice.
 . "$(dirname "$0")/../scripts/gate.sh"
 gate_begin 3
 gate_write before
@@ -47,4 +47,31 @@ cluster_join "$gate_dir" 4 "$gate_config" && cluster_start 4 || die 'node 4 did 
 has_replicas() { ! "$flotilla" region list -o raw | awk -F'\t' '{ print $8 }' | grep -qv ,; }
 gate_until 'all regions have a second replica' has_replicas
 gate_read before
+cluster_stop || die 'a node did not exit cleanly'
+
+# After the second loss no replica has the epoch of the first recovery. The second one must choose a greater epoch all
+# the same, or the placement driver ignores the new region.
+rm -rf "${gate_dir:?}"/*
+cluster_ports=() cluster_pids=()
+gate_config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
+  policy = { interval_ms = 500, params = { repair = { replicas = 1 }, balance = { moves_max = 0 } } },"
+gate_begin 1
+for i in 2 3; do cluster_join "$gate_dir" $i "$gate_config" && cluster_start $i || die "node $i did not join"; done
+export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[1]}
+"$flotilla" region split m >/dev/null || die 'no split'
+last_region() { "$flotilla" region list -o raw | tail -1 | cut -f "$1"; }
+is_on() { [ "$(last_region 8)" = "[$1]" ]; }
+move_to() { is_on "$1" || { "$flotilla" region move "$(last_region 3)" 1 "$1" && false; }; }
+has_only_region_1() { "$flotilla" admin recover.inspect -o json | grep -c '"conf_ver"' | grep -qx 1; }
+plan_for() { grep -oP 'This is plan \K[0-9a-f]+' < <("$flotilla" recover --lost "$1" --create-empty </dev/null 2>&1); }
+for lost in 2 3; do
+    gate_until "the last region is on store $lost" move_to $lost
+    gate_until 'store 1 has only region 1' has_only_region_1
+    cluster_kill $lost
+    gate_until "store $lost counts as lost" plan_for $lost
+    "$flotilla" recover --lost $lost --create-empty --yes "$(plan_for $lost)" >/dev/null 2>"$gate_dir/said" ||
+        die "not recovered: $(cat "$gate_dir/said")"
+    gate_until 'the placement driver knows the new region' is_on 1
+    gate_until 'no region lacks anything' gate_is_healthy
+done
 gate_end

@@ -8,6 +8,8 @@
 #include "base/container.h"
 #include "base/hex.h"
 #include "node_int.h"
+#include "pd/report.h"
+#include "pd/rows.h"
 #include "region/lost_majority.h"
 
 enum {
@@ -105,6 +107,44 @@ static uint64_t time_to_wait(const struct node *n)
     return (tso > hlc ? tso : hlc) + 2ull * n->config.hlc.max_offset_ms;
 }
 
+struct greatest {
+    uint64_t id;    /* of a region or peer */
+    uint64_t epoch; /* `conf_ver` or `version` */
+};
+
+static void raise_to(uint64_t *greatest, uint64_t x)
+{
+    *greatest = x > *greatest ? x : *greatest;
+}
+
+/* Raises a struct greatest to the numbers in the placement driver's row of a region. */
+static err_t add_region_row(void *user, uint64_t id, struct bytes value, struct err *e)
+{
+    struct greatest *g = user;
+    struct pd_report row;
+    err_t rc = pd_report_read_region(value, &row, e);
+    if (rc != ERR_OK)
+        return rc;
+    raise_to(&g->id, id);
+    for (size_t i = 0; i < row.region.peer_count; i++)
+        raise_to(&g->id, row.region.peers[i].id);
+    raise_to(&g->epoch, row.region.conf_ver);
+    raise_to(&g->epoch, row.region.version);
+    return ERR_OK;
+}
+
+/* Adds the greatest id and epoch that this store remembers; a recovery must choose greater ones. If the store has a
+ * replica of region 1, the placement driver's rows count too: only they know a region of which no replica is left. */
+static void put_greatest(struct node *n, struct value *map)
+{
+    struct greatest g = { .id = region_greatest_id(n->regions) };
+    struct err e = { 0 };
+    if (pd_rows_each(storage_system(n->store), PD_ROW_REGION, add_region_row, &g, &e) != ERR_OK)
+        logger_error(n->log, "the placement driver's rows could not be read", logger_err(&e));
+    value_put_u64(value_set(map, "greatest_id"), g.id);
+    value_put_u64(value_set(map, "greatest_epoch"), g.epoch);
+}
+
 struct value *node_recovery_inspect(struct node *n, const struct value *arguments)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
@@ -116,7 +156,7 @@ struct value *node_recovery_inspect(struct node *n, const struct value *argument
         page.after = buf_bytes(&key);
     value_put_u64(value_set(v, "store"), n->node_id);
     value_put_number(value_set(v, "starts"), (double)storage_starts(n->store)->count);
-    value_put_u64(value_set(v, "greatest_id"), region_greatest_id(n->regions));
+    put_greatest(n, v);
     value_put_number(value_set(v, "wait_ms"), (double)time_to_wait(n));
     stores = value_set(v, "stores");
     value_put_list(stores);
