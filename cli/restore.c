@@ -12,13 +12,11 @@
  * 4. Raw rows are numbered writes (docs/wire.md). So a request that arrives after the end of the restore changes
  *    nothing, because its number is old. This also holds for requests of an earlier attempt: the repeated restore takes
  *    the client id of that attempt from the mark, and continues with greater numbers. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "admin.h"
 #include "backup_chain.h"
@@ -38,6 +36,7 @@ enum {
     WRITE_MS = 60000,
     /* least time between two checks of the mark */
     MARK_CHECK_MS = 1000,
+    END_MS = 2000, /* longest wait for requests after an error or Ctrl-C */
     MARK_MAX = 200,
     ROW_FIELD = 12, /* field number of a RestoredRow in a command of a batch */
 };
@@ -79,6 +78,12 @@ struct restore {
     /* when stop_if_replaced() last read the mark, on the clock of progress_now() */
     uint64_t mark_checked;
     bool replaced; /* another restore has taken over */
+    /* The request of call_and_wait() or get_mark(). After Ctrl-C it runs on until end_requests(). */
+    struct {
+        bool running;
+        struct flotilla_error error;
+        char mark[MARK_MAX]; /* get_mark(): the value; "": there is no mark */
+    } request;
     /* an earlier attempt has written all rows: only the final names of the namespaces are missing */
     bool all_written;
     struct batch batches[WRITES], *filling; /* `filling`: gets the next rows; NULL: none does */
@@ -105,54 +110,79 @@ static bool may_continue(const struct restore *r)
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-/* A request of call_and_wait(), which waits for its response. */
-struct request {
-    struct restore *restore;
-    bool done;
-    int code;
-};
+static void request_ended(struct restore *r, int code, const char *message)
+{
+    r->request.running = false;
+    r->request.error.code = code;
+    snprintf(r->request.error.message, sizeof r->request.error.message, "%s", message);
+}
+
+/* Waits for the request that was just sent, and returns its code, which is also in r->request.error. If `may_cancel`,
+ * Ctrl-C ends the wait with FLOTILLA_CANCELLED. */
+static int wait_for_request(struct restore *r, bool may_cancel)
+{
+    request_ended(r, FLOTILLA_CANCELLED, "interrupted"); /* the result if no response comes */
+    r->request.running = true;
+    while (r->request.running && !(may_cancel && backup_chain_interrupted(r->chain)))
+        flotilla_wait(r->cli->db, 100);
+    return r->request.error.code;
+}
 
 /* Called with the response to a request of call_and_wait(). */
 static void on_response(void *user, int code, const char *message, struct flotilla_bytes body)
 {
-    struct request *w = user;
-    struct flotilla_error error = { .code = code };
+    struct restore *r = user;
     struct bytes in = bytes_from(body.data, body.len);
     struct pb_field f;
     while (pb_next(&in, &f))
         if (f.number == 2 && f.type == PB_VARINT)
             /* `stamp` of a RestoreBeginResponse: the sequence numbers of the rows must be greater */
-            w->restore->last_number = f.value;
-    w->done = true;
-    w->code = code;
-    snprintf(error.message, sizeof error.message, "%s", message);
-    if (code != FLOTILLA_OK)
-        w->restore->code = cli_error(w->restore->cli, &error);
+            r->last_number = f.value;
+    request_ended(r, code, message);
 }
 
-/* Sends a request and waits for the response. Returns CLI_OK, or prints an error and returns the exit code. */
+/* Sends a request and waits for the response. Ctrl-C ends the wait, except for RestoreEnd: the user must know whether
+ * the namespaces have their names. Returns CLI_OK, or prints an error and returns the exit code. */
 static int call_and_wait(struct restore *r, uint16_t method, const struct buf *body)
 {
-    struct request w = { .restore = r };
-    struct flotilla_error error;
     if (flotilla_call(r->cli->db, method, flotilla_bytes(body->data, body->len), WRITE_MS,
-                      on_response, &w, &error) != FLOTILLA_OK)
-        return r->code = cli_error(r->cli, &error);
-    while (!w.done)
-        flotilla_wait(r->cli->db, 100);
+                      on_response, r, &r->request.error) != FLOTILLA_OK ||
+        wait_for_request(r, /* may_cancel */ method != NET_RESTORE_END) != FLOTILLA_OK)
+        r->code = cli_error(r->cli, &r->request.error);
     return r->code;
+}
+
+/* Waits up to END_MS for the requests that still run, and then ends them by closing the handle. When the restore is
+ * run again, it sends their rows again. */
+static void end_requests(struct restore *r)
+{
+    uint64_t began = progress_now();
+    while (flotilla_pending(r->cli->db) > 0 && progress_now() - began < END_MS)
+        flotilla_wait(r->cli->db, 100);
+    if (flotilla_pending(r->cli->db) > 0) {
+        flotilla_close(r->cli->db);
+        r->cli->db = NULL;
+    }
 }
 
 /* ---- The mark ----------------------------------------------------------------------------- */
 
-/* Reads the value of the mark into `ret`; "": there is no mark. Returns a code of libflotilla. */
-static int get_mark(const struct restore *r, char ret[MARK_MAX], struct flotilla_error *error)
+static void on_mark(void *user, const struct flotilla_result *result)
 {
-    struct flotilla_value value = { 0 };
-    int rc = flotilla_get(r->cli->db, r->marked->id, FLOTILLA_TEXT(BACKUP_MARK), &value, error);
-    snprintf(ret, MARK_MAX, "%.*s", (int)value.len, value.len > 0 ? (const char *)value.data : "");
-    flotilla_value_free(&value);
-    return rc;
+    struct restore *r = user;
+    snprintf(r->request.mark, sizeof r->request.mark, "%.*s", (int)result->value.len,
+             result->value.len > 0 ? (const char *)result->value.data : "");
+    request_ended(r, result->code, result->message);
+}
+
+/* Reads the value of the mark into r->request.mark. Returns like wait_for_request(). */
+static int get_mark(struct restore *r)
+{
+    struct flotilla_op get = { .kind = FLOTILLA_OP_GET,
+                               .ns = r->marked->id,
+                               .key = FLOTILLA_TEXT(BACKUP_MARK) };
+    int rc = flotilla_submit(r->cli->db, &get, on_mark, r, &r->request.error);
+    return rc == FLOTILLA_OK ? wait_for_request(r, /* may_cancel */ true) : rc;
 }
 
 /* Sets the mark. Its value has the three ids of struct restore, and `state`: how far the restore is. */
@@ -172,8 +202,6 @@ static void set_mark(struct restore *r, const char *state)
  * for a while could write rows after the other restore has ended, into namespaces that programs use already. */
 static void stop_if_replaced(struct restore *r)
 {
-    struct flotilla_error error = { 0 };
-    char mark[MARK_MAX];
     uint64_t began = progress_now(), now = began;
     int rc = FLOTILLA_UNAVAILABLE;
     if (r->marked == NULL || r->all_written || now - r->mark_checked < MARK_CHECK_MS)
@@ -181,18 +209,18 @@ static void stop_if_replaced(struct restore *r)
     while ((rc == FLOTILLA_UNAVAILABLE || rc == FLOTILLA_DEADLINE_EXCEEDED) && may_continue(r) &&
            now - began < WRITE_MS) {
         now = progress_now();
-        rc = get_mark(r, mark, &error);
+        rc = get_mark(r);
     }
     if (!may_continue(r))
         return;
     r->mark_checked = now;
-    r->replaced = rc == FLOTILLA_OK && strstr(mark, r->restore_id) == NULL;
+    r->replaced = rc == FLOTILLA_OK && strstr(r->request.mark, r->restore_id) == NULL;
     if (r->replaced)
         r->code = cli_fail(r->cli, CLI_NO,
                            "another flotilla restore was started, and has taken over or "
                            "ended: this one stops");
     else if (rc != FLOTILLA_OK)
-        r->code = cli_error(r->cli, &error);
+        r->code = cli_error(r->cli, &r->request.error);
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */
@@ -402,22 +430,6 @@ static bool is_writing(const struct restore *r)
     return false;
 }
 
-/* Waits until the rows that were sent are stored. After Ctrl-C it waits for two seconds at most, and ends the requests
- * that still run: when the restore is run again, it sends these rows again. */
-static void wait_for_writes(struct restore *r)
-{
-    uint64_t interrupted_at = 0;
-    while (is_writing(r) && (interrupted_at == 0 || progress_now() - interrupted_at < 2000)) {
-        wait_briefly(r);
-        if (interrupted_at == 0 && backup_chain_interrupted(r->chain))
-            interrupted_at = progress_now();
-    }
-    if (is_writing(r)) {
-        flotilla_close(r->cli->db);
-        r->cli->db = NULL;
-    }
-}
-
 /* Reads the files to their ends. Writes their rows, unless an earlier attempt has written all of them, and waits until
  * they are stored. */
 static void copy_rows(struct restore *r)
@@ -433,7 +445,8 @@ static void copy_rows(struct restore *r)
     }
     if (may_continue(r))
         send_batch(r);
-    wait_for_writes(r);
+    while (may_continue(r) && is_writing(r))
+        wait_briefly(r);
 }
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
@@ -524,11 +537,10 @@ static bool default_has_rows(struct restore *r)
  * r->all_written from it. Fails if the mark belongs to another backup. */
 static bool read_mark(struct restore *r)
 {
-    struct flotilla_error error;
-    char mark[MARK_MAX];
+    const char *mark = r->request.mark;
     uint64_t client;
-    if (get_mark(r, mark, &error) != FLOTILLA_OK) {
-        r->code = cli_error(r->cli, &error);
+    if (get_mark(r) != FLOTILLA_OK) {
+        r->code = cli_error(r->cli, &r->request.error);
         return false;
     }
     bool same = strncmp(mark, r->backup_id, strlen(r->backup_id)) == 0;
@@ -594,11 +606,7 @@ static const struct flotilla_namespace *find_namespace(const struct flotilla_nam
 /* Creates a namespace under its temporary name. */
 static void create_namespace(struct restore *r, struct target *t)
 {
-    struct value arguments = { 0 }, *answer;
-    struct flotilla_error error;
-    struct buf json = { 0 };
-    struct err e = { 0 };
-    char *result = NULL;
+    struct value arguments = { 0 }, *answer = NULL;
     bool merges = bytes_equal(t->source->mode, BYTES("eventual"));
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), t->temporary_name);
@@ -608,23 +616,12 @@ static void create_namespace(struct restore *r, struct target *t)
         value_put_bytes(value_set(&arguments, merges ? "merge" : "shard"), t->source->function);
     if (t->source->replicas != 0)
         value_put_u64(value_set(&arguments, "replicas"), t->source->replicas);
-    if (value_to_json(&arguments, /* pretty */ false, &json) != ERR_OK ||
-        buf_append(&json, bytes_from("", 1)) != ERR_OK)
-        abort();
-    if (flotilla_admin(r->cli->db, "namespace.create", (const char *)json.data, &result, &error) !=
-        FLOTILLA_OK) {
-        r->code = cli_error(r->cli, &error);
-    } else if (value_from_json(BYTES(result), &answer, &e) != ERR_OK) {
-        r->code = cli_fail(r->cli, CLI_FAILED, "the answer of the server is no JSON: %s", e.msg);
-    } else {
-        t->id = (uint32_t)value_get_u64(answer, "id", 0);
-        value_free(answer);
-        if (t->id == 0)
-            r->code = cli_fail(r->cli, CLI_FAILED, "the server's answer names no namespace");
-    }
-    flotilla_free(result);
+    r->code = admin_ask(r->cli, "namespace.create", &arguments, &answer);
+    t->id = (uint32_t)value_get_u64(answer, "id", 0);
+    if (r->code == CLI_OK && t->id == 0)
+        r->code = cli_fail(r->cli, CLI_FAILED, "the server's answer names no namespace");
     value_put_nil(&arguments);
-    buf_free(&json);
+    value_free(answer);
 }
 
 /* Gives an existing namespace as many replicas as it had in the backup. `name`: its present name. Called for "default",
@@ -779,17 +776,11 @@ static int check_files(struct restore *r)
     return code == CLI_OK ? backup_chain_rewind(r->chain) : code;
 }
 
-/* Restores the namespaces from the opened files, and prints the result. */
-static void restore(struct restore *r)
+/* Restores the namespaces, and prints the result. After a failure, requests may still run. */
+static void restore_namespaces(struct restore *r)
 {
     struct buf nothing = { 0 };
-    r->code = check_files(r);
-    if (r->code != CLI_OK)
-        return;
-    choose_targets(r);
-    if (r->code == CLI_OK)
-        r->code = cli_connect(r->cli);
-    if (r->code != CLI_OK || call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK)
+    if (call_and_wait(r, NET_RESTORE_BEGIN, &nothing) != CLI_OK)
         return;
     prepare_namespaces(r);
     if (r->code != CLI_OK)
@@ -807,6 +798,20 @@ static void restore(struct restore *r)
                 r->target_count, r->target_count == 1 ? "" : "s");
     else if (!r->replaced)
         fprintf(r->cli->err, "flotilla restore: the restore is not finished: run it again\n");
+}
+
+/* Restores the namespaces from the opened files. */
+static void restore(struct restore *r)
+{
+    r->code = check_files(r);
+    if (r->code == CLI_OK)
+        choose_targets(r);
+    if (r->code == CLI_OK)
+        r->code = cli_connect(r->cli);
+    if (r->code != CLI_OK)
+        return;
+    restore_namespaces(r);
+    end_requests(r);
     if (r->code != CLI_OK)
         remove_late_mark(r);
     if (r->code == CLI_OK && r->deleted > 0)
@@ -850,11 +855,10 @@ static int run_restore(struct cli *cli, int argc, char **argv)
     for (int i = 0; i < WRITES; i++)
         r->batches[i].restore = r;
     r->code = backup_chain_open(cli, argv, argc, /* allow_incremental */ false, &r->chain);
-    if (r->code == CLI_OK) {
+    if (r->code == CLI_OK)
         restore(r);
-        if (r->code == CLI_OK && !cli->namespace_given)
-            backup_mention_settings(cli, backup_chain_head(r->chain));
-    }
+    if (r->code == CLI_OK && !cli->namespace_given)
+        backup_mention_settings(cli, backup_chain_head(r->chain));
     int code = r->code;
     for (int i = 0; i < WRITES; i++)
         buf_free(&r->batches[i].body);

@@ -277,6 +277,36 @@ kill -CONT "$pid"
 run 130 wait $late
 run 0 "$f" restore "$tmp/empty" --namespace empty --as other # the interrupted restore has not taken the name "other"
 
+case_of 'Ctrl-C while the node of a restore hangs'
+head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/bulk")))
+mark=''
+has_new_mark() {
+    local name now
+    name=$("$f" namespace list | grep -o 'restoring-third-[0-9a-f]*') &&
+        now=$("$f" -n "$name" kv get 'flotilla: this namespace is being restored') &&
+        [ "$now" != "$mark" ] && echo "$now"
+}
+# The node hangs while the first attempt writes rows, and while the second one takes over from it.
+for attempt in 1 2; do
+    { head -c $head "$tmp/bulk" && read -r <"$tmp/go" && tail -c +$((head + 1)) "$tmp/bulk"; } |
+        "$f" restore - --namespace bulk --as third 2>"$tmp/late" &
+    late=$!
+    until_does has_new_mark
+    mark=$(has_new_mark)
+    kill -STOP "$pid"
+    echo >"$tmp/go"
+    sleep 0.5
+    begun=$SECONDS
+    kill -INT $late
+    run 130 wait $late
+    # the time limits of its requests are 10 s or more
+    [ $((SECONDS - begun)) -lt 8 ] || failed "attempt $attempt has ended $((SECONDS - begun)) s after Ctrl-C"
+    kill -CONT "$pid"
+done
+run 0 "$f" restore "$tmp/bulk" --namespace bulk --as third
+until_does "$f" -n third kv dump
+[ "$(wc -l <<<"$out")" = 10000 ] || failed 'the repeated restore lacks rows'
+
 case_of 'Ctrl-C before the node has answered'
 kill -STOP "$pid"
 run 130 timeout --preserve-status -s INT -k 10 1 "$f" backup create "$tmp/early"
