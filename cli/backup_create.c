@@ -141,7 +141,6 @@ static int target_open(struct cli *cli, struct target *t)
     if (t->fd >= 0) {
         t->partial = partial;
         t->disk.fd = t->fd;
-        backup_disk_update(cli, &t->disk);
         return ftruncate(t->fd, 0) == 0
                    ? CLI_OK
                    : cli_fail(cli, CLI_FAILED, "could not write %s: %s", partial, strerror(errno));
@@ -301,7 +300,7 @@ static struct part decode_part(struct bytes in)
 }
 
 /* Fills b->head, b->namespaces and b->parts from a BackupBeginResponse. Its fields: id 2, stamp 3, cluster_id 4,
- * namespaces 5, parts 6, paused_us 7. */
+ * namespaces 5, parts 6, paused_us 7, disk_reserve_percent 8. */
 static void decode_begin_response(struct backup *b, struct bytes in)
 {
     struct pb_field f;
@@ -332,6 +331,8 @@ static void decode_begin_response(struct backup *b, struct bytes in)
             give_up(b, ERR_TOO_LARGE, "the cluster has more stores than a backup can read");
         else if (f.number == 7)
             b->paused_us = f.value;
+        else if (f.number == 8)
+            b->target.disk.reserve_percent = (unsigned)f.value;
     }
 }
 
@@ -673,6 +674,8 @@ static void attempt(struct backup *b)
     if (!b->answered || b->code != CLI_OK)
         return;
     warn_about_missing(b);
+    if (b->target.partial != NULL)
+        backup_disk_update(b->cli, &b->target.disk);
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);

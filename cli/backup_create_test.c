@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "backup_disk.h"
 #include "base/test.h"
 
 /* Two backups write to "a.partial". The second one opens the file, but the first one renames it before the second one
@@ -24,6 +25,17 @@ TEST(backup_does_not_write_into_the_finished_file_of_another_backup)
     close(second);
     unlink(whole);
     rmdir(folder);
+}
+
+TEST(backup_leaves_the_reserve_of_a_store_free)
+{
+    struct err e = { 0 };
+    FILE *file = tmpfile();
+    /* with the margin, the whole disk must stay free */
+    struct backup_disk disk = { .fd = fileno(file), .store = 3, .reserve_percent = 98 };
+    CHECK_EQ(backup_disk_check(&disk, "monday", 100, &e), ERR_DISK_FULL);
+    CHECK(strstr(e.msg, "store 3, which needs the last 100 %") != NULL);
+    fclose(file);
 }
 
 TEST_MAIN()

@@ -1,5 +1,5 @@
-/* How far a backup may fill its disk. A store may use the same disk. It refuses writes when less than 5 % are free
- * (storage.disk_reserve_percent), and stops if it finds no space to compact its data.
+/* How far a backup may fill its disk. A store may use the same disk. It refuses writes when less than
+ * storage.disk_reserve_percent is free, and stops if it finds no space to compact its data.
  *
  * The data directory of a store may not be visible here, for example in a container. So its disk is recognised by the
  * size and the free space that the store reports to the cluster. */
@@ -12,9 +12,10 @@
 #include "progress.h"
 
 enum {
-    STORE_PERCENT = 7, /* stays free on the disk of a store, which needs 5 % to accept writes */
-    OTHER_PERCENT = 5, /* stays free on any other disk, but no more than OTHER_MAX */
-    ASK_MS = 3000,     /* least time between two questions to the cluster */
+    RESERVE_PERCENT = 5, /* a store is taken to need at least this much of its disk */
+    MARGIN_PERCENT = 2,  /* stays free on the disk of a store, in addition to its reserve */
+    OTHER_PERCENT = 5,   /* stays free on any other disk, but no more than OTHER_MAX */
+    ASK_MS = 3000,       /* least time between two questions to the cluster */
 };
 #define OTHER_MAX (UINT64_C(4) << 30)
 
@@ -29,6 +30,13 @@ static struct space space_of(int fd)
         return (struct space){ 0 };
     return (struct space){ (uint64_t)disk.f_blocks * disk.f_frsize,
                            (uint64_t)disk.f_bavail * disk.f_frsize };
+}
+
+/* Returns how many percent stay free on the disk of a store. */
+static unsigned store_percent(const struct backup_disk *disk)
+{
+    return (disk->reserve_percent > RESERVE_PERCENT ? disk->reserve_percent : RESERVE_PERCENT) +
+           MARGIN_PERCENT;
 }
 
 /* Returns the id of a store whose disk has this size and about this free space; 0: there is none. The free space may
@@ -60,7 +68,7 @@ void backup_disk_update(const struct cli *cli, struct backup_disk *disk)
     if (disk->store != 0 || (disk->asked != 0 && now - disk->asked < ASK_MS))
         return;
     struct space space = space_of(disk->fd);
-    if (space.available > space.total / 100 * STORE_PERCENT || space.total == 0)
+    if (space.available > space.total / 100 * store_percent(disk) || space.total == 0)
         return;
     disk->asked = now;
     disk->store = find_store(cli, &space);
@@ -69,7 +77,7 @@ void backup_disk_update(const struct cli *cli, struct backup_disk *disk)
 err_t backup_disk_check(const struct backup_disk *disk, const char *name, size_t len, struct err *e)
 {
     struct space space = space_of(disk->fd);
-    uint64_t reserve = space.total / 100 * (disk->store != 0 ? STORE_PERCENT : OTHER_PERCENT);
+    uint64_t reserve = space.total / 100 * (disk->store != 0 ? store_percent(disk) : OTHER_PERCENT);
     if (disk->store == 0 && reserve > OTHER_MAX)
         reserve = OTHER_MAX;
     if (space.total == 0 || space.available >= reserve + len)
@@ -77,8 +85,8 @@ err_t backup_disk_check(const struct backup_disk *disk, const char *name, size_t
     if (disk->store != 0)
         return err_set(e, ERR_DISK_FULL,
                        "%s is on the disk of store %" PRIu64
-                       ", which needs the last %d %%: there is no backup. Choose another disk",
-                       name, disk->store, (int)STORE_PERCENT);
+                       ", which needs the last %u %%: there is no backup. Choose another disk",
+                       name, disk->store, store_percent(disk));
     return err_set(e, ERR_DISK_FULL,
                    "the disk of %s is nearly full, and a store on it would stop without the rest: "
                    "there is no backup. Choose another disk; or, if no store is on this one, write "

@@ -252,12 +252,14 @@ static void put_part(struct buf *body, const struct asked_store *s)
 }
 
 /* Answers the client: the backup has begun.
- * Field numbers of BackupBeginResponse: status 1, id 2, stamp 3, cluster_id 4, namespaces 5, parts 6, paused_us 7 */
+ * Field numbers of BackupBeginResponse: status 1, id 2, stamp 3, cluster_id 4, namespaces 5, parts 6, paused_us 7,
+ * disk_reserve_percent 8 */
 static void reply(struct begin *g)
 {
     struct node *n = g->owner->node;
     struct buf body = { 0 };
     struct pb_field f;
+    uint64_t reserve_percent = 0; /* the greatest of all stores */
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
     pb_append_fixed64(&body, 2, g->id);
     pb_append_u64(&body, 3, g->stamp);
@@ -267,9 +269,12 @@ static void reply(struct begin *g)
         for (struct bytes in = buf_bytes(&s->answer); pb_next(&in, &f);)
             if (f.number == 4) /* a namespace */
                 pb_append_item(&body, 5, f.bytes);
+            else if (f.number == 8 && f.value > reserve_percent)
+                reserve_percent = f.value;
         put_part(&body, s);
     }
     pb_append_u64(&body, 7, g->paused_ns / 1000);
+    pb_append_u64(&body, 8, reserve_percent);
     logger_info(n->log, "a backup has begun", logger_u64("stamp", g->stamp),
                 logger_u64("paused_us", g->paused_ns / 1000));
     node_call_reply(&g->call, ERR_OK, &body);

@@ -24,7 +24,7 @@ enum { CUTS_MAX = 8 };        /* backups in which this store takes part at a tim
 /* ---- Answers ------------------------------------------------------------------------------ */
 
 /* Field numbers of BackupStepResponse: status 1, stamp 2, regions 3, namespaces 4, left_out 5, left_out_key 6,
- * left_out_code 7 */
+ * left_out_code 7, disk_reserve_percent 8 */
 
 static void answer(struct backup_step *step, err_t rc, const char *why)
 {
@@ -86,6 +86,7 @@ static void answer_regions(struct backup_cut *cut, struct backup_step *step)
     struct buf body = { 0 };
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
     pb_append_u64(&body, 2, region_hlc_certain(n->regions));
+    pb_append_u64(&body, 8, n->config.storage.disk_reserve_percent);
     for (uint32_t i = 0; i < cut->region_count; i++) {
         const struct backup_region *r = &cut->regions[i];
         pb_append_head(&body, 3,

@@ -14,6 +14,7 @@
 #include "base/hlc.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "config/config.h"
 #include "eventual/row.h"
 #include "net/ask.h"
 #include "net/status.h"
@@ -738,6 +739,31 @@ TEST(store_ends_a_backup_when_its_disk_becomes_full)
     sim_cluster_run(r.c, 3 * SECOND);
     CHECK_EQ(read_all(&r, buf_bytes(&begin), &later), ERR_OK);
     sim_disk_set_capacity(sim_cluster_disk(r.c, node), total);
+    buf_free(&begin);
+    sim_cluster_free(r.c);
+}
+
+/* The client must not fill the disk of a store so far that the store refuses writes. The stores may have different
+ * configs. */
+TEST(backup_begins_with_the_greatest_disk_reserve_of_the_stores)
+{
+    struct run r = start(9);
+    struct buf body = { 0 }, begin = { 0 };
+    struct err e = { 0 };
+    struct pb_field f;
+    uint64_t reserve_percent = 0;
+    sim_cluster_keep_down(r.c, 1);
+    sim_cluster_stop_gracefully(r.c, 1);
+    sim_cluster_run(r.c, 10 * SECOND);
+    sim_cluster_node_config(r.c, 1)->storage.disk_reserve_percent = 20;
+    sim_cluster_allow_restart(r.c, 1);
+    CHECK_OK(sim_cluster_start(r.c, 1, &e), e);
+    sim_cluster_run(r.c, 10 * SECOND);
+    CHECK_EQ(ask(&r, 0, NET_BACKUP_BEGIN, &body, &begin), ERR_OK);
+    for (struct bytes in = buf_bytes(&begin); pb_next(&in, &f);)
+        if (f.number == 8)
+            reserve_percent = f.value;
+    CHECK_EQ(reserve_percent, 20);
     buf_free(&begin);
     sim_cluster_free(r.c);
 }
