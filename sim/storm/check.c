@@ -294,6 +294,22 @@ void storm_check_replicas(struct storm *s, const char *when)
         compare_replicas(s, &s->leaders[i].info, when);
 }
 
+void storm_check_open_files(struct storm *s, const char *when)
+{
+    /* Besides the segments of the log: the lock, the watermark, the engine's file, and one file for a job in a lane. */
+    enum { OTHER_FILES = 4 };
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        struct storm_machine *m = &s->machines[i];
+        struct storage_stats stats;
+        if (m->regions == NULL)
+            continue;
+        storage_stats(m->storage, &stats);
+        size_t open = sim_disk_open_files(m->disk);
+        if (open > stats.segments + stats.spare_segments + OTHER_FILES)
+            storm_fail(s, "store %u is at rest %s, but has %zu open files", i + 1, when, open);
+    }
+}
+
 /* ---- Trace ----------------------------------------------------------------------------------- */
 
 /* Writes the key without its namespace to `out`, as text. */

@@ -109,6 +109,7 @@ static void check_everything(struct storm *s, const char *when)
     storm_clients_read_all(s);
     storm_check_settles(s, when);
     storm_check_replicas(s, when);
+    storm_check_open_files(s, when);
 }
 
 /* Crashes all stores, and starts them again. */

@@ -447,5 +447,7 @@ bool storm_accepts_changes(const struct storm_leader *l);
 void storm_check_settles(struct storm *s, const char *when);
 /* Checks that all replicas of each region have the same rows. */
 void storm_check_replicas(struct storm *s, const char *when);
+/* Fails the run if a store keeps more files open than a store at rest needs, however many regions it has. */
+void storm_check_open_files(struct storm *s, const char *when);
 /* Writes the regions of all stores to the trace. */
 void storm_trace_regions(struct storm *s);
