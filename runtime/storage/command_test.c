@@ -75,9 +75,10 @@ static bool equal(const struct command *a, const struct command *b)
            bytes_equal(a->key, b->key) && bytes_equal(a->value, b->value) &&
            a->expected_version == b->expected_version && a->conditional == b->conditional &&
            a->want_current == b->want_current && a->restoring == b->restoring &&
-           a->region_id == b->region_id && a->conf_ver == b->conf_ver && a->version == b->version &&
-           a->peer_id == b->peer_id && a->client_hlc == b->client_hlc &&
-           a->client_id == b->client_id && a->seq == b->seq && a->answered == b->answered;
+           a->window_ms == b->window_ms && a->region_id == b->region_id &&
+           a->conf_ver == b->conf_ver && a->version == b->version && a->peer_id == b->peer_id &&
+           a->client_hlc == b->client_hlc && a->client_id == b->client_id && a->seq == b->seq &&
+           a->answered == b->answered;
 }
 
 /* Reads a varint of any length, and drops the bits above the 64th. */

@@ -257,8 +257,8 @@ TEST(linear_undetermined_writes_take_effect_at_most_once)
                GET("b", 92, 93));
     /* a write cannot take effect before its call */
     CHECK_ROWS(LINEAR_NO, UNANSWERED(HISTORY_PUT, 0, "b", 3), GET("b", 1, 2));
-    CHECK_ROWS(LINEAR_NO, PUT("a", 1, 2), UNANSWERED(HISTORY_PUT, 0, "b", 3), GET("b", 4, 5),
-               GET("a", 6, 7), GET("b", 8, 9)); /* `b` takes effect only once */
+    CHECK_ROWS(LINEAR_NO, UNANSWERED(HISTORY_PUT, 0, "b", 3), GET("b", 4, 5), PUT("a", 6, 7),
+               GET("b", 8, 9)); /* `b` takes effect only once */
     CHECK_ROWS(LINEAR_NO, PUT("a", 1, 2), UNANSWERED(HISTORY_DELETE, 0, NULL, 3), GET_ABSENT(4, 5),
                GET("a", 6, 7));
     CHECK_ROWS(LINEAR_YES, PUT("a", 1, 2), UNANSWERED(HISTORY_DELETE, 0, NULL, 3), PUT("c", 6, 7),

@@ -162,11 +162,17 @@ static bool deleted_since(const struct writes *w, const struct write *put)
 bool writes_check_stale_read(const struct writes *w, struct writes_key key, uint64_t stamp,
                              uint64_t called, uint64_t number, char why[200])
 {
+    const struct write *seen = number != 0 ? write_by_number(w, number) : NULL;
+    if (seen != NULL && seen->had_no_effect) {
+        snprintf(why, 200, "k%02u was read as write %" PRIu64 " left it, which had no effect",
+                 key.key, number);
+        return false;
+    }
     const struct write *newest = newest_until(w, key, stamp, called);
     if (newest == NULL)
         return true;
     /* the read has found the key absent */
-    if (number == 0) {
+    if (seen == NULL) {
         if (newest->deletes || deleted_since(w, newest))
             return true;
         snprintf(why, 200,
@@ -174,12 +180,6 @@ bool writes_check_stale_read(const struct writes *w, struct writes_key key, uint
                  " and absent, but write %zu had the stamp %" PRIu64
                  ", and no delete came after it",
                  key.key, stamp, (size_t)(newest - w->all) + 1, newest->stamp);
-        return false;
-    }
-    const struct write *seen = write_by_number(w, number);
-    if (seen->had_no_effect) {
-        snprintf(why, 200, "k%02u was read as write %" PRIu64 " left it, which had no effect",
-                 key.key, number);
         return false;
     }
     if (!seen->exact_stamp || seen->stamp >= newest->stamp)

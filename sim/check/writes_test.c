@@ -60,6 +60,7 @@ TEST(writes_stale_read_may_be_newer_than_its_stamp_but_not_older)
     CHECK(stale_read_ok(w, 50, refused)); /* no result yet: a read may show it */
     CHECK(writes_end(w, refused, WRITES_NOT_DONE, 0, why));
     CHECK(!stale_read_ok(w, 50, refused));
+    CHECK(!stale_read_ok(w, 9, refused)); /* also before the first write of the key */
     writes_free(w);
 }
 

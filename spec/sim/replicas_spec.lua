@@ -25,7 +25,7 @@ end }
 
 local function voters(region)
   local count = 0
-  for _, peer in ipairs(region.peers) do count = count + (peer.learner and 0 or 1) end
+  for _, peer in ipairs(region.peers) do count = count + (peer.role == 'voter' and 1 or 0) end
   return count
 end
 
