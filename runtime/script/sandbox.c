@@ -257,12 +257,15 @@ static int l_require(lua_State *L)
     struct script_state *s = script_state_of(L);
     const char *name = luaL_checkstring(L, 1);
     lua_settop(L, 1);
-    /* stack: 1 the name, 2 the table of loaded modules, 3 its entry for the name (false: still running) */
+    /* stack: 1 the name, 2 the table of loaded modules, 3 its entry for the name (false: it has not returned) */
     lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
     lua_pushvalue(L, 1);
     lua_rawget(L, 2);
     if (lua_isboolean(L, 3))
-        return luaL_error(L, "require \"%s\": it requires itself, maybe through others", name);
+        return luaL_error(
+            L,
+            "require \"%s\": it requires itself, maybe through others, or has raised an error before",
+            name);
     if (!lua_isnil(L, 3))
         return 1;
     lua_pop(L, 1);

@@ -99,7 +99,7 @@ struct script_bundle_info {
     char last_error[512]; /* of the last reload; "": it succeeded */
     size_t policy_count;
     struct script_policy_info {
-        char name[32], version[32], kind[16], file[64];
+        char name[32], version[32], kind[16], file[68];
     } policies[32];
 };
 void script_bundle(const struct script_host *host, struct script_bundle_info *ret);

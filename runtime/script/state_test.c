@@ -281,6 +281,7 @@ TEST(state_strings)
         "local t = {1, 2} table.insert(t, 3) table.insert(t, 1, 0) return {table.remove(t), #t, t[1]}",
         "[3,3,0]");
     check_value("return {select('#', unpack({1, 2, 3})), unpack({1, 2}, 2)}", "[3,2]");
+    check_value("return select('#', unpack({}, 2147483647, 2147483647))", "1");
     check_error("('x'):rep(1e10)", ERR_SCRIPT, "too large");
 }
 

@@ -78,8 +78,8 @@ static int l_unpack(lua_State *L)
     if ((int64_t)last - first >= 7000 || !lua_checkstack(L, last - first + 1))
         return luaL_error(L, "too many results to unpack");
     script_limit_charge(L, (uint64_t)(last - first) / 4);
-    for (int i = first; i <= last; i++)
-        lua_rawgeti(L, 1, i);
+    for (int64_t i = first; i <= last; i++) /* `last` may be INT_MAX */
+        lua_rawgeti(L, 1, (int)i);
     return last - first + 1;
 }
 
