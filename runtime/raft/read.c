@@ -72,7 +72,7 @@ void raft_read_request(struct raft *r, raft_id from, uint64_t ctx)
 
 void raft_read_committed(struct raft *r)
 {
-    bool round = false;
+    bool needs_round = false;
     if (r->nwaiting_reads == 0 || !committed_in_term(r))
         return;
     /* reads with `seq` 0 have waited for the first commit of the term */
@@ -80,9 +80,9 @@ void raft_read_committed(struct raft *r)
         if (r->waiting_reads[i].seq == 0) {
             r->waiting_reads[i].index = r->log.commit;
             r->waiting_reads[i].seq = r->read_seq + 1;
-            round = true;
+            needs_round = true;
         }
-    if (!round)
+    if (!needs_round)
         return;
     r->read_seq++;
     begin_round(r);
@@ -93,6 +93,7 @@ void raft_read_confirmed(struct raft *r)
     raft_index acks[RAFT_MAX_PEERS];
     for (unsigned i = 0; i < r->conf.n; i++)
         acks[i] = r->conf.id[i] == r->cfg.id ? r->read_seq : r->peers[i].read_ack;
+    /* the last round that a quorum has responded to: it is computed like a commit index */
     uint64_t confirmed = quorum_committed(r->conf.voters, r->conf.outgoing, acks);
     if (r->lease_seq != 0 && confirmed >= r->lease_seq) {
         /* The lease begins when the round was sent, not when the responses came. Each voter that has responded grants

@@ -238,6 +238,7 @@ static uint64_t take_committed(struct raft *r, struct raft_range *ret)
     *ret = (struct raft_range){ lo, lo + n };
     l->applying = lo + n - 1;
     l->apply_bytes += bytes;
+    /* pauses if the limit is reached, or if not all appliable entries were taken */
     l->apply_paused = l->apply_bytes >= l->apply_bytes_max || l->applying < hi - 1;
     return bytes;
 }
@@ -248,8 +249,8 @@ static void add_storage_messages(struct raft *r, const struct raft_ready *rd, ui
 {
     struct raft_log *l = &r->log;
     struct raft_turn *t = r->turn;
-    bool entries = rd->ents.lo < rd->ents.hi;
-    if (entries || rd->hs_changed || rd->snap != NULL || t->resp.n > 0) {
+    bool has_entries = rd->ents.lo < rd->ents.hi;
+    if (has_entries || rd->hs_changed || rd->snap != NULL || t->resp.n > 0) {
         struct raft_msg m = { .type = RAFT_MSG_STORE_APPEND,
                               .from = r->cfg.id,
                               .to = RAFT_APPEND_THREAD,
@@ -339,6 +340,7 @@ static err_t ready_reserve(struct raft *r)
 {
     err_t rc = turn_reserve(r);
     struct raft_turn *t = r->turn;
+    /* fill_ready() turns `out` into `given`, and `after` into `resp`: these get the messages */
     if (rc == ERR_OK)
         rc = queue_reserve(r, &t->out, t->after.n + 2);
     if (rc == ERR_OK)
@@ -364,6 +366,7 @@ const struct raft_ready *raft_ready(struct raft *r)
     struct raft_log *l = &r->log;
     assert(!r->ready_out); /* raft_advance() must have ended the last Ready */
     r->ready_out = true;
+    /* sends the appends that the leader has held back for this Ready */
     if (r->gather && r->why_broken == NULL && raft_reserve(r, 0) == ERR_OK) {
         r->gather = false;
         raft_leader_broadcast(r);

@@ -156,7 +156,7 @@ void raft_snap_done(struct raft *r, raft_id peer, bool ok)
     if (r->role != RAFT_LEADER || p == NULL || p->state != RAFT_SNAPSHOT)
         return;
     if (!ok)
-        p->pending_snap = 0;
+        p->pending_snap = 0; /* so the probe begins after `match`, not after the snapshot */
     raft_peer_probe(p);
     p->paused = true; /* the next append waits for an ack or a heartbeat response */
 }
@@ -177,7 +177,8 @@ void raft_send_snapshot(struct raft *r, raft_id peer)
     if (r->why_broken != NULL || r->role != RAFT_LEADER || p == NULL || peer == r->cfg.id ||
         p->state == RAFT_SNAPSHOT || raft_reserve(r, 0) != ERR_OK)
         return;
-    /* with `match` 0 the member may have lost its rows, which log entries cannot restore */
+    /* With `match` 0 the member may have lost its rows, which log entries cannot restore. Without the term of entry
+     * next - 1, the log no longer has all entries that the member lacks. */
     if (p->match == 0 || !raft_log_term(&r->log, p->next - 1, &ignored))
         (void)raft_leader_send_snapshot(r, (unsigned)(p - r->peers));
     raft_check(r);
@@ -187,7 +188,7 @@ err_t raft_compacted(struct raft *r, raft_index index)
 {
     if (index < r->log.base || index > r->log.applied)
         return ERR_INVALID_ARGUMENT;
-    if (raft_has_waiting_append(r, 0, index))
+    if (raft_has_waiting_append(r, /* from */ 0, /* to */ index))
         return ERR_FAILED_PRECONDITION;
     raft_log_compact(&r->log, index);
     return ERR_OK;

@@ -71,6 +71,7 @@ bool raft_asleep(const struct raft *r)
 
 void raft_sleep_handle_message(struct raft *r, const struct raft_msg *m)
 {
+    /* a follower that lacks entries, or still has work, rejects SLEEP: the rejection wakes the leader */
     if (m->index == raft_log_last(&r->log) && settled(r))
         r->asleep = true;
     else
@@ -82,7 +83,7 @@ void raft_sleep_handle_message(struct raft *r, const struct raft_msg *m)
  * leader, and a repeated SLEEP. */
 static bool interrupts_sleep(const struct raft *r, const struct raft_msg *m)
 {
-    if (m->type >= RAFT_MSG_STORE_APPEND)
+    if (m->type >= RAFT_MSG_STORE_APPEND) /* the types of the storage threads come last */
         return false;
     if (r->role == RAFT_LEADER)
         return m->term != r->term || m->reject ||

@@ -11,6 +11,7 @@ static void check_quorum(struct raft *r)
             active |= conf_bit(i);
     if (!quorum_has(r->conf.voters, r->conf.outgoing, active))
         raft_role_become_follower(r, r->term, RAFT_NONE);
+    /* until the next check, each other member must show again that it is active */
     for (unsigned i = 0; i < r->conf.n; i++) {
         r->peers[i].heard = r->peers[i].active;
         r->peers[i].active = r->conf.id[i] == r->cfg.id;
@@ -50,10 +51,10 @@ static void tick_nonleader(struct raft *r)
  * a node would campaign hundreds of times after its machine was suspended for a night. */
 void raft_tick(struct raft *r, uint32_t n)
 {
-    uint32_t most = 2u * r->cfg.election_tick;
-    if (n > most) {
-        r->ticks += n - most;
-        n = most;
+    uint32_t n_max = 2u * r->cfg.election_tick;
+    if (n > n_max) {
+        r->ticks += n - n_max;
+        n = n_max;
     }
     if (r->asleep) {
         r->ticks += n;
@@ -87,7 +88,7 @@ uint32_t raft_deadline(const struct raft *r)
     if (r->why_broken != NULL || r->asleep)
         return UINT32_MAX;
     if (r->takeover_pending)
-        return 1;
+        return 1; /* the next tick gives the transfer back (tick_nonleader()) */
     if (r->role != RAFT_LEADER)
         return raft_role_promotable(r) ? ticks_until(r->election_timeout, r->election_elapsed)
                                        : UINT32_MAX;

@@ -43,7 +43,8 @@ void raft_vote_renew_promise(struct raft *r, const struct raft_msg *heartbeat)
     if (p->term != r->term)
         *p = (struct raft_promise){ .term = r->term };
     p->until = r->ticks + r->cfg.election_tick;
-    if (heartbeat->hint > p->ended_transfer)
+    if (heartbeat->hint >
+        p->ended_transfer) /* `hint`: the last transfer that the leader has given up */
         p->ended_transfer = heartbeat->hint;
 }
 
@@ -97,12 +98,14 @@ void raft_vote_reject(struct raft *r, const struct raft_msg *m)
 void raft_vote_handle_request(struct raft *r, const struct raft_msg *m)
 {
     bool pre = m->type == RAFT_MSG_PREVOTE;
+    /* this node has voted for the sender already, or has neither a vote nor a leader in this term, or the request is a
+     * pre-vote for a later term */
     bool free_to_vote =
         r->vote == m->from ||
         (r->vote == RAFT_NONE && r->lead == RAFT_NONE && !raft_vote_ignores(r, m)) ||
         (pre && m->term > r->term);
     if (r->ticks < r->wait_until)
-        return;
+        return; /* just after a restart: no answer at all */
     if (!free_to_vote || !raft_log_up_to_date(&r->log, m->index, m->log_term)) {
         raft_vote_reject(r, m);
         return;
@@ -183,6 +186,7 @@ void raft_vote_continue_transfer(struct raft *r, bool give_back)
     if (!give_back)
         raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, r->transfers);
     else if (r->lead != RAFT_NONE)
+        /* in this message `from` is not the sender, but the member that is to lead */
         raft_send(r,
                   (struct raft_msg){ .type = RAFT_MSG_TRANSFER, .from = r->lead, .to = r->lead });
 }
@@ -195,7 +199,7 @@ static void count_vote(struct raft *r, const struct raft_msg *m)
     if (place < 0)
         return;
     uint16_t bit = conf_bit((unsigned)place);
-    if (!((r->granted | r->rejected) & bit)) {
+    if (!((r->granted | r->rejected) & bit)) { /* only a member's first answer counts */
         if (m->reject)
             r->rejected |= bit;
         else

@@ -65,7 +65,7 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     }
     left->merge.lost_right = 0; /* a snapshot has brought the right region back */
     left->merge.waits_for_right = false;
-    if (right->applied >= m.index)
+    if (right->applied >= m.index) /* m.index and m.term name the entry of the fence */
         return true;
     if (raft_commit_known(right->raft, m.index, m.term) == ERR_OK) {
         region_recover_to(right, m.index);
@@ -76,8 +76,8 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
 
 bool region_admin_is_running(const struct region *r)
 {
-    const struct region_admin *s = &r->rs->applier.batch.admin;
-    return s->kind != REGION_ADMIN_NONE && (s->region == r || s->merged == r);
+    const struct region_admin *admin = &r->rs->applier.batch.admin;
+    return admin->kind != REGION_ADMIN_NONE && (admin->region == r || admin->merged == r);
 }
 
 bool region_admin_may_apply(struct region *r, const struct raft_ent *ent)
@@ -85,7 +85,7 @@ bool region_admin_may_apply(struct region *r, const struct raft_ent *ent)
     enum command_kind kind;
     struct bytes body;
     if (r->log.commit_durable < ent->index) {
-        if (r->log.saved.commit < ent->index)
+        if (r->log.saved.commit < ent->index) /* otherwise its write is on the way already */
             region_log_commit(r);
         return false;
     }
@@ -106,73 +106,75 @@ static err_t write_meta(struct storage_apply *apply, const struct region_meta *m
 }
 
 /* Adds a change of peers to the engine batch: the region's new meta. */
-static err_t prepare_peers(struct region_admin *s, struct storage_apply *apply,
+static err_t prepare_peers(struct region_admin *admin, struct storage_apply *apply,
                            const struct raft_ent *ent)
 {
     struct raft_conf conf;
-    err_t rc = raft_cc_decode(ent->data, ent->len, &s->peers);
+    err_t rc = raft_cc_decode(ent->data, ent->len, &admin->peers);
     if (rc != ERR_OK)
         return rc;
-    if (raft_conf_after(&s->meta.conf, &s->peers, &conf) != NULL)
+    if (raft_conf_after(&admin->meta.conf, &admin->peers, &conf) != NULL)
         /* the configuration does not allow the change: raft_apply_conf() will stop the group */
         return ERR_OK;
-    rc = region_meta_adopt(&s->meta, &conf, &s->peers, bytes_from(ent->data, ent->len));
+    rc = region_meta_adopt(&admin->meta, &conf, &admin->peers, bytes_from(ent->data, ent->len));
     /* If the change removes the replica on this store, the old meta stays on disk: if the store restarts, it reads the
      * replica's peer id from this meta. The old meta still names this replica as a member. That does no harm: the
      * replica was a learner before its removal, so the voters are the same. */
-    bool stays = region_meta_store(&s->meta, s->region->peer) != 0;
-    return rc == ERR_OK && stays ? write_meta(apply, &s->meta) : rc;
+    bool stays = region_meta_store(&admin->meta, admin->region->peer) != 0;
+    return rc == ERR_OK && stays ? write_meta(apply, &admin->meta) : rc;
 }
 
 /* Adds a split to the engine batch: the metas of both halves, and the state with which the right half starts. */
-static err_t prepare_split(struct region_admin *s, struct storage_apply *apply, struct bytes body)
+static err_t prepare_split(struct region_admin *admin, struct storage_apply *apply,
+                           struct bytes body)
 {
     struct region_split split;
     err_t rc = region_split_decode(body, &split);
     if (rc == ERR_OK)
-        rc = region_split_cut(&s->meta, &split, &s->right);
+        rc = region_split_cut(&admin->meta, &split, &admin->right);
     if (rc != ERR_OK)
         return rc;
-    region_meta_record_entry(&s->meta, s->hlc, /* merged_with */ 0);
-    region_meta_record_entry(&s->right, s->hlc, /* merged_with */ 0);
-    storage_apply_split(apply, s->right.id);
-    rc = write_meta(apply, &s->meta);
+    region_meta_record_entry(&admin->meta, admin->hlc, /* merged_with */ 0);
+    region_meta_record_entry(&admin->right, admin->hlc, /* merged_with */ 0);
+    storage_apply_split(apply, admin->right.id);
+    rc = write_meta(apply, &admin->meta);
     if (rc == ERR_OK)
-        rc = write_meta(apply, &s->right);
-    return rc == ERR_OK ? storage_apply_snapshot(apply, s->right.id, STORAGE_FIRST_INDEX,
-                                                 STORAGE_FIRST_TERM, s->hlc)
+        rc = write_meta(apply, &admin->right);
+    return rc == ERR_OK ? storage_apply_snapshot(apply, admin->right.id, STORAGE_FIRST_INDEX,
+                                                 STORAGE_FIRST_TERM, admin->hlc)
                         : rc;
 }
 
 /* Adds a change of the region's fence to the engine batch: the region's new meta. */
-static err_t prepare_fence(struct region_admin *s, struct storage_apply *apply, struct bytes body,
-                           const struct raft_ent *ent)
+static err_t prepare_fence(struct region_admin *admin, struct storage_apply *apply,
+                           struct bytes body, const struct raft_ent *ent)
 {
     struct region_fence_command fence;
     err_t rc = region_fence_command_decode(body, &fence);
     if (rc != ERR_OK)
         return rc;
-    region_fence_command_apply(&s->meta, &fence, ent->index, ent->term);
-    region_meta_record_entry(&s->meta, s->hlc, /* merged_with */ 0);
-    return write_meta(apply, &s->meta);
+    region_fence_command_apply(&admin->meta, &fence, ent->index, ent->term);
+    region_meta_record_entry(&admin->meta, admin->hlc, /* merged_with */ 0);
+    return write_meta(apply, &admin->meta);
 }
 
 /* Adds a merge to the engine batch: the left region's new meta, and the mark that the right one has ended. */
-static err_t prepare_merge(struct region_admin *s, struct storage_apply *apply, struct bytes body)
+static err_t prepare_merge(struct region_admin *admin, struct storage_apply *apply,
+                           struct bytes body)
 {
     struct region_merge m;
     err_t rc = region_merge_decode(body, &m);
-    s->merged = rc == ERR_OK ? region_find(s->region->rs, m.right) : NULL;
-    if (s->merged == NULL)
+    admin->merged = rc == ERR_OK ? region_find(admin->region->rs, m.right) : NULL;
+    if (admin->merged == NULL)
         return ERR_DATA_LOSS; /* region_admin_may_apply() waits until the region is here */
-    rc = region_merge_apply(&s->meta, &m);
+    rc = region_merge_apply(&admin->meta, &m);
     if (rc != ERR_OK)
         return rc;
-    region_meta_record_entry(&s->meta, s->hlc, m.right);
+    region_meta_record_entry(&admin->meta, admin->hlc, m.right);
     storage_apply_merge(apply, m.right);
-    struct region_meta ended = s->merged->meta; /* shares its keys with s->merged->meta */
+    struct region_meta ended = admin->merged->meta; /* a shallow copy: it shares the keys */
     ended.ended = true;
-    rc = write_meta(apply, &s->meta);
+    rc = write_meta(apply, &admin->meta);
     return rc == ERR_OK ? write_meta(apply, &ended) : rc;
 }
 
@@ -197,34 +199,35 @@ err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_
     /* No region has this version, so an entry that is added with it is skipped. */
     enum { NO_VERSION = 0 };
     struct region_apply_batch *batch = &r->rs->applier.batch;
-    struct region_admin *s = &batch->admin;
+    struct region_admin *admin = &batch->admin;
     enum command_kind kind = COMMAND_SPLIT;
     struct bytes body = { 0 };
-    bool admin = decode_admin_command(ent, &kind, &body),
-         fits = !admin || is_applicable(&r->meta, kind, body);
-    assert(s->kind == REGION_ADMIN_NONE);
+    /* an administrative entry that is no command is a change of peers */
+    bool is_command = decode_admin_command(ent, &kind, &body),
+         fits = !is_command || is_applicable(&r->meta, kind, body);
+    assert(admin->kind == REGION_ADMIN_NONE);
     err_t rc = storage_apply_entry(batch->apply, r->meta.id, ent,
                                    fits ? r->meta.version : NO_VERSION, slot);
     if (rc != ERR_OK || !fits)
         return rc;
-    *s = (struct region_admin){ .region = r };
-    rc = region_meta_copy(&r->meta, &s->meta);
+    *admin = (struct region_admin){ .region = r };
+    rc = region_meta_copy(&r->meta, &admin->meta);
     if (rc != ERR_OK)
         return rc;
-    s->hlc = admin ? storage_entry_hlc(bytes_from(ent->data, ent->len)) : 0;
-    s->kind = !admin                  ? REGION_ADMIN_PEERS
-              : kind == COMMAND_SPLIT ? REGION_ADMIN_SPLIT
-              : kind == COMMAND_FENCE ? REGION_ADMIN_FENCE
-                                      : REGION_ADMIN_MERGE;
-    switch (s->kind) {
+    admin->hlc = is_command ? storage_entry_hlc(bytes_from(ent->data, ent->len)) : 0;
+    admin->kind = !is_command             ? REGION_ADMIN_PEERS
+                  : kind == COMMAND_SPLIT ? REGION_ADMIN_SPLIT
+                  : kind == COMMAND_FENCE ? REGION_ADMIN_FENCE
+                                          : REGION_ADMIN_MERGE;
+    switch (admin->kind) {
     case REGION_ADMIN_PEERS:
-        return prepare_peers(s, batch->apply, ent);
+        return prepare_peers(admin, batch->apply, ent);
     case REGION_ADMIN_SPLIT:
-        return prepare_split(s, batch->apply, body);
+        return prepare_split(admin, batch->apply, body);
     case REGION_ADMIN_FENCE:
-        return prepare_fence(s, batch->apply, body, ent);
+        return prepare_fence(admin, batch->apply, body, ent);
     default:
-        return prepare_merge(s, batch->apply, body);
+        return prepare_merge(admin, batch->apply, body);
     }
 }
 
@@ -267,23 +270,23 @@ static err_t open_right(struct region_store *rs, const struct region_meta *meta,
 }
 
 /* Opens the right half after a split was applied. */
-static void split_applied(struct region_store *rs, struct region_admin *s)
+static void split_applied(struct region_store *rs, struct region_admin *admin)
 {
-    struct region *left = s->region;
+    struct region *left = admin->region;
     struct err e = { 0 };
-    adopt_meta(left, &s->meta);
+    adopt_meta(left, &admin->meta);
     rs->stats.splits++;
     logger_info(rs->log, "a region was split", logger_u64("region", left->meta.id),
-                logger_u64("right", s->right.id));
+                logger_u64("right", admin->right.id));
     /* if this store already has a later state of the right region, that state stays */
-    if (region_right_is_superseded(rs, &s->right))
+    if (region_right_is_superseded(rs, &admin->right))
         return;
-    err_t rc = open_right(rs, &s->right, s->hlc, &e);
+    err_t rc = open_right(rs, &admin->right, admin->hlc, &e);
     if (rc != ERR_OK) {
         region_fail(rs, rc, &e);
         return;
     }
-    struct region *right = region_find(rs, s->right.id);
+    struct region *right = region_find(rs, admin->right.id);
     right->ticks.split_off = rs->ticks > 0 ? rs->ticks : 1; /* 0 would mean: no split */
     right->ticks.last_request = left->ticks.last_request;
     region_load_split(left, right);
@@ -294,14 +297,14 @@ static void split_applied(struct region_store *rs, struct region_admin *s)
 }
 
 /* Removes the right region after a merge was applied. Its rows now belong to the left one. */
-static void merge_applied(struct region_store *rs, struct region_admin *s)
+static void merge_applied(struct region_store *rs, struct region_admin *admin)
 {
-    struct region *left = s->region, *right = s->merged;
+    struct region *left = admin->region, *right = admin->merged;
     region_load_merged(left, right);
     region_ranges_remove(&rs->ranges, right->range);
     right->range = NULL;
     right->meta.ended = true;
-    adopt_meta(left, &s->meta);
+    adopt_meta(left, &admin->meta);
     right->apply.admin_batch = left->apply.admin_batch;
     rs->stats.merges++;
     logger_info(rs->log, "two regions were merged", logger_u64("region", left->meta.id),
@@ -310,21 +313,21 @@ static void merge_applied(struct region_store *rs, struct region_admin *s)
 }
 
 /* Gives the region's Raft group its new configuration after a change of peers was applied. */
-static void peers_applied(struct region_store *rs, struct region_admin *s)
+static void peers_applied(struct region_store *rs, struct region_admin *admin)
 {
-    struct region *r = s->region;
+    struct region *r = admin->region;
     /* a refused change stops the group, which is logged (raft_broken()) */
-    (void)!raft_apply_conf(r->raft, &s->peers, NULL);
-    adopt_meta(r, &s->meta);
+    (void)!raft_apply_conf(r->raft, &admin->peers, NULL);
+    adopt_meta(r, &admin->meta);
     r->refusals = (struct region_refusals){ 0 }; /* `by` is a mask over the former members */
     rs->links.members_changed = true;
     region_schedule(r);
 }
 
-static void fence_applied(struct region_store *rs, struct region_admin *s)
+static void fence_applied(struct region_store *rs, struct region_admin *admin)
 {
-    adopt_meta(s->region, &s->meta);
-    s->region->merge.fence_changed_at = rs->ticks;
+    adopt_meta(admin->region, &admin->meta);
+    admin->region->merge.fence_changed_at = rs->ticks;
 }
 
 void region_admin_applied(struct region_store *rs, bool done)
@@ -335,10 +338,10 @@ void region_admin_applied(struct region_store *rs, bool done)
         [REGION_ADMIN_FENCE] = fence_applied,
         [REGION_ADMIN_MERGE] = merge_applied,
     };
-    struct region_admin *s = &rs->applier.batch.admin;
-    if (done && s->kind != REGION_ADMIN_NONE)
-        take_effect[s->kind](rs, s);
-    region_meta_free(&s->meta);
-    region_meta_free(&s->right);
-    *s = (struct region_admin){ 0 };
+    struct region_admin *admin = &rs->applier.batch.admin;
+    if (done && admin->kind != REGION_ADMIN_NONE)
+        take_effect[admin->kind](rs, admin);
+    region_meta_free(&admin->meta);
+    region_meta_free(&admin->right);
+    *admin = (struct region_admin){ 0 };
 }

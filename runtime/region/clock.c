@@ -50,11 +50,11 @@ static uint64_t difference(uint64_t a, uint64_t b)
     return a > b ? a - b : b - a;
 }
 
-/* Returns true if the wall clock, which reads `ms`, differs from steady_ms() by more than half of max_offset_ms. The
- * result is always false on a store that has no other clocks to compare with. */
-static bool has_jumped(const struct region_store *rs, uint64_t ms)
+/* Returns true if the wall clock, which reads `wall_ms`, differs from steady_ms() by more than half of max_offset_ms.
+ * The result is always false on a store that has no other clocks to compare with. */
+static bool has_jumped(const struct region_store *rs, uint64_t wall_ms)
 {
-    uint64_t by_ms = difference(ms, steady_ms(rs));
+    uint64_t by_ms = difference(wall_ms, steady_ms(rs));
     return rs->clock.compared && by_ms > ROUNDING_MS && by_ms > rs->config.max_offset_ms / 2;
 }
 
@@ -71,8 +71,9 @@ static uint64_t stamp_clock_ms(const struct region_store *rs)
  * clients give them numbers above the newest stamp that they have seen. */
 static uint64_t limit_clock_ms(const struct region_store *rs)
 {
-    uint64_t ms = stamp_clock_ms(rs), last = hlc_physical(hlc_last(&rs->clock.hlc));
-    return !rs->clock.compared && last > ms + rs->config.max_offset_ms ? last : ms;
+    uint64_t ms = stamp_clock_ms(rs), last_stamp_ms = hlc_physical(hlc_last(&rs->clock.hlc));
+    return !rs->clock.compared && last_stamp_ms > ms + rs->config.max_offset_ms ? last_stamp_ms
+                                                                                : ms;
 }
 
 /* Sets the time from which steady_ms() continues. */
@@ -91,11 +92,11 @@ static bool shares_regions(const struct region_store *rs)
     return false;
 }
 
-/* Counts and logs a jump of the wall clock since the last call. `ms`: what the wall clock reads now. */
-static void log_jump(struct region_store *rs, uint64_t ms)
+/* Counts and logs a jump of the wall clock since the last call. */
+static void log_jump(struct region_store *rs, uint64_t wall_ms)
 {
     int64_t jump_ms = 0;
-    enum hlc_jump_kind kind = hlc_jump_check(&rs->clock.jump, ms, env_now(rs->env) / 1000000,
+    enum hlc_jump_kind kind = hlc_jump_check(&rs->clock.jump, wall_ms, env_now(rs->env) / 1000000,
                                              rs->config.max_offset_ms, &jump_ms);
     if (jump_ms >= -ROUNDING_MS && jump_ms <= ROUNDING_MS)
         return;
@@ -139,27 +140,29 @@ static bool has_other_voters(const struct region_store *rs)
  * when this store started, and was corrected later. If both have as many, the wall clock counts only on a store that
  * commits all its writes alone. Returns false if most stores have confirmed this store's time: steady_ms() is right
  * then. */
-static bool wall_is_better(const struct region_store *rs, const struct region_clock_survey *c)
+static bool wall_is_better(const struct region_store *rs, const struct region_clock_survey *survey)
 {
-    unsigned steady = region_offset_survey(rs, steady_ms(rs)).clocks;
-    return !rs->clock.confirmed &&
-           (c->clocks > steady || (c->clocks == steady && !has_other_voters(rs)));
+    unsigned agree_with_steady = region_offset_survey(rs, steady_ms(rs)).clocks;
+    return !rs->clock.confirmed && (survey->clocks > agree_with_steady ||
+                                    (survey->clocks == agree_with_steady && !has_other_voters(rs)));
 }
 
-/* Chooses the time from which stamps continue. `ms`: the wall clock; `c`: the stores that agree with it.
+/* Chooses the time from which stamps continue. `survey`: the stores that agree with the wall clock.
  *
  *   most wall clocks agree, but stamps are far ahead of them     region_offset_common_ms()
  *   the wall clock has jumped, and the others do not confirm it  the steady clock
  *   else                                                         the wall clock */
-static void choose_time(struct region_store *rs, uint64_t ms, const struct region_clock_survey *c)
+static void choose_time(struct region_store *rs, uint64_t wall_ms,
+                        const struct region_clock_survey *survey)
 {
-    uint64_t common_ms = region_offset_common_ms(rs, ms);
-    bool agrees = 2 * c->clocks > c->stores;
-    if (agrees && common_ms != 0) {
+    uint64_t common_ms = region_offset_common_ms(rs, wall_ms);
+    bool most_clocks_agree = 2 * survey->clocks > survey->stores;
+    if (most_clocks_agree && common_ms != 0) {
         if (difference(common_ms, stamp_clock_ms(rs)) > rs->config.max_offset_ms / 2)
             set_anchor(rs, common_ms);
-    } else if (!has_jumped(rs, ms) || (agrees && c->stores > 1) || wall_is_better(rs, c)) {
-        set_anchor(rs, ms);
+    } else if (!has_jumped(rs, wall_ms) || (most_clocks_agree && survey->stores > 1) ||
+               wall_is_better(rs, survey)) {
+        set_anchor(rs, wall_ms);
     }
 }
 
@@ -178,13 +181,14 @@ static bool is_the_cluster(struct region_store *rs)
  * wrong for some time: otherwise nobody would serve. */
 static void compare_with_others(struct region_store *rs, bool clocks_agree)
 {
-    struct region_clock_survey c = region_offset_survey(rs, stamp_clock_ms(rs));
-    if (c.stores == 1 && rs->clock.compared)
+    struct region_clock_survey survey = region_offset_survey(rs, stamp_clock_ms(rs));
+    if (survey.stores == 1 && rs->clock.compared)
         return; /* no other store's clock is known now: the last result stays */
-    if (2 * (c.near + 1) > c.stores) {
+    if (2 * (survey.near + 1) > survey.stores) { /* + 1: this store */
         rs->clock.disagrees = false;
         rs->clock.confirmed = true;
-    } else if (!clocks_agree && (2 * c.ahead > c.stores || 2 * c.behind > c.stores) &&
+    } else if (!clocks_agree &&
+               (2 * survey.ahead > survey.stores || 2 * survey.behind > survey.stores) &&
                !is_the_cluster(rs)) {
         rs->clock.disagrees = true;
         rs->clock.confirmed = false;
@@ -194,11 +198,11 @@ static void compare_with_others(struct region_store *rs, bool clocks_agree)
 /* Returns true if the wall clock has jumped since other stores confirmed it, or if they have found it wrong and nobody
  * has set it since. Such a clock is not trusted, even if no other store's clock is known any more. There is one
  * exception: a store without regions makes no stamps, so a clock that was wrong from the start does no harm there. */
-static bool is_still_wrong(const struct region_store *rs, uint64_t ms)
+static bool is_still_wrong(const struct region_store *rs, uint64_t wall_ms)
 {
     return rs->clock.confirmed
-               ? has_jumped(rs, ms)
-               : rs->clock.disagrees && !has_jumped(rs, ms) && rs->stats.regions > 0;
+               ? has_jumped(rs, wall_ms)
+               : rs->clock.disagrees && !has_jumped(rs, wall_ms) && rs->stats.regions > 0;
 }
 
 /* Compares the wall clock with the steady clock and with the clocks of other stores. The result decides which time
@@ -206,24 +210,25 @@ static bool is_still_wrong(const struct region_store *rs, uint64_t ms)
 static void watch_fire(struct env_timer *timer)
 {
     struct region_store *rs = container_of(timer, struct region_store, clock.watch);
-    uint64_t ms = wall_clock_ms(rs);
-    struct region_clock_survey c = region_offset_survey(rs, ms);
-    log_jump(rs, ms);
-    bool compares = c.stores > 1 || shares_regions(rs);
+    uint64_t wall_ms = wall_clock_ms(rs);
+    struct region_clock_survey survey = region_offset_survey(rs, wall_ms);
+    log_jump(rs, wall_ms);
+    bool compares = survey.stores > 1 || shares_regions(rs);
     if (compares)
         rs->clock.remembered_until_ns = env_now(rs->env) + REMEMBERED_NS;
-    /* not if this store alone has confirmed its clock: no other one could confirm it again */
+    /* A recent comparison still counts (REMEMBERED_NS), unless this store alone has confirmed its clock: no other one
+     * could confirm it again. */
     bool remembers = rs->clock.compared && rs->clock.confirmed &&
                      env_now(rs->env) < rs->clock.remembered_until_ns;
-    bool has_others = compares || remembers || is_still_wrong(rs, ms);
+    bool has_others = compares || remembers || is_still_wrong(rs, wall_ms);
     if (has_others && !rs->clock.compared)
         rs->clock.confirmed = false; /* until now this store alone has confirmed its clock */
     rs->clock.compared = has_others;
-    choose_time(rs, ms, &c);
-    compare_with_others(rs, 2 * c.clocks > c.stores);
-    set_suspect(rs, has_jumped(rs, ms) && ms > steady_ms(rs) ? "it has jumped ahead"
-                    : rs->clock.disagrees                    ? "most other stores have another time"
-                                                             : NULL);
+    choose_time(rs, wall_ms, &survey);
+    compare_with_others(rs, /* clocks_agree */ 2 * survey.clocks > survey.stores);
+    set_suspect(rs, has_jumped(rs, wall_ms) && wall_ms > steady_ms(rs) ? "it has jumped ahead"
+                    : rs->clock.disagrees ? "most other stores have another time"
+                                          : NULL);
     if (rs->clock.checks_left > 0 && !rs->recovery.running)
         rs->clock.checks_left--;
     env_timer_start(rs->env, &rs->clock.watch, rs->clock.watch_ns);
@@ -242,22 +247,23 @@ err_t region_clock_open(struct region_store *rs, struct err *e)
                        "the wall clock reads 1970: set this machine's time first");
     /* After a crash, stamps continue above the saved bound. Other stores refuse a stamp that is more than max_offset_ms
      * ahead, so the bound is never further ahead than that. */
-    uint32_t window_ms = rs->config.hlc_window_ms, most_ms = rs->config.max_offset_ms;
+    uint32_t window_ms = rs->config.hlc_window_ms, max_offset_ms = rs->config.max_offset_ms;
     hlc_init(&rs->clock.hlc,
              &(struct hlc_config){
                  .node_id = storage_ident(rs->store)->store_id,
-                 .max_offset_ms = most_ms,
-                 .bound_ahead_ms = most_ms != 0 && window_ms > most_ms ? most_ms : window_ms,
+                 .max_offset_ms = max_offset_ms,
+                 .bound_ahead_ms =
+                     max_offset_ms != 0 && window_ms > max_offset_ms ? max_offset_ms : window_ms,
                  .saved_bound_ms = bound_ms,
              });
     /* the newest stamp in the log may come from another leader, and be above the saved bound */
     region_clock_observe(rs, storage_log_hlc(rs->store));
-    uint64_t ahead = hlc_ahead(&rs->clock.hlc, stamp_clock_ms(rs));
+    uint64_t ahead_ms = hlc_ahead(&rs->clock.hlc, stamp_clock_ms(rs));
     /* a smaller difference is normal after a quick restart */
-    if (ahead > rs->config.max_offset_ms + rs->config.hlc_window_ms)
+    if (ahead_ms > rs->config.max_offset_ms + rs->config.hlc_window_ms)
         logger_warn(rs->log,
                     "the wall clock is behind that of the last run: timestamps continue from there",
-                    logger_u64("behind_ms", ahead));
+                    logger_u64("behind_ms", ahead_ms));
     rs->clock.anchor_ms = wall_clock_ms(rs);
     rs->clock.anchor_ns = env_now(rs->env);
     uint64_t watch_ns = (uint64_t)(rs->config.max_offset_ms / 4 + 1) * 1000000;
@@ -288,8 +294,8 @@ static bool must_wait_for_clock(const struct region_store *rs)
         return false;
     if (rs->clock.suspect || region_compares_clocks(rs))
         return true;
-    struct region_clock_survey c = region_offset_survey(rs, stamp_clock_ms(rs));
-    return c.behind > c.near && has_other_voters(rs);
+    struct region_clock_survey survey = region_offset_survey(rs, stamp_clock_ms(rs));
+    return survey.behind > survey.near && has_other_voters(rs);
 }
 
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
@@ -392,8 +398,8 @@ err_t region_hlc_check(struct region_store *rs, uint64_t stamp, struct err *e)
 err_t region_clock_check(struct region_store *rs, uint64_t stamp, struct err *e)
 {
     uint64_t now = stamp_clock_ms(rs);
-    bool checks = rs->clock.compared && shares_regions(rs);
-    if (rs->config.max_offset_ms == 0 || (checks && rs->clock.confirmed))
+    bool may_refuse = rs->clock.compared && shares_regions(rs);
+    if (rs->config.max_offset_ms == 0 || (may_refuse && rs->clock.confirmed))
         return region_hlc_observe(rs, stamp, e);
-    return is_far(rs, stamp, now) && checks ? refuse_stamp(rs, stamp, now, e) : ERR_OK;
+    return is_far(rs, stamp, now) && may_refuse ? refuse_stamp(rs, stamp, now, e) : ERR_OK;
 }

@@ -71,7 +71,7 @@ void region_offset_received(struct region_store *rs, uint64_t store,
     struct region_link *link = region_link_of(rs, store);
     uint64_t now = env_now(rs->env), certain = batch->status.certain_hlc;
     if (certain == 0 || certain > batch->hlc)
-        certain = batch->hlc;
+        certain = batch->hlc; /* not reported, or impossible */
     if (batch->status.clock_us == 0 || batch->status.clock_us > (uint64_t)US_MAX ||
         hlc_physical(batch->hlc) > (uint64_t)US_MAX / 1000)
         /* the other store has an older version, which reports no clock, or its values are impossible */
@@ -112,31 +112,33 @@ static bool is_counted(const struct region_store *rs, const struct region_link *
 struct region_clock_survey region_offset_survey(const struct region_store *rs, uint64_t ms)
 {
     struct region_clock_survey c = { .stores = 1, .clocks = 1 };
-    int64_t ours = (int64_t)ms * 1000 - steady_us(rs),
-            most = (int64_t)rs->config.max_offset_ms * 1000;
+    int64_t our_us = (int64_t)ms * 1000 - steady_us(rs),
+            max_offset_us = (int64_t)rs->config.max_offset_ms * 1000;
     for (size_t i = 0; i < rs->links.count; i++) {
         const struct region_link *link = rs->links.items[i];
         c.stores += is_counted(rs, link);
         if (!is_compared(rs, link))
             continue;
-        int64_t clock = recent_max(&link->clock) - ours, stamp = recent_max(&link->stamp) - ours;
-        c.clocks += llabs(clock) <= most / 2;
-        c.behind += stamp < -most;
-        c.ahead += stamp > most;
-        c.near += llabs(stamp) <= most;
+        int64_t clock_ahead_us = recent_max(&link->clock) - our_us,
+                stamp_ahead_us = recent_max(&link->stamp) - our_us;
+        c.clocks += llabs(clock_ahead_us) <= max_offset_us / 2;
+        c.behind += stamp_ahead_us < -max_offset_us;
+        c.ahead += stamp_ahead_us > max_offset_us;
+        c.near += llabs(stamp_ahead_us) <= max_offset_us;
     }
     return c;
 }
 
 bool region_offset_is_far(const struct region_store *rs, uint64_t store)
 {
-    int64_t most = (int64_t)rs->config.max_offset_ms * 1000,
-            stamps = (int64_t)region_clock_ms(rs) * 1000 - steady_us(rs);
-    for (size_t i = 0; i < rs->links.count && most != 0; i++) {
+    int64_t max_offset_us = (int64_t)rs->config.max_offset_ms * 1000,
+            our_stamps_us = (int64_t)region_clock_ms(rs) * 1000 - steady_us(rs);
+    for (size_t i = 0; i < rs->links.count && max_offset_us != 0; i++) {
         const struct region_link *link = rs->links.items[i];
         if (link->store == store && has_recent_clock(rs, link))
-            return llabs(recent_max(&link->clock) - own_offset_us(rs)) > most &&
-                   llabs(recent_max(&link->clock) - stamps) > most;
+            /* the other wall clock must be far both from our wall clock and from the time of our stamps */
+            return llabs(recent_max(&link->clock) - own_offset_us(rs)) > max_offset_us &&
+                   llabs(recent_max(&link->clock) - our_stamps_us) > max_offset_us;
     }
     return false;
 }

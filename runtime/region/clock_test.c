@@ -4,6 +4,8 @@
 #include "region/message.h"
 #include "fixture_change.inc"
 
+enum { NEW_PEER = 44 }; /* id of a peer that a test adds to region 1 */
+
 static void step_clock(struct machine *m, int64_t ns)
 {
     sim_world_step_wall(m->world, ns);
@@ -41,7 +43,7 @@ static void check_has(struct machine *m, const char *key, const char *want)
 {
     struct buf value = { 0 };
     struct err e = { 0 };
-    CHECK_OK(storage_get_raw(m->store, 1, BYTES(key), &value, &e), e);
+    CHECK_OK(storage_get_raw(m->store, /* ns */ 1, BYTES(key), &value, &e), e);
     CHECK_BYTES(buf_bytes(&value), BYTES(want));
     buf_free(&value);
 }
@@ -60,7 +62,8 @@ TEST(d43_all_clocks_that_jump_together_are_trusted_again)
     for (unsigned i = 0; i < MEMBERS; i++)
         CHECK(!is_suspect(&c->machines[i]));
     CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
-    CHECK(region_hlc(leader(c)->regions) > before + ((uint64_t)3600000 << 16));
+    CHECK(region_hlc(leader(c)->regions) >
+          before + ((uint64_t)3600000 << 16)); /* an hour as a stamp */
     cluster_free(c);
 }
 
@@ -72,6 +75,7 @@ TEST(uncertainty_grows_with_stamps_that_are_ahead)
     struct err e = { 0 };
     uint64_t at_rest = region_uncertainty_ms(regions);
     CHECK(at_rest > 0);
+    /* a stamp that is 200 ms ahead */
     CHECK_OK(region_hlc_observe(regions, region_hlc(regions) + ((uint64_t)200 << 16), &e), e);
     CHECK_EQ(region_uncertainty_ms(regions), at_rest + 200);
     run_for(c, SECOND);
@@ -93,6 +97,7 @@ TEST(d43_store_that_starts_after_all_clocks_were_set_back_takes_over_the_stamps_
         step_clock(&c->machines[i], -(int64_t)(3600 * SECOND));
     run_for(c, 3 * SECOND);
     CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
+    /* each store restarts twice, with a correct clock */
     for (unsigned i = 0; i < 2 * MEMBERS; i++) {
         struct machine *m = &c->machines[i % MEMBERS];
         restart_with_clock(m, 0);
@@ -110,17 +115,18 @@ TEST(d43_store_that_starts_after_all_clocks_were_set_back_takes_over_the_stamps_
  * these stores are still ahead. The fourth store never had that time, and must follow the stamps of the majority. */
 TEST(d43_most_stores_continue_from_their_stamps_although_one_never_had_them)
 {
-    struct cluster *c = cluster_of(13, 4, 0);
+    struct cluster *c = cluster_of(13, /* stores */ 4, /* behind_max */ 0);
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
     for (unsigned i = 0; i < MEMBERS; i++)
         step_clock(&c->machines[i], (int64_t)(3600 * SECOND + i * 200 * MS));
     run_for(c, 3 * SECOND);
+    /* each of the three leads once, and makes stamps by its own clock */
     for (unsigned i = 0; i < MEMBERS; i++) {
         hand_over(c, 1, &c->machines[i]);
         CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
         run_for(c, SECOND);
     }
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
     for (unsigned i = 0; i < MEMBERS; i++)
         restart_with_clock(&c->machines[i], 0);
     run_for(c, 20 * SECOND);
@@ -132,7 +138,7 @@ TEST(d43_most_stores_continue_from_their_stamps_although_one_never_had_them)
  * never had that time. So only two of four stores have stamps ahead. The region must still accept writes. */
 TEST(d43_lost_store_is_replaced_while_stamps_are_ahead)
 {
-    struct cluster *c = cluster_of(14, 4, 0);
+    struct cluster *c = cluster_of(14, /* stores */ 4, /* behind_max */ 0);
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
     for (unsigned i = 0; i < MEMBERS; i++)
         step_clock(&c->machines[i], (int64_t)(3600 * SECOND));
@@ -143,8 +149,8 @@ TEST(d43_lost_store_is_replaced_while_stamps_are_ahead)
     run_for(c, 3 * SECOND);
     struct machine *lost = follower(c, 1), *other = third_member(c, leader(c), lost);
     machine_crash(lost, SIM_CRASH_KILL);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
-    change_one(c, 1, RAFT_CC_VOTER, 44, 0);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
+    change_one(c, 1, RAFT_CC_VOTER, NEW_PEER, /* store */ 0);
     restart_with_clock(other, 0);
     run_for(c, 20 * SECOND);
     CHECK_EQ(put_now(c, leader(c), "k", "x"), ERR_OK);
@@ -215,32 +221,33 @@ TEST(d39_stamps_grow_in_a_right_half_whose_split_was_lost_in_a_crash)
 /* The clock does not jump while the store runs: it is already wrong when the store starts. */
 TEST(d43_store_that_starts_with_a_wrong_clock_serves_nothing_until_it_is_corrected)
 {
-    static const int64_t offs[] = { 700, -700, 3600000, -3600000 };
-    for (size_t i = 0; i < sizeof offs / sizeof *offs; i++) {
+    static const int64_t offsets_ms[] = { 700, -700, 3600000, -3600000 };
+    for (size_t i = 0; i < sizeof offsets_ms / sizeof *offsets_ms; i++) {
         struct cluster *c = cluster_new(3 + i);
-        struct machine *m = leader(c), *off = &c->machines[m->id % MEMBERS];
-        int64_t ns = offs[i] * (int64_t)MS;
+        struct machine *m = leader(c), *wrong = &c->machines[m->id % MEMBERS];
+        int64_t offset_ns = offsets_ms[i] * (int64_t)MS;
         struct err e = { 0 };
-        restart_with_clock(off, ns);
+        restart_with_clock(wrong, offset_ns);
         run_for(c, 4 * SECOND);
-        CHECK(is_suspect(off));
+        CHECK(is_suspect(wrong));
         CHECK(!is_suspect(m));
         CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
-        CHECK_STR(get_in(c, off, "k", (struct region_context){ .stale_ms = 60000 }), "?");
-        /* without messages from other stores, `off` must still regard its own clock as wrong */
-        off->isolated = true;
+        CHECK_STR(get_in(c, wrong, "k", (struct region_context){ .stale_ms = 60000 }), "?");
+        /* without messages from other stores, `wrong` must still regard its own clock as wrong */
+        wrong->isolated = true;
         run_for(c, 30 * SECOND);
-        CHECK(is_suspect(off));
-        off->isolated = false;
-        step_clock(off, -ns);
+        CHECK(is_suspect(wrong));
+        wrong->isolated = false;
+        /* after its clock is corrected, it can lead and accept writes */
+        step_clock(wrong, -offset_ns);
         run_for(c, 4 * SECOND);
-        CHECK(!is_suspect(off));
+        CHECK(!is_suspect(wrong));
         m = leader(c);
-        if (m != off)
-            CHECK_OK(region_transfer(m->regions, REGION_SYSTEM, off->id, &e), e);
+        if (m != wrong)
+            CHECK_OK(region_transfer(m->regions, REGION_SYSTEM, wrong->id, &e), e);
         env_timer_start(m->env, &m->kick, 0);
         run_for(c, SECOND);
-        CHECK_EQ(put_now(c, off, "k", "w"), ERR_OK);
+        CHECK_EQ(put_now(c, wrong, "k", "w"), ERR_OK);
         cluster_free(c);
     }
 }
@@ -276,18 +283,19 @@ TEST(d43_two_wrong_clocks_do_not_keep_their_time)
  * So the other two stores must not take over either time, although half of the clocks are ahead. */
 TEST(d43_two_of_four_wrong_clocks_are_not_followed)
 {
-    struct cluster *c = cluster_of(15, 4, 0);
-    struct machine *near = &c->machines[0], *far = &c->machines[3];
+    struct cluster *c = cluster_of(15, /* stores */ 4, /* behind_max */ 0);
+    struct machine *slightly_ahead = &c->machines[0], *far_ahead = &c->machines[3];
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
-    restart_with_clock(near, (int64_t)(310 * SECOND));
-    restart_with_clock(far, (int64_t)(3600 * SECOND));
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
+    restart_with_clock(slightly_ahead, (int64_t)(310 * SECOND));
+    restart_with_clock(far_ahead, (int64_t)(3600 * SECOND));
     run_for(c, 3 * SECOND);
+    /* a store with a correct clock starts while half of the clocks are ahead */
     restart_with_clock(&c->machines[1], 0);
     run_for(c, 3 * SECOND);
-    step_clock(far, -(int64_t)(3600 * SECOND));
+    step_clock(far_ahead, -(int64_t)(3600 * SECOND));
     run_for(c, 3 * SECOND);
-    step_clock(near, -(int64_t)(310 * SECOND));
+    step_clock(slightly_ahead, -(int64_t)(310 * SECOND));
     run_for(c, 3 * SECOND);
     CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
     run_for(c, SECOND);
@@ -302,15 +310,16 @@ TEST(d43_two_of_four_wrong_clocks_are_not_followed)
 /* Stamps that a store without regions receives while its clock is wrong must have no effect later. */
 TEST(d43_store_without_regions_does_not_keep_the_time_of_others)
 {
-    struct cluster *c = cluster_of(12, 4, 0);
+    struct cluster *c = cluster_of(12, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = machine(c, 4);
     struct buf batch = { 0 };
     struct err e = { 0 };
-    (void)leader(c);
+    (void)leader(c); /* waits for the election */
     step_clock(m, (int64_t)(7200 * SECOND));
     run_for(c, SECOND);
+    /* an hour ahead of the true time, but behind the clock of `m`, which is two hours ahead */
     uint64_t hour_ahead = hlc_pack(env_wall(m->env) / MS - 3600000, 0);
-    CHECK_EQ(region_batch_begin(&batch, 1, 4, hour_ahead), ERR_OK);
+    CHECK_EQ(region_batch_begin(&batch, /* from */ 1, /* to */ 4, hour_ahead), ERR_OK);
     CHECK_OK(region_store_receive(m->regions, 1, buf_bytes(&batch), &e), e);
     step_clock(m, -(int64_t)(7200 * SECOND));
     run_for(c, SECOND);
@@ -340,6 +349,7 @@ TEST(d39_store_that_starts_with_a_late_clock_refuses_stale_reads)
     CHECK_STR(get_in(c, late, "k", stale), "?");
     run_for(c, 5 * SECOND);
     CHECK_STR(get_in(c, late, "k", stale), "?");
+    /* still refused with messages from other stores, until the clock is corrected */
     late->isolated = false;
     run_for(c, 3 * SECOND);
     CHECK_STR(get_in(c, late, "k", stale), "?");
@@ -353,13 +363,13 @@ TEST(d39_store_that_starts_with_a_late_clock_refuses_stale_reads)
  * its old rows look fresh, but it must not return them. */
 TEST(d39_store_with_its_first_replica_and_a_late_clock_refuses_stale_reads)
 {
-    struct cluster *c = cluster_of(14, 4, 0);
+    struct cluster *c = cluster_of(14, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = machine(c, 4);
     struct region_context stale = { .stale_ms = 300 };
     CHECK_EQ(put_now(c, leader(c), "k", "old"), ERR_OK);
     step_clock(m, -(int64_t)(60 * SECOND));
     run_for(c, 5 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
     while (region_stats(m->regions)->regions == 0)
         run_for(c, 10 * MS);
     m->isolated = true;
@@ -378,26 +388,27 @@ static void note_offset(void *user, const struct region_offset *offset)
     ((struct seen_offsets *)user)->by_store[offset->store] = *offset;
 }
 
-/* The clock of store 2 is 60 ms ahead at first, and is right when `back` is 1. */
+/* The clock of store 2 is 60 ms ahead at first, and is corrected later. */
 TEST(clock_offsets_are_reported_with_an_alarm_for_wrong_clocks)
 {
     struct cluster *c = cluster_new(20);
-    (void)leader(c);
+    (void)leader(c); /* waits for the election */
     step_clock(&c->machines[1], 60 * (int64_t)MS);
-    for (int back = 0; back <= 1; back++) {
+    for (int corrected = 0; corrected <= 1; corrected++) {
         run_for(c, 15 * SECOND);
         for (unsigned i = 0; i < MEMBERS; i++) {
             struct seen_offsets seen = { 0 };
             region_offsets(c->machines[i].regions, note_offset, &seen);
             for (unsigned k = 0; k < MEMBERS; k++) {
                 const struct region_offset *o = &seen.by_store[k + 1];
-                int64_t want = back ? 0 : 60000 * ((k == 1) - (i == 1));
+                /* to the others, store 2 (index 1) is ahead; to store 2, the others are behind */
+                int64_t want_us = corrected ? 0 : 60000 * ((k == 1) - (i == 1));
                 if (k == i)
                     continue;
                 CHECK_EQ(o->store, k + 1);
                 CHECK(o->way_us > 0 && o->way_us < 2000);
-                CHECK(o->ahead_us > want - 2000 && o->ahead_us < want + 2000);
-                CHECK_EQ(o->alarm, want != 0);
+                CHECK(o->ahead_us > want_us - 2000 && o->ahead_us < want_us + 2000);
+                CHECK_EQ(o->alarm, want_us != 0);
             }
         }
         step_clock(&c->machines[1], -60 * (int64_t)MS);
@@ -409,9 +420,9 @@ TEST(clock_offsets_are_reported_with_an_alarm_for_wrong_clocks)
  * majority of the stores is left to confirm it. The store must trust it nevertheless. */
 TEST(clock_that_was_corrected_counts_although_half_of_the_stores_are_lost)
 {
-    struct cluster *c = cluster_of(16, 4, 0);
+    struct cluster *c = cluster_of(16, /* stores */ 4, /* behind_max */ 0);
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
     run_for(c, SECOND);
     struct machine *lead = leader(c), *wrong = machine(c, lead->id % MEMBERS + 1),
                    *lost = machine(c, wrong->id % MEMBERS + 1);
@@ -454,6 +465,7 @@ TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_for_a_region_with_one_repl
     split_at(c, REGION_SYSTEM, "m", 2);
     run_for(c, 2 * SECOND);
     struct machine *m = leader_of(c, 2);
+    /* only `m` keeps a replica of region 2 */
     struct region_info info = info_of(m, 2);
     for (unsigned i = 0; i < info.peer_count; i++)
         if (info.peers[i].store != m->id)
@@ -470,6 +482,7 @@ TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_for_a_region_with_one_repl
     CHECK(!is_suspect(m));
     CHECK(hlc_physical(region_hlc(m->regions)) < env_wall(m->env) / MS + 1000);
     CHECK_EQ(put_now(c, m, "z", "w"), ERR_OK);
+    /* succeeds only if the other stores accept the messages of `m` */
     hand_over(c, REGION_SYSTEM, m);
     cluster_free(c);
 }
@@ -479,43 +492,47 @@ TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_for_a_region_with_one_repl
  * messages until their time has reached these stamps, even after its clock was corrected. */
 TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_when_the_first_other_store_answers)
 {
-    struct cluster *c = cluster_of(22, 4, 0);
-    struct machine *empty = machine(c, 4);
+    struct cluster *c = cluster_of(22, /* stores */ 4, /* behind_max */ 0);
+    struct machine *wiped = machine(c, 4);
     CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    /* the voters become `wrong`, `lost` and `wiped` */
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
     run_for(c, SECOND);
-    change_one(c, 1, RAFT_CC_VOTER, 44, 0);
-    struct machine *off = leader(c), *removed = follower(c, 1),
-                   *lost = third_member(c, off, removed);
+    change_one(c, 1, RAFT_CC_VOTER, NEW_PEER, /* store */ 0);
+    struct machine *wrong = leader(c), *removed = follower(c, 1),
+                   *lost = third_member(c, wrong, removed);
     remove_peer(c, 1, removed->id);
     run_for(c, SECOND);
+    /* `wrong` starts while it can reach neither of the other voters */
     lost->isolated = true;
-    machine_crash(empty, SIM_CRASH_KILL);
-    sim_disk_free(empty->disk);
-    empty->disk = sim_disk_new(22);
-    restart_with_clock(off, (int64_t)(3600 * SECOND));
+    machine_crash(wiped, SIM_CRASH_KILL);
+    sim_disk_free(wiped->disk);
+    wiped->disk = sim_disk_new(22);
+    restart_with_clock(wrong, (int64_t)(3600 * SECOND));
     run_for(c, 6 * SECOND);
-    machine_boot(empty);
-    machine_format_disk(empty);
-    machine_open(empty);
+    /* `wiped` returns with an empty disk, and may vote for `wrong` */
+    machine_boot(wiped);
+    machine_format_disk(wiped);
+    machine_open(wiped);
     for (int i = 0; i < 1000; i++) {
-        (void)!put_now(c, off, "k", "w");
+        (void)!put_now(c, wrong, "k", "w");
         run_for(c, 5 * MS);
     }
-    step_clock(off, -(int64_t)(3600 * SECOND));
+    /* after the correction, no stamp may be ahead */
+    step_clock(wrong, -(int64_t)(3600 * SECOND));
     lost->isolated = false;
     run_for(c, 10 * SECOND);
-    CHECK(hlc_physical(region_hlc(off->regions)) < env_wall(off->env) / MS + 1000);
+    CHECK(hlc_physical(region_hlc(wrong->regions)) < env_wall(wrong->env) / MS + 1000);
     CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
     run_for(c, SECOND);
-    check_has(off, "k", "w");
+    check_has(wrong, "k", "w");
     cluster_free(c);
 }
 
 /* A client sends stamps that are max_offset_ms ahead of the leader's clock. The clocks of the other stores are a little
  * behind. If these stamps raised the leader's clock, the other stores would refuse its messages, and all writes would
  * stop. */
-TEST(clock_leader_is_heard_although_a_client_sends_wrong_stamps)
+TEST(clock_messages_of_a_leader_are_accepted_although_a_client_sends_wrong_stamps)
 {
     struct cluster *c = cluster_new(22);
     struct machine *m = leader(c);
@@ -543,7 +560,7 @@ TEST(clock_leader_is_heard_although_a_client_sends_wrong_stamps)
 
 /* After a crash, a store's stamps continue above the saved bound. Here hlc.window_ms allows a bound that is a minute
  * ahead. Nevertheless the other stores must accept the messages of this store at once. */
-TEST(clock_store_is_heard_after_a_crash_although_its_window_is_long)
+TEST(clock_messages_of_a_store_are_accepted_after_a_crash_although_its_window_is_long)
 {
     struct cluster *c = cluster_new(23);
     struct machine *m = leader(c);
@@ -604,6 +621,7 @@ TEST(clock_that_is_wrong_is_not_trusted_after_the_last_shared_region_has_left)
         run_for(c, 3 * SECOND);
         CHECK(is_suspect(m));
         CHECK_EQ(put_now(c, m, "k7", "v"), ERR_UNAVAILABLE);
+        /* after the correction it serves again, and another store accepts its region */
         step_clock(m, -(int64_t)(3600 * SECOND));
         run_for(c, 3 * SECOND);
         for (unsigned i = 0; i < 10; i++) {
@@ -611,7 +629,7 @@ TEST(clock_that_is_wrong_is_not_trusted_after_the_last_shared_region_has_left)
             CHECK(!is_suspect(m) && m->regions->clock.confirmed);
         }
         CHECK_EQ(put_now(c, m, "k7", "w"), ERR_OK);
-        change_one(c, 20, RAFT_CC_LEARNER, 700, other->id);
+        change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 700, other->id);
         settle(c, 20, bit(m) | bit(other));
         check_has(other, "k7", "w");
         cluster_free(c);
@@ -664,7 +682,7 @@ TEST(clock_of_a_store_that_shares_no_region_is_compared_with_other_stores)
         step_clock(m, -(int64_t)(100 * MS));
     }
     CHECK_EQ(put_now(c, m, "k7", "w"), ERR_OK);
-    change_one(c, 20, RAFT_CC_LEARNER, 700, other->id);
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 700, other->id);
     settle(c, 20, bit(m) | bit(other));
     check_has(other, "k7", "w");
     cluster_free(c);
@@ -694,7 +712,8 @@ static bool stamps_are_ahead(const struct machine *m)
 }
 
 /* Starts the store with a clock that is an hour ahead, and writes to region 20, which has its only replica there.
- * Corrects the clock after ten seconds, and checks that no stamp is ahead of it. */
+ * Corrects the clock after ten seconds, and checks that no stamp is ahead of it. `frozen_ns`: how long the machine
+ * hangs after the start. Messages that the caller has blocked in c->lost arrive again after 700 ms. */
 static void check_makes_no_stamps_ahead(struct cluster *c, struct machine *m, uint64_t frozen_ns)
 {
     struct put p;
@@ -717,21 +736,21 @@ TEST(clock_is_compared_after_a_start_although_the_machine_hangs)
     struct cluster *c = cluster_new(18);
     struct machine *m = machine(c, 1), *other = machine(c, 2);
     share_no_region(c, m, other);
-    check_makes_no_stamps_ahead(c, m, 4 * SECOND);
+    check_makes_no_stamps_ahead(c, m, /* frozen_ns */ 4 * SECOND);
     cluster_free(c);
 }
 
 /* One of the four other stores has the same wrong clock, and answers first. */
 TEST(clock_is_not_confirmed_by_the_first_answer_alone)
 {
-    struct cluster *c = cluster_of(18, 5, 0);
+    struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);
     struct machine *m = machine(c, 1), *other = machine(c, 2);
     share_no_region(c, m, other);
     restart_with_clock(machine(c, 5), (int64_t)(3600 * SECOND));
     run_for(c, 5 * SECOND);
     for (unsigned i = 2; i < 5; i++)
-        c->lost[i][1] = true;
-    check_makes_no_stamps_ahead(c, m, 0);
+        c->lost[i][1] = true; /* at first only store 5 reaches `m` */
+    check_makes_no_stamps_ahead(c, m, /* frozen_ns */ 0);
     cluster_free(c);
 }
 
@@ -739,12 +758,13 @@ TEST(clock_is_not_confirmed_by_the_first_answer_alone)
  * store has compared its clock with those of other empty stores. It must accept its first region nevertheless. */
 TEST(clock_empty_store_accepts_a_region_whose_stamps_are_ahead)
 {
-    struct cluster *c = cluster_of(18, 5, 0);
+    struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);
     struct machine *m = machine(c, 1);
     hand_over(c, 1, m);
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     remove_peer(c, 1, region_meta_peer(&region_find(m->regions, 1)->meta, 3));
     run_for(c, 5 * SECOND);
+    /* the clocks of both members go an hour ahead, and back again */
     for (int64_t step = 1; step >= -1; step -= 2) {
         for (unsigned i = 1; i <= 2; i++)
             step_clock(machine(c, i), step * (int64_t)(3600 * SECOND));
@@ -752,7 +772,7 @@ TEST(clock_empty_store_accepts_a_region_whose_stamps_are_ahead)
         CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
     }
     CHECK(stamps_are_ahead(leader(c)));
-    change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, /* store */ 4);
     run_for(c, 10 * SECOND);
     CHECK_EQ(region_stats(machine(c, 4)->regions)->regions, 1);
     cluster_free(c);
@@ -766,6 +786,7 @@ TEST(clock_of_the_only_store_with_voters_is_trusted_although_the_clock_of_a_seco
     struct cluster *c = cluster_new(25);
     struct machine *m = machine(c, 1), *second = machine(c, 2);
     const uint64_t others[] = { second->id };
+    /* `m` becomes a cluster of one store, and starts without knowing of any other */
     hand_over(c, 1, m);
     for (unsigned i = 2; i <= MEMBERS; i++)
         remove_peer(c, 1, region_meta_peer(&region_find(m->regions, 1)->meta, i));
@@ -776,11 +797,12 @@ TEST(clock_of_the_only_store_with_voters_is_trusted_although_the_clock_of_a_seco
     region_store_set_others(m->regions, NULL, 0);
     run_for(c, 5 * SECOND);
     CHECK_EQ(put_now(c, m, "k", "alone"), ERR_OK);
+    /* the second store joins */
     restart_with_clock(second, -(int64_t)(3600 * SECOND));
     m->isolated = false;
     for (unsigned has_learner = 0; has_learner < 2; has_learner++) {
         if (has_learner)
-            change_one(c, 1, RAFT_CC_LEARNER, 44, second->id);
+            change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, second->id);
         region_store_set_others(m->regions, others, 1);
         run_for(c, 5 * SECOND);
         CHECK_EQ(put_now(c, m, "k", "joined"), ERR_OK);
@@ -803,15 +825,16 @@ TEST(clock_that_is_behind_keeps_a_learner_from_becoming_a_voter)
 {
     struct cluster *c = cluster_new(26);
     struct machine *m = machine(c, 1), *second = machine(c, 2);
-    struct region_peer_change change = { .kind = RAFT_CC_VOTER, .peer = 44 };
+    struct region_peer_change change = { .kind = RAFT_CC_VOTER, .peer = NEW_PEER };
     struct err e = { 0 };
+    /* `m` becomes a cluster of one store */
     hand_over(c, 1, m);
     for (unsigned i = 2; i <= MEMBERS; i++)
         remove_peer(c, 1, region_meta_peer(&region_find(m->regions, 1)->meta, i));
     settle(c, 1, bit(m));
     restart_with_clock(second, -(int64_t)(3 * SECOND));
     run_for(c, 5 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 44, second->id);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, second->id);
     for (unsigned i = 0; i < 200; i++) {
         run_for(c, 10 * MS);
         struct region_info info = info_of(m, 1);
@@ -820,9 +843,10 @@ TEST(clock_that_is_behind_keeps_a_learner_from_becoming_a_voter)
                  ERR_FAILED_PRECONDITION);
     }
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    /* with a correct clock, the learner may become a voter */
     step_clock(second, (int64_t)(3 * SECOND));
     run_for(c, 5 * SECOND);
-    change_one(c, 1, RAFT_CC_VOTER, 44, 0);
+    change_one(c, 1, RAFT_CC_VOTER, NEW_PEER, /* store */ 0);
     CHECK_EQ(put_now(c, m, "k", "w"), ERR_OK);
     cluster_free(c);
 }
@@ -833,6 +857,7 @@ TEST(clock_of_the_only_store_is_trusted_although_two_new_ones_have_another_time)
 {
     struct cluster *c = cluster_new(27);
     struct machine *m = machine(c, 1);
+    /* `m` becomes a cluster of one store, and starts alone with its wrong clock */
     hand_over(c, 1, m);
     for (unsigned i = 2; i <= MEMBERS; i++)
         remove_peer(c, 1, region_meta_peer(&region_find(m->regions, 1)->meta, i));
@@ -840,18 +865,20 @@ TEST(clock_of_the_only_store_is_trusted_although_two_new_ones_have_another_time)
     m->isolated = true;
     restart_with_clock(m, (int64_t)(3 * SECOND));
     run_for(c, 5 * SECOND);
+    /* the other two join, and get learners */
     m->isolated = false;
     for (unsigned i = 2; i <= MEMBERS; i++) {
         run_for(c, 10 * SECOND);
         CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-        change_one(c, 1, RAFT_CC_LEARNER, 42 + i, i);
+        change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 42 + i, /* store */ i);
     }
     run_for(c, 10 * SECOND);
     CHECK_EQ(put_now(c, m, "k", "w"), ERR_OK);
+    /* after the clock of `m` is corrected, they can become voters */
     step_clock(m, -(int64_t)(3 * SECOND));
     run_for(c, 10 * SECOND);
     for (unsigned i = 2; i <= MEMBERS; i++)
-        change_one(c, 1, RAFT_CC_VOTER, 42 + i, 0);
+        change_one(c, 1, RAFT_CC_VOTER, /* peer */ 42 + i, /* store */ 0);
     CHECK_EQ(put_now(c, m, "k", "x"), ERR_OK);
     cluster_free(c);
 }

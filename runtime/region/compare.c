@@ -71,6 +71,7 @@ static void finish_comparison(struct region_store *rs)
 static bool comparison_is_complete(struct region_store *rs)
 {
     const struct region *r = region_find(rs, rs->comparison.region);
+    /* the region has left this store, or the digests of all members are here (+ 1: ours) */
     return r == NULL || (rs->comparison.ours != 0 && rs->comparison.count + 1 >= r->meta.conf.n);
 }
 
@@ -125,10 +126,10 @@ static err_t compute_digest(struct region_digest *d, struct digest *ret)
 static void digest_run(struct env_job *job)
 {
     struct region_digest *d = container_of(job, struct region_digest, job);
-    struct digest all;
-    d->rc = compute_digest(d, &all);
+    struct digest full_digest;
+    d->rc = compute_digest(d, &full_digest);
     if (d->rc == ERR_OK)
-        d->digest = load_u64(all.bytes) | 1; /* 0 means: no digest */
+        d->digest = load_u64(full_digest.bytes) | 1; /* 0 means: no digest */
 }
 
 /* Sends the digest to the leader that has requested it, or adds it to this store's own comparison. */
@@ -170,7 +171,7 @@ void region_compare_reached(struct region *r)
     d->began_ns = env_now(r->rs->env);
     d->asked_by = r->compare.asked_by;
     d->job = (struct env_job){ .run = digest_run, .done = digest_done };
-    r->reads.running++;
+    r->reads.running++; /* the job counts as a read, so that the region is not freed meanwhile */
     region_run_job(r->rs, r->rs->lanes.bulk, &d->job);
 }
 

@@ -29,6 +29,7 @@ TEST(compare_finds_the_replica_that_differs)
     run_for(c, 60 * SECOND);
     CHECK(region_stats(m->regions)->compared > 2);
     CHECK_EQ(count_differing_replicas(c), 0);
+    /* the follower loses its rows, without a log entry */
     struct storage_range keys = region_meta_keys(&region_find(f->regions, 1)->meta);
     CHECK_OK(storage_delete_range(f->store, &keys, &e), e);
     run_for(c, 60 * SECOND);
@@ -77,12 +78,14 @@ TEST(compare_leaves_out_a_region_that_is_being_merged)
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         run_for(c, 2 * SECOND);
-        CHECK_EQ(cas_now(c, leader_of(c, 20), "k7", 0, 1, &p), ERR_OK);
+        CHECK_EQ(cas_now(c, leader_of(c, 20), "k7", /* from */ 0, /* seq */ 1, &p), ERR_OK);
         run_for(c, SECOND);
+        /* slow and uneven apply, so that the stores apply the merge at different times */
         for (unsigned i = 0; i < c->count; i++) {
             c->machines[i].regions->config.apply_inline_bytes = 0;
             sim_world_set_lane_time(c->machines[i].world, ENV_LANE_APPLY, 10 * MS, 200 * MS);
-            sim_world_set_lane_delay(c->machines[i].world, ENV_LANE_APPLY, 500000, 200 * MS);
+            sim_world_set_lane_delay(c->machines[i].world, ENV_LANE_APPLY, /* per_million */ 500000,
+                                     200 * MS);
         }
         merge_start(c, 1, 20);
         struct region_store *rs = leader_of(c, 20)->regions;

@@ -57,18 +57,20 @@ TEST(entries_of_an_unsent_append_may_be_dropped_from_memory)
     struct machine *m = last.leader, *f = last.follower;
     put_many(m, 5);
     run_for(c, SECOND);
+    /* the follower misses exactly as many entries as the leader keeps in memory */
     m->regions->config.limits.keep_max = KEEP;
     f->isolated = true;
     region_store_unreachable(m->regions, f->id);
     for (int i = 0; i < KEEP; i++)
         CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
-    raft_index lacks = raft_last(system_region(f)->raft) + 1;
-    CHECK_EQ(system_region(m)->log.entries.first, lacks);
+    raft_index first_lacking = raft_last(system_region(f)->raft) + 1;
+    CHECK_EQ(system_region(m)->log.entries.first, first_lacking);
+    /* one more write drops the first of them, just after follower_answers() has caused an append that names it */
     put_start(m, &last.put, "k", "last", 10 * SECOND);
     last.put.write.done = follower_answers;
     wait_for(c, &last.put);
     CHECK_EQ(last.put.write.rc, ERR_OK);
-    CHECK(system_region(m)->log.entries.first > lacks);
+    CHECK(system_region(m)->log.entries.first > first_lacking);
     f->isolated = false;
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
@@ -101,6 +103,7 @@ static bool replace_entries_read_back(uint64_t seed)
     put_many(b, 20);
     /* `a` was a follower, so it has no applied entries in memory and must read them from its log */
     hand_over(c, 1, a);
+    /* `a` appends entries that are never committed, and reads entries back for `away` */
     b->isolated = true;
     for (int i = 0; i < 4; i++) {
         put_start(a, &lost[i], "x", "never", 60 * SECOND);
@@ -110,12 +113,14 @@ static bool replace_entries_read_back(uint64_t seed)
     machine_open(away);
     for (int i = 0; i < 20000 && !has_entries_read_back(a); i++)
         run_for(c, MS / 20);
+    /* `b` and `away` elect a leader; the test needs it to be `b` */
     a->isolated = true;
     b->isolated = false;
     for (int i = 0; i < 100000 && system_region(b)->role != RAFT_LEADER &&
                     system_region(away)->role != RAFT_LEADER;
          i++)
         run_for(c, MS / 20);
+    /* `b` replaces the entries of `a`; then `a` leads again, and sends its log to `away` */
     away->isolated = true;
     a->isolated = false;
     bool reached = system_region(b)->role == RAFT_LEADER && leader(c) == b;

@@ -277,7 +277,7 @@ static inline struct cluster *cluster_of(uint64_t seed, unsigned count, uint64_t
 
 static inline struct cluster *cluster_new(uint64_t seed)
 {
-    return cluster_of(seed, MEMBERS, 0);
+    return cluster_of(seed, MEMBERS, /* behind_max */ 0);
 }
 
 static inline struct machine *any_running(struct cluster *c)
@@ -374,6 +374,7 @@ static inline void put_propose(struct machine *m, struct put *p, enum command_ki
     env_timer_start(m->env, &m->kick, 0);
 }
 
+/* Starts a raw put in namespace 1. Key and value must fit into p->bytes. */
 static inline void put_start(struct machine *m, struct put *p, const char *key, const char *value,
                              uint64_t timeout_ns)
 {
@@ -394,6 +395,7 @@ static inline void wait_for(struct cluster *c, const struct put *p)
     CHECK(p->done);
 }
 
+/* Writes a key, waits for the end of the write, and returns the result of the request. */
 static inline err_t put_now(struct cluster *c, struct machine *m, const char *key,
                             const char *value)
 {
@@ -410,6 +412,7 @@ static inline void cas_start(struct machine *m, struct put *ret, const char *key
 {
     uint8_t *at = ret->bytes;
     memset(ret, 0, sizeof *ret);
+    /* protobuf: a header with the client id and `seq`, namespace 1, the key, the expected version */
     pb_put_head(&at, 1, pb_fixed64_size(8, 1) + pb_fixed64_size(9, seq));
     pb_put_fixed64(&at, 8, CLIENT_ID);
     pb_put_fixed64(&at, 9, seq);
@@ -436,6 +439,7 @@ static inline void big_start_at(struct machine *m, struct put *p, struct buf *bo
     uint8_t *value = calloc(1, len);
     memset(p, 0, sizeof *p);
     buf_clear(body);
+    /* protobuf: namespace 1, the key, the value */
     pb_append_u64(body, 2, 1);
     pb_append_bytes(body, 3, BYTES(key));
     pb_append_bytes(body, 4, bytes_from(value, len));
@@ -456,6 +460,7 @@ static inline void big_start(struct machine *m, struct put *p, struct buf *body,
     big_start_at(m, p, body, "big", len);
 }
 
+/* Writes a value of `len` bytes to the key "big", and checks that the write succeeds. */
 static inline void put_big(struct cluster *c, struct machine *m, size_t len)
 {
     struct put p;

@@ -33,6 +33,7 @@ static inline struct bytes encoded(const char *key)
     return bytes_from(to, 4 + len);
 }
 
+/* Returns one of the first MEMBERS machines that does not lead the region. */
 static inline struct machine *follower(struct cluster *c, uint64_t region)
 {
     return machine(c, leader_of(c, region)->id % MEMBERS + 1);
@@ -42,7 +43,7 @@ static inline struct machine *follower(struct cluster *c, uint64_t region)
 static inline struct machine *third_member(struct cluster *c, const struct machine *a,
                                            const struct machine *b)
 {
-    return machine(c, 6 - a->id - b->id);
+    return machine(c, 6 - a->id - b->id); /* the ids 1, 2 and 3 add up to 6 */
 }
 
 /* Returns the set that has only the store of `m` (see STORES_1_TO_3). */
@@ -106,6 +107,7 @@ static inline void change(struct cluster *c, uint64_t region,
     CHECK_OK(rc, e);
 }
 
+/* Like change(), for one peer. `store`: where a new peer is added; 0 for an existing peer. */
 static inline void change_one(struct cluster *c, uint64_t region, enum raft_cc_kind kind,
                               uint64_t peer, uint64_t store)
 {
@@ -113,6 +115,7 @@ static inline void change_one(struct cluster *c, uint64_t region, enum raft_cc_k
     change(c, region, &one, 1);
 }
 
+/* Removes a peer in two changes, because only a learner can be removed. */
 static inline void remove_peer(struct cluster *c, uint64_t region, uint64_t peer)
 {
     change_one(c, region, RAFT_CC_LEARNER, peer, 0);
@@ -169,13 +172,13 @@ enum { STORES_1_TO_3 = 0xe, STORES_1_TO_4 = 0x1e, STORES_1_TO_5 = 0x3e };
 static inline void settle(struct cluster *c, uint64_t region, unsigned stores)
 {
     for (int i = 0; i < WAIT_STEPS; i++) {
-        struct region_info led = info_of(leader_of(c, region), region);
+        struct region_info on_leader = info_of(leader_of(c, region), region);
         bool settled = true;
         for (unsigned k = 0; k < c->count; k++) {
             struct region_info info = info_of(&c->machines[k], region);
             bool wanted = (stores >> (k + 1) & 1) != 0;
             settled = settled && (info.id != 0) == wanted &&
-                      (!wanted || (info.applied == led.applied && info.conf_ver == led.conf_ver));
+                      (!wanted || (info.applied == on_leader.applied && info.conf_ver == on_leader.conf_ver));
         }
         if (settled)
             return;
@@ -244,12 +247,12 @@ static inline void wait_until_removed(struct cluster *c, uint64_t region)
  * region's keys. */
 static inline void compare(struct cluster *c, uint64_t region)
 {
-    struct region_info led = info_of(leader_of(c, region), region);
-    struct storage_range range = { led.start, led.end, led.end_unbounded, region };
+    struct region_info on_leader = info_of(leader_of(c, region), region);
+    struct storage_range range = { on_leader.start, on_leader.end, on_leader.end_unbounded, region };
     struct digest first = { 0 }, other;
     struct err e = { 0 };
     struct storage_size size;
-    bool any = false;
+    bool has_first = false;
     for (unsigned i = 0; i < c->count; i++) {
         struct machine *m = &c->machines[i];
         if (m->regions == NULL)
@@ -260,21 +263,21 @@ static inline void compare(struct cluster *c, uint64_t region)
             buf_free(&size.middle);
             continue;
         }
-        if (info_of(m, region).applied != led.applied || info_of(m, region).version != led.version)
+        if (info_of(m, region).applied != on_leader.applied || info_of(m, region).version != on_leader.version)
             show_all(c);
-        if (info_of(m, region).applied != led.applied || info_of(m, region).version != led.version)
+        if (info_of(m, region).applied != on_leader.applied || info_of(m, region).version != on_leader.version)
             fail_msg(
                 "region %llu: store %llu has applied %llu of %llu, epoch {%llu,%llu}, not {%llu,%llu}",
                 (unsigned long long)region, (unsigned long long)m->id,
-                (unsigned long long)info_of(m, region).applied, (unsigned long long)led.applied,
+                (unsigned long long)info_of(m, region).applied, (unsigned long long)on_leader.applied,
                 (unsigned long long)info_of(m, region).conf_ver,
-                (unsigned long long)info_of(m, region).version, (unsigned long long)led.conf_ver,
-                (unsigned long long)led.version);
-        CHECK_OK(storage_digest_range(m->store, &range, any ? &other : &first, &e), e);
-        CHECK(!any || digest_equal(&first, &other));
-        any = true;
+                (unsigned long long)info_of(m, region).version, (unsigned long long)on_leader.conf_ver,
+                (unsigned long long)on_leader.version);
+        CHECK_OK(storage_digest_range(m->store, &range, has_first ? &other : &first, &e), e);
+        CHECK(!has_first || digest_equal(&first, &other));
+        has_first = true;
     }
-    CHECK(any);
+    CHECK(has_first);
 }
 
 /* Starts a merge and returns as soon as the fence is proposed, before any store has applied it. */

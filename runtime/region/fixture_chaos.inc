@@ -133,16 +133,17 @@ static inline void try_to_split(struct chaos *x)
 static inline void try_to_move(struct chaos *x)
 {
     uint64_t region = prng_below(&x->c->prng, x->regions);
-    region = region == 0 ? 1 : 19 + region;
+    region = region == 0 ? 1 : 19 + region; /* the ids are 1, 20, 21, ... */
     struct machine *m = find_leader(x, region);
     if (m == NULL)
         return;
     struct region_info info = info_of(m, region);
+    /* without a learner, the step is to add one */
     struct region_peer_change changes[2] = { { RAFT_CC_LEARNER, x->ids + 1, 0 } };
-    unsigned n = 1, held = 0;
+    unsigned n = 1, stores_with_peer = 0;
     for (unsigned i = 0; i < info.peer_count; i++) {
         const struct region_peer_info *p = &info.peers[i];
-        held |= 1u << p->store;
+        stores_with_peer |= 1u << p->store;
         bool promote =
             p->learner && p->match + 10 >= info.committed && prng_chance(&x->c->prng, 1, 2);
         /* The learner is the new replica of a move, or the old one. The test does not know which, so chance decides
@@ -151,11 +152,13 @@ static inline void try_to_move(struct chaos *x)
             changes[0] =
                 (struct region_peer_change){ promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE, p->id, 0 };
     }
+    /* with a promotion, the first voter other than the leader becomes a learner */
     for (unsigned i = 0; changes[0].kind == RAFT_CC_VOTER && i < info.peer_count; i++)
         if (info.peers[i].voter && info.peers[i].id != info.peer_id && n == 1)
             changes[n++] = (struct region_peer_change){ RAFT_CC_LEARNER, info.peers[i].id, 0 };
+    /* a new learner needs a store without a replica */
     for (uint64_t store = 1; store <= x->c->count; store++)
-        if ((held >> store & 1) == 0)
+        if ((stores_with_peer >> store & 1) == 0)
             changes[0].store = changes[0].kind == RAFT_CC_LEARNER ? store : 0;
     bool possible = changes[0].kind != RAFT_CC_LEARNER || changes[0].store != 0;
     if (possible &&

@@ -73,7 +73,7 @@ void region_wake(struct region *r)
 }
 
 /* Wakes the hibernating regions that store `store` leads. */
-static void wake_those_led_by(struct region_store *rs, uint64_t store)
+static void wake_regions_led_by(struct region_store *rs, uint64_t store)
 {
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
@@ -88,16 +88,16 @@ static void wake_those_led_by(struct region_store *rs, uint64_t store)
 
 void region_heartbeat_tick(struct region_store *rs)
 {
-    uint64_t silent = 3 * (uint64_t)rs->config.election_ticks / 2;
+    uint64_t lost_after_ticks = 3 * (uint64_t)rs->config.election_ticks / 2;
     for (size_t i = 0; i < rs->links.count; i++) {
         struct region_link *link = rs->links.items[i];
         if ((link->shared || link->asks_time) &&
             rs->ticks - link->sent >= rs->config.heartbeat_ticks)
             region_send_empty_batch(rs, link);
-        if (link->lost || rs->ticks - link->received < silent)
+        if (link->lost || rs->ticks - link->received < lost_after_ticks)
             continue;
         link->lost = true;
-        wake_those_led_by(rs, link->store);
+        wake_regions_led_by(rs, link->store);
     }
 }
 

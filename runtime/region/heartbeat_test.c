@@ -4,8 +4,8 @@
 /* Returns a cluster in which all replicas hibernate. Region 1 has a learner, peer 100, on store 4. */
 static struct cluster *cluster_with_learner(uint64_t seed)
 {
-    struct cluster *c = cluster_of(seed, 4, 0);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 0);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     settle(c, 1, STORES_1_TO_4);
     put_many(leader(c), 10);
     /* store 4 also gets a replica of region 20, so it still receives heartbeats after it has lost region 1 */
@@ -35,11 +35,11 @@ TEST(heartbeat_hibernating_replica_that_was_removed_is_replaced_by_the_next_peer
     struct cluster *c = cluster_with_learner(810);
     struct machine *f = machine(c, 4);
     f->isolated = true;
-    change_one(c, 1, RAFT_CC_REMOVE, 100, 0);
+    change_one(c, 1, RAFT_CC_REMOVE, /* peer */ 100, /* store */ 0);
     run_for(c, 200 * MS);
     f->isolated = false;
     run_for(c, 120 * SECOND);
-    change_one(c, 1, RAFT_CC_LEARNER, 101, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 101, /* store */ 4);
     run_for(c, 120 * SECOND);
     CHECK_EQ(info_of(f, 1).peer_id, 101);
     cluster_free(c);
@@ -51,7 +51,7 @@ TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
 {
     struct cluster *c = cluster_with_learner(811);
     struct machine *f = machine(c, 4);
-    change_one(c, 1, RAFT_CC_REMOVE, 100, 0);
+    change_one(c, 1, RAFT_CC_REMOVE, /* peer */ 100, /* store */ 0);
     /* store 4 keeps a replica of region 30, so it still receives heartbeats when its replica of region 20 is removed */
     split_at(c, 20, "k7", 30);
     run_for(c, 30 * SECOND);
@@ -68,6 +68,7 @@ TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
         restart(machine(c, id), SIM_CRASH_LOSE);
     run_for(c, 10 * SECOND);
     CHECK(info_of(f, 20).asleep);
+    /* instead of an hour: the replica wakes up soon, and checks whether it is still a member */
     f->regions->config.limits.asleep_ticks = 100;
     run_for(c, 10 * SECOND);
     CHECK_EQ(info_of(f, 20).id, 0);
@@ -82,17 +83,17 @@ TEST(heartbeat_replicas_that_wake_up_keep_their_leader)
     struct cluster *c = cluster_with_learner(812);
     struct machine *m = leader(c);
     raft_term term = info_of(m, 1).term;
-    uint64_t messages = m->regions->stats.messages_in;
-    unsigned asleep = 0;
+    uint64_t messages_before = m->regions->stats.messages_in;
+    unsigned seconds_asleep = 0;
     for (unsigned i = 0; i < c->count; i++)
         c->machines[i].regions->config.limits.asleep_ticks = 100;
     for (int i = 0; i < 100; i++) {
         run_for(c, SECOND);
-        asleep += info_of(m, 1).asleep;
+        seconds_asleep += info_of(m, 1).asleep;
     }
-    CHECK(m->regions->stats.messages_in > messages);
+    CHECK(m->regions->stats.messages_in > messages_before);
     CHECK_EQ(info_of(m, 1).term, term);
-    CHECK(leader(c) == m && asleep > 80);
+    CHECK(leader(c) == m && seconds_asleep > 80);
     cluster_free(c);
 }
 

@@ -55,7 +55,7 @@ static bool has_unsaved_commit(const struct region *r)
  * region's next entry (log.c). If the store then lost its power, and started without the others, it would not know that
  * the last entry is committed, and eventual namespaces would show older rows. Returns true if there is nothing to
  * write. */
-static bool has_saved_commit(struct region *r)
+static bool save_commit_index(struct region *r)
 {
     bool advances = r->hs.commit != r->log.last_commit;
     r->log.last_commit = r->hs.commit;
@@ -87,7 +87,7 @@ void region_idle_tick(struct region_store *rs)
 {
     list_for_each_safe(node, &rs->busy) {
         struct region *r = container_of(node, struct region, busy);
-        if (has_saved_commit(r) && may_idle(r))
+        if (save_commit_index(r) && may_idle(r))
             list_remove(node);
     }
     if (rs->maintenance.flushed_seen == rs->maintenance.storage.flushed)

@@ -81,7 +81,7 @@ static void cmd_add_nodes(struct script_nodes *env, const struct script_cmd *cmd
 /* ---- Delivering messages ---- */
 
 /* Returns the error message that etcd's scripts expect; NULL: no error. */
-static const char *refusal(err_t rc)
+static const char *etcd_error_text(err_t rc)
 {
     switch (rc) {
     case ERR_OK:
@@ -102,28 +102,28 @@ static const char *refusal(err_t rc)
 static unsigned deliver(struct script_nodes *env, raft_id to, int type, bool drop,
                         unsigned long limit, struct buf *out)
 {
-    struct queue mine = { 0 };
-    for (size_t i = 0; i < env->flight.n && mine.n < limit;) {
+    struct queue taken = { 0 };
+    for (size_t i = 0; i < env->flight.n && taken.n < limit;) {
         const struct raft_msg *m = &env->flight.items[i].m;
         if (m->to == to && !(drop && local_message(m)) && (type < 0 || m->type == type))
-            queue_push(&mine, queue_take(&env->flight, i));
+            queue_push(&taken, queue_take(&env->flight, i));
         else
             i++;
     }
-    for (size_t i = 0; i < mine.n; i++) {
-        struct wire *w = &mine.items[i];
+    for (size_t i = 0; i < taken.n; i++) {
+        struct wire *w = &taken.items[i];
         if (drop)
             say(out, "dropped: ");
         print_message(out, w, "");
         say(out, "\n");
         if (!drop) {
-            const char *why = refusal(raft_step(node_of(env, to)->r, wire_msg(w)));
+            const char *why = etcd_error_text(raft_step(node_of(env, to)->r, wire_msg(w)));
             if (why != NULL)
                 say(out, "%s\n", why);
         }
     }
-    unsigned n = (unsigned)mine.n;
-    queue_free(&mine);
+    unsigned n = (unsigned)taken.n;
+    queue_free(&taken);
     return n;
 }
 
@@ -151,15 +151,15 @@ static void cmd_deliver(struct script_nodes *env, const struct script_cmd *cmd, 
 /* Appends `from` to `out` with every line indented by two spaces. Clears `from`. */
 static void say_indented(struct buf *out, struct buf *from)
 {
-    bool start = true;
+    bool at_line_start = true;
     for (size_t i = 0; i < from->len; i++) {
-        if (start)
+        if (at_line_start)
             say(out, "  ");
-        start = from->data[i] == '\n';
+        at_line_start = from->data[i] == '\n';
         if (buf_append(out, bytes_from(from->data + i, 1)) != ERR_OK)
             abort();
     }
-    if (!start)
+    if (!at_line_start)
         say(out, "\n");
     buf_clear(from);
 }
@@ -190,7 +190,7 @@ static void stabilize(struct script_nodes *env, struct node **nodes, unsigned n,
         for (unsigned i = 0; i < n; i++)
             if (has_message(env, nodes[i]->id)) {
                 say(out, "> %" PRIu64 " receiving messages\n", nodes[i]->id);
-                deliver(env, nodes[i]->id, -1, /* drop */ false, ULONG_MAX, &text);
+                deliver(env, nodes[i]->id, /* type */ -1, /* drop */ false, ULONG_MAX, &text);
                 say_indented(out, &text);
                 done = false;
             }
@@ -202,7 +202,7 @@ static void stabilize(struct script_nodes *env, struct node **nodes, unsigned n,
                 say(out, "> %" PRIu64 " processing %s thread\n", nodes[i]->id,
                     thread == 0 ? "append" : "apply");
                 while (work->n > 0) {
-                    node_run_storage_job(env, nodes[i], thread == 0, &text);
+                    node_run_storage_job(env, nodes[i], /* append */ thread == 0, &text);
                     say_indented(out, &text);
                 }
                 done = false;
@@ -211,6 +211,7 @@ static void stabilize(struct script_nodes *env, struct node **nodes, unsigned n,
     buf_free(&text);
 }
 
+/* Stabilizes the nodes in the arguments, or all nodes if none is named. */
 static void cmd_stabilize(struct script_nodes *env, const struct script_cmd *cmd, struct buf *out)
 {
     struct node *nodes[NODES_MAX];
@@ -256,17 +257,17 @@ static void cmd_process(struct script_nodes *env, const struct script_cmd *cmd, 
     buf_free(&text);
 }
 
-static void say_refusal(struct buf *out, err_t rc)
+static void say_error(struct buf *out, err_t rc)
 {
     if (rc != ERR_OK)
-        say(out, "%s", refusal(rc));
+        say(out, "%s", etcd_error_text(rc));
 }
 
 static void cmd_propose(struct script_nodes *env, const struct script_cmd *cmd, struct buf *out)
 {
     const char *text = cmd->nargs > 1 ? cmd->args[1].key : "";
     struct raft_ent ent = { .type = RAFT_ENT_NORMAL, .data = text, .len = (uint32_t)strlen(text) };
-    say_refusal(out, raft_propose(first_node(env, cmd)->r, &ent, 1));
+    say_error(out, raft_propose(first_node(env, cmd)->r, &ent, 1));
 }
 
 static void cmd_propose_conf(struct script_nodes *env, const struct script_cmd *cmd,
@@ -280,9 +281,8 @@ static void cmd_propose_conf(struct script_nodes *env, const struct script_cmd *
         cc.transition = RAFT_CC_EXPLICIT;
     cc.n = (uint8_t)parse_changes(cmd->input, cc.change);
     /* etcd has two encodings of changes. An additional byte marks the older one, for print_entry(). */
-    bool first_form = script_flag(cmd, "v1");
-    say_refusal(
-        out, raft_propose_conf(first_node(env, cmd)->r, &cc, bytes_from("1", first_form ? 1 : 0)));
+    bool is_v1 = script_flag(cmd, "v1");
+    say_error(out, raft_propose_conf(first_node(env, cmd)->r, &cc, bytes_from("1", is_v1 ? 1 : 0)));
 }
 
 static void cmd_status(struct script_nodes *env, const struct script_cmd *cmd, struct buf *out)
@@ -308,6 +308,7 @@ static void cmd_raft_state(struct script_nodes *env, const struct script_cmd *cm
     }
 }
 
+/* `compact NODE INDEX`: drops the entries up to INDEX from the node's log, and prints the rest. */
 static void cmd_compact(struct script_nodes *env, const struct script_cmd *cmd, struct buf *out)
 {
     struct node *node = first_node(env, cmd);
@@ -323,6 +324,7 @@ static void cmd_compact(struct script_nodes *env, const struct script_cmd *cmd, 
     node_print_log(node, out);
 }
 
+/* `send-snapshot FROM TO`: sends the applied state of node FROM, although its Raft group has not asked for this. */
 static void cmd_send_snapshot(struct script_nodes *env, const struct script_cmd *cmd,
                               struct buf *out)
 {
@@ -353,6 +355,7 @@ static void cmd_restart(struct script_nodes *env, const struct script_cmd *cmd, 
         struct wire w = queue_take(&node->append_work, 0);
         struct raft_msg *m = wire_msg(&w);
         struct raft_hs hs = { m->term, m->vote, m->commit };
+        /* term 0: the job has no hard state */
         if (!lose)
             node_store(node, m->term != 0 ? &hs : NULL, w.ents, m->nents, m->snap);
         wire_free(&w);
@@ -421,7 +424,7 @@ static void cmd_shuffle(struct script_nodes *env, const struct script_cmd *cmd, 
     uint64_t x = script_number(cmd, "seed", 1);
     (void)out;
     for (size_t i = env->flight.n; i > 1; i--) {
-        x = x * 6364136223846793005u + 1442695040888963407u;
+        x = x * 6364136223846793005u + 1442695040888963407u; /* a linear congruential generator */
         size_t j = (size_t)((x >> 33) % i);
         struct wire t = env->flight.items[i - 1];
         env->flight.items[i - 1] = env->flight.items[j];
@@ -435,14 +438,14 @@ static void cmd_simple(struct script_nodes *env, const struct script_cmd *cmd, s
     const char *name = cmd->name;
     if (strcmp(name, "transfer-leadership") == 0) {
         struct node *from = node_of(env, script_number(cmd, "from", 0));
-        say_refusal(out, raft_transfer(from->r, script_number(cmd, "to", 0)));
+        say_error(out, raft_transfer(from->r, script_number(cmd, "to", 0)));
         return;
     }
     struct node *node = first_node(env, cmd);
     /* the second argument; for read-index it is the number of the request */
     raft_id peer = cmd->nargs > 1 ? strtoul(cmd->args[1].key, NULL, 10) : RAFT_NONE;
     if (strcmp(name, "campaign") == 0)
-        say_refusal(out, raft_campaign(node->r));
+        say_error(out, raft_campaign(node->r));
     else if (strcmp(name, "tick-heartbeat") == 0)
         raft_tick(node->r, node->cfg.heartbeat_tick);
     else if (strcmp(name, "tick-election") == 0)
@@ -459,7 +462,7 @@ static void cmd_simple(struct script_nodes *env, const struct script_cmd *cmd, s
     else if (strcmp(name, "report-snapshot") == 0)
         raft_snap_done(node->r, peer, cmd->nargs > 2 && strcmp(cmd->args[2].key, "ok") == 0);
     else if (strcmp(name, "read-index") == 0)
-        say_refusal(out, raft_read_index(node->r, peer));
+        say_error(out, raft_read_index(node->r, peer));
     else if (strcmp(name, "raft-log") == 0)
         node_print_log(node, out);
     else

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+/* Returns the text of a file with a NUL at its end. The caller frees it. */
 static char *read_file(const char *path)
 {
     FILE *file = fopen(path, "rb");

@@ -70,6 +70,7 @@ void node_store(struct node *node, const struct raft_hs *hs, const struct raft_e
     if (hs != NULL)
         node->hs = *hs;
     if (snap != NULL) {
+        /* a snapshot replaces the whole log */
         ents_drop(node->stable, &node->nstable, &node->stable_first,
                   node->nstable > 0 ? node->stable_first + node->nstable - 1 : 0);
         node->nstable = 0;
@@ -84,6 +85,7 @@ void node_store(struct node *node, const struct raft_hs *hs, const struct raft_e
     ents_put(&node->stable, &node->nstable, &node->stable_cap, &node->stable_first, ents, n);
 }
 
+/* Applies entries: a configuration change goes to the Raft group, any other payload is appended to `applied.data`. */
 static void apply(struct node *node, const struct raft_ent *ents, uint32_t n)
 {
     for (uint32_t i = 0; i < n; i++) {

@@ -94,8 +94,8 @@ void print_entry(struct buf *out, const struct raft_ent *ent)
     /* etcd encodes some changes as ConfChange, not as ConfChangeV2. cmd_propose_conf() marks them with an additional
      * byte. */
     uint8_t head[RAFT_CC_BYTES_MAX];
-    bool first_form = ent->len > raft_cc_encode(&cc, head);
-    say(out, first_form ? "EntryConfChange" : "EntryConfChangeV2");
+    bool is_v1 = ent->len > raft_cc_encode(&cc, head);
+    say(out, is_v1 ? "EntryConfChange" : "EntryConfChangeV2");
     for (unsigned i = 0; i < cc.n; i++)
         say(out, " %c%" PRIu64, "vlru"[cc.change[i].kind], cc.change[i].id);
 }
@@ -103,12 +103,12 @@ void print_entry(struct buf *out, const struct raft_ent *ent)
 /* Prints the ids of the members in `set`. `fmt`: "d" for decimal, "x" for hexadecimal numbers. */
 static void print_set(struct buf *out, const struct raft_conf *c, uint16_t set, const char *fmt)
 {
-    bool some = false;
+    bool needs_space = false;
     for (unsigned i = 0; i < c->n; i++)
         if (set >> i & 1) {
-            say(out, "%s", some ? " " : "");
+            say(out, "%s", needs_space ? " " : "");
             say(out, fmt[0] == 'x' ? "%" PRIx64 : "%" PRIu64, c->id[i]);
-            some = true;
+            needs_space = true;
         }
 }
 

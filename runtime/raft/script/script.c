@@ -115,6 +115,7 @@ bool script_next(const char **at, unsigned *line, struct buf *echo, struct scrip
     struct buf command = { 0 }, input = { 0 }, expected = { 0 };
     struct bytes text;
     *cmd = (struct script_cmd){ 0 };
+    /* skips blank lines and comments */
     for (;;) {
         if (**at == '\0')
             return false;
@@ -131,6 +132,7 @@ bool script_next(const char **at, unsigned *line, struct buf *echo, struct scrip
         if (!more)
             break;
     }
+    /* the input, up to "----" */
     for (;;) {
         if (**at == '\0')
             exit_with_error(*line, "a command without ----");
@@ -141,6 +143,7 @@ bool script_next(const char **at, unsigned *line, struct buf *echo, struct scrip
         say(&input, "%.*s\n", (int)text.len, (const char *)text.data);
     }
     say(echo, "----\n");
+    /* the expected output, up to a blank line */
     while (**at != '\0') {
         const char *before = *at;
         text = take_line(at, line);

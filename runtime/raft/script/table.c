@@ -63,7 +63,7 @@ static unsigned case_place(struct quorum_case *c, raft_id id)
 }
 
 /* Returns a mask of the members that an argument lists, and adds them to the case. The word `zero` stands for none. */
-static uint16_t case_set(struct quorum_case *c, const struct script_arg *arg)
+static uint16_t case_add_members(struct quorum_case *c, const struct script_arg *arg)
 {
     uint16_t set = 0;
     for (unsigned i = 0; arg != NULL && i < arg->count; i++)
@@ -89,8 +89,8 @@ static bool case_read(const struct script_cmd *cmd, const char *values, struct q
 {
     const struct script_arg *arg = script_arg(cmd, values);
     *c = (struct quorum_case){ .joint = script_arg(cmd, "cfgj") != NULL };
-    c->cfg = case_set(c, script_arg(cmd, "cfg"));
-    c->cfgj = case_set(c, script_arg(cmd, "cfgj"));
+    c->cfg = case_add_members(c, script_arg(cmd, "cfg"));
+    c->cfgj = case_add_members(c, script_arg(cmd, "cfgj"));
     if ((arg != NULL ? arg->count : 0) != c->n) {
         say(out, "error: mismatched input (explicit or _) for %u voters", c->n);
         return false;
@@ -101,7 +101,7 @@ static bool case_read(const struct script_cmd *cmd, const char *values, struct q
 }
 
 /* Draws a bar for each member, in the order of ids; a larger value has a longer bar. */
-static void describe(const struct quorum_case *c, struct buf *out)
+static void draw_bars(const struct quorum_case *c, struct buf *out)
 {
     unsigned printed = 0;
     if (c->n == 0) {
@@ -114,12 +114,12 @@ static void describe(const struct quorum_case *c, struct buf *out)
             if (c->id[i] != id)
                 continue;
             unsigned bar = 0;
-            bool again = false; /* only the first of several equal values has a bar */
+            bool is_repeated = false; /* only the first of several equal values has a bar */
             for (unsigned k = 0; k < c->n; k++) {
                 bar += c->value[k] < c->value[i];
-                again = again || (c->value[k] == c->value[i] && c->id[k] < id);
+                is_repeated = is_repeated || (c->value[k] == c->value[i] && c->id[k] < id);
             }
-            bar = again ? 0 : bar;
+            bar = is_repeated ? 0 : bar;
             if (c->value[i] == 0) {
                 say(out, "?%*s", (int)c->n, "");
             } else {
@@ -144,9 +144,10 @@ static void say_index(struct buf *out, raft_index index, const char *via)
 
 /* Returns the largest index that a majority has reached, by counting the members for each index. `half`: mask of the
  * voters in one half of a joint configuration. */
-static raft_index by_definition(uint16_t half, const raft_index *value)
+static raft_index committed_by_definition(uint16_t half, const raft_index *value)
 {
-    raft_index best = half == 0 ? UINT64_MAX : 0;
+    /* an empty half sets no limit */
+    raft_index committed = half == 0 ? UINT64_MAX : 0;
     for (unsigned i = 0; i < RAFT_MAX_PEERS; i++) {
         unsigned reached = 0, members = 0;
         for (unsigned k = 0; k < RAFT_MAX_PEERS; k++)
@@ -154,10 +155,10 @@ static raft_index by_definition(uint16_t half, const raft_index *value)
                 members++;
                 reached += value[k] >= value[i];
             }
-        if ((half >> i & 1) && reached > members / 2 && value[i] > best)
-            best = value[i];
+        if ((half >> i & 1) && reached > members / 2 && value[i] > committed)
+            committed = value[i];
     }
-    return best;
+    return committed;
 }
 
 /* Prints the committed index. Different results of the other ways (top of this file) are printed before it. */
@@ -166,9 +167,11 @@ static void run_committed(const struct script_cmd *cmd, struct buf *out)
     struct quorum_case c;
     if (!case_read(cmd, "idx", &c, out))
         return;
-    describe(&c, out);
+    draw_bars(&c, out);
     raft_index index = quorum_committed(c.cfg, c.cfgj, c.value);
-    raft_index a = by_definition(c.cfg, c.value), b = by_definition(c.cfgj, c.value);
+    /* in a joint configuration, the lower index of the two halves counts */
+    raft_index a = committed_by_definition(c.cfg, c.value),
+               b = committed_by_definition(c.cfgj, c.value);
     if ((a < b ? a : b) != index)
         say_index(out, a < b ? a : b, "definition");
     if (quorum_committed(c.cfgj, c.cfg, c.value) != index)
