@@ -43,8 +43,8 @@ void raft_vote_renew_promise(struct raft *r, const struct raft_msg *heartbeat)
     if (p->term != r->term)
         *p = (struct raft_promise){ .term = r->term };
     p->until = r->ticks + r->cfg.election_tick;
-    if (heartbeat->hint >
-        p->ended_transfer) /* `hint`: the last transfer that the leader has given up */
+    /* `hint`: the last transfer that the leader has given up */
+    if (heartbeat->hint > p->ended_transfer)
         p->ended_transfer = heartbeat->hint;
 }
 

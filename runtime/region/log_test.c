@@ -17,20 +17,22 @@ TEST(log_store_starts_after_a_crash_between_two_parts_of_an_append)
     struct cluster *c = cluster_new(804);
     struct machine *m = leader(c), *f = follower(c, 1);
     put_many(m, 10);
+    /* the follower misses more entries than fit into one batch */
     f->isolated = true;
     for (int i = 0; i < 50; i++)
         put_big(c, m, 60 << 10);
     f->isolated = false;
-    raft_index behind = info_of(f, 1).last;
-    for (int i = 0; i < 100000 && info_of(f, 1).last == behind; i++)
+    raft_index last_before = info_of(f, 1).last;
+    for (int i = 0; i < 100000 && info_of(f, 1).last == last_before; i++)
         run_for(c, MS / 20);
     /* the remaining entries gather during a slow sync */
     sim_world_stall_lane(f->world, ENV_LANE_LOG, SECOND / 2);
     for (int i = 0; i < 100000 && entries_in_batch(f->regions) == 0; i++)
         run_for(c, MS / 20);
-    uint32_t first = entries_in_batch(f->regions);
-    CHECK(first > 0);
-    for (int i = 0; i < 100000 && entries_in_batch(f->regions) == first; i++)
+    uint32_t first_part = entries_in_batch(f->regions);
+    CHECK(first_part > 0);
+    /* waits until the first part is durable, and crashes before the next one is */
+    for (int i = 0; i < 100000 && entries_in_batch(f->regions) == first_part; i++)
         run_for(c, MS / 20);
     restart(f, SIM_CRASH_LOSE);
     settle(c, 1, STORES_1_TO_3);
@@ -45,7 +47,7 @@ TEST(log_votes_are_requested_only_after_our_own_vote_is_durable)
 {
     struct cluster *c = cluster_new(806);
     struct machine *m = leader(c), *candidate = NULL;
-    struct region_message ask;
+    struct region_message vote_request;
     put_many(m, 5);
     m->isolated = true;
     for (uint64_t id = 1; id <= MEMBERS; id++)
@@ -54,10 +56,11 @@ TEST(log_votes_are_requested_only_after_our_own_vote_is_durable)
         run_for(c, MS / 20);
         for (uint64_t from = 1; from <= MEMBERS; from++)
             for (uint64_t to = 1; to <= MEMBERS; to++)
-                if (is_sent(machine(c, from), to, 1, RAFT_MSG_VOTE, &ask))
+                if (is_sent(machine(c, from), to, 1, RAFT_MSG_VOTE, &vote_request))
                     candidate = machine(c, from);
     }
     CHECK(candidate != NULL);
+    /* when the first request is on its way, the candidate has nothing left to write */
     CHECK_EQ(region_find(candidate->regions, 1)->log.writing, 0);
     CHECK(leader(c) != m);
     cluster_free(c);
@@ -78,6 +81,7 @@ TEST(log_nothing_is_written_after_a_batch_that_waits_for_space)
     away->isolated = true; /* the log is kept for this member, so no segment can be used again */
     CHECK_OK(env_disk_free(f->env, "/store", &available, &total, &e), e);
     sim_disk_set_capacity(f->disk, total - available + (900 << 10)); /* less than a segment */
+    /* writes until a write gets no quorum, because the log of `f` needs a new segment */
     for (int i = 0; i < 200 && big.done; i++) {
         big_start(m, &big, &body, 40 << 10);
         for (int k = 0; k < 100 && !big.done; k++)
@@ -89,6 +93,7 @@ TEST(log_nothing_is_written_after_a_batch_that_waits_for_space)
         run_for(c, 50 * MS);
     }
     CHECK(!list_empty(&f->regions->log_writer.appends));
+    /* a clean stop writes queued appends, but must leave these out */
     region_store_stop(f->regions, /* clean */ true);
     region_store_close(f->regions);
     storage_close(f->store);
@@ -115,9 +120,10 @@ TEST(log_stop_while_a_batch_finds_no_space_is_clean)
     big_start(leader(c), &big, &body, SIZE);
     /* not zeros: unused parts of the log are zeros, so a partial write would look complete */
     memset(body.data + body.len - SIZE, 'v', SIZE);
-    sim_disk_set_fault_rate(f->disk, SIM_FAULT_FULL, 1000000);
+    sim_disk_set_fault_rate(f->disk, SIM_FAULT_FULL, /* per_million */ 1000000);
     for (int i = 0; i < 100000 && f->regions->log_writer.unwritten < SIZE; i++)
         run_for(c, MS / 20);
+    /* the first attempt to write the batch has not ended yet */
     CHECK(f->regions->log_writer.syncing && !env_timer_active(&f->regions->log_writer.retry));
     region_store_stop(f->regions, /* clean */ true);
     CHECK(sim_disk_fault_count(f->disk, SIM_FAULT_FULL) > 0);
@@ -126,7 +132,7 @@ TEST(log_stop_while_a_batch_finds_no_space_is_clean)
     sim_disk_set_fault_rate(f->disk, SIM_FAULT_FULL, 0);
     storage_close(f->store);
     machine_open(f);
-    CHECK_EQ(storage_local(f->store, STORAGE_LOCAL_CLEAN).len, 8);
+    CHECK_EQ(storage_local(f->store, STORAGE_LOCAL_CLEAN).len, 8); /* the record of a clean stop */
     wait_for(c, &big);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
@@ -149,6 +155,7 @@ TEST(log_leader_on_a_full_disk_transfers_its_leadership)
     run_for(c, 3 * SECOND);
     CHECK_OK(env_disk_free(m->env, "/store", &available, &total, &e), e);
     sim_disk_set_capacity(m->disk, total - available + (900 << 10)); /* less than a segment */
+    /* writes until a write does not end, because the log of `m` needs a new segment */
     for (int i = 0; i < 200 && big.done; i++) {
         big_start(m, &big, &body, 40 << 10);
         for (int k = 0; k < 100 && !big.done; k++)
@@ -158,7 +165,7 @@ TEST(log_leader_on_a_full_disk_transfers_its_leadership)
     run_for(c, 5 * SECOND);
     CHECK(leader(c) != m);
     CHECK_STR(get_now(c, leader(c), "k"), "v");
-    sim_disk_set_capacity(m->disk, 0);
+    sim_disk_set_capacity(m->disk, 0); /* unlimited again */
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);
@@ -198,9 +205,11 @@ TEST(log_entries_that_cannot_be_read_now_are_read_later)
     struct machine *m = leader(c), *f = follower(c, 1);
     for (int i = 0; i < 40; i++) /* fills the larger segment from before the restart */
         put_big(c, m, 30 << 10);
+    /* `f` misses the entries of several segments */
     f->isolated = true;
     for (int i = 0; i < 45; i++)
         put_big(c, m, 30 << 10);
+    /* the next 100 attempts to open a file of the log fail */
     for (unsigned i = 1; i <= 100; i++)
         sim_disk_plan_fault(m->disk, SIM_FAULT_DESCRIPTOR, "/wal/", i);
     f->isolated = false;
@@ -252,7 +261,7 @@ TEST(log_that_is_slow_does_not_fill_the_memory_of_a_store_with_many_regions)
     static struct put puts[REGIONS];
     struct buf bodies[REGIONS] = { 0 };
     char key[16];
-    size_t most = 0;
+    size_t peak_bytes = 0;
     for (unsigned i = 1; i < REGIONS; i++) {
         snprintf(key, sizeof key, "k%02u", i);
         split_at(c, i, key, i + 1);
@@ -271,9 +280,9 @@ TEST(log_that_is_slow_does_not_fill_the_memory_of_a_store_with_many_regions)
     }
     for (int i = 0; i < 2000; i++) {
         run_for(c, 10 * MS);
-        most = entry_bytes(f->regions) > most ? entry_bytes(f->regions) : most;
+        peak_bytes = entry_bytes(f->regions) > peak_bytes ? entry_bytes(f->regions) : peak_bytes;
     }
-    CHECK(most > LIMIT && most < 2 * LIMIT + VALUE);
+    CHECK(peak_bytes > LIMIT && peak_bytes < 2 * LIMIT + VALUE);
     for (unsigned i = 0; i < REGIONS; i++) {
         settle(c, i + 1, STORES_1_TO_3);
         compare(c, i + 1);

@@ -10,17 +10,18 @@
 static void find_replicated(struct region *r)
 {
     struct raft_status s;
-    raft_index least = UINT64_MAX;
+    raft_index lowest_match = UINT64_MAX;
     if (r->role != RAFT_LEADER)
         return;
     raft_status(r->raft, &s);
     for (unsigned i = 0; i < s.conf.n; i++)
-        if (s.conf.id[i] != r->peer && s.peers[i].match < least)
-            least = s.peers[i].match;
-    if (least == UINT64_MAX) /* there is no other member, and a new one would get a snapshot */
-        least = r->applied;
-    if (least > r->log.replicated)
-        r->log.replicated = least;
+        if (s.conf.id[i] != r->peer && s.peers[i].match < lowest_match)
+            lowest_match = s.peers[i].match;
+    if (lowest_match == UINT64_MAX)
+        /* there is no other member, and a new one would get a snapshot */
+        lowest_match = r->applied;
+    if (lowest_match > r->log.replicated)
+        r->log.replicated = lowest_match;
 }
 
 /* Lets the log delete entries that are durable in the engine and that all members have. Entries that a member lacks are
@@ -30,18 +31,18 @@ static void find_replicated(struct region *r)
 static void release_entries(struct region *r, bool log_is_long)
 {
     struct region_store *rs = r->rs;
-    raft_index index = storage_durable_index(rs->store, r->meta.id),
+    raft_index release_to = storage_durable_index(rs->store, r->meta.id),
                sent_snapshot = region_snapshot_floor(r);
     raft_index replicated = r->log.replicated, behind_max = rs->config.behind_max;
-    raft_index too_old = r->applied > behind_max ? r->applied - behind_max : 0;
+    raft_index keep_after = r->applied > behind_max ? r->applied - behind_max : 0;
     raft_term term;
-    if (replicated < too_old)
-        replicated = too_old;
-    if (!log_is_long && replicated < index)
-        index = replicated;
-    if (sent_snapshot < index)
-        index = sent_snapshot;
-    if (index == 0 && r->meta.conf.learners != 0 && r->applied > 0)
+    if (replicated < keep_after)
+        replicated = keep_after;
+    if (!log_is_long && replicated < release_to)
+        release_to = replicated;
+    if (sent_snapshot < release_to)
+        release_to = sent_snapshot;
+    if (release_to == 0 && r->meta.conf.learners != 0 && r->applied > 0)
         /* A learner without rows needs a snapshot. Raft offers one only if the log lacks entry 1, so entry 1 is
          * dropped. */
         (void)!raft_compacted(r->raft, 1);
@@ -49,11 +50,11 @@ static void release_entries(struct region *r, bool log_is_long)
      * snapshot/install.c has removed this record. */
     if (r->merge.snapshot_hlc != 0)
         return;
-    if (index == 0 || !raft_term_of(r->raft, index, &term) ||
-        raft_compacted(r->raft, index) != ERR_OK)
+    if (release_to == 0 || !raft_term_of(r->raft, release_to, &term) ||
+        raft_compacted(r->raft, release_to) != ERR_OK)
         return;
-    storage_release(rs->store, r->meta.id, index, term);
-    r->log.released = index;
+    storage_release(rs->store, r->meta.id, release_to, term);
+    r->log.released = release_to;
 }
 
 /* Returns true if the log is too long, and warns about it. */
@@ -81,17 +82,18 @@ static void free_entries(struct region *r)
 
 void region_log_trim_tick(struct region_store *rs)
 {
-    uint64_t cached = 0;
-    bool full = rs->stats.cache_bytes > rs->config.cache_bytes;
+    uint64_t cached_bytes = 0;
+    bool cache_is_full = rs->stats.cache_bytes > rs->config.cache_bytes;
     bool is_long = log_is_long(rs);
     list_for_each(node, &rs->busy) { /* idle regions have no entries in memory */
         struct region *r = container_of(node, struct region, busy);
-        if (full && r->role != RAFT_LEADER && r->log.entries.bytes > rs->config.limits.keep_bytes)
+        if (cache_is_full && r->role != RAFT_LEADER &&
+            r->log.entries.bytes > rs->config.limits.keep_bytes)
             free_entries(r);
-        cached += r->log.entries.bytes;
+        cached_bytes += r->log.entries.bytes;
         region_window_trim(r);
         find_replicated(r);
         release_entries(r, is_long);
     }
-    rs->stats.cache_bytes = cached;
+    rs->stats.cache_bytes = cached_bytes;
 }

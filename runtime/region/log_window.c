@@ -87,7 +87,7 @@ static void read_done(struct env_job *job)
     if (w->rc == ERR_OK && !r->rs->closing)
         keep_entries(w);
     else
-        w->hi = w->lo;
+        w->hi = w->lo; /* the window stays empty */
     buf_free(&w->bytes);
     bool is_temporary = w->rc == ERR_NOT_FOUND || err_is_shortage(w->rc);
     /* While the store starts, even a temporary error stops it. Otherwise region_recover() would retry for ever. */
@@ -130,7 +130,7 @@ void region_window_read(struct region *r)
     r->log.wanted = 0;
     for (unsigned i = 0; i < REGION_WINDOWS; i++)
         if (r->log.windows[i] != NULL && r->log.windows[i]->reading && r->log.windows[i]->lo == lo)
-            return;
+            return; /* these entries are being read already */
     struct region_window *w = lo < hi && r->rs->lanes.read != NULL ? window_to_fill(r) : NULL;
     if (w == NULL)
         return; /* region_payload() will request the entries again */

@@ -25,7 +25,7 @@ static bool is_own_removal(const struct region *r, const struct region_entry *en
 
 /* Returns true if the replica has applied its whole log, or all entries before its own removal. region_make_sole()
  * applies the rest. */
-static bool is_applied(struct region *r)
+static bool has_applied_log(struct region *r)
 {
     return r->applied >= raft_last(r->raft) || is_own_removal(r, region_payload(r, r->applied + 1));
 }
@@ -33,7 +33,7 @@ static bool is_applied(struct region *r)
 bool region_log_is_applied(struct region_store *rs, uint64_t region)
 {
     struct region *r = region_find(rs, region);
-    return r != NULL && is_applied(r);
+    return r != NULL && has_applied_log(r);
 }
 
 err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index last, struct err *e)
@@ -48,13 +48,14 @@ err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index las
                        "the log of region %llu has changed since the recovery was planned",
                        ID(region));
     /* If an entry is not in memory, region_payload() has it read from the log, and a later call commits it. */
-    raft_index end = r->applied;
-    while (end < last && (entry = region_payload(r, end + 1)) != NULL && !is_own_removal(r, entry))
-        end++;
+    raft_index commit_to = r->applied;
+    while (commit_to < last && (entry = region_payload(r, commit_to + 1)) != NULL &&
+           !is_own_removal(r, entry))
+        commit_to++;
     region_schedule(r);
-    if (end == r->applied || !raft_term_of(r->raft, end, &term))
+    if (commit_to == r->applied || !raft_term_of(r->raft, commit_to, &term))
         return ERR_OK;
-    err_t rc = raft_commit_known(r->raft, end, term);
+    err_t rc = raft_commit_known(r->raft, commit_to, term);
     return rc == ERR_OK ? ERR_OK
                         : err_set(e, rc, "the log of region %llu cannot be committed", ID(region));
 }
@@ -85,8 +86,8 @@ uint64_t region_greatest_id(struct region_store *rs)
         const struct region_tombstone *gone = removed->value;
         id = greater(id, greater(removed->id, gone->peer == REGION_ENDED ? 0 : gone->peer));
     }
-    map_for_each(voter, &rs->uninit)
-        id = greater(id, voter->id);
+    map_for_each(uninit, &rs->uninit)
+        id = greater(id, uninit->id);
     return id;
 }
 
@@ -97,6 +98,7 @@ static struct storage_range keys_of(const struct region_sole *w)
     return (struct storage_range){ w->start, w->end, w->end_unbounded, w->region };
 }
 
+/* Returns true if the range of `meta` contains the whole range of `w`. */
 static bool contains(const struct region_meta *meta, const struct region_sole *w)
 {
     return bytes_compare(buf_bytes(&meta->start), w->start) <= 0 &&
@@ -118,13 +120,13 @@ static const char *check_replica(struct region *r, const struct region_sole *w)
         return "the replica is not here any more";
     if (raft_last(r->raft) != w->last)
         return "its log has changed";
-    if (!is_applied(r))
+    if (!has_applied_log(r))
         return "it has not applied its whole log";
     return contains(&r->meta, w) ? NULL : "it has other keys";
 }
 
-static const struct region_sole *find(const struct region_sole *wanted, size_t count,
-                                      uint64_t region)
+static const struct region_sole *find_wanted(const struct region_sole *wanted, size_t count,
+                                             uint64_t region)
 {
     for (size_t i = 0; i < count; i++)
         if (wanted[i].region == region)
@@ -142,7 +144,9 @@ static const char *check_new(struct region_store *rs, const struct region_sole *
     if (i == rs->ranges.count || !region_ranges_overlap(&rs->ranges.items[i]->keys, &keys))
         return NULL;
     const struct region *owner = rs->ranges.items[i]->region;
-    const struct region_sole *other = owner != NULL ? find(wanted, count, owner->meta.id) : NULL;
+    const struct region_sole *other =
+        owner != NULL ? find_wanted(wanted, count, owner->meta.id) : NULL;
+    /* `last` is not 0: the owner is an existing replica that continues, and gives up keys */
     return other != NULL && !other->refused && other->last != 0 && contains(&owner->meta, w)
                ? NULL
                : "another region has these keys";
@@ -160,10 +164,12 @@ static void refuse(const struct region_store *rs, struct region_sole *w, const c
 static void check_all(struct region_store *rs, struct region_sole *wanted, size_t count)
 {
     const char *why;
+    /* existing replicas (`last` is not 0) */
     for (size_t i = 0; i < count; i++)
         if (wanted[i].last != 0 && !is_done(rs, &wanted[i]) &&
             (why = check_replica(region_find(rs, wanted[i].region), &wanted[i])) != NULL)
             refuse(rs, &wanted[i], why);
+    /* new regions */
     for (size_t i = 0; i < count; i++)
         if (wanted[i].last == 0 && !is_done(rs, &wanted[i]) &&
             (why = check_new(rs, &wanted[i], wanted, count)) != NULL)
@@ -180,8 +186,8 @@ static int by_start(const void *a, const void *b)
 
 /* Deletes those rows of the replica `old` that no region in `wanted` gets: newer regions on other stores have their
  * keys. `wanted` is sorted by start keys. */
-static err_t delete_others(struct region_store *rs, const struct region_meta *old,
-                           const struct region_sole *wanted, size_t count, struct err *e)
+static err_t delete_rows_given_up(struct region_store *rs, const struct region_meta *old,
+                                  const struct region_sole *wanted, size_t count, struct err *e)
 {
     struct storage_range rest = { .start = buf_bytes(&old->start),
                                   .end = buf_bytes(&old->end),
@@ -208,17 +214,17 @@ static err_t add_writes(struct region *r, const struct region_sole *w, struct st
 {
     const struct region_entry *entry;
     const struct region_meta *meta = &r->meta;
-    bool whole = bytes_equal(buf_bytes(&meta->start), w->start) &&
-                 bytes_equal(buf_bytes(&meta->end), w->end) &&
-                 meta->end_unbounded == w->end_unbounded;
+    bool keeps_whole_range = bytes_equal(buf_bytes(&meta->start), w->start) &&
+                             bytes_equal(buf_bytes(&meta->end), w->end) &&
+                             meta->end_unbounded == w->end_unbounded;
     err_t rc = ERR_OK;
     uint32_t slot;
     for (raft_index i = r->applied + 1;
          rc == ERR_OK && i <= w->last && (entry = region_payload(r, i)) != NULL; i++) {
         struct raft_ent ent = region_entry_ent(entry);
-        bool counts = whole && !region_admin_is_entry(&ent);
+        bool has_effect = keeps_whole_range && !region_admin_is_entry(&ent);
         /* version 0: the entry has no effect, because it was proposed for another version */
-        rc = storage_apply_entry(apply, meta->id, &ent, counts ? meta->version : 0, &slot);
+        rc = storage_apply_entry(apply, meta->id, &ent, has_effect ? meta->version : 0, &slot);
     }
     return rc;
 }
@@ -264,8 +270,8 @@ static err_t delete_rows(struct region_store *rs, const struct region_sole *want
             at < rs->ranges.count && region_ranges_overlap(&rs->ranges.items[at]->keys, &keys);
         if (w->refused || is_done(rs, w))
             continue;
-        if (w->last != 0)
-            rc = delete_others(rs, &region_find(rs, w->region)->meta, wanted, count, e);
+        if (w->last != 0) /* an existing replica */
+            rc = delete_rows_given_up(rs, &region_find(rs, w->region)->meta, wanted, count, e);
         else if (!owned)
             rc = storage_delete_range(rs->store, &keys, e);
     }
@@ -291,20 +297,20 @@ err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size
     struct storage_apply *apply = storage_apply_new(rs->store);
     qsort(wanted, count, sizeof *wanted, by_start);
     check_all(rs, wanted, count);
-    err_t rc = delete_rows(rs, wanted, count, e), added = ERR_OK;
-    for (size_t i = 0; rc == ERR_OK && added == ERR_OK && i < count; i++) {
+    err_t rc = delete_rows(rs, wanted, count, e), add_rc = ERR_OK;
+    for (size_t i = 0; rc == ERR_OK && add_rc == ERR_OK && i < count; i++) {
         if (wanted[i].refused || is_done(rs, &wanted[i]))
             continue;
-        if (wanted[i].last != 0)
-            added = add_writes(region_find(rs, wanted[i].region), &wanted[i], apply);
-        if (added == ERR_OK)
-            added = add_meta(rs, &wanted[i], apply);
+        if (wanted[i].last != 0) /* an existing replica */
+            add_rc = add_writes(region_find(rs, wanted[i].region), &wanted[i], apply);
+        if (add_rc == ERR_OK)
+            add_rc = add_meta(rs, &wanted[i], apply);
         logger_warn(rs->log, "a region continues with the replica on this store alone",
                     logger_u64("region", wanted[i].region),
                     logger_u64("log_index", wanted[i].last));
     }
-    if (added != ERR_OK)
-        rc = err_set(e, added, "no memory for the metas of the recovered regions");
+    if (add_rc != ERR_OK)
+        rc = err_set(e, add_rc, "no memory for the metas of the recovered regions");
     if (rc == ERR_OK)
         rc = storage_apply_run(rs->store, apply, e);
     storage_apply_free(apply);

@@ -29,7 +29,7 @@ struct recovery {
     size_t count;
     uint64_t greatest_id;  /* the greatest id that these stores remember (region_greatest_id()) */
     struct arena keys;     /* memory for the keys of `replicas` */
-    struct machine *asked; /* the machine whose replicas inspect() is listing in `replicas` */
+    struct machine *asked; /* the machine that list_replicas() is asking now */
     struct recover_plan plan;
     unsigned steps; /* number of steps that make_plan() has waited so far */
 };
@@ -98,7 +98,7 @@ static void forget_replicas(struct recovery *r)
 }
 
 /* Reads the state of all replicas. The plan, which points to the old state, is freed. */
-static void inspect(struct recovery *r)
+static void list_replicas(struct recovery *r)
 {
     forget_replicas(r);
     for (unsigned i = 0; i < r->x.c->count; i++) {
@@ -168,7 +168,8 @@ static void crash_some(struct recovery *r)
 static void make_plan(struct recovery *r)
 {
     for (int i = 0; i < STEPS_MAX; i++) {
-        inspect(r);
+        list_replicas(r);
+        /* a leader that has not stepped down after QUORUM_STEPS has a majority */
         for (size_t k = 0; k < r->count; k++)
             r->replicas[k].has_quorum = r->replicas[k].leads && r->steps >= QUORUM_STEPS;
         recover_plan_make(r->replicas, r->count, r->greatest_id, any_running(r->x.c)->id, &r->plan);
@@ -185,7 +186,7 @@ static void make_plan(struct recovery *r)
 /* Makes the chosen replicas commit and apply their logs. Returns true if they all have done so. */
 static bool commit_logs(struct recovery *r)
 {
-    bool all = true;
+    bool all_applied = true;
     for (size_t i = 0; i < r->plan.count; i++) {
         const struct recover_replica *from = r->plan.regions[i].from;
         if (from == NULL || from->applied >= from->last)
@@ -194,9 +195,9 @@ static bool commit_logs(struct recovery *r)
         /* errors are ignored: if the log has changed, the next plan takes that into account */
         (void)!region_commit_log(m->regions, from->region, from->last, NULL);
         kick(m);
-        all = false;
+        all_applied = false;
     }
-    return all;
+    return all_applied;
 }
 
 static void wait_for_logs(struct recovery *r)
@@ -280,7 +281,7 @@ static bool recover(struct recovery *r)
         if (interrupted || prng_chance(&c->prng, 1, 4))
             crash_some(r);
         run_for(c, 2 * SECOND); /* the nodes connect */
-        inspect(r);
+        list_replicas(r);
         delete_removed(r);
         run_for(c, SECOND);
         make_plan(r);
@@ -298,19 +299,21 @@ static bool repair_step(struct recovery *r, struct machine *m, uint64_t region)
 {
     struct region_info info = info_of(m, region);
     struct region_peer_change next = { 0 };
-    unsigned stores = 0;
+    unsigned stores_with_peer = 0;
     for (unsigned i = 0; i < info.peer_count; i++) {
         const struct region_peer_info *p = &info.peers[i];
-        stores |= 1u << p->store;
+        stores_with_peer |= 1u << p->store;
         if (next.peer != 0)
             continue;
+        /* a peer on a lost store becomes a learner, and is then removed; other learners are promoted */
         if (machine(r->x.c, p->store)->regions == NULL)
             next.kind = p->learner ? RAFT_CC_REMOVE : RAFT_CC_LEARNER, next.peer = p->id;
         else if (p->learner)
             next.kind = RAFT_CC_VOTER, next.peer = p->id;
     }
+    /* otherwise a remaining store without a replica gets a learner */
     for (uint64_t s = 1; next.peer == 0 && s <= r->x.c->count; s++)
-        if (machine(r->x.c, s)->regions != NULL && (stores >> s & 1) == 0)
+        if (machine(r->x.c, s)->regions != NULL && (stores_with_peer >> s & 1) == 0)
             next = (struct region_peer_change){ RAFT_CC_LEARNER, ++r->x.ids, s };
     if (next.peer == 0)
         return true;
@@ -327,7 +330,7 @@ static void repair(struct recovery *r)
         if (i == 4 * STEPS_MAX)
             fail_with(r, "regions are not repaired");
         done = true;
-        inspect(r);
+        list_replicas(r);
         delete_removed(r);
         for (size_t k = 0; k < r->count; k++) {
             const struct recover_replica *x = &r->replicas[k];
@@ -348,7 +351,7 @@ static void repair(struct recovery *r)
 static void compare_all(struct recovery *r)
 {
     run_for(r->x.c, 10 * SECOND);
-    inspect(r);
+    list_replicas(r);
     for (size_t i = 0; i < r->count; i++)
         if (r->replicas[i].leads)
             compare(r->x.c, r->replicas[i].region);
@@ -437,7 +440,7 @@ static void change_recovered_regions(struct recovery *r)
     for (int round = 0; round < 2 * ROUNDS; round++) {
         write_random_key(&r->x, 100 + round);
         cas_random_key(&r->x);
-        inspect(r);
+        list_replicas(r);
         const struct recover_replica *x = &r->replicas[prng_below(p, r->count)];
         struct machine *m = machine(r->x.c, x->store);
         struct region_info info = info_of(m, x->region);
@@ -453,7 +456,7 @@ static void change_recovered_regions(struct recovery *r)
 
 /* ---- Before the recovery ------------------------------------------------------------------ */
 
-static void change_regions(struct recovery *r)
+static void change_regions_at_random(struct recovery *r)
 {
     struct prng *p = &r->x.c->prng;
     for (uint64_t i = prng_below(p, 40); i > 0; i--) {
@@ -491,13 +494,13 @@ static void lose_stores(struct recovery *r)
             try_to_merge(&r->x);
     }
     run_for(c, 20 * SECOND);
-    change_regions(r);
-    for (unsigned n = prng_chance(&c->prng, 1, 3) ? 3 : 2; n > 0;) {
+    change_regions_at_random(r);
+    for (unsigned to_lose = prng_chance(&c->prng, 1, 3) ? 3 : 2; to_lose > 0;) {
         struct machine *m = random_machine(&r->x);
         if (m == late)
             continue;
         machine_crash(m, SIM_CRASH_LOSE);
-        n--;
+        to_lose--;
         run_for(c, prng_chance(&c->prng, 1, 3) ? prng_below(&c->prng, SECOND) : 0);
     }
     late->isolated = false;
@@ -512,10 +515,11 @@ static void lose_stores(struct recovery *r)
 static bool run_seed(uint64_t seed, uint64_t *merges)
 {
     struct recovery *r = calloc(1, sizeof *r);
-    r->x =
-        (struct chaos){ .c = cluster_with_segments(seed, 5, seed % 3 == 0 ? 0 : 20, SEGMENT_BYTES),
-                        .regions = 1,
-                        .ids = 100 };
+    r->x = (struct chaos){ .c = cluster_with_segments(seed, /* stores */ 5,
+                                                      /* behind_max */ seed % 3 == 0 ? 0 : 20,
+                                                      SEGMENT_BYTES),
+                           .regions = 1,
+                           .ids = 100 };
     arena_init(&r->keys, KEYS_BYTES_MAX, NULL, 0);
     lose_stores(r);
     bool recovered = recover(r);

@@ -51,7 +51,7 @@ TEST(sole_replica_has_all_writes_that_it_has_received)
     struct err e = { 0 };
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct cluster *c = cluster_new(seed);
-        struct machine *left = machine(c, 1), *m;
+        struct machine *survivor = machine(c, 1), *m;
         char key[16];
         hand_over(c, REGION_SYSTEM, machine(c, 2));
         m = machine(c, 2);
@@ -59,30 +59,31 @@ TEST(sole_replica_has_all_writes_that_it_has_received)
             snprintf(key, sizeof key, "k%d", i);
             CHECK_EQ(put_now(c, m, key, "v"), ERR_OK);
         }
-        raft_index had = info_of(left, REGION_SYSTEM).last;
+        raft_index last_before = info_of(survivor, REGION_SYSTEM).last;
         lose_store(c, 2);
         lose_store(c, 3);
         run_for(c, 5 * SECOND);
-        CHECK(!region_leads(left->regions, REGION_SYSTEM, NULL));
-        CHECK_EQ(info_of(left, REGION_SYSTEM).last, had);
-        commit_log(c, left, REGION_SYSTEM);
-        stop_store(left);
-        machine_open(left);
-        struct region_sole wanted = sole_with_all_keys(left, REGION_SYSTEM);
-        CHECK_OK(region_make_sole(left->regions, &wanted, 1, &e), e);
-        stop_store(left);
-        machine_open(left);
-        CHECK(leader(c) == left);
-        CHECK_EQ(info_of(left, REGION_SYSTEM).peer_count, 1);
+        CHECK(!region_leads(survivor->regions, REGION_SYSTEM, NULL));
+        CHECK_EQ(info_of(survivor, REGION_SYSTEM).last, last_before);
+        /* the recovery: region_make_sole() runs between two restarts */
+        commit_log(c, survivor, REGION_SYSTEM);
+        stop_store(survivor);
+        machine_open(survivor);
+        struct region_sole wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+        CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
+        stop_store(survivor);
+        machine_open(survivor);
+        CHECK(leader(c) == survivor);
+        CHECK_EQ(info_of(survivor, REGION_SYSTEM).peer_count, 1);
         unsigned found = 0;
         for (int i = 0; i < 20; i++) {
             snprintf(key, sizeof key, "k%d", i);
-            found += strcmp(get_now(c, left, key), "v") == 0;
+            found += strcmp(get_now(c, survivor, key), "v") == 0;
         }
         CHECK(found >= 19); /* the last write may not have reached this store */
-        CHECK_EQ(put_now(c, left, "after", "v"), ERR_OK);
-        restart(left, SIM_CRASH_LOSE);
-        CHECK_STR(get_now(c, left, "after"), "v");
+        CHECK_EQ(put_now(c, survivor, "after", "v"), ERR_OK);
+        restart(survivor, SIM_CRASH_LOSE);
+        CHECK_STR(get_now(c, survivor, "after"), "v");
         cluster_free(c);
     }
 }
@@ -92,36 +93,37 @@ TEST(sole_replica_survives_a_crash_at_any_step)
 {
     struct err e = { 0 };
     unsigned crashes = 0;
-    for (unsigned at = 1; at < 200; at++) {
+    for (unsigned stop_before = 1; stop_before < 200; stop_before++) {
         struct cluster *c = cluster_new(7);
-        struct machine *left = machine(c, 1);
+        struct machine *survivor = machine(c, 1);
         CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
         run_for(c, SECOND);
         lose_store(c, 2);
         lose_store(c, 3);
         run_for(c, 3 * SECOND);
-        commit_log(c, left, REGION_SYSTEM);
-        stop_store(left);
-        machine_open(left);
-        struct region_sole wanted = sole_with_all_keys(left, REGION_SYSTEM);
-        left->dead = true; /* the machine will stop, so errors are expected */
-        sim_disk_stop_at(left->disk, sim_disk_effects(left->disk) + at);
-        err_t rc = region_make_sole(left->regions, &wanted, 1, &e);
-        bool stopped = sim_disk_stopped(left->disk);
+        commit_log(c, survivor, REGION_SYSTEM);
+        stop_store(survivor);
+        machine_open(survivor);
+        struct region_sole wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+        survivor->dead = true; /* the machine will stop, so errors are expected */
+        sim_disk_stop_at(survivor->disk, sim_disk_effects(survivor->disk) + stop_before);
+        err_t rc = region_make_sole(survivor->regions, &wanted, 1, &e);
+        bool stopped = sim_disk_stopped(survivor->disk);
         crashes += stopped;
-        restart(left, SIM_CRASH_LOSE);
-        wanted = sole_with_all_keys(left, REGION_SYSTEM);
-        CHECK(rc != ERR_OK || info_of(left, REGION_SYSTEM).peer_count == 1);
-        if (info_of(left, REGION_SYSTEM).peer_count != 1)
-            commit_log(c, left, REGION_SYSTEM);
-        stop_store(left);
-        machine_open(left);
-        wanted = sole_with_all_keys(left, REGION_SYSTEM);
-        CHECK_OK(region_make_sole(left->regions, &wanted, 1, &e), e);
-        stop_store(left);
-        machine_open(left);
-        CHECK(leader(c) == left);
-        CHECK_STR(get_now(c, left, "k"), "v");
+        /* after the crash, the recovery is repeated */
+        restart(survivor, SIM_CRASH_LOSE);
+        wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+        CHECK(rc != ERR_OK || info_of(survivor, REGION_SYSTEM).peer_count == 1);
+        if (info_of(survivor, REGION_SYSTEM).peer_count != 1)
+            commit_log(c, survivor, REGION_SYSTEM);
+        stop_store(survivor);
+        machine_open(survivor);
+        wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+        CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
+        stop_store(survivor);
+        machine_open(survivor);
+        CHECK(leader(c) == survivor);
+        CHECK_STR(get_now(c, survivor, "k"), "v");
         cluster_free(c);
         if (!stopped)
             break;
@@ -136,10 +138,11 @@ TEST(sole_replica_does_not_carry_out_its_own_removal)
     struct err e = { 0 };
     struct cluster *c = cluster_new(11);
     struct put late;
-    struct machine *left = machine(c, 1);
+    struct machine *survivor = machine(c, 1);
     hand_over(c, REGION_SYSTEM, machine(c, 2));
     CHECK_EQ(put_now(c, machine(c, 2), "k", "v"), ERR_OK);
-    uint64_t peer = info_of(left, REGION_SYSTEM).peer_id;
+    /* the leader proposes the removal of the survivor's replica, and then a write */
+    uint64_t peer = info_of(survivor, REGION_SYSTEM).peer_id;
     change_one(c, REGION_SYSTEM, RAFT_CC_LEARNER, peer, 0);
     struct region_peer_change removal = { RAFT_CC_REMOVE, peer, 0 };
     err_t rc = ERR_UNAVAILABLE;
@@ -151,27 +154,27 @@ TEST(sole_replica_does_not_carry_out_its_own_removal)
                                  1, &e);
     }
     CHECK_OK(rc, e);
-    raft_index had = info_of(left, REGION_SYSTEM).last;
+    raft_index last_before = info_of(survivor, REGION_SYSTEM).last;
     put_start(machine(c, 2), &late, "late", "v", 10 * SECOND);
-    for (int i = 0; i < 1000 && info_of(left, REGION_SYSTEM).last < had + 2; i++)
+    for (int i = 0; i < 1000 && info_of(survivor, REGION_SYSTEM).last < last_before + 2; i++)
         run_for(c, MS / 100);
     /* the removal and the write have arrived */
-    CHECK_EQ(info_of(left, REGION_SYSTEM).last, had + 2);
+    CHECK_EQ(info_of(survivor, REGION_SYSTEM).last, last_before + 2);
     lose_store(c, 2);
     lose_store(c, 3);
     run_for(c, 5 * SECOND);
-    commit_log(c, left, REGION_SYSTEM);
-    stop_store(left);
-    machine_open(left);
-    struct region_sole wanted = sole_with_all_keys(left, REGION_SYSTEM);
-    CHECK_OK(region_make_sole(left->regions, &wanted, 1, &e), e);
+    commit_log(c, survivor, REGION_SYSTEM);
+    stop_store(survivor);
+    machine_open(survivor);
+    struct region_sole wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+    CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
     CHECK(!wanted.refused);
-    stop_store(left);
-    machine_open(left);
-    CHECK(leader(c) == left);
-    CHECK_STR(get_now(c, left, "k"), "v");
-    CHECK_STR(get_now(c, left, "late"), "v");
-    CHECK_EQ(put_now(c, left, "after", "v"), ERR_OK);
+    stop_store(survivor);
+    machine_open(survivor);
+    CHECK(leader(c) == survivor);
+    CHECK_STR(get_now(c, survivor, "k"), "v");
+    CHECK_STR(get_now(c, survivor, "late"), "v");
+    CHECK_EQ(put_now(c, survivor, "after", "v"), ERR_OK);
     cluster_free(c);
 }
 
@@ -191,6 +194,7 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
                    *other = third_member(c, lost, late);
     hand_over(c, 20, lost);
     merge_start(c, 1, 20);
+    /* waits until the leader has proposed the MERGE entry */
     raft_index before = info_of(lost, 1).last;
     while (info_of(lost, 1).last == before)
         run_for(c, MS / 20);
@@ -201,6 +205,7 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     lose_store(c, lost->id);
     region_removed(other->regions, 1, info_of(other, 1).peer_id, RECOVERED_EPOCH);
     run_for(c, 5 * SECOND);
+    /* the recovery of both regions on `late` */
     commit_log(c, late, 1);
     commit_log(c, late, 20);
     stop_store(late);
@@ -211,7 +216,8 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     machine_open(late);
     late->isolated = false;
 
-    change_one(c, 20, RAFT_CC_LEARNER, 500, other->id);
+    /* `other` gets a replica of region 20 again, and keeps it over a restart */
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 500, other->id);
     settle(c, 20, bit(late) | bit(other));
     restart(other, SIM_CRASH_LOSE);
     settle(c, 20, bit(late) | bit(other));
@@ -220,10 +226,10 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     /* Now region 20 ends for good. Its leader has led since the store was opened, so it checks its quorum in the same
      * ticks in which region_merge_tick() runs. Just after such a check no other member counts as `active`, but the
      * merge must still succeed. */
-    change_one(c, 1, RAFT_CC_LEARNER, 501, other->id);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 501, other->id);
     settle(c, 1, bit(late) | bit(other));
-    change_one(c, 20, RAFT_CC_VOTER, 500, 0);
-    change_one(c, 1, RAFT_CC_VOTER, 501, 0);
+    change_one(c, 20, RAFT_CC_VOTER, /* peer */ 500, /* store */ 0);
+    change_one(c, 1, RAFT_CC_VOTER, /* peer */ 501, /* store */ 0);
     run_for(c, SECOND);
     merge(c, 1, 20);
     wait_until_removed(c, 20);
@@ -234,48 +240,49 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     cluster_free(c);
 }
 
-/* Store `again` has deleted its replica of region 20, and all other replicas are lost. The recovery creates the region
- * anew on store `left`, with a log that begins at a low index again. Then store `again` gets a replica of the new
- * region. The higher indexes of its old replica must not count for the new one. */
+/* Store `former_holder` has deleted its replica of region 20, and all other replicas are lost. The recovery creates the
+ * region anew on store `survivor`, with a log that begins at a low index again. Then `former_holder` gets a replica of
+ * the new region. The higher indexes of its old replica must not count for the new one. */
 TEST(sole_region_that_is_new_gets_a_replica_on_a_store_that_had_it_before)
 {
     struct err e = { 0 };
-    struct cluster *c = cluster_of(13, MACHINES, 0);
-    struct machine *again = machine(c, 3), *left = machine(c, 5);
+    struct cluster *c = cluster_of(13, MACHINES, /* behind_max */ 0);
+    struct machine *former_holder = machine(c, 3), *survivor = machine(c, 5);
     put_many(leader(c), 10);
     run_for(c, 3 * SECOND);
     split_at(c, 1, "k5", 20);
     write_and_flush(c, 20, "k7", NULL);
-    uint64_t peer = region_meta_peer(&region_find(leader_of(c, 20)->regions, 20)->meta, again->id);
-    if (leader_of(c, 20) == again)
+    uint64_t peer =
+        region_meta_peer(&region_find(leader_of(c, 20)->regions, 20)->meta, former_holder->id);
+    if (leader_of(c, 20) == former_holder)
         hand_over(c, 20, machine(c, 1));
-    move_peer(c, 20, peer, 500, 4);
+    move_peer(c, 20, peer, /* next */ 500, /* store */ 4);
     settle(c, 20, bit(machine(c, 1)) | bit(machine(c, 2)) | bit(machine(c, 4)));
     run_for(c, 5 * SECOND);
     lose_store(c, 1);
     lose_store(c, 2);
     lose_store(c, 4);
-    CHECK_EQ(info_of(again, 20).id, 0);
-    CHECK(region_greatest_id(again->regions) >= peer); /* new regions get greater ids */
+    CHECK_EQ(info_of(former_holder, 20).id, 0);
+    CHECK(region_greatest_id(former_holder->regions) >= peer); /* new regions get greater ids */
 
-    stop_store(left);
-    machine_open(left);
+    stop_store(survivor);
+    machine_open(survivor);
     struct region_sole wanted = { .region = 20,
                                   .peer = 600,
                                   .conf_ver = RECOVERED_EPOCH,
                                   .version = RECOVERED_EPOCH,
                                   .start = encoded("k5"),
                                   .end_unbounded = true };
-    CHECK_OK(region_make_sole(left->regions, &wanted, 1, &e), e);
+    CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
     CHECK(!wanted.refused);
-    stop_store(left);
-    machine_open(left);
+    stop_store(survivor);
+    machine_open(survivor);
     CHECK_EQ(put_now(c, leader_of(c, 20), "k8", "new"), ERR_OK);
-    change_one(c, 20, RAFT_CC_LEARNER, 601, again->id);
-    settle(c, 20, bit(left) | bit(again));
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 601, former_holder->id);
+    settle(c, 20, bit(survivor) | bit(former_holder));
     run_for(c, 5 * SECOND);
-    restart(again, SIM_CRASH_LOSE);
-    settle(c, 20, bit(left) | bit(again));
+    restart(former_holder, SIM_CRASH_LOSE);
+    settle(c, 20, bit(survivor) | bit(former_holder));
     compare(c, 20);
     cluster_free(c);
 }

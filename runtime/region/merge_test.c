@@ -18,6 +18,7 @@ static void propose_fence(struct machine *m, uint64_t left, uint64_t right)
     env_timer_start(m->env, &m->kick, 0);
 }
 
+/* Like propose_fence(), and waits a second for the fence to be applied. */
 static void fence(struct cluster *c, struct machine *m, uint64_t left, uint64_t right)
 {
     propose_fence(m, left, right);
@@ -46,7 +47,7 @@ TEST(merge_two_merges_at_once_do_not_wait_for_each_other)
                  ERR_FAILED_PRECONDITION);
         CHECK_EQ(region_split(m->regions, 20, epoch_of(&middle), encoded("k5"), 40, NULL, 0, &e),
                  ERR_FAILED_PRECONDITION);
-        propose_fence(m, 1, 20);
+        propose_fence(m, /* left */ 1, /* right */ 20);
         for (int i = 0; i < 120 * 10; i++) {
             run_for(c, SECOND / 10);
             /* while region 30 is fenced, region 20 must exist: only region 20 shows whether the two have merged */
@@ -54,9 +55,10 @@ TEST(merge_two_merges_at_once_do_not_wait_for_each_other)
             CHECK(fenced == NULL || fenced->meta.fence.by != 20 ||
                   region_find(m->regions, 20) != NULL);
         }
+        /* no fence is left: every key can be written */
         for (int i = 0; i < 10; i++) {
             char key[] = { 'k', (char)('0' + i), 0 };
-            struct region *r = region_at(m->regions, 1, BYTES(key));
+            struct region *r = region_at(m->regions, /* ns */ 1, BYTES(key));
             CHECK(r != NULL);
             CHECK_EQ(put_now(c, leader_of(c, r->meta.id), key, "v"), ERR_OK);
         }
@@ -69,14 +71,14 @@ TEST(merge_two_merges_at_once_do_not_wait_for_each_other)
  * read has ended. */
 TEST(merge_merged_region_is_removed_after_its_left_neighbour_was_removed)
 {
-    struct cluster *c = cluster_of(1, 4, 0);
+    struct cluster *c = cluster_of(1, /* stores */ 4, /* behind_max */ 0);
     struct err e = { 0 };
     put_many(leader(c), 10);
     split_at(c, 1, "k3", 20);
     run_for(c, 3 * SECOND);
     struct machine *f = follower(c, 1);
     struct region *right = region_find(f->regions, 20);
-    right->reads.running++;
+    right->reads.running++; /* as if a read were running */
     merge_start(c, 1, 20);
     for (int i = 0; i < WAIT_STEPS && info_of(f, 20).id != 0; i++)
         run_for(c, 10 * MS);
@@ -89,7 +91,8 @@ TEST(merge_merged_region_is_removed_after_its_left_neighbour_was_removed)
     right->reads.running--;
     run_for(c, 5 * SECOND);
     CHECK_EQ(region_stats(f->regions)->replicas_removed, 2);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, f->id);
+    /* the store can get a replica of the merged region again */
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, f->id);
     settle(c, 1, STORES_1_TO_3);
     compare(c, 1);
     cluster_free(c);
@@ -100,20 +103,20 @@ TEST(merge_merged_region_is_removed_after_its_left_neighbour_was_removed)
  * the fence must be removed. Found by flotilla sim --storm. */
 TEST(merge_fence_is_removed_although_the_left_region_has_moved)
 {
-    for (unsigned leaves = 0; leaves < 2; leaves++) {
-        struct cluster *c = cluster_of(1710 + leaves, 4, 0);
+    for (unsigned left_is_removed = 0; left_is_removed < 2; left_is_removed++) {
+        struct cluster *c = cluster_of(1710 + left_is_removed, /* stores */ 4, /* behind_max */ 0);
         put_many(leader(c), 10);
         run_for(c, 3 * SECOND);
         split_at(c, 1, "k5", 20);
-        change_one(c, 1, RAFT_CC_LEARNER, 44, 4);
+        change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 44, /* store */ 4);
         run_for(c, 3 * SECOND);
-        change_one(c, 1, RAFT_CC_VOTER, 44, 4);
+        change_one(c, 1, RAFT_CC_VOTER, /* peer */ 44, /* store */ 4);
         hand_over(c, 1, machine(c, 4));
         struct machine *m = leader_of(c, 20);
-        if (leaves != 0)
+        if (left_is_removed != 0)
             remove_peer(c, 1, info_of(m, 1).peer_id);
         run_for(c, 3 * SECOND);
-        fence(c, m, 1, 20);
+        fence(c, m, /* left */ 1, /* right */ 20);
         run_for(c, 60 * SECOND);
         CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
         cluster_free(c);
@@ -134,6 +137,7 @@ TEST(merge_that_would_be_refused_sets_no_fence)
     hand_over(c, 20, m);
     struct region_info left = info_of(m, 1), right = info_of(m, 20);
     struct region_meta *meta = &region_find(m->regions, 1)->meta;
+    /* the fence will raise the version of the right region by one */
     meta->merge_refused_up_to = right.version + 1;
     CHECK_EQ(region_merge(m->regions, 1, epoch_of(&left), epoch_of(&right), &e),
              ERR_FAILED_PRECONDITION);
@@ -150,7 +154,7 @@ TEST(merge_without_its_right_region_waits_for_a_snapshot)
 {
     unsigned reached = 0;
     for (uint64_t seed = 807; seed < 811; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 50);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 50);
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         run_for(c, 2 * SECOND);
@@ -160,13 +164,14 @@ TEST(merge_without_its_right_region_waits_for_a_snapshot)
         merge_start(c, 1, 20);
         for (int i = 0; i < 1000 && !info_of(f, 20).fenced; i++)
             run_for(c, MS);
+        /* `f` has applied the fence; a write now blocks its APPLY lane, so that it cannot apply the merge */
         sim_world_stall_lane(f->world, ENV_LANE_APPLY, 3 * SECOND);
         CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
         for (int i = 0; i < 200 && info_of(leader_of(c, 1), 20).id != 0; i++)
             run_for(c, 10 * MS);
         struct region *right = region_find(f->regions, 20);
         if (right != NULL) {
-            region_remove(right, REGION_ENDED);
+            region_remove(right, REGION_ENDED); /* `f` loses the right region */
             run_for(c, 10 * SECOND);
             CHECK_EQ(region_stats(f->regions)->missing_regions, 1);
             restart(f, SIM_CRASH_LOSE);
@@ -205,10 +210,11 @@ static bool write_to_merged_region(struct cluster *c, struct machine *f, struct 
 TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
 {
     for (unsigned variant = 0; variant < 4; variant++) {
-        bool merges_both = variant == 1, restarts = variant == 2, forgets = variant == 3;
+        bool merges_both = variant == 1, restarts = variant == 2,
+             only_meta_shows_merge = variant == 3;
         struct err e = { 0 };
         uint64_t left = merges_both ? 1 : 20;
-        struct cluster *c = cluster_of(1720 + variant, MEMBERS, 10);
+        struct cluster *c = cluster_of(1720 + variant, MEMBERS, /* behind_max */ 10);
         put_many(leader(c), 10);
         split_at(c, 1, "k3", 20);
         split_at(c, 20, "k6", 30);
@@ -220,6 +226,7 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
         merge_start(c, 20, 30);
         for (int i = 0; i < 1000 && (!info_of(f, 30).fenced || !info_of(g, 30).fenced); i++)
             run_for(c, MS);
+        /* `f` and `g` have applied the fence; a write now blocks their APPLY lanes, so that they miss the merge */
         sim_world_stall_lane(f->world, ENV_LANE_APPLY, 30 * SECOND);
         sim_world_stall_lane(g->world, ENV_LANE_APPLY, 120 * SECOND);
         CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
@@ -230,6 +237,7 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
         for (int i = 0; i < WAIT_STEPS && merges_both && info_of(m, 20).id != 0; i++)
             run_for(c, 10 * MS);
         split_at(c, left, merges_both ? "k4" : "k6", 40);
+        /* `f` falls so far behind that it needs a snapshot of the left region */
         f->isolated = true;
         write_and_flush(c, left, merges_both ? "k1" : "k4", f);
         struct region *old = region_find(f->regions, 20);
@@ -246,20 +254,21 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
             run_for(c, 3 * SECOND);
             restart(f, SIM_CRASH_KILL);
         }
-        if (forgets) { /* only the left region's meta still shows the merge */
+        if (only_meta_shows_merge) { /* the stamps no longer show the merge */
             region_find(f->regions, 20)->merge.snapshot_hlc = 0;
             /* as on a store of the first release, where refused writes raise applied_hlc too */
             region_find(f->regions, 30)->applied_hlc = region_hlc(f->regions);
         }
         CHECK(info_of(f, 30).fenced);
-        bool done = write_to_merged_region(c, f, g);
+        /* if the old region 30 accepts the write, region 40 must have it in the end */
+        bool was_written = write_to_merged_region(c, f, g);
         m->isolated = false;
         if (merges_both)
             old->reads.running--;
         run_for(c, 60 * SECOND);
         settle(c, 40, STORES_1_TO_3);
         CHECK_STR(get_now(c, leader_of(c, 40), "k7"),
-                  done ? "new" : "0123456789012345678901234567890");
+                  was_written ? "new" : "0123456789012345678901234567890");
         settle(c, left, STORES_1_TO_3);
         cluster_free(c);
     }
@@ -301,7 +310,7 @@ static void merge_while_two_are_late(struct cluster *c, struct machine *m, struc
 TEST(merge_fence_stays_also_if_it_is_applied_late)
 {
     for (unsigned crashes = 0; crashes < 2; crashes++) {
-        struct cluster *c = cluster_of(1740 + crashes, MEMBERS, 10);
+        struct cluster *c = cluster_of(1740 + crashes, MEMBERS, /* behind_max */ 10);
         struct put p = { 0 };
         struct err e = { 0 };
         put_many(leader(c), 10);
@@ -327,12 +336,12 @@ TEST(merge_fence_stays_also_if_it_is_applied_late)
             run_for(c, SECOND);
         CHECK(info_of(f, 30).fenced);
         CHECK(crashes || (p.done && p.write.rc != ERR_OK));
-        bool done = write_to_merged_region(c, f, g);
+        bool was_written = write_to_merged_region(c, f, g);
         m->isolated = false;
         run_for(c, 100 * SECOND);
         settle(c, 40, STORES_1_TO_3);
         CHECK_STR(get_now(c, leader_of(c, 40), "k7"),
-                  done ? "new" : "0123456789012345678901234567890");
+                  was_written ? "new" : "0123456789012345678901234567890");
         settle(c, 20, STORES_1_TO_3);
         cluster_free(c);
     }
@@ -350,7 +359,7 @@ TEST(merge_fence_is_removed_if_no_snapshot_can_include_the_merge)
     struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
     hand_over(c, 20, m);
     g->isolated = true; /* so that the merge waits */
-    fence(c, m, 1, 20);
+    fence(c, m, /* left */ 1, /* right */ 20);
     machine_crash(m, SIM_CRASH_KILL);
     g->isolated = false;
     run_for(c, SECOND);
@@ -376,12 +385,12 @@ TEST(merge_with_another_neighbour_leaves_no_fence_behind)
     struct machine *m = leader_of(c, 1);
     hand_over(c, 20, m);
     hand_over(c, 30, m);
-    fence(c, m, 1, 30);
+    fence(c, m, /* left */ 1, /* right */ 30);
     merge_start(c, 1, 20);
     run_for(c, 60 * SECOND);
     for (unsigned i = 3; i < 10; i += 3) {
         char key[] = { 'k', (char)('0' + i), 0 };
-        struct region *r = region_at(m->regions, 1, BYTES(key));
+        struct region *r = region_at(m->regions, /* ns */ 1, BYTES(key));
         CHECK(r != NULL);
         CHECK_EQ(put_now(c, leader_of(c, r->meta.id), key, "new"), ERR_OK);
     }
@@ -394,7 +403,7 @@ TEST(merge_with_another_neighbour_leaves_no_fence_behind)
  * region 30 fenced. */
 TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
 {
-    struct cluster *c = cluster_of(1770, MEMBERS, 10);
+    struct cluster *c = cluster_of(1770, MEMBERS, /* behind_max */ 10);
     struct err e = { 0 };
     put_many(leader(c), 10);
     split_at(c, 1, "k3", 20);
@@ -407,12 +416,14 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
     merge_start(c, 20, 30);
     for (int i = 0; i < 1000 && (!info_of(f, 30).fenced || !info_of(g, 30).fenced); i++)
         run_for(c, MS);
+    /* `f` and `g` have applied the fence; a write now blocks their APPLY lanes, so that they miss the merge */
     sim_world_stall_lane(f->world, ENV_LANE_APPLY, 30 * SECOND);
     sim_world_stall_lane(g->world, ENV_LANE_APPLY, 300 * SECOND);
     CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
     for (int i = 0; i < WAIT_STEPS && info_of(m, 30).id != 0; i++)
         run_for(c, 10 * MS);
     split_at(c, 20, "k6", 40);
+    /* `f` falls so far behind that it needs a snapshot of region 20 */
     f->isolated = true;
     write_and_flush(c, 20, "k4", f);
     f->isolated = false;
@@ -427,6 +438,7 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
     sim_world_stall_lane(f->world, ENV_LANE_BULK, 100 * SECOND); /* so that nothing is flushed */
     CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);    /* both regions wake up */
     CHECK_EQ(put_now(c, leader_of(c, 20), "k4", "v"), ERR_OK);
+    /* the second merge, which the crash undoes on `f` */
     merge_start(c, 1, 20);
     for (int i = 0; i < 20000 && info_of(f, 20).id != 0; i++)
         run_for(c, MS);
@@ -435,11 +447,12 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
     restart(f, SIM_CRASH_KILL);
     CHECK_EQ(info_of(f, 20).id, 0);
     CHECK(info_of(f, 30).fenced);
-    bool done = write_to_merged_region(c, f, g);
+    bool was_written = write_to_merged_region(c, f, g);
     m->isolated = false;
     run_for(c, 300 * SECOND);
     settle(c, 40, STORES_1_TO_3);
-    CHECK_STR(get_now(c, leader_of(c, 40), "k7"), done ? "new" : "0123456789012345678901234567890");
+    CHECK_STR(get_now(c, leader_of(c, 40), "k7"),
+              was_written ? "new" : "0123456789012345678901234567890");
     settle(c, 1, STORES_1_TO_3);
     cluster_free(c);
 }
@@ -450,7 +463,7 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
  * without waiting for region 30. */
 static void check_log_release(bool split)
 {
-    struct cluster *c = cluster_of(1780, MEMBERS, 10);
+    struct cluster *c = cluster_of(1780, MEMBERS, /* behind_max */ 10);
     struct err e = { 0 };
     put_many(leader(c), 10);
     split_at(c, 1, "k3", 20);
@@ -482,7 +495,7 @@ static void check_log_release(bool split)
     cluster_free(c);
 }
 
-TEST(merge_waiting_entry_holds_no_log_of_another_region)
+TEST(merge_unapplied_entry_of_a_neighbour_does_not_keep_the_log_from_being_released)
 {
     check_log_release(/* split */ false);
     check_log_release(/* split */ true);

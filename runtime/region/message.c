@@ -55,7 +55,7 @@ enum { SET_VOTER = 1, SET_OUTGOING = 2, SET_LEARNER = 4, SET_LEARNER_NEXT = 8, S
 static const uint64_t number_max = UINT64_MAX >> 1; /* largest value of ids, terms and indexes */
 
 /* Message types by their number on the wire, which never changes. */
-static const uint8_t types[] = {
+static const uint8_t type_of_wire[] = {
     [1] = RAFT_MSG_PROP,         [2] = RAFT_MSG_APP,
     [3] = RAFT_MSG_APP_RESP,     [4] = RAFT_MSG_VOTE,
     [5] = RAFT_MSG_VOTE_RESP,    [6] = RAFT_MSG_PREVOTE,
@@ -67,12 +67,12 @@ static const uint8_t types[] = {
     [17] = REGION_MSG_PART,      [18] = REGION_MSG_REMOVED,
     [19] = REGION_MSG_MEMBER,
 };
-enum { TYPES = sizeof types / sizeof *types };
+enum { TYPES = sizeof type_of_wire / sizeof *type_of_wire };
 
 static unsigned wire_type(uint8_t type)
 {
     unsigned wire = 1;
-    while (wire < TYPES && types[wire] != type)
+    while (wire < TYPES && type_of_wire[wire] != type)
         wire++;
     assert(wire < TYPES); /* messages between Raft and the storage threads stay in the process */
     return wire;
@@ -229,6 +229,7 @@ err_t region_batch_add(struct buf *out, const struct region_message *m)
     if (at == NULL)
         return ERR_NOMEM;
     pb_put_head(&at, BATCH_MESSAGE, s.message);
+    /* the fields are written in the order of their numbers, as protobuf libraries do */
     for (uint32_t i = 1; i < ENTRIES; i++)
         pb_put_u64(&at, i, v[i]);
     for (uint32_t i = 0; i < m->raft.nents; i++)
@@ -277,17 +278,17 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
 
 #define MALFORMED(e, ...) err_set(e, ERR_CORRUPTION, "malformed batch of messages: " __VA_ARGS__)
 
-/* Takes the next field from `in`. Fields with numbers below `count` are known: those whose bits are set in `items` must
- * contain bytes, the others a varint. ERR_NOT_FOUND: no field is left. */
-static err_t next_field(struct bytes *in, uint32_t count, uint32_t items, struct pb_field *f,
-                        struct err *e)
+/* Takes the next field from `in`. Fields with numbers below `known_below` are known: those whose bits are set in
+ * `bytes_fields` must contain bytes, the others a varint. ERR_NOT_FOUND: no field is left. */
+static err_t next_field(struct bytes *in, uint32_t known_below, uint32_t bytes_fields,
+                        struct pb_field *f, struct err *e)
 {
     if (in->len == 0)
         return ERR_NOT_FOUND;
     if (!pb_next(in, f))
         return MALFORMED(e, "a field is incomplete or invalid");
-    bool known = f->number < count;
-    if (known && f->type != (items & 1u << f->number ? PB_BYTES : PB_VARINT))
+    bool known = f->number < known_below;
+    if (known && f->type != (bytes_fields & 1u << f->number ? PB_BYTES : PB_VARINT))
         return MALFORMED(e, "field %u has type %u", f->number, (unsigned)f->type);
     return ERR_OK;
 }
@@ -327,7 +328,7 @@ static err_t read_member(struct bytes in, struct raft_conf *c, struct err *e)
     uint64_t id = 0;
     uint32_t sets = 0;
     err_t rc;
-    while ((rc = next_field(&in, MEMBER_SETS + 1, 0, &f, e)) == ERR_OK) {
+    while ((rc = next_field(&in, MEMBER_SETS + 1, /* bytes_fields */ 0, &f, e)) == ERR_OK) {
         if (f.number == MEMBER_ID)
             id = f.value;
         else if (f.number == MEMBER_SETS)
@@ -416,13 +417,13 @@ struct found {
 static err_t read_fields(struct bytes in, struct found *found, struct err *e)
 {
     struct pb_field f;
-    struct bytes at = in;
+    struct bytes from_this_field = in;
     err_t rc;
-    const uint32_t items = 1u << ENTRIES | 1u << SNAPSHOT | 1u << ROWS;
-    for (; (rc = next_field(&in, ROWS + 1, items, &f, e)) == ERR_OK; at = in) {
+    const uint32_t bytes_fields = 1u << ENTRIES | 1u << SNAPSHOT | 1u << ROWS;
+    for (; (rc = next_field(&in, ROWS + 1, bytes_fields, &f, e)) == ERR_OK; from_this_field = in) {
         if (f.number == ENTRIES) {
             if (found->entries++ == 0)
-                found->first = at;
+                found->first = from_this_field;
         } else if (f.number == SNAPSHOT) {
             if (found->snap.data != NULL)
                 return MALFORMED(e, "a message with two snapshots");
@@ -453,7 +454,7 @@ static err_t check_numbers(const struct found *found, struct err *e)
     for (unsigned i = 1; i < NUMBERS; i++)
         if (i != CTX && i != SNAPSHOT_ID && v[i] > number_max)
             return MALFORMED(e, "field %u of a message is 2^63 or above", i);
-    uint8_t type = types[v[TYPE]];
+    uint8_t type = type_of_wire[v[TYPE]];
     if ((type == RAFT_MSG_SNAP) != has_snap)
         return MALFORMED(e, "a snapshot is missing, or is in a message that must have none");
     if (found->rows.len > 0 && type != REGION_MSG_PART)
@@ -515,7 +516,7 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
                   .number = v[PART],
                   .last = v[LAST],
                   .rows = found.rows },
-        .raft = { .type = types[v[TYPE]],
+        .raft = { .type = type_of_wire[v[TYPE]],
                   .reject = v[REJECT],
                   .forced = v[FORCED],
                   .from = v[FROM],
@@ -566,20 +567,21 @@ static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
 
 err_t region_batch_open(struct region_batch_reader *r, struct bytes in, struct err *e)
 {
-    struct region_batch_reader whole = { 0 };
+    /* a copy, so that `r` is unchanged after an error */
+    struct region_batch_reader parsed = { 0 };
     struct bytes rest = in;
     struct pb_field f;
     while (pb_next(&rest, &f))
-        if (!take_field(&whole, &f))
+        if (!take_field(&parsed, &f))
             return MALFORMED(e, "field %u has type %u", f.number, (unsigned)f.type);
     if (rest.len != 0)
         return MALFORMED(e, "a field is incomplete or invalid");
-    if (whole.from_store == 0 || whole.to_store == 0 || whole.hlc == 0)
+    if (parsed.from_store == 0 || parsed.to_store == 0 || parsed.hlc == 0)
         return MALFORMED(e, "its sender, receiver or time is missing");
-    r->from_store = whole.from_store;
-    r->to_store = whole.to_store;
-    r->hlc = whole.hlc;
-    r->status = whole.status;
+    r->from_store = parsed.from_store;
+    r->to_store = parsed.to_store;
+    r->hlc = parsed.hlc;
+    r->status = parsed.status;
     r->rest = in;
     return ERR_OK;
 }

@@ -25,6 +25,9 @@ static const uint8_t sent_types[] = {
     REGION_MSG_MEMBER
 };
 enum { TYPES = sizeof sent_types };
+enum { BATCH_MESSAGE = 4 }; /* field number in RaftBatch */
+/* field numbers in RaftMessage; the fields 1 to FIELD_TO_PEER are the region and the two peers */
+enum { FIELD_TO_PEER = 3, FIELD_TYPE = 6, FIELD_ENTRIES = 14, FIELD_SNAPSHOT = 15 };
 
 /* ---- Random messages ---------------------------------------------------------------------------- */
 
@@ -161,15 +164,16 @@ static void check_same(const struct region_message *a, const struct region_messa
         check_snap(x->snap, y->snap);
 }
 
-static void begin(struct buf *out)
+static void begin_batch(struct buf *out)
 {
     buf_clear(out);
-    CHECK_EQ(region_batch_begin(out, 7, 300, 0x0123456789abcdef), ERR_OK);
+    CHECK_EQ(region_batch_begin(out, /* from */ 7, /* to */ 300, /* hlc */ 0x0123456789abcdef),
+             ERR_OK);
 }
 
 /* Returns a copy of `in`. Its block of memory has no spare bytes, so that the address sanitizer finds reads beyond the
  * end. The caller frees the copy. */
-static uint8_t *exact(struct bytes in)
+static uint8_t *exact_copy(struct bytes in)
 {
     uint8_t *copy = malloc(in.len == 0 ? 1 : in.len);
     if (in.len > 0)
@@ -187,12 +191,12 @@ TEST(batch_messages_are_read_as_they_were_written)
     struct err e = { 0 };
     prng_seed(&p, 1);
     for (unsigned round = 0; round < ROUNDS; round++) {
-        begin(&out);
+        begin_batch(&out);
         for (unsigned i = 0; i < BATCH; i++) {
             draw_message(&p, sent_types[(round + i) % TYPES], &d[i]);
             CHECK_EQ(region_batch_add(&out, &d[i].m), ERR_OK);
         }
-        uint8_t *copy = exact(buf_bytes(&out));
+        uint8_t *copy = exact_copy(buf_bytes(&out));
         CHECK_OK(region_batch_open(&r, bytes_from(copy, out.len), &e), e);
         CHECK(r.from_store == 7 && r.to_store == 300 && r.hlc == 0x0123456789abcdef);
         for (unsigned i = 0; i < BATCH; i++) {
@@ -216,20 +220,20 @@ static struct bytes as_bytes(ProtobufCBinaryData data)
 /* Returns true if a configuration that protobuf-c has read is valid. Repeats the rules of message.c, for comparison. */
 static bool conf_sane(const Flotilla__Raft__RaftConf *c)
 {
-    bool votes = false, joint = false, later = false;
+    bool has_voter = false, joint = false, has_learner_next = false;
     for (size_t i = 0; i < c->n_members; i++) {
         uint32_t sets = c->members[i]->sets;
-        uint64_t before = i == 0 ? 0 : c->members[i - 1]->id;
-        if (c->members[i]->id <= before || c->members[i]->id >> 63 != 0)
+        uint64_t previous_id = i == 0 ? 0 : c->members[i - 1]->id;
+        if (c->members[i]->id <= previous_id || c->members[i]->id >> 63 != 0)
             return false;
         /* bits: 1 voter, 2 outgoing voter, 4 learner, 8 learner after the change; other combinations are invalid */
         if (sets != 1 && sets != 2 && sets != 3 && sets != 4 && sets != 10)
             return false;
-        votes |= (sets & 1) != 0;
+        has_voter |= (sets & 1) != 0;
         joint |= (sets & 2) != 0;
-        later |= (sets & 8) != 0;
+        has_learner_next |= (sets & 8) != 0;
     }
-    return c->n_members <= 16 && votes && (joint || (!later && !c->auto_leave));
+    return c->n_members <= 16 && has_voter && (joint || (!has_learner_next && !c->auto_leave));
 }
 
 enum { WIRE_APPEND = 2, WIRE_SNAPSHOT = 8, WIRE_PART = 17 }; /* values of RaftMessage.type */
@@ -301,7 +305,7 @@ static unsigned compare_readers(struct bytes in)
     struct region_batch_reader r = { 0 };
     struct region_message m;
     struct err e = { 0 };
-    uint8_t *copy = exact(in);
+    uint8_t *copy = exact_copy(in);
     Flotilla__Raft__RaftBatch *p = NULL;
     if (decode_check(&flotilla__raft__raft_batch__descriptor, in, DECODE_LIMITS, NULL) == ERR_OK) {
         p = flotilla__raft__raft_batch__unpack(NULL, in.len, in.data);
@@ -340,7 +344,7 @@ TEST(batch_has_the_same_bytes_as_from_protobuf_c)
     struct buf out = { 0 }, theirs = { 0 };
     prng_seed(&p, 2);
     for (unsigned round = 0; round < ROUNDS; round++) {
-        begin(&out);
+        begin_batch(&out);
         for (unsigned i = 0; i < 3; i++) {
             draw_message(&p, sent_types[(round + i) % TYPES], &d);
             CHECK_EQ(region_batch_add(&out, &d.m), ERR_OK);
@@ -367,7 +371,7 @@ TEST(batch_cut_at_any_place_is_refused_or_gives_whole_messages)
     struct buf out = { 0 }, cut = { 0 };
     prng_seed(&p, 3);
     for (unsigned round = 0; round < 3 * TYPES; round++) {
-        begin(&out);
+        begin_batch(&out);
         size_t head = out.len;
         draw_message(&p, sent_types[round % TYPES], &d);
         CHECK_EQ(region_batch_add(&out, &d.m), ERR_OK);
@@ -377,8 +381,8 @@ TEST(batch_cut_at_any_place_is_refused_or_gives_whole_messages)
         struct pb_field f;
         CHECK(pb_next(&rest, &f));
         for (size_t n = 0; n < f.bytes.len; n++) {
-            begin(&cut);
-            pb_append_item(&cut, 4, bytes_from(f.bytes.data, n));
+            begin_batch(&cut);
+            pb_append_item(&cut, BATCH_MESSAGE, bytes_from(f.bytes.data, n));
             compare_readers(buf_bytes(&cut));
         }
     }
@@ -415,15 +419,16 @@ static void draw_fields(struct prng *p, const ProtobufCMessageDescriptor *type, 
 static void draw_batch(struct prng *p, struct buf *out)
 {
     struct buf m = { 0 };
-    begin(out);
+    begin_batch(out);
     for (uint64_t n = prng_below(p, 4); n > 0; n--) {
         buf_clear(&m);
-        for (uint32_t i = 1; i <= 3 && !prng_chance(p, 1, 50); i++)
+        for (uint32_t i = 1; i <= FIELD_TO_PEER && !prng_chance(p, 1, 50); i++)
             pb_append_u64(&m, i, 1 + prng_below(p, 1000));
         draw_fields(p, &flotilla__raft__raft_message__descriptor, &m);
-        /* about half of the messages have type 8, the only one that may have a snapshot */
-        pb_append_u64(&m, 6, prng_chance(p, 1, 2) ? 8 : 1 + prng_below(p, TYPES + 1));
-        pb_append_item(out, 4, buf_bytes(&m));
+        /* about half of the messages have the only type that may have a snapshot */
+        pb_append_u64(&m, FIELD_TYPE,
+                      prng_chance(p, 1, 2) ? WIRE_SNAPSHOT : 1 + prng_below(p, TYPES + 1));
+        pb_append_item(out, BATCH_MESSAGE, buf_bytes(&m));
     }
     draw_fields(p, &flotilla__raft__raft_batch__descriptor, out);
     buf_free(&m);
@@ -433,7 +438,7 @@ TEST(batch_agrees_with_protobuf_c_on_random_and_damaged_bytes)
 {
     struct prng p;
     struct buf out = { 0 };
-    unsigned read = 0;
+    unsigned accepted = 0;
     prng_seed(&p, 4);
     for (unsigned round = 0; round < 40000; round++) {
         draw_batch(&p, &out);
@@ -442,9 +447,9 @@ TEST(batch_agrees_with_protobuf_c_on_random_and_damaged_bytes)
             if (prng_chance(&p, 1, 4))
                 out.len = prng_below(&p, out.len);
         }
-        read += compare_readers(buf_bytes(&out));
+        accepted += compare_readers(buf_bytes(&out));
     }
-    CHECK(read > 5000);
+    CHECK(accepted > 5000);
     buf_free(&out);
 }
 
@@ -453,19 +458,19 @@ TEST(batch_agrees_with_protobuf_c_on_damaged_messages)
     static struct drawn d;
     struct prng p;
     struct buf out = { 0 };
-    unsigned read = 0;
+    unsigned accepted = 0;
     prng_seed(&p, 5);
     for (unsigned round = 0; round < 40000; round++) {
-        begin(&out);
+        begin_batch(&out);
         for (unsigned i = 0; i < 2; i++) {
             draw_message(&p, sent_types[(round + i) % TYPES], &d);
             CHECK_EQ(region_batch_add(&out, &d.m), ERR_OK);
         }
         for (uint64_t n = prng_below(&p, 3); n > 0; n--)
             out.data[prng_below(&p, out.len)] ^= (uint8_t)(1u << prng_below(&p, 8));
-        read += compare_readers(buf_bytes(&out));
+        accepted += compare_readers(buf_bytes(&out));
     }
-    CHECK(read > 20000 && read < 80000);
+    CHECK(accepted > 20000 && accepted < 80000);
     buf_free(&out);
 }
 
@@ -478,12 +483,12 @@ static err_t read_hex(unsigned type, const char *hex)
     struct region_batch_reader r = { 0 };
     struct region_message m;
     struct buf out = { 0 }, body = { 0 }, more = test_hex(hex);
-    for (uint32_t i = 1; i <= 3; i++)
+    for (uint32_t i = 1; i <= FIELD_TO_PEER; i++)
         pb_append_u64(&body, i, i);
-    pb_append_u64(&body, 6, type);
+    pb_append_u64(&body, FIELD_TYPE, type);
     CHECK_EQ(buf_append(&body, buf_bytes(&more)), ERR_OK);
-    begin(&out);
-    pb_append_item(&out, 4, buf_bytes(&body));
+    begin_batch(&out);
+    pb_append_item(&out, BATCH_MESSAGE, buf_bytes(&body));
     compare_readers(buf_bytes(&out));
     CHECK_EQ(region_batch_open(&r, buf_bytes(&out), NULL), ERR_OK);
     err_t rc = region_batch_next(&r, &m, NULL);
@@ -503,7 +508,7 @@ static err_t read_hex(unsigned type, const char *hex)
 TEST(batch_refuses_invalid_messages)
 {
     static const struct {
-        unsigned type;
+        unsigned type; /* on the wire: 1 proposal, 2 append, 8 snapshot, 9 heartbeat (sent_types) */
         const char *hex;
         err_t rc;
     } rows[] = {
@@ -613,18 +618,19 @@ TEST(batch_refuses_a_configuration_with_17_members)
         struct buf conf = { 0 }, snap = { 0 }, hex = { 0 }, m = { 0 };
         for (unsigned i = 1; i <= n; i++) {
             struct buf member = { 0 };
-            pb_append_u64(&member, 1, i);
-            pb_append_u64(&member, 2, 1);
+            pb_append_u64(&member, 1, i); /* its id */
+            pb_append_u64(&member, 2, 1); /* it is a voter */
             pb_append_item(&conf, 1, buf_bytes(&member));
             buf_free(&member);
         }
-        pb_append_u64(&snap, 1, 5);
+        pb_append_u64(&snap, 1, 5); /* index 5 */
         pb_append_item(&snap, 3, buf_bytes(&conf));
-        pb_append_item(&m, 15, buf_bytes(&snap));
+        pb_append_item(&m, FIELD_SNAPSHOT, buf_bytes(&snap));
         for (size_t i = 0; i < m.len; i++)
             CHECK_EQ(buf_printf(&hex, "%02x", m.data[i]), ERR_OK);
         CHECK_EQ(buf_append(&hex, bytes_from("", 1)), ERR_OK);
-        CHECK_EQ(read_hex(8, (const char *)hex.data), n <= 16 ? ERR_OK : ERR_CORRUPTION);
+        CHECK_EQ(read_hex(WIRE_SNAPSHOT, (const char *)hex.data),
+                 n <= 16 ? ERR_OK : ERR_CORRUPTION);
         buf_free(&conf), buf_free(&snap), buf_free(&hex), buf_free(&m);
     }
 }
@@ -642,7 +648,7 @@ TEST(batch_ends_with_the_status_of_its_store)
         struct region_batch_reader r = { 0 };
         struct region_message m;
         struct buf out = { 0 };
-        begin(&out);
+        begin_batch(&out);
         CHECK_EQ(region_batch_end(&out, &status), ERR_OK);
         struct bytes in = buf_bytes(&out);
         Flotilla__Raft__RaftBatch *p = flotilla__raft__raft_batch__unpack(NULL, in.len, in.data);
@@ -696,13 +702,13 @@ TEST(batch_limits_the_number_of_entries_before_it_allocates)
         struct region_batch_reader r = { 0 };
         struct region_message m;
         struct buf body = { 0 }, out = { 0 };
-        for (uint32_t i = 1; i <= 3; i++)
+        for (uint32_t i = 1; i <= FIELD_TO_PEER; i++)
             pb_append_u64(&body, i, i);
-        pb_append_u64(&body, 6, 2);
+        pb_append_u64(&body, FIELD_TYPE, WIRE_APPEND);
         for (uint32_t i = 0; i < n; i++)
-            pb_append_item(&body, 14, (struct bytes){ 0 });
-        begin(&out);
-        pb_append_item(&out, 4, buf_bytes(&body));
+            pb_append_item(&body, FIELD_ENTRIES, (struct bytes){ 0 });
+        begin_batch(&out);
+        pb_append_item(&out, BATCH_MESSAGE, buf_bytes(&body));
         CHECK_EQ(region_batch_open(&r, buf_bytes(&out), NULL), ERR_OK);
         bool fits = n <= REGION_MESSAGE_ENTRIES_MAX;
         CHECK_EQ(region_batch_next(&r, &m, NULL), fits ? ERR_OK : ERR_CORRUPTION);
@@ -715,40 +721,40 @@ TEST(batch_limits_the_number_of_entries_before_it_allocates)
 
 TEST(batch_limits_the_size_of_an_entry)
 {
-    uint8_t *much = calloc(1, REGION_ENTRY_MAX + 1);
+    uint8_t *zeros = calloc(1, REGION_ENTRY_MAX + 1);
     for (size_t len = REGION_ENTRY_MAX; len <= REGION_ENTRY_MAX + 1; len++) {
         struct region_batch_reader r = { 0 };
         struct region_message m;
         struct buf entry = { 0 }, body = { 0 }, out = { 0 };
-        pb_append_bytes(&entry, 3, bytes_from(much, len));
-        for (uint32_t i = 1; i <= 3; i++)
+        pb_append_bytes(&entry, 3, bytes_from(zeros, len));
+        for (uint32_t i = 1; i <= FIELD_TO_PEER; i++)
             pb_append_u64(&body, i, i);
-        pb_append_u64(&body, 6, 2);
-        pb_append_item(&body, 14, buf_bytes(&entry));
-        begin(&out);
-        pb_append_item(&out, 4, buf_bytes(&body));
+        pb_append_u64(&body, FIELD_TYPE, WIRE_APPEND);
+        pb_append_item(&body, FIELD_ENTRIES, buf_bytes(&entry));
+        begin_batch(&out);
+        pb_append_item(&out, BATCH_MESSAGE, buf_bytes(&body));
         CHECK_EQ(region_batch_open(&r, buf_bytes(&out), NULL), ERR_OK);
         CHECK_EQ(region_batch_next(&r, &m, NULL),
                  len <= REGION_ENTRY_MAX ? ERR_OK : ERR_CORRUPTION);
         region_batch_reader_free(&r);
         buf_free(&entry), buf_free(&body), buf_free(&out);
     }
-    free(much);
+    free(zeros);
 }
 
 TEST(batch_that_is_full_is_unchanged)
 {
-    uint8_t *much = calloc(1, REGION_ENTRY_MAX);
+    uint8_t *zeros = calloc(1, REGION_ENTRY_MAX);
     struct raft_ent ents[3];
     for (uint32_t i = 0; i < 3; i++)
-        ents[i] = (struct raft_ent){ .index = 1 + i, .term = 1, .len = 1 << 20, .data = much };
+        ents[i] = (struct raft_ent){ .index = 1 + i, .term = 1, .len = 1 << 20, .data = zeros };
     struct region_message m = {
         .region_id = 1,
         .raft = { .type = RAFT_MSG_APP, .from = 1, .to = 2, .term = 1, .nents = 3, .ents = ents }
     };
     struct buf out = { 0 };
     unsigned n = 0;
-    begin(&out);
+    begin_batch(&out);
     while (region_batch_add(&out, &m) == ERR_OK)
         n++;
     CHECK_EQ(n, 5); /* messages of 3 MiB each */
@@ -760,7 +766,7 @@ TEST(batch_that_is_full_is_unchanged)
     CHECK_EQ(region_batch_add(&out, &m), ERR_OK); /* a small one still fits */
     CHECK_EQ(compare_readers(buf_bytes(&out)), 6);
     buf_free(&out);
-    free(much);
+    free(zeros);
 }
 
 /* The exact bytes of one append, so that a change of field numbers is noticed. */
@@ -797,7 +803,7 @@ TEST(batch_exact_bytes_of_an_append)
                                             "0805"
                                             "1001"
                                             "1a027879");
-    begin(&out);
+    begin_batch(&out);
     CHECK_EQ(region_batch_add(&out, &m), ERR_OK);
     CHECK_BYTES(buf_bytes(&out), buf_bytes(&want));
     buf_free(&want);

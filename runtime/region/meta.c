@@ -101,6 +101,7 @@ static bool take_merging(struct bytes *in, struct region_meta *m)
     if (by != 0)
         m->fence = (struct region_fenced){ by, index_or_since, term_or_merge };
     else if ((uint32_t)term_or_merge == (uint32_t)m->version) {
+        /* the stored version is the region's, so no store of the first release has changed the region since */
         m->unmerged_since = index_or_since;
         m->merged_with = (uint32_t)(term_or_merge >> 32);
     }
@@ -164,6 +165,7 @@ err_t region_meta_adopt(struct region_meta *meta, const struct raft_conf *conf,
 {
     uint8_t head[RAFT_CC_BYTES_MAX];
     uint64_t store[RAFT_MAX_PEERS] = { 0 };
+    /* the change is encoded again only to find where it ends in the entry */
     size_t len = raft_cc_encode(cc, head);
     struct bytes new_peers =
         len < entry.len ? bytes_from(entry.data + len, entry.len - len) : (struct bytes){ 0 };
@@ -246,6 +248,7 @@ void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t m
         meta->unmerged_since = 0;
         meta->merged_with = 0;
     } else if (merged_with != 0 || meta->unmerged_since == 0) {
+        /* the entry is a merge, or the first one after which it is known that the region has not merged */
         meta->unmerged_since = hlc;
         meta->merged_with = short_id(merged_with);
         /* `unmerged_since` is stored only if `merge_refused_up_to` is not 0. The value 1 refuses no merge, because all

@@ -30,7 +30,7 @@ TEST(meta_is_decoded_as_encoded_and_refused_when_cut)
     CHECK_EQ(back.conf_ver, 3);
     CHECK_EQ(back.version, 4);
     CHECK_EQ(back.conf.n, 3);
-    CHECK_EQ(back.conf.voters, 7);
+    CHECK_EQ(back.conf.voters, 7); /* a mask: all three */
     CHECK_EQ(region_meta_store(&back, 5), 5);
     CHECK_EQ(region_meta_peer(&back, 9), 9);
     CHECK_EQ(region_meta_peer(&back, 1), RAFT_NONE);
@@ -50,15 +50,15 @@ TEST(meta_forgets_when_it_last_merged_if_an_older_version_has_changed_it)
     enum { VERSION_AT = 20 }; /* offset of the region's version in the encoded meta */
     struct region_meta m = sample(), back;
     struct buf bytes = { 0 };
-    region_meta_record_entry(&m, 1000, 8);
-    region_meta_record_entry(&m, 2000, 0);
+    region_meta_record_entry(&m, /* hlc */ 1000, /* merged_with */ 8);
+    region_meta_record_entry(&m, /* hlc */ 2000, /* merged_with */ 0);
     CHECK_EQ(region_meta_encode(&m, &bytes), ERR_OK);
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_OK);
     CHECK_EQ(back.unmerged_since, 1000);
     CHECK_EQ(back.merged_with, 8);
     CHECK_EQ(back.fence.by, 0);
     region_meta_free(&back);
-    bytes.data[VERSION_AT]++;
+    bytes.data[VERSION_AT]++; /* as a store of the first release would change the meta */
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_OK);
     CHECK_EQ(back.version, 5);
     CHECK_EQ(back.unmerged_since, 0);
@@ -92,7 +92,7 @@ TEST(meta_refuses_invalid_metas)
 }
 
 /* Compares region_meta_holds(), which gets the namespace and the user's key, with bytes_compare() of encoded keys. */
-TEST(contains_is_start_inclusive_end_exclusive)
+TEST(meta_holds_its_start_key_but_not_its_end_key)
 {
     struct prng prng;
     prng_seed(&prng, 9);
@@ -102,6 +102,7 @@ TEST(contains_is_start_inclusive_end_exclusive)
         uint8_t *const all[] = { key, start, end };
         size_t len[3];
         for (int k = 0; k < 3; k++) {
+            /* the key has at least the four bytes of its namespace */
             len[k] = (size_t)prng_range(&prng, k == 0 ? 4 : 0, 7);
             for (size_t b = 0; b < len[k]; b++)
                 all[k][b] = (uint8_t)prng_below(&prng, 2);
@@ -124,10 +125,11 @@ TEST(meta_adopts_a_change_with_the_stores_of_new_peers)
     uint8_t entry[RAFT_CC_BYTES_MAX + 16];
     size_t len = raft_cc_encode(&cc, entry);
     uint8_t *at = entry + len;
-    put_u64(&at, 11);
-    put_u64(&at, 4);
+    put_u64(&at, 11); /* the new peer */
+    put_u64(&at, 4);  /* its store */
     conf.id[conf.n++] = 11;
-    conf.learners = 8;
+    conf.learners = 8; /* a mask: the fourth peer */
+    /* first without the bytes that name the store, then with them */
     CHECK_EQ(region_meta_adopt(&m, &conf, &cc, bytes_from(entry, len)), ERR_CORRUPTION);
     CHECK_EQ(m.conf_ver, 3);
     CHECK_EQ(region_meta_adopt(&m, &conf, &cc, bytes_from(entry, len + 16)), ERR_OK);

@@ -7,9 +7,9 @@
 /* ---- The left neighbour is being installed ------------------------------------------------ */
 
 /* Isolates a store when the merge of region 20 into region 1 begins. Later the store installs a snapshot of region 1
- * from before the merge, and writing the snapshot's rows takes `ns` nanoseconds. Returns the store when the
+ * from before the merge, and writing the snapshot's rows takes `install_ns`. Returns the store when the
  * installation has begun; NULL: with this seed no snapshot came, or the merge was already done. */
-static struct machine *install_left_slowly(struct cluster *c, uint64_t ns)
+static struct machine *install_left_slowly(struct cluster *c, uint64_t install_ns)
 {
     struct err e = { 0 };
     split_at(c, 1, "k5", 20);
@@ -26,7 +26,7 @@ static struct machine *install_left_slowly(struct cluster *c, uint64_t ns)
         run_for(c, MS);
     if (list_empty(&late->regions->snapshots.installs) || info_of(m, 20).id == 0)
         return NULL;
-    sim_world_stall_lane(late->world, ENV_LANE_BULK, ns);
+    sim_world_stall_lane(late->world, ENV_LANE_BULK, install_ns);
     return late;
 }
 
@@ -34,10 +34,10 @@ TEST(orphan_waits_for_a_left_neighbour_that_is_being_installed)
 {
     unsigned reached = 0;
     for (uint64_t seed = 800; seed < 804; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
-        bool there = install_left_slowly(c, 6 * SECOND) != NULL;
-        reached += there;
-        if (there) {
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
+        bool is_installing = install_left_slowly(c, 6 * SECOND) != NULL;
+        reached += is_installing;
+        if (is_installing) {
             run_for(c, 20 * SECOND);
             wait_until_removed(c, 20);
             settle(c, 1, STORES_1_TO_3);
@@ -55,7 +55,7 @@ TEST(orphan_is_not_replaced_by_a_snapshot_while_its_left_neighbour_is_being_inst
 {
     unsigned reached = 0;
     for (uint64_t seed = 800; seed < 804; seed++) {
-        struct cluster *c = cluster_of(seed, MEMBERS, 10);
+        struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 10);
         struct machine *late = install_left_slowly(c, 12 * SECOND), *m = leader_of(c, 1);
         struct region *right = late != NULL ? region_find(late->regions, 20) : NULL;
         for (int i = 0; i < 100 && right != NULL && info_of(m, 20).id != 0; i++) {
@@ -86,7 +86,7 @@ TEST(orphan_is_not_replaced_by_a_snapshot_while_its_left_neighbour_is_being_inst
 TEST(orphan_waits_for_a_left_neighbour_that_is_being_removed)
 {
     for (uint64_t seed = 1900; seed < 1903; seed++) {
-        struct cluster *c = cluster_of(seed, 4, 0);
+        struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 0);
         put_many(leader(c), 10);
         split_at(c, 1, "k5", 20);
         run_for(c, 3 * SECOND);
@@ -96,12 +96,14 @@ TEST(orphan_waits_for_a_left_neighbour_that_is_being_removed)
         merge_start(c, 1, 20);
         for (int i = 0; i < 1000 && !info_of(late, 20).fenced; i++)
             run_for(c, MS);
+        /* `late` has applied the fence; a write now blocks its APPLY lane, so that it cannot apply the merge */
         sim_world_stall_lane(late->world, ENV_LANE_APPLY, 40 * SECOND);
         CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
         for (int i = 0; i < 100 && info_of(leader_of(c, 1), 20).id != 0; i++)
             run_for(c, 100 * MS);
         CHECK(info_of(leader_of(c, 1), 20).id == 0 && info_of(late, 20).id == 20);
-        move_peer(c, 1, peer, 400, 4);
+        /* region 1 leaves `late`, which crashes before the removal is finished */
+        move_peer(c, 1, peer, /* next */ 400, /* store */ 4);
         region_removed(late->regions, 1, peer, info_of(leader_of(c, 1), 1).conf_ver);
         env_timer_start(late->env, &late->kick, 0);
         run_for(c, 15 * SECOND);
@@ -204,6 +206,7 @@ TEST(orphan_has_the_same_neighbour_after_a_crash)
         settle(c, 30, STORES_1_TO_3);
         merge_start(c, 30, 20);
         struct machine *a = leader_of(c, 30), *b = follower(c, 30), *late = third_member(c, a, b);
+        /* `late` crashes when it has the fence in its log */
         for (int i = 0;
              i < 200 && (info_of(late, 20).last < info_of(a, 20).last || !info_of(a, 20).fenced);
              i++)

@@ -39,6 +39,7 @@ err_t region_change_find(struct region_store *rs, uint64_t id, struct region_epo
                        (unsigned long long)id, (unsigned long long)r->meta.conf_ver,
                        (unsigned long long)r->meta.version, (unsigned long long)epoch.conf_ver,
                        (unsigned long long)epoch.version);
+    /* a proposed change is not applied yet, the configuration is joint, or the region takes part in a merge */
     if (r->applied < r->writes.last_change || r->meta.conf.outgoing != 0 || r->meta.fence.by != 0 ||
         region_merge_is_on(r))
         return err_set(e, ERR_FAILED_PRECONDITION,
@@ -98,6 +99,7 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
     if (n > RAFT_MAX_PEERS || key.len > REGION_KEY_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "too many peers, or a key of more than %d bytes",
                        (int)REGION_KEY_MAX);
+    /* a key begins with four bytes of namespace; namespace 0 has the cluster's own records */
     if (key.len < 4 || load_u32_be(key.data) == 0)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
@@ -108,6 +110,7 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
         return err_set(e, ERR_INVALID_ARGUMENT, "region %llu cannot be split there: %s",
                        (unsigned long long)id, why);
     rc = region_split_encode(&s, &body);
+    /* decoding checks the ids, as every replica will */
     if (rc == ERR_OK && region_split_decode(buf_bytes(&body), &s) != ERR_OK)
         rc = err_set(e, ERR_INVALID_ARGUMENT,
                      "the ids of the new peers must be ascending and not 0");
@@ -148,13 +151,13 @@ static bool is_caught_up(const struct region *r, const struct raft_status *s, ra
 }
 
 /* Returns true if a majority of the voters `m` is caught up. */
-static bool has_majority(const struct region *r, const struct raft_status *s,
-                         const struct members *m)
+static bool majority_is_caught_up(const struct region *r, const struct raft_status *s,
+                                  const struct members *m)
 {
-    unsigned up = 0;
+    unsigned caught_up = 0;
     for (unsigned i = 0; i < m->n; i++)
-        up += is_caught_up(r, s, m->voter[i]);
-    return up > m->n / 2;
+        caught_up += is_caught_up(r, s, m->voter[i]);
+    return caught_up > m->n / 2;
 }
 
 /* Computes the voters before and after the changes. */
@@ -206,7 +209,7 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
 {
     unsigned long long peer = c->peer;
     bool voter = is_voter(s, c->peer);
-    if (region_meta_store(&r->meta, c->peer) == 0)
+    if (region_meta_store(&r->meta, c->peer) == 0) /* not a member yet */
         return check_new_peer(r, c, e);
     if (c->peer == r->peer && c->kind != RAFT_CC_VOTER)
         return err_set(e, ERR_FAILED_PRECONDITION,
@@ -254,7 +257,8 @@ static err_t check_changes(const struct region *r, const struct region_peer_chan
             return rc;
     }
     compute_voters(&s, changes, n, &before, &after);
-    bool safe = after.n > 0 && has_majority(r, &s, &before) && has_majority(r, &s, &after);
+    bool safe = after.n > 0 && majority_is_caught_up(r, &s, &before) &&
+                majority_is_caught_up(r, &s, &after);
     return safe
                ? ERR_OK
                : err_set(

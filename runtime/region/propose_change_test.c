@@ -17,7 +17,9 @@ static void lose_a_change(struct cluster *c, uint64_t region, struct machine *m,
         run_for(c, 10 * MS);
     }
     struct region_info info = info_of(m, region);
-    CHECK_OK(region_split(m->regions, region, epoch_of(&info), encoded(key), 50, peers, 3, &e), e);
+    CHECK_OK(region_split(m->regions, region, epoch_of(&info), encoded(key), /* right */ 50, peers,
+                          3, &e),
+             e);
     env_timer_start(m->env, &m->kick, 0);
     run_for(c, 5 * SECOND);
     (void)leader_of(c, region); /* waits until another store leads */
@@ -62,22 +64,22 @@ TEST(change_leader_that_lost_a_change_removes_a_fence)
  * after the transfer has failed, even if no client writes then. */
 TEST(change_joint_configuration_ends_after_a_failed_leader_transfer)
 {
-    struct cluster *c = cluster_of(805, 4, 0);
+    struct cluster *c = cluster_of(805, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c), *f = follower(c, 1);
     put_many(m, 10);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, /* store */ 4);
     settle(c, 1, STORES_1_TO_4);
     run_for(c, 2 * SECOND);
     struct region_info info = info_of(m, 1);
     struct err e = { 0 };
     struct region_peer_change swap[] = { { RAFT_CC_LEARNER, f->id, 0 }, { RAFT_CC_VOTER, 100, 0 } };
-    f->isolated = true;
+    f->isolated = true; /* so that the transfer to `f` fails */
     CHECK_OK(region_change_peers(m->regions, 1, epoch_of(&info), swap, 2, &e), e);
     CHECK_OK(region_transfer(m->regions, 1, f->id, &e), e);
     env_timer_start(m->env, &m->kick, 0);
     run_for(c, 60 * SECOND);
     CHECK(leader(c) == m);
-    CHECK_EQ(info_of(m, 1).conf_ver, info.conf_ver + 2);
+    CHECK_EQ(info_of(m, 1).conf_ver, info.conf_ver + 2); /* joint configuration entered and left */
     CHECK_EQ(region_find(m->regions, 1)->meta.conf.outgoing, 0);
     cluster_free(c);
 }
@@ -106,16 +108,17 @@ TEST(change_store_without_region_1_forgets_the_namespaces)
  * and so is one that adds the same peer on two stores. */
 TEST(change_adds_no_two_peers_on_one_store)
 {
-    struct cluster *c = cluster_of(806, 5, 0);
+    struct cluster *c = cluster_of(806, /* stores */ 5, /* behind_max */ 0);
     struct machine *m = leader(c);
     struct err e = { 0 };
-    struct region_peer_change twice[] = { { RAFT_CC_LEARNER, 100, 4 },
-                                          { RAFT_CC_LEARNER, 101, 4 } },
-                              same[] = { { RAFT_CC_LEARNER, 100, 4 }, { RAFT_CC_LEARNER, 100, 5 } };
+    struct region_peer_change same_store[] = { { RAFT_CC_LEARNER, 100, 4 },
+                                               { RAFT_CC_LEARNER, 101, 4 } },
+                              same_peer[] = { { RAFT_CC_LEARNER, 100, 4 },
+                                              { RAFT_CC_LEARNER, 100, 5 } };
     run_for(c, 2 * SECOND);
     struct region_epoch epoch = { info_of(m, 1).conf_ver, info_of(m, 1).version };
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, twice, 2, &e), ERR_INVALID_ARGUMENT);
-    CHECK_EQ(region_change_peers(m->regions, 1, epoch, same, 2, &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, same_store, 2, &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(region_change_peers(m->regions, 1, epoch, same_peer, 2, &e), ERR_INVALID_ARGUMENT);
     cluster_free(c);
 }
 

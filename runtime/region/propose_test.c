@@ -14,6 +14,7 @@ TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
         struct err e = { 0 };
         put_many(m, 10);
         run_for(c, 3 * SECOND);
+        /* applying the split takes 20 ms */
         m->regions->config.apply_inline_bytes = 0;
         sim_world_set_lane_time(m->world, ENV_LANE_APPLY, 20 * MS, 20 * MS);
         struct region_info info = info_of(m, 1);
@@ -22,11 +23,12 @@ TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
         for (int i = 0; i < 100000 && m->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT;
              i++)
             run_for(c, MS / 100);
+        /* meanwhile the sync of `first` begins, and takes longer: `late` waits in the queue */
         sim_world_stall_lane(m->world, ENV_LANE_LOG, 50 * MS);
         put_start(m, &first, "k1", "a", 10 * SECOND);
         for (int i = 0; i < 1000 && !m->regions->log_writer.syncing; i++)
             run_for(c, MS / 100);
-        raft_index last = info_of(m, 1).last;
+        raft_index last_index = info_of(m, 1).last;
         put_start(m, &late, "k7", "late", 10 * SECOND);
         for (int i = 0; i < 40 && info_of(m, 1).version == info.version; i++)
             run_for(c, MS);
@@ -34,7 +36,7 @@ TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
               !late.done);
         wait_for(c, &first);
         wait_for(c, &late);
-        CHECK_EQ(info_of(m, 1).last, last);
+        CHECK_EQ(info_of(m, 1).last, last_index); /* `late` is not in the log of the left half */
         CHECK_STR(get_now(c, leader_of(c, 20), "k7"), late.write.rc == ERR_OK ? "late" : old);
         settle(c, 20, STORES_1_TO_3);
         compare(c, 1);

@@ -18,7 +18,7 @@ static struct storage_range keys_from(struct bytes start)
 
 static struct region_range *add_range(struct region_ranges *t, struct storage_range range)
 {
-    return region_ranges_add(t, REGION_INSTALLING, &range, 1, NULL);
+    return region_ranges_add(t, REGION_INSTALLING, &range, /* version */ 1, /* region */ NULL);
 }
 
 static void free_all(struct region_ranges *t)
@@ -92,14 +92,14 @@ TEST(ranges_are_resized_by_a_split_and_a_merge)
     struct region_ranges t = { 0 };
     struct storage_range left = keys(KEY("a"), KEY("m")), whole = keys(KEY("a"), KEY("z"));
     struct region_range *r = add_range(&t, whole);
-    region_ranges_resize(&t, r, &left, 2);
+    region_ranges_resize(&t, r, &left, /* version */ 2);
     CHECK_EQ(r->version, 2);
     CHECK(region_ranges_at(&t, 1, BYTES("m")) == NULL);
     struct region_range *right = add_range(&t, keys(KEY("m"), KEY("z")));
     CHECK(region_ranges_at(&t, 1, BYTES("m")) == right);
     CHECK(region_ranges_right(&t, &r->keys) == right);
     region_ranges_remove(&t, right);
-    region_ranges_resize(&t, r, &whole, 3);
+    region_ranges_resize(&t, r, &whole, /* version */ 3);
     CHECK(region_ranges_at(&t, 1, BYTES("m")) == r);
     CHECK(add_range(&t, keys(KEY("m"), KEY("z"))) == NULL);
     free_all(&t);

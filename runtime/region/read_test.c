@@ -39,7 +39,7 @@ static void scan_start(struct machine *m, struct scan *s)
 TEST(read_scan_that_waited_returns_all_rows_or_an_error)
 {
     for (uint64_t seed = 1100; seed < 1104; seed++) {
-        struct cluster *c = cluster_of(seed, 4, 0);
+        struct cluster *c = cluster_of(seed, /* stores */ 4, /* behind_max */ 0);
         struct machine *m = leader(c);
         struct scan slow, late;
         put_many(m, 10);
@@ -48,12 +48,13 @@ TEST(read_scan_that_waited_returns_all_rows_or_an_error)
         scan_start(m, &slow);
         scan_start(m, &late);
         CHECK(!late.done);
+        /* the right half moves from `m` to store 4 */
         split_at(c, 1, "k5", 30);
         run_for(c, SECOND);
         raft_id peer = info_of(m, 30).peer_id;
-        change_one(c, 30, RAFT_CC_LEARNER, 400, 4);
+        change_one(c, 30, RAFT_CC_LEARNER, /* peer */ 400, /* store */ 4);
         run_for(c, SECOND);
-        change_one(c, 30, RAFT_CC_VOTER, 400, 4);
+        change_one(c, 30, RAFT_CC_VOTER, /* peer */ 400, /* store */ 4);
         hand_over(c, 30, machine(c, 4));
         remove_peer(c, 30, peer);
         for (int i = 0; i < 300 && !late.done; i++)

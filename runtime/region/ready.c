@@ -58,6 +58,7 @@ static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max_by
     if (hi > lo + REGION_MESSAGE_ENTRIES_MAX)
         hi = lo + REGION_MESSAGE_ENTRIES_MAX;
     for (; lo + n < hi; n++) {
+        /* only for the first entry does region_payload() request a read from the log */
         const struct region_entry *entry =
             n == 0 ? region_payload(r, lo) : region_entries_get(&r->log.entries, lo + n);
         if (entry == NULL && n > 0)
@@ -85,25 +86,25 @@ struct raft_log_ops region_log_ops(struct region *r)
 static void role_changed(struct region *r, const struct raft_ready *rd)
 {
     struct region_store *rs = r->rs;
-    bool led = r->role == RAFT_LEADER, leads = rd->role == RAFT_LEADER;
-    if (led != leads)
-        rs->stats.leaders += leads ? 1 : UINT64_MAX; /* UINT64_MAX subtracts 1 */
-    if (!led && leads) {
+    bool was_leader = r->role == RAFT_LEADER, is_leader = rd->role == RAFT_LEADER;
+    if (was_leader != is_leader)
+        rs->stats.leaders += is_leader ? 1 : UINT64_MAX; /* UINT64_MAX subtracts 1 */
+    if (!was_leader && is_leader) {
         rs->stats.elections++;
         logger_info(rs->log, "this store leads the region", logger_u64("region", r->meta.id),
                     logger_u64("term", rd->hs.term));
     }
     r->role = rd->role;
     r->lead = rd->lead;
-    if (!leads)
+    if (!is_leader)
         r->led_term = 0;
-    if (led && !leads) {
+    if (was_leader && !is_leader) {
         logger_info(rs->log, "this store no longer leads the region",
                     logger_u64("region", r->meta.id), logger_u64("term", rd->hs.term),
                     logger_u64("leader_peer", rd->lead));
         region_propose_deposed(r);
     }
-    if (!leads)
+    if (!is_leader)
         region_read_deposed(r);
 }
 
@@ -142,6 +143,7 @@ static void handle_ready(struct region *r, const struct raft_ready *rd)
         region_read_confirmed(r, &rd->reads[i]);
 }
 
+/* Called when the Raft group has stopped (raft_broken()): ends all requests, and makes the replica refuse new ones. */
 static void stop_broken_replica(struct region *r)
 {
     static const char why[] =

@@ -36,6 +36,7 @@ TEST(d11_peers_of_a_merged_region_learn_that_it_has_ended)
     };
     merge(c, 1, 20);
     wait_until_removed(c, 20);
+    /* before and after a restart */
     for (int i = 0; i < 2; i++) {
         send_message(m, another_machine(c, m)->id, &ask);
         CHECK(is_sent_soon(m, another_machine(c, m)->id, 20, REGION_MSG_REMOVED, &answer));
@@ -54,7 +55,7 @@ TEST(d20_new_peer_ignores_messages_to_the_old_one)
     struct machine *m = leader(c), *f = another_machine(c, m);
     f->isolated = true;
     remove_from(c, f, f->id);
-    change_one(c, 1, RAFT_CC_LEARNER, 100, f->id);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, f->id);
     f->isolated = false;
     settle(c, 1, STORES_1_TO_3);
     CHECK_EQ(info_of(f, 1).peer_id, 100);
@@ -67,6 +68,7 @@ TEST(d20_new_peer_ignores_messages_to_the_old_one)
     };
     send_message(f, m->id, &heartbeat);
     CHECK_EQ(info_of(f, 1).term, term);
+    /* the same message to the new peer has an effect */
     heartbeat.raft.to = 100;
     send_message(f, m->id, &heartbeat);
     CHECK_EQ(info_of(f, 1).term, term + 7);
@@ -89,6 +91,7 @@ TEST(d21_late_message_does_not_restore_a_removed_peer)
                   .log_term = 1 },
     };
     remove_from(c, f, f->id);
+    /* an append to the removed peer gets no response, before and after a restart */
     for (int i = 0; i < 2; i++) {
         send_message(f, m->id, &append);
         CHECK(!is_sent(f, m->id, 1, RAFT_MSG_APP_RESP, &answer));
@@ -135,7 +138,7 @@ TEST(d23_replica_is_removed_only_for_a_valid_member)
     struct machine *m = leader(c), *f = another_machine(c, m);
     struct raft_snap snap = { .index = 1000, .term = 1 };
     struct buf head = { 0 };
-    struct region_message offer = offer_of(m, 999, &snap, &head);
+    struct region_message offer = offer_of(m, /* to */ 999, &snap, &head);
     send_message(f, m->id, &offer);
     CHECK_EQ(info_of(f, 1).peer_id, f->id);
     send_message(m, f->id, &offer);
@@ -156,6 +159,7 @@ TEST(d29_snapshot_that_is_older_than_the_log_is_not_fetched)
     struct region_message answer, offer = offer_of(m, f->id, &snap, &head);
     send_message(f, m->id, &offer);
     CHECK(!is_sent(f, m->id, 1, REGION_MSG_FETCH, &answer));
+    /* a snapshot that is newer than the log is fetched */
     snap.index += 1000;
     send_message(f, m->id, &offer);
     CHECK(is_sent(f, m->id, 1, REGION_MSG_FETCH, &answer));
@@ -167,7 +171,7 @@ TEST(d29_snapshot_that_is_older_than_the_log_is_not_fetched)
  * receiver never gets parts of two snapshots. */
 TEST(d80_snapshot_parts_belong_to_the_receiver_that_began)
 {
-    struct cluster *c = cluster_of(306, 4, 0);
+    struct cluster *c = cluster_of(306, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = leader(c);
     struct region_message sent;
     uint64_t snapshot_id = 0;
@@ -189,6 +193,7 @@ TEST(d80_snapshot_parts_belong_to_the_receiver_that_began)
     CHECK(is_sent_soon(m, 4, 1, REGION_MSG_PART, &sent));
     CHECK(sent.raft.reject);
     run_for(c, 10 * MS);
+    /* with the right id it gets the only part, with the 20 values of put_many() */
     fetch.part.snapshot_id = snapshot_id;
     send_message(m, 4, &fetch);
     CHECK(is_sent_soon(m, 4, 1, REGION_MSG_PART, &sent));
@@ -221,7 +226,7 @@ TEST(late_response_from_before_a_restart_confirms_no_read)
     struct machine *m = leader(c), *f = machine(c, m->id % MEMBERS + 1);
     CHECK_EQ(put_now(c, m, "k1", "old"), ERR_OK);
     run_for(c, 3 * SECOND);
-    for (int i = 0; i < 3; i++) /* each of these reads starts a round of ReadIndex */
+    for (int i = 0; i < 3; i++) /* a read at a stamp 1 ms ahead starts a round of ReadIndex */
         CHECK_STR(
             get_in(c, f, "k1", (struct region_context){ .at = region_hlc(m->regions) + (1 << 16) }),
             "old");
@@ -242,6 +247,7 @@ TEST(late_response_from_before_a_restart_confirms_no_read)
     send_message(m, f->id, &ask);
     struct parcel *late = find_read_response(m, f->id);
     CHECK(late != NULL);
+    /* the response is held back until a write that `f` misses is done, and arrives during the next read */
     env_timer_stop(f->env, &late->timer);
     f->isolated = true;
     CHECK_EQ(put_now(c, m, "k1", "new"), ERR_OK);
