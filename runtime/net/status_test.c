@@ -25,7 +25,7 @@ TEST(net_status_reads_what_protobuf_c_writes)
     CHECK(s.has_conflict && s.absent && s.has_value);
     CHECK(s.current_version == UINT64_MAX);
     CHECK_BYTES(s.current_value, BYTES("now"));
-    for (size_t n = 1; n < len; n++) { /* an error leaves the result unchanged */
+    for (size_t n = 1; n < len; n++) { /* truncated input: an error leaves the result unchanged */
         struct net_status part = { .backoff_ms = 77 };
         if (net_status_read(bytes_from(wire, n), &part) != ERR_OK)
             CHECK_EQ(part.backoff_ms, 77);
@@ -73,6 +73,7 @@ TEST(net_status_writes_what_protobuf_c_reads)
 TEST(net_status_unknown_codes_are_not_ok)
 {
     struct net_status s;
+    /* the code 63, which this version does not know */
     CHECK_EQ(net_status_read(bytes_from("\x08\x3f", 2), &s), ERR_OK);
     CHECK_EQ(s.code, ERR_INTERNAL);
     CHECK_EQ(s.number, 63);
@@ -87,6 +88,7 @@ TEST(net_status_read_never_reads_beyond_its_input)
     prng_seed(&p, 42);
     for (int round = 0; round < 20000; round++) {
         size_t len = prng_below(&p, 40);
+        /* not a byte more than the input, so that AddressSanitizer notices a read behind it */
         uint8_t *exact = malloc(len == 0 ? 1 : len);
         prng_fill(&p, exact, len);
         if (len > 0 && round % 2 == 0)

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 /* Returns the value of a lower-case hexadecimal digit; -1: `c` is not such a digit. */
-static int value_of(char c)
+static int hex_digit_value(char c)
 {
     if (c >= '0' && c <= '9')
         return c - '0';
@@ -14,7 +14,7 @@ static int value_of(char c)
 static bool take_hex(const char **at, size_t n, uint8_t *ret)
 {
     for (size_t i = 0; i < n; i++) {
-        int high = value_of((*at)[0]), low = high < 0 ? -1 : value_of((*at)[1]);
+        int high = hex_digit_value((*at)[0]), low = high < 0 ? -1 : hex_digit_value((*at)[1]);
         if (low < 0)
             return false;
         ret[i] = (uint8_t)(high << 4 | low);

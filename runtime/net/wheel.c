@@ -22,14 +22,14 @@ void net_wheel_put(struct net_wheel *w, struct list *node, uint64_t due)
 void net_wheel_advance(struct net_wheel *w, uint64_t now,
                        void (*visit)(void *user, struct list *node), void *user)
 {
-    uint64_t to = now / w->tick_ns;
-    struct list due;
-    list_init(&due);
+    uint64_t now_tick = now / w->tick_ns;
+    struct list to_visit;
+    list_init(&to_visit);
     /* after a long pause each slot is visited once */
-    for (unsigned n = 0; w->at < to && n < NET_WHEEL_SLOTS; n++)
-        list_splice(&due, &w->slots[++w->at % NET_WHEEL_SLOTS]);
-    w->at = to;
+    for (unsigned n = 0; w->at < now_tick && n < NET_WHEEL_SLOTS; n++)
+        list_splice(&to_visit, &w->slots[++w->at % NET_WHEEL_SLOTS]);
+    w->at = now_tick;
     struct list *node;
-    while ((node = list_pop_front(&due)) != NULL)
+    while ((node = list_pop_front(&to_visit)) != NULL)
         visit(user, node);
 }

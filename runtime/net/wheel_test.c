@@ -4,9 +4,9 @@
 #include "base/test.h"
 #include "wheel.h"
 
-enum { TICK = 100, NODES = 300 };
+enum { TICK = 100, NODES = 300, START = 12345 };
 
-struct thing {
+struct timeout {
     struct list node;
     uint64_t due, visited;
 };
@@ -19,7 +19,7 @@ struct visits {
 static void visit(void *user, struct list *node)
 {
     struct visits *v = user;
-    struct thing *t = container_of(node, struct thing, node);
+    struct timeout *t = container_of(node, struct timeout, node);
     if (t->due > v->now) { /* the deadline was beyond the end of the wheel */
         net_wheel_put(v->wheel, node, t->due);
         return;
@@ -32,30 +32,31 @@ TEST(net_wheel_visits_in_time)
 {
     struct net_wheel w;
     struct prng p;
-    struct thing things[NODES] = { 0 };
+    struct timeout timeouts[NODES] = { 0 };
     prng_seed(&p, 7);
-    net_wheel_init(&w, TICK, 12345);
-    struct visits v = { .wheel = &w, .now = 12345 };
+    net_wheel_init(&w, TICK, START);
+    struct visits v = { .wheel = &w, .now = START };
     for (size_t i = 0; i < NODES; i++) {
-        list_init(&things[i].node);
-        things[i].due = 12345 + prng_below(&p, 5 * NET_WHEEL_SLOTS * TICK);
-        net_wheel_put(&w, &things[i].node, things[i].due);
+        list_init(&timeouts[i].node);
+        /* up to five times as far as the wheel reaches */
+        timeouts[i].due = START + prng_below(&p, 5 * NET_WHEEL_SLOTS * TICK);
+        net_wheel_put(&w, &timeouts[i].node, timeouts[i].due);
     }
     while (v.count < NODES) {
         v.now += 1 + prng_below(&p, TICK);
         net_wheel_advance(&w, v.now, visit, &v);
-        CHECK(v.now < 12345 + 6 * NET_WHEEL_SLOTS * TICK);
+        CHECK(v.now < START + 6 * NET_WHEEL_SLOTS * TICK);
     }
     for (size_t i = 0; i < NODES; i++) {
-        CHECK(things[i].visited >= things[i].due);
-        CHECK(things[i].visited <= things[i].due + 2 * TICK);
+        CHECK(timeouts[i].visited >= timeouts[i].due);
+        CHECK(timeouts[i].visited <= timeouts[i].due + 2 * TICK);
     }
 }
 
 TEST(net_wheel_moves_and_survives_a_long_sleep)
 {
     struct net_wheel w;
-    struct thing a = { .due = 50 }, b = { .due = 500000 };
+    struct timeout a = { .due = 50 }, b = { .due = 500000 };
     net_wheel_init(&w, TICK, 0);
     list_init(&a.node);
     list_init(&b.node);
@@ -65,7 +66,7 @@ TEST(net_wheel_moves_and_survives_a_long_sleep)
     struct visits v = { .wheel = &w, .now = 2 * TICK };
     net_wheel_advance(&w, v.now, visit, &v);
     CHECK_EQ(v.count, 1);
-    v.now = 100000000;
+    v.now = 100000000; /* the long sleep: many rotations of the wheel */
     net_wheel_advance(&w, v.now, visit, &v);
     CHECK_EQ(v.count, 2);
     CHECK_EQ(b.visited, v.now);

@@ -29,7 +29,7 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 
 /* The right that a caller needs for the requests of a method. PD_RIGHT_ADMIN is enough for every method. */
 enum need {
-    FREE,        /* none: the handler itself checks the caller */
+    ANYBODY,     /* none: the handler itself checks the caller */
     SOME_USER,   /* none, but only for users; each command of NET_ADMIN is checked separately */
     OPERATE,     /* PD_RIGHT_OPERATE */
     BACKUPS,     /* PD_RIGHT_ADMIN, because a backup has all keys */
@@ -51,7 +51,7 @@ static enum need need_of(enum net_method method)
     case NET_JOIN: /* its handler accepts only a node's certificate */
     case NET_JOIN_BY_TOKEN:
     case NET_LOGIN:
-        return FREE;
+        return ANYBODY;
     case NET_GET_TSO:
     case NET_GET_NAMESPACE:
     case NET_LIST_NAMESPACES:
@@ -132,15 +132,15 @@ struct target {
 };
 
 /* Reads the fields that say which keys a request is about: namespace (field 2) and key (3); of a scan also the end (4)
- * or "unbounded" (5). `last` is the highest field number to read. Returns false if the request is malformed, or has a
- * field twice: the handler decodes the request again, and could use the other value. */
-static bool read_target(struct bytes in, uint32_t last, struct target *t)
+ * or "unbounded" (5). `last_field` is the highest field number to read. Returns false if the request is malformed, or
+ * has a field twice: the handler decodes the request again, and could use the other value. */
+static bool read_target(struct bytes in, uint32_t last_field, struct target *t)
 {
     struct pb_field f;
     unsigned seen = 0;
     *t = (struct target){ .key = bytes_from("", 0) };
     while (pb_next(&in, &f)) {
-        if (f.number < 2 || f.number > last)
+        if (f.number < 2 || f.number > last_field)
             continue;
         if ((seen & 1u << f.number) != 0)
             return false;
@@ -178,7 +178,7 @@ static const char *namespace_name(const struct node *n, uint32_t id)
 static err_t refuse_non_user(const struct refusal *r)
 {
     const struct env_peer *peer = r->caller->peer;
-    if (r->caller->login != 0) {
+    if (r->caller->login != 0) { /* it has logged in with a password that is no longer valid */
         snprintf(r->why, r->size,
                  "the password of \"%s\" was changed or removed since you have logged in: connect "
                  "again",
@@ -209,6 +209,7 @@ static err_t refuse_non_user(const struct refusal *r)
     return ERR_PERMISSION_DENIED;
 }
 
+/* Writes to r->why that the user may not do `what` without the right `right`. */
 static err_t refuse_right(const struct refusal *r, const char *what, const char *right)
 {
     snprintf(r->why, r->size,
@@ -291,7 +292,7 @@ static err_t check_batch(const struct refusal *r, const struct pd_user *user, st
         if (command.number != 2 || command.type != PB_BYTES)
             continue;
         while (pb_next(&command.bytes, &f)) {
-            if (f.type != PB_BYTES || !read_target(f.bytes, 3, &t))
+            if (f.type != PB_BYTES || !read_target(f.bytes, /* last_field */ 3, &t))
                 return refuse_malformed(r);
             if (!may_use(user, WRITE_KEY, &t))
                 return refuse_keys(r, user, WRITE_BATCH, t.ns);
@@ -326,7 +327,7 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     /* the highest field that read_target() reads */
     uint32_t last_field = need == READ_RANGE ? 5 : need == READ_KEY || need == WRITE_KEY ? 3 : 2;
     switch (need) {
-    case FREE:
+    case ANYBODY:
     case SOME_USER:
         return ERR_OK;
     case OPERATE:
@@ -374,6 +375,8 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
     if (c->login == 0 && (c->peer->is_node || is_local(c->peer)))
         return &all_rights;
     const struct pd_user *user = pd_users_find(users, BYTES(c->peer->name));
+    /* A caller with `login` 0 has not used a password. For the others, `login` identifies the password, which must
+     * still be the user's. */
     bool is_valid = user != NULL && (c->login == 0 || c->login == pd_user_password_id(user));
     return is_valid ? user : &no_rights;
 }
@@ -392,6 +395,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
                  "the command on a store");
         return ERR_PERMISSION_DENIED;
     }
+    /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
     if (has_no_users(n, m) && caller->login == 0)
         return ERR_OK;
     /* `rights` is looked up again when the users have changed. `version` is users_changes + 1, because 0 means that
@@ -404,7 +408,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
     enum need need = need_of((enum net_method)method);
-    if (need == FREE)
+    if (need == ANYBODY)
         return ERR_OK;
     if (!m->users_known) {
         snprintf(why, size, NOT_RECEIVED);
@@ -413,6 +417,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     const struct refusal r = { n, caller, why, size };
     caller->login_ended = user == &no_rights && caller->login != 0;
     err_t rc = user == &no_rights ? refuse_non_user(&r) : check_user(&r, user, need, body);
+    /* the audit log gets refusals of administrative requests, but not of those for keys */
     if (rc == ERR_PERMISSION_DENIED && (method == NET_ADMIN || need == OPERATE || need == BACKUPS))
         node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
                            rc, why);
@@ -564,7 +569,7 @@ struct node_sender node_access_sender(const struct value *arguments)
     if (bytes_starts_with(who, BYTES("uid ")))
         return s;
     bool is_user = skip_word(&who, "user:"), is_node = !is_user && skip_word(&who, "node:");
-    if (!is_user && !is_node) {
+    if (!is_user && !is_node) { /* no certificate: `who` is only an address */
         snprintf(address, sizeof address, "%.*s", (int)who.len, (const char *)who.data);
         bool local = config_is_local(address);
         s.kind = local ? NODE_SENDER_TRUSTED : NODE_SENDER_STRANGER;
@@ -572,6 +577,7 @@ struct node_sender node_access_sender(const struct value *arguments)
         s.address = who;
         return s;
     }
+    /* the rest is "NAME ADDRESS" */
     const uint8_t *space = memchr(who.data, ' ', who.len);
     size_t len = space != NULL ? (size_t)(space - who.data) : who.len;
     s.kind = is_user ? NODE_SENDER_USER : NODE_SENDER_TRUSTED;
@@ -619,6 +625,7 @@ err_t node_access_check_command(const struct node *n, const char *name,
         return err_set(e, ERR_PERMISSION_DENIED, "you are no user of this cluster");
     if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
         return ERR_OK;
+    /* if several rights would do, the message names only one */
     uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0 ? PD_RIGHT_OPERATE : row->rights;
     return err_set(e, ERR_PERMISSION_DENIED,
                    "user \"%.*s\" needs the right \"%s\" for this: an administrator gives it with "

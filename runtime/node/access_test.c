@@ -182,26 +182,26 @@ static const struct {
 /* Makes a request of `method` for the key "a/1" of namespace 1. A scan is for all keys that begin with "a/". */
 static void make_request(uint16_t method, struct buf *out)
 {
-    struct buf command = { 0 };
+    struct buf request = { 0 };
     bool scans = method == NET_RAW_SCAN || method == NET_CAS_SCAN;
     buf_clear(out);
     if (method == NET_GET_REGION) {
         pb_append_bytes(out, 1, bytes_from("\0\0\0\1a/1", 7));
         return;
     }
-    pb_append_u64(&command, 2, 1);
-    pb_append_bytes(&command, 3, BYTES(scans ? "a/" : "a/1"));
+    pb_append_u64(&request, 2, 1);
+    pb_append_bytes(&request, 3, BYTES(scans ? "a/" : "a/1"));
     if (scans)
-        pb_append_bytes(&command, 4, BYTES("a0"));
+        pb_append_bytes(&request, 4, BYTES("a0"));
     if (method == NET_BATCH) {
-        struct buf one = { 0 };
-        pb_append_item(&one, 1, buf_bytes(&command));
-        pb_append_item(out, 2, buf_bytes(&one));
-        buf_free(&one);
-    } else if (buf_append(out, buf_bytes(&command)) != ERR_OK) {
+        struct buf batch_item = { 0 };
+        pb_append_item(&batch_item, 1, buf_bytes(&request));
+        pb_append_item(out, 2, buf_bytes(&batch_item));
+        buf_free(&batch_item);
+    } else if (buf_append(out, buf_bytes(&request)) != ERR_OK) {
         abort();
     }
-    buf_free(&command);
+    buf_free(&request);
 }
 
 static struct net_caller caller_of(char letter)
@@ -349,7 +349,8 @@ TEST(access_changes_on_an_open_connection)
 }
 
 /* Sets `*user` to true if a record of the audit log has the hash of a password. */
-static void find_hash(void *user, const struct pd_audit_record *r, const struct digest *hash)
+static void find_password_hash(void *user, const struct pd_audit_record *r,
+                               const struct digest *hash)
 {
     (void)hash;
     *(bool *)user = *(bool *)user || memmem(r->what.data, r->what.len, "argon2", 6) != NULL;
@@ -362,14 +363,14 @@ TEST(access_by_a_password_ends_when_it_changes)
     struct fixture *f = fixture_new();
     struct buf body = { 0 };
     struct err e = { 0 };
-    char set[200];
+    char with_hash[200];
     bool has_hash = false;
     make_users(f);
     const struct pd_users *users = &node_pd_client_metadata(f->node->pd_client)->users;
-    snprintf(set, sizeof set, "name=writer password_hash=%s", password_hash_of_nobody);
+    snprintf(with_hash, sizeof with_hash, "name=writer password_hash=%s", password_hash_of_nobody);
     CHECK_EQ(run_command(f, "user.password", "name=writer password_hash=secret"),
              ERR_INVALID_ARGUMENT);
-    CHECK_EQ(run_command(f, "user.password", set), ERR_OK);
+    CHECK_EQ(run_command(f, "user.password", with_hash), ERR_OK);
     struct net_caller certificate = caller_of('w'), login = caller_of('w');
     login.login = pd_user_password_id(pd_users_find(users, BYTES("writer")));
     CHECK(login.login != 0);
@@ -380,12 +381,16 @@ TEST(access_by_a_password_ends_when_it_changes)
     /* a grant does not change the password, so the login stays valid */
     CHECK_EQ(run_command(f, "user.grant", "name=writer right=audit"), ERR_OK);
     CHECK_EQ(authorize(f, &login, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
+    /* without a hash, the command removes the password */
     CHECK_EQ(run_command(f, "user.password", "name=writer"), ERR_OK);
     CHECK_EQ(authorize(f, &login, NET_RAW_PUT, buf_bytes(&body)), ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(why, "password of \"writer\" was changed");
     CHECK(login.login_ended);
     CHECK_EQ(authorize(f, &certificate, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
-    CHECK_OK(pd_audit_each(storage_system(f->node->store), 0, 100, find_hash, &has_hash, &e), e);
+    /* the hash has not got into the audit log */
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
+                           find_password_hash, &has_hash, &e),
+             e);
     CHECK(!has_hash);
     buf_free(&body);
     fixture_free(f);
@@ -398,7 +403,7 @@ TEST(access_by_a_password_ends_with_the_last_user)
     struct fixture *f = fixture_new();
     struct buf body = { 0 };
     struct net_caller certificate = caller_of('w'), login = caller_of('w');
-    login.login = 1;
+    login.login = 1; /* the id of some password */
     make_request(NET_RAW_PUT, &body);
     CHECK_EQ(authorize(f, &certificate, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     CHECK_EQ(authorize(f, &login, NET_RAW_PUT, buf_bytes(&body)), ERR_PERMISSION_DENIED);
@@ -410,12 +415,13 @@ TEST(access_by_a_password_ends_with_the_last_user)
 TEST(access_refuses_requests_with_a_field_twice_and_batches_with_a_forbidden_key)
 {
     struct fixture *f = fixture_new();
-    struct buf body = { 0 }, one = { 0 }, command = { 0 };
+    struct buf body = { 0 }, batch_item = { 0 }, command = { 0 };
     make_users(f);
     struct net_caller prefix = caller_of('p');
-    for (uint32_t twice = 2; twice <= 3; twice++) {
+    /* a second namespace (field 2), or a second key (field 3) */
+    for (uint32_t field = 2; field <= 3; field++) {
         make_request(NET_RAW_PUT, &body);
-        if (twice == 2)
+        if (field == 2)
             pb_append_u64(&body, 2, 5);
         else
             pb_append_bytes(&body, 3, BYTES("c"));
@@ -428,17 +434,18 @@ TEST(access_refuses_requests_with_a_field_twice_and_batches_with_a_forbidden_key
     body.len -= 4; /* removes the end */
     CHECK_EQ(authorize(f, &prefix, NET_RAW_SCAN, buf_bytes(&body)), ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(why, "keys that begin with \"a/\"");
+    /* a batch with an allowed put, and a delete of the key "c", which is outside the user's prefix */
     make_request(NET_BATCH, &body);
     pb_append_u64(&command, 2, 1);
     pb_append_bytes(&command, 3, BYTES("c"));
-    pb_append_item(&one, 2, buf_bytes(&command));
-    pb_append_item(&body, 2, buf_bytes(&one));
+    pb_append_item(&batch_item, 2, buf_bytes(&command));
+    pb_append_item(&body, 2, buf_bytes(&batch_item));
     CHECK_EQ(authorize(f, &prefix, NET_BATCH, buf_bytes(&body)), ERR_PERMISSION_DENIED);
     /* a truncated batch must not crash the check */
     for (size_t len = 1; len < body.len; len++)
         (void)authorize(f, &prefix, NET_BATCH, bytes_from(body.data, len));
     buf_free(&body);
-    buf_free(&one);
+    buf_free(&batch_item);
     buf_free(&command);
     fixture_free(f);
 }
@@ -498,7 +505,7 @@ static int users_after_start(struct fixture *f)
     return count;
 }
 
-TEST(access_is_known_after_a_recovery_and_after_an_upgrade)
+TEST(access_users_known_at_a_start_after_a_recovery_or_an_upgrade)
 {
     struct fixture *f = fixture_new();
     struct storage_ident *ident = NULL;
@@ -539,10 +546,11 @@ TEST(access_to_backups_is_recorded)
     make_users(f);
     CHECK_EQ(authorize(f, &writer, NET_BACKUP_BEGIN, BYTES("")), ERR_PERMISSION_DENIED);
     sim_world_run_for(f->world, UINT64_C(2000000000));
-    CHECK_OK(
-        pd_audit_each(storage_system(f->node->store), 0, 100, count_refused_backups, &refused, &e),
-        e);
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
+                           count_refused_backups, &refused, &e),
+             e);
     CHECK_EQ(refused, 1);
+    /* the methods that begin a backup or restore are recorded when they are allowed, too */
     for (unsigned i = 0; i < f->node->calls.count; i++) {
         const struct node_method *m = &f->node->calls.methods[i];
         recorded += m->is_recorded &&
@@ -564,20 +572,24 @@ TEST(audit_log_has_few_records_of_commands_that_fail)
     struct env_peer peer = { .name = "writer" };
     struct err e = { 0 };
     int records = 0;
+    /* of a burst of failures, the first ten are recorded */
     for (int i = 0; i < 30; i++)
         node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
                            /* trace */ (struct bytes){ 0 }, ERR_ALREADY_EXISTS, NULL);
     sim_world_run_for(f->world, UINT64_C(2000000000));
-    CHECK_OK(pd_audit_each(storage_system(f->node->store), 0, 100, count_creations, &records, &e),
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
+                           count_creations, &records, &e),
              e);
     CHECK_EQ(records, 10);
+    /* then one failure a minute, for an hour: one in five minutes is recorded */
     for (int minute = 0; minute < 60; minute++) {
         sim_world_run_for(f->world, UINT64_C(60000000000));
         node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
                            /* trace */ (struct bytes){ 0 }, ERR_ALREADY_EXISTS, NULL);
     }
     records = 0;
-    CHECK_OK(pd_audit_each(storage_system(f->node->store), 0, 100, count_creations, &records, &e),
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
+                           count_creations, &records, &e),
              e);
     /* The log has a fixed size, so it gets only some of the failed commands. Otherwise somebody without rights could
      * push all other records out of it. */
@@ -600,11 +612,13 @@ TEST(audit_log_says_how_many_commands_have_no_record)
     struct env_peer peer = { .name = "operator" };
     struct err e = { 0 };
     char result[300] = "";
-    for (int i = 0; i < 1007; i++)
+    for (int i = 0; i < 1007; i++) /* the queue has room for 1000 */
         node_audit_request(f->node->audit, &peer, NET_CREATE_NAMESPACE, BYTES(""),
                            /* trace */ (struct bytes){ 0 }, ERR_OK, NULL);
     sim_world_run_for(f->world, UINT64_C(60000000000));
-    CHECK_OK(pd_audit_each(storage_system(f->node->store), 0, 1, keep_result, result, &e), e);
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 1,
+                           keep_result, result, &e),
+             e);
     CHECK_CONTAINS(result, "7 commands have no record");
     fixture_free(f);
 }
@@ -621,9 +635,10 @@ TEST(audit_log_has_every_command_whose_result_is_not_known)
                            /* trace */ (struct bytes){ 0 },
                            i < 20 ? ERR_ALREADY_EXISTS : ERR_UNDETERMINED, NULL);
     sim_world_run_for(f->world, UINT64_C(2000000000));
-    CHECK_OK(pd_audit_each(storage_system(f->node->store), 0, 100, count_creations, &records, &e),
+    CHECK_OK(pd_audit_each(storage_system(f->node->store), /* before */ 0, /* limit */ 100,
+                           count_creations, &records, &e),
              e);
-    CHECK_EQ(records, 10 + 20);
+    CHECK_EQ(records, 10 + 20); /* the first ten failures, and all undetermined commands */
     fixture_free(f);
 }
 

@@ -26,6 +26,7 @@ enum {
     ARGUMENTS_MAX = 1 << 20, /* bytes of a verb's arguments, as JSON */
 };
 
+/* Sends the response. `result` is the JSON of the verb's result, or the message of its error. */
 static void verb_done(void *user, err_t rc, struct bytes result)
 {
     struct admin_op *op = user;
@@ -63,11 +64,13 @@ static void run_verb(void *user, struct net_call *net)
         return;
     }
     if (a->host == NULL) {
-        node_call_fail(&call, ERR_UNAVAILABLE, "this node runs without scripts", 0);
+        node_call_fail(&call, ERR_UNAVAILABLE, "this node runs without scripts",
+                       /* backoff_ms */ 0);
         return;
     }
     if (a->under_way >= UNDER_WAY_MAX) {
-        node_call_fail(&call, ERR_SERVER_IS_BUSY, "64 admin verbs are already running", 100);
+        node_call_fail(&call, ERR_SERVER_IS_BUSY, "64 admin verbs are already running",
+                       /* backoff_ms */ 100);
         return;
     }
     struct admin_op *op = calloc(1, sizeof *op);

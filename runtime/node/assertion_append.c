@@ -20,10 +20,10 @@ enum {
     MEAN_RECORDS = 1000, /* `check_ns` is the mean of about this many checks */
 };
 /* A request is refused if the check of all waiting records would take longer than QUEUE_NS. For a request of another
- * node the limit is QUEUE_PASSED_NS: that node has already checked the records. But it waits for only three seconds
- * (fan_out.c). */
-#define QUEUE_NS        UINT64_C(1000000000)
-#define QUEUE_PASSED_NS UINT64_C(2000000000)
+ * node the limit is higher, QUEUE_FORWARDED_NS, because that node has already checked the records. It cannot be much
+ * higher: that node waits for only three seconds (fan_out.c). */
+#define QUEUE_NS           UINT64_C(1000000000)
+#define QUEUE_FORWARDED_NS UINT64_C(2000000000)
 
 struct check_job {
     struct env_job job;
@@ -64,6 +64,7 @@ static void fail(struct append *op, err_t rc, const char *why)
     append_free(op);
 }
 
+/* Decodes the request: sets the client's stamp, the namespace, and an item for each record. */
 static err_t read_request(struct append *op, struct bytes body, struct err *e)
 {
     struct fan_out *s = &op->base.fan_out;
@@ -196,6 +197,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
      * gateway sends only the client's stamp, because no store checks the clock of a gateway. */
     uint64_t now = config_is_gateway(&n->config) ? 0 : region_hlc_certain(n->regions);
     uint64_t seen = op->hlc > now ? op->hlc : now;
+    /* a Context with only the stamp, its field 5 */
     pb_append_head(body, 1, pb_u64_size(5, seen));
     pb_append_u64(body, 5, seen);
     pb_append_u64(body, 2, part->owner->ns);
@@ -247,7 +249,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
         else
             fan_out_refuse(part->owner, item, rc);
     }
-    for (; i < part->count; i++)
+    for (; i < part->count; i++) /* items for which the response has no result */
         fan_out_refuse(part->owner, part->items[i], ERR_INTERNAL);
 }
 
@@ -327,13 +329,13 @@ static void send_to_leaders(struct append *op)
 
 /* Called when a job has ended. Updates the mean time between the ends of two checks, and the number of unchecked
  * records. */
-static void measure_checks(struct node_assertions *a, const struct check_job *j)
+static void update_check_stats(struct node_assertions *a, const struct check_job *j)
 {
     uint64_t now = env_now(a->node->env), queued = j->op->queued;
-    uint64_t from = queued > a->last_check ? queued : a->last_check;
+    uint64_t busy_since = queued > a->last_check ? queued : a->last_check;
     uint32_t records = j->to - j->from;
     if (!j->is_late)
-        a->check_ns = (a->check_ns * MEAN_RECORDS + now - from) / (MEAN_RECORDS + records);
+        a->check_ns = (a->check_ns * MEAN_RECORDS + now - busy_since) / (MEAN_RECORDS + records);
     a->last_check = now;
     a->unchecked -= records;
 }
@@ -342,14 +344,14 @@ static void measure_checks(struct node_assertions *a, const struct check_job *j)
 static bool has_long_queue(const struct assertions_op *op)
 {
     const struct node_assertions *a = op->owner;
-    return a->unchecked * a->check_ns > (op->fan_out.local_only ? QUEUE_PASSED_NS : QUEUE_NS);
+    return a->unchecked * a->check_ns > (op->fan_out.local_only ? QUEUE_FORWARDED_NS : QUEUE_NS);
 }
 
 static void check_job_done(struct env_job *job)
 {
     struct check_job *j = container_of(job, struct check_job, job);
     struct append *op = j->op;
-    measure_checks(op->base.owner, j);
+    update_check_stats(op->base.owner, j);
     op->is_late = op->is_late || j->is_late;
     if (--op->running_jobs > 0)
         return;

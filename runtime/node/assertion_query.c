@@ -20,9 +20,9 @@
 #include "node_int.h"
 
 enum {
-    IDS_MAX = 256,    /* ids in a query */
-    LIMIT_MAX = 1000, /* assertions in a page */
-    LIMIT_USUAL = 100 /* assertions in a page if the query has no limit */
+    IDS_MAX = 256,      /* ids in a query */
+    LIMIT_MAX = 1000,   /* assertions in a page */
+    LIMIT_DEFAULT = 100 /* assertions in a page if the query has no limit */
 };
 enum { CURSOR = 8 + ASSERTION_ID_SIZE }; /* bytes of a cursor: a stamp and an id */
 
@@ -124,13 +124,15 @@ static err_t choose_index_and_shards(struct query *q, struct err *e)
     if (r->ids == NULL && r->text.len == 0 && r->predicate.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the query needs ids, a subject or a predicate");
     if (r->limit == 0)
-        r->limit = LIMIT_USUAL;
+        r->limit = LIMIT_DEFAULT;
     if (r->end == 0 || r->end > s->buckets)
         r->end = s->buckets;
     if (r->ids == NULL && r->text.len > 0 && q->base.function == NULL) {
+        /* by subject: only its shard */
         r->first = assertion_row_bucket(r->text, s->buckets);
         r->end = r->first + 1;
     } else if (r->text.len == 0 && r->ids == NULL) {
+        /* only by predicate: the other index */
         r->index = ASSERTION_BY_PREDICATE;
         r->text = r->predicate;
         r->predicate = (struct bytes){ 0 };
@@ -174,18 +176,18 @@ static void put_rows(struct buf *out, struct query *q)
 {
     const struct reading *r = &q->reading;
     struct found_page *page = &q->page;
-    bool oldest = r->oldest_first, more = page->more;
+    bool oldest_first = r->oldest_first, more = page->more;
     struct found_at next = page->last;
-    uint64_t newest = 0;
+    uint64_t newest_stamp = 0;
     uint32_t appended = 0;
-    assertions_found_sort(page, oldest);
+    assertions_found_sort(page, oldest_first);
     for (uint32_t i = 0; i < page->count; i++) {
         const struct found *row = &page->rows[i];
         struct bytes record = bytes_from(page->bytes.data + row->from, row->len);
         if (i > 0 && memcmp(&row->at.id, &page->rows[i - 1].at.id, sizeof row->at.id) == 0)
             continue; /* a duplicate: its region was read twice */
         if (r->ids == NULL && page->more &&
-            assertions_found_compare(oldest, &row->at, &page->last) > 0)
+            assertions_found_compare(oldest_first, &row->at, &page->last) > 0)
             break; /* another shard may have assertions that belong before this one */
         if ((r->ids == NULL && appended == r->limit) ||
             (appended > 0 && out->len >= r->bytes_max)) {
@@ -198,15 +200,16 @@ static void put_rows(struct buf *out, struct query *q)
         pb_append_item(out, 1, record);
         pb_append_u64(out, 2, row->at.stamp);
         pb_append_u64(out, 3, row->bucket);
-        newest = row->at.stamp > newest ? row->at.stamp : newest;
+        newest_stamp = row->at.stamp > newest_stamp ? row->at.stamp : newest_stamp;
         appended++;
+        /* the response is full: the next page begins after this row */
         if (appended == r->limit || out->len >= r->bytes_max)
             next = row->at;
     }
     pb_append_u64(out, 3, more);
     if (more && r->ids == NULL)
         put_cursor(out, &next);
-    pb_append_u64(out, 7, newest);
+    pb_append_u64(out, 7, newest_stamp);
 }
 
 /* Called when all shards have answered or failed. */
@@ -283,10 +286,10 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
 
 /* Called when a part has more assertions than it has returned. `last` is the position where its search has ended. The
  * page ends at the first such position of all parts, because assertions after it may be missing. */
-static void end_page(struct query *q, const struct found_at *last)
+static void lower_page_end(struct query *q, const struct found_at *last)
 {
-    bool oldest = q->reading.oldest_first;
-    if (!q->page.more || assertions_found_compare(oldest, last, &q->page.last) < 0)
+    bool oldest_first = q->reading.oldest_first;
+    if (!q->page.more || assertions_found_compare(oldest_first, last, &q->page.last) < 0)
         q->page.last = *last;
     q->page.more = true;
 }
@@ -315,7 +318,7 @@ static void refuse_part(const struct fan_out_part *part, err_t rc)
 }
 
 /* Adds an assertion of another store's response to the page. False: it cannot be decoded. */
-static bool read_row(struct query *q, struct bytes in)
+static bool add_received_row(struct query *q, struct bytes in)
 {
     struct found_at at = { 0 };
     struct bytes record = { 0 };
@@ -347,14 +350,14 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     bool more = false, is_valid = true;
     while (is_valid && pb_next(&body, &f)) {
         if (f.number == 2 && f.type == PB_BYTES)
-            is_valid = read_row(q, f.bytes);
+            is_valid = add_received_row(q, f.bytes);
         else if (f.number == 3)
             more = f.value != 0;
         else if (f.number == 4 && f.type == PB_BYTES)
             is_valid = read_cursor(f.bytes, &last, NULL) == ERR_OK;
     }
     if (more)
-        end_page(q, &last);
+        lower_page_end(q, &last);
     cut_page(q);
     if (is_valid && body.len == 0)
         settle_part(part);
@@ -374,32 +377,32 @@ struct part_read {
 
 static err_t read_rows(struct local_read *local)
 {
-    struct part_read *h = container_of(local, struct part_read, local);
+    struct part_read *here = container_of(local, struct part_read, local);
     struct err e = { 0 };
-    return assertions_read(query_of(h->part->owner)->base.owner->node->store, &h->reading, &h->page,
-                           &e);
+    return assertions_read(query_of(here->part->owner)->base.owner->node->store, &here->reading,
+                           &here->page, &e);
 }
 
 /* Adds the rows that read_rows() has found to the page of the query, and ends the part. */
 static void read_done(struct local_read *local, err_t rc)
 {
-    struct part_read *h = container_of(local, struct part_read, local);
-    struct fan_out_part *part = h->part;
+    struct part_read *here = container_of(local, struct part_read, local);
+    struct fan_out_part *part = here->part;
     struct query *q = query_of(part->owner);
-    for (uint32_t i = 0; rc == ERR_OK && i < h->page.count; i++) {
-        const struct found *row = &h->page.rows[i];
+    for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
+        const struct found *row = &here->page.rows[i];
         assertions_found_add(&q->page, &row->at, row->bucket,
-                             bytes_from(h->page.bytes.data + row->from, row->len));
+                             bytes_from(here->page.bytes.data + row->from, row->len));
     }
-    if (rc == ERR_OK && h->page.more)
-        end_page(q, &h->page.last);
+    if (rc == ERR_OK && here->page.more)
+        lower_page_end(q, &here->page.last);
     cut_page(q);
     if (rc == ERR_OK)
         settle_part(part);
     else
         refuse_part(part, rc);
-    assertions_found_free(&h->page);
-    free(h);
+    assertions_found_free(&here->page);
+    free(here);
     fan_out_part_end(part);
 }
 
@@ -407,19 +410,19 @@ static void read_done(struct local_read *local, err_t rc)
 static void read_here(struct fan_out_part *part)
 {
     struct node_assertions *a = query_of(part->owner)->base.owner;
-    struct part_read *h = calloc(1, sizeof *h);
-    if (h == NULL)
+    struct part_read *here = calloc(1, sizeof *here);
+    if (here == NULL)
         abort(); /* no memory for a small struct */
-    h->part = part;
-    h->reading = reading_of(part);
-    h->local = (struct local_read){ .regions = a->node->regions,
-                                    .cores = &a->cores,
-                                    .stopped = &a->stopped,
-                                    .region = part->region,
-                                    .deadline = part->owner->deadline,
-                                    .read = read_rows,
-                                    .done = read_done };
-    local_read_begin(&h->local);
+    here->part = part;
+    here->reading = reading_of(part);
+    here->local = (struct local_read){ .regions = a->node->regions,
+                                       .cores = &a->cores,
+                                       .stopped = &a->stopped,
+                                       .region = part->region,
+                                       .deadline = part->owner->deadline,
+                                       .read = read_rows,
+                                       .done = read_done };
+    local_read_begin(&here->local);
 }
 
 /* Returns true if the query is for ids, and all of them were found. Then it does not matter which shards fail. */

@@ -138,10 +138,10 @@ static err_t read_ids(struct storage *store, const struct reading *r, struct fou
             break;
         }
         rc = ERR_NOT_FOUND;
-        for (uint32_t b = r->first; b < r->end && rc == ERR_NOT_FOUND; b++) {
-            rc = read_record(store, r->ns, (uint16_t)b, &at.id, &value, &at.stamp, &record, e);
+        for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_NOT_FOUND; bucket++) {
+            rc = read_record(store, r->ns, (uint16_t)bucket, &at.id, &value, &at.stamp, &record, e);
             if (rc == ERR_OK)
-                assertions_found_add(page, &at, (uint16_t)b, record);
+                assertions_found_add(page, &at, (uint16_t)bucket, record);
         }
     }
     buf_free(&value);
@@ -185,7 +185,7 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
     struct assertion_row_key *first = r->oldest_first ? end : start,
                              *last = r->oldest_first ? start : end;
     assertion_row_prefix(r->index, bucket, r->text, start);
-    size_t prefix = start->len;
+    size_t prefix_len = start->len;
     *end = *start;
     if (r->has_after)
         add_position(first, &r->after);
@@ -194,8 +194,8 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
     if (until != NULL)
         add_position(last, until);
     /* In index keys a 0 byte follows the text. So the range ends where this byte is 1. */
-    if (end->len == prefix)
-        end->data[prefix - 1] = 1;
+    if (end->len == prefix_len) /* nothing was appended to `end` */
+        end->data[prefix_len - 1] = 1;
 }
 
 /* Adds the first index rows of one bucket to the page, without their records. `until`: as for index_range(). */
@@ -263,23 +263,24 @@ static err_t read_rows(struct storage *store, const struct reading *r, struct fo
 static err_t read_index(struct storage *store, const struct reading *r, struct found_page *page,
                         struct err *e)
 {
-    bool oldest = r->oldest_first, is_cut = false;
+    bool oldest_first = r->oldest_first, is_cut = false;
     struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
     err_t rc = ERR_OK;
-    for (uint32_t b = r->first; b < r->end && rc == ERR_OK; b++) {
-        rc = scan_bucket(store, r, (uint16_t)b, is_cut ? &last : NULL, page, e);
+    for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_OK; bucket++) {
+        rc = scan_bucket(store, r, (uint16_t)bucket, is_cut ? &last : NULL, page, e);
         if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row of `after` is dropped */
             continue;
         /* also sets page->more if it drops rows */
-        assertions_found_cut(page, oldest, r->limit + 1, SIZE_MAX);
+        assertions_found_cut(page, oldest_first, r->limit + 1, SIZE_MAX);
         last = page->rows[page->count - 1].at;
         is_cut = true;
     }
     if (rc != ERR_OK)
         return rc;
-    assertions_found_sort(page, oldest);
+    assertions_found_sort(page, oldest_first);
+    /* the previous page has ended with the row of `after` */
     if (r->has_after && page->count > 0 &&
-        assertions_found_compare(oldest, &page->rows[0].at, &r->after) == 0)
+        assertions_found_compare(oldest_first, &page->rows[0].at, &r->after) == 0)
         memmove(page->rows, page->rows + 1, --page->count * sizeof *page->rows);
     if (page->count > r->limit) {
         page->count = r->limit;
@@ -295,10 +296,10 @@ err_t assertions_read(struct storage *store, const struct reading *r, struct fou
 {
     struct reading next = *r; /* what the next search looks for */
     err_t rc = ERR_OK;
-    bool is_short = true;
+    bool needs_more = true;
     if (r->ids != NULL)
         return read_ids(store, r, page, e);
-    for (unsigned search = 0; search < SEARCHES_MAX && is_short && rc == ERR_OK; search++) {
+    for (unsigned search = 0; search < SEARCHES_MAX && needs_more && rc == ERR_OK; search++) {
         struct found_page found = { 0 };
         rc = read_index(store, &next, &found, e);
         for (uint32_t i = 0; i < found.count; i++)
@@ -308,7 +309,7 @@ err_t assertions_read(struct storage *store, const struct reading *r, struct fou
         page->more = found.more;
         page->last = found.last;
         assertions_found_free(&found);
-        is_short = page->more && page->count < r->limit && page->bytes.len < r->bytes_max;
+        needs_more = page->more && page->count < r->limit && page->bytes.len < r->bytes_max;
         next.has_after = true;
         next.after = page->last;
         next.limit =

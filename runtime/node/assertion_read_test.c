@@ -29,23 +29,25 @@ static void check(const struct found_page *page, const char *stamps, const char 
 TEST(assertion_page_is_cut_behind_its_first_rows)
 {
     struct found_page page = { 0 };
+    /* five rows out of order; the record of stamp 3 is "33" */
     for (const char *at = "31524"; *at != 0; at++)
         add(&page, (uint64_t)(*at - '0'), (const char[]){ *at, *at, 0 });
-    assertions_found_cut(&page, NEWEST_FIRST, 9, 100);
+    assertions_found_cut(&page, NEWEST_FIRST, /* rows */ 9, /* bytes */ 100);
     check(&page, "54321", "5544332211");
     CHECK(!page.more);
-    assertions_found_cut(&page, NEWEST_FIRST, 4, 100);
+    assertions_found_cut(&page, NEWEST_FIRST, /* rows */ 4, /* bytes */ 100);
     check(&page, "5432", "55443322");
     CHECK(page.more && page.last.stamp == 2);
     /* One shard has stopped at stamp 4 and has further assertions. So the next page must continue after stamp 4, not
      * after the last row of this page. */
     page.last.stamp = 4;
-    assertions_found_cut(&page, NEWEST_FIRST, 3, 100);
+    assertions_found_cut(&page, NEWEST_FIRST, /* rows */ 3, /* bytes */ 100);
     check(&page, "543", "554433");
     CHECK_EQ(page.last.stamp, 4);
-    assertions_found_cut(&page, NEWEST_FIRST, 3, 3);
+    /* The row that exceeds the limit of bytes is kept. The first row is always kept. */
+    assertions_found_cut(&page, NEWEST_FIRST, /* rows */ 3, /* bytes */ 3);
     check(&page, "54", "5544");
-    assertions_found_cut(&page, OLDEST_FIRST, 3, 0);
+    assertions_found_cut(&page, OLDEST_FIRST, /* rows */ 3, /* bytes */ 0);
     check(&page, "4", "44");
     assertions_found_free(&page);
 }

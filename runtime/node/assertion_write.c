@@ -71,8 +71,9 @@ static void add_command(struct write *w, enum command_kind kind, size_t from)
 }
 
 /* Adds a command that writes or deletes the row of an assertion in one index. */
-static void add_index(struct write *w, enum command_kind kind, uint32_t ns,
-                      const struct append_item *item, uint64_t stamp, enum assertion_index index)
+static void add_index_command(struct write *w, enum command_kind kind, uint32_t ns,
+                              const struct append_item *item, uint64_t stamp,
+                              enum assertion_index index)
 {
     struct assertion_row_key key;
     size_t from = w->bytes.len;
@@ -83,7 +84,8 @@ static void add_index(struct write *w, enum command_kind kind, uint32_t ns,
 }
 
 /* Adds a compare-and-swap that writes an assertion's record. It conflicts if the assertion is stored already. */
-static void add_record(struct write *w, uint32_t ns, const struct append_item *item, uint64_t stamp)
+static void add_record_command(struct write *w, uint32_t ns, const struct append_item *item,
+                               uint64_t stamp)
 {
     struct assertion_row_key key;
     struct buf *b = &w->bytes;
@@ -115,7 +117,7 @@ static void remove_orphans(struct node_assertions *a, uint32_t ns, const struct 
     struct write *w =
         write_new(a, ASSERTION_INDEXES, ASSERTION_INDEXES * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM));
     for (int i = 0; i < ASSERTION_INDEXES; i++)
-        add_index(w, COMMAND_RAW_DELETE, ns, item, stamp, (enum assertion_index)i);
+        add_index_command(w, COMMAND_RAW_DELETE, ns, item, stamp, (enum assertion_index)i);
     w->region.deadline = UINT64_MAX;
     w->region.done = orphan_removal_done;
     a->orphans++;
@@ -144,7 +146,8 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
             assertion_decode(bytes_from(page->bytes.data + row->from, row->len), &item.assertion);
         assert(fault == ASSERTION_NONE);
         for (int i = 0; i < ASSERTION_INDEXES; i++)
-            add_index(w, COMMAND_RAW_PUT, ns, &item, row->at.stamp, (enum assertion_index)i);
+            add_index_command(w, COMMAND_RAW_PUT, ns, &item, row->at.stamp,
+                              (enum assertion_index)i);
     }
     w->index_done = done;
     w->user = user;
@@ -156,7 +159,8 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
 /* ---- Writing ------------------------------------------------------------------------------ */
 
 /* Logs how long an assertion took from its proposal to the result, if traces are logged. */
-static void trace(const struct write *w, const struct fan_out *s, const struct append_item *item)
+static void log_duration(const struct write *w, const struct fan_out *s,
+                         const struct append_item *item)
 {
     const struct node *n = w->owner->node;
     char id[ASSERTION_ID_TEXT];
@@ -172,28 +176,29 @@ static void trace(const struct write *w, const struct fan_out *s, const struct a
 static void settle_item(struct write *w, uint32_t i)
 {
     struct fan_out *s = w->part->owner;
-    uint32_t number = w->part->items[i];
-    struct append_item *item = &w->items[number];
+    uint32_t item_index = w->part->items[i];
+    struct append_item *item = &w->items[item_index];
     const struct storage_result *r = region_write_result(&w->region, i);
     struct bytes record;
     if (r->rc == ERR_OK) {
         item->stamp = w->stamps[i];
-        assertions_count(w->owner, s, item->bucket);
-        trace(w, s, item);
-        fan_out_settle(s, number);
+        assertions_count_accepted(w->owner, s, item->bucket);
+        log_duration(w, s, item);
+        fan_out_settle(s, item_index);
         return;
     }
     if (r->rc != ERR_CONFLICT) {
-        fan_out_refuse(s, number, r->rc);
+        fan_out_refuse(s, item_index, r->rc);
         return;
     }
+    /* a conflict: the assertion was stored before, with another stamp */
     remove_orphans(w->owner, s->ns, item, w->stamps[i]);
     if (r->has_value && assertion_row_take_value(buf_bytes(&r->value), &item->stamp, &record)) {
         item->duplicate = true;
-        fan_out_settle(s, number);
+        fan_out_settle(s, item_index);
     } else {
         /* the region has not returned the stored value, because too many were requested at once */
-        fan_out_refuse(s, number, ERR_SERVER_IS_BUSY);
+        fan_out_refuse(s, item_index, ERR_SERVER_IS_BUSY);
     }
 }
 
@@ -224,6 +229,7 @@ static void sort_by_bucket(struct fan_out_part *part, const struct append_item *
     if (order == NULL)
         abort(); /* no memory for a small array */
     for (uint32_t i = 0; i < part->count; i++)
+        /* the bucket in the high half, the item's index in the low half */
         order[i] = (uint64_t)items[part->items[i]].bucket << 32 | part->items[i];
     qsort(order, part->count, sizeof *order, compare_u64);
     for (uint32_t i = 0; i < part->count; i++)
@@ -241,7 +247,7 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
                  COMMANDS_PER_ITEM * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM);
     sort_by_bucket(part, items);
     struct write *w = write_new(a, part->count * COMMANDS_PER_ITEM, bytes);
-    const uint8_t *data = w->bytes.data;
+    const uint8_t *reserved = w->bytes.data;
     w->part = part;
     w->items = items;
     w->began = env_now(a->node->env);
@@ -252,13 +258,13 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
     for (uint32_t i = 0; i < part->count && stamped; i++) {
         stamped = region_hlc_next(a->node->regions, &w->stamps[i]);
         if (stamped)
-            add_record(w, s->ns, &items[part->items[i]], w->stamps[i]);
+            add_record_command(w, s->ns, &items[part->items[i]], w->stamps[i]);
     }
     for (int index = 0; index < ASSERTION_INDEXES && stamped; index++)
         for (uint32_t i = part->count; i-- > 0;) /* the newest first, as in the index */
-            add_index(w, COMMAND_RAW_PUT, s->ns, &items[part->items[i]], w->stamps[i],
-                      (enum assertion_index)index);
-    assert(w->bytes.data == data); /* the buffer has not grown: the commands point into it */
+            add_index_command(w, COMMAND_RAW_PUT, s->ns, &items[part->items[i]], w->stamps[i],
+                              (enum assertion_index)index);
+    assert(w->bytes.data == reserved); /* the buffer has not grown: the commands point into it */
     w->region.deadline = s->deadline;
     w->region.done = write_done;
     if (stamped) {

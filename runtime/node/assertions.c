@@ -9,15 +9,15 @@
 #include "node_int.h"
 
 /* No request takes longer than this, even if its deadline is later. */
-#define PATIENCE_NS UINT64_C(10000000000)
+#define DURATION_MAX_NS UINT64_C(10000000000)
 /* Time for the response to reach the client: a tenth of the time that the request has, but no more than this. */
 #define RESERVE_MAX_NS UINT64_C(500000000)
 enum { APPEND, QUERY }; /* indexes of `counts` and `handlers` */
 
 /* ---- Shared by both operations ------------------------------------------------------------ */
 
-/* Answers a request of node_assertions_ask(). If it has a trace id, logs it if it was slow or has failed, and adds it
- * to the list of slow requests if it was slow. For RPCs node_call_reply() does this. */
+/* Answers a request of node_assertions_ask(). A request with a trace id is logged if it was slow or has failed. A slow
+ * one is also added to the list of slow requests. For RPCs, node_call_reply() does both. */
 static void answer_here(struct assertions_op *op, err_t rc, struct bytes reply)
 {
     struct node *n = op->owner->node;
@@ -91,21 +91,21 @@ err_t assertions_find_namespace(struct assertions_op *op, struct err *e)
 
 /* ---- Counts ------------------------------------------------------------------------------- */
 
-void assertions_count(struct node_assertions *a, const struct fan_out *s, uint16_t bucket)
+void assertions_count_accepted(struct node_assertions *a, const struct fan_out *s, uint16_t bucket)
 {
-    struct ingested *t = a->ingested;
-    while (t < a->ingested + a->ingested_count && t->ns != s->ns)
-        t++;
-    if (t == a->ingested + a->ingested_count) {
-        a->ingested = realloc(a->ingested, (a->ingested_count + 1) * sizeof *t);
+    struct ingested *entry = a->ingested;
+    while (entry < a->ingested + a->ingested_count && entry->ns != s->ns)
+        entry++;
+    if (entry == a->ingested + a->ingested_count) { /* the first one of this namespace */
+        a->ingested = realloc(a->ingested, (a->ingested_count + 1) * sizeof *entry);
         if (a->ingested == NULL)
             abort(); /* no memory for a few bytes for each namespace */
-        t = &a->ingested[a->ingested_count++];
-        *t = (struct ingested){ s->ns, s->buckets, calloc(s->buckets, sizeof *t->counts) };
-        if (t->counts == NULL)
+        entry = &a->ingested[a->ingested_count++];
+        *entry = (struct ingested){ s->ns, s->buckets, calloc(s->buckets, sizeof *entry->counts) };
+        if (entry->counts == NULL)
             abort(); /* no memory for eight bytes for each shard */
     }
-    t->counts[bucket]++;
+    entry->counts[bucket]++;
 }
 
 void node_assertions_each_count(const struct node_assertions *a,
@@ -123,20 +123,20 @@ void node_assertions_each_count(const struct node_assertions *a,
 
 static struct assertions_op *op_new(struct node_assertions *a, uint16_t method, uint64_t deadline)
 {
-    uint64_t latest = env_now(a->node->env) + PATIENCE_NS;
+    uint64_t deadline_max = env_now(a->node->env) + DURATION_MAX_NS;
     struct assertions_op *op =
         method == NET_APPEND_ASSERTION ? assertions_append_new() : assertions_query_new();
     op->owner = a;
     list_init(&op->link);
     list_push_back(&a->under_way, &op->link);
     op->fan_out.node = a->node;
-    op->fan_out.deadline = deadline < latest ? deadline : latest;
+    op->fan_out.deadline = deadline < deadline_max ? deadline : deadline_max;
     return op;
 }
 
 /* Returns when the operation must end, so that its response reaches the client in time. The response is useful even if
  * a store hangs until then: it has the results of all other shards. */
-static uint64_t end_of_operation(const struct node *n, uint64_t deadline)
+static uint64_t deadline_with_reserve(const struct node *n, uint64_t deadline)
 {
     uint64_t now = env_now(n->env), left = deadline > now ? deadline - now : 0;
     uint64_t reserve = left / 10 < RESERVE_MAX_NS ? left / 10 : RESERVE_MAX_NS;
@@ -152,8 +152,8 @@ static void handle(struct node_assertions *a, unsigned kind, struct net_call *ne
     }
     bool from_store = net_call_store(net) != 0;
     uint64_t deadline = net_call_deadline(net);
-    struct assertions_op *op = op_new(a, net_call_method(net),
-                                      from_store ? deadline : end_of_operation(a->node, deadline));
+    struct assertions_op *op = op_new(
+        a, net_call_method(net), from_store ? deadline : deadline_with_reserve(a->node, deadline));
     node_call_begin(&op->call, &a->node->calls, a->counts[kind], net);
     op->body = net_call_body(net);
     op->fan_out.trace = net_call_trace(net);

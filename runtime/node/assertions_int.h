@@ -79,7 +79,7 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
                       struct append_item *items);
 
 /* Counts an assertion that this store has accepted. */
-void assertions_count(struct node_assertions *a, const struct fan_out *s, uint16_t bucket);
+void assertions_count_accepted(struct node_assertions *a, const struct fan_out *s, uint16_t bucket);
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 

@@ -26,9 +26,9 @@ struct fixture {
 /* A check on the client's thread, where CHECK() cannot be used. Only the first failure is kept. */
 #define EXPECT(cond)                                                                               \
     do {                                                                                           \
-        if (!(cond) && r->failure == NULL) {                                                       \
-            r->failure = #cond;                                                                    \
-            r->line = __LINE__;                                                                    \
+        if (!(cond) && f->failure == NULL) {                                                       \
+            f->failure = #cond;                                                                    \
+            f->line = __LINE__;                                                                    \
         }                                                                                          \
     } while (0)
 
@@ -49,40 +49,40 @@ static struct buf make_record(const char *subject, const char *object, struct by
     return record;
 }
 
-static struct flotilla_appended append(struct fixture *r, const struct buf *record)
+static struct flotilla_appended append(struct fixture *f, const struct buf *record)
 {
     struct flotilla_appended result = { 0 };
     struct flotilla_bytes one = flotilla_bytes(record->data, record->len);
-    EXPECT(flotilla_assertion_append(r->db, r->ns, &one, 1, &result, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_append(f->db, f->ns, &one, 1, &result, &f->error) == FLOTILLA_OK);
     return result;
 }
 
 /* Appends the same assertion three times, the last time together with a new one. It is stored once, and the later
  * results are marked as duplicates. */
-static void append_repeatedly(struct fixture *r)
+static void append_repeatedly(struct fixture *f)
 {
     struct buf record = make_record("a", "1", BYTES(""));
     struct assertion a;
-    struct flotilla_appended first = append(r, &record), again = append(r, &record);
+    struct flotilla_appended first = append(f, &record), again = append(f, &record);
     EXPECT(first.code == FLOTILLA_OK && !first.duplicate && first.stamp != 0);
     EXPECT(again.code == FLOTILLA_OK && again.duplicate && again.stamp == first.stamp);
     EXPECT(assertion_decode(buf_bytes(&record), &a) == ASSERTION_NONE);
     struct assertion_id id = assertion_id_of(a.content);
     EXPECT(memcmp(id.bytes, first.id, sizeof id.bytes) == 0);
-    EXPECT(first.shard == assertion_row_bucket(a.subject, 8));
+    EXPECT(first.shard == assertion_row_bucket(a.subject, /* buckets */ 8));
     struct buf new = make_record("a", "2", BYTES(""));
     struct flotilla_bytes both[] = { flotilla_bytes(new.data, new.len),
                                      flotilla_bytes(record.data, record.len) };
     struct flotilla_appended results[2];
-    EXPECT(flotilla_assertion_append(r->db, r->ns, both, 2, results, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_append(f->db, f->ns, both, 2, results, &f->error) == FLOTILLA_OK);
     EXPECT(!results[0].duplicate && results[1].duplicate && results[1].stamp == first.stamp);
     buf_free(&new);
     buf_free(&record);
 }
 
-/* Appends 300 records in one request. Three of them repeat an earlier one. The stamps are in the order of the
- * records. */
-static void append_many(struct fixture *r)
+/* Appends 300 records in one request. Numbers 99, 199 and 299 repeat number 7. The stamps of the others are in the
+ * order of the records. */
+static void append_many(struct fixture *f)
 {
     enum { COUNT = 300 };
     static struct flotilla_bytes records[COUNT];
@@ -94,7 +94,7 @@ static void append_many(struct fixture *r)
         made[i] = make_record("many", text, BYTES(""));
         records[i] = flotilla_bytes(made[i].data, made[i].len);
     }
-    EXPECT(flotilla_assertion_append(r->db, r->ns, records, COUNT, results, &r->error) ==
+    EXPECT(flotilla_assertion_append(f->db, f->ns, records, COUNT, results, &f->error) ==
            FLOTILLA_OK);
     for (int i = 0; i < COUNT; i++) {
         bool repeated = i % 100 == 99;
@@ -106,80 +106,83 @@ static void append_many(struct fixture *r)
 }
 
 /* Appends a bad record, and expects a certain fault and code. */
-static void expect_refusal(struct fixture *r, const struct buf *record, uint32_t fault, int code)
+static void expect_refusal(struct fixture *f, const struct buf *record, uint32_t fault, int code)
 {
-    struct flotilla_appended result = append(r, record);
+    struct flotilla_appended result = append(f, record);
     EXPECT(result.fault == fault && result.code == code && result.message[0] != 0);
     EXPECT(result.stamp == 0 && !result.duplicate);
 }
 
-static void append_bad_records(struct fixture *r)
+/* Damages a record in four ways: its signature, its length, its author's key, and its format. */
+static void append_bad_records(struct fixture *f)
 {
     struct buf good = make_record("bad", "x", BYTES("")),
                record = make_record("bad", "x", BYTES(""));
     record.data[record.len - 1] ^= 1;
-    expect_refusal(r, &record, ASSERTION_WRONG_SIGNATURE, FLOTILLA_INVALID_ARGUMENT);
+    expect_refusal(f, &record, ASSERTION_WRONG_SIGNATURE, FLOTILLA_INVALID_ARGUMENT);
     record.data[record.len - 1] ^= 1;
     record.len--;
-    expect_refusal(r, &record, ASSERTION_TRUNCATED, FLOTILLA_INVALID_ARGUMENT);
+    expect_refusal(f, &record, ASSERTION_TRUNCATED, FLOTILLA_INVALID_ARGUMENT);
     record.len++;
     memset(record.data + ASSERTION_PREFIX_SIZE, 0, SIGN_PUBLIC_SIZE);
-    expect_refusal(r, &record, ASSERTION_WEAK_AUTHOR_KEY, FLOTILLA_INVALID_ARGUMENT);
+    expect_refusal(f, &record, ASSERTION_WEAK_AUTHOR_KEY, FLOTILLA_INVALID_ARGUMENT);
     record.data[0] ^= 1;
-    expect_refusal(r, &record, ASSERTION_UNKNOWN_FORMAT, FLOTILLA_INVALID_ARGUMENT);
-    EXPECT(!append(r, &good).duplicate); /* none of the bad records was stored */
+    expect_refusal(f, &record, ASSERTION_UNKNOWN_FORMAT, FLOTILLA_INVALID_ARGUMENT);
+    EXPECT(!append(f, &good).duplicate); /* none of the bad records was stored */
     buf_free(&good);
     buf_free(&record);
 }
 
 /* Reads all pages of a query. Each assertion must be there once, in the order of the stamps. Returns how many there
  * are. */
-static unsigned read_all(struct fixture *r, struct flotilla_assertion_filter q)
+static unsigned read_all(struct fixture *f, struct flotilla_assertion_filter q)
 {
-    struct flotilla_assertion_page page = { 0 }, before = { 0 };
-    uint64_t last = q.oldest_first ? 0 : UINT64_MAX;
+    struct flotilla_assertion_page page = { 0 }, previous = { 0 };
+    uint64_t last_stamp = q.oldest_first ? 0 : UINT64_MAX;
     unsigned count = 0;
     do {
-        EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &page, &r->error) == FLOTILLA_OK);
+        EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &page, &f->error) == FLOTILLA_OK);
         EXPECT(page.missing_count == 0 && page.count <= q.limit);
         for (size_t i = 0; i < page.count; i++) {
-            EXPECT(q.oldest_first ? page.items[i].stamp > last : page.items[i].stamp < last);
-            last = page.items[i].stamp;
+            EXPECT(q.oldest_first ? page.items[i].stamp > last_stamp
+                                  : page.items[i].stamp < last_stamp);
+            last_stamp = page.items[i].stamp;
             count++;
         }
-        flotilla_assertion_page_free(&before);
-        before = page; /* freed only after the next query, because q.after points into it */
+        flotilla_assertion_page_free(&previous);
+        previous = page; /* freed only after the next query, because q.after points into it */
         q.after = page.next;
-    } while (before.more && r->failure == NULL);
-    flotilla_assertion_page_free(&before);
+    } while (previous.more && f->failure == NULL);
+    flotilla_assertion_page_free(&previous);
     return count;
 }
 
-static void read_pages(struct fixture *r)
+/* Queries the assertions of the append_*() functions above, by subject and by predicate. */
+static void read_pages(struct fixture *f)
 {
     struct flotilla_assertion_filter q = { .subject = FLOTILLA_TEXT("many"), .limit = 7 };
-    EXPECT(read_all(r, q) == 297); /* 300 records, of which three are repetitions */
+    EXPECT(read_all(f, q) == 297); /* 300 records, of which three are repetitions */
     q.oldest_first = true;
-    EXPECT(read_all(r, q) == 297);
+    EXPECT(read_all(f, q) == 297);
     q.predicate = FLOTILLA_TEXT("is");
-    EXPECT(read_all(r, q) == 297);
+    EXPECT(read_all(f, q) == 297);
     q.predicate = FLOTILLA_TEXT("was");
-    EXPECT(read_all(r, q) == 0);
+    EXPECT(read_all(f, q) == 0);
     q = (struct flotilla_assertion_filter){ .predicate = FLOTILLA_TEXT("is"), .limit = 50 };
-    EXPECT(read_all(r, q) == 300); /* also "a" and "bad", which are in other shards */
+    EXPECT(read_all(f, q) == 300); /* also "a" and "bad", which are in other shards */
     q.oldest_first = true;
-    EXPECT(read_all(r, q) == 300);
+    EXPECT(read_all(f, q) == 300);
     q = (struct flotilla_assertion_filter){ .subject = FLOTILLA_TEXT("man"), .limit = 50 };
-    EXPECT(read_all(r, q) == 0);
-    q.subject = FLOTILLA_NONE;
+    EXPECT(read_all(f, q) == 0); /* a subject is not a prefix */
+    q.subject = FLOTILLA_NONE;   /* a query needs ids, a subject or a predicate */
     struct flotilla_assertion_page page;
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &page, &r->error) ==
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &page, &f->error) ==
            FLOTILLA_INVALID_ARGUMENT);
 }
 
 /* A record that is repeated within one request leaves orphans: index rows of a duplicate. A query with a small limit
  * skips them. */
-static void read_past_orphans(struct fixture *r)
+static void read_past_orphans(struct fixture *f)
 {
     struct buf record = make_record("twice", "1", BYTES(""));
     struct flotilla_bytes both[] = { flotilla_bytes(record.data, record.len),
@@ -187,40 +190,40 @@ static void read_past_orphans(struct fixture *r)
     struct flotilla_appended results[2];
     struct flotilla_assertion_filter q = { .subject = FLOTILLA_TEXT("twice"), .limit = 1 };
     struct flotilla_assertion_page page;
-    EXPECT(flotilla_assertion_append(r->db, r->ns, both, 2, results, &r->error) == FLOTILLA_OK);
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &page, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_append(f->db, f->ns, both, 2, results, &f->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &page, &f->error) == FLOTILLA_OK);
     EXPECT(page.count == 1 && page.items[0].stamp == results[0].stamp);
     flotilla_assertion_page_free(&page);
     buf_free(&record);
 }
 
 /* A query at an old stamp returns the assertions up to that stamp. */
-static void read_at_a_stamp(struct fixture *r)
+static void read_at_a_stamp(struct fixture *f)
 {
     struct flotilla_assertion_filter q = { .subject = FLOTILLA_TEXT("many"), .limit = 1000 };
     struct flotilla_assertion_page all, old;
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &all, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &all, &f->error) == FLOTILLA_OK);
     EXPECT(all.count == 297);
     q.from = all.count > 100 ? all.items[100].stamp : 1;
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &old, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &old, &f->error) == FLOTILLA_OK);
     EXPECT(old.count == 197 && old.items[0].stamp == q.from);
     flotilla_assertion_page_free(&old);
     q.oldest_first = true; /* the result has the assertions from that stamp on */
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &old, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &old, &f->error) == FLOTILLA_OK);
     EXPECT(old.count == 101 && old.items[0].stamp == q.from);
     flotilla_assertion_page_free(&all);
     flotilla_assertion_page_free(&old);
 }
 
-static void read_by_id(struct fixture *r)
+static void read_by_id(struct fixture *f)
 {
     struct buf record = make_record("a", "1", BYTES(""));
     uint8_t ids[2][FLOTILLA_ASSERTION_ID] = { { 1 }, { 1 } }; /* no assertion has the first id */
-    struct flotilla_appended stored = append(r, &record);
+    struct flotilla_appended stored = append(f, &record);
     struct flotilla_assertion_filter q = { .ids = ids, .id_count = 2 };
     struct flotilla_assertion_page page;
     memcpy(ids[1], stored.id, sizeof ids[1]);
-    EXPECT(flotilla_assertion_query(r->db, r->ns, &q, &page, &r->error) == FLOTILLA_OK);
+    EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &page, &f->error) == FLOTILLA_OK);
     EXPECT(page.count == 1 && page.shards == 8 && page.items[0].stamp == stored.stamp);
     EXPECT(page.count == 1 && page.items[0].record.len == record.len &&
            memcmp(page.items[0].record.data, record.data, record.len) == 0);
@@ -228,46 +231,47 @@ static void read_by_id(struct fixture *r)
     buf_free(&record);
 }
 
-static void append_refused_requests(struct fixture *r)
+static void append_refused_requests(struct fixture *f)
 {
     struct buf record = make_record("x", "y", BYTES(""));
     struct flotilla_appended result;
     struct flotilla_bytes one = flotilla_bytes(record.data, record.len);
-    EXPECT(flotilla_assertion_append(r->db, 1, &one, 1, &result, &r->error) ==
+    EXPECT(flotilla_assertion_append(f->db, /* "default" */ 1, &one, 1, &result, &f->error) ==
            FLOTILLA_MODE_MISMATCH);
-    EXPECT(flotilla_assertion_append(r->db, 99, &one, 1, &result, &r->error) == FLOTILLA_NOT_FOUND);
-    EXPECT(flotilla_assertion_append(r->db, r->ns, &one, 0, &result, &r->error) ==
+    EXPECT(flotilla_assertion_append(f->db, /* no namespace */ 99, &one, 1, &result, &f->error) ==
+           FLOTILLA_NOT_FOUND);
+    EXPECT(flotilla_assertion_append(f->db, f->ns, &one, /* count */ 0, &result, &f->error) ==
            FLOTILLA_INVALID_ARGUMENT);
-    EXPECT(flotilla_raw_put(r->db, r->ns, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &r->error) ==
+    EXPECT(flotilla_raw_put(f->db, f->ns, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &f->error) ==
            FLOTILLA_MODE_MISMATCH);
     /* a stamp that is a year ahead of the node's clock: the client gives up after some attempts */
-    flotilla_set_seen(r->db, flotilla_seen(r->db) + (UINT64_C(31536000000) << 16));
-    EXPECT(flotilla_assertion_append(r->db, r->ns, &one, 1, &result, &r->error) ==
+    flotilla_set_seen(f->db, flotilla_seen(f->db) + (UINT64_C(31536000000) << 16));
+    EXPECT(flotilla_assertion_append(f->db, f->ns, &one, 1, &result, &f->error) ==
            FLOTILLA_HLC_REFUSED);
     buf_free(&record);
 }
 
 static void *client_run(void *arg)
 {
-    struct fixture *r = arg;
+    struct fixture *f = arg;
     struct flotilla_options o = { .size = sizeof o,
-                                  .endpoint = node_address(r->node),
+                                  .endpoint = node_address(f->node),
                                   .timeout_ms = 60000 };
-    EXPECT(flotilla_open(&o, &r->db, &r->error) == FLOTILLA_OK);
-    EXPECT(r->db != NULL && flotilla_namespace_create(r->db, "facts", "assertion:8", &r->ns,
-                                                      &r->error) == FLOTILLA_OK);
-    if (r->failure == NULL) {
-        append_repeatedly(r);
-        append_many(r);
-        append_bad_records(r);
-        read_pages(r);
-        read_at_a_stamp(r);
-        read_by_id(r);
-        read_past_orphans(r);
-        append_refused_requests(r);
+    EXPECT(flotilla_open(&o, &f->db, &f->error) == FLOTILLA_OK);
+    EXPECT(f->db != NULL && flotilla_namespace_create(f->db, "facts", "assertion:8", &f->ns,
+                                                      &f->error) == FLOTILLA_OK);
+    if (f->failure == NULL) {
+        append_repeatedly(f);
+        append_many(f);
+        append_bad_records(f);
+        read_pages(f);
+        read_at_a_stamp(f);
+        read_by_id(f);
+        read_past_orphans(f);
+        append_refused_requests(f);
     }
-    flotilla_close(r->db);
-    env_post(r->env, &r->end);
+    flotilla_close(f->db);
+    env_post(f->env, &f->end);
     return NULL;
 }
 
@@ -278,14 +282,14 @@ static void client_done(struct env_job *job)
 
 static void stopped(void *user, enum node_exit code)
 {
-    struct fixture *r = user;
+    struct fixture *f = user;
     (void)code;
-    env_stop(r->env);
+    env_stop(f->env);
 }
 
 TEST(assertions_are_stored_once_or_refused_with_a_fault)
 {
-    struct fixture r = { .end = { .done = client_done } };
+    struct fixture f = { .end = { .done = client_done } };
     struct err e = { 0 };
     struct config config;
     enum node_exit code;
@@ -296,26 +300,26 @@ TEST(assertions_are_stored_once_or_refused_with_a_fault)
     strcpy(config.address, "127.0.0.1:0");
     config.http.address[0] = 0;
     strcpy(config.console.address, "off");
-    CHECK_OK(world_open(NULL, &r.world, &e), e);
-    r.env = world_env(r.world);
-    struct node_options options = { .env = r.env,
+    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    f.env = world_env(f.world);
+    struct node_options options = { .env = f.env,
                                     .engine = &engine_mem,
                                     .config = &config,
                                     .version = "test",
                                     .cores = 2,
                                     .without_scripts = true,
                                     .stopped = stopped,
-                                    .user = &r };
+                                    .user = &f };
     CHECK_OK(node_init(&options, &e), e);
-    CHECK_OK(node_open(&options, &r.node, &code, &e), e);
-    CHECK_EQ(pthread_create(&thread, NULL, client_run, &r), 0);
-    world_run(r.world);
+    CHECK_OK(node_open(&options, &f.node, &code, &e), e);
+    CHECK_EQ(pthread_create(&thread, NULL, client_run, &f), 0);
+    world_run(f.world);
     pthread_join(thread, NULL);
-    node_close(r.node);
-    world_close(r.world);
+    node_close(f.node);
+    world_close(f.world);
     free(dir);
-    if (r.failure != NULL)
-        fail_msg("%s:%d: %s is false: %s", __FILE__, r.line, r.failure, r.error.message);
+    if (f.failure != NULL)
+        fail_msg("%s:%d: %s is false: %s", __FILE__, f.line, f.failure, f.error.message);
 }
 
 TEST_MAIN()

@@ -12,11 +12,11 @@ static size_t slot_of(const struct attempts *a, struct bytes name)
 
 uint64_t attempts_wait(const struct attempts *a, struct bytes name, uint64_t now)
 {
-    /* One failure is forgotten every `each_ns`, and none is left at `forgotten_at`. A name may try again when fewer
-     * than `most` are left: `forgotten_at` is then not after `latest`. */
-    uint64_t forgotten_at = a->forgotten_at[slot_of(a, name)],
-             latest = now + (a->most - 1) * a->each_ns;
-    return forgotten_at > latest ? forgotten_at - latest : 0;
+    /* One failure is forgotten every `each_ns`, and none is left at `all_forgotten_at`. A name may try again when at
+     * most `most` - 1 are left. That many are forgotten by `allowed_forgotten_at`. */
+    uint64_t all_forgotten_at = a->forgotten_at[slot_of(a, name)],
+             allowed_forgotten_at = now + (a->most - 1) * a->each_ns;
+    return all_forgotten_at > allowed_forgotten_at ? all_forgotten_at - allowed_forgotten_at : 0;
 }
 
 void attempts_failed(struct attempts *a, struct bytes name, uint64_t now)

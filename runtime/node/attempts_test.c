@@ -15,6 +15,7 @@ TEST(attempts_are_limited_by_name)
     }
     CHECK_EQ(attempts_wait(&a, BYTES("anna"), now), 6 * SECOND);
     CHECK_EQ(attempts_wait(&a, BYTES("bob"), now), 0);
+    /* after six seconds one failure is forgotten, which allows one more attempt */
     CHECK(attempts_wait(&a, BYTES("anna"), now + 6 * SECOND - 1) > 0);
     CHECK_EQ(attempts_wait(&a, BYTES("anna"), now + 6 * SECOND), 0);
     attempts_failed(&a, BYTES("anna"), now + 6 * SECOND);

@@ -36,7 +36,8 @@ struct node_audit {
     uint64_t failures_end;
     /* refused and failed commands that got no record; the next record of a refused or failed command says how many */
     unsigned not_recorded;
-    unsigned dropped; /* records that had no room in the queue, since the last record_dropped() */
+    /* records that had no room in the queue, since the last record_drop_count() */
+    unsigned dropped;
 };
 
 /* ---- Sending ------------------------------------------------------------------------------ */
@@ -50,7 +51,7 @@ static void drop_first(struct node_audit *a)
 }
 
 static void send_next(struct node_audit *a);
-static void record_dropped(struct node_audit *a);
+static void record_drop_count(struct node_audit *a);
 
 static void send_done(struct node_cluster_request *request)
 {
@@ -66,7 +67,7 @@ static void send_done(struct node_cluster_request *request)
         request->rc == ERR_CORRUPTION) {
         drop_first(a);
         if (a->count == 0 && a->dropped > 0)
-            record_dropped(a);
+            record_drop_count(a);
         send_next(a);
     } else {
         env_timer_start(a->node->env, &a->retry, RETRY_NS);
@@ -127,7 +128,7 @@ static void log_and_queue(struct node_audit *a, struct bytes who, struct bytes f
 
 /* Adds a record that says how many commands have none, because the queue was full. Otherwise somebody could hide a
  * command behind many others. Called when the queue is empty again. */
-static void record_dropped(struct node_audit *a)
+static void record_drop_count(struct node_audit *a)
 {
     char result[120];
     snprintf(result, sizeof result,
@@ -137,9 +138,9 @@ static void record_dropped(struct node_audit *a)
     log_and_queue(a, BYTES("node"), BYTES(""), BYTES("audit"), result);
 }
 
-/* Returns true if a refused or failed command may be recorded. `note` then says how many such commands before it have
- * no record, if there are any. */
-static bool may_record_failure(struct node_audit *a, char *note, size_t size)
+/* Counts a refused or failed command against the limit of such records. Returns true if it may be recorded. `note` then
+ * says how many such commands before it have no record, if there are any. */
+static bool admit_failure_record(struct node_audit *a, char *note, size_t size)
 {
     uint64_t now = env_now(a->node->env);
     if (a->failures_end > now + (FAILED_MAX - 1) * FAILED_NS) {
@@ -161,7 +162,7 @@ static void record_command(struct node_audit *a, struct bytes who, struct bytes 
 {
     char result[TEXT_MAX], note[80] = "";
     bool failed = refused || (rc != ERR_OK && rc != ERR_UNDETERMINED);
-    if (failed && !may_record_failure(a, note, sizeof note))
+    if (failed && !admit_failure_record(a, note, sizeof note))
         return;
     snprintf(result, sizeof result, "%s%s%s%s", err_name(rc), note, rc != ERR_OK ? ": " : "",
              rc != ERR_OK && error != NULL ? error : "");
@@ -228,17 +229,18 @@ void node_audit_request(struct node_audit *a, const struct env_peer *peer, uint1
 {
     const char *command = command_of(method);
     char trace_text[NET_TRACE_TEXT];
-    bool creates = method == NET_CREATE_NAMESPACE; /* fields: name 1, mode 2 */
+    bool creates_namespace = method == NET_CREATE_NAMESPACE; /* fields: name 1, mode 2 */
     char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
     struct value arguments = { 0 };
     struct bytes verb = BYTES(command != NULL ? command : "admin");
     struct pb_field f;
+    /* Builds the arguments that a command of a script would have, so that both get the same kind of record. */
     node_access_describe(peer, who);
     snprintf(sent_by, sizeof sent_by, "admin:%s", who);
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "who"), sent_by);
     while (pb_next(&body, &f))
-        if (f.type == PB_BYTES && creates && f.number <= 2)
+        if (f.type == PB_BYTES && creates_namespace && f.number <= 2)
             value_put_bytes(value_set(&arguments, f.number == 1 ? "name" : "mode"), f.bytes);
         else if (f.type == PB_BYTES && command == NULL && f.number == 1)
             verb = f.bytes;

@@ -79,19 +79,20 @@ void node_ballast_keep(struct env *env, struct logger *log, const char *data_dir
 {
     char path[CONFIG_PATH_MAX + sizeof NODE_BALLAST_NAME + 1];
     struct err e = { 0 };
-    uint64_t available = 0, total = 0, have = 0;
+    uint64_t available = 0, total = 0, current_bytes = 0;
     snprintf(path, sizeof path, "%s/%s", data_dir, NODE_BALLAST_NAME);
-    err_t rc = file_size(env, path, &have, &e);
+    err_t rc = file_size(env, path, &current_bytes, &e);
     if (rc == ERR_OK)
         rc = env_disk_free(env, data_dir, &available, &total, &e);
     if (bytes > total / 100)
         bytes = total / 100;
-    bool fits = available + have >= bytes + total / 100 * reserve_percent;
-    if (rc == ERR_OK && have > bytes)
+    /* the reserve stays free when a file of `bytes` replaces the current one */
+    bool fits = available + current_bytes >= bytes + total / 100 * reserve_percent;
+    if (rc == ERR_OK && current_bytes > bytes)
         rc = shorten_or_remove(env, path, bytes, &e);
-    else if (rc == ERR_OK && have < bytes && fits)
+    else if (rc == ERR_OK && current_bytes < bytes && fits)
         rc = create_file(env, path, bytes, &e);
-    else if (rc == ERR_OK && have < bytes)
+    else if (rc == ERR_OK && current_bytes < bytes)
         logger_warn(log, "no room for the ballast: a full disk would be hard to recover from",
                     logger_u64("ballast_bytes", bytes), logger_u64("available_bytes", available));
     if (rc != ERR_OK)

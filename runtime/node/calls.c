@@ -69,6 +69,7 @@ static void report_slow_or_failed(struct node_call *c, err_t rc, uint64_t us)
                               .ms = (double)us / 1000 };
     uint16_t method = net_call_method(c->net);
     net_trace_print(net_call_trace(c->net), r.trace);
+    /* without a trace id, only slow requests of clients are reported */
     if (r.trace[0] == '\0' && (us <= SLOW_MS * 1000 || net_call_store(c->net) != 0))
         return;
     snprintf(r.client, sizeof r.client, "%s", net_call_peer(c->net)->address);
@@ -157,12 +158,13 @@ void node_call_epoch_not_match(struct node_call *c, const char *message, struct 
 void node_call_refuse(struct node_call *c, err_t rc, const char *message, uint32_t backoff_ms,
                       const struct region_hint *hint)
 {
-    const char *address = NULL, *cut_off = rc == ERR_NOT_LEADER && c->calls->cut_off != NULL
-                                               ? c->calls->cut_off(c->calls->self)
-                                               : NULL;
-    if (cut_off != NULL)
-        message = cut_off;
-    if (rc != ERR_NOT_LEADER || hint->leader_store == 0 || cut_off != NULL) {
+    const char *address = NULL, *why_cut_off = rc == ERR_NOT_LEADER && c->calls->cut_off != NULL
+                                                   ? c->calls->cut_off(c->calls->self)
+                                                   : NULL;
+    if (why_cut_off != NULL)
+        message = why_cut_off;
+    /* no leader to name: another error, or the leader is not known, or this gateway reaches no store */
+    if (rc != ERR_NOT_LEADER || hint->leader_store == 0 || why_cut_off != NULL) {
         node_call_fail(c, rc, message, rc == ERR_NOT_LEADER ? NODE_LOST_MS : backoff_ms);
         return;
     }

@@ -89,7 +89,7 @@ static void check_not_leader(uint64_t region, uint64_t store, const char *addres
 
 TEST(calls_not_leader_names_the_leader_as_far_as_it_is_known)
 {
-    check_not_leader(7, 3, "127.0.0.1:7702");
+    check_not_leader(/* region */ 7, /* store */ 3, "127.0.0.1:7702");
     check_not_leader(UINT64_MAX, UINT64_MAX, "[::1]:7702");
     check_not_leader(7, 0, "");
     check_not_leader(0, 0, "");
@@ -102,7 +102,8 @@ TEST(an_unknown_leader_comes_with_a_pause)
     struct net_call net = { 0 };
     struct node_call call;
     node_call_begin(&call, &calls, node_calls_add(&calls, "RawPut"), &net);
-    node_call_refuse(&call, ERR_NOT_LEADER, "nobody leads", 0, &(struct region_hint){ 7, 0 });
+    node_call_refuse(&call, ERR_NOT_LEADER, "nobody leads", 0,
+                     &(struct region_hint){ .region_id = 7, .leader_store = 0 });
     Flotilla__Kv__RawPutResponse *r =
         flotilla__kv__raw_put_response__unpack(NULL, net.reply.len, net.reply.data);
     CHECK(r != NULL && r->status != NULL);
@@ -124,11 +125,13 @@ TEST(a_gateway_that_is_cut_off_says_why)
     char reason[] = "our certificate was revoked";
     struct node_calls calls = { .cut_off = why_cut_off };
     struct node_call call;
+    /* first the gateway is cut off, then it is connected */
     for (int i = 0; i < 2; i++) {
         struct net_call net = { 0 };
         calls.self = i == 0 ? reason : NULL;
         node_call_begin(&call, &calls, node_calls_add(&calls, "RawPut"), &net);
-        node_call_refuse(&call, ERR_NOT_LEADER, "", 0, &(struct region_hint){ 7, 3 });
+        node_call_refuse(&call, ERR_NOT_LEADER, "", 0,
+                         &(struct region_hint){ .region_id = 7, .leader_store = 3 });
         Flotilla__Kv__RawPutResponse *r =
             flotilla__kv__raw_put_response__unpack(NULL, net.reply.len, net.reply.data);
         CHECK(r != NULL && r->status != NULL);
@@ -162,6 +165,7 @@ TEST(calls_remember_slow_requests_of_clients)
     (void)node_calls_add(&calls, "RawPut");
     pb_append_u64(&client.body, 2, 1);
     pb_append_bytes(&client.body, 3, BYTES("k"));
+    /* listed: only a request of a client that takes longer than SLOW_MS, and is no admin request */
     CHECK_EQ(answer_after(&calls, &client, SLOW_MS), 0);
     CHECK_EQ(answer_after(&calls, &store, 2 * SLOW_MS), 0);
     CHECK_EQ(answer_after(&calls, &admin, 2 * SLOW_MS), 0);
@@ -171,6 +175,7 @@ TEST(calls_remember_slow_requests_of_clients)
     CHECK_BYTES(bytes_from(r->key, r->key_len), bytes_from("\0\0\0\1k", 5));
     CHECK(r->ms == 2 * SLOW_MS);
     CHECK(slow_get(&calls.slow, 1) == NULL);
+    /* the list keeps only the newest SLOW_KEPT requests */
     for (unsigned i = 0; i < SLOW_KEPT; i++)
         (void)answer_after(&calls, &client, 3 * SLOW_MS);
     CHECK(slow_get(&calls.slow, SLOW_KEPT - 1)->ms == 3 * SLOW_MS);

@@ -146,12 +146,13 @@ static const struct pd_proposal_record *proposal_of(const struct pd *pd, uint64_
 
 /* After a split, adds the id of the new region to the command's result. Returns false while the new region has no
  * leader: the sender of the command could not use it yet. */
-static bool put_new_region_id(struct node *n, const struct pd_proposal_record *c, struct value *ret)
+static bool put_new_region_id(struct node *n, const struct pd_proposal_record *proposal,
+                              struct value *ret)
 {
     struct pd_region_view left, right;
-    if (c->kind != PD_SPLIT)
+    if (proposal->kind != PD_SPLIT)
         return true;
-    if (!pd_find_region(n->pd, c->region_id, &left) || left.end_unbounded ||
+    if (!pd_find_region(n->pd, proposal->region_id, &left) || left.end_unbounded ||
         !pd_find_region_by_key(n->pd, left.end_key, &right) || right.leader_store == 0)
         return false;
     value_put_u64(value_set(ret, "new_region"), right.id);
@@ -173,8 +174,8 @@ static void step_succeeded(struct node_cluster_request *request)
 
 /* Called when this store has lost the PD leadership: ends the command with an error. Only a command that transfers the
  * leadership of region 1 goes on: it succeeds when its target leads, and waits while region 1 has no leader. */
-static void handle_new_pd_leader(struct node_cluster_request *request,
-                                 const struct pd_proposal_record *c)
+static void handle_lost_pd_leadership(struct node_cluster_request *request,
+                                      const struct pd_proposal_record *proposal)
 {
     struct node *n = request->node;
     struct region_info info = { 0 };
@@ -185,11 +186,12 @@ static void handle_new_pd_leader(struct node_cluster_request *request,
                  err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
         return;
     }
-    bool handed_over = c != NULL && c->kind == PD_TRANSFER_LEADER && c->region_id == REGION_SYSTEM;
-    if (handed_over && region_info(n->regions, REGION_SYSTEM, &info) == ERR_OK &&
-        info.leader_store == c->to_store)
+    bool transfers_pd_leadership = proposal != NULL && proposal->kind == PD_TRANSFER_LEADER &&
+                                   proposal->region_id == REGION_SYSTEM;
+    if (transfers_pd_leadership && region_info(n->regions, REGION_SYSTEM, &info) == ERR_OK &&
+        info.leader_store == proposal->to_store)
         step_succeeded(request);
-    else if (handed_over && info.leader_store == 0 && env_now(n->env) < request->until)
+    else if (transfers_pd_leadership && info.leader_store == 0 && env_now(n->env) < request->until)
         env_timer_start(n->env, &request->timer, POLL_NS);
     else
         end_step(request,
@@ -202,14 +204,15 @@ static void handle_new_pd_leader(struct node_cluster_request *request,
 static bool took_effect_late(struct node_cluster_request *request)
 {
     struct pd_region_view r;
-    return request->tried && commands[request->command].answer == node_cluster_transfer &&
+    return request->has_failed_before &&
+           commands[request->command].answer == node_cluster_transfer &&
            pd_find_region(request->node->pd, value_get_u64(request->arguments, "id", 0), &r) &&
            r.leader_store == value_get_u64(request->arguments, "store", 0);
 }
 
-/* Starts the change. Returns false if it was not started. A timer then tries again if another change of the region
- * runs, or if the region's leader is not known: a new PD leader learns the leaders from the first heartbeats. In all
- * other cases the command has ended. */
+/* Starts the change. Returns false if it was not started: then the command has ended, or a timer tries again. The timer
+ * is used while another change of the region runs, and while the region's leader is not known (a new PD leader learns
+ * the leaders from the first heartbeats). */
 static bool begin_step(struct node_cluster_request *request)
 {
     struct node *n = request->node;
@@ -219,7 +222,7 @@ static bool begin_step(struct node_cluster_request *request)
     err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
                                                  &request->error);
     if (rc == ERR_OK)
-        request->decision = pd_decision(n->pd, 0)->id;
+        request->decision = pd_decision(n->pd, 0)->id; /* the newest one: of this command */
     else if (took_effect_late(request)) {
         value_put_bool(value_set(request->result, "accepted"), true);
         step_succeeded(request);
@@ -237,27 +240,28 @@ static void poll_step(struct env_timer *timer)
 {
     struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
     struct node *n = request->node;
-    const struct pd_proposal_record *c = proposal_of(n->pd, request->decision);
-    if (!pd_is_leader(n->pd) || (c != NULL && c->abandoned)) {
-        handle_new_pd_leader(request, c);
+    const struct pd_proposal_record *proposal = proposal_of(n->pd, request->decision);
+    if (!pd_is_leader(n->pd) || (proposal != NULL && proposal->abandoned)) {
+        handle_lost_pd_leadership(request, proposal);
         return;
     }
     if (request->decision == 0 && !begin_step(request))
         return;
-    c = proposal_of(n->pd, request->decision);
-    bool has_result = c != NULL && c->result[0] != '\0';
-    if (has_result && !c->done && env_now(n->env) < request->until) {
+    proposal = proposal_of(n->pd, request->decision);
+    bool has_result = proposal != NULL && proposal->result[0] != '\0';
+    if (has_result && !proposal->done && env_now(n->env) < request->until) {
         /* Usually a change fails because the region or its leader had just changed. So the command tries again until
          * its time is over. */
         request->decision = 0;
-        request->tried = true;
+        request->has_failed_before = true;
         env_timer_start(n->env, &request->timer, RETRY_NS);
-    } else if (has_result && !c->done) {
+    } else if (has_result && !proposal->done) {
         end_step(request, err_set(&request->error, ERR_FAILED_PRECONDITION,
-                                  "the change was accepted, and has failed: %s", c->result));
-    } else if (has_result && put_new_region_id(n, c, request->result)) {
+                                  "the change was accepted, and has failed: %s", proposal->result));
+    } else if (has_result && put_new_region_id(n, proposal, request->result)) {
         step_succeeded(request);
-    } else if (c == NULL || env_now(n->env) >= request->until) {
+    } else if (proposal == NULL || env_now(n->env) >= request->until) {
+        /* the PD no longer has the decision, or the time to wait is over */
         value_put_text(value_set(request->result, "outcome"),
                        "not done yet, but still running: see policy decisions");
         end_step(request, ERR_OK);
@@ -271,13 +275,14 @@ static void poll_step(struct env_timer *timer)
 static void run_step(struct node *n, size_t command, const struct value *arguments,
                      struct node_cluster_request *request)
 {
-    double ms = value_get_number(arguments, "wait_ms", -1);
+    double wait_ms = value_get_number(arguments, "wait_ms", -1);
     request->node = n;
     request->command = command;
     request->arguments = arguments;
     request->decision = 0;
-    request->tried = false;
-    request->until = env_now(n->env) + (ms >= 0 && ms < 4000 ? (uint64_t)ms * MS : WAIT_NS);
+    request->has_failed_before = false;
+    request->until =
+        env_now(n->env) + (wait_ms >= 0 && wait_ms < 4000 ? (uint64_t)wait_ms * MS : WAIT_NS);
     request->timer = (struct env_timer){ .fire = poll_step };
     list_init(&request->link);
     list_push_back(&n->waiting_steps, &request->link);
@@ -351,7 +356,7 @@ struct forwarded_request {
     region_command *run_on_leader;
     uint64_t leader;         /* the region's leader; 0: not known */
     struct value *arguments; /* kept for another attempt on this store while no leader is known */
-    bool changes;            /* must_not_run_twice() */
+    bool only_once;          /* must_not_run_twice() */
     struct env_timer retry;
     struct net_peer_call call;
     struct buf body;
@@ -403,8 +408,8 @@ static void retry_fired(struct env_timer *timer)
 
 /* Decodes the response of another store: `status` is field 1, the result field 2. Returns the error in the status,
  * if there is one. */
-static err_t read_answer(struct bytes in, struct net_status *status, struct value **ret,
-                         struct err *e)
+static err_t read_response(struct bytes in, struct net_status *status, struct value **ret,
+                           struct err *e)
 {
     struct pb_field f;
     err_t rc = ERR_CORRUPTION;
@@ -433,14 +438,15 @@ static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body
         return;
     }
     if (rc != ERR_OK) {
-        if (rc == ERR_UNDETERMINED && !p->changes)
+        /* a command that may run twice can simply be repeated by its sender */
+        if (rc == ERR_UNDETERMINED && !p->only_once)
             rc = ERR_UNAVAILABLE;
         end_forwarded(p, err_set(&p->request->error, rc,
                                  "store %llu, which runs this command, has not answered",
                                  (unsigned long long)p->to));
         return;
     }
-    rc = read_answer(body, &status, &p->request->result, &p->request->error);
+    rc = read_response(body, &status, &p->request->result, &p->request->error);
     p->leader = status.leader_store;
     if (rc == ERR_UNIMPLEMENTED)
         err_set(&p->request->error, rc,
@@ -509,7 +515,7 @@ void node_cluster_request(struct node *n, const char *name, const struct value *
     p->node = n;
     p->request = request;
     p->run_on_leader = run_on_leader;
-    p->changes = must_not_run_twice(BYTES(name));
+    p->only_once = must_not_run_twice(BYTES(name));
     p->retry.fire = retry_fired;
     list_init(&p->link);
     p->deadline = env_now(n->env) + TIMEOUT_NS;
@@ -545,7 +551,7 @@ void node_cluster_stop(struct node *n)
             container_of(n->requests.next, struct forwarded_request, link);
         bool sent = !env_timer_active(&p->retry) && net_peers_cancel(&p->call);
         end_forwarded(p,
-                      sent && p->changes
+                      sent && p->only_once
                           ? err_set(&p->request->error, ERR_UNDETERMINED,
                                     "the node is stopping, and store %llu may still do it: check "
                                     "before you try again",

@@ -25,8 +25,8 @@ struct node_cluster_request {
     struct env_timer timer;
     /* id of the PD's decision; 0: the change is not started yet, or has failed and will be tried again */
     uint64_t decision;
-    uint64_t until; /* env_now() at which the command stops waiting */
-    bool tried;     /* an earlier attempt has failed */
+    uint64_t until;         /* env_now() at which the command stops waiting */
+    bool has_failed_before; /* an earlier attempt has failed */
 };
 
 /* Returns true if a command has this name. */

@@ -15,12 +15,12 @@
 
 unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id)
 {
-    unsigned own = pd_get_replicas(n->pd, namespace_id);
-    return own != 0 ? own : config_replicas(&n->config);
+    unsigned of_namespace = pd_get_replicas(n->pd, namespace_id);
+    return of_namespace != 0 ? of_namespace : config_replicas(&n->config);
 }
 
 /* Returns the number of stores that can have replicas. */
-static unsigned count_stores(struct node *n)
+static unsigned count_usable_stores(struct node *n)
 {
     struct pd_view view = { 0 };
     struct err e = { 0 };
@@ -32,7 +32,7 @@ static unsigned count_stores(struct node *n)
 
 void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct value *ret)
 {
-    unsigned replicas = node_cluster_replicas(n, namespace_id), stores = count_stores(n);
+    unsigned replicas = node_cluster_replicas(n, namespace_id), stores = count_usable_stores(n);
     char note[160] = "";
     value_put_number(value_set(ret, "replicas"), replicas);
     if (stores < replicas)
@@ -137,8 +137,8 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "another change of region %llu is running: try again later",
                        (unsigned long long)p->region_id);
-    bool led = r.leader_store != 0 && r.reported_ms <= PD_REPORT_AGE_MAX_MS;
-    if (!led && p->kind != PD_CANCEL)
+    bool has_known_leader = r.leader_store != 0 && r.reported_ms <= PD_REPORT_AGE_MAX_MS;
+    if (!has_known_leader && p->kind != PD_CANCEL)
         return err_set(e, ERR_UNAVAILABLE, "the leader of region %llu is not known",
                        (unsigned long long)p->region_id);
     p->conf_ver = r.conf_ver;
@@ -156,7 +156,7 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     return rc;
 }
 
-/* Splits the region `id` at a key. Without this argument, splits the region that has the key. */
+/* Splits the region `id` at a key. Without `id`, splits the region that has the key. */
 NODE_CLUSTER_COMMAND(split)
 {
     struct pd_region_view r;

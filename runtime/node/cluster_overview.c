@@ -40,7 +40,7 @@ static void put_moves(struct value *list, const struct pd_view *view)
     value_put_list(list);
     for (size_t i = 0; i < view->region_count && list->count < MOVES_MAX; i++) {
         const struct pd_region_view *r = &view->regions[i];
-        if (r->from == 0 && r->to == 0)
+        if (r->from == 0 && r->to == 0) /* the region has no directive */
             continue;
         struct value *move = value_add(list);
         value_put_map(move);
@@ -61,12 +61,14 @@ static uint64_t leading_peer(const struct pd_region_view *r)
 
 void node_cluster_put_region(struct buf *out, const struct pd_region_view *region)
 {
-    uint64_t leader = leading_peer(region);
+    uint64_t leader_peer = leading_peer(region);
     struct pd_report report = { .region = *region,
-                                .term = leader != 0, /* not the real term: 1 if there is a leader */
-                                .peer = leader != 0 ? leader : region->peers[0].id,
+                                /* not the real term: 1 if there is a leader */
+                                .term = leader_peer != 0,
+                                .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
                                 .changing = region->busy,
                                 .measured = region->measured };
+    /* the sampled keys and the middle key are left out */
     report.region.sample_count = 0;
     report.region.middle_key = (struct bytes){ 0 };
     pd_report_put(out, PD_HEARTBEAT_REPORT, &report);

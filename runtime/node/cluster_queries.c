@@ -39,6 +39,7 @@ static void set_text(struct value *map, const char *key, const char *x)
     value_put_text(value_set(map, key), x);
 }
 
+/* Returns the argument `limit`, kept within 1 and ROWS_MAX. */
 static size_t limit_of(const struct value *arguments)
 {
     double limit = value_get_number(arguments, "limit", ROWS_DEFAULT);
@@ -63,14 +64,14 @@ static struct page page_of(const struct value *arguments)
 }
 
 /* Returns true if an earlier page had the row with this start key. */
-static bool is_before(const struct page *p, struct bytes start)
+static bool was_in_earlier_page(const struct page *p, struct bytes start)
 {
     return p->after != NULL && bytes_compare(start, buf_bytes(&p->after->bytes)) <= 0;
 }
 
 /* Subtracts a row with these keys and this number of values from the room in the page. Sets `p->rows` to 0 if another
  * row might not fit. */
-static void count_row(struct page *p, struct bytes start, struct bytes end, size_t values)
+static void take_room(struct page *p, struct bytes start, struct bytes end, size_t values)
 {
     size_t bytes = start.len + end.len;
     p->values -= values;
@@ -84,8 +85,10 @@ static void count_row(struct page *p, struct bytes start, struct bytes end, size
  * not deleted yet count too: the store can be removed when none is left. */
 static uint64_t count_regions(const struct pd_store_view *s)
 {
-    bool is_drained = strcmp(s->state, "draining") == 0 && s->last_heartbeat_ms < PD_DOWN_MS;
-    return is_drained && s->replica_count > s->region_count ? s->replica_count : s->region_count;
+    bool is_live_and_draining =
+        strcmp(s->state, "draining") == 0 && s->last_heartbeat_ms < PD_DOWN_MS;
+    return is_live_and_draining && s->replica_count > s->region_count ? s->replica_count
+                                                                      : s->region_count;
 }
 
 static void put_store(struct value *v, const struct pd_store_view *s)
@@ -213,10 +216,10 @@ NODE_CLUSTER_COMMAND(regions)
     value_put_list(ret);
     for (size_t i = 0; i < view.region_count && page.rows > 0; i++) {
         const struct pd_region_view *r = &view.regions[i];
-        if (is_before(&page, r->start_key))
+        if (was_in_earlier_page(&page, r->start_key))
             continue;
         put_region(value_add(ret), r);
-        count_row(&page, r->start_key, r->end_key, REGION_VALUES + PEER_VALUES * r->peer_count);
+        take_room(&page, r->start_key, r->end_key, REGION_VALUES + PEER_VALUES * r->peer_count);
     }
     return ERR_OK;
 }
@@ -244,8 +247,10 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
         return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name");
     if (key.len > COMMAND_KEY_MAX)
         return err_set(e, ERR_TOO_LARGE, "a key has at most %d bytes", COMMAND_KEY_MAX);
+    /* a hash namespace without a shard function: the bucket is computed from the key */
     if (key.len > 0 && ns.function.len == 0 && node_hashed_mode(ns.mode, &buckets))
         return buf_append(ret, node_hashed_encode(ns.id, buckets, key, row));
+    /* in the other namespaces with buckets, `key` must begin with a valid bucket */
     bool bucketed = node_hashed_mode(ns.mode, &buckets) || assertion_row_mode(ns.mode, &buckets);
     if (bucketed && key.len > 0 && (key.len < 2 || load_u16_be(key.data) >= buckets))
         return err_set(e, ERR_INVALID_ARGUMENT,
@@ -346,7 +351,7 @@ NODE_CLUSTER_COMMAND(check)
         covered_to = r->end_key;
     }
     if (view.region_count == 0 || !view.regions[view.region_count - 1].end_unbounded)
-        add_problem(&p, 0, "the last keys belong to no region");
+        add_problem(&p, /* no region */ 0, "the last keys belong to no region");
     value_put_bool(value_set(ret, "ok"), p.count == 0);
     set_number(ret, "problem_count", (double)p.count);
     value_put_copy(value_set(ret, "problems"), list);
@@ -376,9 +381,9 @@ NODE_CLUSTER_COMMAND(catalog)
     value_put_list(list);
     for (size_t i = 0; i < s.routes.count && page.rows > 0; i++) {
         const struct route *r = &s.routes.items[i];
-        if (is_before(&page, r->start))
+        if (was_in_earlier_page(&page, r->start))
             continue;
-        count_row(&page, r->start, r->end, ROUTE_VALUES);
+        take_room(&page, r->start, r->end, ROUTE_VALUES);
         struct value *v = value_add(list);
         value_put_map(v);
         set_u64(v, "id", r->id);
@@ -394,22 +399,23 @@ NODE_CLUSTER_COMMAND(catalog)
 
 /* ---- Decisions ---------------------------------------------------------------------------- */
 
-static void put_proposal(struct value *p, const struct pd_proposal_record *c)
+static void put_proposal(struct value *v, const struct pd_proposal_record *proposal)
 {
-    value_put_map(p);
-    set_text(p, "kind", pd_kind_name(c->kind));
-    set_u64(p, "region", c->region_id);
-    if (c->kind == PD_SPLIT)
-        value_put_bytes(value_set(p, "key"), bytes_from(c->split_key, c->split_key_len));
-    if (c->from_store != 0)
-        set_u64(p, "from", c->from_store);
-    if (c->to_store != 0)
-        set_u64(p, "to", c->to_store);
-    set_text(p, "reason", c->reason);
-    value_put_bool(value_set(p, "accepted"), c->rc == ERR_OK);
-    set_text(p, "code", err_name(c->rc));
-    set_text(p, "verdict", c->verdict);
-    set_text(p, "outcome", c->result);
+    value_put_map(v);
+    set_text(v, "kind", pd_kind_name(proposal->kind));
+    set_u64(v, "region", proposal->region_id);
+    if (proposal->kind == PD_SPLIT)
+        value_put_bytes(value_set(v, "key"),
+                        bytes_from(proposal->split_key, proposal->split_key_len));
+    if (proposal->from_store != 0)
+        set_u64(v, "from", proposal->from_store);
+    if (proposal->to_store != 0)
+        set_u64(v, "to", proposal->to_store);
+    set_text(v, "reason", proposal->reason);
+    value_put_bool(value_set(v, "accepted"), proposal->rc == ERR_OK);
+    set_text(v, "code", err_name(proposal->rc));
+    set_text(v, "verdict", proposal->verdict);
+    set_text(v, "outcome", proposal->result);
 }
 
 static void put_decision(struct value *v, const struct pd_decision *d)

@@ -115,7 +115,7 @@ TEST(cluster_lists_10000_regions_at_once)
     struct fixture *f = fixture_new();
     struct value *rows = list_regions(f, /* forwarded */ false);
     CHECK_EQ(rows->count, REGIONS);
-    CHECK(value_get(&rows->items[REGIONS - 1], "end_key") == NULL);
+    CHECK(value_get(&rows->items[REGIONS - 1], "end_key") == NULL); /* the last region */
     value_free(rows);
     fixture_free(f);
 }
@@ -136,6 +136,7 @@ TEST(cluster_lists_as_many_regions_for_another_node_as_fit_into_a_response)
     fixture_free(f);
 }
 
+/* Counts a region in `*user`, and checks that the regions come in the order of report_regions(). */
 static bool count_region(void *user, const struct pd_region_view *region)
 {
     CHECK_EQ(region->id, 100 + *(unsigned *)user);

@@ -99,7 +99,7 @@ static struct session *make_session(struct node_console *c, struct net_call *cal
 
 /* Returns the idle session of the connection, and opens one if there is none. NULL: there was an error, and the call is
  * answered. */
-static struct session *session_of(struct node_console *c, struct net_call *call)
+static struct session *idle_session_or_fail(struct node_console *c, struct net_call *call)
 {
     struct err e = { 0 };
     struct session *s = find_session(c, net_call_connection(call));
@@ -135,6 +135,7 @@ static void cancel_statement(void *user)
     script_session_cancel(s->script);
 }
 
+/* Answers the session's running request. If the connection has closed meanwhile, the session can be closed now. */
 static void reply_to_call(struct session *s, struct buf *body)
 {
     struct net_call *call = s->call;
@@ -156,6 +157,7 @@ static void put_status(struct buf *body, err_t rc, struct bytes message)
     buf_free(&status);
 }
 
+/* Field numbers of ConsoleEvalResponse: status 1, output 2, incomplete 3, elapsed_us 4, instructions 5. */
 static void eval_done(void *user, const struct script_answer *answer)
 {
     struct session *s = user;
@@ -198,7 +200,7 @@ static void handle_eval(void *user, struct net_call *call)
         net_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json");
         return;
     }
-    struct session *s = session_of(c, call);
+    struct session *s = idle_session_or_fail(c, call);
     if (s == NULL)
         return;
     s->call = call;
@@ -233,7 +235,7 @@ static void handle_complete(void *user, struct net_call *call)
         net_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB");
         return;
     }
-    struct session *s = session_of(c, call);
+    struct session *s = idle_session_or_fail(c, call);
     if (s == NULL)
         return;
     s->call = call;

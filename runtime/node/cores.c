@@ -22,16 +22,16 @@ void cores_work(struct cores *c, struct env_job *job)
 {
     if (c->open == 0)
         open_lanes(c);
-    if (c->open == 0) {
+    if (c->open == 0) { /* no thread could be started, or cores_close() was called */
         job->run(job);
         env_post(c->env, job);
         return;
     }
-    unsigned best = 0;
+    unsigned least_busy = 0;
     for (unsigned i = 1; i < c->open; i++)
-        if (env_lane_depth(c->lanes[i]) < env_lane_depth(c->lanes[best]))
-            best = i;
-    env_work(c->lanes[best], job);
+        if (env_lane_depth(c->lanes[i]) < env_lane_depth(c->lanes[least_busy]))
+            least_busy = i;
+    env_work(c->lanes[least_busy], job);
 }
 
 void cores_close(struct cores *c)

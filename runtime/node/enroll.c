@@ -37,7 +37,7 @@ struct node_enroll {
     struct net_peer_call renewal;
     struct tls_pair request; /* the request for the next certificate, and its key */
     bool renewing;
-    uint64_t warn_ns; /* env_now() from which a failed renewal is logged again */
+    uint64_t next_warning_at; /* env_now() from which a failed renewal is logged again */
 };
 
 static int64_t now_s(const struct node *n)
@@ -46,8 +46,8 @@ static int64_t now_s(const struct node *n)
 }
 
 /* Adds a record to the audit log: the command, who has sent it, and its argument `name` with the value `number`. */
-static void record(const struct node *n, const char *command, const struct env_peer *peer,
-                   const char *name, uint64_t number)
+static void add_audit_record(const struct node *n, const char *command, const struct env_peer *peer,
+                             const char *name, uint64_t number)
 {
     char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
     struct value arguments = { 0 };
@@ -71,6 +71,7 @@ static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct 
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "this cluster does not encrypt: nodes join it without a token, with "
                        "flotilla init --join");
+    /* the config names another authority than the one in the data directory */
     if (strcmp(c->tls.ca_file, x->directory.authority) != 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the certificates of this cluster are made by its administrator: give the "
@@ -91,6 +92,7 @@ static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct 
                    (unsigned long long)x->node->node_id);
 }
 
+/* `is_node`: the peer connects as a node of the cluster. `peer->is_node`: its certificate is that of a node. */
 err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is_node,
                       struct err *e)
 {
@@ -126,7 +128,7 @@ struct create_request {
 };
 
 /* Field numbers of CreateTokenRequest: ttl_s 1, gateway 2. */
-static struct create_request read_create(struct bytes in)
+static struct create_request read_create_request(struct bytes in)
 {
     struct pb_field f;
     struct create_request ret = { 0 };
@@ -142,8 +144,8 @@ static struct create_request read_create(struct bytes in)
 static void record_token(const struct node_enroll *x, const struct net_call *net)
 {
     if (net_call_store(net) == 0)
-        record(x->node, "cluster.token", net_call_peer(net), "ttl_s",
-               read_create(net_call_body(net)).ttl_s);
+        add_audit_record(x->node, "cluster.token", net_call_peer(net), "ttl_s",
+                         read_create_request(net_call_body(net)).ttl_s);
 }
 
 /* Sends the response when the row of a new join token is durable, or could not be written. */
@@ -210,7 +212,7 @@ static void handle_create(void *user, struct net_call *net)
     c->owner = x;
     c->wait.done = token_save_done;
     node_call_begin(&c->call, &x->node->calls, x->counts[CREATE], net);
-    struct create_request q = read_create(net_call_body(net));
+    struct create_request q = read_create_request(net_call_body(net));
     err_t rc = make_token(x, &q, c->text, &e);
     if (rc != ERR_OK) {
         node_pd_refuse(x->node, &c->call, rc, e.msg);
@@ -303,7 +305,7 @@ struct joining {
 };
 
 /* Field numbers of JoinByTokenRequest: secret 1, certificate_request 2, version 3, name 4, gateway 5. */
-static bool read_join(struct bytes in, struct join_request *ret)
+static bool read_join_request(struct bytes in, struct join_request *ret)
 {
     struct pb_field f;
     *ret = (struct join_request){ .version = STORAGE_VERSION };
@@ -324,8 +326,9 @@ static bool read_join(struct bytes in, struct join_request *ret)
 }
 
 /* Makes the certificate of a store or gateway. */
-static err_t sign(struct node_enroll *x, const struct tls_pair *authority, struct bytes request,
-                  bool gateway, struct bytes name, struct buf *ret, struct err *e)
+static err_t sign_certificate(struct node_enroll *x, const struct tls_pair *authority,
+                              struct bytes request, bool gateway, struct bytes name,
+                              struct buf *ret, struct err *e)
 {
     char text[NAME_MAX_LEN + 1];
     snprintf(text, sizeof text, "%.*s", (int)(name.len < NAME_MAX_LEN ? name.len : NAME_MAX_LEN),
@@ -366,7 +369,7 @@ static void token_use_done(struct pd_wait *w)
         pb_append_bytes(&answer, 4, buf_bytes(&authority.certificate));
         if (!j->gateway)
             pb_append_bytes(&answer, 5, buf_bytes(&authority.key));
-        record(n, "cluster.join", net_call_peer(j->call.net), "store", j->store);
+        add_audit_record(n, "cluster.join", net_call_peer(j->call.net), "store", j->store);
         node_pd_reply(&j->call, &answer);
     } else {
         node_pd_refuse(n, &j->call, rc, e.msg);
@@ -383,18 +386,18 @@ static void token_use_done(struct pd_wait *w)
 static err_t use_token(struct node_enroll *x, const struct join_request *q, struct joining *j,
                        struct err *e)
 {
-    struct digest secret = digest_of(q->secret), key = digest_of(q->request);
+    struct digest secret_hash = digest_of(q->secret), request_hash = digest_of(q->request);
     struct tls_pair authority = { 0 };
-    err_t rc = pd_token_check(x->node->pd, &secret, &key, q->gateway, e);
+    err_t rc = pd_token_check(x->node->pd, &secret_hash, &request_hash, q->gateway, e);
     if (rc == ERR_OK)
         rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
         rc = find_fingerprint(&authority, &j->authority, e);
     if (rc == ERR_OK)
-        rc = sign(x, &authority, q->request, q->gateway, q->name, &j->certificate, e);
+        rc = sign_certificate(x, &authority, q->request, q->gateway, q->name, &j->certificate, e);
     tls_pair_free(&authority);
-    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret, &key, &j->authority, q->gateway,
-                                       q->version, &j->store, e)
+    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &request_hash, &j->authority,
+                                       q->gateway, q->version, &j->store, e)
                         : rc;
 }
 
@@ -417,7 +420,7 @@ static void handle_join(void *user, struct net_call *net)
                    ? err_set(&e, ERR_PERMISSION_DENIED,
                              "a join token is accepted only over TLS, because the response has a "
                              "private key")
-               : read_join(net_call_body(net), &q)
+               : read_join_request(net_call_body(net), &q)
                    ? use_token(x, &q, j, &e)
                    : err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed");
     if (rc != ERR_OK) {
@@ -450,8 +453,8 @@ struct renewing {
  * The new certificate of a gateway has the name of the old one, whatever the request says: under another name the
  * gateway would escape a revocation. Gateways of earlier versions have certificates of stores, and get certificates of
  * gateways here. */
-static err_t make_renewed(struct node_enroll *x, const struct net_call *net, struct buf *answer,
-                          struct err *e)
+static err_t make_renewed_certificate(struct node_enroll *x, const struct net_call *net,
+                                      struct buf *answer, struct err *e)
 {
     const struct env_peer *peer = net_call_peer(net);
     struct bytes in = net_call_body(net), request = { 0 }, name = { 0 };
@@ -471,7 +474,7 @@ static err_t make_renewed(struct node_enroll *x, const struct net_call *net, str
         name = BYTES(peer->name);
     err_t rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
-        rc = sign(x, &authority, request, gateway, name, &certificate, e);
+        rc = sign_certificate(x, &authority, request, gateway, name, &certificate, e);
     if (rc == ERR_OK) {
         pb_append_bytes(answer, 2, buf_bytes(&certificate));
         pb_append_bytes(answer, 3, buf_bytes(&authority.certificate));
@@ -494,7 +497,7 @@ static void leadership_proof_done(struct region_barrier *b)
                    ? err_set(&e, ERR_NOT_LEADER, "another store is the PD leader")
                : node_pd_client_metadata(n->pd_client)->revoked.version != pd_revoked_version(n->pd)
                    ? err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed")
-                   : make_renewed(r->owner, r->call.net, &answer, &e);
+                   : make_renewed_certificate(r->owner, r->call.net, &answer, &e);
     if (rc == ERR_OK)
         node_pd_reply(&r->call, &answer);
     else
@@ -531,7 +534,7 @@ static err_t save_renewed(struct node_enroll *x, struct bytes body, struct err *
 {
     struct bytes certificate = { 0 }, authority = { 0 };
     struct net_status status = { .code = ERR_CORRUPTION };
-    struct buf node = { 0 };
+    struct buf certificate_and_key = { 0 };
     struct pb_field f;
     while (pb_next(&body, &f)) {
         if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
@@ -546,22 +549,22 @@ static err_t save_renewed(struct node_enroll *x, struct bytes body, struct err *
                        (const char *)status.message.data);
     if (status.code != ERR_OK || certificate.len == 0 || authority.len == 0)
         return err_set(e, ERR_UNAVAILABLE, "the store has sent no certificate");
-    err_t rc = buf_append(&node, certificate);
+    err_t rc = buf_append(&certificate_and_key, certificate);
     if (rc == ERR_OK)
-        rc = buf_append(&node, buf_bytes(&x->request.key));
+        rc = buf_append(&certificate_and_key, buf_bytes(&x->request.key));
     if (rc == ERR_OK)
         rc = tls_directory_save(x->node->env, &x->directory, authority, (struct bytes){ 0 },
-                                buf_bytes(&node), e);
-    buf_free(&node);
+                                buf_bytes(&certificate_and_key), e);
+    buf_free(&certificate_and_key);
     return rc;
 }
 
 static void warn_not_renewed(struct node_enroll *x, const struct err *e)
 {
     uint64_t now = env_now(x->node->env);
-    if (now < x->warn_ns)
+    if (now < x->next_warning_at)
         return;
-    x->warn_ns = now + WARN_NS;
+    x->next_warning_at = now + WARN_NS;
     logger_warn(x->node->log, "this node's certificate was not renewed: it tries again",
                 logger_err(e));
 }
@@ -583,19 +586,19 @@ static void renewal_done(struct net_peer_call *call, err_t rc, struct bytes body
 
 /* Timer callback: requests a new certificate from the PD leader, if this node's certificate must be renewed and the
  * node cannot sign one itself. */
-static void renew(struct env_timer *timer)
+static void renew_if_due(struct env_timer *timer)
 {
     struct node_enroll *x = container_of(timer, struct node_enroll, timer);
     struct node *n = x->node;
     struct buf body = { 0 };
     struct err e = { 0 };
-    uint64_t store = node_pd_client_leader(n->pd_client);
-    env_timer_start(n->env, &x->timer, store != 0 ? RENEW_NS : FIRST_NS);
-    if (x->renewing || store == 0 || tls_directory_can_sign(n->env, &x->directory) ||
+    uint64_t pd_leader = node_pd_client_leader(n->pd_client); /* 0: not known */
+    env_timer_start(n->env, &x->timer, pd_leader != 0 ? RENEW_NS : FIRST_NS);
+    if (x->renewing || pd_leader == 0 || tls_directory_can_sign(n->env, &x->directory) ||
         !tls_directory_is_due(n->env, &x->directory))
         return;
     err_t rc =
-        store == n->node_id
+        pd_leader == n->node_id
             ? err_set(&e, ERR_FAILED_PRECONDITION,
                       "this store leads, and cannot sign: copy tls/ca.key from another store")
             : tls_make_request(&x->request, &e);
@@ -611,7 +614,7 @@ static void renew(struct env_timer *timer)
                                          .body = buf_bytes(&body),
                                          .deadline = env_now(n->env) + TIMEOUT_NS,
                                          .done = renewal_done };
-    net_peers_call(n->peers, store, &x->renewal);
+    net_peers_call(n->peers, pd_leader, &x->renewal);
     buf_free(&body);
 }
 
@@ -633,7 +636,7 @@ struct node_enroll *node_enroll_new(struct node *n)
     if (x == NULL)
         abort(); /* not even memory for a small struct */
     x->node = n;
-    x->timer.fire = renew;
+    x->timer.fire = renew_if_due;
     list_init(&x->forwarded);
     tls_directory_paths(n->config.data_dir, &x->directory);
     for (unsigned i = 0; i < NODE_ENROLL_HANDLERS; i++) {
@@ -651,6 +654,7 @@ struct node_enroll *node_enroll_new(struct node *n)
 void node_enroll_start(struct node_enroll *x)
 {
     const struct config *c = &x->node->config;
+    /* only if the config names the files in the data directory; an administrator renews any others */
     if (strcmp(c->tls.ca_file, x->directory.authority) == 0 &&
         strcmp(c->tls.cert_file, x->directory.node) == 0)
         env_timer_start(x->node->env, &x->timer, FIRST_NS);

@@ -32,17 +32,20 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
 
 uint64_t node_eventual_pending(const struct node_eventual *v)
 {
+    /* each batch whose requests wait for the journal counts as one write */
     return eventual_pending_count(v->pending) + !list_empty(&v->next_batch.asked) +
            !list_empty(&v->running_batch.asked);
 }
 
 void node_eventual_stats(const struct node_eventual *v, struct node_eventual_stats *ret)
 {
-    uint64_t oldest = eventual_oldest_stamp(v) >> HLC_LOGICAL_BITS, now_ms = node_wall_ms(v->node);
+    uint64_t oldest_at_ms = eventual_oldest_stamp(v) >> HLC_LOGICAL_BITS,
+             now_ms = node_wall_ms(v->node);
     *ret = (struct node_eventual_stats){ .pending = eventual_pending_count(v->pending),
                                          .pending_bytes = eventual_pending_bytes(v->pending),
-                                         .oldest_ms =
-                                             oldest != 0 && oldest < now_ms ? now_ms - oldest : 0,
+                                         .oldest_ms = oldest_at_ms != 0 && oldest_at_ms < now_ms
+                                                          ? now_ms - oldest_at_ms
+                                                          : 0,
                                          .accepted = v->accepted,
                                          .sent = v->sent_count,
                                          .refused = v->refused,
@@ -67,8 +70,8 @@ static enum reach reach_of(const struct node *n, uint64_t store)
     return s.state == NET_PEER_READY ? CONNECTED : UNTRIED;
 }
 
-err_t eventual_refer(struct node_eventual *v, uint32_t ns, struct bytes key,
-                     struct region_hint *hint, struct err *e)
+err_t eventual_redirect(struct node_eventual *v, uint32_t ns, struct bytes key,
+                        struct region_hint *hint, struct err *e)
 {
     struct node *n = v->node;
     uint8_t encoded[EVENTUAL_KEY_MAX];
@@ -79,6 +82,7 @@ err_t eventual_refer(struct node_eventual *v, uint32_t ns, struct bytes key,
         return err_set(e, ERR_REGION_NOT_FOUND,
                        "the key's region is not known here yet: try again soon");
     *hint = (struct region_hint){ route.region_id, route.leader_store };
+    /* the leader, unless another replica is easier to reach */
     enum reach best = reach_of(n, route.leader_store);
     for (size_t i = 0; best < CONNECTED && i < report.region.peer_count; i++)
         if (reach_of(n, report.region.peers[i].store) > best) {
@@ -117,20 +121,20 @@ static void turn(struct env_turn *t)
     eventual_send_turn(v);
 }
 
-err_t eventual_start(struct node_eventual *v, struct err *e)
+err_t eventual_set_up_once(struct node_eventual *v, struct err *e)
 {
-    if (v->started)
+    if (v->is_set_up)
         return ERR_OK;
     err_t rc = env_lane_open(v->node->env, ENV_LANE_LOG, "eventual", &v->journal_lane, e);
     if (rc != ERR_OK)
         return rc;
     v->turn.run = turn;
     env_turn_add(v->node->env, &v->turn);
-    v->started = true;
+    v->is_set_up = true;
     return ERR_OK;
 }
 
-err_t eventual_merging_start(struct node_eventual *v, struct err *e)
+err_t eventual_open_merge_lane(struct node_eventual *v, struct err *e)
 {
     if (v->merge_lane != NULL)
         return ERR_OK;
@@ -144,7 +148,7 @@ static err_t load_pending(void *user, uint64_t file, struct bytes body)
     struct node_eventual *v = user;
     struct eventual_write *w;
     err_t rc = eventual_pending_add(v->pending, body, file, &w);
-    if (w != NULL) {
+    if (w != NULL) { /* NULL: the key has this write already, or one that wins over it */
         list_push_back(&v->unsent, &w->link);
         v->last_stamp = w->row.stamp > v->last_stamp ? w->row.stamp : v->last_stamp;
     }
@@ -173,7 +177,7 @@ err_t node_eventual_open(struct node *n, struct node_eventual **ret, struct err 
         return rc;
     logger_info(n->log, "writes of eventual namespaces are pending since the last run",
                 logger_u64("writes", eventual_pending_count(v->pending)));
-    rc = eventual_start(v, e);
+    rc = eventual_set_up_once(v, e);
     eventual_send_soon(v);
     return rc;
 }
@@ -183,7 +187,7 @@ void node_eventual_stop(struct node_eventual *v)
     if (v == NULL || v->stopped)
         return;
     v->stopped = true;
-    if (v->started) {
+    if (v->is_set_up) {
         env_turn_remove(v->node->env, &v->turn);
         eventual_send_stop(v);
         eventual_journal_turn(v);

@@ -86,21 +86,22 @@ void eventual_functions_close(struct eventual_functions *all)
  * first. */
 static err_t open_script(struct eventual_function *f, struct err *e)
 {
-    struct eventual_function **place = &f->all->open[0];
+    struct eventual_function **slot = &f->all->open[0];
     f->used_at = ++f->all->uses;
     if (f->script != NULL)
         return ERR_OK;
-    for (unsigned i = 1; i < OPEN_MAX && *place != NULL; i++)
-        if (f->all->open[i] == NULL || f->all->open[i]->used_at < (*place)->used_at)
-            place = &f->all->open[i];
-    if (*place != NULL) {
-        script_merge_close((*place)->script);
-        (*place)->script = NULL;
-        *place = NULL;
+    /* finds a free slot, or else the one that was least recently used */
+    for (unsigned i = 1; i < OPEN_MAX && *slot != NULL; i++)
+        if (f->all->open[i] == NULL || f->all->open[i]->used_at < (*slot)->used_at)
+            slot = &f->all->open[i];
+    if (*slot != NULL) {
+        script_merge_close((*slot)->script);
+        (*slot)->script = NULL;
+        *slot = NULL;
     }
     err_t rc = script_merge_open(bytes_from(f->text, f->len), &f->script, e);
     if (rc == ERR_OK)
-        *place = f;
+        *slot = f;
     return rc;
 }
 
@@ -161,18 +162,18 @@ static void add_function_size(void *user, const struct storage_namespace *ns)
 /* Checks the size of a new function, alone and together with the functions of all namespaces. */
 static err_t check_text_size(const struct node_eventual *v, struct bytes text, struct err *e)
 {
-    size_t all = text.len;
+    size_t total_bytes = text.len;
     if (text.len > SCRIPT_MERGE_TEXT_MAX)
         return err_set(e, ERR_TOO_LARGE, "the merge function has %zu bytes, and the limit is %d",
                        text.len, SCRIPT_MERGE_TEXT_MAX);
-    storage_namespaces(v->node->store, add_function_size, &all);
-    return all <= ALL_TEXTS_MAX
+    storage_namespaces(v->node->store, add_function_size, &total_bytes);
+    return total_bytes <= ALL_TEXTS_MAX
                ? ERR_OK
                : err_set(
                      e, ERR_RESOURCE_EXHAUSTED,
                      "the merge functions of all namespaces have %zu bytes together, and the limit "
                      "is %d: use a shorter one",
-                     all, ALL_TEXTS_MAX);
+                     total_bytes, ALL_TEXTS_MAX);
 }
 
 void node_eventual_check(struct node_eventual *v, struct node_eventual_check *c)

@@ -23,7 +23,7 @@ struct node_eventual {
     struct node_method *counts; /* counts the requests to node_eventual_handler() */
     struct eventual_pending *pending;
     uint64_t under_way;   /* running operations; must be 0 at node_eventual_close() */
-    bool started;         /* eventual_start() was called */
+    bool is_set_up;       /* eventual_set_up_once() was called */
     bool stopped;         /* node_eventual_stop() was called */
     bool failed;          /* the journal has failed, so the node is about to exit */
     bool holds_writes;    /* new writes wait: node_eventual_hold() */
@@ -54,9 +54,9 @@ struct node_eventual {
     struct env_job journal_job; /* writes running_batch */
     bool journal_busy;          /* journal_job is running */
     uint64_t journal_file;      /* file with the last batch; 0: there is none yet */
-    uint64_t unused_file;       /* file that the job removes; 0: none */
+    uint64_t file_to_remove;    /* file that the job removes; 0: none */
     /* The file that is removed next; 0: none. It waits for region_store_has_saved() with `saving`. */
-    uint64_t waiting_file, saving;
+    uint64_t next_file_to_remove, saving;
     err_t journal_rc, remove_rc; /* results of the job: writing the batch, removing the file */
     struct err journal_error, remove_error;
 
@@ -72,7 +72,7 @@ struct node_eventual {
     size_t unseen; /* how many unsent writes must still be looked at before the next pause */
     struct env_timer timer;
     uint64_t pause_ns;              /* before the next attempt to send */
-    uint64_t checked_at, warned_at; /* env_now() of the last check_applied() and warning */
+    uint64_t checked_at, warned_at; /* env_now() of the last remove_applied() and warning */
     uint64_t acknowledged_at;       /* env_now() when a leader has last acknowledged a flight */
     /* env_now() until which deletes are sent before puts, because a leader's disk was full */
     uint64_t deletes_first_until;
@@ -80,16 +80,16 @@ struct node_eventual {
 };
 
 /* Called before the first write: opens the journal's lane and adds the turn hook. Later calls do nothing. */
-MUST_USE err_t eventual_start(struct node_eventual *v, struct err *e);
+MUST_USE err_t eventual_set_up_once(struct node_eventual *v, struct err *e);
 
 /* Opens `merge_lane`. Does nothing if it is open. */
-MUST_USE err_t eventual_merging_start(struct node_eventual *v, struct err *e);
+MUST_USE err_t eventual_open_merge_lane(struct node_eventual *v, struct err *e);
 
 /* Finds another store for a key, when this store has no replica of its region. Returns ERR_NOT_LEADER, and in `hint`
  * the region's leader. If the leader cannot be reached, `hint` has a store with another replica: an eventual namespace
  * works without a quorum, too. ERR_REGION_NOT_FOUND: this store does not know the region. */
-MUST_USE err_t eventual_refer(struct node_eventual *v, uint32_t ns, struct bytes key,
-                              struct region_hint *hint, struct err *e);
+MUST_USE err_t eventual_redirect(struct node_eventual *v, uint32_t ns, struct bytes key,
+                                 struct region_hint *hint, struct err *e);
 
 /* Returns true if all keys of the request are known to be in one region. If they are in several, the client has to
  * divide the request. */

@@ -143,7 +143,7 @@ static void pass_run(struct env_job *job)
 {
     struct eventual_joining *j = container_of(job, struct eventual_joining, job);
     struct env *env = j->owner->node->env;
-    size_t max = storage_entry_max(j->owner->node->store) / 2;
+    size_t bytes_max = storage_entry_max(j->owner->node->store) / 2;
     struct buf bufs[2] = { 0 };
     uint64_t begun = env_now(env);
     if (begun >= j->deadline)
@@ -158,7 +158,8 @@ static void pass_run(struct env_job *job)
         j->rc = join_stored(j, w, bufs, &version, &row, &changes);
         if (j->rc != ERR_OK || !changes)
             continue;
-        if (j->changed > 0 && j->text.len + w->command.key.len + eventual_row_size(&row) > max)
+        if (j->changed > 0 &&
+            j->text.len + w->command.key.len + eventual_row_size(&row) > bytes_max)
             break;
         encode_cas(j, &w->command, version, &row);
     }
@@ -181,7 +182,7 @@ static void next_pass(struct eventual_joining *j)
 }
 
 /* Called when the region has written the changed rows, or has refused them. */
-static void changes_done(struct region_write *w)
+static void proposal_done(struct region_write *w)
 {
     struct eventual_joining *j = container_of(w, struct eventual_joining, write);
     err_t rc = w->rc;
@@ -216,7 +217,7 @@ static void propose_changes(struct eventual_joining *j)
                                       .count = j->changed,
                                       .deadline = j->deadline,
                                       .when_full = eventual_only_deletes(j->commands, j->changed),
-                                      .done = changes_done };
+                                      .done = proposal_done };
     region_propose(j->owner->node->regions, &j->write);
 }
 
@@ -271,8 +272,8 @@ static void wait_until_applied(struct eventual_joining *j)
     region_barrier(j->owner->node->regions, &j->barrier);
 }
 
-/* Called when the barrier of catch_up() has ended: merges the writes of the pass again. */
-static void caught_up(struct region_barrier *b)
+/* Called when the barrier of catch_up_and_retry() has ended: merges the writes of the pass again. */
+static void catch_up_done(struct region_barrier *b)
 {
     struct eventual_joining *j = container_of(b, struct eventual_joining, barrier);
     j->caught_up = true;
@@ -286,16 +287,16 @@ static void caught_up(struct region_barrier *b)
  * it has applied all committed entries, and one of these may be a delete, after which the merge works. So this
  * function waits until they are applied. Then the pass is repeated. After a successful merge no such wait is needed,
  * because the compare-and-swap finds out whether the stored row was old. */
-static void catch_up(struct eventual_joining *j)
+static void catch_up_and_retry(struct eventual_joining *j)
 {
     j->barrier = (struct region_barrier){ .region_id = j->region,
                                           .deadline = j->deadline,
-                                          .done = caught_up };
+                                          .done = catch_up_done };
     region_barrier(j->owner->node->regions, &j->barrier);
 }
 
 /* Returns true if the pass has a write that cannot be merged. */
-static bool has_lost(const struct eventual_joining *j)
+static bool has_lost_write(const struct eventual_joining *j)
 {
     for (uint32_t i = j->at; i < j->next; i++)
         if (j->writes[i].lost != NULL)
@@ -309,8 +310,8 @@ static void pass_done(struct env_job *job)
     struct eventual_joining *j = container_of(job, struct eventual_joining, job);
     if (j->rc != ERR_OK)
         end_joining(j, j->rc);
-    else if (!j->caught_up && has_lost(j))
-        catch_up(j);
+    else if (!j->caught_up && has_lost_write(j))
+        catch_up_and_retry(j);
     else if (j->changed > 0)
         propose_changes(j);
     else
@@ -369,10 +370,11 @@ void eventual_join_start(struct eventual_joining *j)
         abort(); /* no memory for some hundred bytes for each write of a flight */
     j->owner->under_way++;
     uint64_t now = env_now(j->owner->node->env);
+    /* half of the time that is left, so that a partial result still arrives before the deadline */
     j->enough_at = now < j->deadline ? now + (j->deadline - now) / 2 : now;
     err_t rc = read_writes(j);
     if (rc == ERR_OK)
-        rc = eventual_merging_start(j->owner, &j->error);
+        rc = eventual_open_merge_lane(j->owner, &j->error);
     if (rc == ERR_OK)
         begin_pass(j);
     else

@@ -50,11 +50,11 @@ struct merge_run {
     struct list of_batch, of_request; /* the elements of `batch`, and those of `request` */
     size_t bytes;                     /* size of all these writes in the journal */
     /* Buffers for the write that is being merged. The next write uses them again. */
-    struct buf own;     /* its value in normal form */
-    struct buf stored;  /* the row of the replica */
-    struct buf rest;    /* the earlier write without the puts that a later delete has removed */
-    struct buf merged;  /* the earlier write merged with the new one */
-    struct buf checked; /* `merged` merged with the stored row, only as a check */
+    struct buf normalized; /* its value in normal form */
+    struct buf stored;     /* the row of the replica */
+    struct buf rest;       /* the earlier write without the puts that a later delete has removed */
+    struct buf merged;     /* the earlier write merged with the new one */
+    struct buf checked;    /* `merged` merged with the stored row, only as a check */
 };
 
 /* ---- The loop thread: before and after ---------------------------------------------------- */
@@ -183,12 +183,12 @@ static err_t read_stored(struct merge_run *r, const struct command *c, struct ev
     return rc;
 }
 
-/* Merges `before`, the key's earlier write, into the put in `row`. After a restart all writes in the journal are
- * pending, even if they were applied long ago. So `before` may have puts that are older than the key's last delete,
- * which has the stamp `deleted_at`. These puts are removed from `before` first, because that may be impossible after
+/* Merges `earlier`, the key's earlier write, into the put in `row`. After a restart all writes in the journal are
+ * pending, even if they were applied long ago. So `earlier` may have puts that are older than the key's last delete,
+ * which has the stamp `deleted_at`. These puts are removed from `earlier` first, because that may be impossible after
  * the merge (eventual/merge_rows.h). */
 static err_t join_earlier_write(struct merge_run *r, struct eventual_function *f,
-                                uint64_t deleted_at, struct eventual_row *before,
+                                uint64_t deleted_at, struct eventual_row *earlier,
                                 struct eventual_row *row, struct err *e)
 {
     const struct eventual_row put = *row, deleted = { .stamp = deleted_at,
@@ -197,9 +197,9 @@ static err_t join_earlier_write(struct merge_run *r, struct eventual_function *f
                                                       .merges = true,
                                                       .deleted_at = deleted_at };
     err_t rc = ERR_OK;
-    if (deleted_at > before->deleted_at)
-        rc = eventual_function_join(f, before, &deleted, &r->rest, before, e);
-    return rc == ERR_OK ? eventual_function_join(f, before, &put, &r->merged, row, e) : rc;
+    if (deleted_at > earlier->deleted_at)
+        rc = eventual_function_join(f, earlier, &deleted, &r->rest, earlier, e);
+    return rc == ERR_OK ? eventual_function_join(f, earlier, &put, &r->merged, row, e) : rc;
 }
 
 /* Replaces the value in `row` by its normal form, merged with the earlier writes of its key. Fails if the merge
@@ -208,18 +208,18 @@ static err_t merge_put(struct merge_run *r, const struct eventual_merging *m,
                        const struct command *c, struct bytes key, struct eventual_row *row,
                        struct err *e)
 {
-    struct eventual_row before, stored = { 0 }, joined;
-    buf_clear(&r->own);
-    err_t rc = eventual_function_normalize(m->function, row->value, &r->own, e);
+    struct eventual_row earlier, stored = { 0 }, joined;
+    buf_clear(&r->normalized);
+    err_t rc = eventual_function_normalize(m->function, row->value, &r->normalized, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "the merge function refuses the value");
-    row->value = buf_bytes(&r->own);
+    row->value = buf_bytes(&r->normalized);
     rc = read_stored(r, c, &stored, e);
     bool found = rc == ERR_OK;
     if (rc == ERR_NOT_FOUND)
         rc = ERR_OK;
-    if (rc == ERR_OK && find_earlier_write(r, m, key, &before))
-        rc = join_earlier_write(r, m->function, stored.deleted_at, &before, row, e);
+    if (rc == ERR_OK && find_earlier_write(r, m, key, &earlier))
+        rc = join_earlier_write(r, m->function, stored.deleted_at, &earlier, row, e);
     joined = *row;
     if (rc == ERR_OK && found) /* only a check: the leader changes the stored row */
         rc = eventual_function_join(m->function, &stored, row, &r->checked, &joined, e);
@@ -247,7 +247,7 @@ static err_t merge_write(struct merge_run *r, const struct eventual_merging *m, 
 /* Merges the writes of a request. If one of them is refused, none is written, and w->rc has the reason. */
 static void merge_request(struct merge_run *r, struct region_write *w)
 {
-    size_t before = r->out.len;
+    size_t len_before = r->out.len;
     for (uint32_t i = 0; i < w->count; i++) {
         struct bytes body;
         struct command c;
@@ -279,7 +279,7 @@ static void merge_request(struct merge_run *r, struct region_write *w)
     else if (w->rc == ERR_SCRIPT || w->rc == ERR_BUDGET)
         /* for a client, a value that the merge function refuses is an invalid argument */
         w->rc = ERR_INVALID_ARGUMENT;
-    r->out.len = before;
+    r->out.len = len_before;
     drop_request(r);
 }
 
@@ -307,7 +307,7 @@ void eventual_merge_run(struct node_eventual *v)
     batch->writes = r.out;
     map_free(&r.batch);
     map_free(&r.request);
-    buf_free(&r.own);
+    buf_free(&r.normalized);
     buf_free(&r.stored);
     buf_free(&r.rest);
     buf_free(&r.merged);

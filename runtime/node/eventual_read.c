@@ -11,7 +11,7 @@
 #include "node_int.h"
 
 /* With this context, each replica that has applied a log entry may answer: every entry has a stamp above 1. */
-static const struct region_context anywhere = { .at = 1 };
+static const struct region_context any_replica = { .at = 1 };
 
 static err_t refuse_versioned(uint32_t ns, struct err *e)
 {
@@ -36,8 +36,9 @@ static bool take_row(const struct eventual_function *function, uint64_t version,
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
  * function fails, `row` stays as it is: the leader will not change the stored row either. With a merge function, this
  * must be called in a lane. */
-static void add_pending(struct eventual_function *function, const struct eventual_row *pending,
-                        struct buf *merged, struct eventual_row *row)
+static void combine_with_pending(struct eventual_function *function,
+                                 const struct eventual_row *pending, struct buf *merged,
+                                 struct eventual_row *row)
 {
     struct eventual_row joined;
     if (function == NULL && eventual_row_compare(pending, row) > 0)
@@ -87,7 +88,7 @@ static void return_value(struct eventual_get *op)
 static void join_run(struct env_job *job)
 {
     struct eventual_get *op = container_of(job, struct eventual_get, job);
-    add_pending(op->function, &op->pending->row, &op->merged, &op->row);
+    combine_with_pending(op->function, &op->pending->row, &op->merged, &op->row);
 }
 
 static void join_done(struct env_job *job)
@@ -99,6 +100,7 @@ static void join_done(struct env_job *job)
 static void add_pending_to_get(struct eventual_get *op)
 {
     bool found = op->region.rc == ERR_OK;
+    /* a key without a row reads like a deleted one */
     op->row = (struct eventual_row){ .deleted = true };
     if (found && !take_row(op->function, op->region.version, buf_bytes(&op->value), &op->row)) {
         get_end(op, refuse_damaged(&op->asked->error));
@@ -107,9 +109,9 @@ static void add_pending_to_get(struct eventual_get *op)
     if (op->pending != NULL && !found)
         op->row = op->pending->row;
     else if (op->pending != NULL && op->function == NULL)
-        add_pending(NULL, &op->pending->row, NULL, &op->row);
+        combine_with_pending(NULL, &op->pending->row, NULL, &op->row);
     else if (op->pending != NULL) {
-        err_t rc = eventual_merging_start(op->owner, &op->asked->error);
+        err_t rc = eventual_open_merge_lane(op->owner, &op->asked->error);
         if (rc != ERR_OK) {
             get_end(op, rc);
             return;
@@ -122,7 +124,7 @@ static void add_pending_to_get(struct eventual_get *op)
 }
 
 /* Called when the region layer has read the row, or has failed. If this store has no replica of the region, the reader
- * is referred to a store that has one. */
+ * is redirected to a store that has one. */
 static void get_done(struct region_read *region)
 {
     struct eventual_get *op = container_of(region, struct eventual_get, region);
@@ -134,7 +136,7 @@ static void get_done(struct region_read *region)
         add_pending_to_get(op);
     else
         get_end(op, region->rc == ERR_REGION_NOT_FOUND
-                        ? eventual_refer(op->owner, q->ns, q->key, &q->hint, &q->error)
+                        ? eventual_redirect(op->owner, q->ns, q->key, &q->hint, &q->error)
                         : region->rc);
 }
 
@@ -160,8 +162,8 @@ void node_eventual_get(struct node_eventual *v, struct region_read *q)
     struct eventual_write *w = eventual_pending_seek(v->pending, key);
     if (w != NULL && bytes_equal(w->key, key))
         op->pending = eventual_pending_hold(w);
-    op->region = (struct region_read){ .context = anywhere,
-                                       .cas = true,
+    op->region = (struct region_read){ .context = any_replica,
+                                       .cas = true, /* the rows are stored as versioned keys */
                                        .ns = q->ns,
                                        .key = q->key,
                                        .value = &op->value,
@@ -193,15 +195,15 @@ struct eventual_scan {
     uint32_t count, at; /* number of pending writes; index of the next one to merge */
     /* key of the first pending write that did not fit into `pending`: the scan ends there; empty: all fit */
     struct buf cut;
-    uint32_t rows_before;   /* value of `rows` when this page of the region began */
-    uint32_t rows;          /* number of rows that were passed to the reader */
-    size_t bytes;           /* their size */
-    struct bytes end;       /* where the scan ends: the reader's end key, or `cut` */
-    struct buf from;        /* where this page of the region begins; empty: where the scan begins */
-    uint32_t read;          /* rows that were requested from the region, in all its pages */
-    uint64_t merging_since; /* env_now() at the first merge; 0: there was none */
-    bool full;              /* the reader's page has reached a limit */
-    struct buf next;        /* with `full`: the key at which the next page begins */
+    uint32_t rows_before; /* value of `rows` when this page of the region began */
+    uint32_t rows;        /* number of rows that were passed to the reader */
+    size_t bytes;         /* their size */
+    struct bytes end;     /* where the scan ends: the reader's end key, or `cut` */
+    struct buf from;      /* where this page of the region begins; empty: where the scan begins */
+    uint32_t requested_rows; /* from the region, in all its pages */
+    uint64_t merging_since;  /* env_now() at the first merge; 0: there was none */
+    bool full;               /* the reader's page has reached a limit */
+    struct buf next;         /* with `full`: the key at which the next page begins */
 };
 
 static err_t copy_key(struct buf *to, struct bytes key)
@@ -223,7 +225,7 @@ static err_t pass_row(struct eventual_scan *op, struct bytes key, const struct e
     }
     op->rows++;
     op->bytes += bytes;
-    return op->asked->row(op->asked->user, key, 0, row->value);
+    return op->asked->row(op->asked->user, key, /* version */ 0, row->value);
 }
 
 /* Passes the pending writes with keys before `end` to the reader. `end` NULL: all of them. */
@@ -267,7 +269,7 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
             return copy_key(&op->next, key);
         }
         buf_clear(&op->merged);
-        add_pending(op->function, &op->pending[op->at++]->row, &op->merged, &row);
+        combine_with_pending(op->function, &op->pending[op->at++]->row, &op->merged, &row);
     }
     return rc == ERR_OK ? pass_row(op, key, &row) : rc;
 }
@@ -296,19 +298,19 @@ static void scan_done(struct region_scan *region);
 static void read_page(struct eventual_scan *op, uint32_t limit)
 {
     struct region_scan *s = op->asked;
-    op->region = (struct region_scan){ .context = anywhere,
+    op->region = (struct region_scan){ .context = any_replica,
                                        .args = s->args,
                                        .deadline = s->deadline,
                                        .row = scan_row,
                                        .user = op,
                                        .done = scan_done };
-    op->region.args.cas = true;
+    op->region.args.cas = true;        /* the rows are stored as versioned keys */
     op->region.args.keys_only = false; /* the value says whether it is a delete */
     op->region.args.limit = limit;
     op->region.args.end = op->end;
     if (op->from.len > 0)
         op->region.args.start = buf_bytes(&op->from);
-    op->read += limit;
+    op->requested_rows += limit;
     op->rows_before = op->rows;
     region_scan(op->owner->node->regions, &op->region);
 }
@@ -318,7 +320,8 @@ static bool wants_more(const struct eventual_scan *op)
 {
     const struct storage_scan *args = &op->asked->args;
     return op->region.rc == ERR_OK && op->region.more && !op->full && op->rows < args->limit &&
-           op->bytes < args->limit_bytes / 2 && op->read < READ_ROWS_MAX && !op->owner->stopped;
+           op->bytes < args->limit_bytes / 2 && op->requested_rows < READ_ROWS_MAX &&
+           !op->owner->stopped;
 }
 
 /* Called when a page of the region was read, or has failed: reads the next one, or ends the request. */
@@ -348,7 +351,7 @@ static void scan_done(struct region_scan *region)
     s->error = region->error;
     s->rc = region->rc == ERR_OK ? finish_page(op) : region->rc;
     if (s->rc == ERR_REGION_NOT_FOUND)
-        s->rc = eventual_refer(op->owner, s->args.ns, s->args.start, &s->hint, &s->error);
+        s->rc = eventual_redirect(op->owner, s->args.ns, s->args.start, &s->hint, &s->error);
     op->owner->under_way--;
     for (uint32_t i = 0; i < op->count; i++)
         eventual_pending_release(op->pending[i]);

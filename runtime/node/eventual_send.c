@@ -137,6 +137,7 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     list_init(&s->writes);
     list_push_back(&v->sent, &s->link);
     for (uint32_t i = 0; i < f->count; i++)
+        /* not a write that was replaced or removed meanwhile */
         if (f->writes[i]->current)
             list_push_back(&s->writes, &f->writes[i]->link);
     flight_free(f);
@@ -201,11 +202,11 @@ static void flight_failed(struct flight *f, err_t rc)
     flight_free(f);
 }
 
-/* Called when the leader has merged the first `count` writes into its rows. Takes the others, if there are any, out of
- * the flight, so that they are sent again. */
-static void keep_first(struct flight *f, uint32_t count)
+/* Called when the leader has merged the first `merged_count` writes into its rows. Takes the others, if there are any,
+ * out of the flight, so that they are sent again. */
+static void requeue_unmerged(struct flight *f, uint32_t merged_count)
 {
-    while (f->count > count) {
+    while (f->count > merged_count) {
         struct eventual_write *w = f->writes[--f->count];
         if (w->current)
             list_push_front(&f->owner->unsent, &w->link);
@@ -245,7 +246,7 @@ static void flight_joining_done(struct eventual_joining *j)
 {
     struct flight *f = container_of(j, struct flight, joining);
     if (j->rc == ERR_OK)
-        keep_first(f, j->joined);
+        requeue_unmerged(f, j->joined);
     flight_end(f, j->rc, j->hlc);
 }
 
@@ -322,7 +323,7 @@ static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes 
     }
     rc = rc == ERR_OK ? (err_t)status.code : rc;
     if (rc == ERR_OK && joined > 0 && joined < f->count)
-        keep_first(f, (uint32_t)joined);
+        requeue_unmerged(f, (uint32_t)joined);
     flight_end(f, rc, hlc);
 }
 
@@ -340,6 +341,7 @@ static void flight_start(struct flight *f)
     }
     for (uint32_t i = 0; i < f->count; i++)
         pb_append_item(&body, 1, f->writes[i]->body);
+    /* `accepts_partial`: the leader may merge only the first writes */
     pb_append_u64(&body, 2, f->merges);
     f->call = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
                                       .body = buf_bytes(&body),
@@ -387,22 +389,22 @@ static size_t flight_bytes_max(const struct node_eventual *v)
     return entry < FLIGHT_BYTES ? entry : FLIGHT_BYTES;
 }
 
-/* Returns the flight that takes this write: one of `begun`, which are about to start, or a new one. NULL: the write has
- * to wait, for one of these reasons:
+/* Returns the flight that takes this write: one of `forming`, which are about to start, or a new one. NULL: the write
+ * has to wait, for one of these reasons:
  * - Its region has a flight under way.
- * - The region's flight in `begun` is full, or has the other kind of writes (with or without a merge function).
+ * - The region's flight in `forming` is full, or has the other kind of writes (with or without a merge function).
  * - There are FLIGHTS_MAX flights.
  * - No leader is known. */
-static struct flight *flight_for(struct node_eventual *v, struct list *begun,
+static struct flight *flight_for(struct node_eventual *v, struct list *forming,
                                  const struct eventual_write *w)
 {
-    unsigned count = v->flight_count, leaderless = 0;
+    unsigned flights = v->flight_count, leaderless = 0;
     list_for_each(node, &v->flights)
         if (has_key(container_of(node, struct flight, link), w->key))
             return NULL;
-    list_for_each(node, begun) {
+    list_for_each(node, forming) {
         struct flight *f = container_of(node, struct flight, link);
-        count += f->store != 0;
+        flights += f->store != 0;
         leaderless += f->store == 0;
         if (has_key(f, w->key))
             return f->store != 0 && f->merges == w->row.merges && f->count < f->writes_max &&
@@ -410,7 +412,7 @@ static struct flight *flight_for(struct node_eventual *v, struct list *begun,
                        ? f
                        : NULL;
     }
-    if (count >= FLIGHTS_MAX)
+    if (flights >= FLIGHTS_MAX)
         return NULL;
     struct flight *f = calloc(1, sizeof *f);
     if (f == NULL)
@@ -419,12 +421,13 @@ static struct flight *flight_for(struct node_eventual *v, struct list *begun,
     f->merges = w->row.merges;
     list_init(&f->link);
     bool has_leader = find_leader(v->node, w->key, f);
+    /* A known region without a leader stays in `forming` as an empty flight, so that it is not looked up again. */
     if (!has_leader && (f->region == 0 || leaderless == LEADERLESS_MAX)) {
         flight_free(f);
         return NULL;
     }
     f->writes_max = writes_max(v, f->region);
-    list_push_back(begun, &f->link);
+    list_push_back(forming, &f->link);
     return has_leader ? f : NULL;
 }
 
@@ -444,13 +447,13 @@ static void flight_add(struct flight *f, struct eventual_write *w)
  * Returns true if it has sent any. */
 static bool send_round(struct node_eventual *v, bool only_deletes)
 {
-    struct list begun, later;
-    list_init(&begun);
+    struct list forming, later;
+    list_init(&forming);
     list_init(&later);
     for (unsigned i = 0; i < ROUND_WRITES && !list_empty(&v->unsent); i++) {
         struct eventual_write *w =
             container_of(list_pop_front(&v->unsent), struct eventual_write, link);
-        struct flight *f = only_deletes && !w->row.deleted ? NULL : flight_for(v, &begun, w);
+        struct flight *f = only_deletes && !w->row.deleted ? NULL : flight_for(v, &forming, w);
         if (f != NULL)
             flight_add(f, w);
         else
@@ -458,8 +461,8 @@ static bool send_round(struct node_eventual *v, bool only_deletes)
     }
     list_splice(&v->unsent, &later);
     bool has_flights = false;
-    while (!list_empty(&begun)) {
-        struct flight *f = container_of(begun.next, struct flight, link);
+    while (!list_empty(&forming)) {
+        struct flight *f = container_of(forming.next, struct flight, link);
         has_flights = has_flights || f->store != 0;
         if (f->store != 0)
             flight_start(f);
@@ -488,7 +491,7 @@ static bool is_applied(const struct node_eventual *v, const struct sent_writes *
 }
 
 /* Removes the sent writes whose log entries this store's replicas have applied. */
-static void check_applied(struct node_eventual *v)
+static void remove_applied(struct node_eventual *v)
 {
     list_for_each_safe(node, &v->sent) {
         struct sent_writes *s = container_of(node, struct sent_writes, link);
@@ -504,12 +507,14 @@ static void timer_fired(struct env_timer *timer)
     v->send_due = true;
     if (v->unseen > 0)
         return;
+    /* all unsent writes were looked at: begins with them anew, and makes the next pause longer */
     v->unseen = eventual_pending_count(v->pending); /* an upper limit: some are sent already */
     v->pause_ns = v->pause_ns * 2 < PAUSE_MAX_NS ? v->pause_ns * 2 : PAUSE_MAX_NS;
 }
 
 void eventual_send_soon(struct node_eventual *v)
 {
+    /* with flights under way, the write waits for an acknowledgement or for the timer */
     v->send_due = v->send_due || list_empty(&v->flights);
 }
 
@@ -518,7 +523,7 @@ void eventual_send_turn(struct node_eventual *v)
     uint64_t now = env_now(v->node->env);
     if (!list_empty(&v->sent) && now - v->checked_at >= CHECK_NS) {
         v->checked_at = now;
-        check_applied(v);
+        remove_applied(v);
     }
     /* While the journal still has the old stamps of writes that got new ones, nothing is sent (eventual_stamp.c). */
     if (v->send_due && v->replaced_file == 0 && !list_empty(&v->unsent))
@@ -598,7 +603,7 @@ void eventual_send_stop(struct node_eventual *v)
         if (f->store == v->node->node_id)
             continue; /* the region layer ends this flight */
         (void)net_peers_cancel(&f->call);
-        flight_end(f, ERR_UNAVAILABLE, 0);
+        flight_end(f, ERR_UNAVAILABLE, /* hlc */ 0);
     }
 }
 

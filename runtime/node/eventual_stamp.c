@@ -105,11 +105,12 @@ static void renew(struct node_eventual *v, struct eventual_write *w, uint64_t st
 /* Called in each turn. While the journal still has replaced stamps, this store accepts and sends no writes: after a
  * restart it would find the replaced stamps and give these writes new ones, with which they would win against later
  * writes. This function ends that state when the last file with replaced stamps is removed. */
-static void end_renewal(struct node_eventual *v)
+static void end_renewal_if_done(struct node_eventual *v)
 {
-    uint64_t first = eventual_pending_first_file(v->pending);
-    if (v->replaced_file == 0 || v->stamps_refused || v->waiting_file != 0 ||
-        (first != 0 && first <= v->replaced_file))
+    uint64_t first_file = eventual_pending_first_file(v->pending);
+    /* no renewal runs; or more writes need new stamps; or a file with old stamps may still be there */
+    if (v->replaced_file == 0 || v->stamps_refused || v->next_file_to_remove != 0 ||
+        (first_file != 0 && first_file <= v->replaced_file))
         return;
     v->replaced_file = 0;
     v->last_stamp = v->renewed_stamp;
@@ -118,35 +119,35 @@ static void end_renewal(struct node_eventual *v)
 
 void eventual_renew_stamps(struct node_eventual *v)
 {
-    uint64_t max = stamp_max(v), stamp = region_hlc(v->node->regions);
+    uint64_t highest_valid = stamp_max(v), stamp = region_hlc(v->node->regions);
     uint64_t greatest_kept = 0; /* the greatest stamp that is not replaced */
-    uint64_t renewed = 0;       /* number of writes with new stamps */
+    uint64_t renewed_count = 0; /* number of writes with new stamps */
     uint64_t last_file = eventual_pending_last_file(v->pending);
     bool has_room = true; /* in the journal's next batch */
-    end_renewal(v);
-    if (v->last_stamp > max && v->replaced_file == 0 && v->next_batch.writes.len == 0 &&
+    end_renewal_if_done(v);
+    if (v->last_stamp > highest_valid && v->replaced_file == 0 && v->next_batch.writes.len == 0 &&
         eventual_pending_count(v->pending) == 0)
         v->last_stamp = stamp; /* no accepted write has a stamp that is too far ahead */
     if (!v->stamps_refused || v->next_batch.writes.len > 0)
         return; /* nothing to do; or accepted writes must reach the journal first, and then this is called again */
     v->stamps_refused = false;
-    if (v->last_stamp <= max)
+    if (v->last_stamp <= highest_valid)
         return; /* no stamp is too far ahead: this store's clock is still wrong, or the leader's is behind */
     for (struct eventual_write *w = eventual_pending_seek(v->pending, bytes_from("", 0)), *next;
          w != NULL && has_room; w = next) {
         next = eventual_pending_next(w);
-        if (w->row.stamp <= max) {
+        if (w->row.stamp <= highest_valid) {
             greatest_kept = w->row.stamp > greatest_kept ? w->row.stamp : greatest_kept;
             continue;
         }
         renew(v, w, ++stamp);
-        renewed++;
+        renewed_count++;
         has_room = v->next_batch.writes.len < RENEWED_BYTES;
     }
     /* without room, the remaining writes get new stamps in a later turn */
     v->stamps_refused = !has_room;
     v->renewed_stamp = stamp > greatest_kept ? stamp : greatest_kept;
-    if (renewed == 0) {
+    if (renewed_count == 0) {
         v->last_stamp = v->replaced_file == 0 ? v->renewed_stamp : v->last_stamp;
         return;
     }
@@ -156,5 +157,5 @@ void eventual_renew_stamps(struct node_eventual *v)
     logger_warn(
         v->node->log,
         "the clock was ahead when writes of eventual namespaces were accepted: they count as written now",
-        logger_u64("writes", renewed));
+        logger_u64("writes", renewed_count));
 }

@@ -101,7 +101,7 @@ static err_t check_replica(const struct node_eventual *v, const struct command *
 static err_t check_request(struct node_eventual *v, struct region_write *w, size_t *bytes)
 {
     struct err *e = &w->error;
-    size_t pending =
+    size_t pending_bytes =
         eventual_pending_bytes(v->pending) + v->next_batch.writes.len + v->running_batch.writes.len;
     err_t rc = check_store(v, e);
     /* The write may have waited for a backup until its client gave up (node_eventual_hold()). With a stamp of now, the
@@ -134,17 +134,17 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
         return err_set(
             e, ERR_DISK_FULL,
             "the disk is nearly full: delete keys, make room in another way, or try another node");
-    uint64_t max = v->node->config.region.uncommitted_bytes_max;
+    uint64_t pending_max = v->node->config.region.uncommitted_bytes_max;
     /* deletes may exceed the limit a little: pending puts may be waiting for the disk space that deletes free */
-    max += only_deletes(w) ? max / 8 : 0;
-    if (pending + *bytes > max) {
+    pending_max += only_deletes(w) ? pending_max / 8 : 0;
+    if (pending_bytes + *bytes > pending_max) {
         v->refused += w->count;
         w->backoff_ms = FULL_MS;
         return err_set(
             e, ERR_SERVER_IS_BUSY,
             "this store has accepted %zu MiB of writes that the cluster does not have yet "
             "(region.uncommitted_bytes_max): it accepts more when their regions have a quorum again",
-            pending >> 20);
+            pending_bytes >> 20);
     }
     if (v->next_batch.writes.len + *bytes > BATCH_BYTES) {
         v->refused += w->count;
@@ -183,8 +183,8 @@ static void add_row(struct buf *writes, const struct command *c, const struct ev
 static err_t accept_request(struct node_eventual *v, struct region_write *w)
 {
     struct buf *writes = &v->next_batch.writes;
-    size_t before = writes->len;
-    uint32_t merges = v->next_batch.merges;
+    size_t len_before = writes->len;
+    uint32_t merges_before = v->next_batch.merges;
     for (uint32_t i = 0; i < w->count; i++) {
         const struct command *c = &w->commands[i];
         struct eventual_row row = { .node = v->node->node_id,
@@ -193,8 +193,8 @@ static err_t accept_request(struct node_eventual *v, struct region_write *w)
                                     .merges = eventual_function_find(v, c->namespace_id) != NULL };
         err_t rc = eventual_next_stamp(v, &row.stamp, &w->error);
         if (rc != ERR_OK) {
-            writes->len = before;
-            v->next_batch.merges = merges;
+            writes->len = len_before;
+            v->next_batch.merges = merges_before;
             return rc;
         }
         v->next_batch.merges += row.merges;
@@ -220,9 +220,10 @@ void node_eventual_write(struct node_eventual *v, struct region_write *w)
     w->error = (struct err){ 0 };
     w->rc = check_request(v, w, &bytes);
     if (w->rc == ERR_REGION_NOT_FOUND && eventual_in_one_region(v, w))
-        w->rc = eventual_refer(v, w->commands->namespace_id, w->commands->key, &w->hint, &w->error);
+        w->rc =
+            eventual_redirect(v, w->commands->namespace_id, w->commands->key, &w->hint, &w->error);
     if (w->rc == ERR_OK)
-        w->rc = eventual_start(v, &w->error);
+        w->rc = eventual_set_up_once(v, &w->error);
     if (w->rc == ERR_OK)
         w->rc = accept_request(v, w);
     if (w->rc != ERR_OK)
@@ -262,11 +263,11 @@ static void run_journal_job(struct env_job *job)
     if (v->ends_file)
         eventual_journal_end_file(v->journal);
     v->ends_file = false;
-    if (v->unused_file != 0) /* first, because the disk may be full */
-        v->remove_rc = eventual_journal_remove(v->journal, v->unused_file, &v->remove_error);
+    if (v->file_to_remove != 0) /* first, because the disk may be full */
+        v->remove_rc = eventual_journal_remove(v->journal, v->file_to_remove, &v->remove_error);
     /* The removed file may have writes with stamps that were replaced later (eventual_stamp.c). A power cut must not
      * bring it back. */
-    if (v->unused_file != 0 && v->replaced_file != 0 && v->remove_rc == ERR_OK)
+    if (v->file_to_remove != 0 && v->replaced_file != 0 && v->remove_rc == ERR_OK)
         v->remove_rc = eventual_journal_sync_removals(v->journal, &v->remove_error);
     if (v->running_batch.writes.len > 0)
         v->journal_rc = eventual_journal_write(v->journal, buf_bytes(&v->running_batch.writes),
@@ -274,7 +275,7 @@ static void run_journal_job(struct env_job *job)
 }
 
 /* Called when the running batch is in the journal: its writes are pending now. */
-static void add_pending(struct node_eventual *v)
+static void make_batch_pending(struct node_eventual *v)
 {
     struct bytes writes = buf_bytes(&v->running_batch.writes), body;
     struct eventual_write *w;
@@ -289,7 +290,7 @@ static void add_pending(struct node_eventual *v)
 }
 
 /* Answers the requests of `running_batch`, which was written or has failed. */
-static void answer_all(struct node_eventual *v)
+static void answer_running_batch(struct node_eventual *v)
 {
     struct list asked;
     list_init(&asked);
@@ -317,7 +318,7 @@ static void journal_job_done(struct env_job *job)
 {
     struct node_eventual *v = container_of(job, struct node_eventual, journal_job);
     if (v->journal_rc == ERR_OK) {
-        add_pending(v);
+        make_batch_pending(v);
     } else if (!err_is_shortage(v->journal_rc) && !v->failed) {
         v->failed = true;
         node_store_failed(v->node, v->journal_rc, v->journal_error.msg);
@@ -334,11 +335,11 @@ static void journal_job_done(struct env_job *job)
                     logger_err(&v->remove_error));
     if (v->running_batch.merges > 0)
         eventual_merge_end(&v->running_batch);
-    answer_all(v);
+    answer_running_batch(v);
     if (v->running_batch.writes.cap > KEPT_BYTES)
         buf_free(&v->running_batch.writes);
     buf_clear(&v->running_batch.writes);
-    v->unused_file = 0;
+    v->file_to_remove = 0;
     v->journal_busy = false;
     if (v->stopped)
         /* writes the next batch: a stopped node has no further turns that would do it */
@@ -372,9 +373,9 @@ static size_t files_max(const struct node_eventual *v)
  * the second reason does not count: a write that still has its old stamp must not get into a later file. */
 static bool must_write_again(const struct node_eventual *v)
 {
-    uint64_t first = eventual_pending_first_file(v->pending);
+    uint64_t first_file = eventual_pending_first_file(v->pending);
     if (v->replaced_file != 0)
-        return first != 0 && first <= v->replaced_file && v->next_batch.writes.len == 0;
+        return first_file != 0 && first_file <= v->replaced_file && v->next_batch.writes.len == 0;
     return eventual_pending_files(v->pending) > files_max(v);
 }
 
@@ -388,15 +389,15 @@ static uint64_t first_kept_file(const struct node_eventual *v)
     return v->replaced_file != 0 && after_oldest < current ? after_oldest : current;
 }
 
-/* Returns the file that the next job removes; 0: none. Its writes are applied, but a store that restarts without the
- * others applies them again only if its log says that they are committed. So the file waits for the commit indexes,
- * unless its room is needed. */
+/* Returns the file that the next job removes; 0: none. The file's writes are applied. But a store that restarts without
+ * the other stores applies them again only if its log says that they are committed. So the file stays until the commit
+ * indexes are durable, unless its room is needed. */
 static uint64_t take_removable_file(struct node_eventual *v)
 {
     struct region_store *regions = v->node->regions;
-    if (v->waiting_file == 0) {
-        v->waiting_file = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
-        if (v->waiting_file == 0)
+    if (v->next_file_to_remove == 0) {
+        v->next_file_to_remove = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
+        if (v->next_file_to_remove == 0)
             return 0;
         v->saving = region_store_save_commits(regions);
     }
@@ -404,8 +405,8 @@ static uint64_t take_removable_file(struct node_eventual *v)
         region_stats(regions)->disk_full || eventual_pending_files(v->pending) > files_max(v);
     if (!needs_room && !region_store_has_saved(regions, v->saving))
         return 0;
-    uint64_t file = v->waiting_file;
-    v->waiting_file = 0;
+    uint64_t file = v->next_file_to_remove;
+    v->next_file_to_remove = 0;
     return file;
 }
 
@@ -420,12 +421,12 @@ void eventual_journal_turn(struct node_eventual *v)
         list_splice(&v->running_batch.asked, &v->next_batch.asked);
         buf_clear(&v->next_batch.writes);
         v->next_batch.merges = 0;
-        answer_all(v);
+        answer_running_batch(v);
         return;
     }
     if (!v->stopped) {
         eventual_renew_stamps(v);
-        v->unused_file = take_removable_file(v);
+        v->file_to_remove = take_removable_file(v);
         struct rewriting r = { &v->next_batch.writes, v->next_batch.writes.len + REWRITE_BYTES };
         if (v->journal_rc == ERR_OK && must_write_again(v))
             eventual_pending_each_oldest(v->pending, rewrite, &r);
@@ -433,8 +434,9 @@ void eventual_journal_turn(struct node_eventual *v)
          * of that job has caused this turn, so the node would try again and again without a pause. */
         v->journal_rc = ERR_OK;
     }
-    if (v->next_batch.writes.len == 0 && v->unused_file == 0)
+    if (v->next_batch.writes.len == 0 && v->file_to_remove == 0)
         return;
+    /* the next batch becomes the running one; the two swap their buffers */
     struct buf spare = v->running_batch.writes;
     v->running_batch.writes = v->next_batch.writes;
     v->next_batch.writes = spare;

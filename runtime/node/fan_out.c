@@ -22,23 +22,24 @@ enum { BUCKET_PREFIX = 4 + 2 };         /* bytes at the start of a key: namespac
 /* ---- Finding the region of a bucket ------------------------------------------------------- */
 
 /* Returns the first bucket that lies completely in a region with the start key `key`. */
-static uint32_t bucket_from(uint32_t ns, struct bytes key)
+static uint32_t first_bucket_from(uint32_t ns, struct bytes key)
 {
-    if (key.len < 4 || load_u32_be(key.data) < ns)
+    if (key.len < 4 || load_u32_be(key.data) < ns) /* before the namespace */
         return 0;
-    if (load_u32_be(key.data) > ns)
+    if (load_u32_be(key.data) > ns) /* after the namespace */
         return UINT32_MAX;
-    if (key.len < BUCKET_PREFIX)
+    if (key.len < BUCKET_PREFIX) /* no byte of the bucket, or only its high one */
         return key.len == 4 ? 0 : (uint32_t)key.data[4] << 8;
+    /* a longer key is inside its bucket, so only the next bucket is complete */
     return load_u16_be(key.data + 4) + (key.len > BUCKET_PREFIX ? 1u : 0);
 }
 
 /* Returns the first bucket that does not lie completely before `key`, the end key of a region. */
-static uint32_t bucket_until(uint32_t ns, struct bytes key)
+static uint32_t end_bucket_at(uint32_t ns, struct bytes key)
 {
-    uint32_t from = bucket_from(ns, key);
-    bool within = key.len > BUCKET_PREFIX && load_u32_be(key.data) == ns;
-    return within ? from - 1 : from;
+    uint32_t from = first_bucket_from(ns, key);
+    bool ends_inside_bucket = key.len > BUCKET_PREFIX && load_u32_be(key.data) == ns;
+    return ends_inside_bucket ? from - 1 : from;
 }
 
 /* Finds the region of a bucket and its leader, and sets `region`, `store`, `first` and `end` of `ret`. ERR_UNAVAILABLE:
@@ -66,9 +67,9 @@ static err_t find_region(const struct fan_out *s, uint16_t bucket, struct fan_ou
         return ERR_UNAVAILABLE;
     ret->region = route.region_id;
     ret->store = route.leader_store;
-    ret->first = bucket_from(s->ns, route.start);
+    ret->first = first_bucket_from(s->ns, route.start);
     ret->end =
-        report.region.end_unbounded ? s->buckets : bucket_until(s->ns, report.region.end_key);
+        report.region.end_unbounded ? s->buckets : end_bucket_at(s->ns, report.region.end_key);
     return ret->first <= bucket && bucket < ret->end ? ERR_OK : ERR_FAILED_PRECONDITION;
 }
 
@@ -124,7 +125,7 @@ static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
 }
 
 /* Refuses the items of a part that are not settled yet. */
-static void refuse_all(struct fan_out_part *p, err_t rc)
+static void refuse_unsettled(struct fan_out_part *p, err_t rc)
 {
     for (uint32_t i = 0; i < p->count; i++)
         if (p->owner->outcomes[p->items[i]] != ERR_OK)
@@ -151,7 +152,7 @@ static void call_ended(struct net_peer_call *call, err_t rc, struct bytes body)
     if (rc == ERR_OK)
         p->owner->ops->decode_response(p, body);
     else
-        refuse_all(p, rc);
+        refuse_unsettled(p, rc);
     fan_out_part_end(p);
 }
 
@@ -197,16 +198,16 @@ bool fan_out_may_repeat(err_t rc)
 /* All parts of a round have ended: ends the operation, or begins another round after a pause. */
 static void round_end(struct fan_out *s)
 {
-    uint64_t pause = PAUSE_MIN_NS << (s->rounds < 7 ? s->rounds : 7), most = PAUSE_MAX_NS;
+    uint64_t pause = PAUSE_MIN_NS << (s->rounds < 7 ? s->rounds : 7), pause_max = PAUSE_MAX_NS;
     bool again = false;
     /* the results may be complete without the refused items: then these count as settled */
     if (s->ops->suffices != NULL && s->ops->suffices(s))
         memset(s->outcomes, 0, s->count * sizeof *s->outcomes); /* ERR_OK */
     for (uint32_t i = 0; i < s->count; i++) {
         again = again || fan_out_may_repeat(s->outcomes[i]);
-        most = s->outcomes[i] == ERR_SERVER_IS_BUSY ? PAUSE_BUSY_NS : most;
+        pause_max = s->outcomes[i] == ERR_SERVER_IS_BUSY ? PAUSE_BUSY_NS : pause_max;
     }
-    pause = pause < most ? pause : most;
+    pause = pause < pause_max ? pause : pause_max;
     if (!again || s->local_only || s->stopped || env_now(s->node->env) + pause >= s->deadline) {
         s->ops->ended(s);
         return;
@@ -325,7 +326,8 @@ void fan_out_stop(struct fan_out *s)
         struct fan_out_part *p = container_of(node, struct fan_out_part, link);
         if (p->store == s->node->node_id)
             continue; /* the region layer ends this part */
-        refuse_all(p, net_peers_cancel(&p->call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
+        /* UNDETERMINED if the other store may have received the request */
+        refuse_unsettled(p, net_peers_cancel(&p->call) ? ERR_UNDETERMINED : ERR_UNAVAILABLE);
         fan_out_part_end(p);
     }
     count_down(s);

@@ -50,7 +50,7 @@ static void forwarded_free(struct forwarded *f)
 /* Answers a request if the leader's response is missing, or cannot be passed on. If the leader may have carried
  * out the request (`may_be_done`), and a repetition may make a difference, the client gets UNDETERMINED. In all other
  * cases it gets NOT_LEADER, and tries again. */
-static void end_lost(struct forwarded *f, bool may_be_done)
+static void fail_forwarded(struct forwarded *f, bool may_be_done)
 {
     if (may_be_done && may_differ_when_repeated(f->peer.method))
         node_call_fail(
@@ -93,7 +93,7 @@ static void send(struct forwarded *f)
 
 /* Only on a gateway: sends the request again, to the leader that a response NOT_LEADER names. The client could not do
  * that itself if it can only connect to the gateway. Returns false if the request was not sent. */
-static bool follow(struct forwarded *f, const struct net_status *status)
+static bool follow_redirect(struct forwarded *f, const struct net_status *status)
 {
     if (!f->owner->config.gateway || status->leader_store == 0 ||
         status->leader_store == f->to.leader_store || f->tries >= TRIES_MAX)
@@ -110,13 +110,13 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
     struct net_status status = read_status(body);
     struct buf reply = { 0 };
     if (rc != ERR_OK) {
-        end_lost(f, rc == ERR_UNDETERMINED);
+        fail_forwarded(f, /* may_be_done */ rc == ERR_UNDETERMINED);
         return;
     }
     if (status.code == ERR_NOT_LEADER && f->owner->config.gateway) {
-        if (!follow(f, &status))
+        if (!follow_redirect(f, &status))
             /* a gateway's client gets no address, because it may be unable to reach that store */
-            end_lost(f, /* may_be_done */ false);
+            fail_forwarded(f, /* may_be_done */ false);
         return;
     }
     /* The connection would replace a response that is too long by TOO_LARGE, which hides that a write was done. */
@@ -126,7 +126,7 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
         node_call_reply(&f->call, status.code, &reply);
         forwarded_free(f);
     } else {
-        end_lost(f, /* may_be_done */ true);
+        fail_forwarded(f, /* may_be_done */ true);
     }
     buf_free(&reply);
 }
@@ -134,6 +134,7 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
 bool node_forward(const struct node_call *call, const struct region_hint *to, bool client_follows)
 {
     struct node_forwards *owner = call->calls->forwards;
+    /* a request that another node has sent is never passed on to a third one */
     if (owner == NULL || owner->stopped || to->leader_store == 0 || net_call_store(call->net) != 0)
         return false;
     const struct node_forwards_config *config = &owner->config;
@@ -175,7 +176,7 @@ void node_forwards_stop(struct node_forwards *forwards)
     while (!list_empty(&forwards->under_way)) {
         struct forwarded *f = container_of(forwards->under_way.next, struct forwarded, link);
         bool sent = net_peers_cancel(&f->peer);
-        end_lost(f, /* may_be_done */ sent);
+        fail_forwarded(f, /* may_be_done */ sent);
     }
 }
 
