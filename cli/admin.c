@@ -26,6 +26,7 @@ int admin_ask(struct cli *cli, const char *verb, const struct value *arguments, 
         buf_append(&json, bytes_from("", 1)) != ERR_OK) {
         code = cli_fail(cli, CLI_FAILED, "the arguments are too large");
     } else if (flotilla_admin(cli->db, verb, (char *)json.data, &text, &error) != FLOTILLA_OK) {
+        /* cli_error() returns CLI_FAILED for these errors, but a refused admin command exits with CLI_NO */
         bool refused =
             error.code == FLOTILLA_INVALID_ARGUMENT || error.code == FLOTILLA_FAILED_PRECONDITION;
         code = cli_error(cli, &error);
@@ -105,9 +106,9 @@ static int run_pages(struct cli *cli, const char *verb, struct value *arguments,
         } else {
             for (size_t i = 0; i < rows_of(page)->count; i++)
                 value_put_copy(value_add(rows_of(all)), &rows_of(page)->items[i]);
-            bool none = rows_of(page)->count == 0;
+            bool is_empty = rows_of(page)->count == 0;
             value_free(page);
-            if (none)
+            if (is_empty)
                 break;
         }
         after = limit == 0 || rows_of(all)->count < limit ? next_page_after(all) : NULL;
@@ -123,7 +124,7 @@ static int run_pages(struct cli *cli, const char *verb, struct value *arguments,
 
 /* Converts the name of a command to that of its verb, or a placeholder of an argument to the name of its field: "region
  * transfer-leader" becomes "region.transfer_leader", and "[LEVEL]" becomes "level". */
-static void lua_name(struct bytes from, char ret[32])
+static void to_lua_name(struct bytes from, char ret[32])
 {
     size_t n = 0;
     for (size_t i = 0; i < from.len && n < 31; i++)
@@ -159,7 +160,7 @@ static void warn_about_copied_key(struct cli *cli, const char *key)
 
 int admin_run_command(struct cli *cli, int argc, char **argv)
 {
-    char verb[32], name[32];
+    char verb[32], field[32];
     struct value arguments = { 0 };
     const char *placeholder = cli->command->arguments, *limit_text = cli_given(cli, "limit");
     uint64_t limit = 0;
@@ -172,17 +173,19 @@ int admin_run_command(struct cli *cli, int argc, char **argv)
             return code;
         warn_about_copied_key(cli, argv[0]);
     }
-    lua_name(BYTES(cli->command->verb != NULL ? cli->command->verb : cli->command->name), verb);
-    bool pages = strcmp(verb, "region.list") == 0 || strcmp(verb, "catalog.show") == 0;
+    to_lua_name(BYTES(cli->command->verb != NULL ? cli->command->verb : cli->command->name), verb);
+    bool has_pages = strcmp(verb, "region.list") == 0 || strcmp(verb, "catalog.show") == 0;
     value_put_map(&arguments);
+    /* each argument becomes the field that its placeholder names */
     for (int i = 0; i < argc; i++) {
         size_t len = strcspn(placeholder, " ");
-        lua_name(bytes_from(placeholder, len), name);
-        value_put_text(value_set(&arguments, name), argv[i]);
+        to_lua_name(bytes_from(placeholder, len), field);
+        value_put_text(value_set(&arguments, field), argv[i]);
         placeholder += len + (placeholder[len] == ' ');
     }
+    /* each given option becomes a field of the same name; run_pages() sets `limit` itself, for each page */
     for (const struct cli_option *o = cli->command->options; o != NULL && o->name != NULL; o++)
-        if (cli_given(cli, o->name) == NULL || (pages && strcmp(o->name, "limit") == 0))
+        if (cli_given(cli, o->name) == NULL || (has_pages && strcmp(o->name, "limit") == 0))
             continue;
         else if (o->argument == NULL)
             value_put_bool(value_set(&arguments, o->name), true);
@@ -190,7 +193,7 @@ int admin_run_command(struct cli *cli, int argc, char **argv)
             value_put_text(value_set(&arguments, o->name), cli_given(cli, o->name));
     if (cli->command->keys)
         value_put_text(value_set(&arguments, "namespace"), cli->namespace_name);
-    return pages ? run_pages(cli, verb, &arguments, limit) : admin_run(cli, verb, &arguments);
+    return has_pages ? run_pages(cli, verb, &arguments, limit) : admin_run(cli, verb, &arguments);
 }
 
 /* Returns false if `text` is a number that would change as JSON: 1e3 becomes 1000, and 5.0 becomes 5. Such an argument
@@ -247,18 +250,18 @@ static int run_finalize(struct cli *cli, int argc, char **argv)
 {
     enum { PAUSE_MS = 200, TRIES = 75 };
     struct timespec pause = { 0, PAUSE_MS * 1000000L };
-    struct value nothing = { 0 }, *answer = NULL;
+    struct value no_arguments = { 0 }, *answer = NULL;
     (void)argc, (void)argv;
-    value_put_map(&nothing);
+    value_put_map(&no_arguments);
     int code = cli_connect(cli);
     for (int i = 0; code == CLI_OK; i++) {
-        code = admin_ask(cli, "cluster.finalize", &nothing, &answer);
+        code = admin_ask(cli, "cluster.finalize", &no_arguments, &answer);
         if (code != CLI_OK || value_get_bool(answer, "done", false) || i == TRIES)
             break;
         value_free(answer);
         nanosleep(&pause, NULL);
     }
-    value_put_nil(&nothing);
+    value_put_nil(&no_arguments);
     if (code != CLI_OK)
         return code;
     if (value_get_bool(answer, "done", false))

@@ -77,6 +77,7 @@ static int run_new(struct cli *cli, int argc, char **argv)
         flotilla_assertion_append(cli->db, cli->ns, &one, 1, &result, &error) != FLOTILLA_OK)
         code = fail_append(cli, &error);
     else if (code == CLI_OK && result.code != FLOTILLA_OK) {
+        /* the request has succeeded, but the record has an error of its own */
         error = (struct flotilla_error){ .code = result.code };
         snprintf(error.message, sizeof error.message, "%s", result.message);
         code = fail_append(cli, &error);
@@ -126,8 +127,9 @@ static void verify_record(struct verdicts *v, const struct value *object)
     buf_free(&record);
 }
 
-/* Returns the list of assertions in a response to GET /assertions. NULL: the document is no such response. A document
- * with any other member is none: a forged assertion with an empty list `assertions` added to it must not pass. */
+/* Returns the list of assertions in a response to GET /assertions. NULL: the document is no such response, which
+ * includes a document with an unknown member. Otherwise a forged assertion with an added empty list `assertions` would
+ * pass the check. */
 static const struct value *list_of_page(const struct value *parsed)
 {
     static const char *const names[] = { "assertions", "more", "next", "shards", "missing" };
@@ -208,20 +210,21 @@ static int verify_long_document(struct cli *cli, struct verdicts *v, struct byte
                                 const char *head)
 {
     struct value *parsed = NULL;
-    struct buf emptied = { 0 };
+    struct buf without_elements = { 0 };
     struct bytes rest = { 0 };
     struct err e = { 0 };
     size_t len = strlen(head);
     int code = verify_list(cli, v, bytes_from(text.data + len, text.len - len), &rest);
     if (code != CLI_OK)
         return code;
-    if (buf_printf(&emptied, "%s]", head) != ERR_OK || buf_append(&emptied, rest) != ERR_OK)
+    if (buf_printf(&without_elements, "%s]", head) != ERR_OK ||
+        buf_append(&without_elements, rest) != ERR_OK)
         abort(); /* no memory for a copy of the input */
-    if (assertion_json_parse(buf_bytes(&emptied), &parsed, &e) != ASSERTION_NONE ||
+    if (assertion_json_parse(buf_bytes(&without_elements), &parsed, &e) != ASSERTION_NONE ||
         (parsed->kind != VALUE_LIST && list_of_page(parsed) == NULL))
         code = cli_fail(cli, CLI_NO, "text follows after the end of the list");
     value_free(parsed);
-    buf_free(&emptied);
+    buf_free(&without_elements);
     return code;
 }
 
@@ -247,17 +250,18 @@ static int verify_text(struct cli *cli, struct verdicts *v, struct bytes text)
         return verify_long_document(cli, v, text, PAGE_HEAD);
     if (is_one_line)
         return cli_fail(cli, CLI_NO, "%s", e.msg);
-    for (size_t at = 0, line = 1; at < text.len; line++) {
+    /* the text is not a single document: expects one on each line */
+    for (size_t at = 0, line_number = 1; at < text.len; line_number++) {
         newline = memchr(text.data + at, '\n', text.len - at);
         size_t len = newline != NULL ? (size_t)(newline - text.data) - at : text.len - at;
-        struct bytes one = bytes_from(text.data + at, len);
+        struct bytes line = bytes_from(text.data + at, len);
         at += len + 1;
-        if (one.len > 0 && one.data[one.len - 1] == '\r')
-            one.len--;
-        if (input_is_blank(one))
+        if (line.len > 0 && line.data[line.len - 1] == '\r')
+            line.len--;
+        if (input_is_blank(line))
             continue;
-        if (assertion_json_parse(one, &parsed, &e) != ASSERTION_NONE)
-            return cli_fail(cli, CLI_NO, "line %zu: %s", line, e.msg);
+        if (assertion_json_parse(line, &parsed, &e) != ASSERTION_NONE)
+            return cli_fail(cli, CLI_NO, "line %zu: %s", line_number, e.msg);
         verify_document(v, parsed);
         value_free(parsed);
     }
@@ -271,7 +275,7 @@ static int run_verify(struct cli *cli, int argc, char **argv)
     struct verdicts v = { 0 };
     int code = CLI_OK;
     if (author_read_file(cli, argv[0], INPUT_MAX, &text, &code)) {
-        show_rows_begin(&v.rows, cli, CLI_TEXT, 80);
+        show_rows_begin(&v.rows, cli, CLI_TEXT, /* cut */ 80);
         code = verify_text(cli, &v, buf_bytes(&text));
         show_rows_end(&v.rows);
     }

@@ -46,20 +46,20 @@ static void append_id(struct assertion_id **ids, size_t *count, size_t *cap, con
 }
 
 /* Decodes an assertion into `a` and checks its signature: nodes are not trusted. False: the assertion is not what its
- * author has signed; f->bad counts it, and the caller must not show it. */
-static bool decode_verified(struct listing *f, const struct flotilla_assertion_found *item,
+ * author has signed; out->bad counts it, and the caller must not show it. */
+static bool decode_verified(struct listing *out, const struct flotilla_assertion_found *item,
                             struct assertion *a)
 {
     if (assertion_decode(bytes_from(item->record.data, item->record.len), a) == ASSERTION_NONE &&
         assertion_verify(a) == ASSERTION_NONE)
         return true;
-    f->bad++;
+    out->bad++;
     return false;
 }
 
-/* Copies the members of an assertion from `all` to a row of the raw format. Each row has the same columns. A member
+/* Copies the `members` of an assertion to a row of the raw format. Each row has the same columns. A member
  * that the assertion lacks leaves its column empty. */
-static void put_raw_columns(const struct value *all, struct value *row)
+static void put_raw_columns(const struct value *members, struct value *row)
 {
     static const char *const names[] = { "id",         "subject", "predicate",
                                          "object",     "author",  "signature",
@@ -67,7 +67,7 @@ static void put_raw_columns(const struct value *all, struct value *row)
                                          "supersedes", "payload" };
     value_put_map(row);
     for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
-        const struct value *from = value_get(all, names[i]);
+        const struct value *from = value_get(members, names[i]);
         struct value *to = value_set(row, names[i]);
         if (from != NULL)
             value_put_copy(to, from);
@@ -75,58 +75,59 @@ static void put_raw_columns(const struct value *all, struct value *row)
 }
 
 /* Shows an assertion. A table marks it as superseded if an assertion in a row above supersedes it. With
- * --oldest-first that assertion would be below, so the table does not have this column. */
-static void add_row(struct listing *f, const struct flotilla_assertion_found *item,
+ * --oldest-first the superseding assertion would be below, so the table has no column `superseded`. */
+static void add_row(struct listing *out, const struct flotilla_assertion_found *item,
                     const struct assertion *a)
 {
     struct assertion_id id = assertion_id_of(a->content);
-    struct value *row = show_rows_add(&f->rows);
+    struct value *row = show_rows_add(&out->rows);
     /* A table shows the statement to people, and fits on a narrow screen. The other formats have the
      * complete record for programs. */
-    if (f->cli->format == CLI_TABLE) {
+    if (out->cli->format == CLI_TABLE) {
         char id_text[ASSERTION_ID_TEXT], time[UNITS_TEXT_MAX], since[UNITS_TEXT_MAX + 2];
-        bool dated = a->valid_from_ms != ASSERTION_ANYTIME;
+        bool has_valid_from = a->valid_from_ms != ASSERTION_ANYTIME;
         assertion_id_print(&id, id_text);
-        units_print_time(dated ? a->valid_from_ms : (int64_t)hlc_physical(item->stamp), time);
-        snprintf(since, sizeof since, dated ? "%s" : "(%s)", time);
+        units_print_time(has_valid_from ? a->valid_from_ms : (int64_t)hlc_physical(item->stamp),
+                         time);
+        snprintf(since, sizeof since, has_valid_from ? "%s" : "(%s)", time);
         value_put_bytes(value_set(row, "subject"), a->subject);
         value_put_bytes(value_set(row, "predicate"), a->predicate);
         value_put_bytes(value_set(row, "object"), a->object);
         value_put_text(value_set(row, "since"), since);
-        if (cli_given(f->cli, "oldest-first") == NULL)
+        if (cli_given(out->cli, "oldest-first") == NULL)
             value_put_text(value_set(row, "superseded"),
-                           is_among(f->superseded, f->superseded_count, &id) ? "yes" : "");
-        if (cli_given(f->cli, "ids") != NULL)
+                           is_among(out->superseded, out->superseded_count, &id) ? "yes" : "");
+        if (cli_given(out->cli, "ids") != NULL)
             value_put_text(value_set(row, "id"), id_text);
     } else {
-        bool raw = f->cli->format == CLI_RAW;
-        struct value all = { 0 }, *to = raw ? &all : row;
+        bool raw = out->cli->format == CLI_RAW;
+        struct value members = { 0 }, *to = raw ? &members : row;
         value_put_map(to);
         assertion_json_write(a, to);
         value_put_u64(value_set(to, "stamp"), item->stamp);
         value_put_number(value_set(to, "shard"), item->shard);
         if (raw)
-            put_raw_columns(&all, row);
-        value_put_nil(&all);
+            put_raw_columns(&members, row);
+        value_put_nil(&members);
     }
     for (size_t at = 0; at < a->supersedes.len; at += ASSERTION_ID_SIZE)
-        append_id(&f->superseded, &f->superseded_count, &f->superseded_cap,
+        append_id(&out->superseded, &out->superseded_count, &out->superseded_cap,
                   a->supersedes.data + at);
-    f->shown++;
+    out->shown++;
 }
 
 /* Ends the output. If assertions were refused, or `missing` of `shards` shards did not answer, prints an error. Returns
  * the exit code; `code` is the one so far. */
-static int end_listing(struct listing *f, uint32_t shards, uint32_t missing, int code)
+static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, int code)
 {
-    show_rows_end(&f->rows);
-    free(f->superseded);
-    if (code == CLI_OK && f->bad > 0)
-        code = cli_fail(f->cli, CLI_FAILED,
+    show_rows_end(&out->rows);
+    free(out->superseded);
+    if (code == CLI_OK && out->bad > 0)
+        code = cli_fail(out->cli, CLI_FAILED,
                         "%llu answers were not what their authors signed, and are left out",
-                        (unsigned long long)f->bad);
+                        (unsigned long long)out->bad);
     if (code == CLI_OK && missing > 0)
-        code = cli_fail(f->cli, CLI_UNREACHABLE, "incomplete: %u of %u shards did not answer",
+        code = cli_fail(out->cli, CLI_UNREACHABLE, "incomplete: %u of %u shards did not answer",
                         missing, shards);
     return code;
 }
@@ -167,22 +168,22 @@ static int run_query(struct cli *cli, int argc, char **argv)
         q.predicate = FLOTILLA_TEXT(predicate);
     if ((code = author_connect(cli)) != CLI_OK)
         return code;
-    struct listing f = { .cli = cli };
+    struct listing out = { .cli = cli };
     struct flotilla_assertion_page page = { 0 }, previous = { 0 };
     struct flotilla_error error;
-    uint32_t missing = 0; /* shards that did not answer: the highest number of all pages */
-    bool more = false;    /* there are more assertions than `limit` */
-    show_rows_begin(&f.rows, cli, CLI_TEXT, 80);
+    uint32_t missing = 0;    /* shards that did not answer: the highest number of all pages */
+    bool over_limit = false; /* there are more assertions than `limit` */
+    show_rows_begin(&out.rows, cli, CLI_TEXT, /* cut */ 80);
     do {
         /* requests one assertion above the limit, to know whether there are more than `limit` */
-        q.limit = limit != 0 && limit - f.shown < 1000 ? (uint32_t)(limit - f.shown + 1) : 1000;
+        q.limit = limit != 0 && limit - out.shown < 1000 ? (uint32_t)(limit - out.shown + 1) : 1000;
         if (flotilla_assertion_query(cli->db, cli->ns, &q, &page, &error) != FLOTILLA_OK)
             code = cli_error(cli, &error);
-        for (size_t i = 0; i < page.count && !more; i++) {
+        for (size_t i = 0; i < page.count && !over_limit; i++) {
             struct assertion a;
-            more = limit != 0 && f.shown == limit;
-            if (!more && decode_verified(&f, &page.items[i], &a))
-                add_row(&f, &page.items[i], &a);
+            over_limit = limit != 0 && out.shown == limit;
+            if (!over_limit && decode_verified(&out, &page.items[i], &a))
+                add_row(&out, &page.items[i], &a);
         }
         missing = page.missing_count > missing ? (uint32_t)page.missing_count : missing;
         if (missing > 0 && cli->timeout_ms == 0)
@@ -190,12 +191,12 @@ static int run_query(struct cli *cli, int argc, char **argv)
         flotilla_assertion_page_free(&previous);
         previous = page; /* kept during the next query, because q.after points into it */
         q.after = page.next;
-    } while (code == CLI_OK && previous.more && !more);
-    code = end_listing(&f, previous.shards, missing, code);
-    if (more)
+    } while (code == CLI_OK && previous.more && !over_limit);
+    code = end_listing(&out, previous.shards, missing, code);
+    if (over_limit)
         fprintf(cli->err,
                 "flotilla assert query: there are more; --limit N shows N of them, 0 all\n");
-    else if (code == CLI_OK && f.shown == 0 && cli->format == CLI_TABLE)
+    else if (code == CLI_OK && out.shown == 0 && cli->format == CLI_TABLE)
         fprintf(cli->err, "flotilla assert query: there are no such assertions\n");
     flotilla_assertion_page_free(&previous);
     return code;
@@ -258,9 +259,9 @@ static int fetch_ids(struct cli *cli, struct fetched *c, size_t first, size_t n)
 }
 
 /* Appends to c->items the assertions of c->pages[from_page] and all later pages, except those that decode_verified()
- * refuses. `follow`: also appends the ids that they supersede to c->ids, so that show_ids() fetches these assertions
- * next. */
-static void add_pages(struct listing *f, struct fetched *c, size_t from_page, bool follow)
+ * refuses. `with_chains`: also appends the ids that they supersede to c->ids, so that show_ids() fetches these
+ * assertions next. */
+static void add_pages(struct listing *out, struct fetched *c, size_t from_page, bool with_chains)
 {
     struct assertion a;
     for (size_t p = from_page; p < c->page_count; p++) {
@@ -268,10 +269,10 @@ static void add_pages(struct listing *f, struct fetched *c, size_t from_page, bo
         if (c->items == NULL)
             abort();
         for (size_t i = 0; i < c->pages[p].count; i++) {
-            if (!decode_verified(f, &c->pages[p].items[i], &a))
+            if (!decode_verified(out, &c->pages[p].items[i], &a))
                 continue;
             c->items[c->item_count++] = c->pages[p].items[i];
-            for (size_t at = 0; follow && at < a.supersedes.len; at += ASSERTION_ID_SIZE) {
+            for (size_t at = 0; with_chains && at < a.supersedes.len; at += ASSERTION_ID_SIZE) {
                 struct assertion_id id;
                 memcpy(id.bytes, a.supersedes.data + at, sizeof id.bytes);
                 if (is_among(c->ids, c->count, &id))
@@ -285,7 +286,7 @@ static void add_pages(struct listing *f, struct fetched *c, size_t from_page, bo
 }
 
 /* Adds the ids in the command's arguments to c->ids, each once. */
-static int add_arguments(struct cli *cli, struct fetched *c, int argc, char **argv)
+static int add_id_arguments(struct cli *cli, struct fetched *c, int argc, char **argv)
 {
     struct assertion_id id;
     for (int i = 0; i < argc; i++) {
@@ -352,34 +353,35 @@ static size_t ids_at_once(const struct fetched *c)
 {
     /* limit for the lookups of one request */
     enum { LOOKUPS = 1 << 18 };
+    /* before the first response the number of shards is not known: assumes the maximum */
     uint32_t shards =
         c->page_count > 0 ? c->pages[c->page_count - 1].shards : ASSERTION_BUCKETS_MAX;
     return shards <= LOOKUPS / IDS_AT_ONCE ? IDS_AT_ONCE : LOOKUPS / shards;
 }
 
-/* Fetches and shows the assertions of the ids in `c`, with `follow` also their chains. Frees the content of `c`. */
-static int show_ids(struct cli *cli, struct fetched c, bool follow)
+/* Fetches and shows the assertions of the ids in `c`, and their chains if requested. Frees the content of `c`. */
+static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
 {
-    struct listing f = { .cli = cli };
+    struct listing out = { .cli = cli };
     struct assertion a;
     int code = author_connect(cli);
     /* Stops when shards did not answer a request, because the next request would wait for them too. */
     for (size_t requested = 0; code == CLI_OK && c.missing == 0 && requested < c.count;) {
-        size_t most = ids_at_once(&c), first_new_page = c.page_count;
-        size_t n = c.count - requested < most ? c.count - requested : most;
+        size_t ids_max = ids_at_once(&c), first_new_page = c.page_count;
+        size_t n = c.count - requested < ids_max ? c.count - requested : ids_max;
         code = fetch_ids(cli, &c, requested, n);
         requested += n;
         if (code == CLI_OK)
-            add_pages(&f, &c, first_new_page, follow); /* with `follow` c.count grows */
+            add_pages(&out, &c, first_new_page, with_chains); /* a chain makes c.count grow */
     }
     if (c.item_count > 1)
         qsort(c.items, c.item_count, sizeof *c.items, compare_newest_first);
-    show_rows_begin(&f.rows, cli, CLI_TEXT, 80);
+    show_rows_begin(&out.rows, cli, CLI_TEXT, /* cut */ 80);
     for (size_t i = 0; code == CLI_OK && i < c.item_count; i++)
         if (assertion_decode(bytes_from(c.items[i].record.data, c.items[i].record.len), &a) ==
             ASSERTION_NONE)
-            add_row(&f, &c.items[i], &a);
-    code = end_listing(&f, c.shards, c.missing, code);
+            add_row(&out, &c.items[i], &a);
+    code = end_listing(&out, c.shards, c.missing, code);
     if (code == CLI_OK && c.truncated)
         code = cli_fail(cli, CLI_NO,
                         "incomplete: the chain has more than %d assertions; begin at the id of an "
@@ -387,7 +389,7 @@ static int show_ids(struct cli *cli, struct fetched c, bool follow)
                         CHAIN_MAX);
     if (code == CLI_OK && c.item_count < c.count)
         code = cli_fail(cli, CLI_NO, "%s%zu of %zu assertions are not known here",
-                        follow ? "incomplete: " : "", c.count - c.item_count, c.count);
+                        with_chains ? "incomplete: " : "", c.count - c.item_count, c.count);
     for (size_t i = 0; i < c.page_count; i++)
         flotilla_assertion_page_free(&c.pages[i]);
     free(c.pages);
@@ -399,9 +401,9 @@ static int show_ids(struct cli *cli, struct fetched c, bool follow)
 static int run_get(struct cli *cli, int argc, char **argv)
 {
     struct fetched c = { 0 };
-    int code = add_arguments(cli, &c, argc, argv);
+    int code = add_id_arguments(cli, &c, argc, argv);
     if (code == CLI_OK)
-        return show_ids(cli, c, /* follow */ false);
+        return show_ids(cli, c, /* with_chains */ false);
     free(c.ids);
     return code;
 }
@@ -411,9 +413,9 @@ static int run_chain(struct cli *cli, int argc, char **argv)
 {
     struct fetched c = { 0 };
     int code =
-        argc == 2 ? add_newest(cli, &c, argv[0], argv[1]) : add_arguments(cli, &c, argc, argv);
+        argc == 2 ? add_newest(cli, &c, argv[0], argv[1]) : add_id_arguments(cli, &c, argc, argv);
     if (code == CLI_OK)
-        return show_ids(cli, c, /* follow */ true);
+        return show_ids(cli, c, /* with_chains */ true);
     free(c.ids);
     return code;
 }

@@ -110,7 +110,8 @@ bool author_read_file(struct cli *cli, const char *path, size_t max, struct buf 
 
 /* Parses the ids of --supersedes, which are separated by commas. Sorts them, and removes repeated ones. False: an error
  * was printed. */
-static bool parse_ids(struct cli *cli, const char *text, struct assertion_id *ids, size_t *count)
+static bool parse_superseded_ids(struct cli *cli, const char *text, struct assertion_id *ids,
+                                 size_t *count)
 {
     *count = 0;
     while (text != NULL && *text != '\0') {
@@ -146,14 +147,14 @@ static bool parse_valid_from(struct cli *cli, const char *text, int64_t *ret)
         *ret = ms;
         return true;
     }
-    if (!text_stamp(text, 0, &stamp)) {
+    if (!text_stamp(text, /* now_ms */ 0, &stamp)) {
         cli_usage(cli,
                   "--valid-from is a time since 1970 like 2026-01-02T03:04:05Z, or milliseconds "
                   "since 1970 (negative: before), and \"%s\" is neither",
                   text);
         return false;
     }
-    *ret = (int64_t)(stamp >> 16);
+    *ret = (int64_t)(stamp >> 16); /* the milliseconds of the stamp, without its counter */
     return true;
 }
 
@@ -167,16 +168,17 @@ bool author_sign(struct cli *cli, char **argv, struct buf *record, int *code)
     struct sign_key key;
     struct buf payload = { 0 };
     size_t superseded_count;
-    const char *file = cli_given(cli, "payload");
+    const char *payload_path = cli_given(cli, "payload");
     *code = CLI_USAGE;
     if (cli_given(cli, "key") == NULL) {
         cli_usage(cli,
                   "--key FILE is missing: who says it? (flotilla assert keygen FILE makes one)");
         return false;
     }
-    if (!parse_ids(cli, cli_given(cli, "supersedes"), ids, &superseded_count) ||
+    if (!parse_superseded_ids(cli, cli_given(cli, "supersedes"), ids, &superseded_count) ||
         !parse_valid_from(cli, cli_given(cli, "valid-from"), &a.valid_from_ms) ||
-        (file != NULL && !author_read_file(cli, file, ASSERTION_PAYLOAD_MAX, &payload, code)) ||
+        (payload_path != NULL &&
+         !author_read_file(cli, payload_path, ASSERTION_PAYLOAD_MAX, &payload, code)) ||
         !author_read_key(cli, cli_given(cli, "key"), &key, code)) {
         buf_free(&payload);
         return false;

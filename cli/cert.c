@@ -38,12 +38,12 @@ static int create_file(struct cli *cli, const char *dir, const char *name, const
     return cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(saved_errno));
 }
 
-/* Writes a certificate and its key as NAME.crt and NAME.key. Creates the directory if it does not exist. If there is a
- * certificate already, leaves no key, which would not belong to it. */
+/* Writes a certificate and its key as NAME.crt and NAME.key. Creates the directory if it does not exist. If the
+ * certificate cannot be created, removes the new key again: it would not belong to an existing certificate. */
 static int create_pair(struct cli *cli, const char *dir, const char *name,
                        const struct tls_pair *pair)
 {
-    char file[32], key[4096];
+    char file[32], key_path[4096];
     if (mkdir(dir, 0700) != 0 && errno != EEXIST)
         return cli_fail(cli, CLI_FAILED, "could not create the directory %s: %s", dir,
                         strerror(errno));
@@ -53,15 +53,16 @@ static int create_pair(struct cli *cli, const char *dir, const char *name,
         return code;
     snprintf(file, sizeof file, "%s.crt", name);
     code = create_file(cli, dir, file, &pair->certificate);
-    snprintf(key, sizeof key, "%s/%s.key", dir, name);
+    snprintf(key_path, sizeof key_path, "%s/%s.key", dir, name);
     if (code != CLI_OK)
-        unlink(key);
+        unlink(key_path);
     return code;
 }
 
-/* Reads a file of the authority in the directory `dir`. `missing`: what to do if there is no such file. */
-static int read_file(struct cli *cli, const char *dir, const char *name, const char *missing,
-                     struct buf *ret)
+/* Reads a file of the authority in the directory `dir`. `hint_if_missing`: advice that is appended to the error if
+ * there is no such file. */
+static int read_file(struct cli *cli, const char *dir, const char *name,
+                     const char *hint_if_missing, struct buf *ret)
 {
     char path[4096];
     snprintf(path, sizeof path, "%s/%s", dir, name);
@@ -73,7 +74,7 @@ static int read_file(struct cli *cli, const char *dir, const char *name, const c
         close(fd);
     if (len < 0)
         return cli_fail(cli, CLI_USAGE, "could not read %s: %s%s", path, strerror(saved_errno),
-                        saved_errno == ENOENT ? missing : "");
+                        saved_errno == ENOENT ? hint_if_missing : "");
     ret->len = (size_t)len;
     return CLI_OK;
 }
@@ -112,11 +113,11 @@ static int run_authority(struct cli *cli, int argc, char **argv)
     (void)argc;
     struct tls_pair pair = { 0 };
     struct err e = { 0 };
-    unsigned valid;
+    unsigned days;
     int code;
-    if (!parse_days(cli, AUTHORITY_DAYS, &valid, &code))
+    if (!parse_days(cli, AUTHORITY_DAYS, &days, &code))
         return code;
-    if (tls_make_authority(certificate_name(cli, argv[0]), time(NULL), valid, &pair, &e) != ERR_OK)
+    if (tls_make_authority(certificate_name(cli, argv[0]), time(NULL), days, &pair, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
     code = create_pair(cli, argv[0], "ca", &pair);
     tls_pair_free(&pair);
@@ -126,31 +127,31 @@ static int run_authority(struct cli *cli, int argc, char **argv)
     return code;
 }
 
-/* Makes a certificate for a node or user and signs it with the authority in the directory `from`. Writes it, its key
- * and the authority's certificate into the directory `to`. `file`: "node" or "user", the name of the files. */
-static int create_signed(struct cli *cli, const char *from, char *to, enum tls_owner owner,
-                         const char *file)
+/* Makes a certificate for a node or user and signs it with the authority in `authority_dir`. Writes it, its key and the
+ * authority's certificate into `dir`. `file`: "node" or "user", the name of the files. */
+static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
+                         enum tls_owner owner, const char *file)
 {
     struct tls_pair authority = { 0 }, pair = { 0 };
     struct err e = { 0 };
-    unsigned valid;
+    unsigned days;
     int code;
-    if (!parse_days(cli, DAYS, &valid, &code))
+    if (!parse_days(cli, DAYS, &days, &code))
         return code;
-    code = read_file(cli, from, "ca.crt", "; make an authority: flotilla cert authority DIR",
-                     &authority.certificate);
+    code = read_file(cli, authority_dir, "ca.crt",
+                     "; make an authority: flotilla cert authority DIR", &authority.certificate);
     if (code == CLI_OK)
-        code = read_file(cli, from, "ca.key",
+        code = read_file(cli, authority_dir, "ca.key",
                          "; the key is on every store, but not on gateways, or where flotilla cert "
                          "authority has made it",
                          &authority.key);
-    if (code == CLI_OK && tls_sign(&authority, owner, certificate_name(cli, to), time(NULL), valid,
+    if (code == CLI_OK && tls_sign(&authority, owner, certificate_name(cli, dir), time(NULL), days,
                                    &pair, &e) != ERR_OK)
         code = cli_fail(cli, CLI_FAILED, "%s", e.msg);
     if (code == CLI_OK)
-        code = create_pair(cli, to, file, &pair);
+        code = create_pair(cli, dir, file, &pair);
     if (code == CLI_OK)
-        code = create_file(cli, to, "ca.crt", &authority.certificate);
+        code = create_file(cli, dir, "ca.crt", &authority.certificate);
     tls_pair_free(&authority);
     tls_pair_free(&pair);
     return code;

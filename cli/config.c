@@ -71,28 +71,31 @@ static void add_options(struct show_rows *rows, const char *path, const struct v
         const struct value *o = &options->items[i];
         struct bytes name = value_get_bytes(o, "name", BYTES(""));
         struct bytes doc = value_get_bytes(o, "doc", BYTES(""));
-        char full[128];
-        snprintf(full, sizeof full, "%s%s%.*s", path, path[0] != '\0' ? "." : "", (int)name.len,
-                 (const char *)name.data);
-        const struct value *inner = value_get(o, "options"), *value = value_get(o, "default");
-        bool list = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("list"));
-        bool values = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("values"));
-        if (inner != NULL && !list) {
-            add_options(rows, full, inner);
+        char full_name[128];
+        snprintf(full_name, sizeof full_name, "%s%s%.*s", path, path[0] != '\0' ? "." : "",
+                 (int)name.len, (const char *)name.data);
+        const struct value *inner = value_get(o, "options"),
+                           *default_value = value_get(o, "default");
+        bool is_list = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("list"));
+        bool is_values = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("values"));
+        /* a group has no row of its own */
+        if (inner != NULL && !is_list) {
+            add_options(rows, full_name, inner);
             continue;
         }
         struct value *row = show_rows_add(rows);
-        value_put_text(value_set(row, "option"), full);
+        value_put_text(value_set(row, "option"), full_name);
         value_put_bytes(value_set(row, "type"), value_get_bytes(o, "type", BYTES("")));
         /* options of the types `list` and `values` always have an empty default */
-        if (value != NULL && !list && !values)
-            value_put_copy(value_set(row, "default"), value);
+        if (default_value != NULL && !is_list && !is_values)
+            value_put_copy(value_set(row, "default"), default_value);
         else
             value_put_text(value_set(row, "default"), "");
         value_put_bytes(value_set(row, "doc"), doc);
-        if (list) {
-            snprintf(full + strlen(full), sizeof full - strlen(full), "[]");
-            add_options(rows, full, inner);
+        /* the options of a list's elements follow, as NAME[].OPTION */
+        if (is_list) {
+            snprintf(full_name + strlen(full_name), sizeof full_name - strlen(full_name), "[]");
+            add_options(rows, full_name, inner);
         }
     }
 }
@@ -105,7 +108,7 @@ static int run_options(struct cli *cli, int argc, char **argv)
     if (config_load_schema(&schema, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
     struct show_rows rows;
-    show_rows_begin(&rows, cli, CLI_TEXT, 0);
+    show_rows_begin(&rows, cli, CLI_TEXT, /* cut */ 0);
     add_options(&rows, "", schema);
     show_rows_end(&rows);
     value_free(schema);

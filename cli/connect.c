@@ -63,6 +63,7 @@ static void use_certs(const struct cli *cli, struct certs *paths, struct flotill
     options->key_file = paths->key;
     options->ca_file = paths->ca;
     snprintf(paths->crl, sizeof paths->crl, "%s/ca.crl", cli->certs);
+    /* the revocation list is optional, but one that may exist and cannot be read must not be ignored */
     if (access(paths->crl, F_OK) == 0 || errno != ENOENT)
         options->crl_file = paths->crl;
 }
@@ -79,7 +80,7 @@ static int use_password(struct cli *cli, char password[PASSWORD_MAX + 1],
             cli, CLI_USAGE,
             "a password is only sent over TLS: name a directory with the certificate of "
             "the cluster's authority (ca.crt) with --certs");
-    options->cert_file = options->key_file = NULL;
+    options->cert_file = options->key_file = NULL; /* the password replaces the certificate */
     options->user = cli->user;
     options->password = password;
     return password_to_log_in(cli, password);
@@ -96,7 +97,7 @@ static int open_handle(struct cli *cli, const struct flotilla_options *options,
     int rc = flotilla_open(options, &cli->db, error);
     for (uint32_t waited = 0; rc == FLOTILLA_UNAVAILABLE && waited < cli->wait_ms;
          waited += PAUSE_MS) {
-        if (interrupted == NULL) {
+        if (interrupted == NULL) { /* only after the first attempt */
             interrupted = cli->catch_interrupts(/* and_sigterm */ false);
             cli_fail(cli, 0, "%s\nwaiting for %u s until a node answers", error->message,
                      (cli->wait_ms + 999) / 1000);
@@ -170,11 +171,12 @@ int cli_namespace(struct cli *cli)
 char *cli_console_endpoint(struct cli *cli, int *code)
 {
     const char *socket = cli_given(cli, "socket");
-    char *text = NULL;
+    char *endpoint = NULL;
     if (socket != NULL) {
-        if (asprintf(&text, "%s%s", strncmp(socket, "unix:", 5) == 0 ? "" : "unix:", socket) < 0)
+        if (asprintf(&endpoint, "%s%s", strncmp(socket, "unix:", 5) == 0 ? "" : "unix:", socket) <
+            0)
             abort();
-        return text;
+        return endpoint;
     }
     if (strncmp(cli->endpoint, "unix:", 5) == 0)
         return strdup(cli->endpoint);
@@ -190,19 +192,20 @@ char *cli_console_endpoint(struct cli *cli, int *code)
     }
     struct value *status;
     if (value_from_json(BYTES(json), &status, &e) == ERR_OK) {
-        struct bytes at = value_get_bytes(status, "console", BYTES(""));
-        if (at.len > 0 && asprintf(&text, "%.*s", (int)at.len, (const char *)at.data) < 0)
+        struct bytes address = value_get_bytes(status, "console", BYTES(""));
+        if (address.len > 0 &&
+            asprintf(&endpoint, "%.*s", (int)address.len, (const char *)address.data) < 0)
             abort();
         value_free(status);
     }
     flotilla_free(json);
-    if (text == NULL || strncmp(text, "unix:", 5) != 0) {
-        free(text);
+    if (endpoint == NULL || strncmp(endpoint, "unix:", 5) != 0) {
+        free(endpoint);
         *code = cli_fail(cli, CLI_FAILED,
                          "the node at %s has no console; look at console.address in its config, or "
                          "name the socket with --socket",
                          cli->endpoint);
         return NULL;
     }
-    return text;
+    return endpoint;
 }

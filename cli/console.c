@@ -159,7 +159,7 @@ static bool run_colon_command(struct console *c, const char *line)
 /* ---- Input from a terminal ---- */
 
 /* Returns how long a statement may run: --timeout, or a day. */
-static uint32_t timeout_of(const struct cli *cli)
+static uint32_t statement_timeout_ms(const struct cli *cli)
 {
     return cli->timeout_ms != 0 ? cli->timeout_ms : TIMEOUT_MS;
 }
@@ -171,21 +171,21 @@ static char **complete(void *user, const char *line, size_t *start, size_t *coun
     struct console *c = user;
     struct flotilla_error error;
     char **words = NULL;
-    uint32_t at = 0;
-    size_t before = c->statement.len;
+    uint32_t word_at = 0;
+    size_t earlier_len = c->statement.len;
     append(&c->statement, bytes_from(line, strlen(line) + 1));
     flotilla_set_timeout(c->cli->db, 2000);
-    int rc = flotilla_console_complete(c->cli->db, (char *)c->statement.data, &at, &words, count,
-                                       &error);
-    flotilla_set_timeout(c->cli->db, timeout_of(c->cli));
-    c->statement.len = before;
-    if (rc != FLOTILLA_OK || at < before) {
+    int rc = flotilla_console_complete(c->cli->db, (char *)c->statement.data, &word_at, &words,
+                                       count, &error);
+    flotilla_set_timeout(c->cli->db, statement_timeout_ms(c->cli));
+    c->statement.len = earlier_len;
+    if (rc != FLOTILLA_OK || word_at < earlier_len) {
         if (rc == FLOTILLA_OK)
             flotilla_free(words);
         *count = 0;
         return NULL;
     }
-    *start = at - before;
+    *start = word_at - earlier_len;
     return words;
 }
 
@@ -213,9 +213,9 @@ static void add_to_history(struct editor *ed, struct buf *statement)
     append(statement, bytes_from("", 1));
     statement->len--;
     char *text = strdup((char *)statement->data);
-    bool comment = text != NULL && strstr(text, "--") != NULL;
+    bool has_comment = text != NULL && strstr(text, "--") != NULL;
     for (char *p = text; p != NULL && *p != '\0'; p++)
-        if (*p == '\n' && !comment)
+        if (*p == '\n' && !has_comment)
             *p = ' ';
     if (text != NULL)
         editor_add_to_history(ed, text);
@@ -293,14 +293,15 @@ static int run_lines(struct console *c)
     int code = CLI_OK;
     enum outcome outcome = DONE;
     enum input_state state = INPUT_LINE;
-    for (uint64_t number = 0; code == CLI_OK && state != INPUT_END;) {
+    for (uint64_t line_number = 0; code == CLI_OK && state != INPUT_END;) {
         state = input_line(&in, &line, &e);
-        number += state == INPUT_LINE;
+        line_number += state == INPUT_LINE;
         struct pollfd ready = { .fd = in.fd, .events = POLLIN };
         if (state == INPUT_WAIT && poll(&ready, 1, -1) < 0 && *c->interrupted)
             code = cli_fail(cli, CLI_INTERRUPTED, "interrupted");
         else if (state == INPUT_FAILED)
-            code = cli_fail(cli, CLI_NO, "line %" PRIu64 ": %s", number + 1, e.msg);
+            code = cli_fail(cli, CLI_NO, "line %" PRIu64 ": %s", line_number + 1, e.msg);
+        /* a blank line is skipped, unless it is inside a statement */
         bool blank = state == INPUT_LINE && outcome != INCOMPLETE && input_is_blank(line);
         if (state != INPUT_LINE || blank)
             continue;
@@ -357,7 +358,7 @@ static int open_console(struct cli *cli)
         .size = sizeof options,
         .endpoint = endpoint,
         .identity = "flotilla-console",
-        .timeout_ms = timeout_of(cli),
+        .timeout_ms = statement_timeout_ms(cli),
     };
     flotilla_close(cli->db);
     cli->db = NULL;

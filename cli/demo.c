@@ -39,10 +39,10 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
     cluster_end(c, (unsigned)leader, SIGKILL);
     if (!load_run(&d->load, seconds, d->cli->out))
         return CLI_INTERRUPTED;
-    int next = cluster_wait_for_leader(c, 20000);
-    if (next < 0)
+    int new_leader = cluster_wait_for_leader(c, /* ms */ 20000);
+    if (new_leader < 0)
         return cli_fail(d->cli, CLI_FAILED, "nobody has taken over; the logs are in %s", c->dir);
-    print_line(d, "store %d has taken over. Store %d comes back and catches up", next + 1,
+    print_line(d, "store %d has taken over. Store %d comes back and catches up", new_leader + 1,
                leader + 1);
     int code = cluster_start(d->cli, c, (unsigned)leader);
     return code == CLI_OK && !load_run(&d->load, seconds, d->cli->out) ? CLI_INTERRUPTED : code;
@@ -53,7 +53,7 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
 static int fail_over(struct demo *d, unsigned seconds)
 {
     struct cluster *c = &d->cluster;
-    int code = CLI_OK, leader = cluster_wait_for_leader(c, 20000);
+    int code = CLI_OK, leader = cluster_wait_for_leader(c, /* ms */ 20000);
     if (leader < 0)
         return cli_fail(d->cli, CLI_FAILED, "nobody has been elected; the logs are in %s", c->dir);
     print_line(
@@ -71,7 +71,7 @@ static int fail_over(struct demo *d, unsigned seconds)
 
 /* Waits until every key belongs to a region, and every region has all its replicas, which are alive and up to date.
  * Sets `*regions` to the number of regions. False: that took too long, or Ctrl-C was pressed. */
-static bool wait_until_whole(struct demo *d, double *regions)
+static bool wait_until_replicated(struct demo *d, double *regions)
 {
     for (unsigned tries = 0; tries < 300 && !*d->load.interrupted; tries++) {
         if (cluster_is_whole(&d->cluster, regions))
@@ -100,7 +100,7 @@ static int check_writes(struct demo *d)
                         (unsigned long long)l->missing, (unsigned long long)l->wrong);
     print_line(d, "%llu keys and %d counters: every acknowledged write is there, once",
                (unsigned long long)l->verified, LOAD_COUNTERS);
-    if (!wait_until_whole(d, &regions))
+    if (!wait_until_replicated(d, &regions))
         return *l->interrupted
                    ? CLI_INTERRUPTED
                    : cli_fail(
@@ -141,6 +141,7 @@ static void keep_running(struct demo *d)
     print_line(
         d, "The cluster runs on until Ctrl-C. In another terminal:\n  export FLOTILLA_ENDPOINT=%s",
         endpoints);
+    /* the prompt needs a terminal, and this process must be in its foreground */
     if (isatty(0) && tcgetpgrp(0) == getpgrp())
         demo_console(d->cli, &d->cluster, &d->load);
     else
@@ -183,9 +184,9 @@ static int run_demo(struct cli *cli, int argc, char **argv)
     d->cluster.sleep_ms = NULL; /* load_sleep() would use the closed handle */
     flotilla_close(d->db);
     load_close(&d->load);
-    bool keep = cli_given(cli, "dir") != NULL || (code != CLI_OK && code != CLI_INTERRUPTED);
-    cluster_finish(&d->cluster, keep);
-    if (keep && d->cluster.dir[0] != 0)
+    bool keep_dir = cli_given(cli, "dir") != NULL || (code != CLI_OK && code != CLI_INTERRUPTED);
+    cluster_finish(&d->cluster, keep_dir);
+    if (keep_dir && d->cluster.dir[0] != 0)
         print_line(d, "data and logs: %s", d->cluster.dir);
     free(d);
     return code;

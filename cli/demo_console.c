@@ -110,7 +110,7 @@ static bool run_on_store(struct cli *cli, struct cluster *c, const char *command
     static const struct {
         const char *word;
         int signum;
-        bool ends;
+        bool ends_process;
     } actions[] = { { "kill", SIGKILL, true },
                     { "stop", SIGTERM, true },
                     { "pause", SIGSTOP, false },
@@ -119,7 +119,7 @@ static bool run_on_store(struct cli *cli, struct cluster *c, const char *command
         if (node->pid != 0)
             fprintf(cli->out, "store %u runs\n", store);
         else if (cluster_start(cli, c, (unsigned)at) == CLI_OK && cluster_is_partitioned(c))
-            cluster_partition(cli, c);
+            cluster_partition(cli, c); /* the new process does not know of the partition */
         return true;
     }
     for (size_t i = 0; i < sizeof actions / sizeof *actions; i++) {
@@ -127,7 +127,7 @@ static bool run_on_store(struct cli *cli, struct cluster *c, const char *command
             continue;
         if (node->pid == 0)
             fprintf(cli->out, "store %u does not run\n", store);
-        else if (actions[i].ends)
+        else if (actions[i].ends_process)
             cluster_end(c, (unsigned)at, actions[i].signum);
         else
             kill(node->pid, actions[i].signum);
@@ -144,16 +144,17 @@ static bool set_sides(const char *text, struct cluster *c)
     unsigned side = 1, sides[CLUSTER_NODES_MAX] = { 0 };
     bool has_two_sides = false;
     while (*text != '\0') {
-        char *end = NULL;
-        int i = isdigit((unsigned char)*text) ? cluster_find(c, strtoul(text, &end, 10)) : -1;
-        if (end != NULL && (i < 0 || sides[i] != 0))
+        char *number_end = NULL; /* stays NULL unless the number of a store begins here */
+        int i =
+            isdigit((unsigned char)*text) ? cluster_find(c, strtoul(text, &number_end, 10)) : -1;
+        if (number_end != NULL && (i < 0 || sides[i] != 0))
+            return false; /* no such store, or it is named twice */
+        if (number_end == NULL && strchr("|, \t\n", *text) == NULL)
             return false;
-        if (end == NULL && strchr("|, \t\n", *text) == NULL)
-            return false;
-        if (end != NULL)
+        if (number_end != NULL)
             sides[i] = side;
         side += *text == '|';
-        text = end != NULL ? end : text + 1;
+        text = number_end != NULL ? number_end : text + 1;
     }
     for (unsigned i = 1; i < c->count; i++)
         has_two_sides = has_two_sides || sides[i] != sides[0];
@@ -191,7 +192,7 @@ static void run_line(struct prompt *p, const char *line)
     char word[16] = "", rest[LINE_MAX_BYTES] = "";
     struct cli *cli = p->cli;
     struct cluster *c = p->cluster;
-    unsigned number = 0;
+    unsigned store = 0;
     int n = sscanf(line, "%15s %1000[^\n]", word, rest);
     if (n < 1)
         return;
@@ -203,7 +204,7 @@ static void run_line(struct prompt *p, const char *line)
         heal(cli, c);
     else if (strcmp(word, "add") == 0)
         add_node(cli, c);
-    else if (sscanf(rest, "%u", &number) == 1 && run_on_store(cli, c, word, number))
+    else if (sscanf(rest, "%u", &store) == 1 && run_on_store(cli, c, word, store))
         return;
     else if (strcmp(word, "?") == 0 || strcmp(word, ":help") == 0)
         fputs(help, cli->out);

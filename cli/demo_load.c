@@ -43,13 +43,13 @@ bool load_counter_check_increase(struct load_counter *c, const struct flotilla_r
 
 static void begin_next_write(struct load_caller *c);
 
-/* Counts an acknowledged write, and updates l->gap, the longest time without one. */
+/* Counts an acknowledged write, and updates l->longest_pause_ns, the longest time without one. */
 static void count_ack(struct load *l)
 {
     uint64_t now = load_now_ns();
-    if (l->last_ack != 0 && now - l->last_ack > l->gap)
-        l->gap = now - l->last_ack;
-    l->last_ack = now;
+    if (l->last_ack_ns != 0 && now - l->last_ack_ns > l->longest_pause_ns)
+        l->longest_pause_ns = now - l->last_ack_ns;
+    l->last_ack_ns = now;
     l->ack_count++;
 }
 
@@ -66,7 +66,7 @@ static void put_done(void *user, const struct flotilla_result *r)
     } else {
         l->refused++;
     }
-    if (l->on)
+    if (l->running)
         begin_next_write(c);
 }
 
@@ -82,7 +82,7 @@ static void counter_done(void *user, const struct flotilla_result *r)
         l->undetermined++;
     else if (r->code != FLOTILLA_CONFLICT)
         l->refused++;
-    if (l->on)
+    if (l->running)
         begin_next_write(c);
 }
 
@@ -104,7 +104,7 @@ static void begin_next_write(struct load_caller *c)
             return;
         c->key = l->next_key++;
         snprintf(key, sizeof key, "demo/%08llu", (unsigned long long)c->key);
-        memcpy(value, key, strlen(key));
+        memcpy(value, key, strlen(key)); /* verify_done() expects the key in its value */
     }
     op.key = flotilla_bytes(key, strlen(key));
     op.value = flotilla_bytes(value, is_counter ? strlen(value) : sizeof value);
@@ -122,21 +122,23 @@ void load_sleep(void *load, unsigned ms)
 bool load_run(struct load *l, unsigned seconds, FILE *out)
 {
     for (unsigned s = 0; s < seconds && !*l->interrupted; s++) {
-        uint64_t until = load_now_ns() + 1000000000u, before = l->ack_count;
+        uint64_t until = load_now_ns() + 1000000000u, acks_before = l->ack_count;
         while (load_now_ns() < until && !*l->interrupted)
             load_sleep(l, 20);
-        uint64_t quiet = l->last_ack != 0 ? load_now_ns() - l->last_ack : 0;
+        uint64_t since_ack_ns = l->last_ack_ns != 0 ? load_now_ns() - l->last_ack_ns : 0;
         fprintf(out, "  %8llu writes acknowledged, longest pause %llu ms\n",
-                (unsigned long long)(l->ack_count - before),
-                (unsigned long long)((quiet > l->gap ? quiet : l->gap) / 1000000));
-        l->gap = 0;
+                (unsigned long long)(l->ack_count - acks_before),
+                (unsigned long long)((since_ack_ns > l->longest_pause_ns ? since_ack_ns
+                                                                         : l->longest_pause_ns) /
+                                     1000000));
+        l->longest_pause_ns = 0;
     }
     return !*l->interrupted;
 }
 
 void load_begin(struct load *l)
 {
-    l->on = true;
+    l->running = true;
     for (unsigned i = 0; i < LOAD_CALLERS; i++) {
         l->callers[i].load = l;
         l->callers[i].number = i;
@@ -146,7 +148,7 @@ void load_begin(struct load *l)
 
 void load_end(struct load *l)
 {
-    l->on = false;
+    l->running = false;
     while (flotilla_pending(l->db) > 0 && !*l->interrupted)
         (void)flotilla_wait(l->db, 100);
 }

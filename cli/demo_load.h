@@ -38,10 +38,10 @@ struct load {
     struct load_caller callers[LOAD_CALLERS];
     uint8_t *acknowledged; /* one bit for each key: its write was acknowledged */
     uint64_t next_key;     /* number of the next new key; load_verify() counts it down to 0 */
-    bool on;               /* the load is running: callers begin new operations */
+    bool running;          /* callers begin new operations */
     uint64_t ack_count, undetermined, refused; /* how many writes had this result */
-    /* time of the last acknowledgement; longest time between two of them since the last printed line; in ns */
-    uint64_t last_ack, gap;
+    /* time of the last acknowledgement; longest time between two of them since the last printed line */
+    uint64_t last_ack_ns, longest_pause_ns;
     /* what load_verify() has found; `wrong` also counts writes with a wrong result */
     uint64_t verified, missing, wrong;
 };

@@ -46,7 +46,7 @@ static bool find_ports(unsigned *ports, unsigned count)
         fds[n] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (fds[n] < 0 || bind(fds[n], (struct sockaddr *)&a, sizeof a) != 0 ||
             getsockname(fds[n], (struct sockaddr *)&a, &len) != 0) {
-            n += fds[n] >= 0;
+            n += fds[n] >= 0; /* so that this socket is closed too */
             break;
         }
         ports[n] = ntohs(a.sin_port);
@@ -128,8 +128,8 @@ static void print_output(struct cli *cli, const struct cluster *c, unsigned i)
  * the cluster did not cause. */
 static void let_kernel_reap_children(void)
 {
-    struct sigaction quiet = { .sa_handler = SIG_DFL, .sa_flags = SA_NOCLDWAIT };
-    sigaction(SIGCHLD, &quiet, NULL);
+    struct sigaction no_zombies = { .sa_handler = SIG_DFL, .sa_flags = SA_NOCLDWAIT };
+    sigaction(SIGCHLD, &no_zombies, NULL);
 }
 
 /* Returns true if a child process has exited. The kernel has then removed it (let_kernel_reap_children()), so kill()
@@ -335,13 +335,13 @@ bool cluster_is_partitioned(const struct cluster *c)
 void cluster_partition(struct cli *cli, const struct cluster *c)
 {
     for (unsigned i = 0; i < c->count; i++) {
-        char others[160] = "", arguments[192];
+        char unreachable[160] = "", arguments[192];
         size_t at = 0;
         for (unsigned k = 0; k < c->count; k++)
             if (c->nodes[k].side != c->nodes[i].side)
-                at += (size_t)snprintf(others + at, sizeof others - at, "%s%llu", at > 0 ? "," : "",
-                                       (unsigned long long)c->nodes[k].store);
-        snprintf(arguments, sizeof arguments, "{\"stores\":\"%s\"}", others);
+                at += (size_t)snprintf(unreachable + at, sizeof unreachable - at, "%s%llu",
+                                       at > 0 ? "," : "", (unsigned long long)c->nodes[k].store);
+        snprintf(arguments, sizeof arguments, "{\"stores\":\"%s\"}", unreachable);
         struct value *answer = c->nodes[i].pid != 0 ? run_verb(c, i, "net.cut", arguments) : NULL;
         if (c->nodes[i].pid != 0 && answer == NULL)
             fprintf(cli->out, "store %llu does not answer: its connections stay as they are\n",

@@ -25,8 +25,8 @@ struct traffic {
     /* The thread of the traffic writes these numbers, and traffic_report() reads them. */
     atomic_ullong reads, writes, failed; /* requests since the last report */
     atomic_ullong wrong; /* results that show a lost or repeated write, since traffic_new() */
-    /* time of the last successful response; longest time between two of them since the last report; in ns */
-    atomic_ullong last_ack, gap;
+    /* time of the last successful response; longest time between two of them since the last report */
+    atomic_ullong last_ack_ns, longest_pause_ns;
     uint64_t reported_ns; /* time of the last report */
 
     struct prng prng;
@@ -43,6 +43,7 @@ struct traffic {
 static unsigned draw_key(struct traffic *t)
 {
     double x = prng_unit(&t->prng) * t->weight_sums[KEYS - 1];
+    /* binary search for the first key whose sum is above `x` */
     unsigned low = 0, high = KEYS - 1;
     while (low < high) {
         unsigned middle = (low + high) / 2;
@@ -56,12 +57,12 @@ static unsigned draw_key(struct traffic *t)
 
 static void begin_next_op(struct caller *c);
 
-/* Adds 1 to `what`, which is t->reads or t->writes. Updates t->gap, the longest time between two responses. */
+/* Adds 1 to `what`, which is t->reads or t->writes. Updates t->longest_pause_ns. */
 static void count_ack(struct traffic *t, atomic_ullong *what)
 {
-    uint64_t now = load_now_ns(), last = atomic_exchange(&t->last_ack, now);
-    if (last != 0 && now - last > atomic_load(&t->gap))
-        atomic_store(&t->gap, now - last);
+    uint64_t now = load_now_ns(), last = atomic_exchange(&t->last_ack_ns, now);
+    if (last != 0 && now - last > atomic_load(&t->longest_pause_ns))
+        atomic_store(&t->longest_pause_ns, now - last);
     atomic_fetch_add(what, 1);
 }
 
@@ -100,20 +101,20 @@ static void begin_next_op(struct caller *c)
     /* each group of CALLERS keys has one key of each caller, and the drawn key only selects the group */
     c->key = draw_key(t) / CALLERS * CALLERS + c->number;
     snprintf(key, sizeof key, "load/%04u", c->key);
-    bool writes = prng_chance(&t->prng, 1, 2);
-    struct flotilla_op op = { .kind = writes ? FLOTILLA_OP_CAS_PUT : FLOTILLA_OP_CAS_GET,
+    bool is_write = prng_chance(&t->prng, 1, 2);
+    struct flotilla_op op = { .kind = is_write ? FLOTILLA_OP_CAS_PUT : FLOTILLA_OP_CAS_GET,
                               .ns = FLOTILLA_NAMESPACE,
                               .key = flotilla_bytes(key, strlen(key)),
-                              .value = flotilla_bytes(t->value, writes ? sizeof t->value : 0),
-                              .expected = writes ? t->keys[c->key].version : 0 };
-    (void)!flotilla_submit(t->db, &op, writes ? write_done : read_done, c, NULL);
+                              .value = flotilla_bytes(t->value, is_write ? sizeof t->value : 0),
+                              .expected = is_write ? t->keys[c->key].version : 0 };
+    (void)!flotilla_submit(t->db, &op, is_write ? write_done : read_done, c, NULL);
 }
 
 static void *run_traffic(void *user)
 {
     struct traffic *t = user;
     for (unsigned i = 0; i < CALLERS; i++) {
-        t->callers[i] = (struct caller){ t, i, i };
+        t->callers[i] = (struct caller){ t, /* number */ i, /* key */ i };
         begin_next_op(&t->callers[i]);
     }
     while (flotilla_pending(t->db) > 0) /* until all requests are answered */
@@ -154,7 +155,7 @@ int traffic_start(struct traffic *t, struct cli *cli, const struct cluster *c, b
     if (flotilla_open(&options, &t->db, &error) != FLOTILLA_OK)
         return cli_error(cli, &error);
     atomic_store(&t->stop, false);
-    atomic_store(&t->last_ack, 0);
+    atomic_store(&t->last_ack_ns, 0);
     t->reported_ns = load_now_ns();
     t->name = zipf ? "zipf" : "uniform";
     if (pthread_create(&t->thread, NULL, run_traffic, t) == 0)
@@ -176,20 +177,22 @@ void traffic_stop(struct traffic *t)
 
 void traffic_report(struct traffic *t, FILE *out)
 {
-    uint64_t now = load_now_ns(), last = atomic_load(&t->last_ack),
-             gap = atomic_exchange(&t->gap, 0);
+    uint64_t now = load_now_ns(), last_ack = atomic_load(&t->last_ack_ns),
+             longest_pause = atomic_exchange(&t->longest_pause_ns, 0);
     double seconds = (double)(now - t->reported_ns) / 1e9;
     if (t->name == NULL) {
         fputs("no load: load zipf, load uniform\n", out);
         return;
     }
-    if (last != 0 && now > last && now - last > gap)
-        gap = now - last;
+    /* a pause that has not ended yet counts too */
+    if (last_ack != 0 && now > last_ack && now - last_ack > longest_pause)
+        longest_pause = now - last_ack;
     fprintf(
         out,
         "%s: %.0f reads and %.0f writes a second, longest pause %llu ms; %llu had no answer, %llu were wrong\n",
         t->name, (double)atomic_exchange(&t->reads, 0) / seconds,
-        (double)atomic_exchange(&t->writes, 0) / seconds, (unsigned long long)gap / 1000000,
-        atomic_exchange(&t->failed, 0), atomic_load(&t->wrong));
+        (double)atomic_exchange(&t->writes, 0) / seconds,
+        (unsigned long long)longest_pause / 1000000, atomic_exchange(&t->failed, 0),
+        atomic_load(&t->wrong));
     t->reported_ns = now;
 }

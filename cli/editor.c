@@ -33,7 +33,7 @@ static struct editor *editor_of(EditLine *el)
     return ed;
 }
 
-static char *show_prompt(EditLine *el)
+static char *get_prompt(EditLine *el)
 {
     return editor_of(el)->prompt;
 }
@@ -59,7 +59,7 @@ static int read_char(EditLine *el, wchar_t *ret)
     for (;;) {
         if (*ed->config.interrupted != 0) {
             *ed->config.interrupted = 0;
-            *ret = L'\003';
+            *ret = L'\003'; /* the key Ctrl-C */
             return 1;
         }
         /* a signal that comes just before poll() does not interrupt that call, so the flag is checked every 100 ms */
@@ -79,7 +79,7 @@ static int read_char(EditLine *el, wchar_t *ret)
         }
         if (used == (size_t)-1)
             memset(&state, 0, sizeof state);
-        else if (used != (size_t)-2)
+        else if (used != (size_t)-2) /* -2: the character is not complete yet */
             return 1;
     }
 }
@@ -124,29 +124,30 @@ static unsigned char complete(EditLine *el, int key)
     struct editor *ed = editor_of(el);
     const LineInfo *at = el_line(el);
     size_t len = (size_t)(at->cursor - at->buffer), start = 0, count = 0;
-    char *before = strndup(at->buffer, len);
-    if (before == NULL || ed->config.complete == NULL) {
-        free(before);
+    char *up_to_cursor = strndup(at->buffer, len);
+    if (up_to_cursor == NULL || ed->config.complete == NULL) {
+        free(up_to_cursor);
         return CC_ERROR;
     }
-    char **words = ed->config.complete(ed->config.user, before, &start, &count);
+    char **words = ed->config.complete(ed->config.user, up_to_cursor, &start, &count);
     unsigned char answer = CC_ERROR;
     if (count > 0 && start <= len) {
-        size_t typed = len - start, shared = common_length(words, count);
-        char *more = shared > typed && strncmp(words[0], before + start, typed) == 0
-                         ? strndup(words[0] + typed, shared - typed)
-                         : NULL;
-        if (more != NULL && el_insertstr(el, more) == 0) {
+        size_t typed = len - start, common = common_length(words, count);
+        /* what all completions have in common after the typed part; NULL: nothing */
+        char *to_insert = common > typed && strncmp(words[0], up_to_cursor + start, typed) == 0
+                              ? strndup(words[0] + typed, common - typed)
+                              : NULL;
+        if (to_insert != NULL && el_insertstr(el, to_insert) == 0) {
             answer = CC_REFRESH;
         } else if (count > 1) {
             print_completions(ed, words, count);
             answer = CC_REDISPLAY;
         }
-        free(more);
+        free(to_insert);
     }
     if (words != NULL)
         ed->config.words_free(words);
-    free(before);
+    free(up_to_cursor);
     return answer;
 }
 
@@ -187,6 +188,7 @@ static void load_history(struct editor *ed)
             history(ed->history, &event, H_ENTER, line);
     }
     if (has_header && fflush(encoded) == 0) {
+        /* H_LOAD needs a path, and a file of tmpfile() has none */
         snprintf(name, sizeof name, "/proc/self/fd/%d", fileno(encoded));
         history(ed->history, &event, H_LOAD, name);
     }
@@ -260,7 +262,7 @@ struct editor *editor_open(const struct editor_config *config)
         return NULL;
     }
     el_set(ed->el, EL_CLIENTDATA, ed);
-    el_set(ed->el, EL_PROMPT, show_prompt);
+    el_set(ed->el, EL_PROMPT, get_prompt);
     el_set(ed->el, EL_EDITOR, "emacs");
     el_set(ed->el, EL_SIGNAL, 0);
     el_set(ed->el, EL_GETCFN, read_char);

@@ -8,7 +8,7 @@ static const char about[] = "a distributed, ordered key-value store whose decisi
 static const struct {
     int code;
     const char *meaning;
-} codes[] = {
+} exit_codes[] = {
     { CLI_OK, "done" },
     { CLI_NO,
       "the answer is no: key not found, conflict, failed check, refused admin command, error in a script" },
@@ -21,14 +21,14 @@ static const struct {
     { CLI_INTERRUPTED, "interrupted by Ctrl-C" },
 };
 
-static int width_of(const struct cli_command *c)
+static int name_and_arguments_width(const struct cli_command *c)
 {
     return (int)(strlen(c->name) + 1 + strlen(c->arguments));
 }
 
 static void print_summary(FILE *out, const struct cli_command *c)
 {
-    int pad = 34 - width_of(c);
+    int pad = 34 - name_and_arguments_width(c);
     fprintf(out, "  %s %s%*s  %s\n", c->name, c->arguments, pad > 0 ? pad : 0, "", c->summary);
 }
 
@@ -111,8 +111,8 @@ void cli_help_all(FILE *out)
     fprintf(out, "\noptions, before or after the command:\n");
     print_options(out, cli_global_options(), NULL);
     fprintf(out, "\nexit codes (those of start: flotilla start --help):\n");
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++)
-        fprintf(out, "  %3d  %s\n", codes[i].code, codes[i].meaning);
+    for (size_t i = 0; i < sizeof exit_codes / sizeof exit_codes[0]; i++)
+        fprintf(out, "  %3d  %s\n", exit_codes[i].code, exit_codes[i].meaning);
     fprintf(out, "\nsee: flotilla COMMAND --help\n");
 }
 
@@ -183,9 +183,9 @@ void cli_help_man(FILE *out)
     for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++)
         man_command(out, c);
     fputs(".SH EXIT STATUS\n", out);
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
-        fprintf(out, ".TP\n%d\n", codes[i].code);
-        print_roff(out, codes[i].meaning);
+    for (size_t i = 0; i < sizeof exit_codes / sizeof exit_codes[0]; i++) {
+        fprintf(out, ".TP\n%d\n", exit_codes[i].code);
+        print_roff(out, exit_codes[i].meaning);
         fputc('\n', out);
     }
     fputs(
@@ -212,17 +212,17 @@ static void markdown_options(FILE *out, const struct cli_option *o)
 /* Prints help text as Markdown. Indented lines become a block of code. */
 static void markdown_text(FILE *out, const char *text)
 {
-    bool code = false;
+    bool in_code_block = false;
     for (const char *at = text; *at != '\0';) {
         size_t len = strcspn(at, "\n");
         bool indented = strncmp(at, "  ", 2) == 0;
-        if (indented != code)
+        if (indented != in_code_block)
             fputs(indented ? "\n```\n" : "```\n\n", out);
-        code = indented;
+        in_code_block = indented;
         fprintf(out, "%.*s\n", (int)(indented ? len - 2 : len), indented ? at + 2 : at);
         at += len + (at[len] == '\n');
     }
-    if (code)
+    if (in_code_block)
         fputs("```\n", out);
 }
 
@@ -232,8 +232,8 @@ void cli_help_markdown(FILE *out)
     fputs("## Options of all commands\n\n", out);
     markdown_options(out, cli_global_options());
     fputs("\n## Exit codes\n\n| code | meaning |\n|---|---|\n", out);
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++)
-        fprintf(out, "| %d | %s |\n", codes[i].code, codes[i].meaning);
+    for (size_t i = 0; i < sizeof exit_codes / sizeof exit_codes[0]; i++)
+        fprintf(out, "| %d | %s |\n", exit_codes[i].code, exit_codes[i].meaning);
     fputs("\n## Commands\n", out);
     for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++) {
         fprintf(out, "\n### %s\n\n`flotilla %s%s%s`: %s.\n", c->name, c->name,
@@ -307,7 +307,7 @@ static const struct cli_command *find_command_in(int count, char **words, const 
 
 /* Returns true if no command before number `i` has the same first word, such as "kv". `name`: the name of command `i`;
  * `len`: the length of its first word. */
-static bool is_first_of_word(size_t i, const char *name, size_t len)
+static bool is_first_of_group(size_t i, const char *name, size_t len)
 {
     for (size_t k = 0; k < i; k++) {
         const char *other = cli_command_at(k)->name;
@@ -328,8 +328,8 @@ void cli_help_complete(FILE *out, int count, char **words)
         complete_options(out, cli_global_options(), prefix);
         return;
     }
-    const char *before = count > 1 ? words[count - 2] : "";
-    if (strcmp(before, "-o") == 0 || strcmp(before, "--output") == 0) {
+    const char *previous_word = count > 1 ? words[count - 2] : "";
+    if (strcmp(previous_word, "-o") == 0 || strcmp(previous_word, "--output") == 0) {
         static const char *const formats[] = { "table", "json", "lua", "raw" };
         for (int i = 0; i < 4; i++)
             print_if_prefixed(out, formats[i], strlen(formats[i]), prefix);
@@ -340,7 +340,7 @@ void cli_help_complete(FILE *out, int count, char **words)
     for (size_t i = 0; c == NULL && (each = cli_command_at(i)) != NULL; i++) {
         const char *name = each->name;
         size_t len = strcspn(name, " ");
-        if (noun == NULL && is_first_of_word(i, name, len))
+        if (noun == NULL && is_first_of_group(i, name, len))
             print_if_prefixed(out, name, len, prefix);
         else if (noun != NULL && len == strlen(noun) && strncmp(name, noun, len) == 0 &&
                  name[len] == ' ')

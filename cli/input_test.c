@@ -4,7 +4,7 @@
 
 #include "base/test.h"
 
-static void input_check(struct input *in, const char *want)
+static void check_next_line(struct input *in, const char *want)
 {
     struct bytes line;
     struct err e = { 0 };
@@ -21,15 +21,15 @@ TEST(input_returns_lines_as_they_arrive)
     struct input in = { .fd = ends[0], .line_max = 10 };
     CHECK_EQ(input_line(&in, &line, &e), INPUT_WAIT);
     CHECK_EQ(write(ends[1], "\xef\xbb\xbfone\r\n\ntw", 11), 11);
-    input_check(&in, "one"); /* the byte order mark was removed */
-    input_check(&in, "");
+    check_next_line(&in, "one"); /* the byte order mark was removed */
+    check_next_line(&in, "");
     CHECK_EQ(input_line(&in, &line, &e), INPUT_WAIT);
     CHECK_EQ(write(ends[1], "o\n0123456789\nlast", 17), 17);
-    input_check(&in, "two");
-    input_check(&in, "0123456789");
+    check_next_line(&in, "two");
+    check_next_line(&in, "0123456789");
     CHECK_EQ(input_line(&in, &line, &e), INPUT_WAIT);
     close(ends[1]);
-    input_check(&in, "last"); /* the last line has no line end */
+    check_next_line(&in, "last"); /* the last line has no line end */
     CHECK_EQ(input_line(&in, &line, &e), INPUT_END);
     input_free(&in);
     close(ends[0]);
@@ -47,11 +47,13 @@ TEST(input_refuses_a_long_line_before_it_is_in_memory)
     CHECK_EQ(e.code, ERR_TOO_LARGE);
     CHECK_CONTAINS(e.msg, "more than 10 bytes");
     CHECK_EQ(input_line(&in, &line, &e), INPUT_WAIT);
+    /* the rest of the refused line is skipped */
     CHECK_EQ(write(ends[1], "the rest\nnext\n", 14), 14);
-    input_check(&in, "next");
+    check_next_line(&in, "next");
+    /* a long line that arrives with its line end is refused too */
     CHECK_EQ(write(ends[1], "as a whole: too long\nlast\n", 26), 26);
     CHECK_EQ(input_line(&in, &line, &e), INPUT_FAILED);
-    input_check(&in, "last");
+    check_next_line(&in, "last");
     input_free(&in);
     close(ends[0]);
     close(ends[1]);

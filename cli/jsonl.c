@@ -30,9 +30,9 @@ err_t jsonl_write(struct bytes key, struct bytes value, bool versioned, uint64_t
 /* ---- Reading ---- */
 
 /* Reads the field `name`, which is base64 (text if `is_text`), or the field `text_name`, which is always text.
- * `*ret_text`: the line has `text_name`. */
+ * `*ret_is_text`: the line has `text_name`. */
 static err_t read_field(const struct value *line, const char *name, const char *text_name,
-                        bool is_text, struct buf *ret, bool *ret_text, struct err *e)
+                        bool is_text, struct buf *ret, bool *ret_is_text, struct err *e)
 {
     const struct value *coded = value_get(line, name), *text = value_get(line, text_name);
     if ((coded == NULL) == (text == NULL))
@@ -42,7 +42,7 @@ static err_t read_field(const struct value *line, const char *name, const char *
     if (v->kind != VALUE_BYTES)
         return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" must be text",
                        coded != NULL ? name : text_name);
-    *ret_text = text != NULL;
+    *ret_is_text = text != NULL;
     if (text != NULL || is_text)
         return buf_append(ret, buf_bytes(&v->bytes));
     err_t rc = base64_decode(buf_bytes(&v->bytes), ret);
@@ -141,17 +141,17 @@ static int class_of(uint8_t c)
 /* Returns how much more likely `coded` is base64 than text: a sum of rounded logarithms, negative
  * for text. In base64 capitals, small letters and digits alternate at random; in text they come in
  * runs. */
-static int likely_base64(struct bytes coded, struct bytes decoded)
+static int rate_base64(struct bytes coded, struct bytes decoded)
 {
     /* pairs[class of a character][class of the next one]: greater than 0 if this pair is typical of base64 */
     static const int pairs[4][4] = {
         { 0, 0, 1, 0 }, { 2, -1, 0, 0 }, { 2, 1, -2, 0 }, { 0, 0, 0, 0 }
     };
-    size_t count[4] = { 0 };
+    size_t count[4] = { 0 }; /* characters of each class */
     int sum = 0;
     if (coded.len == 0)
         return 0;
-    if (coded.data[coded.len - 1] == '=')
+    if (coded.data[coded.len - 1] == '=') /* the padding of base64 */
         return RATING_MAX;
     for (size_t i = 0; i < coded.len; i++) {
         uint8_t c = coded.data[i], before = i > 0 ? coded.data[i - 1] : 0;
@@ -175,18 +175,19 @@ static int likely_base64(struct bytes coded, struct bytes decoded)
  * frequent. */
 static bool is_checksum(struct bytes text)
 {
-    size_t count[16] = { 0 }, kinds = 0, most = 0, letters = 0, capitals = 0;
+    size_t count[16] = { 0 }, different_digits = 0, highest_count = 0, letters = 0, capitals = 0;
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
         if (!isxdigit(c))
             return false;
         letters += isalpha(c) != 0;
         capitals += isupper(c) != 0;
+        /* `c | 32` is the small letter */
         size_t n = ++count[isdigit(c) ? c - '0' : (c | 32) - 'a' + 10];
-        kinds += n == 1;
-        most = n > most ? n : most;
+        different_digits += n == 1;
+        highest_count = n > highest_count ? n : highest_count;
     }
-    return text.len >= 32 && kinds >= 8 && most <= text.len / 2 &&
+    return text.len >= 32 && different_digits >= 8 && highest_count <= text.len / 2 &&
            (capitals == 0 || capitals == letters);
 }
 
@@ -202,22 +203,22 @@ static err_t is_dumped(const struct jsonl_row *row, struct bytes line, bool *ret
     return rc;
 }
 
-/* Returns how much a field adds to jsonl_guess.likely. `is_text`: it is "key_text" or "value_text". `text`: the field
- * as it is written. `decoded` NULL: the line has a "key" or "value" that is not valid base64. */
+/* Returns how much a field adds to jsonl_guess.base64_rating. `is_text`: it is "key_text" or "value_text". `text`: the
+ * field as it is written. `decoded` NULL: the line has a "key" or "value" that is not valid base64. */
 static int rate_field(bool is_text, const struct buf *text, const struct buf *decoded)
 {
     if (is_text)
         /* whoever writes "key_text" or "value_text" knows the format of jsonl.h, so "key" and "value" are base64 */
         return RATING_MAX;
-    return decoded == NULL ? -RATING_MAX : likely_base64(buf_bytes(text), buf_bytes(decoded));
+    return decoded == NULL ? -RATING_MAX : rate_base64(buf_bytes(text), buf_bytes(decoded));
 }
 
-/* Adds 1 to guess->falls if the row's key is not greater than the last key of the same kind, raw or versioned. Then
- * stores the row's key as the last one. */
+/* Adds 1 to guess->out_of_order if the row's key is not greater than the last key of the same kind, raw or versioned.
+ * Then stores the row's key as the last one. */
 static err_t compare_with_last(struct jsonl_guess *guess, const struct jsonl_row *row)
 {
     struct buf *last = &guess->last[row->versioned];
-    guess->falls += bytes_compare(buf_bytes(&row->key), buf_bytes(last)) <= 0;
+    guess->out_of_order += bytes_compare(buf_bytes(&row->key), buf_bytes(last)) <= 0;
     buf_clear(last);
     return buf_append(last, buf_bytes(&row->key));
 }
@@ -225,29 +226,31 @@ static err_t compare_with_last(struct jsonl_guess *guess, const struct jsonl_row
 err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
 {
     /* the same line with "key" and "value" read as text, and as base64 */
-    struct jsonl_row text = { 0 }, row = { 0 };
+    struct jsonl_row as_text = { 0 }, as_base64 = { 0 };
     struct err ignored = { 0 };
     bool dumped = false;
-    err_t rc = jsonl_read(line, /* is_text */ true, &text, &ignored);
+    err_t rc = jsonl_read(line, /* is_text */ true, &as_text, &ignored);
     if (rc != ERR_OK)
         return rc == ERR_NOMEM ? rc : ERR_OK;
-    rc = jsonl_read(line, /* is_text */ false, &row, &ignored);
+    rc = jsonl_read(line, /* is_text */ false, &as_base64, &ignored);
     bool is_base64 = rc == ERR_OK;
     if (is_base64)
-        rc = is_dumped(&row, line, &dumped);
+        rc = is_dumped(&as_base64, line, &dumped);
     if (rc == ERR_OK && is_base64)
-        rc = compare_with_last(guess, &row);
+        rc = compare_with_last(guess, &as_base64);
+    /* a line that is not valid base64 is no error: it counts as a sign of text */
     if (rc != ERR_NOMEM) {
         rc = ERR_OK;
-        guess->rows += !text.key_is_text || !text.value_is_text;
-        guess->foreign |= !dumped;
-        guess->keys += !text.key_is_text;
-        guess->checksums += !text.key_is_text && is_checksum(buf_bytes(&text.key));
-        guess->likely += rate_field(text.key_is_text, &text.key, is_base64 ? &row.key : NULL) +
-                         rate_field(text.value_is_text, &text.value, is_base64 ? &row.value : NULL);
+        guess->rows += !as_text.key_is_text || !as_text.value_is_text;
+        guess->differs_from_dump |= !dumped;
+        guess->keys += !as_text.key_is_text;
+        guess->checksums += !as_text.key_is_text && is_checksum(buf_bytes(&as_text.key));
+        guess->base64_rating +=
+            rate_field(as_text.key_is_text, &as_text.key, is_base64 ? &as_base64.key : NULL) +
+            rate_field(as_text.value_is_text, &as_text.value, is_base64 ? &as_base64.value : NULL);
     }
-    jsonl_row_free(&text);
-    jsonl_row_free(&row);
+    jsonl_row_free(&as_text);
+    jsonl_row_free(&as_base64);
     return rc;
 }
 
@@ -260,16 +263,16 @@ enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
 {
     /* In a dump the keys ascend. In a file made of several dumps, a key is lower than the one before it only where the
      * next dump begins. In unsorted text about every second key is lower than the one before it. */
-    bool dumped = !guess->foreign && guess->falls <= guess->rows / 8;
+    bool is_dump = !guess->differs_from_dump && guess->out_of_order <= guess->rows / 8;
     /* Checksums prove text, because base64 of other keys never looks like them. The only exception is a dump: its keys
      * may be checksums that were loaded as base64. */
     if (guess->keys > 0 && guess->checksums == guess->keys) {
-        if (!dumped)
+        if (!is_dump)
             return JSONL_TEXT;
-        if (guess->falls > 0 || guess->keys < ORDERED_CHECKSUMS)
+        if (guess->out_of_order > 0 || guess->keys < ORDERED_CHECKSUMS)
             return JSONL_UNSURE;
     }
-    return dumped || guess->likely >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
+    return is_dump || guess->base64_rating >= 0 ? JSONL_BASE64 : JSONL_UNSURE;
 }
 
 void jsonl_guess_free(struct jsonl_guess *guess)

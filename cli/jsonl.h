@@ -36,13 +36,13 @@ void jsonl_row_free(struct jsonl_row *row); /* {0} is allowed */
 
 /* What the first lines of a file show: are "key" and "value" base64 or text? Initialise it with {0}. */
 struct jsonl_guess {
-    struct buf last[2]; /* the last raw key, the last versioned key */
-    size_t rows;        /* lines with "key" or "value" */
-    size_t falls;       /* number of keys that are not greater than the last one of their kind */
+    struct buf last[2];  /* the last raw key, the last versioned key */
+    size_t rows;         /* lines with "key" or "value" */
+    size_t out_of_order; /* number of keys that are not greater than the last one of their kind */
     /* number of lines with "key", and how many of these keys are hexadecimal checksums */
     size_t keys, checksums;
-    bool foreign; /* some line differs from what kv dump writes */
-    int likely;   /* greater than 0: base64 is more likely; less than 0: text is */
+    bool differs_from_dump; /* some line differs from what kv dump writes */
+    int base64_rating;      /* greater than 0: base64 is more likely; less than 0: text is */
 };
 
 enum jsonl_coding { JSONL_BASE64, JSONL_TEXT, JSONL_UNSURE };

@@ -49,7 +49,7 @@ TEST(jsonl_reads_rows_written_by_hand)
     struct err e = { 0 };
     struct jsonl_row row;
     CHECK_OK(jsonl_read(BYTES(" {\"value_text\": \"gr\\u00fc\\u00df\\n\", \"key_text\": \"k\"} "),
-                        false, &row, &e),
+                        /* is_text */ false, &row, &e),
              e);
     CHECK_BYTES(buf_bytes(&row.key), BYTES("k"));
     CHECK_BYTES(buf_bytes(&row.value), BYTES("gr\xc3\xbc\xc3\x9f\n"));
@@ -89,7 +89,7 @@ TEST(jsonl_refuses_invalid_rows)
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct err e = { 0 };
-        struct jsonl_row row = { .version = 77 };
+        struct jsonl_row row = { .version = 77 }; /* an error must leave the row unchanged */
         if (jsonl_read(BYTES(rows[i].line), /* is_text */ false, &row, &e) == ERR_OK)
             fail_msg("accepted: %s", rows[i].line);
         CHECK_CONTAINS(e.msg, rows[i].want);
@@ -163,16 +163,17 @@ TEST(jsonl_guess_reads_every_dump_as_base64)
         uint8_t keys[10][12], value[12];
         struct jsonl_guess guess = { 0 };
         struct buf line = { 0 };
-        size_t rows = 1 + prng_below(&prng, 10), len = 1 + prng_below(&prng, 12);
+        size_t rows = 1 + prng_below(&prng, 10), key_len = 1 + prng_below(&prng, 12);
         prng_fill(&prng, (uint8_t *)keys, sizeof keys);
         qsort(keys, rows, sizeof *keys, compare_keys);
         for (size_t i = 0; i < rows; i++) {
-            if (i > 0 && memcmp(keys[i - 1], keys[i], len) == 0)
-                continue;
+            if (i > 0 && memcmp(keys[i - 1], keys[i], key_len) == 0)
+                continue; /* cut to `key_len` bytes, the key is the same as the one before */
             prng_fill(&prng, value, sizeof value);
             buf_clear(&line);
-            CHECK_EQ(jsonl_write(bytes_from(keys[i], len), bytes_from(value, prng_below(&prng, 12)),
-                                 dump % 2 == 1, i + 1, &line),
+            CHECK_EQ(jsonl_write(bytes_from(keys[i], key_len),
+                                 bytes_from(value, prng_below(&prng, 12)),
+                                 /* versioned */ dump % 2 == 1, /* version */ i + 1, &line),
                      ERR_OK);
             CHECK_EQ(jsonl_guess_add(&guess, bytes_from(line.data, line.len - 1)), ERR_OK);
         }
@@ -236,7 +237,9 @@ TEST(jsonl_guess_takes_checksums_for_base64_only_in_the_order_of_a_dump)
     prng_seed(&prng, 7);
     for (int file = 0; file < 1000; file++) {
         size_t n = 1 + prng_below(&prng, 64);
-        CHECK_EQ(coding_of_checksums(&prng, n, false), n < 16 ? JSONL_UNSURE : JSONL_BASE64);
+        /* 16: ORDERED_CHECKSUMS of jsonl.c */
+        CHECK_EQ(coding_of_checksums(&prng, n, /* sorted_as_text */ false),
+                 n < 16 ? JSONL_UNSURE : JSONL_BASE64);
         CHECK(coding_of_checksums(&prng, n, /* sorted_as_text */ true) != JSONL_BASE64);
     }
 }

@@ -29,29 +29,30 @@ struct kv_arguments {
     struct buf key, value;
 };
 
-static void kv_arguments_free(struct kv_arguments *t)
+static void kv_arguments_free(struct kv_arguments *args)
 {
-    buf_free(&t->key);
-    buf_free(&t->value);
+    buf_free(&args->key);
+    buf_free(&args->value);
 }
 
 /* Connects, and decodes the arguments KEY [VALUE|-]. Reads a value from standard input only after the node has
  * answered. On CLI_OK the caller frees `ret`; otherwise an error was printed. */
 static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_arguments *ret)
 {
-    struct kv_arguments t = { 0 };
-    if (!text_coding(cli, &t.coding) || !text_parse(cli, "the key", argv[0], t.coding, &t.key))
+    struct kv_arguments args = { 0 };
+    if (!text_coding(cli, &args.coding) ||
+        !text_parse(cli, "the key", argv[0], args.coding, &args.key))
         return CLI_USAGE;
-    if (t.key.len == 0)
+    if (args.key.len == 0)
         return cli_usage(cli, "the key is empty");
     int code = cli_namespace(cli);
     if (code == CLI_OK && argc > 1 &&
-        !text_parse_or_read(cli, "the value", argv[1], t.coding, &t.value))
+        !text_parse_or_read(cli, "the value", argv[1], args.coding, &args.value))
         code = CLI_USAGE;
     if (code == CLI_OK)
-        *ret = t;
+        *ret = args;
     else
-        kv_arguments_free(&t);
+        kv_arguments_free(&args);
     return code;
 }
 
@@ -59,9 +60,9 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
  * code. */
 static bool apply_staleness(struct cli *cli, int *code)
 {
-    const char *text = cli_given(cli, "stale"), *at = cli_given(cli, "at");
+    const char *stale = cli_given(cli, "stale"), *at = cli_given(cli, "at");
     uint64_t ms = 0, stamp = 0;
-    if (text != NULL && !cli_number(cli, "--stale", text, 3600000, &ms, code))
+    if (stale != NULL && !cli_number(cli, "--stale", stale, 3600000, &ms, code))
         return false;
     if (at != NULL && !text_stamp(at, (uint64_t)time(NULL) * 1000, &stamp)) {
         *code = cli_usage(
@@ -80,7 +81,7 @@ static bool apply_staleness(struct cli *cli, int *code)
 static const char *printable_key(const struct buf *key, char out[120])
 {
     struct buf b = { 0 };
-    text_escape(buf_bytes(key), 60, &b);
+    text_escape(buf_bytes(key), /* max */ 60, &b);
     snprintf(out, 120, "%.*s", (int)b.len, (const char *)b.data);
     buf_free(&b);
     return out;
@@ -90,17 +91,17 @@ static const char *printable_key(const struct buf *key, char out[120])
 
 static int run_put(struct cli *cli, int argc, char **argv)
 {
-    struct kv_arguments t;
-    int code = read_arguments(cli, argc, argv, &t);
+    struct kv_arguments args;
+    int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_error error;
-    if (flotilla_raw_put(cli->db, cli->ns, to_client(&t.key), to_client(&t.value), &error) !=
+    if (flotilla_raw_put(cli->db, cli->ns, to_client(&args.key), to_client(&args.value), &error) !=
         FLOTILLA_OK)
         code = cli_error(cli, &error);
     else if (cli_given(cli, "stamp") != NULL)
         fprintf(cli->out, "%" PRIu64 "\n", flotilla_seen(cli->db));
-    kv_arguments_free(&t);
+    kv_arguments_free(&args);
     return code;
 }
 
@@ -159,33 +160,33 @@ static void show_versioned(struct cli *cli, enum cli_coding coding,
 
 static int run_get(struct cli *cli, int argc, char **argv)
 {
-    struct kv_arguments t;
-    int code = read_arguments(cli, argc, argv, &t);
+    struct kv_arguments args;
+    int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     if (!apply_staleness(cli, &code)) {
-        kv_arguments_free(&t);
+        kv_arguments_free(&args);
         return code;
     }
     bool cas = cli_given(cli, "cas") != NULL;
     struct flotilla_value value = { 0 };
     struct flotilla_error error;
     char name[120];
-    if ((cas ? flotilla_cas_get : flotilla_get)(cli->db, cli->ns, to_client(&t.key), &value,
+    if ((cas ? flotilla_cas_get : flotilla_get)(cli->db, cli->ns, to_client(&args.key), &value,
                                                 &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
     else if (!value.found && value.version > 0)
         code = cli_fail(cli, CLI_NO, "\"%s\" was deleted, at version %" PRIu64,
-                        printable_key(&t.key, name), value.version);
+                        printable_key(&args.key, name), value.version);
     else if (!value.found)
         code = cli_fail(cli, CLI_NO, "there is no %s \"%s\"", cas ? "versioned key" : "key",
-                        printable_key(&t.key, name));
+                        printable_key(&args.key, name));
     else if (cas)
-        show_versioned(cli, t.coding, &value);
+        show_versioned(cli, args.coding, &value);
     else
-        show_value(cli, t.coding, bytes_from(value.data, value.len));
+        show_value(cli, args.coding, bytes_from(value.data, value.len));
     flotilla_value_free(&value);
-    kv_arguments_free(&t);
+    kv_arguments_free(&args);
     return code;
 }
 
@@ -245,24 +246,24 @@ static bool parse_expect(struct cli *cli, bool *given, uint64_t *ret)
 
 static int run_cas(struct cli *cli, int argc, char **argv)
 {
-    bool given;
+    bool has_expect;
     uint64_t expected, version;
-    if (!parse_expect(cli, &given, &expected))
+    if (!parse_expect(cli, &has_expect, &expected))
         return CLI_USAGE;
-    if (!given)
+    if (!has_expect)
         return cli_usage(
             cli, "--expect N is missing: the version that the key must have; 0: it must be absent");
-    struct kv_arguments t;
-    int code = read_arguments(cli, argc, argv, &t);
+    struct kv_arguments args;
+    int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_value current = { 0 };
     struct flotilla_error error;
-    int rc = flotilla_cas_put(cli->db, cli->ns, to_client(&t.key), expected, to_client(&t.value),
-                              &version, &current, &error);
-    code = report_cas(cli, &t.key, rc, version, expected, &current, &error);
+    int rc = flotilla_cas_put(cli->db, cli->ns, to_client(&args.key), expected,
+                              to_client(&args.value), &version, &current, &error);
+    code = report_cas(cli, &args.key, rc, version, expected, &current, &error);
     flotilla_value_free(&current);
-    kv_arguments_free(&t);
+    kv_arguments_free(&args);
     return code;
 }
 
@@ -285,22 +286,22 @@ static int delete_versioned(struct cli *cli, const struct buf *key, const uint64
 
 static int run_delete(struct cli *cli, int argc, char **argv)
 {
-    bool given, cas = cli_given(cli, "cas") != NULL;
+    bool has_expect, cas = cli_given(cli, "cas") != NULL;
     uint64_t expected;
-    if (!parse_expect(cli, &given, &expected))
+    if (!parse_expect(cli, &has_expect, &expected))
         return CLI_USAGE;
-    if (given && !cas)
+    if (has_expect && !cas)
         return cli_usage(cli, "--expect needs --cas: only versioned keys have versions");
-    struct kv_arguments t;
-    int code = read_arguments(cli, argc, argv, &t);
+    struct kv_arguments args;
+    int code = read_arguments(cli, argc, argv, &args);
     if (code != CLI_OK)
         return code;
     struct flotilla_error error;
     if (cas)
-        code = delete_versioned(cli, &t.key, given ? &expected : NULL);
-    else if (flotilla_delete(cli->db, cli->ns, to_client(&t.key), &error) != FLOTILLA_OK)
+        code = delete_versioned(cli, &args.key, has_expect ? &expected : NULL);
+    else if (flotilla_delete(cli->db, cli->ns, to_client(&args.key), &error) != FLOTILLA_OK)
         code = cli_error(cli, &error);
-    kv_arguments_free(&t);
+    kv_arguments_free(&args);
     return code;
 }
 
@@ -323,11 +324,11 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
         return cli_error(cli, &error);
     struct show_rows rows;
     struct flotilla_row row;
-    bool more = false;
+    bool over_limit = false;
     show_rows_begin(&rows, cli, coding, SCAN_CUT);
     while (flotilla_scan_next(scan, &row, &error)) {
-        more = limit != 0 && rows.count == limit;
-        if (more)
+        over_limit = limit != 0 && rows.count == limit;
+        if (over_limit)
             break;
         struct value *v = show_rows_add(&rows);
         value_put_bytes(value_set(v, "key"), from_client(row.key));
@@ -338,9 +339,9 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
     }
     show_rows_end(&rows);
     flotilla_scan_close(scan);
-    if (!more && error.code != FLOTILLA_OK)
+    if (!over_limit && error.code != FLOTILLA_OK)
         return cli_error(cli, &error);
-    if (more)
+    if (over_limit)
         fprintf(cli->err,
                 "flotilla kv scan: there are more rows; --limit N shows N of them, 0 all\n");
     return CLI_OK;

@@ -56,19 +56,19 @@ struct loader {
     struct load_batch batches[BATCHES];
     struct load_batch *filling;
     struct input input;
-    bool cas;       /* --cas: write all rows as versioned keys */
-    bool text;      /* "key" and "value" are text, not base64 */
-    bool base64;    /* the command that resumes the load needs --base64 */
-    bool undecided; /* it is not known yet whether "key" and "value" are text or base64 */
+    bool cas;            /* --cas: write all rows as versioned keys */
+    bool text;           /* "key" and "value" are text, not base64 */
+    bool base64;         /* --base64 was given, or the command that resumes the load needs it */
+    bool coding_unknown; /* it is not known yet whether "key" and "value" are text or base64 */
     struct jsonl_guess guess;
-    /* while `undecided`: the lines after line number `line`, each with a newline */
+    /* while `coding_unknown`: the lines after line number `line`, each with a newline */
     struct buf kept;
     size_t kept_lines;
-    int quiet_ms;       /* time since the last input or response */
-    uint64_t line;      /* number of the last line that was read and is not in `kept` */
-    uint64_t bad_line;  /* number of the line that is not a valid row; 0: none */
-    bool is_foreign;    /* the first line is no row: the file is probably no dump */
-    uint64_t done_rows; /* number of rows that are durable */
+    int quiet_ms;              /* time since the last input or response */
+    uint64_t line;             /* number of the last line that was read and is not in `kept` */
+    uint64_t bad_line;         /* number of the line that is not a valid row; 0: none */
+    bool first_line_is_no_row; /* so the file is probably no dump */
+    uint64_t done_rows;        /* number of rows that are durable */
     /* all lines up to this one are durable, or counted in `conflicts` or `refused` */
     uint64_t done_line;
     uint64_t bytes;       /* number of bytes that were read, for the progress */
@@ -95,20 +95,20 @@ static uint64_t key_hash(const struct jsonl_row *row, bool cas)
     return h == 0 ? 1 : h;
 }
 
-static bool has_key(const struct load_batch *s, uint64_t hash)
+static bool has_key(const struct load_batch *b, uint64_t hash)
 {
-    for (size_t i = hash % KEY_HASHES; s->key_hashes[i] != 0; i = (i + 1) % KEY_HASHES)
-        if (s->key_hashes[i] == hash)
+    for (size_t i = hash % KEY_HASHES; b->key_hashes[i] != 0; i = (i + 1) % KEY_HASHES)
+        if (b->key_hashes[i] == hash)
             return true;
     return false;
 }
 
-static void add_key(struct load_batch *s, uint64_t hash)
+static void add_key(struct load_batch *b, uint64_t hash)
 {
     size_t i = hash % KEY_HASHES;
-    while (s->key_hashes[i] != 0 && s->key_hashes[i] != hash)
+    while (b->key_hashes[i] != 0 && b->key_hashes[i] != hash)
         i = (i + 1) % KEY_HASHES;
-    s->key_hashes[i] = hash;
+    b->key_hashes[i] = hash;
 }
 
 /* Called when a batch has succeeded. `answered_line`: its last line. Moves `done_line` up to this line, but not past a
@@ -125,78 +125,81 @@ static void advance_done_line(struct loader *l, uint64_t answered_line)
 }
 
 /* Counts the results of a batch, and prints the first five conflicts and the first five errors of the load. */
-static void count_results(struct loader *l, struct load_batch *s)
+static void count_results(struct loader *l, struct load_batch *b)
 {
-    size_t n = flotilla_batch_count(s->batch);
+    size_t n = flotilla_batch_count(b->batch);
     for (size_t i = 0; i < n; i++) {
         uint64_t version = 0;
-        int rc = flotilla_batch_result(s->batch, i, &version);
+        int rc = flotilla_batch_result(b->batch, i, &version);
         l->done_rows += rc == FLOTILLA_OK;
         if (rc == FLOTILLA_CONFLICT && l->conflicts++ < 5)
             cli_fail(l->cli, CLI_OK,
                      "line %" PRIu64 ": the versioned key is there already, at version %" PRIu64
                      "; it was left as it is",
-                     s->lines[i], version);
+                     b->lines[i], version);
         else if (rc != FLOTILLA_OK && rc != FLOTILLA_CONFLICT && l->refused++ < 5)
-            cli_fail(l->cli, CLI_OK, "line %" PRIu64 ": %s", s->lines[i], flotilla_code_name(rc));
+            cli_fail(l->cli, CLI_OK, "line %" PRIu64 ": %s", b->lines[i], flotilla_code_name(rc));
     }
 }
 
 static void batch_done(void *user, const struct flotilla_result *result);
 
 /* Sends a batch, for the first time or again. All attempts share one time limit. */
-static int submit(struct load_batch *s, struct flotilla_error *error)
+static int submit(struct load_batch *b, struct flotilla_error *error)
 {
-    struct loader *l = s->loader;
-    uint64_t limit = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
-    uint64_t passed = progress_now() - s->first_sent;
+    struct loader *l = b->loader;
+    uint64_t limit_ms = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
+    uint64_t passed_ms = progress_now() - b->first_sent;
     struct flotilla_op op = { .kind = FLOTILLA_OP_BATCH,
-                              .batch = s->batch,
-                              .timeout_ms = passed < limit ? (uint32_t)(limit - passed) : 1 };
-    s->numbered = !l->eventual;
-    int rc = flotilla_submit(l->cli->db, &op, batch_done, s, error);
-    s->on_wire = rc == FLOTILLA_OK;
+                              .batch = b->batch,
+                              .timeout_ms =
+                                  passed_ms < limit_ms ? (uint32_t)(limit_ms - passed_ms) : 1 };
+    b->numbered = !l->eventual;
+    int rc = flotilla_submit(l->cli->db, &op, batch_done, b, error);
+    b->on_wire = rc == FLOTILLA_OK;
     return rc;
 }
 
 /* Sends a batch again after the error `code`, if that may help. False: it was not sent. In an eventual namespace the
  * rows may be written twice. The second write has a newer stamp, so it replaces what another client has written to
  * these keys in between. */
-static bool send_again(struct load_batch *s, int code)
+static bool send_again(struct load_batch *b, int code)
 {
-    struct loader *l = s->loader;
-    uint64_t limit = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
-    if (code == FLOTILLA_MODE_MISMATCH && s->numbered) { /* the namespace is eventual */
+    struct loader *l = b->loader;
+    uint64_t limit_ms = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
+    if (code == FLOTILLA_MODE_MISMATCH && b->numbered) { /* the namespace is eventual */
         l->eventual = true;
         flotilla_set_exactly_once(l->cli->db, false);
     } else if (!l->eventual || code != FLOTILLA_UNDETERMINED ||
-               progress_now() - s->first_sent >= limit) {
+               progress_now() - b->first_sent >= limit_ms) {
+        /* only a batch of an eventual namespace whose result is unknown is repeated, within its time limit */
         return false;
     }
-    return !l->closing && submit(s, NULL) == FLOTILLA_OK;
+    return !l->closing && submit(b, NULL) == FLOTILLA_OK;
 }
 
 /* Called with the result of a batch. Sends the batch again if that may help; otherwise records the result, and empties
  * the batch. */
 static void batch_done(void *user, const struct flotilla_result *result)
 {
-    struct load_batch *s = user;
-    struct loader *l = s->loader;
-    if (result->code != FLOTILLA_OK && send_again(s, result->code))
+    struct load_batch *b = user;
+    struct loader *l = b->loader;
+    if (result->code != FLOTILLA_OK && send_again(b, result->code))
         return;
-    s->on_wire = false;
+    b->on_wire = false;
     if (result->code == FLOTILLA_OK) {
-        count_results(l, s);
-        advance_done_line(l, s->last_line);
-    } else if (l->failed_line == 0 || s->lines[0] < l->failed_line) {
-        l->failed_line = s->lines[0];
+        count_results(l, b);
+        advance_done_line(l, b->last_line);
+    } else if (l->failed_line == 0 || b->lines[0] < l->failed_line) {
+        /* no batch with earlier lines has failed */
+        l->failed_line = b->lines[0];
         struct flotilla_error error = { .code = result->code };
         snprintf(error.message, sizeof error.message, "lines %" PRIu64 " to %" PRIu64 ": %s",
-                 s->lines[0], s->last_line, result->message);
+                 b->lines[0], b->last_line, result->message);
         l->code = cli_error(l->cli, &error);
     }
-    flotilla_batch_clear(s->batch);
-    memset(s->key_hashes, 0, sizeof s->key_hashes);
+    flotilla_batch_clear(b->batch);
+    memset(b->key_hashes, 0, sizeof b->key_hashes);
 }
 
 static void wait_briefly(struct loader *l)
@@ -215,15 +218,15 @@ static void wait_for_batches(struct loader *l)
 /* Sends the batch that is being filled, if it has rows. */
 static void send_batch(struct loader *l)
 {
-    struct load_batch *s = l->filling;
-    if (s == NULL || flotilla_batch_count(s->batch) == 0)
+    struct load_batch *b = l->filling;
+    if (b == NULL || flotilla_batch_count(b->batch) == 0)
         return;
     struct flotilla_error error;
-    s->last_line = s->lines[flotilla_batch_count(s->batch) - 1];
-    s->first_sent = progress_now();
-    if (submit(s, &error) != FLOTILLA_OK) {
-        if (l->failed_line == 0 || s->lines[0] < l->failed_line)
-            l->failed_line = s->lines[0];
+    b->last_line = b->lines[flotilla_batch_count(b->batch) - 1];
+    b->first_sent = progress_now();
+    if (submit(b, &error) != FLOTILLA_OK) {
+        if (l->failed_line == 0 || b->lines[0] < l->failed_line)
+            l->failed_line = b->lines[0];
         l->code = cli_error(l->cli, &error);
     }
     l->filling = NULL;
@@ -233,7 +236,7 @@ static void send_batch(struct loader *l)
 
 /* Returns the batch that is being filled. If there is none, waits for an empty one and returns that. NULL: the load has
  * to end. */
-static struct load_batch *next_batch(struct loader *l)
+static struct load_batch *batch_to_fill(struct loader *l)
 {
     while (l->filling == NULL && l->code == CLI_OK && !*l->interrupted) {
         for (int i = 0; i < BATCHES && l->filling == NULL; i++)
@@ -267,12 +270,13 @@ static void add_row(struct loader *l, const struct jsonl_row *row)
             wait_for_batches(l);
             break;
         }
-    if (*l->interrupted || next_batch(l) == NULL)
+    if (*l->interrupted || batch_to_fill(l) == NULL)
         return;
     int rc = add_to_batch(l, row, cas);
+    /* the row does not fit any more: sends the batch, and puts the row into an empty one */
     if (rc == FLOTILLA_TOO_LARGE && flotilla_batch_count(l->filling->batch) > 0) {
         send_batch(l);
-        if (next_batch(l) == NULL)
+        if (batch_to_fill(l) == NULL)
             return;
         rc = add_to_batch(l, row, cas);
     }
@@ -306,7 +310,7 @@ static void load_row(struct loader *l, struct bytes text, struct err *e)
 {
     struct jsonl_row row = { 0 };
     err_t rc = jsonl_read(text, l->text, &row, e);
-    l->is_foreign = rc != ERR_OK && l->line == 1;
+    l->first_line_is_no_row = rc != ERR_OK && l->line == 1;
     if (rc == ERR_OK)
         rc = check_sizes(&row, e);
     if (rc != ERR_OK) {
@@ -337,9 +341,9 @@ static void load_line(struct loader *l, struct bytes text, struct err *e)
  * decided already, or if no lines are kept. */
 static void decide_coding(struct loader *l)
 {
-    if (!l->undecided || l->kept_lines == 0)
+    if (!l->coding_unknown || l->kept_lines == 0)
         return;
-    l->undecided = false;
+    l->coding_unknown = false;
     enum jsonl_coding coding = jsonl_guess_coding(&l->guess);
     if (coding == JSONL_UNSURE) {
         l->code = cli_fail(l->cli, CLI_FAILED,
@@ -351,7 +355,7 @@ static void decide_coding(struct loader *l)
     }
     l->text = coding == JSONL_TEXT;
     /* base64 that looks like text: a resumed load sees only the remaining lines, and may guess wrongly */
-    l->base64 = coding == JSONL_BASE64 && (l->guess.likely < 0 || l->guess.checksums > 0);
+    l->base64 = coding == JSONL_BASE64 && (l->guess.base64_rating < 0 || l->guess.checksums > 0);
     if (l->text || l->base64)
         fprintf(l->cli->err, "flotilla kv load: \"key\" and \"value\" are taken as %s\n",
                 l->text ? "text, for the keys are checksums; if they are base64, give --base64"
@@ -384,10 +388,11 @@ static void keep_line(struct loader *l, struct bytes text)
 static void wait_for_input(struct loader *l)
 {
     struct flotilla *db = l->cli->db;
-    struct pollfd on[2] = { { .fd = l->input.fd, .events = POLLIN },
-                            { .fd = flotilla_fd(db), .events = flotilla_events(db) } };
-    int due = flotilla_timeout(db), wait = due >= 0 && due < QUIET_MS ? due : QUIET_MS;
-    l->quiet_ms = poll(on, 2, wait) == 0 ? l->quiet_ms + wait : 0;
+    struct pollfd fds[2] = { { .fd = l->input.fd, .events = POLLIN },
+                             { .fd = flotilla_fd(db), .events = flotilla_events(db) } };
+    int due_ms = flotilla_timeout(db),
+        wait_ms = due_ms >= 0 && due_ms < QUIET_MS ? due_ms : QUIET_MS;
+    l->quiet_ms = poll(fds, 2, wait_ms) == 0 ? l->quiet_ms + wait_ms : 0;
     if (l->quiet_ms >= QUIET_MS) {
         l->quiet_ms = 0;
         decide_coding(l);
@@ -422,10 +427,11 @@ static void read_dump(struct loader *l, uint64_t skip)
                                l->line + 1, e.msg);
             return;
         }
+        /* the length of a refused line is not known */
         l->bytes += state == INPUT_LINE ? text.len + 1 : JSONL_LINE_MAX;
         if (l->line < skip)
             l->line++;
-        else if (l->undecided && state == INPUT_LINE)
+        else if (l->coding_unknown && state == INPUT_LINE)
             keep_line(l, text);
         else
             load_line(l, text, &e);
@@ -501,7 +507,7 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
         fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows were refused\n", l->refused);
     if (l->code == CLI_OK || l->is_ambiguous)
         return;
-    if (l->is_foreign)
+    if (l->first_line_is_no_row)
         fputs("flotilla kv load: each line must be a JSON object with a key and a value, such as "
               "{\"key_text\":\"k\",\"value_text\":\"v\"}: see flotilla kv load --help\n",
               cli->err);
@@ -532,6 +538,7 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
 {
     struct stat st;
     struct loader *l = calloc(1, sizeof *l);
+    /* cli_namespace() waits for a node as long as a batch would */
     cli->wait_ms = cli->timeout_ms != 0 ? cli->timeout_ms : BATCH_MS;
     int code = cli_namespace(cli);
     if (l == NULL || code != CLI_OK) {
@@ -544,11 +551,11 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
                           .text = cli_given(cli, "text") != NULL,
                           .base64 = cli_given(cli, "base64") != NULL,
                           .done_line = skip };
-    l->undecided = !l->text && !l->base64;
+    l->coding_unknown = !l->text && !l->base64;
     flotilla_set_exactly_once(cli->db, true);
     l->interrupted = cli->catch_interrupts(/* and_sigterm */ false);
-    bool sized = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
-    progress_begin(&l->progress, cli->err, sized ? (uint64_t)st.st_size : 0);
+    bool has_size = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
+    progress_begin(&l->progress, cli->err, has_size ? (uint64_t)st.st_size : 0);
     if (allocate_batches(l))
         read_dump(l, skip);
     else
@@ -594,10 +601,10 @@ static int run_load(struct cli *cli, int argc, char **argv)
     (void)argc;
     uint64_t skip = 0;
     int code;
-    const char *text = cli_given(cli, "skip");
+    const char *skip_text = cli_given(cli, "skip");
     if (cli_given(cli, "text") != NULL && cli_given(cli, "base64") != NULL)
         return cli_usage(cli, "--text and --base64 cannot be used together");
-    if (text != NULL && !cli_number(cli, "--skip", text, UINT64_MAX, &skip, &code))
+    if (skip_text != NULL && !cli_number(cli, "--skip", skip_text, UINT64_MAX, &skip, &code))
         return code;
     if (strcmp(argv[0], "-") == 0)
         return load_dump(cli, "-", fileno(cli->in), skip);

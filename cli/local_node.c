@@ -56,7 +56,7 @@ char *local_node_console(struct cli *cli, int *code)
 char *local_node_tls_directory(struct cli *cli, int *code)
 {
     static struct config config;
-    static const char socket[] = "/console.sock";
+    static const char socket_name[] = "/console.sock";
     char *ret = NULL, *console;
     *code = CLI_OK;
     if (find_config(cli, &config, code)) {
@@ -66,8 +66,10 @@ char *local_node_tls_directory(struct cli *cli, int *code)
     }
     /* by default the console's socket is in the data directory: unix:DATA_DIR/console.sock */
     console = *code == CLI_OK ? local_node_console(cli, code) : NULL;
-    char *end = console != NULL ? strstr(console, socket) : NULL;
-    if (end != NULL && asprintf(&ret, "%.*s/tls", (int)(end - console - 5), console + 5) < 0)
+    char *data_dir_end = console != NULL ? strstr(console, socket_name) : NULL;
+    /* 5: the length of "unix:" */
+    if (data_dir_end != NULL &&
+        asprintf(&ret, "%.*s/tls", (int)(data_dir_end - console - 5), console + 5) < 0)
         abort();
     if (ret == NULL && *code == CLI_OK)
         *code = cli_usage(cli, "name the config of the node on this machine with --config FILE");
@@ -80,11 +82,11 @@ static int run_token(struct cli *cli, int argc, char **argv)
     (void)argc, (void)argv;
     enum { SECOND = 1000000000 };
     const char *ttl = cli_given(cli, "ttl");
-    uint64_t ns;
+    uint64_t ttl_ns;
     struct err e = { 0 };
-    if (units_parse_ns(ttl != NULL ? ttl : "1h", &ns, &e) != ERR_OK)
+    if (units_parse_ns(ttl != NULL ? ttl : "1h", &ttl_ns, &e) != ERR_OK)
         return cli_usage(cli, "--ttl: %s", e.msg);
-    if (ns < SECOND)
+    if (ttl_ns < SECOND)
         return cli_usage(cli, "--ttl: a token is valid for at least 1s");
     int code;
     char *endpoint = local_node_console(cli, &code), *token;
@@ -95,6 +97,7 @@ static int run_token(struct cli *cli, int argc, char **argv)
                                         .endpoint = endpoint,
                                         .identity = "flotilla-cli",
                                         .timeout_ms = cli->timeout_ms };
+    /* local_node_console() may have connected to the endpoint; a token is requested over the console */
     flotilla_close(cli->db);
     cli->db = NULL;
     if (flotilla_open(&options, &cli->db, &error) != FLOTILLA_OK) {
@@ -102,7 +105,7 @@ static int run_token(struct cli *cli, int argc, char **argv)
         code = cli_fail(cli, CLI_UNREACHABLE,
                         "%s\na token is made on the machine of a running node, by its user or root",
                         error.message);
-    } else if (flotilla_console_token(cli->db, ns / SECOND, cli_given(cli, "gateway") != NULL,
+    } else if (flotilla_console_token(cli->db, ttl_ns / SECOND, cli_given(cli, "gateway") != NULL,
                                       &token, &error) != FLOTILLA_OK) {
         code = cli_error(cli, &error);
     } else {

@@ -17,7 +17,7 @@ static void put_row(struct value *row, uint32_t id, const char *name, const char
 
 /* Reads the Lua text of a merge function. `name`: the name of a built-in function, or else a file. False: an error was
  * printed, and `*code` is the exit code. */
-static bool read_merge(struct cli *cli, const char *name, struct buf *ret, int *code)
+static bool read_merge_function(struct cli *cli, const char *name, struct buf *ret, int *code)
 {
     struct buf names = { 0 };
     struct bytes text;
@@ -45,7 +45,7 @@ static int create_with_options(struct cli *cli, const char *name, const char *mo
     bool good = true;
     if (function != NULL)
         good = strcmp(kind, "merge") == 0
-                   ? read_merge(cli, function, &text, &code)
+                   ? read_merge_function(cli, function, &text, &code)
                    : author_read_file(cli, function, SCRIPT_SHARD_TEXT_MAX, &text, &code);
     if (good && function != NULL && text.len == 0) {
         /* the node would create the namespace without a function, which cannot be added later */
@@ -96,6 +96,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
     }
     if (shard != NULL || cli_given(cli, "replicas") != NULL)
         return create_with_options(cli, argv[0], mode, "shard", shard);
+    /* flotilla_namespace_create() is enough if there is neither a function nor --replicas */
     struct flotilla_error error;
     uint32_t id;
     if (flotilla_namespace_create(cli->db, argv[0], mode, &id, &error) != FLOTILLA_OK)
@@ -122,17 +123,17 @@ static void put_listed(struct value *row, const struct value *ns)
 static int run_list(struct cli *cli, int argc, char **argv)
 {
     (void)argc, (void)argv;
-    struct value nothing = { 0 }, *all = NULL;
+    struct value no_arguments = { 0 }, *all = NULL;
     struct show_rows rows;
     int code = cli_connect(cli);
     if (code != CLI_OK)
         return code;
-    value_put_map(&nothing);
-    code = admin_ask(cli, "namespace.list", &nothing, &all);
-    value_put_nil(&nothing);
+    value_put_map(&no_arguments);
+    code = admin_ask(cli, "namespace.list", &no_arguments, &all);
+    value_put_nil(&no_arguments);
     if (code != CLI_OK)
         return code;
-    show_rows_begin(&rows, cli, CLI_TEXT, 0);
+    show_rows_begin(&rows, cli, CLI_TEXT, /* cut */ 0);
     for (size_t i = 0; i < all->count; i++)
         put_listed(show_rows_add(&rows), &all->items[i]);
     show_rows_end(&rows);

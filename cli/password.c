@@ -69,22 +69,22 @@ static int ask_for_password(struct cli *cli, int terminal, const char *prompt,
                             char ret[PASSWORD_MAX + 1])
 {
     char text[4096]; /* the longest line that a terminal returns */
-    struct termios shown, hidden;
+    struct termios with_echo, without_echo;
     sigset_t blocked, previous;
-    if (tcgetattr(terminal, &shown) != 0)
+    if (tcgetattr(terminal, &with_echo) != 0)
         return cli_fail(cli, CLI_FAILED, "could not ask for the password: %s", strerror(errno));
     sigemptyset(&blocked);
     for (const int *s = (const int[]){ SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, 0 }; *s != 0; s++)
         sigaddset(&blocked, *s);
     sigprocmask(SIG_BLOCK, &blocked, &previous);
     int signals = signalfd(-1, &blocked, SFD_CLOEXEC);
-    hidden = shown;
-    hidden.c_lflag &= ~(tcflag_t)ECHO;
-    tcsetattr(terminal, TCSAFLUSH, &hidden);
+    without_echo = with_echo;
+    without_echo.c_lflag &= ~(tcflag_t)ECHO;
+    tcsetattr(terminal, TCSAFLUSH, &without_echo);
     (void)!write(terminal, prompt, strlen(prompt));
     bool typed = wait_for_line(terminal, signals);
     ssize_t len = typed ? read(terminal, text, sizeof text) : -1;
-    tcsetattr(terminal, TCSAFLUSH, &shown);
+    tcsetattr(terminal, TCSAFLUSH, &with_echo);
     (void)!write(terminal, "\n", 1);
     if (signals >= 0)
         close(signals);

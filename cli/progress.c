@@ -36,23 +36,24 @@ static void format_time_left(uint64_t ms, char *out, size_t cap)
 void progress_line(uint64_t bytes, uint64_t total, uint64_t rows, uint64_t elapsed_ms, int width,
                    char *out, size_t cap)
 {
-    char done[UNITS_TEXT_MAX], rest[40] = "", bar[BAR_MAX + 3] = "";
-    units_about_bytes(bytes, done);
+    char bytes_text[UNITS_TEXT_MAX], time_left[40] = "", bar[BAR_MAX + 3] = "";
+    units_about_bytes(bytes, bytes_text);
     uint64_t rate = elapsed_ms > 0 ? rows * 1000 / elapsed_ms : 0;
     if (total > 0 && bytes > 0) {
-        uint64_t at = bytes < total ? bytes : total;
+        uint64_t done_bytes = bytes < total ? bytes : total;
         if (elapsed_ms >= 500)
-            format_time_left((uint64_t)((double)elapsed_ms * (double)(total - at) / (double)at),
-                             rest, sizeof rest);
-        size_t full = (size_t)((double)at / (double)total * BAR_MAX);
+            format_time_left(
+                (uint64_t)((double)elapsed_ms * (double)(total - done_bytes) / (double)done_bytes),
+                time_left, sizeof time_left);
+        size_t filled = (size_t)((double)done_bytes / (double)total * BAR_MAX);
         bar[0] = '[';
         memset(bar + 1, ' ', BAR_MAX);
-        memset(bar + 1, '#', full);
+        memset(bar + 1, '#', filled);
         memcpy(bar + 1 + BAR_MAX, "]", 2);
     }
-    int n =
-        snprintf(out, cap, "%s%s%" PRIu64 " rows  %s  %" PRIu64 " rows/s%s%s", bar,
-                 bar[0] != '\0' ? " " : "", rows, done, rate, rest[0] != '\0' ? "  " : "", rest);
+    int n = snprintf(out, cap, "%s%s%" PRIu64 " rows  %s  %" PRIu64 " rows/s%s%s", bar,
+                     bar[0] != '\0' ? " " : "", rows, bytes_text, rate,
+                     time_left[0] != '\0' ? "  " : "", time_left);
     if (width > 0 && n > width)
         out[width] = '\0';
 }
@@ -68,13 +69,13 @@ void progress_update(struct progress *p, uint64_t bytes, uint64_t rows)
     int width =
         ioctl(fileno(p->err), TIOCGWINSZ, &size) == 0 && size.ws_col > 1 ? size.ws_col - 1 : 79;
     progress_line(bytes, p->total, rows, now - p->began_ms, width, line, sizeof line);
-    fprintf(p->err, "\r\x1b[K%s", line);
+    fprintf(p->err, "\r\x1b[K%s", line); /* erases the old line first */
     fflush(p->err);
 }
 
 uint64_t progress_end(struct progress *p)
 {
     if (p->shown && p->last_ms != 0)
-        fprintf(p->err, "\r\x1b[K");
+        fprintf(p->err, "\r\x1b[K"); /* erases the line */
     return progress_now() - p->began_ms;
 }

@@ -7,6 +7,7 @@
 /* Checks the arguments of cert revoke and cert unrevoke, which need either a name or --serial. */
 static int check_arguments(struct cli *cli, int argc)
 {
+    /* an error if both are given, or neither */
     return (argc == 1) == (cli_given(cli, "serial") != NULL)
                ? cli_usage(cli, "give the name in the certificates, or --serial NUMBER")
                : CLI_OK;

@@ -155,42 +155,42 @@ static int print_unknown_command(struct cli *cli, const char *word)
 {
     size_t count = 0;
     const struct cli_command *c;
-    const char *names[COMMANDS_MAX], *command_with_verb = NULL;
+    const char *names[COMMANDS_MAX], *by_second_word = NULL;
     char nouns[COMMANDS_MAX][NAME_MAX_];
     for (size_t i = 0; i < COMMANDS_MAX && (c = cli_command_at(i)) != NULL; i++) {
         snprintf(nouns[i], sizeof nouns[i], "%.*s", (int)strcspn(c->name, " "), c->name);
         names[count++] = nouns[i];
-        const char *verb = strchr(c->name, ' ');
-        if (verb != NULL && strcmp(verb + 1, word) == 0 && command_with_verb == NULL)
-            command_with_verb = c->name; /* "flotilla get" probably means "flotilla kv get" */
+        const char *space = strchr(c->name, ' ');
+        if (space != NULL && strcmp(space + 1, word) == 0 && by_second_word == NULL)
+            by_second_word = c->name; /* "flotilla get" probably means "flotilla kv get" */
     }
-    const char *meant = command_with_verb != NULL ? command_with_verb : nearest(word, names, count);
+    const char *meant = by_second_word != NULL ? by_second_word : nearest(word, names, count);
     if (meant != NULL)
         return cli_usage(cli, "there is no command \"%s\"; did you mean \"%s\"?", word, meant);
     return cli_usage(cli, "there is no command \"%s\"", word);
 }
 
-/* Prints the error for a command line that names a group, such as "kv", but none of its commands. `verb`: the word
- * after the group; NULL: there is none. Returns CLI_USAGE. */
-static int print_unknown_verb(struct cli *cli, const char *noun, const char *verb)
+/* Prints the error for a command line that names a group, such as "kv", but none of its commands. `word`: what follows
+ * the group; NULL: there is none. Returns CLI_USAGE. */
+static int print_unknown_subcommand(struct cli *cli, const char *group, const char *word)
 {
-    size_t count = 0, len = strlen(noun);
+    size_t count = 0, len = strlen(group);
     const struct cli_command *c;
     const char *names[COMMANDS_MAX];
     for (size_t i = 0; i < COMMANDS_MAX && (c = cli_command_at(i)) != NULL; i++)
-        if (strncmp(c->name, noun, len) == 0 && c->name[len] == ' ')
+        if (strncmp(c->name, group, len) == 0 && c->name[len] == ' ')
             names[count++] = c->name + len + 1;
-    if (verb == NULL) {
-        fprintf(cli->err, "flotilla %s: the command is incomplete\n", noun);
-        cli_help_noun(cli->err, noun);
+    if (word == NULL) {
+        fprintf(cli->err, "flotilla %s: the command is incomplete\n", group);
+        cli_help_noun(cli->err, group);
         return CLI_USAGE;
     }
-    const char *meant = nearest(verb, names, count);
+    const char *meant = nearest(word, names, count);
     if (meant != NULL)
-        return cli_usage(cli, "there is no command \"%s %s\"; did you mean \"%s %s\"?", noun, verb,
-                         noun, meant);
-    cli_fail(cli, CLI_USAGE, "there is no command \"%s %s\"", noun, verb);
-    cli_help_noun(cli->err, noun);
+        return cli_usage(cli, "there is no command \"%s %s\"; did you mean \"%s %s\"?", group, word,
+                         group, meant);
+    cli_fail(cli, CLI_USAGE, "there is no command \"%s %s\"", group, word);
+    cli_help_noun(cli->err, group);
     return CLI_USAGE;
 }
 
@@ -222,7 +222,7 @@ static void add_option(struct parser *p, const struct cli_option *o, int value)
     }
 }
 
-/* Adds the options of the command (NULL: none) and the global options. `mode` as for parse(). */
+/* Adds the options of the command (NULL: none) and the global options. `mode` as for parse_options(). */
 static void make_parser(struct parser *p, const struct cli_command *command, const char *mode)
 {
     memset(p, 0, sizeof *p);
@@ -253,6 +253,7 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     const char *names[LONG_MAX_];
     for (size_t i = 0; i < p->count; i++) {
         names[i] = p->longs[i].name;
+        /* the option exists, so the mistake is the "=" after it */
         if (strcmp(names[i], name) == 0)
             return cli_usage(cli, "the option --%s takes no argument", name);
     }
@@ -269,7 +270,7 @@ static int apply_global_option(struct cli *cli, int which, const char *argument,
     static const char *const formats[] = { "table", "json", "lua", "raw" };
     int code = -1;
     uint64_t n;
-    switch (globals[which].name[0]) {
+    switch (globals[which].name[0]) { /* no two long names have the same first letter */
     case 'e':
         cli->endpoint = argument;
         cli->endpoint_from = "--endpoint";
@@ -329,32 +330,32 @@ bool cli_accepts(const struct cli_command *c, const char *global)
 
 /* Parses options: with the mode ":" all of them, with "+:" only those before the command. Sets `*help` if --help is one
  * of them. Returns -1 to continue, or an exit code to end the program with. */
-static int parse(struct cli *cli, int argc, char **argv, const char *mode, bool *help)
+static int parse_options(struct cli *cli, int argc, char **argv, const char *mode, bool *help)
 {
     struct parser p;
     make_parser(&p, cli->command, mode);
     opterr = 0;
     for (;;) {
-        int r = getopt_long(argc, argv, p.shorts, p.longs, NULL);
-        if (r == -1)
+        int option = getopt_long(argc, argv, p.shorts, p.longs, NULL);
+        if (option == -1)
             return -1;
-        if (r == '?' || r == ':')
-            return print_bad_option(cli, &p, argv, r);
+        if (option == '?' || option == ':')
+            return print_bad_option(cli, &p, argv, option);
         /* a short option: replaces its letter by the number of its long name */
-        for (int i = 0; r < GLOBAL_FIRST && globals[i].name != NULL; i++)
-            if (globals[i].letter == r)
-                r = GLOBAL_FIRST + i;
-        for (int i = 0; r < GLOBAL_FIRST && cli->command->options[i].name != NULL; i++)
-            if (cli->command->options[i].letter == r)
-                r = COMMAND_FIRST + i;
-        if (r >= COMMAND_FIRST) {
-            cli->given[r - COMMAND_FIRST] = optarg != NULL ? optarg : "";
+        for (int i = 0; option < GLOBAL_FIRST && globals[i].name != NULL; i++)
+            if (globals[i].letter == option)
+                option = GLOBAL_FIRST + i;
+        for (int i = 0; option < GLOBAL_FIRST && cli->command->options[i].name != NULL; i++)
+            if (cli->command->options[i].letter == option)
+                option = COMMAND_FIRST + i;
+        if (option >= COMMAND_FIRST) {
+            cli->given[option - COMMAND_FIRST] = optarg != NULL ? optarg : "";
             continue;
         }
-        const char *name = globals[r - GLOBAL_FIRST].name;
+        const char *name = globals[option - GLOBAL_FIRST].name;
         if (cli->command != NULL && !cli_accepts(cli->command, name))
             return cli_usage(cli, "--%s does not apply to this command", name);
-        int code = apply_global_option(cli, r - GLOBAL_FIRST, optarg, help);
+        int code = apply_global_option(cli, option - GLOBAL_FIRST, optarg, help);
         if (code != -1)
             return code;
     }
@@ -371,7 +372,7 @@ const char *cli_given(const struct cli *cli, const char *option)
 /* ---- Running a command ---- */
 
 /* Checks the number of arguments. Returns -1 to continue, or prints an error and returns the exit code. */
-static int check_count(struct cli *cli, int count, char **words)
+static int check_argument_count(struct cli *cli, int count, char **words)
 {
     const struct cli_command *c = cli->command;
     if (count < c->least)
@@ -404,8 +405,8 @@ int cli_main(struct cli *cli, int argc, char **argv)
     cli->user = getenv("FLOTILLA_USER");
     cli->namespace_name = "default";
     bool help = false;
-    optind = 0;
-    int code = parse(cli, argc, argv, "+:", &help);
+    optind = 0; /* getopt_long() begins anew: a process may run several command lines */
+    int code = parse_options(cli, argc, argv, "+:", &help);
     if (code != -1)
         return finish(cli, code);
     int rest = argc - optind; /* number of words after the global options */
@@ -427,7 +428,7 @@ int cli_main(struct cli *cli, int argc, char **argv)
         cli->command = cli_command_find(name);
         name_words = 2;
         if (cli->command == NULL)
-            return finish(cli, print_unknown_verb(cli, words[0], rest > 1 ? words[1] : NULL));
+            return finish(cli, print_unknown_subcommand(cli, words[0], rest > 1 ? words[1] : NULL));
     } else {
         cli->command = cli_command_find(words[0]);
         if (cli->command == NULL)
@@ -435,17 +436,17 @@ int cli_main(struct cli *cli, int argc, char **argv)
     }
     /* getopt_long() skips the first word. So it gets the last word of the command's name as the first one. */
     optind = 0;
-    int count = rest - name_words + 1;
+    int command_argc = rest - name_words + 1;
     char **command_argv = words + name_words - 1;
-    code = parse(cli, count, command_argv, ":", &help);
+    code = parse_options(cli, command_argc, command_argv, ":", &help);
     if (code != -1)
         return finish(cli, code);
     if (help) {
         cli_help_command(cli->out, cli->command);
         return finish(cli, CLI_OK);
     }
-    code = check_count(cli, count - optind, command_argv + optind);
+    code = check_argument_count(cli, command_argc - optind, command_argv + optind);
     if (code == -1)
-        code = cli->command->run(cli, count - optind, command_argv + optind);
+        code = cli->command->run(cli, command_argc - optind, command_argv + optind);
     return finish(cli, code);
 }

@@ -112,6 +112,7 @@ TEST(cli_help_exists_for_every_command)
         CHECK_CONTAINS(out_text, c->summary);
     }
     CHECK(n >= 20);
+    /* the help for the whole program, and for a group of commands */
     CHECK_EQ(cli_run("--help"), CLI_OK);
     CHECK_CONTAINS(out_text, "kv put KEY VALUE|-");
     CHECK_CONTAINS(out_text, "exit codes");
@@ -143,6 +144,7 @@ TEST(cli_option_of_a_command_hides_the_global_one)
     struct closed_address a;
     char line[100];
     open_closed_address(&a);
+    /* the global --version would print the version and exit; this command tries to connect */
     snprintf(line, sizeof line, "-e %s catalog show --version 12", a.text);
     CHECK_EQ(cli_run(line), CLI_UNREACHABLE);
     close(a.fd);
@@ -228,6 +230,7 @@ TEST(cli_error_names_the_endpoint_without_a_server)
     CHECK_CONTAINS(err_text, "flotilla kv get: ");
     CHECK_CONTAINS(err_text, a.text);
     CHECK_CONTAINS(err_text, "the endpoint comes from --endpoint; -e names another one");
+    /* without -e, the error names the variable */
     setenv("FLOTILLA_ENDPOINT", "unix:/nonexistent/socket", 1);
     CHECK_EQ(cli_run("kv get k"), CLI_UNREACHABLE);
     CHECK_CONTAINS(err_text, "$FLOTILLA_ENDPOINT");

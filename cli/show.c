@@ -92,13 +92,13 @@ void show_lua(const struct value *v, struct buf *out)
         if (i > 0)
             exit_unless_ok(buf_append(out, BYTES(", ")));
         if (v->kind == VALUE_MAP) {
-            bool plain = script_is_name(buf_bytes(&v->keys[i]));
-            exit_unless_ok(buf_append(out, BYTES(plain ? "" : "[")));
-            if (plain)
+            bool is_name = script_is_name(buf_bytes(&v->keys[i]));
+            exit_unless_ok(buf_append(out, BYTES(is_name ? "" : "[")));
+            if (is_name)
                 exit_unless_ok(buf_append(out, buf_bytes(&v->keys[i])));
             else
                 append_lua_string(buf_bytes(&v->keys[i]), out);
-            exit_unless_ok(buf_append(out, BYTES(plain ? " = " : "] = ")));
+            exit_unless_ok(buf_append(out, BYTES(is_name ? " = " : "] = ")));
         }
         show_lua(&v->items[i], out);
     }
@@ -116,20 +116,20 @@ struct columns {
  * too many names. */
 static bool add_columns(struct columns *columns, const struct value *row)
 {
-    size_t place = 0;
+    size_t insert_at = 0;
     for (size_t i = 0; i < row->count; i++) {
         size_t k = 0;
         while (k < columns->count && !bytes_equal(columns->names[k], buf_bytes(&row->keys[i])))
             k++;
         if (k < columns->count) {
-            place = k + 1;
+            insert_at = k + 1;
             continue;
         }
         if (columns->count == NAMES_MAX)
             return false;
-        memmove(&columns->names[place + 1], &columns->names[place],
-                (columns->count - place) * sizeof columns->names[0]);
-        columns->names[place++] = buf_bytes(&row->keys[i]);
+        memmove(&columns->names[insert_at + 1], &columns->names[insert_at],
+                (columns->count - insert_at) * sizeof columns->names[0]);
+        columns->names[insert_at++] = buf_bytes(&row->keys[i]);
         columns->count++;
     }
     return true;
@@ -138,16 +138,16 @@ static bool add_columns(struct columns *columns, const struct value *row)
 /* Gives all rows the same fields. A row may lack some, because Lua drops fields that are nil, for example the leader of
  * a region that has none. Returns `rows` if no field is missing, if some rows are not maps, or if there are too many
  * fields; else `copy`, which the caller clears. */
-static const struct value *align_columns(const struct value *rows, struct value *copy)
+static const struct value *add_missing_fields(const struct value *rows, struct value *copy)
 {
     struct columns columns = { .count = 0 };
-    bool aligned = true;
+    bool complete = true;
     for (size_t r = 0; r < rows->count; r++)
         if (rows->items[r].kind != VALUE_MAP || !add_columns(&columns, &rows->items[r]))
             return rows;
     for (size_t r = 0; r < rows->count; r++)
-        aligned = aligned && rows->items[r].count == columns.count;
-    if (aligned)
+        complete = complete && rows->items[r].count == columns.count;
+    if (complete)
         return rows;
     value_put_list(copy);
     for (size_t r = 0; r < rows->count; r++) {
@@ -202,7 +202,7 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
 
 /* Returns the rank of a column: a table begins with ids and names, and ends with long texts. Columns of the same rank
  * keep the order of the row, which is alphabetical if the row comes from Lua. */
-static int rank(struct bytes name)
+static int column_rank(struct bytes name)
 {
     static const char *const first[] = { "id",  "name",   "verb",      "call",
                                          "key", "option", "start_key", "end_key" };
@@ -216,19 +216,22 @@ static int rank(struct bytes name)
     return 0;
 }
 
-/* Sets `at` to the indexes of the row's fields in the order in which they are printed: sorted by rank(), or unchanged
- * if the command lists its columns. Returns their number. */
-static size_t order_columns(const struct cli *cli, const struct value *row, size_t at[COLUMNS_MAX])
+/* Sets `order` to the indexes of the row's fields as they are printed: sorted by column_rank(), or unchanged if the
+ * command lists its columns. Returns their number. Fields after the first COLUMNS_MAX are left out. */
+static size_t order_columns(const struct cli *cli, const struct value *row,
+                            size_t order[COLUMNS_MAX])
 {
     bool has_fixed_order = cli->command != NULL && cli->command->columns != NULL;
     size_t n = 0;
     for (size_t i = 0; i < row->count && n < COLUMNS_MAX; i++) {
+        /* insertion sort */
         size_t k = n++;
         for (; !has_fixed_order && k > 0 &&
-               rank(buf_bytes(&row->keys[at[k - 1]])) > rank(buf_bytes(&row->keys[i]));
+               column_rank(buf_bytes(&row->keys[order[k - 1]])) >
+                   column_rank(buf_bytes(&row->keys[i]));
              k--)
-            at[k] = at[k - 1];
-        at[k] = i;
+            order[k] = order[k - 1];
+        order[k] = i;
     }
     return n;
 }
@@ -246,13 +249,13 @@ static void print_table_line(struct cli *cli, const struct value *row, bool name
                              enum cli_coding coding, size_t cut, const size_t *widths)
 {
     struct buf line = { 0 };
-    size_t at[COLUMNS_MAX], n = order_columns(cli, row, at);
+    size_t order[COLUMNS_MAX], n = order_columns(cli, row, order);
     for (size_t i = 0; i < n; i++) {
         size_t from = line.len;
         if (names)
-            text_escape(buf_bytes(&row->keys[at[i]]), 0, &line);
+            text_escape(buf_bytes(&row->keys[order[i]]), 0, &line);
         else
-            append_cell(&row->items[at[i]], coding, cut, /* raw */ false, &line);
+            append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &line);
         if (i + 1 < n) {
             pad(&line, from, widths[i]);
             exit_unless_ok(buf_append(&line, BYTES("  ")));
@@ -267,17 +270,17 @@ static void print_table_line(struct cli *cli, const struct value *row, bool name
 static void update_widths(const struct cli *cli, const struct value *row, enum cli_coding coding,
                           size_t cut, size_t *widths)
 {
-    size_t at[COLUMNS_MAX], n = order_columns(cli, row, at);
+    size_t order[COLUMNS_MAX], n = order_columns(cli, row, order);
     for (size_t i = 0; i < n; i++) {
         struct buf b = { 0 };
-        text_escape(buf_bytes(&row->keys[at[i]]), 0, &b);
-        size_t name = text_width(buf_bytes(&b));
+        text_escape(buf_bytes(&row->keys[order[i]]), 0, &b);
+        size_t name_width = text_width(buf_bytes(&b));
         buf_clear(&b);
-        append_cell(&row->items[at[i]], coding, cut, /* raw */ false, &b);
-        size_t width = text_width(buf_bytes(&b));
+        append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &b);
+        size_t value_width = text_width(buf_bytes(&b));
         buf_free(&b);
-        widths[i] = width > widths[i] ? width : widths[i];
-        widths[i] = name > widths[i] ? name : widths[i];
+        widths[i] = value_width > widths[i] ? value_width : widths[i];
+        widths[i] = name_width > widths[i] ? name_width : widths[i];
     }
 }
 
@@ -287,7 +290,7 @@ static void print_table(struct cli *cli, const struct value *list, bool header,
                         enum cli_coding coding, size_t cut, size_t *widths)
 {
     struct value copy = { 0 };
-    const struct value *rows = align_columns(list, &copy);
+    const struct value *rows = add_missing_fields(list, &copy);
     for (size_t r = 0; r < rows->count; r++)
         if (rows->items[r].kind == VALUE_MAP)
             update_widths(cli, &rows->items[r], coding, cut, widths);
@@ -343,18 +346,18 @@ static void print_map(struct cli *cli, const struct value *map)
         const struct value *v = &map->items[i];
         struct buf line = { 0 };
         text_escape(buf_bytes(&map->keys[i]), 0, &line);
-        bool below = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
-        if (!below) {
+        bool is_table = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
+        if (!is_table) {
             pad(&line, 0, widest);
             exit_unless_ok(buf_append(&line, BYTES("  ")));
-            append_cell(v, CLI_TEXT, 0, /* raw */ false, &line);
+            append_cell(v, CLI_TEXT, /* cut */ 0, /* raw */ false, &line);
         }
-        exit_unless_ok(buf_append(&line, BYTES(below ? ":\n" : "\n")));
+        exit_unless_ok(buf_append(&line, BYTES(is_table ? ":\n" : "\n")));
         print_buf(cli, &line);
         buf_free(&line);
         size_t widths[COLUMNS_MAX] = { 0 };
-        if (below)
-            print_table(cli, v, /* header */ true, CLI_TEXT, 120, widths);
+        if (is_table)
+            print_table(cli, v, /* header */ true, CLI_TEXT, /* cut */ 120, widths);
     }
 }
 
@@ -364,10 +367,10 @@ static void print_raw_row(struct cli *cli, const struct value *v, enum cli_codin
     if (v->kind == VALUE_MAP)
         for (size_t i = 0; i < v->count; i++) {
             exit_unless_ok(buf_append(&b, BYTES(i > 0 ? "\t" : "")));
-            append_cell(&v->items[i], coding, 0, /* raw */ true, &b);
+            append_cell(&v->items[i], coding, /* cut */ 0, /* raw */ true, &b);
         }
     else
-        append_cell(v, coding, 0, /* raw */ true, &b);
+        append_cell(v, coding, /* cut */ 0, /* raw */ true, &b);
     exit_unless_ok(buf_append(&b, BYTES("\n")));
     print_buf(cli, &b);
     buf_free(&b);
@@ -389,7 +392,7 @@ void show(struct cli *cli, const struct value *v)
         break;
     case CLI_RAW:
         if (v->kind == VALUE_LIST) {
-            v = align_columns(v, &copy);
+            v = add_missing_fields(v, &copy);
             for (size_t i = 0; i < v->count; i++)
                 print_raw_row(cli, &v->items[i], CLI_TEXT);
             value_put_nil(&copy);
@@ -405,10 +408,10 @@ void show(struct cli *cli, const struct value *v)
             if (cli->command != NULL && cli->command->columns != NULL)
                 select_columns(v, cli->command->columns, &chosen);
             print_table(cli, chosen.kind == VALUE_LIST ? &chosen : v, /* header */ true, CLI_TEXT,
-                        120, widths);
+                        /* cut */ 120, widths);
             value_put_nil(&chosen);
         } else if (v->kind != VALUE_NIL) {
-            append_cell(v, CLI_TEXT, 0, /* raw */ false, &b);
+            append_cell(v, CLI_TEXT, /* cut */ 0, /* raw */ false, &b);
             exit_unless_ok(buf_append(&b, BYTES("\n")));
         }
         break;
@@ -453,11 +456,12 @@ static void flush_page(struct show_rows *rows)
         print_buf(cli, &b);
         buf_free(&b);
     }
-    value_put_list(&rows->page);
+    value_put_list(&rows->page); /* empties the page */
 }
 
 struct value *show_rows_add(struct show_rows *rows)
 {
+    /* the caller has filled the earlier rows by now; only a table collects them for a page */
     if (rows->cli->format != CLI_TABLE || rows->page.count == PAGE_ROWS)
         flush_page(rows);
     rows->count++;

@@ -37,10 +37,12 @@ TEST(show_tables_align_their_columns)
         "key   value\n"
         "a     1\n"
         "gr\xc3\xbcn  22\n");
+    /* ids and names come first, long texts last */
     CHECK_STR(
         show_as(CLI_TABLE, "[{\"bytes\":1,\"doc\":\"d\",\"id\":7,\"keys\":2,\"name\":\"n\"}]"),
         "id  name  bytes  keys  doc\n"
         "7   n     1      2     d\n");
+    /* values that are no list of maps */
     CHECK_STR(show_as(CLI_TABLE, "[]"), "");
     CHECK_STR(show_as(CLI_TABLE, "[1,\"two\",null,true]"), "1\ntwo\n-\ntrue\n");
     CHECK_STR(show_as(CLI_TABLE, "{\"version\":3,\"value\":\"a\\nb\"}"),
@@ -73,6 +75,7 @@ TEST(show_tables_have_the_columns_of_the_command)
     CHECK_STR(show_as(CLI_TABLE, rows), "time      what     result\n"
                                         "09:31:04  split 7  done\n");
     CHECK(strstr(show_as(CLI_JSON, rows), "at_ms") != NULL);
+    /* the command's order is kept, although `id` usually comes first */
     shown_columns = "what id";
     CHECK_STR(show_as(CLI_TABLE, "[{\"id\":7,\"what\":\"split\"}]"), "what   id\n"
                                                                      "split  7\n");
@@ -109,7 +112,7 @@ static const char *show_some_rows(enum cli_format format, int count)
     FILE *out = tmpfile();
     struct cli cli = { .format = format, .out = out, .err = stderr };
     struct show_rows rows;
-    show_rows_begin(&rows, &cli, CLI_TEXT, 3);
+    show_rows_begin(&rows, &cli, CLI_TEXT, /* cut */ 3);
     for (int i = 0; i < count; i++) {
         struct value *row = show_rows_add(&rows);
         char text[20];

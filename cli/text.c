@@ -90,7 +90,7 @@ bool text_parse_or_read(struct cli *cli, const char *what, const char *argument,
 
 /* Returns the length in bytes of the character at offset `at`, and sets its width in columns. 0: no printable UTF-8
  * character begins there. */
-static size_t printable(struct bytes in, size_t at, int *width)
+static size_t printable_length(struct bytes in, size_t at, int *width)
 {
     mbstate_t state = { 0 };
     wchar_t wide;
@@ -109,7 +109,7 @@ void text_escape(struct bytes in, size_t max, struct buf *out)
     size_t end = cut ? max : in.len;
     for (size_t i = 0; i < end;) {
         int width;
-        size_t n = printable(in, i, &width);
+        size_t n = printable_length(in, i, &width);
         uint8_t c = in.data[i];
         if (c == '\\')
             exit_unless_ok(buf_append(out, BYTES("\\\\")));
@@ -161,14 +161,14 @@ static bool parse_time(const char *text, uint64_t *ms)
 {
     struct tm tm = { 0 };
     const char *at = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
-    unsigned fraction = 0;
+    unsigned milliseconds = 0;
     int used = 0;
     if (at == NULL || tm.tm_year < 70 || !is_date(&tm))
         return false;
-    if (*at == '.' && (sscanf(at, ".%3u%n", &fraction, &used) != 1 || used != 4))
-        return false;
+    if (*at == '.' && (sscanf(at, ".%3u%n", &milliseconds, &used) != 1 || used != 4))
+        return false; /* the dot needs three digits after it */
     at += used;
-    *ms = (uint64_t)timegm(&tm) * 1000 + fraction;
+    *ms = (uint64_t)timegm(&tm) * 1000 + milliseconds;
     return *at == '\0' || strcmp(at, "Z") == 0;
 }
 
@@ -179,7 +179,7 @@ bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
     errno = 0;
     uint64_t n = strtoull(text, &end, 10);
     if (text[0] >= '0' && text[0] <= '9' && *end == '\0' && errno == 0) {
-        /* milliseconds since 1970; a stamp with this number would be from 1970 */
+        /* a number in this range is milliseconds since 1970: read as a stamp, it would be from the year 1970 */
         if (n >= YEAR_2000_MS && n <= now_ms + DAY_MS) {
             *ret = hlc_pack(n, 0);
             return true;
@@ -200,7 +200,7 @@ size_t text_width(struct bytes text)
     size_t columns = 0;
     for (size_t i = 0; i < text.len;) {
         int width = 1;
-        size_t n = printable(text, i, &width);
+        size_t n = printable_length(text, i, &width);
         columns += (size_t)width;
         i += n > 0 ? n : 1;
     }

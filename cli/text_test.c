@@ -81,6 +81,7 @@ TEST(text_parse_or_read_returns_standard_input_unchanged)
     fwrite("a\0\n\xff", 1, 4, in);
     rewind(in);
     struct cli cli = { .command = &no_command, .in = in, .err = stderr, .out = stdout };
+    /* the coding does not apply to standard input */
     CHECK(text_parse_or_read(&cli, "the value", "-", CLI_HEX, &b));
     CHECK_BYTES(buf_bytes(&b), bytes_from("a\0\n\xff", 4));
     buf_free(&b);
@@ -92,29 +93,32 @@ TEST(text_stamp_reads_numbers_of_writes_and_tso_and_times)
     const uint64_t now = UINT64_C(1767323045678), then = now - 5000;
     char text[40];
     uint64_t stamp = 7;
+    /* the stamp of a write, whose counter has 16 bits, stays as it is */
     snprintf(text, sizeof text, "%llu", (unsigned long long)(then << 16 | 3));
     CHECK(text_stamp(text, now, &stamp));
     CHECK_EQ(stamp, then << 16 | 3);
+    /* a timestamp of `flotilla tso`, whose counter has 18 bits, loses its counter */
     snprintf(text, sizeof text, "%llu", (unsigned long long)(then << 18 | 9));
     CHECK(text_stamp(text, now, &stamp));
     CHECK_EQ(stamp, then << 16);
+    /* milliseconds since 1970, and times */
     CHECK(text_stamp("1767323045678", now, &stamp));
     CHECK_EQ(stamp, now << 16);
     CHECK(text_stamp("2026-01-02T03:04:05.678Z", now, &stamp));
     CHECK_EQ(stamp, now << 16);
     CHECK(text_stamp("2026-01-02T03:04:05", now, &stamp));
     CHECK_EQ(stamp, (now - 678) << 16);
-    static const char *const none[] = { "",
-                                        "now",
-                                        "-5",
-                                        "12s",
-                                        "2026-01-02",
-                                        "2026-01-02T03:04:05.6Z",
-                                        "2026-02-30T03:04:05Z",
-                                        "2026-01-02T03:04:05+01",
-                                        "99999999999999999999" };
-    for (size_t i = 0; i < sizeof none / sizeof *none; i++)
-        CHECK(!text_stamp(none[i], now, &stamp));
+    static const char *const invalid[] = { "",
+                                           "now",
+                                           "-5",
+                                           "12s",
+                                           "2026-01-02",
+                                           "2026-01-02T03:04:05.6Z",
+                                           "2026-02-30T03:04:05Z",
+                                           "2026-01-02T03:04:05+01",
+                                           "99999999999999999999" };
+    for (size_t i = 0; i < sizeof invalid / sizeof *invalid; i++)
+        CHECK(!text_stamp(invalid[i], now, &stamp));
 }
 
 TEST_MAIN()

@@ -39,7 +39,7 @@ static int run_tso(struct cli *cli, int argc, char **argv)
     if (code != CLI_OK)
         return code;
     struct show_rows rows;
-    show_rows_begin(&rows, cli, CLI_TEXT, 0);
+    show_rows_begin(&rows, cli, CLI_TEXT, /* cut */ 0);
     while (count > 0 && code == CLI_OK) {
         struct flotilla_error error;
         uint32_t n = count < TIMESTAMPS_PER_REQUEST ? (uint32_t)count : TIMESTAMPS_PER_REQUEST;

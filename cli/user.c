@@ -7,7 +7,7 @@
 
 /* Runs `user grant` and `user revoke`. Only rights to keys have a namespace. If -n was given with another right, the
  * namespace is sent too, so that the node refuses the command. */
-static int run_right(struct cli *cli, int argc, char **argv)
+static int run_grant_or_revoke(struct cli *cli, int argc, char **argv)
 {
     struct value arguments = { 0 };
     const char *prefix = cli_given(cli, "prefix");
@@ -64,14 +64,15 @@ static int run_password(struct cli *cli, int argc, char **argv)
 static int run_audit_list(struct cli *cli, int argc, char **argv)
 {
     enum { PAGE = 500 };
-    const char *limit = cli_given(cli, "limit"), *from = cli_given(cli, "before");
+    const char *limit_text = cli_given(cli, "limit"), *before_text = cli_given(cli, "before");
     struct value arguments = { 0 }, *all = NULL, *page = NULL;
     uint64_t left = 20, before = 0;
     bool more = true;
     int code = CLI_OK;
     (void)argc, (void)argv;
-    if ((limit != NULL && !cli_number(cli, "--limit", limit, UINT32_MAX, &left, &code)) ||
-        (from != NULL && !cli_number(cli, "--before", from, UINT64_MAX, &before, &code)))
+    if ((limit_text != NULL && !cli_number(cli, "--limit", limit_text, UINT32_MAX, &left, &code)) ||
+        (before_text != NULL &&
+         !cli_number(cli, "--before", before_text, UINT64_MAX, &before, &code)))
         return code;
     for (code = cli_connect(cli); code == CLI_OK && more;) {
         value_put_map(&arguments);
@@ -85,6 +86,7 @@ static int run_audit_list(struct cli *cli, int argc, char **argv)
         size_t count = page->kind == VALUE_LIST ? page->count : 0;
         if (count > 0)
             before = value_get_u64(&page->items[count - 1], "number", 0);
+        /* records are numbered from 1, so there is none before number 1 */
         more = count == PAGE && left > PAGE && before > 1;
         left -= more ? PAGE : 0;
         if (all == NULL) {
@@ -173,7 +175,7 @@ const struct cli_command cli_user_commands[] = {
       .formats = true,
       .connects = true,
       .keys = true,
-      .run = run_right },
+      .run = run_grant_or_revoke },
     { .name = "user revoke",
       .arguments = "NAME RIGHT",
       .summary = "take a right away from a user",
@@ -187,7 +189,7 @@ const struct cli_command cli_user_commands[] = {
       .formats = true,
       .connects = true,
       .keys = true,
-      .run = run_right },
+      .run = run_grant_or_revoke },
     { .name = "user password",
       .arguments = "NAME",
       .summary = "set, change or remove the password of a user",

@@ -40,23 +40,23 @@ struct number_field {
     uint64_t value;
 };
 
-/* Makes a request with `n` text fields, followed by the integer fields in `last`. NULL: the request could not be made,
- * and `error` says why. */
+/* Makes a request with text fields, followed by integer fields. NULL: the request could not be made, and `error` says
+ * why. */
 static struct client_op *request_with_numbers(uint16_t method, unsigned flags,
-                                              const struct text_field *fields, size_t n,
-                                              const struct number_field *last, size_t last_count,
-                                              struct flotilla_error *error)
+                                              const struct text_field *texts, size_t text_count,
+                                              const struct number_field *numbers,
+                                              size_t number_count, struct flotilla_error *error)
 {
     size_t size = 0;
-    for (size_t i = 0; i < last_count; i++)
-        size += pb_u64_size(last[i].number, last[i].value);
-    for (size_t i = 0; i < n; i++) {
-        if (fields[i].text.len > TEXT_MAX) {
+    for (size_t i = 0; i < number_count; i++)
+        size += pb_u64_size(numbers[i].number, numbers[i].value);
+    for (size_t i = 0; i < text_count; i++) {
+        if (texts[i].text.len > TEXT_MAX) {
             client_error(error, FLOTILLA_TOO_LARGE, "the text has %zu bytes, at most %d go",
-                         fields[i].text.len, (int)TEXT_MAX);
+                         texts[i].text.len, (int)TEXT_MAX);
             return NULL;
         }
-        size += pb_bytes_size(fields[i].number, fields[i].text.len);
+        size += pb_bytes_size(texts[i].number, texts[i].text.len);
     }
     struct client_op *op = client_op_new(method, flags, size, /* tail */ 0);
     if (op == NULL) {
@@ -64,10 +64,10 @@ static struct client_op *request_with_numbers(uint16_t method, unsigned flags,
         return NULL;
     }
     uint8_t *at = client_op_body(op);
-    for (size_t i = 0; i < n; i++)
-        pb_put_bytes(&at, fields[i].number, fields[i].text);
-    for (size_t i = 0; i < last_count; i++)
-        pb_put_u64(&at, last[i].number, last[i].value);
+    for (size_t i = 0; i < text_count; i++)
+        pb_put_bytes(&at, texts[i].number, texts[i].text);
+    for (size_t i = 0; i < number_count; i++)
+        pb_put_u64(&at, numbers[i].number, numbers[i].value);
     op->finish = finish_exchange;
     return op;
 }
@@ -103,6 +103,7 @@ static char *copy_text(struct bytes from)
 
 /* ---- Namespaces ---- */
 
+/* Remembers the id of a namespace for flotilla_namespace_find(). */
 static void cache_namespace(struct flotilla *f, const char *name, uint32_t id)
 {
     f->uses_namespace_ids = true;
@@ -150,8 +151,8 @@ static int request_namespace_id(struct flotilla *f, struct client_op *op, const 
 int flotilla_namespace_find(struct flotilla *f, const char *name, uint32_t *ret,
                             struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     if (strcmp(name, "default") == 0) {
         *ret = FLOTILLA_NAMESPACE;
@@ -172,8 +173,8 @@ int flotilla_namespace_find(struct flotilla *f, const char *name, uint32_t *ret,
 int flotilla_namespace_create(struct flotilla *f, const char *name, const char *mode, uint32_t *ret,
                               struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct text_field fields[] = { { 1, BYTES(name) },
                                    { 2, BYTES(mode != NULL ? mode : "strong") } };
@@ -184,14 +185,15 @@ int flotilla_namespace_create(struct flotilla *f, const char *name, const char *
 int flotilla_namespace_list(struct flotilla *f, struct flotilla_namespace **ret, size_t *count,
                             struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
     int rc =
         run_blocking(f, new_request(NET_LIST_NAMESPACES, /* flags */ 0, NULL, 0, error), &x, error);
     struct pb_field field;
     size_t n = 0;
+    /* field 2 of a ListNamespacesResponse is a Namespace: counts them first */
     for (struct bytes in = buf_bytes(&x.body); rc == FLOTILLA_OK && pb_next(&in, &field);)
         n += field.number == 2;
     struct flotilla_namespace *all = rc == FLOTILLA_OK ? calloc(n + 1, sizeof *all) : NULL;
@@ -234,8 +236,8 @@ static bool is_read_only_command(const char *verb)
 int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, char **result,
                    struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
     struct text_field fields[] = { { 1, BYTES(verb) },
@@ -247,7 +249,7 @@ int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, 
         rc = client_error(error, FLOTILLA_UNAVAILABLE,
                           "\"%s\" was sent and not answered; it changes nothing, ask again", verb);
     if (rc == FLOTILLA_OK) {
-        char *text = copy_text(client_message_bytes(buf_bytes(&x.body), 2));
+        char *text = copy_text(client_message_bytes(buf_bytes(&x.body), /* result */ 2));
         if (text == NULL)
             rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
                               "the verb was run; no memory for its result");
@@ -286,8 +288,8 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
                           uint32_t budget_ms, volatile sig_atomic_t *cancel,
                           struct flotilla_output *ret, struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     *ret = (struct flotilla_output){ 0 };
     if (f->busy)
@@ -315,14 +317,14 @@ int flotilla_console_token(struct flotilla *f, uint64_t ttl_s, bool gateway, cha
                            struct flotilla_error *error)
 {
     const struct number_field fields[] = { { 1, ttl_s }, { 2, gateway } };
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
     int rc = run_blocking(
         f, request_with_numbers(NET_CREATE_TOKEN, /* flags */ 0, NULL, 0, fields, 2, error), &x,
         error);
-    char *text = copy_text(client_message_bytes(buf_bytes(&x.body), 2));
+    char *text = copy_text(client_message_bytes(buf_bytes(&x.body), /* token */ 2));
     if (rc == FLOTILLA_OK && text == NULL)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a token");
     if (rc == FLOTILLA_OK)
@@ -336,8 +338,8 @@ int flotilla_console_token(struct flotilla *f, uint64_t ttl_s, bool gateway, cha
 int flotilla_console_complete(struct flotilla *f, const char *text, uint32_t *start, char ***words,
                               size_t *count, struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error fallback;
+    error = error != NULL ? error : &fallback;
     client_error_clear(error);
     struct exchange x = { 0 };
     struct text_field fields[] = { { 1, BYTES(text) } };
@@ -346,11 +348,13 @@ int flotilla_console_complete(struct flotilla *f, const char *text, uint32_t *st
     struct bytes body = buf_bytes(&x.body);
     struct pb_field field;
     size_t n = 0, size = 0;
+    /* field 3 of a ConsoleCompleteResponse is a word: counts the words and their bytes first */
     for (struct bytes in = body; pb_next(&in, &field);)
         if (field.number == 3) {
             n++;
             size += field.bytes.len + 1;
         }
+    /* a single allocation: the pointers, a NULL, then the words */
     char **list = rc == FLOTILLA_OK ? malloc((n + 1) * sizeof *list + size) : NULL;
     if (rc == FLOTILLA_OK && list == NULL)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for %zu words", n);

@@ -61,7 +61,8 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
         if (f.number == 2 && f.type == PB_BYTES && i < a->count) {
             struct flotilla_appended *r = &a->results[i++];
             read_result(f.bytes, r);
-            /* an earlier attempt without an answer may still store what the last one has not stored */
+            /* The record is valid (no fault), but the last attempt has not stored it. An earlier attempt without an
+             * answer may still do so. */
             if (op->unanswered && r->code != FLOTILLA_OK && r->fault == 0)
                 r->code = FLOTILLA_UNDETERMINED;
             flotilla_set_seen(a->f, r->stamp);
@@ -78,8 +79,9 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
                               struct flotilla_error *error)
 {
     struct append a = { .f = f, .results = results, .count = count };
-    /* `context`: size of the Context, which has only the field `hlc` */
-    size_t context = pb_u64_size(5, f->seen), size = pb_u64_size(2, ns) + pb_item_size(1, context);
+    /* An AppendAssertionRequest: 1 context, 2 namespace_id, 3 records. Its Context has only field 5, `hlc`. */
+    size_t context_size = pb_u64_size(5, f->seen),
+           size = pb_u64_size(2, ns) + pb_item_size(1, context_size);
     client_error_clear(error);
     for (size_t i = 0; i < count; i++) {
         results[i] = (struct flotilla_appended){ .code = FLOTILLA_INTERNAL };
@@ -94,7 +96,7 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
     if (op == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
     uint8_t *at = client_op_body(op);
-    pb_put_head(&at, 1, context);
+    pb_put_head(&at, 1, context_size);
     pb_put_u64(&at, 5, f->seen);
     pb_put_u64(&at, 2, ns);
     for (size_t i = 0; i < count; i++)
@@ -168,8 +170,8 @@ static bool copy_response(struct bytes in, struct flotilla_assertion_page *page)
     struct pb_field f;
     size_t items = 0, missing = 0;
     for (struct bytes at = in; pb_next(&at, &f);) {
-        items += f.number == 2;
-        /* each shard number takes at least one byte */
+        items += f.number == 2; /* a StoredAssertion */
+        /* field 6 lists the missing shards; each number takes at least one byte */
         missing += f.number == 6 ? f.bytes.len : 0;
     }
     page->memory = malloc(in.len + 1);
@@ -207,6 +209,7 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
                              struct flotilla_assertion_page *ret, struct flotilla_error *error)
 {
     struct search s = { .f = f, .page = ret };
+    /* the field numbers are those of a QueryAssertionsRequest */
     size_t size = pb_u64_size(2, ns) + q->id_count * pb_item_size(3, FLOTILLA_ASSERTION_ID) +
                   pb_bytes_size(4, q->subject.len) + pb_bytes_size(5, q->predicate.len) +
                   pb_u64_size(6, q->oldest_first) + pb_u64_size(7, q->limit) +

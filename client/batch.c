@@ -7,10 +7,10 @@
 
 enum { COMMAND_PUT = 1, COMMAND_DELETE = 2, COMMAND_CAS = 3, COMMAND_CAS_DELETE = 4 };
 
-/* The server writes a batch as one log entry, whose size is limited. ENTRY_AROUND: size of the entry's header, and of
- * the space that the server reserves in addition (LOCAL_OVERHEAD in region/log.c). ENTRY_COMMAND: size of the header
- * that each command has in the entry. COUNT_MAX: writes of a batch. */
-enum { ENTRY_AROUND = 24 + 64, ENTRY_COMMAND = 8, COUNT_MAX = 65535 };
+/* The server writes a batch as one log entry, whose size is limited. ENTRY_OVERHEAD: size of the entry's header, and of
+ * the space that the server reserves in addition (LOCAL_OVERHEAD in region/log.c). ENTRY_COMMAND_HEADER: size of the
+ * header that each command has in the entry. COUNT_MAX: writes of a batch. */
+enum { ENTRY_OVERHEAD = 24 + 64, ENTRY_COMMAND_HEADER = 8, COUNT_MAX = 65535 };
 
 /* The result of one write. */
 struct outcome {
@@ -20,10 +20,10 @@ struct outcome {
 
 struct flotilla_batch {
     struct buf wire; /* the body of the request */
-    /* size of the log entry that the server will write, without ENTRY_AROUND */
+    /* size of the log entry that the server will write, without ENTRY_OVERHEAD */
     size_t entry_bytes;
-    size_t count; /* number of writes */
-    uint32_t ns;  /* greatest namespace id in the writes */
+    size_t count;         /* number of writes */
+    uint32_t greatest_ns; /* of the namespace ids in the writes */
     struct outcome *outcomes;
     size_t outcome_count, outcome_cap; /* outcome_count: number of results; 0 before a commit */
 };
@@ -37,7 +37,7 @@ void flotilla_batch_clear(struct flotilla_batch *b)
 {
     buf_clear(&b->wire);
     b->entry_bytes = b->count = b->outcome_count = 0;
-    b->ns = 0;
+    b->greatest_ns = 0;
 }
 
 void flotilla_batch_free(struct flotilla_batch *b)
@@ -61,12 +61,12 @@ size_t flotilla_batch_size(const struct flotilla_batch *b)
 
 bool client_batch_fits_numbered(const struct flotilla_batch *b)
 {
-    return b->entry_bytes + b->count * CLIENT_NUMBER_MAX <= CLIENT_BATCH_MAX - ENTRY_AROUND;
+    return b->entry_bytes + b->count * CLIENT_NUMBER_MAX <= CLIENT_BATCH_MAX - ENTRY_OVERHEAD;
 }
 
 uint32_t client_batch_greatest_namespace(const struct flotilla_batch *b)
 {
-    return b->ns;
+    return b->greatest_ns;
 }
 
 struct bytes client_batch_bytes(const struct flotilla_batch *b)
@@ -105,7 +105,7 @@ static bool fits(const struct flotilla_batch *b, size_t in_entry, size_t in_requ
 {
     return b->count < COUNT_MAX &&
            b->wire.len + in_request <= CLIENT_BATCH_MAX - CLIENT_CONTEXT_MAX &&
-           b->entry_bytes + ENTRY_COMMAND + in_entry <= CLIENT_BATCH_MAX - ENTRY_AROUND;
+           b->entry_bytes + ENTRY_COMMAND_HEADER + in_entry <= CLIENT_BATCH_MAX - ENTRY_OVERHEAD;
 }
 
 /* Appends a write to the batch, encoded as kv.Command. */
@@ -115,21 +115,21 @@ static int add_command(struct flotilla_batch *b, const struct command *c)
         return FLOTILLA_INVALID_ARGUMENT;
     if (c->key.len > CLIENT_KEY_MAX || c->value.len > CLIENT_VALUE_MAX)
         return FLOTILLA_TOO_LARGE;
-    /* three nested messages: `request`, such as a CasRequest, is in a Command, which is in the BatchRequest */
-    size_t request = pb_u64_size(2, c->ns) + pb_bytes_size(3, c->key.len) +
-                     (c->conditional ? pb_u64_size(4, 1) : 0) +
-                     pb_u64_size(c->expected_field, c->expected) +
-                     pb_bytes_size(c->value_field, c->value.len);
-    size_t command = pb_head_size(c->number, request) + request;
-    size_t size = pb_head_size(2, command) + command;
-    if (!fits(b, request, size))
+    /* three nested messages: the request, such as a CasRequest, is in a Command, which is in the BatchRequest */
+    size_t request_size = pb_u64_size(2, c->ns) + pb_bytes_size(3, c->key.len) +
+                          (c->conditional ? pb_u64_size(4, 1) : 0) +
+                          pb_u64_size(c->expected_field, c->expected) +
+                          pb_bytes_size(c->value_field, c->value.len);
+    size_t command_size = pb_head_size(c->number, request_size) + request_size;
+    size_t size = pb_head_size(2, command_size) + command_size;
+    if (!fits(b, request_size, size))
         return FLOTILLA_TOO_LARGE;
     uint8_t *at = buf_reserve(&b->wire, size);
     if (at == NULL || !reserve_outcome(b))
         return FLOTILLA_RESOURCE_EXHAUSTED;
     const uint8_t *end = at + size;
-    pb_put_head(&at, 2, command);
-    pb_put_head(&at, c->number, request);
+    pb_put_head(&at, 2, command_size);
+    pb_put_head(&at, c->number, request_size);
     pb_put_u64(&at, 2, c->ns);
     pb_put_bytes(&at, 3, c->key);
     if (c->conditional) /* only a CasDeleteRequest: `conditional` is its field 4, and `expected` its field 5 */
@@ -139,10 +139,10 @@ static int add_command(struct flotilla_batch *b, const struct command *c)
     pb_put_bytes(&at, c->value_field, c->value);
     assert(at == end);
     b->wire.len += size;
-    b->entry_bytes += ENTRY_COMMAND + request;
+    b->entry_bytes += ENTRY_COMMAND_HEADER + request_size;
     b->count++;
-    b->ns = c->ns > b->ns ? c->ns : b->ns;
-    b->outcome_count = 0;
+    b->greatest_ns = c->ns > b->greatest_ns ? c->ns : b->greatest_ns;
+    b->outcome_count = 0; /* discards the results of an earlier commit */
     return FLOTILLA_OK;
 }
 
@@ -200,8 +200,8 @@ static bool read_outcome(struct bytes in, struct outcome *ret)
     struct net_status status = { 0 };
     if (!client_message_valid(in))
         return false;
-    struct bytes wire = client_message_bytes(in, 1);
-    if (wire.data == NULL || net_status_read(wire, &status) != ERR_OK)
+    struct bytes encoded_status = client_message_bytes(in, 1);
+    if (encoded_status.data == NULL || net_status_read(encoded_status, &status) != ERR_OK)
         return false;
     ret->code = status.number == (uint64_t)status.code ? (int)status.code : FLOTILLA_UNDETERMINED;
     /* SESSION_EXPIRED: the region no longer remembers this sequence number, so an earlier attempt
@@ -220,7 +220,7 @@ static bool store_results(struct flotilla_batch *b, const uint32_t *order, size_
     struct pb_field f;
     size_t i = 0;
     while (pb_next(&response, &f)) {
-        if (f.number != 2)
+        if (f.number != 2) /* not a CommandResult */
             continue;
         struct outcome o;
         if (i == n || f.type != PB_BYTES || !read_outcome(f.bytes, &o))

@@ -20,7 +20,7 @@ struct client_split_batch {
     struct flotilla *f;
     struct client_op *op; /* the whole batch */
     size_t parts;         /* number of parts without a result */
-    bool done;            /* a part was done */
+    bool any_done;        /* a part was done */
     bool undetermined;    /* a part may have been done */
     int code;             /* error of the first part that has failed; OK: none has */
     uint32_t backoff_ms;  /* of the error `code` */
@@ -40,12 +40,14 @@ struct command {
  * batch has no more commands. */
 static bool next_command(struct bytes *in, struct command *ret)
 {
-    struct pb_field item, member, field;
+    struct pb_field command_field, member, field;
     const uint8_t *from = in->data;
-    if (!pb_next(in, &item))
+    if (!pb_next(in, &command_field))
         return false;
     struct command c = { .encoded = bytes_from(from, (size_t)(in->data - from)) };
-    struct bytes request = pb_next(&item.bytes, &member) ? member.bytes : (struct bytes){ 0 };
+    /* A Command has a single field: a request such as RawPutRequest. Its field 2 is the namespace, 3 the key. */
+    struct bytes request =
+        pb_next(&command_field.bytes, &member) ? member.bytes : (struct bytes){ 0 };
     while (pb_next(&request, &field))
         if (field.number == 2)
             c.ns = (uint32_t)field.value;
@@ -88,28 +90,28 @@ static void deliver_result(struct client_op *op, const struct client_reply *repl
 }
 
 /* Called when all parts of the batch have ended. Combines their results into one. */
-static void finish_split_batch(struct client_split_batch *w)
+static void finish_split_batch(struct client_split_batch *split)
 {
-    struct client_reply reply = { .code = w->code, .message = w->message };
-    if (w->undetermined || (w->done && w->code != FLOTILLA_OK))
+    struct client_reply reply = { .code = split->code, .message = split->message };
+    if (split->undetermined || (split->any_done && split->code != FLOTILLA_OK))
         reply.code = FLOTILLA_UNDETERMINED;
     else
-        reply.backoff_ms = w->backoff_ms;
-    char text[sizeof w->message + 100];
-    if (w->done && w->code != FLOTILLA_OK) {
+        reply.backoff_ms = split->backoff_ms;
+    char text[sizeof split->message + 100];
+    if (split->any_done && split->code != FLOTILLA_OK) {
         snprintf(text, sizeof text, "a part of the batch was done, another was not: %s",
-                 w->message);
+                 split->message);
         reply.message = text;
     }
-    w->op->finish = deliver_result;
-    client_op_finish(w->f, w->op, &reply);
+    split->op->finish = deliver_result;
+    client_op_finish(split->f, split->op, &reply);
 }
 
 /* Stores the results of a part in the whole batch. The last part ends the batch. */
 static void finish_part(struct client_op *op, const struct client_reply *reply)
 {
-    struct client_split_batch *w = op->whole;
-    struct flotilla_batch *batch = w->op->batch;
+    struct client_split_batch *split = op->whole;
+    struct flotilla_batch *batch = split->op->batch;
     int code = reply->code;
     const char *message = reply->message;
     if (code == FLOTILLA_OK && !client_batch_fill_part(batch, op->order, op->count, reply->body)) {
@@ -117,21 +119,21 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
         message = "the server's answer lacks what it must have";
     }
     if (code == FLOTILLA_OK) {
-        uint64_t hlc = client_message_u64(reply->body, 3);
-        w->hlc = hlc > w->hlc ? hlc : w->hlc;
-        w->done = true;
+        uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);
+        split->hlc = hlc > split->hlc ? hlc : split->hlc;
+        split->any_done = true;
     } else {
         client_batch_fill_part_all(batch, op->order, op->count, code);
-        w->undetermined =
-            w->undetermined || flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED;
-        if (w->code == FLOTILLA_OK) {
-            w->code = code;
-            w->backoff_ms = reply->backoff_ms;
-            snprintf(w->message, sizeof w->message, "%s", message);
+        split->undetermined =
+            split->undetermined || flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED;
+        if (split->code == FLOTILLA_OK) {
+            split->code = code;
+            split->backoff_ms = reply->backoff_ms;
+            snprintf(split->message, sizeof split->message, "%s", message);
         }
     }
-    if (--w->parts == 0)
-        finish_split_batch(w);
+    if (--split->parts == 0)
+        finish_split_batch(split);
 }
 
 /* ---- Splitting ---- */
@@ -201,7 +203,7 @@ static struct piece *sort_by_region(struct flotilla *f, struct client_op *op)
 }
 
 /* Returns how many commands at the beginning of `pieces` belong to the same region. */
-static size_t run_length(const struct piece *pieces, size_t n)
+static size_t count_same_region(const struct piece *pieces, size_t n)
 {
     size_t k = 1;
     while (k < n && pieces[k].region == pieces[0].region)
@@ -214,7 +216,7 @@ static size_t run_length(const struct piece *pieces, size_t n)
 static bool make_parts(struct client_op *op, const struct piece *pieces, struct list *parts)
 {
     for (size_t i = 0, k; i < op->count; i += k) {
-        k = run_length(pieces + i, op->count - i);
+        k = count_same_region(pieces + i, op->count - i);
         struct client_op *part = make_part(op, pieces + i, k);
         if (part == NULL) {
             while (!list_empty(parts))
@@ -232,12 +234,12 @@ static struct client_split_batch *get_split_batch(struct flotilla *f, struct cli
 {
     if (op->whole != NULL)
         return op->whole;
-    struct client_split_batch *w = calloc(1, sizeof *w);
-    if (w == NULL)
+    struct client_split_batch *split = calloc(1, sizeof *split);
+    if (split == NULL)
         return NULL;
-    *w = (struct client_split_batch){ .f = f, .op = op, .parts = 1 };
+    *split = (struct client_split_batch){ .f = f, .op = op, .parts = 1 };
     client_batch_fill_all(op->batch, FLOTILLA_UNDETERMINED); /* until the parts have results */
-    return op->whole = w;
+    return op->whole = split;
 }
 
 /* Replaces `op` by one request for each region, and sends these. False: no memory, and nothing was sent. */
@@ -246,21 +248,21 @@ static bool split_into_parts(struct flotilla *f, struct client_op *op)
     struct list parts;
     list_init(&parts);
     struct piece *pieces = sort_by_region(f, op);
-    struct client_split_batch *w = pieces != NULL ? get_split_batch(f, op) : NULL;
-    bool made = w != NULL && make_parts(op, pieces, &parts);
+    struct client_split_batch *split = pieces != NULL ? get_split_batch(f, op) : NULL;
+    bool made = split != NULL && make_parts(op, pieces, &parts);
     free(pieces);
     if (!made)
         return false;
-    w->parts--; /* `op` itself: the new parts replace it */
+    split->parts--; /* `op` itself: the new parts replace it */
     list_for_each(node, &parts)
-        w->parts++;
+        split->parts++;
     uint64_t deadline = op->deadline;
     op->doubtful = false; /* the parts have taken over this mark */
-    if (w->op != op)
+    if (split->op != op)  /* frees a part, but not the operation of the whole batch */
         client_op_free(op);
     while (!list_empty(&parts)) {
         struct client_op *part = container_of(list_pop_front(&parts), struct client_op, link);
-        part->whole = w;
+        part->whole = split;
         part->id = ++f->next_id;
         part->deadline = deadline;
         client_route_to(f, part, client_regions_find(f, part->ns, client_op_key(part)));
@@ -280,6 +282,7 @@ static enum where find_regions(struct flotilla *f, struct client_op *op, struct 
     struct command c;
     enum where where = ONE_REGION;
     while (next_command(&in, &c)) {
+        /* searches only if the key is not in the region of the command before */
         if (last == NULL || !client_regions_holds(last, c.ns, c.key))
             last = client_regions_find(f, c.ns, c.key);
         if (last == NULL) {
@@ -306,7 +309,7 @@ bool client_split(struct flotilla *f, struct client_op *op)
     case NOT_KNOWN:
         list_push_back(&f->asking, &op->link);
         if (client_request_region(f, unknown.ns, unknown.key))
-            return true;
+            return true; /* the batch is routed again after the response */
         list_remove(&op->link);
         if (f->region_count == 0)
             return false;
@@ -314,7 +317,7 @@ bool client_split(struct flotilla *f, struct client_op *op)
     case SEVERAL_REGIONS:
         break;
     }
-    if (!split_into_parts(f, op))
+    if (!split_into_parts(f, op)) /* no memory: tries again later */
         client_op_delay(f, op, client_now() + CLIENT_BACKOFF_LEAST_MS * 1000000);
     return true;
 }
@@ -336,7 +339,7 @@ static bool count_expired(const struct client_op *op, struct bytes response, siz
     struct pb_field field;
     size_t n = 0, expired = 0;
     while (pb_next(&response, &field))
-        if (field.number == 2) {
+        if (field.number == 2) { /* a CommandResult */
             n++;
             expired += is_expired(field.bytes);
         }
@@ -362,7 +365,7 @@ static int by_key(const void *a, const void *b)
 
 /* Creates a request that repeats the `n` commands whose sequence numbers were refused. NULL: there is no memory, or a
  * later command of the batch may have written one of their keys: the repetition would replace the newer value. */
-static struct client_op *repeat_expired(struct client_op *op, struct bytes response, size_t n)
+static struct client_op *make_part_of_expired(struct client_op *op, struct bytes response, size_t n)
 {
     struct command_result *all = malloc(op->count * sizeof *all);
     struct piece *pieces = malloc(n * sizeof *pieces);
@@ -396,29 +399,31 @@ static struct client_op *repeat_expired(struct client_op *op, struct bytes respo
 bool client_split_expired(struct flotilla *f, struct client_op *op,
                           const struct client_reply *reply)
 {
-    size_t n;
-    if (!count_expired(op, reply->body, &n) || n == 0)
+    size_t expired;
+    if (!count_expired(op, reply->body, &expired) || expired == 0)
         return false;
-    struct client_op *part = repeat_expired(op, reply->body, n);
-    struct client_split_batch *w = part != NULL ? get_split_batch(f, op) : NULL;
-    if (w == NULL) {
+    struct client_op *part = make_part_of_expired(op, reply->body, expired);
+    struct client_split_batch *split = part != NULL ? get_split_batch(f, op) : NULL;
+    if (split == NULL) {
         if (part != NULL)
             client_op_free(part);
         return false;
     }
-    uint64_t hlc = client_message_u64(reply->body, 3);
-    (void)!client_batch_fill_part(w->op->batch, op->order, op->count, reply->body);
-    w->hlc = hlc > w->hlc ? hlc : w->hlc;
-    w->done = w->done || n < op->count;
+    uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);
+    /* stores all results; those of the expired writes are replaced when the new part ends */
+    (void)!client_batch_fill_part(split->op->batch, op->order, op->count, reply->body);
+    split->hlc = hlc > split->hlc ? hlc : split->hlc;
+    split->any_done = split->any_done || expired < op->count;
+    /* make_part() has copied the refused sequence number: the part gets new numbers */
     list_remove(&part->numbered);
-    part->seq = 0; /* the part gets new numbers */
+    part->seq = 0;
     part->redirects++;
-    part->whole = w;
+    part->whole = split;
     part->id = ++f->next_id;
     part->deadline = op->deadline;
     list_remove(&op->link);
     list_remove(&op->numbered);
-    if (w->op != op)
+    if (split->op != op) /* frees a part, but not the operation of the whole batch */
         client_op_free(op);
     client_route(f, part);
     return true;

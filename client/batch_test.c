@@ -30,7 +30,7 @@ static size_t fill(struct flotilla_batch *batch, struct flotilla_bytes value)
     flotilla_batch_clear(batch);
     for (unsigned i = 0; rc == FLOTILLA_OK; i++) {
         snprintf(key, sizeof key, "k%07u", i);
-        rc = flotilla_batch_put(batch, 1, FLOTILLA_TEXT(key), value);
+        rc = flotilla_batch_put(batch, /* ns */ 1, FLOTILLA_TEXT(key), value);
     }
     CHECK_EQ(rc, FLOTILLA_TOO_LARGE);
     return flotilla_batch_count(batch);
@@ -38,22 +38,26 @@ static size_t fill(struct flotilla_batch *batch, struct flotilla_bytes value)
 
 TEST(batch_is_full_when_its_log_entry_is)
 {
-    static const size_t sizes[] = { 0, 10, 40, 50, 100, 4000, 65536, 1000000, COMMAND_VALUE_MAX };
+    static const size_t value_sizes[] = { 0,     10,      40,
+                                          50,    100,     4000,
+                                          65536, 1000000, COMMAND_VALUE_MAX };
     struct flotilla_batch *batch = flotilla_batch_new();
     char *value = calloc(1, COMMAND_VALUE_MAX + 1);
-    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
-        size_t count = fill(batch, flotilla_bytes(value, sizes[i]));
-        size_t size = entry_size(batch), one = size / count + 1;
+    for (size_t i = 0; i < sizeof value_sizes / sizeof *value_sizes; i++) {
+        size_t count = fill(batch, flotilla_bytes(value, value_sizes[i]));
+        size_t size = entry_size(batch), write_size = size / count + 1;
         CHECK(count <= COMMAND_COUNT_MAX && size <= COMMAND_ENTRY_MAX);
         CHECK(flotilla_batch_size(batch) + CLIENT_CONTEXT_MAX <= COMMAND_ENTRY_MAX);
         /* one more write would have been too much */
-        CHECK(count == COMMAND_COUNT_MAX || size + one + CLIENT_CONTEXT_MAX > COMMAND_ENTRY_MAX);
+        CHECK(count == COMMAND_COUNT_MAX ||
+              size + write_size + CLIENT_CONTEXT_MAX > COMMAND_ENTRY_MAX);
     }
+    /* a value or key above its limit is refused even by an empty batch */
     flotilla_batch_clear(batch);
-    CHECK_EQ(flotilla_batch_put(batch, 1, FLOTILLA_TEXT("k"),
+    CHECK_EQ(flotilla_batch_put(batch, /* ns */ 1, FLOTILLA_TEXT("k"),
                                 flotilla_bytes(value, COMMAND_VALUE_MAX + 1)),
              FLOTILLA_TOO_LARGE);
-    CHECK_EQ(flotilla_batch_delete(batch, 1, flotilla_bytes(value, COMMAND_KEY_MAX + 1)),
+    CHECK_EQ(flotilla_batch_delete(batch, /* ns */ 1, flotilla_bytes(value, COMMAND_KEY_MAX + 1)),
              FLOTILLA_TOO_LARGE);
     CHECK_EQ(flotilla_batch_count(batch), 0);
     free(value);

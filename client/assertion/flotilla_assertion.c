@@ -75,7 +75,7 @@ int flotilla_assertion_sign(const struct flotilla_key *key, const struct flotill
                             struct flotilla_value *record, struct flotilla_error *error)
 {
     struct assertion_id ids[ASSERTION_SUPERSEDES_MAX];
-    struct sign_key own;
+    struct sign_key key_copy;
     struct buf out = { 0 };
     *record = (struct flotilla_value){ 0 };
     if (s->supersedes_count > ASSERTION_SUPERSEDES_MAX)
@@ -92,10 +92,10 @@ int flotilla_assertion_sign(const struct flotilla_key *key, const struct flotill
                            .object = from_public(s->object),
                            .payload = from_public(s->payload),
                            .supersedes = bytes_from(ids, count * sizeof *ids) };
-    memcpy(own.public, key->author, sizeof own.public);
-    memcpy(own.secret, key->secret, sizeof own.secret);
-    enum assertion_fault fault = assertion_sign(&a, &own, &out);
-    sign_key_wipe(&own);
+    memcpy(key_copy.public, key->author, sizeof key_copy.public);
+    memcpy(key_copy.secret, key->secret, sizeof key_copy.secret);
+    enum assertion_fault fault = assertion_sign(&a, &key_copy, &out);
+    sign_key_wipe(&key_copy);
     if (fault == ASSERTION_NONE && buf_reserve(&out, 1) == NULL)
         fault = ASSERTION_NO_MEMORY;
     if (fault != ASSERTION_NONE) {
