@@ -21,6 +21,7 @@ bool node_hashed_mode(const char *mode, uint32_t *buckets)
 struct hashed_place node_hashed_place(const struct node_hashed *h, uint32_t ns)
 {
     struct hashed_place place = { 0 };
+    /* namespace 1 is "default", which is strong */
     const struct storage_namespace *found =
         ns > 1 ? node_pd_client_namespace_by_id(h->node->pd_client, ns) : NULL;
     if (found != NULL && node_hashed_mode(found->mode, &place.buckets))
@@ -41,8 +42,9 @@ void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
 bool node_hashed_has_any(const struct node_hashed *h, const struct region_write *w)
 {
     for (uint32_t i = 0; i < w->count; i++) {
-        bool is_checked = i > 0 && w->commands[i].namespace_id == w->commands[i - 1].namespace_id;
-        if (!is_checked && node_hashed_buckets(h, w->commands[i].namespace_id) != 0)
+        bool same_as_previous =
+            i > 0 && w->commands[i].namespace_id == w->commands[i - 1].namespace_id;
+        if (!same_as_previous && node_hashed_buckets(h, w->commands[i].namespace_id) != 0)
             return true;
     }
     return false;
@@ -70,8 +72,8 @@ struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
 /* ---- Reads of one key --------------------------------------------------------------------- */
 
 struct hashed_get {
-    struct region_read region; /* reads the row */
-    struct region_read *asked; /* the request, with the client's key */
+    struct region_read region;   /* reads the row */
+    struct region_read *request; /* the request, with the client's key */
     struct node_hashed *owner;
     struct hashed_place place;
     struct env_job job;      /* finds the bucket */
@@ -82,7 +84,7 @@ struct hashed_get {
 
 static void get_end(struct hashed_get *op)
 {
-    struct region_read *q = op->asked;
+    struct region_read *q = op->request;
     op->owner->gets--;
     free(op);
     q->done(q);
@@ -93,7 +95,7 @@ static void get_end(struct hashed_get *op)
 static void get_done(struct region_read *region)
 {
     struct hashed_get *op = container_of(region, struct hashed_get, region);
-    struct region_read *q = op->asked;
+    struct region_read *q = op->request;
     struct kv_route route;
     q->rc = region->rc;
     q->backoff_ms = region->backoff_ms;
@@ -112,7 +114,7 @@ static void get_done(struct region_read *region)
 static void find_bucket(struct env_job *job)
 {
     struct hashed_get *op = container_of(job, struct hashed_get, job);
-    struct region_read *q = op->asked;
+    struct region_read *q = op->request;
     uint16_t bucket = 0;
     op->rc = node_sharding_bucket(op->place.function, q->key, (struct bytes){ 0 },
                                   op->place.buckets, &bucket, &q->error);
@@ -123,7 +125,7 @@ static void find_bucket(struct env_job *job)
 static void find_bucket_done(struct env_job *job)
 {
     struct hashed_get *op = container_of(job, struct hashed_get, job);
-    struct region_read *q = op->asked;
+    struct region_read *q = op->request;
     if (op->rc != ERR_OK) {
         q->rc = op->rc;
         get_end(op);
@@ -133,6 +135,7 @@ static void find_bucket_done(struct env_job *job)
         .context = { .hlc = q->context.hlc, .stale_ms = q->context.stale_ms, .at = q->context.at },
         .cas = q->cas,
         .ns = q->ns,
+        /* without the 4 bytes of the namespace */
         .key = bytes_from(op->region_key.data + 4, op->region_key.len - 4),
         .value = q->value,
         .deadline = q->deadline,
@@ -155,7 +158,7 @@ void node_hashed_get(struct node_hashed *h, struct region_read *q)
     struct hashed_get *op = malloc(sizeof *op);
     if (op == NULL)
         abort(); /* too small to fail in practice */
-    op->asked = q;
+    op->request = q;
     op->owner = h;
     op->place = node_hashed_place(h, q->ns);
     op->job = (struct env_job){ .run = find_bucket, .done = find_bucket_done };

@@ -12,8 +12,8 @@ struct node_hashed {
     struct node_method *counts; /* counts the requests to node_hashed_handler() */
     struct list writes, scans;  /* under way */
     uint64_t gets;              /* number of gets under way */
-    const struct hashed_write *answered; /* the write whose `done` is running; NULL: none */
-    uint64_t scan_hlc;                   /* the highest stamp in other stores' responses to scans */
+    const struct hashed_write *answering; /* the write whose `done` is running; NULL: none */
+    uint64_t scan_hlc; /* the highest stamp in other stores' responses to scans */
     bool stopped;
 };
 

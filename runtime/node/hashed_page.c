@@ -5,7 +5,7 @@
 #include "base/codec.h"
 #include "hashed.h"
 
-static void copy(struct buf *to, struct bytes from)
+static void append(struct buf *to, struct bytes from)
 {
     if (from.len > 0 && buf_append(to, from) != ERR_OK)
         abort(); /* no memory for the rows of a page, whose size is limited */
@@ -26,8 +26,8 @@ void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t versio
                                                      .key_len = (uint32_t)key.len,
                                                      .value_len = (uint32_t)value.len,
                                                      .version = version };
-    copy(&page->bytes, key);
-    copy(&page->bytes, value);
+    append(&page->bytes, key);
+    append(&page->bytes, value);
 }
 
 void hashed_page_end(struct hashed_page *page, struct bytes next)
@@ -36,7 +36,7 @@ void hashed_page_end(struct hashed_page *page, struct bytes next)
         return;
     struct buf old = page->next; /* `next` may point into it */
     page->next = (struct buf){ 0 };
-    copy(&page->next, next);
+    append(&page->next, next);
     page->more = true;
     buf_free(&old);
 }
@@ -63,7 +63,7 @@ static struct sorted *sort_rows(const struct hashed_page *page)
     return rows;
 }
 
-void hashed_page_cut(struct hashed_page *page, uint32_t rows, size_t bytes)
+void hashed_page_cut(struct hashed_page *page, uint32_t rows_max, size_t bytes_max)
 {
     struct hashed_page kept = { .more = page->more, .next = buf_take(&page->next) };
     struct sorted *sorted = page->count > 0 ? sort_rows(page) : NULL;
@@ -72,8 +72,8 @@ void hashed_page_cut(struct hashed_page *page, uint32_t rows, size_t bytes)
         struct bytes key = sorted[i].key;
         if (i > 0 && bytes_equal(key, sorted[i - 1].key))
             continue; /* the same row again: its region was read twice */
-        if (kept.count == rows ||
-            (kept.count > 0 && kept.bytes.len + row->key_len + row->value_len > bytes)) {
+        if (kept.count == rows_max ||
+            (kept.count > 0 && kept.bytes.len + row->key_len + row->value_len > bytes_max)) {
             hashed_page_end(&kept, key);
             break;
         }
@@ -121,15 +121,16 @@ static err_t read_bucket(struct storage *store, const struct hashed_range *range
     uint8_t start[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX], end[HASHED_BUCKET_SIZE + COMMAND_KEY_MAX];
     struct storage_scan scan = range->scan;
     struct bytes until = page->more ? buf_bytes(&page->next) : range->scan.end;
-    uint32_t rows = 2 * (scan.limit / range->buckets) + EXTRA_ROWS;
-    size_t bytes = SHARES_OF_BYTES * (scan.limit_bytes / range->buckets);
+    uint32_t rows_max = 2 * (scan.limit / range->buckets) + EXTRA_ROWS;
+    size_t bytes_max = SHARES_OF_BYTES * (scan.limit_bytes / range->buckets);
     struct buf next = { 0 };
     bool more = false;
     scan.start = in_bucket(bucket, range->scan.start, start);
+    /* without an end key, the scan ends where the next bucket begins */
     scan.end = until.data != NULL ? in_bucket(bucket, until, end)
                                   : in_bucket(bucket + 1, (struct bytes){ 0 }, end);
-    scan.limit = rows < scan.limit ? rows : scan.limit;
-    scan.limit_bytes = bytes < scan.limit_bytes ? bytes : scan.limit_bytes;
+    scan.limit = rows_max < scan.limit ? rows_max : scan.limit;
+    scan.limit_bytes = bytes_max < scan.limit_bytes ? bytes_max : scan.limit_bytes;
     err_t rc = storage_scan(store, &scan, add_row, page, &more, &next, e);
     if (rc == ERR_OK && more)
         hashed_page_end(page,
@@ -144,6 +145,7 @@ err_t hashed_page_read(struct storage *store, const struct hashed_range *range,
     err_t rc = ERR_OK;
     for (uint32_t b = range->first; b < range->end && rc == ERR_OK; b++) {
         rc = read_bucket(store, range, b, page, e);
+        /* limits the memory: cuts the page whenever it has more than twice the wanted size */
         if (page->count > 2 * range->scan.limit || page->bytes.len / 2 > range->scan.limit_bytes)
             hashed_page_cut(page, range->scan.limit, range->scan.limit_bytes);
     }

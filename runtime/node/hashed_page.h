@@ -29,9 +29,9 @@ void hashed_page_add(struct hashed_page *page, struct bytes key, uint64_t versio
 /* Ends the page before the key `next`, because rows from there on may be missing. A page that already ends earlier
  * stays as it is. */
 void hashed_page_end(struct hashed_page *page, struct bytes next);
-/* Sorts the rows, and drops those after the end of the page (hashed_page_end). Keeps at most `rows` rows, whose keys
- * and values have at most `bytes` bytes together, but at least one row. */
-void hashed_page_cut(struct hashed_page *page, uint32_t rows, size_t bytes);
+/* Sorts the rows, and drops those after the end of the page (hashed_page_end). Keeps at most `rows_max` rows, whose
+ * keys and values have at most `bytes_max` bytes together, but at least one row. */
+void hashed_page_cut(struct hashed_page *page, uint32_t rows_max, size_t bytes_max);
 void hashed_page_free(struct hashed_page *page);
 
 static inline struct bytes hashed_page_key(const struct hashed_page *page, uint32_t i)

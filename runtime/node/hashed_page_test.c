@@ -34,7 +34,7 @@ TEST(hashed_page_ends_where_the_first_bucket_may_have_more)
     hashed_page_end(&page, BYTES("e"));
     hashed_page_end(&page, BYTES("z")); /* the page already ends earlier: no effect */
     add(&page, "f");                    /* not before the end: not added */
-    hashed_page_cut(&page, 100, 100);
+    hashed_page_cut(&page, /* rows_max */ 100, /* bytes_max */ 100);
     check(&page, "abcd", "e");
     hashed_page_free(&page);
 }
@@ -44,13 +44,15 @@ TEST(hashed_page_is_cut_at_its_limits)
     struct hashed_page page = { 0 };
     add(&page, "dacbe");
     add(&page, "c"); /* a row may come twice: its region was read twice */
-    hashed_page_cut(&page, 5, 100);
+    hashed_page_cut(&page, /* rows_max */ 5, /* bytes_max */ 100);
     check(&page, "abcde", NULL);
-    hashed_page_cut(&page, 4, 100);
+    hashed_page_cut(&page, /* rows_max */ 4, /* bytes_max */ 100);
     check(&page, "abcd", "e");
-    hashed_page_cut(&page, 4, 8);
+    /* each row has 3 bytes */
+    hashed_page_cut(&page, /* rows_max */ 4, /* bytes_max */ 8);
     check(&page, "ab", "c");
-    hashed_page_cut(&page, 4, 0); /* a page keeps at least one row */
+    /* a page keeps at least one row */
+    hashed_page_cut(&page, /* rows_max */ 4, /* bytes_max */ 0);
     check(&page, "a", "b");
     hashed_page_free(&page);
 }
@@ -60,6 +62,7 @@ TEST(hashed_keys_begin_with_their_bucket)
 {
     uint8_t to[4 + COMMAND_KEY_MAX];
     static char longest[HASHED_KEY_MAX + 1];
+    /* 4 bytes of namespace (2, then 7), 2 bytes of bucket (one of 64, then one of 4096), and the key */
     CHECK_BYTES(node_hashed_encode(2, 64, BYTES("k1"), to), bytes_from("\0\0\0\2\0\x1c"
                                                                        "k1",
                                                                        8));

@@ -15,12 +15,12 @@
 #include "local_read.h"
 #include "fan_out.h"
 
-#define PATIENCE_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
+#define TIMEOUT_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
 
 struct hashed_scan {
     struct list link; /* in owner->scans */
     struct node_hashed *owner;
-    struct region_scan *asked; /* NULL: another store has sent the request, see `call` */
+    struct region_scan *request; /* NULL: another store has sent the request, see `call` */
     struct node_call call;
     struct hashed_range range;
     struct hashed_page page;
@@ -69,7 +69,7 @@ static struct hashed_range range_of(const struct fan_out_part *part)
 
 /* Called when the rows of a part were added to the page. If the page has more than twice as many rows or bytes as the
  * caller wants, drops the rows that the caller cannot get. */
-static void cut_page(struct hashed_scan *op)
+static void cut_page_if_large(struct hashed_scan *op)
 {
     const struct storage_scan *scan = &op->range.scan;
     if (op->page.count > 2 * scan->limit || op->page.bytes.len / 2 > scan->limit_bytes)
@@ -138,7 +138,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
      * returns `h->scan_hlc` instead. */
     if (rc == ERR_OK && hlc != 0 && !config_is_gateway(&h->node->config))
         rc = region_hlc_observe(h->node->regions, hlc, NULL);
-    cut_page(op);
+    cut_page_if_large(op);
     settle_or_refuse_part(part, rc);
 }
 
@@ -175,7 +175,7 @@ static void read_done(struct local_read *local, err_t rc)
                         hashed_page_value(&r->page, i));
     if (rc == ERR_OK && r->page.more)
         hashed_page_end(&op->page, buf_bytes(&r->page.next));
-    cut_page(op);
+    cut_page_if_large(op);
     settle_or_refuse_part(part, rc);
     hashed_page_free(&r->page);
     free(r);
@@ -270,12 +270,12 @@ static err_t pass_rows(struct hashed_scan *op, struct region_scan *s)
 static void answer_scan(struct fan_out *fan_out)
 {
     struct hashed_scan *op = scan_of(fan_out);
-    struct region_scan *s = op->asked;
+    struct region_scan *s = op->request;
     uint32_t failed;
     err_t rc = error_of_buckets(op, &failed);
     if (rc == ERR_OK)
         hashed_page_cut(&op->page, op->range.scan.limit, op->range.scan.limit_bytes);
-    if (s == NULL) {
+    if (s == NULL) { /* another store has sent the request */
         answer_store(op, rc);
         scan_free(op);
         return;
@@ -305,7 +305,7 @@ static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
 static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
 {
     struct hashed_scan *op = calloc(1, sizeof *op);
-    uint64_t latest = env_now(h->node->env) + PATIENCE_NS;
+    uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
     if (op == NULL)
         abort(); /* no memory for a small struct */
     op->owner = h;
@@ -313,19 +313,19 @@ static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
     list_push_back(&h->scans, &op->link);
     op->fan_out.ops = &scan_ops;
     op->fan_out.node = h->node;
-    op->fan_out.deadline = deadline < latest ? deadline : latest;
+    op->fan_out.deadline = deadline < latest_deadline ? deadline : latest_deadline;
     return op;
 }
 
 static void scan_begin(struct hashed_scan *op)
 {
-    struct fan_out *s = &op->fan_out;
-    s->ns = op->range.scan.ns;
-    s->buckets = op->range.buckets;
-    s->count = op->range.end - op->range.first;
-    s->stopped = op->owner->stopped;
-    fan_out_init(s);
-    fan_out_begin(s);
+    struct fan_out *fan_out = &op->fan_out;
+    fan_out->ns = op->range.scan.ns;
+    fan_out->buckets = op->range.buckets;
+    fan_out->count = op->range.end - op->range.first;
+    fan_out->stopped = op->owner->stopped;
+    fan_out_init(fan_out);
+    fan_out_begin(fan_out);
 }
 
 void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
@@ -335,9 +335,10 @@ void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
     s->backoff_ms = 0;
     s->hint = (struct region_hint){ 0 };
     s->error = (struct err){ 0 };
-    op->asked = s;
+    op->request = s;
     op->fan_out.trace = s->trace;
     op->range.scan = s->args;
+    /* all buckets: `first` stays 0 */
     op->range.buckets = op->range.end = node_hashed_buckets(h, s->args.ns);
     scan_begin(op);
 }
@@ -393,11 +394,11 @@ void hashed_scan_handle(void *user, struct net_call *net)
 
 void hashed_scan_stop(struct node_hashed *h)
 {
-    struct list all; /* the scans that are still to be ended */
-    list_init(&all);
-    list_splice(&all, &h->scans);
-    while (!list_empty(&all)) {
-        struct hashed_scan *op = container_of(list_pop_front(&all), struct hashed_scan, link);
+    struct list to_stop; /* a list of its own, because a scan that ends leaves h->scans */
+    list_init(&to_stop);
+    list_splice(&to_stop, &h->scans);
+    while (!list_empty(&to_stop)) {
+        struct hashed_scan *op = container_of(list_pop_front(&to_stop), struct hashed_scan, link);
         list_push_back(&h->scans, &op->link);
         fan_out_stop(&op->fan_out);
     }

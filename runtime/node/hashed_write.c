@@ -17,22 +17,22 @@
 #include "net/status.h"
 #include "fan_out.h"
 
-#define MS          UINT64_C(1000000)
-#define PATIENCE_NS (10000 * MS) /* no write takes longer, even if its deadline is later */
-#define CALL_NS     (3000 * MS)  /* time limit of a call that may be repeated */
-#define PAUSE_NS    (10 * MS)    /* before the second attempt; doubles with each further one */
-enum { PAUSE_DOUBLINGS = 4 };    /* how often PAUSE_NS is doubled at most */
+#define MS         UINT64_C(1000000)
+#define TIMEOUT_NS (10000 * MS) /* no write takes longer, even if its deadline is later */
+#define CALL_NS    (3000 * MS)  /* time limit of a call that may be repeated */
+#define PAUSE_NS   (10 * MS)    /* before the second attempt; doubles with each further one */
+enum { PAUSE_DOUBLINGS = 4 };   /* how often PAUSE_NS is doubled at most */
 
 struct hashed_write {
     struct list link; /* in owner->writes */
     struct node_hashed *owner;
-    struct region_write *asked;  /* the request, with the client's keys */
-    uint32_t count;              /* number of its commands */
-    struct hashed_place *places; /* of each command */
-    struct env_job job;          /* runs make_commands() */
-    err_t rc;                    /* result of the job */
-    struct command *commands;    /* those of the request, with the keys of the rows */
-    struct bytes *bodies;        /* the encoded commands, in `bytes` */
+    struct region_write *request; /* the request, with the client's keys */
+    uint32_t count;               /* number of its commands */
+    struct hashed_place *places;  /* of each command */
+    struct env_job job;           /* runs make_commands() */
+    err_t rc;                     /* result of the job */
+    struct command *commands;     /* those of the request, with the keys of the rows */
+    struct bytes *bodies;         /* the encoded commands, in `bytes` */
     struct buf bytes;
     struct storage_result *results;
     err_t *outcomes; /* of each command; ERR_OK: `results` has its result, perhaps an error */
@@ -80,7 +80,9 @@ static void *allocate(size_t count, size_t size)
 static uint64_t region_client_id(const struct command *c)
 {
     enum { NUMBERS = 256, IDS = 4 };
+    /* the large factor makes the IDS ids very different; the first of them is the client's own id */
     uint64_t id = c->client_id ^ c->seq / NUMBERS % IDS * UINT64_C(0x9e3779b97f4a7c15);
+    /* the id 0 means "not numbered" */
     return c->client_id == 0 || id == 0 ? c->client_id : id;
 }
 
@@ -88,7 +90,7 @@ static uint64_t region_client_id(const struct command *c)
  * and the client's key. */
 static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
 {
-    const struct command *c = &op->asked->commands[i];
+    const struct command *c = &op->request->commands[i];
     const struct hashed_place *place = &op->places[i];
     struct command row = *c;
     uint8_t key[4 + COMMAND_KEY_MAX];
@@ -103,6 +105,7 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
         if (rc != ERR_OK)
             return rc;
         struct bytes encoded = hashed_encode(c->namespace_id, bucket, c->key, key);
+        /* without the 4 bytes of the namespace */
         row.key = bytes_from(encoded.data + 4, encoded.len - 4);
         row.client_id = region_client_id(c);
     }
@@ -115,8 +118,8 @@ static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
 static void make_commands(struct env_job *job)
 {
     struct hashed_write *op = container_of(job, struct hashed_write, job);
-    const struct region_write *w = op->asked;
-    struct err *e = &op->asked->error;
+    const struct region_write *w = op->request;
+    struct err *e = &op->request->error;
     size_t *ends = allocate(w->count, sizeof *ends), from = 0;
     err_t rc = ERR_OK;
     op->numbered = true;
@@ -126,6 +129,7 @@ static void make_commands(struct env_job *job)
         ends[i] = op->bytes.len;
     }
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
+        /* only now, because `op->bytes` may move while it grows */
         op->bodies[i] = bytes_from(op->bytes.data + from, ends[i] - from);
         from = ends[i];
         rc = command_decode(w->commands[i].kind, op->bodies[i], &op->commands[i], e);
@@ -155,23 +159,23 @@ static void write_free(struct hashed_write *op)
 static void answer(struct hashed_write *op, err_t rc)
 {
     struct node_hashed *h = op->owner;
-    struct region_write *w = op->asked;
+    struct region_write *w = op->request;
     /* The write whose `done` has called this function; NULL: none. */
-    const struct hashed_write *outer = h->answered;
+    const struct hashed_write *outer = h->answering;
     w->rc = rc;
     w->hlc = op->hlc;
     w->backoff_ms = rc == ERR_SERVER_IS_BUSY ? op->backoff_ms : 0;
-    h->answered = op;
+    h->answering = op;
     w->done(w); /* may free `w` */
-    h->answered = outer;
+    h->answering = outer;
     write_free(op);
 }
 
 const struct storage_result *node_hashed_result(const struct node_hashed *h,
                                                 const struct region_write *w, uint32_t i)
 {
-    const struct hashed_write *op = h->answered;
-    return op != NULL && op->asked == w ? &op->results[i] : NULL;
+    const struct hashed_write *op = h->answering;
+    return op != NULL && op->request == w ? &op->results[i] : NULL;
 }
 
 /* How many commands of a request were done, may have been done, or were refused so far. */
@@ -197,7 +201,7 @@ static struct progress progress_of(const struct hashed_write *op)
 /* Ends a request in which some commands have no result. */
 static void answer_failure(struct hashed_write *op, const struct progress *p)
 {
-    struct err *e = &op->asked->error;
+    struct err *e = &op->request->error;
     if (p->unsure > 0)
         answer(op, err_set(e, ERR_UNDETERMINED, "%u of %u writes may have been done: %s", p->unsure,
                            op->count, op->why));
@@ -229,12 +233,12 @@ static void round_end(struct hashed_write *op)
     uint64_t pause = PAUSE_NS << (op->rounds < PAUSE_DOUBLINGS ? op->rounds : PAUSE_DOUBLINGS);
     /* After SERVER_IS_BUSY the client gets this error at once if no write can have been done: a request that waits here
      * would take memory of a busy node. */
-    bool again = p.rc != ERR_SERVER_IS_BUSY || p.done + p.unsure > 0;
-    for (uint32_t i = 0; i < op->count && again; i++)
-        again = op->outcomes[i] == ERR_OK || may_be_repeated(op, op->outcomes[i]);
+    bool may_retry = p.rc != ERR_SERVER_IS_BUSY || p.done + p.unsure > 0;
+    for (uint32_t i = 0; i < op->count && may_retry; i++)
+        may_retry = op->outcomes[i] == ERR_OK || may_be_repeated(op, op->outcomes[i]);
     if (p.done == op->count) {
         answer(op, ERR_OK);
-    } else if (again && !h->stopped && env_now(h->node->env) + pause < op->deadline) {
+    } else if (may_retry && !h->stopped && env_now(h->node->env) + pause < op->deadline) {
         op->rounds++;
         env_timer_start(h->node->env, &op->timer, pause);
     } else {
@@ -400,10 +404,10 @@ static void write_there(struct part *p)
     struct hashed_write *op = p->op;
     struct node *n = op->owner->node;
     struct buf body = { 0 };
-    uint64_t hlc = 0, until = env_now(n->env) + CALL_NS;
+    uint64_t hlc = 0, call_deadline = env_now(n->env) + CALL_NS;
     for (uint32_t i = 0; i < p->count; i++) {
-        uint64_t seen = op->commands[p->items[i]].client_hlc;
-        hlc = seen > hlc ? seen : hlc;
+        uint64_t client_hlc = op->commands[p->items[i]].client_hlc;
+        hlc = client_hlc > hlc ? client_hlc : hlc;
     }
     if (hlc != 0) {
         pb_append_head(&body, 1, pb_u64_size(5, hlc));
@@ -418,8 +422,8 @@ static void write_there(struct part *p)
     p->call = (struct net_peer_call){
         .method = NET_HASHED_WRITES,
         .body = buf_bytes(&body),
-        .trace = op->asked->trace,
-        .deadline = op->numbered && until < op->deadline ? until : op->deadline,
+        .trace = op->request->trace,
+        .deadline = op->numbered && call_deadline < op->deadline ? call_deadline : op->deadline,
         .done = write_there_done,
     };
     net_peers_call(n->peers, p->store, &p->call);
@@ -468,8 +472,8 @@ static void part_add(struct part *p, uint32_t item)
 /* Sends all commands that have no result yet, in a part for each region. */
 static void round_begin(struct hashed_write *op)
 {
-    struct list parts; /* those that are still to be started */
-    op->running = 1;   /* so that the round does not end while parts are still being started */
+    struct list to_start; /* parts */
+    op->running = 1;      /* so that the round does not end while parts are still being started */
     for (uint32_t i = 0; i < op->count; i++) {
         if (op->outcomes[i] == ERR_OK)
             continue;
@@ -479,12 +483,12 @@ static void round_begin(struct hashed_write *op)
         else if (op->outcomes[i] != ERR_UNDETERMINED)
             op->outcomes[i] = ERR_UNAVAILABLE;
     }
-    list_init(&parts);
-    list_splice(&parts, &op->parts);
-    list_for_each(node, &parts)
+    list_init(&to_start);
+    list_splice(&to_start, &op->parts);
+    list_for_each(node, &to_start)
         op->running++;
-    while (!list_empty(&parts)) {
-        struct part *p = container_of(list_pop_front(&parts), struct part, link);
+    while (!list_empty(&to_start)) {
+        struct part *p = container_of(list_pop_front(&to_start), struct part, link);
         list_push_back(&op->parts, &p->link);
         if (p->store == op->owner->node->node_id)
             write_here(p);
@@ -515,26 +519,26 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
 {
     bool has_function = false; /* a shard function, which may only run in a lane */
     struct hashed_write *op = allocate(1, sizeof *op);
-    uint64_t latest = env_now(h->node->env) + PATIENCE_NS;
+    uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
     w->apply = NULL; /* node_hashed_result() returns the results */
     w->hint = (struct region_hint){ 0 };
     w->error = (struct err){ 0 };
     op->owner = h;
-    op->asked = w;
+    op->request = w;
     op->count = w->count;
     op->places = allocate(w->count, sizeof *op->places);
     op->commands = allocate(w->count, sizeof *op->commands);
     op->bodies = allocate(w->count, sizeof *op->bodies);
     op->results = allocate(w->count, sizeof *op->results);
     op->outcomes = allocate(w->count, sizeof *op->outcomes);
-    op->deadline = w->deadline < latest ? w->deadline : latest;
+    op->deadline = w->deadline < latest_deadline ? w->deadline : latest_deadline;
     op->timer = (struct env_timer){ .fire = pause_over };
     snprintf(op->why, sizeof op->why, "the region's leader is not known here yet");
     list_init(&op->parts);
     list_init(&op->link);
     list_push_back(&h->writes, &op->link);
     for (uint32_t i = 0; i < op->count; i++) {
-        op->outcomes[i] = ERR_UNAVAILABLE;
+        op->outcomes[i] = ERR_UNAVAILABLE; /* not done so far */
         if (!has_row_keys)
             op->places[i] = node_hashed_place(h, w->commands[i].namespace_id);
         has_function = has_function || op->places[i].function != NULL;
@@ -562,11 +566,11 @@ void node_hashed_write_rows(struct node_hashed *h, struct region_write *w)
 
 void hashed_write_stop(struct node_hashed *h)
 {
-    struct list all; /* the writes that are still to be ended */
-    list_init(&all);
-    list_splice(&all, &h->writes);
-    while (!list_empty(&all)) {
-        struct hashed_write *op = container_of(list_pop_front(&all), struct hashed_write, link);
+    struct list to_stop; /* a list of its own, because a write that ends leaves h->writes */
+    list_init(&to_stop);
+    list_splice(&to_stop, &h->writes);
+    while (!list_empty(&to_stop)) {
+        struct hashed_write *op = container_of(list_pop_front(&to_stop), struct hashed_write, link);
         list_push_back(&h->writes, &op->link);
         if (op->running == 0) { /* it waits for its next attempt */
             env_timer_stop(h->node->env, &op->timer);

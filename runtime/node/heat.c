@@ -10,7 +10,7 @@
 
 #define STEP_NS (HEAT_STEP_MS * UINT64_C(1000000))
 /* interval between a node's requests while it has no column */
-#define FIRST_NS (2 * UINT64_C(1000000000))
+#define RETRY_NS (2 * UINT64_C(1000000000))
 static const double rate_scale = 1000; /* rates are sent as operations per 1000 seconds */
 
 struct node_heat {
@@ -23,7 +23,7 @@ struct node_heat {
     size_t shown;            /* `count` at the last node_heat_show() */
     struct node_cluster_request request;
     struct value *arguments;
-    uint64_t next_ask; /* env_now() before which no columns are requested */
+    uint64_t next_request; /* env_now() before which no columns are requested */
     bool asking, stopped;
 };
 
@@ -88,9 +88,11 @@ size_t heat_next_column(struct bytes *in, uint64_t *at_ms, struct heat_band band
 
 /* Returns the group in which the middle of the item's weight lies. The middle of a heavy item is so far from the
  * middles of its neighbours that they lie in other groups. */
-size_t heat_group(double before, double weight, double all, size_t groups)
+size_t heat_group(double weight_before, double weight, double total_weight, size_t groups)
 {
-    size_t group = all > 0 ? (size_t)((before + weight / 2) / all * (double)groups) : 0;
+    size_t group = total_weight > 0
+                       ? (size_t)((weight_before + weight / 2) / total_weight * (double)groups)
+                       : 0;
     return group < groups ? group : groups - 1;
 }
 
@@ -119,21 +121,23 @@ static size_t make_bands(const struct pd_view *view, struct heat_band bands[HEAT
 {
     struct heat_band sum = sum_of(view);
     /* the weight of all regions: 1 for their number, and 1 each for reads, writes and bytes if there are any */
-    double all = 1 + (sum.reads_per_s > 0) + (sum.writes_per_s > 0) + (sum.bytes > 0), before = 0;
-    size_t count = 0, last = 0;
+    double total_weight = 1 + (sum.reads_per_s > 0) + (sum.writes_per_s > 0) + (sum.bytes > 0),
+           weight_before = 0;
+    size_t count = 0, last_group = 0;
     for (size_t i = 0; i < view->region_count; i++) {
         const struct pd_region_view *r = &view->regions[i];
         double weight = 1.0 / (double)view->region_count + share(r->reads_per_s, sum.reads_per_s) +
                         share(r->writes_per_s, sum.writes_per_s) +
                         share((double)r->approx_bytes, sum.bytes);
-        size_t group =
-            view->region_count <= HEAT_BANDS ? i : heat_group(before, weight, all, HEAT_BANDS);
-        if (count == 0 || group != last) {
+        size_t group = view->region_count <= HEAT_BANDS
+                           ? i
+                           : heat_group(weight_before, weight, total_weight, HEAT_BANDS);
+        if (count == 0 || group != last_group) {
             size_t len = r->start_key.len < HEAT_KEY_MAX ? r->start_key.len : HEAT_KEY_MAX;
             bands[count++] = (struct heat_band){ .start = bytes_from(r->start_key.data, len) };
         }
-        last = group;
-        before += weight;
+        last_group = group;
+        weight_before += weight;
         struct heat_band *b = &bands[count - 1];
         b->reads_per_s += r->reads_per_s;
         b->writes_per_s += r->writes_per_s;
@@ -165,6 +169,7 @@ static void add_column_if_due(struct node_heat *h)
     uint64_t now_ms = hlc_physical(region_hlc(h->node->regions));
     if (h->count > 0 && now_ms / HEAT_STEP_MS <= newest(h)->at_ms / HEAT_STEP_MS)
         return;
+    /* a new PD leader first waits for the reports of all stores */
     if (pd_get_view(h->node->pd, &view, &e) == ERR_OK && view.session_ms >= PD_REPORTS_MS)
         add_column(h, now_ms, bands, make_bands(&view, bands));
 }
@@ -216,10 +221,10 @@ static void column_request_done(struct node_cluster_request *request)
 static void request_columns(struct node_heat *h)
 {
     uint64_t now = env_now(h->node->env);
-    if (h->asking || now < h->next_ask || h->node->http == NULL)
+    if (h->asking || now < h->next_request || h->node->http == NULL)
         return;
-    h->next_ask =
-        now + (h->count == 0 ? FIRST_NS : STEP_NS / 2 + env_random_u64(h->node->env) % STEP_NS);
+    h->next_request =
+        now + (h->count == 0 ? RETRY_NS : STEP_NS / 2 + env_random_u64(h->node->env) % STEP_NS);
     h->asking = true;
     value_put_map(h->arguments);
     value_set_u64(h->arguments, "since_ms", h->count > 0 ? newest(h)->at_ms : 0);

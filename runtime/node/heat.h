@@ -27,10 +27,10 @@ void heat_put_column(struct buf *out, uint64_t at_ms, const struct heat_band *ba
  * the end, or if the column is malformed. */
 size_t heat_next_column(struct bytes *in, uint64_t *at_ms, struct heat_band bands[HEAT_BANDS]);
 
-/* Divides a sequence of items into at most `groups` groups of neighbours, and returns the group of one item. `before`
- * is the total weight of the items before it, `all` that of the whole sequence. An item that has a large part of the
- * weight gets a group of its own. */
-size_t heat_group(double before, double weight, double all, size_t groups);
+/* Divides a sequence of items into at most `groups` groups of neighbours, and returns the group of one item.
+ * `weight_before` is the sum of the weights of the items before it. An item that has a large part of `total_weight`
+ * gets a group of its own. */
+size_t heat_group(double weight_before, double weight, double total_weight, size_t groups);
 
 struct node;
 struct node_heat;

@@ -127,7 +127,7 @@ static enum MHD_Result answer(struct MHD_Connection *c, unsigned code, const cha
 static const char unknown_name[] =
     "This node does not know the name that the address has. Use localhost, or an IP address.\n";
 
-static bool has_own_name(const struct node_http *h, struct MHD_Connection *c)
+static bool is_host_header_own(const struct node_http *h, struct MHD_Connection *c)
 {
     const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], NULL };
     return web_is_own_host(MHD_lookup_connection_value(c, MHD_HEADER_KIND, "Host"), own);
@@ -144,7 +144,7 @@ static bool has_own_name(const struct node_http *h, struct MHD_Connection *c)
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
                             bool about_assertions)
 {
-    return (!about_assertions && !config_is_local(h->address)) || has_own_name(h, c);
+    return (!about_assertions && !config_is_local(h->address)) || is_host_header_own(h, c);
 }
 
 /* ---- Metrics and health -------------------------------------------------------------------- */
@@ -202,11 +202,11 @@ static enum MHD_Result add_argument(void *user, enum MHD_ValueKind kind, const c
                                     size_t key_len, const char *value, size_t len)
 {
     struct value *arguments = user;
-    size_t before = arguments->count;
+    size_t count_before = arguments->count;
     struct value *to = value_set_bytes(arguments, bytes_from(key, key_len));
     (void)kind;
     /* nil marks a repeated argument: http_assertions_make_request() refuses it */
-    if (arguments->count == before)
+    if (arguments->count == count_before)
         value_put_nil(to);
     else
         value_put_bytes(to, value != NULL ? bytes_from(value, len) : BYTES(""));
@@ -293,7 +293,7 @@ static void ask_node(struct env_job *job)
     struct http_call *call = container_of(job, struct http_call, job);
     struct http_shared *shared = call->shared;
     const struct value *name = value_get(call->arguments, "namespace");
-    char text[80] = "assertions";
+    char namespace_name[80] = "assertions";
     if (shared->closed) {
         call_release(call);
         return;
@@ -302,13 +302,13 @@ static void ask_node(struct env_job *job)
         size_t len = name->bytes.len;
         /* A name that is too long or has a 0 byte is replaced by an empty one, which no namespace has. If the name were
          * cut off, it could be that of another namespace. */
-        if (len >= sizeof text || (len > 0 && memchr(name->bytes.data, 0, len) != NULL))
+        if (len >= sizeof namespace_name || (len > 0 && memchr(name->bytes.data, 0, len) != NULL))
             len = 0;
-        snprintf(text, sizeof text, "%.*s", (int)len,
+        snprintf(namespace_name, sizeof namespace_name, "%.*s", (int)len,
                  len > 0 ? (const char *)name->bytes.data : "");
     }
     shared->ask(shared->user, call,
-                call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS, text,
+                call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS, namespace_name,
                 &call->message);
 }
 
@@ -334,10 +334,10 @@ void node_http_answer(struct http_call *call, struct bytes reply)
     call_release(call);
 }
 
-/* Suspends the connection, and lets the loop call `arrived`. If the node is starting or stopping, or the loop has too
- * many requests, answers with status 503 instead. */
+/* Suspends the connection, and lets the loop call `run_on_loop`. If the node is starting or stopping, or the loop has
+ * too many requests, answers with status 503 instead. */
 static enum MHD_Result pass_to_loop(struct node_http *h, struct http_call *call,
-                                    void (*arrived)(struct env_job *job))
+                                    void (*run_on_loop)(struct env_job *job))
 {
     struct http_conn *conn = conn_of(call->connection);
     const char *why = NULL;
@@ -358,7 +358,7 @@ static enum MHD_Result pass_to_loop(struct node_http *h, struct http_call *call,
     if (conn != NULL)
         conn->state = SUSPENDED;
     atomic_fetch_add(&call->references, 1);
-    call->job.done = arrived;
+    call->job.done = run_on_loop;
     env_post(h->env, &call->job);
     return MHD_YES;
 }
@@ -417,7 +417,7 @@ static enum MHD_Result handle_assertions(struct node_http *h, struct MHD_Connect
         *size = 0;
         return MHD_YES;
     }
-    if (call->state != GATHERING)
+    if (call->state != GATHERING) /* the connection was resumed */
         return call_reply(call);
     if (post && !is_json(c))
         return refuse(c, MHD_HTTP_UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE",
@@ -427,6 +427,7 @@ static enum MHD_Result handle_assertions(struct node_http *h, struct MHD_Connect
                       "a request can have at most 2 MiB");
     call->request.body = buf_bytes(&call->body);
     unsigned code = http_assertions_make_request(&call->request, &call->message);
+    /* after an error, `message` has the response for the client */
     return code == 0 ? pass_to_loop(h, call, ask_node)
                      : answer(c, code, "application/json", buf_bytes(&call->message));
 }
@@ -462,7 +463,7 @@ static enum MHD_Result answer_page(struct MHD_Connection *c, const struct web_re
 }
 
 /* Returns why a request may not see the page; NULL: it may. */
-static const char *refusal(const struct node_http *h, struct MHD_Connection *c)
+static const char *why_page_is_refused(const struct node_http *h, struct MHD_Connection *c)
 {
     const struct node_http_pages *pages = &h->pages;
     const char *site = MHD_lookup_connection_value(c, MHD_HEADER_KIND, "Sec-Fetch-Site");
@@ -471,7 +472,7 @@ static const char *refusal(const struct node_http *h, struct MHD_Connection *c)
         return "The page shows keys, so other machines see it only if http.allow_remote_page is "
                "set.\nOr use a tunnel: ssh -L 7780:ADDRESS:PORT MACHINE, and then "
                "http://localhost:7780/\n";
-    if (!has_own_name(h, c))
+    if (!is_host_header_own(h, c))
         return unknown_name;
     bool is_from_other_site =
         site != NULL && strcmp(site, "same-origin") != 0 && strcmp(site, "none") != 0;
@@ -533,7 +534,7 @@ static enum MHD_Result handle_page(struct node_http *h, struct MHD_Connection *c
         *size = 0;
         return MHD_YES;
     }
-    const char *why = refusal(h, c);
+    const char *why = why_page_is_refused(h, c);
     if (why != NULL)
         return answer(c, MHD_HTTP_FORBIDDEN, "text/plain; charset=utf-8", BYTES(why));
     if (call->state == GATHERING && web_is_outdated(h->web, path) && !is_loop_silent(h))
@@ -544,6 +545,8 @@ static enum MHD_Result handle_page(struct node_http *h, struct MHD_Connection *c
     return ok;
 }
 
+/* Called by libmicrohttpd after each request. Moves the connection to the end of h->conns, so that it is the last idle
+ * one to be closed, and releases the call. */
 static void request_ended(void *user, struct MHD_Connection *c, void **state,
                           enum MHD_RequestTerminationCode why)
 {
@@ -595,9 +598,9 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     struct node_http *h = user;
     struct http_conn *conn = conn_of(c);
     static const char assertions[] = "/assertions";
-    size_t head = sizeof assertions - 1;
-    bool about_assertions =
-        strncmp(url, assertions, head) == 0 && (url[head] == 0 || url[head] == '/');
+    size_t prefix_len = sizeof assertions - 1;
+    bool about_assertions = strncmp(url, assertions, prefix_len) == 0 &&
+                            (url[prefix_len] == 0 || url[prefix_len] == '/');
     (void)version;
     if (conn != NULL)
         conn->state = BUSY;
@@ -605,7 +608,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
         !is_name_allowed(h, c, about_assertions))
         return answer(c, MHD_HTTP_FORBIDDEN, "text/plain; charset=utf-8", BYTES(unknown_name));
     if (about_assertions && (strcmp(method, "GET") == 0 || strcmp(method, "POST") == 0))
-        return handle_assertions(h, c, url + head, method, data, size, state);
+        return handle_assertions(h, c, url + prefix_len, method, data, size, state);
     if (about_assertions)
         return refuse(
             c, MHD_HTTP_METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED",
@@ -625,7 +628,8 @@ static void forget_connection(struct node_http *h, struct http_conn *conn)
     h->conn_count--;
 }
 
-/* Closes a connection to make place for the newest one, which is the last in the list. */
+/* Closes a connection to make room for the newest one, which is the last in the list. Chooses the first IDLE one, or
+ * else the first BUSY one; never a SUSPENDED one. */
 static void close_another(struct node_http *h)
 {
     struct http_conn *chosen = NULL;
@@ -716,11 +720,11 @@ static err_t parse_address(const char *text, struct sockaddr_storage *ret, struc
 }
 
 /* Sets `address` to the configured address. If its port is 0, replaces it by the port that the system has chosen. */
-static void remember_address(struct node_http *h, const char *asked)
+static void remember_address(struct node_http *h, const char *configured)
 {
     const union MHD_DaemonInfo *info = MHD_get_daemon_info(h->daemon, MHD_DAEMON_INFO_BIND_PORT);
-    const char *colon = strrchr(asked, ':');
-    snprintf(h->address, sizeof h->address, "%.*s:%u", (int)(colon - asked), asked,
+    const char *colon = strrchr(configured, ':');
+    snprintf(h->address, sizeof h->address, "%.*s:%u", (int)(colon - configured), configured,
              info != NULL ? (unsigned)info->port : (unsigned)atoi(colon + 1));
 }
 
@@ -763,12 +767,12 @@ err_t node_http_open(struct env *env, const char *address, const struct node_htt
         on_connection, h, MHD_OPTION_NOTIFY_COMPLETED, request_ended, h,
         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_END);
     if (h->daemon == NULL) {
-        int number = errno;
+        int start_errno = errno;
         node_http_close(h);
         return err_set(e, ERR_ADDRESS_IN_USE,
                        "could not listen for HTTP on %s: %s; stop what listens there, or set "
                        "http.address (\"\" turns it off)",
-                       address, number != 0 ? strerror(number) : "address in use");
+                       address, start_errno != 0 ? strerror(start_errno) : "address in use");
     }
     remember_address(h, address);
     *ret = h;

@@ -21,7 +21,7 @@ enum {
 /* ---- Errors ------------------------------------------------------------------------------- */
 
 /* Returns the HTTP status for an error. */
-static unsigned code_of(err_t rc)
+static unsigned http_status_of(err_t rc)
 {
     switch (rc) {
     case ERR_OK:
@@ -66,7 +66,7 @@ unsigned http_assertions_error(err_t rc, const char *name, const char *message, 
 {
     struct value *map = value_new(VALUE_MAP);
     put_error(map, name, message);
-    unsigned code = put_json(map, code_of(rc), out);
+    unsigned code = put_json(map, http_status_of(rc), out);
     value_free(map);
     return code;
 }
@@ -84,14 +84,14 @@ enum assertion_fault http_assertions_add_records(struct bytes json, struct buf *
     struct value *parsed = NULL;
     struct buf record = { 0 };
     enum assertion_fault f = assertion_json_parse(json, &parsed, e);
-    bool list = f == ASSERTION_NONE && parsed->kind == VALUE_LIST;
-    size_t count = f != ASSERTION_NONE ? 0 : list ? parsed->count : 1;
+    bool is_list = f == ASSERTION_NONE && parsed->kind == VALUE_LIST;
+    size_t count = f != ASSERTION_NONE ? 0 : is_list ? parsed->count : 1;
     for (size_t i = 0; i < count && f == ASSERTION_NONE; i++) {
         buf_clear(&record);
-        f = assertion_json_read(list ? &parsed->items[i] : parsed, &record, e);
+        f = assertion_json_read(is_list ? &parsed->items[i] : parsed, &record, e);
         if (f == ASSERTION_NONE)
             pb_append_item(message, 3, buf_bytes(&record));
-        else if (list)
+        else if (is_list)
             err_wrap(e, e->code, "assertion %zu of the list, none of which was stored", i);
     }
     buf_free(&record);
@@ -131,13 +131,14 @@ static bool has_known_arguments(const struct http_request *r)
     static const char *const names[] = { "namespace", "subject", "predicate", "order",
                                          "limit",     "at",      "after" };
     /* an append, and a query for an id, can have only the first of these */
-    size_t known = r->post || r->path[0] != 0 ? 1 : sizeof names / sizeof *names;
+    size_t allowed_count = r->post || r->path[0] != 0 ? 1 : sizeof names / sizeof *names;
     for (size_t i = 0; i < r->arguments->count; i++) {
         /* an argument that is no VALUE_BYTES was given twice */
-        size_t at = r->arguments->items[i].kind == VALUE_BYTES ? 0 : known;
-        while (at < known && !bytes_equal(buf_bytes(&r->arguments->keys[i]), BYTES(names[at])))
+        size_t at = r->arguments->items[i].kind == VALUE_BYTES ? 0 : allowed_count;
+        while (at < allowed_count &&
+               !bytes_equal(buf_bytes(&r->arguments->keys[i]), BYTES(names[at])))
             at++;
-        if (at == known)
+        if (at == allowed_count)
             return false;
     }
     return true;
@@ -177,6 +178,7 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
 unsigned http_assertions_make_request(const struct http_request *r, struct buf *out)
 {
     struct assertion_id id;
+    /* a path is "/" and the id of one assertion */
     if ((r->post || r->path[0] != 0) && !has_known_arguments(r))
         return http_assertions_error(ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
                                      "the only argument of this request is namespace", out);
@@ -214,14 +216,14 @@ static err_t read_status(struct bytes in, char message[400])
 unsigned http_assertions_put_result(struct bytes in, struct value *map)
 {
     char message[400], id[ASSERTION_ID_TEXT];
-    struct assertion_id own;
+    struct assertion_id binary_id;
     struct pb_field f;
     uint64_t numbers[7] = { 0 }; /* by field number: stamp 3, shard 4, duplicate 5, fault 6 */
     err_t rc = read_status(in, message);
     value_put_map(map);
     while (pb_next(&in, &f)) {
-        if (f.number == 2 && assertion_id_read(f.bytes, &own)) {
-            assertion_id_print(&own, id);
+        if (f.number == 2 && assertion_id_read(f.bytes, &binary_id)) {
+            assertion_id_print(&binary_id, id);
             value_put_text(value_set(map, "id"), id);
         }
         if (f.number < 7)
@@ -230,7 +232,7 @@ unsigned http_assertions_put_result(struct bytes in, struct value *map)
     if (rc != ERR_OK) {
         put_error(map, numbers[6] != 0 ? assertion_fault_name((unsigned)numbers[6]) : err_name(rc),
                   message);
-        return code_of(rc);
+        return http_status_of(rc);
     }
     value_put_u64(value_set(map, "stamp"), numbers[3]);
     value_put_u64(value_set(map, "shard"), numbers[4]);
@@ -258,6 +260,7 @@ static unsigned answer_append(const struct http_request *r, struct bytes in, str
         else if (result > code) /* CREATED: at least one is new */
             code = result;
     }
+    /* the response is a list only if the request was one: its first character after white space is "[" */
     size_t at = 0;
     while (at < r->body.len && strchr(" \t\r\n", r->body.data[at]) != NULL)
         at++;
@@ -312,6 +315,7 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
             while (take_varint(&f.bytes, &shard))
                 value_put_u64(value_add(missing), shard);
     }
+    /* a path is the id of one assertion: the response is that assertion, not a page */
     if (r->path[0] != 0 && list->count == 1) {
         code = put_json(&list->items[0], code, out);
     } else if (r->path[0] != 0) {

@@ -49,7 +49,7 @@ static unsigned first_stores(const struct config *c, uint64_t stores[RAFT_MAX_PE
     unsigned n = 0;
     for (; n < c->cluster.count; n++)
         stores[n] = c->cluster.stores[n].id;
-    if (n == 0)
+    if (n == 0) /* a single node */
         stores[n++] = c->init.store_id;
     qsort(stores, n, sizeof *stores, compare_ids);
     return n;
@@ -129,6 +129,7 @@ static err_t make_directories(struct env *env, const char *path, struct err *e)
     char part[CONFIG_PATH_MAX], parent[CONFIG_PATH_MAX];
     err_t rc = ERR_OK;
     snprintf(parent, sizeof parent, "%s", path[0] == '/' ? "/" : ".");
+    /* each round adds one component to `part`, and makes that directory */
     for (size_t len = 0; rc == ERR_OK && path[len] != '\0';) {
         len += strspn(path + len, "/");
         len += strcspn(path + len, "/");

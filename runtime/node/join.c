@@ -7,11 +7,11 @@
 #include "base/pb.h"
 #include "net/status.h"
 
-#define SECOND   UINT64_C(1000000000)
-#define ALL_NS   (30 * SECOND) /* for the whole search */
-#define ONE_NS   (3 * SECOND)  /* for one address */
-#define NAME_NS  (10 * SECOND) /* in addition, to resolve a host name */
-#define PAUSE_NS (SECOND / 2)  /* before the next address */
+#define SECOND     UINT64_C(1000000000)
+#define SEARCH_NS  (30 * SECOND) /* for the whole search */
+#define REQUEST_NS (3 * SECOND)  /* for one address */
+#define RESOLVE_NS (10 * SECOND) /* in addition, to resolve a host name */
+#define PAUSE_NS   (SECOND / 2)  /* before the next address */
 enum { REDIRECTS_MAX = 5 };
 
 static void free_answer(struct node_join *j)
@@ -146,6 +146,7 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
         end_search(j, rc);
         return;
     }
+    /* the node has accepted the request, but read_answer() has found the wrong cluster id */
     if (rc == ERR_FAILED_PRECONDITION && status.code == ERR_OK) {
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
@@ -188,12 +189,12 @@ static void send_request(struct node_join *j)
 {
     put_request(j, &j->body);
     j->asking = true;
-    j->ask =
-        (struct net_ask){ .address = j->address,
-                          .method = j->token != NULL ? NET_JOIN_BY_TOKEN : NET_JOIN,
-                          .body = buf_bytes(&j->body),
-                          .timeout_ns = ONE_NS + (env_address_has_name(j->address) ? NAME_NS : 0),
-                          .done = request_done };
+    j->ask = (struct net_ask){ .address = j->address,
+                               .method = j->token != NULL ? NET_JOIN_BY_TOKEN : NET_JOIN,
+                               .body = buf_bytes(&j->body),
+                               .timeout_ns =
+                                   REQUEST_NS + (env_address_has_name(j->address) ? RESOLVE_NS : 0),
+                               .done = request_done };
     net_ask(j->env, &j->ask);
 }
 
@@ -202,7 +203,7 @@ void node_join_start(struct env *env, struct node_join *j)
     j->env = env;
     if (j->next == NULL)
         j->next = j->addresses;
-    j->deadline = env_now(env) + ALL_NS;
+    j->deadline = env_now(env) + SEARCH_NS;
     j->timer.fire = try_next_address;
     env_timer_start(env, &j->timer, 0);
 }

@@ -24,7 +24,7 @@ struct machine {
 };
 
 /* Adds a machine with an empty disk, and sets the config of its node. No node runs on it yet. */
-static void machine_start(struct machine *m, struct sim_world *home)
+static void machine_init(struct machine *m, struct sim_world *home)
 {
     m->disk = sim_disk_new(1);
     m->world = sim_world_add(home, m->disk);
@@ -82,7 +82,7 @@ static void first_start(struct first *f, struct sim_world *home)
     struct tls_pair authority = { 0 };
     struct err e = { 0 };
     enum node_exit code;
-    machine_start(m, home);
+    machine_init(m, home);
     tls_directory_paths(m->config.data_dir, &d);
     CHECK_OK(node_init(&m->options, &e), e);
     CHECK_OK(tls_directory_create(m->options.env, &d, &e), e);
@@ -134,12 +134,13 @@ static bool exists(struct env *env, const char *path)
 
 /* Lets a new machine join. `stop_at`: the number of the disk effect before which the machine stops; 0: it does not
  * stop. If the new store was created, checks that it has its certificates. Returns the number of disk effects. */
-static uint64_t join(struct sim_world *home, const struct tls_token *token, uint64_t stop_at)
+static uint64_t join_and_check(struct sim_world *home, const struct tls_token *token,
+                               uint64_t stop_at)
 {
     struct machine m = { 0 };
     struct err e = { 0 };
     struct tls_directory d;
-    machine_start(&m, home);
+    machine_init(&m, home);
     strcpy(m.config.cluster.join, "127.0.0.1:7700");
     strcpy(m.config.address, "127.0.0.1:7701");
     tls_directory_paths(m.config.data_dir, &d);
@@ -159,6 +160,7 @@ static uint64_t join(struct sim_world *home, const struct tls_token *token, uint
     uint64_t effects = sim_disk_effects(m.disk);
     tls_close(m.tls);
     m.tls = NULL;
+    /* restarts the machine, and looks at its disk */
     sim_world_crash(m.world, SIM_CRASH_KEEP);
     sim_world_close(m.world);
     m.world = sim_world_add(home, m.disk);
@@ -177,11 +179,12 @@ TEST(join_with_a_token_leaves_no_store_without_certificates)
     struct first *f = calloc(1, sizeof *f);
     first_start(f, home);
     struct tls_token token = make_token(f, 1);
-    uint64_t effects = join(home, &token, 0);
+    /* a join without a stop, to count its disk effects */
+    uint64_t effects = join_and_check(home, &token, /* stop_at */ 0);
     /* skips the first half of the effects: they create the log, long before the file IDENT */
     for (uint64_t i = effects / 2; i <= effects; i++) {
         token = make_token(f, (uint8_t)(1 + i));
-        (void)join(home, &token, i);
+        (void)join_and_check(home, &token, /* stop_at */ i);
     }
     node_close(f->node);
     machine_free(&f->machine);
@@ -203,14 +206,14 @@ TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
     struct env *env = f->machine.options.env;
     struct tls_token token = make_token(f, 1);
     struct digest secret = digest_of(bytes_from(token.secret, sizeof token.secret)), key = { 0 };
-    machine_start(&m, home);
+    machine_init(&m, home);
     strcpy(m.config.cluster.join, "127.0.0.1:7700");
     strcpy(m.config.address, "127.0.0.1:7701");
     tls_directory_paths(m.config.data_dir, &d);
     CHECK_OK(tls_open(m.options.env, NULL, &(struct tls_config){ .fingerprint = token.fingerprint },
                       &m.tls, &e),
              e);
-    CHECK_OK(tls_make_authority("new", /* now */ 0, 30, &new, &e), e);
+    CHECK_OK(tls_make_authority("new", /* now */ 0, /* days */ 30, &new, &e), e);
     struct joining j = { .init = { .options = m.options, .token = &token, .done = join_done } };
     node_init_join(&j.init);
     /* until the token is used; the response follows when that is durable */
@@ -219,6 +222,7 @@ TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
     CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
     while (!j.done)
         CHECK(sim_world_turn(home));
+    /* the new machine has not got the new key */
     struct buf got = { 0 };
     if (env_read_file(m.options.env, d.authority_key, 1 << 20, &got, NULL) == ERR_OK)
         CHECK(!bytes_equal(buf_bytes(&got), buf_bytes(&new.key)));
@@ -239,19 +243,19 @@ TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
 struct cluster {
     struct sim_world *home;
     struct first first;
-    struct machine machine; /* of the gateway */
+    struct machine gateway_machine;
     struct node *gateway;
 };
 
-/* Starts a node that joins with a token. `number`: as in make_token(). */
+/* Starts a node that joins with a token. `token_number`: see make_token(). */
 static struct node *start_node(struct cluster *c, struct machine *m, const char *role,
-                               const char *address, uint8_t number)
+                               const char *address, uint8_t token_number)
 {
     struct err e = { 0 };
     enum node_exit code;
     struct node *ret;
-    struct tls_token token = make_token(&c->first, number);
-    machine_start(m, c->home);
+    struct tls_token token = make_token(&c->first, token_number);
+    machine_init(m, c->home);
     strcpy(m->config.role, role);
     strcpy(m->config.cluster.join, "127.0.0.1:7700");
     strcpy(m->config.address, address);
@@ -276,7 +280,7 @@ static struct cluster *cluster_new(void)
     struct cluster *c = calloc(1, sizeof *c);
     c->home = sim_world_new(1, NULL);
     first_start(&c->first, c->home);
-    c->gateway = start_node(c, &c->machine, "gateway", "127.0.0.1:7702", 1);
+    c->gateway = start_node(c, &c->gateway_machine, "gateway", "127.0.0.1:7702", /* token */ 1);
     return c;
 }
 
@@ -284,7 +288,7 @@ static void cluster_free(struct cluster *c)
 {
     node_close(c->gateway);
     node_close(c->first.node);
-    machine_free(&c->machine);
+    machine_free(&c->gateway_machine);
     machine_free(&c->first.machine);
     sim_world_close(c->home);
     free(c);
@@ -299,15 +303,16 @@ static bool is_connected(const struct cluster *c)
 /* Gives the gateway a new certificate, of the kind that `owner` has, and waits until the gateway uses it. */
 static void set_certificate(const struct cluster *c, enum tls_owner owner)
 {
-    struct env *env = c->machine.options.env;
+    struct env *env = c->gateway_machine.options.env;
     struct tls_directory of_store, of_gateway;
     struct tls_pair authority = { 0 }, own = { 0 };
     struct err e = { 0 };
     tls_directory_paths(c->first.machine.config.data_dir, &of_store);
-    tls_directory_paths(c->machine.config.data_dir, &of_gateway);
+    tls_directory_paths(c->gateway_machine.config.data_dir, &of_gateway);
     CHECK_OK(tls_directory_authority(c->first.machine.options.env, &of_store, &authority, &e), e);
-    CHECK_OK(
-        tls_sign(&authority, owner, "gateway", (int64_t)(env_wall(env) / SECOND), 30, &own, &e), e);
+    CHECK_OK(tls_sign(&authority, owner, "gateway", (int64_t)(env_wall(env) / SECOND),
+                      /* days */ 30, &own, &e),
+             e);
     CHECK_EQ(buf_append(&own.certificate, buf_bytes(&own.key)), ERR_OK);
     CHECK_OK(env_write_file(env, of_gateway.node, buf_bytes(&own.certificate), &e), e);
     tls_pair_free(&authority);
@@ -354,21 +359,25 @@ static void set_authorities(const struct machine *m, const struct buf *one, cons
 TEST(gateway_stays_when_the_authority_is_replaced)
 {
     struct cluster *c = cluster_new();
-    const struct machine *store = &c->first.machine, *gateway = &c->machine;
+    const struct machine *store = &c->first.machine, *gateway = &c->gateway_machine;
     struct env *env = store->options.env;
     struct tls_directory d;
     struct tls_pair old = { 0 }, new = { 0 };
     struct err e = { 0 };
     tls_directory_paths(store->config.data_dir, &d);
     CHECK_OK(tls_directory_authority(env, &d, &old, &e), e);
-    CHECK_OK(tls_make_authority("new", (int64_t)(env_wall(env) / SECOND), 30, &new, &e), e);
+    CHECK_OK(tls_make_authority("new", (int64_t)(env_wall(env) / SECOND), /* days */ 30, &new, &e),
+             e);
+    /* 1. all nodes trust the new authority too */
     set_authorities(store, &old.certificate, &new.certificate);
     set_authorities(gateway, &old.certificate, &new.certificate);
     sim_world_run_for(c->home, 60 * SECOND);
+    /* 2. the new authority signs: the store gets its key, and its certificate comes first */
     CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
     set_authorities(store, &new.certificate, &old.certificate);
     set_authorities(gateway, &new.certificate, &old.certificate);
     sim_world_run_for(c->home, 60 * SECOND);
+    /* 3. no node trusts the old authority any more */
     set_authorities(store, &new.certificate, NULL);
     set_authorities(gateway, &new.certificate, NULL);
     sim_world_run_for(c->home, 60 * SECOND);
@@ -391,11 +400,11 @@ static void renewal_done(struct net_peer_call *call, err_t rc, struct bytes body
     struct pb_field f;
     r->done = true;
     while (rc == ERR_OK && pb_next(&body, &f))
-        r->has_certificate = r->has_certificate || f.number == 2;
+        r->has_certificate = r->has_certificate || f.number == 2 /* certificate */;
 }
 
 /* Returns true if the store renews the certificate of the gateway. */
-static bool renews(const struct cluster *c, const struct node *store)
+static bool renews_certificate(const struct cluster *c, const struct node *store)
 {
     struct tls_pair request = { 0 };
     struct buf body = { 0 };
@@ -424,12 +433,13 @@ TEST(gateway_gets_no_certificate_of_an_authority_that_has_replaced_its_own)
     struct tls_directory d;
     struct tls_pair new = { 0 };
     struct err e = { 0 };
-    CHECK(renews(c, c->first.node));
+    CHECK(renews_certificate(c, c->first.node));
     tls_directory_paths(store->config.data_dir, &d);
-    CHECK_OK(tls_make_authority("new", (int64_t)(env_wall(env) / SECOND), 30, &new, &e), e);
+    CHECK_OK(tls_make_authority("new", (int64_t)(env_wall(env) / SECOND), /* days */ 30, &new, &e),
+             e);
     CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
     set_authorities(store, &new.certificate, NULL);
-    CHECK(!renews(c, c->first.node));
+    CHECK(!renews_certificate(c, c->first.node));
     CHECK(is_connected(c)); /* the store has not read the new files yet */
     tls_pair_free(&new);
     cluster_free(c);
@@ -442,17 +452,18 @@ TEST(gateway_cannot_escape_its_revocation)
 {
     struct cluster *c = cluster_new();
     struct machine m = { 0 };
-    struct node *second = start_node(c, &m, "store", "127.0.0.1:7703", 2);
-    struct pd_revocation gateway = { .name = "127.0.0.1:7702" };
+    struct node *second = start_node(c, &m, "store", "127.0.0.1:7703", /* token */ 2);
+    struct pd_revocation revocation = { .name = "127.0.0.1:7702" };
     struct err e = { 0 };
-    CHECK(renews(c, c->first.node));
-    sim_world_cut_link(m.world, c->first.machine.world, true);
-    sim_world_cut_link(c->first.machine.world, m.world, true);
-    gateway.time_ms = env_wall(m.options.env) / 1000000;
-    CHECK_OK(pd_revoke(node_pd(c->first.node), &gateway, &e), e);
+    CHECK(renews_certificate(c, c->first.node));
+    /* the second store is cut off, so it misses the revocation */
+    sim_world_cut_link(m.world, c->first.machine.world, /* cut */ true);
+    sim_world_cut_link(c->first.machine.world, m.world, /* cut */ true);
+    revocation.time_ms = env_wall(m.options.env) / 1000000;
+    CHECK_OK(pd_revoke(node_pd(c->first.node), &revocation, &e), e);
     sim_world_run_for(c->home, 5 * SECOND);
     CHECK(!is_connected(c));
-    CHECK(!renews(c, second));
+    CHECK(!renews_certificate(c, second));
     node_close(second);
     machine_free(&m);
     cluster_free(c);
@@ -463,18 +474,19 @@ TEST(gateway_cannot_escape_its_revocation)
 TEST(gateway_cannot_escape_its_revocation_by_renewing_at_once)
 {
     struct cluster *c = cluster_new();
-    struct pd_revocation gateway = { .name = "127.0.0.1:7702" };
+    struct pd_revocation revocation = { .name = "127.0.0.1:7702" };
     struct err e = { 0 };
-    gateway.time_ms = env_wall(c->first.machine.options.env) / 1000000 - 1000;
-    CHECK_OK(pd_revoke(node_pd(c->first.node), &gateway, &e), e);
-    CHECK(!renews(c, c->first.node));
+    /* as if the clock had reached the next second since the revocation */
+    revocation.time_ms = env_wall(c->first.machine.options.env) / 1000000 - 1000;
+    CHECK_OK(pd_revoke(node_pd(c->first.node), &revocation, &e), e);
+    CHECK(!renews_certificate(c, c->first.node));
     cluster_free(c);
 }
 
 static void cut_off(const struct machine *one, const struct machine *other)
 {
-    sim_world_cut_link(one->world, other->world, true);
-    sim_world_cut_link(other->world, one->world, true);
+    sim_world_cut_link(one->world, other->world, /* cut */ true);
+    sim_world_cut_link(other->world, one->world, /* cut */ true);
 }
 
 /* A PD leader that is cut off from the other stores notices that only after seconds. Meanwhile the others elect a new
@@ -483,26 +495,30 @@ TEST(gateway_cannot_escape_its_revocation_through_a_former_pd_leader)
 {
     struct cluster *c = cluster_new();
     struct machine two = { 0 }, three = { 0 };
-    struct node *second = start_node(c, &two, "store", "127.0.0.1:7703", 2),
-                *third = start_node(c, &three, "store", "127.0.0.1:7704", 3);
-    struct pd_revocation gateway = { .name = "127.0.0.1:7702" };
+    struct node *second = start_node(c, &two, "store", "127.0.0.1:7703", /* token */ 2),
+                *third = start_node(c, &three, "store", "127.0.0.1:7704", /* token */ 3);
+    struct pd_revocation revocation = { .name = "127.0.0.1:7702" };
     struct region_info info = { 0 };
     struct err e = { 0 };
+    /* waits until region 1 has a replica on each store */
     for (int i = 0; i < 100 && info.peer_count < 3; i++) {
         sim_world_run_for(c->home, 5 * SECOND);
         CHECK_EQ(region_info(node_regions(c->first.node), REGION_SYSTEM, &info), ERR_OK);
     }
     sim_world_run_for(c->home, 30 * SECOND); /* the new replicas become voters */
-    CHECK(renews(c, c->first.node));
+    CHECK(renews_certificate(c, c->first.node));
+    /* the other two stores elect a new PD leader, which revokes the certificate */
     cut_off(&c->first.machine, &two);
     cut_off(&c->first.machine, &three);
     while (!pd_is_leader(node_pd(second)) && !pd_is_leader(node_pd(third)))
         sim_world_run_for(c->home, SECOND / 10);
-    gateway.time_ms = env_wall(two.options.env) / 1000000;
-    CHECK_OK(pd_revoke(node_pd(pd_is_leader(node_pd(second)) ? second : third), &gateway, &e), e);
+    revocation.time_ms = env_wall(two.options.env) / 1000000;
+    CHECK_OK(pd_revoke(node_pd(pd_is_leader(node_pd(second)) ? second : third), &revocation, &e),
+             e);
     sim_world_run_for(c->home, SECOND);
+    /* the first store still takes itself for the PD leader */
     CHECK(pd_is_leader(node_pd(c->first.node)));
-    CHECK(!renews(c, c->first.node));
+    CHECK(!renews_certificate(c, c->first.node));
     node_close(second);
     node_close(third);
     machine_free(&two);
@@ -524,6 +540,7 @@ TEST(gateway_that_has_moved_is_revoked_by_its_old_name)
     struct value arguments = { 0 };
     set_certificate(c, TLS_GATEWAY); /* with the name "gateway" */
     reconnect(c);
+    /* revoking the address has no effect, and the note has the name in the certificate */
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), "127.0.0.1:7702");
     node_cluster_request(c->first.node, "cert.revoke", &arguments, &request);
@@ -533,6 +550,7 @@ TEST(gateway_that_has_moved_is_revoked_by_its_old_name)
     CHECK(memmem(note.data, note.len, "\"gateway\"", 9) != NULL);
     CHECK(is_connected(c));
     value_free(request.result);
+    /* revoking that name cuts off the gateway */
     value_put_text(value_set(&arguments, "name"), "gateway");
     node_cluster_request(c->first.node, "cert.revoke", &arguments, &request);
     sim_world_run_for(c->home, 5 * SECOND);

@@ -29,13 +29,13 @@ struct keys_op {
     /* check the merge or shard function before the namespace is created */
     struct node_eventual_check merge_check;
     struct node_sharding_check shard_check;
-    struct buf key;              /* the key to read, or the start of a scan */
-    struct buf end;              /* of a scan */
-    struct buf value;            /* that was read */
-    struct value *rows;          /* of a scan */
-    struct buf name, mode, text; /* of a new namespace; `text` is its merge or shard function */
-    uint32_t replicas;           /* of a new namespace; 0: as many as are configured */
-    struct pd_wait wait;         /* until `replicas` is durable */
+    struct buf key;                  /* the key to read, or the start of a scan */
+    struct buf end;                  /* of a scan */
+    struct buf value;                /* that was read */
+    struct value *rows;              /* of a scan */
+    struct buf name, mode, function; /* of a new namespace; `function`: Lua text */
+    uint32_t replicas;               /* of a new namespace; 0: as many as are configured */
+    struct pd_wait wait;             /* until `replicas` is durable */
 };
 
 /* Ends a request, and takes ownership of `result`. NULL: the result is nil. */
@@ -76,16 +76,16 @@ static void op_end(struct keys_op *op, err_t rc, const char *why, struct value *
     buf_free(&op->value);
     buf_free(&op->name);
     buf_free(&op->mode);
-    buf_free(&op->text);
+    buf_free(&op->function);
     free(op);
 }
 
 /* Ends an operation with an error. Replaces REGION_NOT_FOUND by NOT_LEADER. With NOT_LEADER, sets `request->leader` to
- * the store that `hint` names, or else to `cached_leader`, but never to this store. */
+ * the store that `hint` names, or else to `fallback_leader`, but never to this store. */
 static void op_refuse(struct keys_op *op, err_t rc, const char *why, const struct region_hint *hint,
-                      uint64_t cached_leader)
+                      uint64_t fallback_leader)
 {
-    uint64_t leader = hint->leader_store != 0 ? hint->leader_store : cached_leader;
+    uint64_t leader = hint->leader_store != 0 ? hint->leader_store : fallback_leader;
     if (rc == ERR_REGION_NOT_FOUND)
         rc = ERR_NOT_LEADER;
     if (rc == ERR_NOT_LEADER && leader != op->node->node_id)
@@ -384,7 +384,8 @@ static void create_done(struct node_namespace_create *c)
         replicas_saved(&op->wait);
 }
 
-/* Creates the namespace if `rc`, the result of the check of its function, is ERR_OK. */
+/* Creates the namespace if `rc`, the result of the check of its function, is ERR_OK. A function that fails or exceeds
+ * its budget is the caller's mistake: INVALID_ARGUMENT. */
 static void create_if_valid(struct keys_op *op, err_t rc, const char *why)
 {
     if (rc != ERR_OK)
@@ -432,11 +433,11 @@ void node_keys_create(struct node *n, const struct value *arguments,
                NULL);
         return;
     }
-    copy_bytes(&op->text, merge.len > 0 ? merge : shard);
+    copy_bytes(&op->function, merge.len > 0 ? merge : shard);
     bool restoring = value_get_bool(arguments, "restoring", false);
     op->create = (struct node_namespace_create){ .name = buf_bytes(&op->name),
                                                  .mode = buf_bytes(&op->mode),
-                                                 .function = buf_bytes(&op->text),
+                                                 .function = buf_bytes(&op->function),
                                                  .restoring = restoring,
                                                  .deadline = env_now(n->env) + TIMEOUT_NS,
                                                  .done = create_done };

@@ -95,10 +95,10 @@ err_t kv_decode_unnumbered_context(struct bytes in, struct region_context *ret, 
     struct pb_field f;
     *ret = (struct region_context){ 0 };
     while (pb_next(&in, &f)) {
-        uint64_t *to[] = { &ret->region_id, &ret->conf_ver, &ret->version, &ret->peer_id,
-                           &ret->hlc,       &ret->stale_ms, &ret->at };
-        if (f.number <= sizeof to / sizeof *to && f.type == PB_VARINT)
-            *to[f.number - 1] = f.value;
+        uint64_t *by_number[] = { &ret->region_id, &ret->conf_ver, &ret->version, &ret->peer_id,
+                                  &ret->hlc,       &ret->stale_ms, &ret->at };
+        if (f.number <= sizeof by_number / sizeof *by_number && f.type == PB_VARINT)
+            *by_number[f.number - 1] = f.value;
         if (f.number >= CLIENT_ID && f.number <= ANSWERED)
             return err_set(e, ERR_INVALID_ARGUMENT,
                            "client_id, seq and answered belong to single writes: a scan has none, "
@@ -111,7 +111,8 @@ err_t kv_decode_unnumbered_context(struct bytes in, struct region_context *ret, 
 
 /* ---- Writes ------------------------------------------------------------------------------- */
 
-/* Appends the fields of a Status with the detail Conflict. */
+/* Appends the fields of a Status with the detail Conflict. Status: code 1, message 2, conflict 3. Conflict:
+ * current_version 1, absent 2, current_value 3, has_value 4. */
 static void put_conflict(struct buf *b, const struct storage_result *result,
                          const struct command *command)
 {
@@ -188,7 +189,7 @@ static void write_done(struct region_write *w)
 {
     struct kv_op *op = container_of(w, struct kv_op, write);
     if (w->rc != ERR_OK) {
-        kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, &op->command, 1);
+        kv_op_refuse(op, w->rc, w->error.msg, w->backoff_ms, &w->hint, &op->command, /* count */ 1);
         return;
     }
     const struct kv_backend *b = &op->method->kv->backend;
@@ -239,7 +240,7 @@ static void get_done(struct region_read *q)
         struct command asked = { .region_id = q->context.region_id,
                                  .namespace_id = q->ns,
                                  .key = q->key };
-        kv_op_refuse(op, q->rc, q->error.msg, q->backoff_ms, &q->hint, &asked, 1);
+        kv_op_refuse(op, q->rc, q->error.msg, q->backoff_ms, &q->hint, &asked, /* count */ 1);
         return;
     }
     const struct kv_backend *b = &op->method->kv->backend;

@@ -78,8 +78,8 @@ static void inherit_context(struct command *c, const struct region_context *cont
         c->client_hlc = context->hlc;
 }
 
-/* Checks that the request may write to the namespace. A batch of another store may also write assertions, which that
- * store has checked. */
+/* Checks that the request may write to the namespace. A batch of another store may also write to a namespace of
+ * assertions (ERR_MODE_MISMATCH), because the sender has checked them. */
 static err_t check_namespace(const struct kv_method *m, struct command *c, struct err *e)
 {
     const struct kv_backend *b = &m->kv->backend;
@@ -146,7 +146,7 @@ static void batch_done(struct region_write *w)
     }
     /* Field numbers of BatchResponse: status 1, results 2 { status 1, version 2 }, hlc 3 */
     const struct kv_backend *b = &op->method->kv->backend;
-    struct buf result = { 0 };
+    struct buf scratch = { 0 };
     /* A batch of one command from another store may be the single write of a client. That client must get the current
      * value of the key, so the value must not be missing here. */
     if (op->method->from_store && w->count == 1 &&
@@ -154,8 +154,8 @@ static void batch_done(struct region_write *w)
         return;
     node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
     for (uint32_t i = 0; i < w->count; i++)
-        put_command_result(op, &result, b->result(b->self, w, i), &op->commands[i]);
-    buf_free(&result);
+        put_command_result(op, &scratch, b->result(b->self, w, i), &op->commands[i]);
+    buf_free(&scratch);
     pb_append_u64(&op->reply, 3, w->hlc);
     if (op->reply.len > net_call_room(op->call.net))
         kv_op_fail(

@@ -10,6 +10,12 @@
 
 /* ---- A call without a connection ---------------------------------------------------------- */
 
+enum {
+    CALL_DEADLINE = 12345, /* of every call */
+    WRITE_HLC = 77,        /* the stamp of every write */
+    READ_HLC = 60,         /* the stamp of a read is this plus the length of its key */
+};
+
 struct net_call {
     struct buf body, reply;
     unsigned replies;
@@ -60,7 +66,7 @@ size_t net_call_room(const struct net_call *call)
 uint64_t net_call_deadline(const struct net_call *call)
 {
     (void)call;
-    return 12345;
+    return CALL_DEADLINE;
 }
 
 void net_call_reply(struct net_call *call, struct buf *body)
@@ -128,7 +134,7 @@ static void fake_write(void *self, struct region_write *w)
     snprintf(f->key, sizeof f->key, "%.*s", (int)w->commands[0].key.len,
              (const char *)w->commands[0].key.data);
     w->rc = f->rc;
-    w->hlc = 77;
+    w->hlc = WRITE_HLC;
     w->backoff_ms = f->backoff_ms;
     snprintf(w->error.msg, sizeof w->error.msg, "%s", f->error != NULL ? f->error : "");
     w->done(w);
@@ -157,6 +163,7 @@ static void fake_get(void *self, struct region_read *q)
     q->done(q);
 }
 
+/* Returns the rows "a" and "b"; with `more`, the next key is "c". */
 static void fake_scan(void *self, struct region_scan *s)
 {
     struct fake *f = self;
@@ -176,7 +183,7 @@ static void fake_scan(void *self, struct region_scan *s)
 static uint64_t fake_read_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key)
 {
     (void)self, (void)region, (void)ns;
-    return 60 + key.len;
+    return READ_HLC + key.len;
 }
 
 /* Namespaces 1 and 5 exist. This store does not know yet whether 9 exists. */

@@ -53,13 +53,13 @@ static void put_current_regions(struct kv *kv, const struct command *asked, uint
 static bool are_in_several_regions(struct kv *kv, const struct command *asked, uint32_t count)
 {
     struct kv_route route;
-    uint64_t first = 0;
+    uint64_t first_region = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (!kv->backend.find_route(kv->backend.self, asked[i].namespace_id, asked[i].key, &route))
             continue;
-        if (first != 0 && route.region_id != first)
+        if (first_region != 0 && route.region_id != first_region)
             return true;
-        first = route.region_id;
+        first_region = route.region_id;
     }
     return false;
 }
@@ -70,21 +70,22 @@ void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t back
     struct kv *kv = op->method->kv;
     struct kv_route route;
     struct region_hint leader = *hint;
-    bool hidden = kv->backend.hides_regions != NULL &&
-                  kv->backend.hides_regions(kv->backend.self, asked->namespace_id);
-    uint64_t named = hidden ? 0 : asked->region_id; /* the region that the client names; 0: none */
+    bool hides_regions = kv->backend.hides_regions != NULL &&
+                         kv->backend.hides_regions(kv->backend.self, asked->namespace_id);
+    uint64_t named_region = hides_regions ? 0 : asked->region_id; /* 0: none */
     /* true: the region is not on this store, and this node knows which region has the key */
     bool has_route =
         rc == ERR_REGION_NOT_FOUND && kv->backend.find_route != NULL &&
         kv->backend.find_route(kv->backend.self, asked->namespace_id, asked->key, &route);
-    bool names_old_region = has_route && named != 0 && named != route.region_id;
+    bool names_old_region = has_route && named_region != 0 && named_region != route.region_id;
     if (names_old_region || (has_route && are_in_several_regions(kv, asked, count))) {
         rc = ERR_EPOCH_NOT_MATCH;
     } else if (has_route && route.leader_store != 0) {
         rc = ERR_NOT_LEADER;
         leader = (struct region_hint){ route.region_id, route.leader_store };
     }
-    if (rc == ERR_NOT_LEADER && node_forward(&op->call, &leader, named != 0)) {
+    if (rc == ERR_NOT_LEADER &&
+        node_forward(&op->call, &leader, /* client_follows */ named_region != 0)) {
         kv_op_end(op);
         return;
     }

@@ -33,7 +33,7 @@ static void scan_done(struct region_scan *s)
         struct command asked = { .region_id = s->context.region_id,
                                  .namespace_id = s->args.ns,
                                  .key = s->args.start };
-        kv_op_refuse(op, s->rc, s->error.msg, s->backoff_ms, &s->hint, &asked, 1);
+        kv_op_refuse(op, s->rc, s->error.msg, s->backoff_ms, &s->hint, &asked, /* count */ 1);
         return;
     }
     pb_append_u64(&op->reply, 3, s->more);
@@ -122,6 +122,7 @@ void kv_handle_scan(void *user, struct net_call *call)
     s->trace = net_call_trace(call);
     s->deadline = net_call_deadline(call);
     s->done = scan_done;
+    /* scan_row() appends the rows after this status; after an error the response is not used */
     node_put_status(&op->reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
     kv->backend.scan(kv->backend.self, s);
 }

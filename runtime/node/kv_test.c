@@ -26,14 +26,14 @@ TEST(kv_put_becomes_one_command_with_the_bytes_of_the_request)
     CHECK_EQ(f->commands[0].kind, COMMAND_RAW_PUT);
     CHECK_EQ(f->commands[0].namespace_id, 5);
     CHECK_EQ(f->commands[0].client_hlc, 99);
-    CHECK_EQ(f->deadline, 12345);
+    CHECK_EQ(f->deadline, CALL_DEADLINE);
     CHECK_STR(f->key, "k");
     /* not a copy: these are the bytes of the request */
     CHECK_BYTES(f->bodies[0], buf_bytes(&f->call.body));
     Flotilla__Kv__RawPutResponse *r = REPLY(f, raw_put_response);
     CHECK(r != NULL && r->status != NULL);
     CHECK_EQ(r->status->code, 0);
-    CHECK_EQ(r->hlc, 77);
+    CHECK_EQ(r->hlc, WRITE_HLC);
     FREE(raw_put_response, r);
     fake_free(f);
 }
@@ -48,19 +48,19 @@ TEST(kv_refuses_invalid_requests_before_they_reach_the_store)
     CHECK_EQ(r->status->code, ERR_INVALID_ARGUMENT);
     FREE(raw_put_response, r);
     q.key = text("k");
-    q.namespace_id = 6;
+    q.namespace_id = 6; /* does not exist */
     send(f, NET_RAW_PUT, &q.base);
     r = REPLY(f, raw_put_response);
     CHECK_EQ(r->status->code, ERR_NOT_FOUND);
     CHECK(memmem(r->status->message.data, r->status->message.len, "namespace 6", 11) != NULL);
     FREE(raw_put_response, r);
     /* the length says 200 bytes, but there is one */
-    static const uint8_t cut[] = { 3 << 3 | 2, 200, 1, 'k' };
+    static const uint8_t truncated[] = { 3 << 3 | 2, 200, 1, 'k' };
     static const uint16_t methods[] = { NET_RAW_PUT,  NET_RAW_GET,    NET_RAW_DELETE,
                                         NET_RAW_SCAN, NET_CAS,        NET_CAS_GET,
                                         NET_CAS_SCAN, NET_CAS_DELETE, NET_BATCH };
     for (unsigned i = 0; i < sizeof methods / sizeof *methods; i++) {
-        send_bytes(f, methods[i], bytes_from(cut, sizeof cut));
+        send_bytes(f, methods[i], bytes_from(truncated, sizeof truncated));
         r = REPLY(f, raw_put_response); /* in every response field 1 is the status */
         CHECK_EQ(r->status->code, ERR_INVALID_ARGUMENT);
         FREE(raw_put_response, r);
@@ -105,9 +105,10 @@ TEST(kv_cas_returns_the_new_version_or_the_current_value)
     Flotilla__Kv__CasResponse *r = REPLY(f, cas_response);
     CHECK_EQ(r->status->code, 0);
     CHECK_EQ(r->version, 6);
-    CHECK_EQ(r->hlc, 77);
+    CHECK_EQ(r->hlc, WRITE_HLC);
     FREE(cas_response, r);
 
+    /* a conflict: the key has another version */
     f->results[0] = (struct storage_result){ .rc = ERR_CONFLICT, .version = 10, .has_value = true };
     CHECK_EQ(buf_append(&f->results[0].value, BYTES("now")), ERR_OK);
     send(f, NET_CAS, &q.base);
@@ -123,6 +124,7 @@ TEST(kv_cas_returns_the_new_version_or_the_current_value)
     FREE(cas_response, r);
     buf_free(&f->results[0].value);
 
+    /* a conflict: the key was deleted */
     f->results[0] = (struct storage_result){ .rc = ERR_CONFLICT, .version = 3, .absent = true };
     send(f, NET_CAS, &q.base);
     r = REPLY(f, cas_response);
@@ -174,7 +176,7 @@ TEST(kv_cas_delete_names_absence_corruption_and_overflow)
         CHECK(r->status->message.len > 10);
         FREE(cas_delete_response, r);
     }
-    CHECK(!f->commands[0].conditional);
+    CHECK(!f->commands[0].conditional); /* the request names no version */
     fake_free(f);
 }
 
@@ -203,14 +205,14 @@ TEST(kv_get_distinguishes_an_empty_value_from_none)
     r = REPLY(f, raw_get_response);
     CHECK(r->found);
     check_bytes(r->value, "value");
-    CHECK_EQ(r->hlc, 63);
+    CHECK_EQ(r->hlc, READ_HLC + 3);
     FREE(raw_get_response, r);
     f->rc = ERR_NOT_FOUND;
     send(f, NET_RAW_GET, &q.base);
     r = REPLY(f, raw_get_response);
     CHECK_EQ(r->status->code, 0);
     CHECK(!r->found);
-    CHECK_EQ(r->hlc, 63); /* also a response without a value has a stamp */
+    CHECK_EQ(r->hlc, READ_HLC + 3); /* also a response without a value has a stamp */
     FREE(raw_get_response, r);
     f->rc = ERR_CORRUPTION;
     f->error = "a short record";
@@ -234,9 +236,9 @@ TEST(kv_cas_get_returns_the_version_of_a_tombstone)
     CHECK(r->found);
     CHECK_EQ(r->version, 8);
     check_bytes(r->value, "v");
-    CHECK_EQ(r->hlc, 61);
+    CHECK_EQ(r->hlc, READ_HLC + 1);
     FREE(cas_get_response, r);
-    f->rc = ERR_NOT_FOUND;
+    f->rc = ERR_NOT_FOUND; /* the key was deleted, and keeps its version */
     send(f, NET_CAS_GET, &q.base);
     r = REPLY(f, cas_get_response);
     CHECK(!r->found);
@@ -268,9 +270,10 @@ TEST(kv_scan_returns_rows_in_order_and_the_next_key)
     check_bytes(r->rows[1]->key, "b");
     CHECK(r->more);
     check_bytes(r->next_key, "c");
-    CHECK_EQ(r->hlc, 61);
+    CHECK_EQ(r->hlc, READ_HLC + 1);
     FREE(cas_scan_response, r);
 
+    /* a raw scan of keys only, without an end key */
     MESSAGE(RawScanRequest, raw) = FLOTILLA__KV__RAW_SCAN_REQUEST__INIT;
     raw.namespace_id = 1;
     raw.keys_only = 1;
@@ -288,7 +291,7 @@ TEST(kv_scan_returns_rows_in_order_and_the_next_key)
     fake_free(f);
 }
 
-TEST(kv_scan_refuses_an_end_that_is_present_and_empty)
+TEST(kv_scan_refuses_an_end_that_is_empty_or_before_the_start)
 {
     struct fake *f = fake_new();
     MESSAGE(RawScanRequest, q) = FLOTILLA__KV__RAW_SCAN_REQUEST__INIT;
@@ -305,6 +308,7 @@ TEST(kv_scan_refuses_an_end_that_is_present_and_empty)
     CHECK_EQ(r->status->code, ERR_INVALID_ARGUMENT);
     FREE(raw_scan_response, r);
     CHECK_EQ(f->scans, 0);
+    /* a scan without an end is accepted */
     q.end_case = FLOTILLA__KV__RAW_SCAN_REQUEST__END_UNBOUNDED;
     q.unbounded = 1;
     send(f, NET_RAW_SCAN, &q.base);
@@ -345,7 +349,7 @@ TEST(kv_batch_returns_a_result_for_each_command)
     CHECK_EQ(f->commands[0].client_hlc, 42); /* taken from the batch's context */
     Flotilla__Kv__BatchResponse *r = REPLY(f, batch_response);
     CHECK_EQ(r->status->code, 0);
-    CHECK_EQ(r->hlc, 77);
+    CHECK_EQ(r->hlc, WRITE_HLC);
     CHECK_EQ(r->n_results, 2);
     CHECK_EQ(r->results[0]->status->code, 0);
     CHECK_EQ(r->results[1]->status->code, ERR_CONFLICT);
@@ -403,6 +407,7 @@ TEST(kv_conflict_for_another_store_has_its_value_however_large)
     CHECK_EQ(r->results[0]->status->conflict->current_value.len, LARGE);
     FREE(batch_response, r);
     buf_free(&f->results[0].value);
+    /* if there was no room for the value, the other store must try again */
     f->results[0] = (struct storage_result){ .rc = ERR_CONFLICT, .version = 9, .no_room = true };
     send(f, NET_HASHED_WRITES, &q.base);
     r = REPLY(f, batch_response);
@@ -415,7 +420,7 @@ TEST(kv_conflict_for_another_store_has_its_value_however_large)
  * response, some are left out, and the client reads them itself. */
 TEST(kv_batch_leaves_out_current_values_that_do_not_fit)
 {
-    enum { LARGE = 600 << 10 };
+    enum { LARGE = 600 << 10 }; /* kv_config.scan_bytes_max has room for one such value, not two */
     struct fake *f = fake_new();
     MESSAGE(CasRequest, cas) = FLOTILLA__KV__CAS_REQUEST__INIT;
     MESSAGE(Command, one) = FLOTILLA__KV__COMMAND__INIT;
@@ -460,7 +465,7 @@ TEST(kv_refusals_name_the_right_store_or_region)
     MESSAGE(Context, context) = FLOTILLA__KV__CONTEXT__INIT;
     q.namespace_id = 1;
     q.key = text("k");
-    f->rc = ERR_REGION_NOT_FOUND;
+    f->rc = ERR_REGION_NOT_FOUND; /* fake_find_route() has the routes */
     send(f, NET_RAW_GET, &q.base);
     Flotilla__Kv__RawGetResponse *r = REPLY(f, raw_get_response);
     CHECK_EQ(r->status->code, ERR_NOT_LEADER);
@@ -478,12 +483,13 @@ TEST(kv_refusals_name_the_right_store_or_region)
     FREE(raw_get_response, r);
 
     q.context = NULL;
-    q.key = text("z");
+    q.key = text("z"); /* the leader of its region is not known */
     send(f, NET_RAW_GET, &q.base);
     r = REPLY(f, raw_get_response);
     CHECK_EQ(r->status->code, ERR_REGION_NOT_FOUND);
     FREE(raw_get_response, r);
 
+    /* a batch with keys of two regions: the refusal names each region once, in key order */
     MESSAGE(BatchRequest, b) = FLOTILLA__KV__BATCH_REQUEST__INIT;
     MESSAGE(RawDeleteRequest, deletes[3]) = { FLOTILLA__KV__RAW_DELETE_REQUEST__INIT,
                                               FLOTILLA__KV__RAW_DELETE_REQUEST__INIT,
@@ -528,6 +534,7 @@ static err_t code_of(const struct fake *f)
 
 TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
 {
+    /* protobuf: a get and a put of "k" in namespace 1, and a response that has found "v" */
     static const uint8_t get[] = { 2 << 3, 1, 3 << 3 | 2, 1, 'k' };
     static const uint8_t put[] = { 2 << 3, 1, 3 << 3 | 2, 1, 'k', 4 << 3 | 2, 1, 'v' };
     static const uint8_t answer[] = { 1 << 3 | 2, 0, 2 << 3, 1, 3 << 3 | 2, 1, 'v' };
@@ -536,7 +543,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     CHECK_EQ(f->call.replies, 0);
     CHECK_EQ(f->forwarded_to, 3);
     CHECK_EQ(f->forwarded->method, NET_RAW_GET);
-    CHECK_EQ(f->forwarded->deadline, 12345);
+    CHECK_EQ(f->forwarded->deadline, CALL_DEADLINE);
     CHECK_BYTES(f->forwarded->body, bytes_from(get, sizeof get));
     f->forwarded->done(f->forwarded, ERR_OK, bytes_from(answer, sizeof answer));
     CHECK_EQ(f->call.replies, 1);
@@ -564,6 +571,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     send_bytes(f, NET_RAW_GET, bytes_from(get, sizeof get));
     CHECK_EQ(code_of(f), ERR_NOT_LEADER);
 
+    /* the node stops while a forwarded write has no response */
     f->call.store = 0;
     call_handler(f, NET_RAW_PUT, bytes_from(put, sizeof put));
     node_forwards_stop(f->forwards);
@@ -577,12 +585,13 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
 
 TEST(kv_gateway_forwards_requests_with_a_region_too_and_hides_addresses)
 {
+    /* a get of "k" in namespace 1 that names region 7 */
     static const uint8_t get[] = { 1 << 3 | 2, 2, 1 << 3, 7, 2 << 3, 1, 3 << 3 | 2, 1, 'k' };
     /* a NOT_LEADER response for region 7, which store 5 at "x:1" leads */
-    static const uint8_t moved[] = { 1 << 3 | 2, 13,  1 << 3,     ERR_NOT_LEADER,
-                                     6 << 3 | 2, 9,   1 << 3,     7,
-                                     2 << 3,     5,   3 << 3 | 2, 3,
-                                     'x',        ':', '1' };
+    static const uint8_t not_leader[] = { 1 << 3 | 2, 13,  1 << 3,     ERR_NOT_LEADER,
+                                          6 << 3 | 2, 9,   1 << 3,     7,
+                                          2 << 3,     5,   3 << 3 | 2, 3,
+                                          'x',        ':', '1' };
     struct fake *f = forwarding_new(/* gateway */ false);
     /* a store does not forward a request that names a region: its client can reach the leader itself */
     send_bytes(f, NET_RAW_GET, bytes_from(get, sizeof get));
@@ -593,11 +602,11 @@ TEST(kv_gateway_forwards_requests_with_a_region_too_and_hides_addresses)
     call_handler(f, NET_RAW_GET, bytes_from(get, sizeof get));
     CHECK_EQ(f->call.replies, 0);
     CHECK_EQ(f->forwarded_to, 3);
-    f->forwarded->done(f->forwarded, ERR_OK, bytes_from(moved, sizeof moved));
+    f->forwarded->done(f->forwarded, ERR_OK, bytes_from(not_leader, sizeof not_leader));
     CHECK_EQ(f->call.replies, 0);
     CHECK_EQ(f->forwarded_to, 5); /* the request was sent again, to the new leader */
-    f->forwarded->done(f->forwarded, ERR_OK, bytes_from(moved, sizeof moved));
-    CHECK_EQ(f->call.replies, 1);
+    f->forwarded->done(f->forwarded, ERR_OK, bytes_from(not_leader, sizeof not_leader));
+    CHECK_EQ(f->call.replies, 1); /* the client gets the second refusal, without the address */
     Flotilla__Kv__RawGetResponse *r = REPLY(f, raw_get_response);
     CHECK_EQ(r->status->code, ERR_NOT_LEADER);
     CHECK_EQ(r->status->not_leader->leader_address.len, 0);

@@ -16,12 +16,12 @@
 
 #define SECOND UINT64_C(1000000000)
 enum {
-    WAITING_MAX = 64,    /* logins that may wait for the check of their password */
-    DIGESTS = 4096,      /* size of the tables `known` and `wrong` */
-    VISITS = 4096,       /* size of the table `visits` */
-    BUSY_MS = 500,       /* suggested pause before the next try, with SERVER_IS_BUSY */
-    CHECKS = 256,        /* size of the table `checks` */
-    RECORD_EACH_S = 600, /* least time between two failures in the audit log */
+    WAITING_MAX = 64,       /* logins that may wait for the check of their password */
+    DIGESTS = 4096,         /* size of the tables `right` and `wrong` */
+    VISITS = 4096,          /* size of the table `visits` */
+    BUSY_MS = 500,          /* suggested pause before the next try, with SERVER_IS_BUSY */
+    CHECKS = 256,           /* size of the table `checks` */
+    AUDIT_INTERVAL_S = 600, /* least time between two failures in the audit log */
 };
 
 #define WRONG_LOGIN                                                                                \
@@ -36,11 +36,11 @@ struct node_logins {
     struct attempts users, addresses; /* failed logins of each user, and of each address */
     bool has_keys;                    /* `key`, `users.key` and `addresses.key` are set */
     uint8_t key[DIGEST_SIZE];         /* secret key of the digests and visits below; random */
-    struct digest known[DIGESTS];     /* logins with the right password, at index place_of() */
-    struct digest wrong[DIGESTS];     /* logins with a wrong password, at index place_of() */
+    struct digest right[DIGESTS];     /* logins with the right password, at index_of() */
+    struct digest wrong[DIGESTS];     /* logins with a wrong password, at index_of() */
     struct digest refused;            /* the last login that refuse() has counted as a failure */
     uint64_t visits[VISITS]; /* login.visit of successful logins, at index visit % VISITS */
-    uint64_t last_recorded;  /* env_now() of the latest failed login in the audit log; 0: none */
+    uint64_t last_audited;   /* env_now() of the latest failed login in the audit log; 0: none */
     /* Results of the latest checks, at index digest.bytes[0]; used only in the lane. */
     struct check {
         struct digest digest;
@@ -68,7 +68,7 @@ struct login {
  * all addresses of a network. */
 static void set_origin(const struct env_peer *peer, char ret[sizeof peer->address])
 {
-    struct in6_addr six;
+    struct in6_addr ipv6;
     snprintf(ret, sizeof peer->address, "%s", peer->address);
     char *colon = strrchr(ret, ':');
     if (colon != NULL)
@@ -76,10 +76,10 @@ static void set_origin(const struct env_peer *peer, char ret[sizeof peer->addres
     char *end = strchr(ret, ']');
     if (end != NULL)
         *end = '\0';
-    if (ret[0] != '[' || inet_pton(AF_INET6, ret + 1, &six) != 1 || IN6_IS_ADDR_V4MAPPED(&six))
+    if (ret[0] != '[' || inet_pton(AF_INET6, ret + 1, &ipv6) != 1 || IN6_IS_ADDR_V4MAPPED(&ipv6))
         return;
-    memset(six.s6_addr + 8, 0, 8);
-    inet_ntop(AF_INET6, &six, ret, sizeof peer->address);
+    memset(ipv6.s6_addr + 8, 0, 8);
+    inet_ntop(AF_INET6, &ipv6, ret, sizeof peer->address);
 }
 
 /* Returns false if too many logins of `name`, a user or an address, have failed. `why` then says when to try again. */
@@ -96,7 +96,7 @@ static bool may_try(const struct attempts *a, struct bytes name, uint64_t now, c
 /* ---- Results ------------------------------------------------------------------------------- */
 
 /* Counts a wrong password for the user and for the address. The node's log gets every failure, the audit log at most
- * one in RECORD_EACH_S. */
+ * one in AUDIT_INTERVAL_S. */
 static void count_failure(struct login *x)
 {
     char sent_by[NODE_WHO_MAX + 8];
@@ -107,9 +107,9 @@ static void count_failure(struct login *x)
     attempts_failed(&l->addresses, BYTES(x->origin), now);
     logger_info(l->node->log, "a login has failed", logger_text("user", x->name),
                 logger_text("from", peer->address));
-    if (l->last_recorded != 0 && now - l->last_recorded < RECORD_EACH_S * SECOND)
+    if (l->last_audited != 0 && now - l->last_audited < AUDIT_INTERVAL_S * SECOND)
         return; /* strangers must not fill the audit log */
-    l->last_recorded = now;
+    l->last_audited = now;
     struct value arguments = { 0 };
     value_put_map(&arguments);
     snprintf(sent_by, sizeof sent_by, "admin:%s", peer->address);
@@ -135,9 +135,9 @@ static void log_in(struct login *x)
     buf_free(&answer);
 }
 
-/* Returns the place of a digest in the tables `known` and `wrong`. Another login with the same place replaces it, so
+/* Returns the index of a digest in the tables `right` and `wrong`. Another login with the same index replaces it, so
  * the tables are much larger than the usual number of users. */
-static unsigned place_of(const struct digest *d)
+static unsigned index_of(const struct digest *d)
 {
     return (d->bytes[0] | (unsigned)d->bytes[1] << 8) % DIGESTS;
 }
@@ -148,7 +148,7 @@ static void finish(struct login *x)
     if (x->rc == ERR_OK) {
         log_in(x);
     } else if (x->rc == ERR_PERMISSION_DENIED) {
-        struct digest *wrong = &x->owner->wrong[place_of(&x->digest)];
+        struct digest *wrong = &x->owner->wrong[index_of(&x->digest)];
         /* The same login may have arrived several times before its first check ended. It counts once, as in
          * accept_or_check(). */
         if (!digest_equal(wrong, &x->digest))
@@ -172,20 +172,20 @@ static void finish(struct login *x)
 static void check_password(struct env_job *job)
 {
     struct login *x = container_of(job, struct login, job);
-    struct check *c = &x->owner->checks[x->digest.bytes[0] % CHECKS];
+    struct check *cached = &x->owner->checks[x->digest.bytes[0] % CHECKS];
     if (atomic_load(&x->owner->stopped)) {
         x->rc = ERR_UNAVAILABLE;
         return;
     }
-    if (digest_equal(&c->digest, &x->digest)) {
-        x->rc = c->rc;
+    if (digest_equal(&cached->digest, &x->digest)) {
+        x->rc = cached->rc;
         return;
     }
     x->rc = password_check(x->password, BYTES(x->hash));
-    if (x->rc == ERR_OK && x->password_id == 0)
+    if (x->rc == ERR_OK && x->password_id == 0) /* no such user, or one without a password */
         x->rc = ERR_PERMISSION_DENIED;
     if (x->rc == ERR_OK || x->rc == ERR_PERMISSION_DENIED)
-        *c = (struct check){ x->digest, x->rc };
+        *cached = (struct check){ x->digest, x->rc };
 }
 
 /* Called on the loop thread after check_password(). Remembers the result for later logins, and answers the client. */
@@ -195,7 +195,7 @@ static void password_checked(struct env_job *job)
     struct node_logins *l = x->owner;
     l->waiting--;
     if (x->rc == ERR_OK)
-        l->known[place_of(&x->digest)] = x->digest;
+        l->right[index_of(&x->digest)] = x->digest;
     finish(x);
 }
 
@@ -236,13 +236,13 @@ static bool open_lane(struct node_logins *l)
 }
 
 /* Refuses a login because too many logins of this user have failed, or because no more passwords can be checked now.
- * `is_usual`: the user has logged in from this address before. From there a password that is known to be right is
- * accepted all the same. So the refused one is probably wrong, and counts as a failure of the address. Otherwise
+ * `was_here_before`: the user has logged in from this address before. From there a password that is known to be right
+ * is accepted all the same. So the refused one is probably wrong, and counts as a failure of the address. Otherwise
  * somebody there could try passwords as fast as the network allows. The same login sent again is counted once. */
-static void refuse(struct login *x, bool is_usual, err_t rc, const char *why)
+static void refuse(struct login *x, bool was_here_before, err_t rc, const char *why)
 {
     struct node_logins *l = x->owner;
-    if (is_usual && !digest_equal(&l->refused, &x->digest)) {
+    if (was_here_before && !digest_equal(&l->refused, &x->digest)) {
         attempts_failed(&l->addresses, BYTES(x->origin), env_now(l->node->env));
         l->refused = x->digest;
     }
@@ -263,7 +263,7 @@ static void accept_or_check(struct login *x)
              x->password_id != 0 ? (const char *)user->password.data : password_hash_of_nobody);
     make_digest(x);
     make_visit(x);
-    if (digest_equal(&l->wrong[place_of(&x->digest)], &x->digest)) {
+    if (digest_equal(&l->wrong[index_of(&x->digest)], &x->digest)) {
         /* This password was counted as a failure before. It is not counted again, because a program that repeats an old
          * password must not lock out the user's other programs. */
         node_call_fail(&x->call, ERR_PERMISSION_DENIED, WRONG_LOGIN, 0);
@@ -272,17 +272,17 @@ static void accept_or_check(struct login *x)
     }
     bool user_may_try = may_try(&l->users, BYTES(x->name), env_now(l->node->env), why, sizeof why);
     bool has_room = l->waiting < WAITING_MAX && open_lane(l);
-    bool is_usual = l->visits[x->visit % VISITS] == x->visit;
-    bool is_known =
-        x->password_id != 0 && digest_equal(&l->known[place_of(&x->digest)], &x->digest);
+    bool was_here_before = l->visits[x->visit % VISITS] == x->visit;
+    bool is_known_right =
+        x->password_id != 0 && digest_equal(&l->right[index_of(&x->digest)], &x->digest);
     /* From a new address the limits hold for a right password too. Otherwise somebody who tries passwords could see
      * from the response which one is right. */
-    if (is_known && (is_usual || (user_may_try && has_room))) {
+    if (is_known_right && (was_here_before || (user_may_try && has_room))) {
         finish(x);
     } else if (!user_may_try) {
-        refuse(x, is_usual, ERR_RESOURCE_EXHAUSTED, why);
+        refuse(x, was_here_before, ERR_RESOURCE_EXHAUSTED, why);
     } else if (!has_room) {
-        refuse(x, is_usual, ERR_SERVER_IS_BUSY, "too many logins wait: try again");
+        refuse(x, was_here_before, ERR_SERVER_IS_BUSY, "too many logins wait: try again");
     } else {
         l->waiting++;
         x->job = (struct env_job){ .run = check_password, .done = password_checked };
@@ -320,7 +320,7 @@ static err_t check_request(struct login *x, char *why, size_t size)
         snprintf(why, size, "a store or gateway cannot log in as a user");
         return ERR_FAILED_PRECONDITION;
     }
-    if (!peer->has_certificate && !peer->is_stranger) {
+    if (!peer->has_certificate && !peer->is_stranger) { /* the connection is not encrypted */
         snprintf(why, size,
                  "a password is only accepted over TLS, because others can read it otherwise: name "
                  "the certificate of the cluster's authority (flotilla --certs DIR), and change "
@@ -342,9 +342,9 @@ static err_t check_request(struct login *x, char *why, size_t size)
                : ERR_RESOURCE_EXHAUSTED;
 }
 
-/* Makes the random keys at the first login. Made at the start of the node, they would change all later random numbers
- * of every simulated run. */
-static void draw_keys(struct node_logins *l)
+/* Makes the random keys at the first login. If the node made them at its start, all later random numbers of every
+ * simulated run would change. */
+static void make_keys_once(struct node_logins *l)
 {
     struct env *env = l->node->env;
     if (l->has_keys)
@@ -363,7 +363,7 @@ static void handle_login(void *user, struct net_call *net)
     if (x == NULL)
         abort(); /* no memory for a small struct */
     x->owner = l;
-    draw_keys(l);
+    make_keys_once(l);
     node_call_begin(&x->call, &l->node->calls, l->counts, net);
     err_t rc = check_request(x, why, sizeof why);
     if (rc == ERR_OK) {

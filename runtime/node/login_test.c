@@ -80,7 +80,7 @@ static void write_file(struct env *env, const char *path, const struct buf *text
 }
 
 /* Makes certificates for the node. The clients' machines have none, and know only the fingerprint of the authority. */
-static void encrypt(struct fixture *f)
+static void set_up_tls(struct fixture *f)
 {
     struct env *env = sim_world_env(f->world);
     int64_t now = (int64_t)(env_wall(env) / SECOND);
@@ -92,8 +92,8 @@ static void encrypt(struct fixture *f)
     strcpy(c->tls.key_file, "/certs/node.key");
     strcpy(c->tls.ca_file, "/certs/ca.crt");
     CHECK_OK(env_mkdir(env, "/certs", &e), e);
-    CHECK_OK(tls_make_authority("test", now, 30, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "node", now, 30, &own, &e), e);
+    CHECK_OK(tls_make_authority("test", now, /* days */ 30, &authority, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "node", now, /* days */ 30, &own, &e), e);
     CHECK_OK(tls_fingerprint(buf_bytes(&authority.certificate), fingerprint, &e), e);
     write_file(env, c->tls.cert_file, &own.certificate);
     write_file(env, c->tls.key_file, &own.key);
@@ -125,7 +125,7 @@ static struct fixture *fixture_new(void)
     f->config.http.address[0] = 0;
     f->config.storage.ballast_bytes = 8 << 10;
     f->config.limits.connections_max = CONNECTIONS;
-    encrypt(f);
+    set_up_tls(f);
     f->options = (struct node_options){ .env = sim_world_env(f->world),
                                         .engine = &engine_mem,
                                         .config = &f->config,
@@ -158,7 +158,7 @@ static void fixture_free(struct fixture *f)
 
 /* ---- Logins -------------------------------------------------------------------------------- */
 
-static void answered(struct net_ask *ask, err_t rc, struct bytes body)
+static void login_done(struct net_ask *ask, err_t rc, struct bytes body)
 {
     struct machine *m = container_of(ask, struct machine, ask);
     struct net_status status;
@@ -180,7 +180,7 @@ static void begin_login(struct machine *m, const char *name, const char *passwor
                                .method = NET_LOGIN,
                                .body = buf_bytes(&m->body),
                                .timeout_ns = 60 * SECOND,
-                               .done = answered };
+                               .done = login_done };
     net_ask(sim_world_env(m->world), &m->ask);
 }
 
@@ -192,6 +192,7 @@ static err_t log_in(struct machine *m, const char *name, const char *password)
     return m->rc;
 }
 
+/* Logs in with a wrong password. Each `number` gives another one: a repeated one would count only once. */
 static err_t guess(struct machine *m, const char *name, unsigned number)
 {
     char password[20];
@@ -213,6 +214,7 @@ TEST(login_limits_hold_where_the_password_is_known)
     add_user(f, "anna", "right");
     CHECK_EQ(log_in(program, "anna", "right"), ERR_OK);
     CHECK_EQ(log_in(stranger, "anna", "wrong"), ERR_PERMISSION_DENIED);
+    /* The stranger guesses until the limit of the user, 10 failures, is reached. */
     err_t rc = ERR_PERMISSION_DENIED;
     unsigned tries = 0;
     for (; rc == ERR_PERMISSION_DENIED && tries < 20; tries++)
@@ -221,7 +223,7 @@ TEST(login_limits_hold_where_the_password_is_known)
     CHECK(tries <= 11);
     CHECK_EQ(log_in(stranger, "anna", "right"), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_OK); /* the stranger has not locked it out */
-    /* Wrong passwords from the program's own address do lock it out. */
+    /* Wrong passwords from the program's own address do lock it out: the limit of an address is 30. */
     for (unsigned i = 0; i < 40; i++)
         CHECK_EQ(guess(program, "anna", 100 + i), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_RESOURCE_EXHAUSTED);
@@ -237,6 +239,7 @@ TEST(login_that_is_given_up_counts)
     struct machine *stranger = &f->machines[1];
     char password[20];
     add_user(f, "anna", "right");
+    /* a check takes 0.1 s, so the client can close before it ends; 14 failures are above the limit of a user */
     sim_world_set_lane_time(f->world, ENV_LANE_BULK, SECOND / 10, SECOND / 10);
     for (unsigned i = 0; i < 14; i++) {
         snprintf(password, sizeof password, "wrong %u", i);
@@ -254,10 +257,11 @@ TEST(login_that_is_given_up_counts)
  * failure, so that they do not lock out the programs that have the new password. */
 TEST(login_with_the_same_wrong_password_counts_once)
 {
-    enum { PROGRAMS = 14 };
+    enum { PROGRAMS = 14 }; /* more than the 10 failures that a user may have */
     struct fixture *f = fixture_new();
     struct machine programs[PROGRAMS] = { 0 };
     add_user(f, "anna", "right");
+    /* a check takes 0.1 s, so all logins arrive before the first check ends */
     sim_world_set_lane_time(f->world, ENV_LANE_BULK, SECOND / 10, SECOND / 10);
     for (unsigned i = 0; i < PROGRAMS; i++) {
         programs[i].world = f->machines[1].world;

@@ -79,7 +79,7 @@ static err_t log_open(struct process *p, struct err *e)
     if (fd < 0)
         return err_errno(e, errno, "could not open the log \"%s\"", p->config->log.file);
     int old = atomic_load(&p->log_fd);
-    if (old <= STDERR_FILENO) {
+    if (old <= STDERR_FILENO) { /* no log file was open so far */
         atomic_store(&p->log_fd, fd);
     } else { /* the descriptor keeps its number, because another thread may be writing to it */
         dup3(fd, old, O_CLOEXEC);
@@ -199,16 +199,16 @@ static void limit_malloc_arenas(void)
 
 /* Raises the soft limit of open files to the hard limit, or to ENOUGH if that is less. Returns the new limit; 0: not
  * known. */
-static uint64_t raise_descriptors(void)
+static uint64_t raise_descriptor_limit(void)
 {
     enum { ENOUGH = 1 << 20 };
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
         return 0;
     /* RLIM_INFINITY is greater than ENOUGH */
-    rlim_t most = limit.rlim_max < ENOUGH ? limit.rlim_max : ENOUGH;
-    if (limit.rlim_cur < most) {
-        struct rlimit raised = { .rlim_cur = most, .rlim_max = limit.rlim_max };
+    rlim_t wanted = limit.rlim_max < ENOUGH ? limit.rlim_max : ENOUGH;
+    if (limit.rlim_cur < wanted) {
+        struct rlimit raised = { .rlim_cur = wanted, .rlim_max = limit.rlim_max };
         if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
             limit = raised;
     }
@@ -295,7 +295,7 @@ static err_t use_own_certificates(struct process *p, struct err *e)
 
 /* Gets the address under which other nodes know this one, as advertise() in node.c does. It is the name in the
  * certificate, and an administrator revokes the certificate by this name. */
-static void get_name(const struct config *c, char ret[WORLD_ADDRESS_MAX])
+static void get_certificate_name(const struct config *c, char ret[WORLD_ADDRESS_MAX])
 {
     const char *address = config_advertised_address(c);
     if (address == NULL)
@@ -318,9 +318,9 @@ static err_t open_tls(struct process *p, struct err *e)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "this node has certificates already: join without a token, or remove the "
                        "tls options from its config and tls/ from its data directory");
-    char copy[CONFIG_PATH_MAX + 16], name[WORLD_ADDRESS_MAX];
-    snprintf(copy, sizeof copy, "%s/REVOKED", c->data_dir);
-    get_name(c, name);
+    char revoked_copy[CONFIG_PATH_MAX + 16], name[WORLD_ADDRESS_MAX];
+    snprintf(revoked_copy, sizeof revoked_copy, "%s/REVOKED", c->data_dir);
+    get_certificate_name(c, name);
     struct tls_config config = {
         .certificate = c->tls.cert_file,
         .key = c->tls.key_file,
@@ -330,7 +330,7 @@ static err_t open_tls(struct process *p, struct err *e)
         .name = name,
         .fingerprint = p->token != NULL ? p->token->fingerprint : NULL,
         .revoked = c->tls.crl_file,
-        .revoked_copy = copy,
+        .revoked_copy = revoked_copy,
     };
     rc = tls_open(p->env, p->log, &config, &p->tls, e);
     if (rc != ERR_OK)
@@ -387,17 +387,17 @@ static err_t check_encryption(const struct process *p, struct err *e)
 
 static void warn_about_memory_limit(const struct process *p)
 {
-    uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (p->config->memory_bytes > machine)
+    uint64_t machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (p->config->memory_bytes > machine_bytes)
         logger_warn(p->log,
                     "memory_bytes is more than this machine has: the system may end the node",
                     logger_u64("memory_bytes", p->config->memory_bytes),
-                    logger_u64("machine_bytes", machine));
+                    logger_u64("machine_bytes", machine_bytes));
 }
 
 /* Takes away the permission of other users to read RocksDB's files. Earlier versions gave it, and some of these files
  * are never replaced. */
-static void hide_database(const struct config *c)
+static void make_database_private(const struct config *c)
 {
     char path[CONFIG_PATH_MAX + 16];
     snprintf(path, sizeof path, "%s/db", c->data_dir);
@@ -420,7 +420,7 @@ static int run(struct process *p, FILE *ready)
     warn_about_memory_limit(p);
     if (check_encryption(p, &e) != ERR_OK)
         return fail(e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED : NODE_EXIT_USAGE, &e);
-    hide_database(p->config);
+    make_database_private(p->config);
     enum node_exit code = NODE_EXIT_FAILED;
     struct node_options o = make_options(p);
     /* Installed before node_open(): a SIGHUP that arrives while the node opens is handled afterwards. It must not be
@@ -449,14 +449,14 @@ static int run(struct process *p, FILE *ready)
     return again ? START_AGAIN : (int)p->code;
 }
 
-/* Opens the env, the log and TLS, calls `what`, and closes them. Returns the exit code. */
-static int with_world(const struct config *config, int (*what)(struct process *p, FILE *out),
+/* Opens the env, the log and TLS, calls `body`, and closes them. Returns the exit code. */
+static int with_world(const struct config *config, int (*body)(struct process *p, FILE *out),
                       FILE *out)
 {
     struct err e = { 0 };
     struct tls_token token;
     struct process p = { .own = *config,
-                         .descriptors = raise_descriptors(),
+                         .descriptors = raise_descriptor_limit(),
                          .log_fd = STDERR_FILENO,
                          .code = NODE_EXIT_FAILED };
     p.config = &p.own;
@@ -478,7 +478,7 @@ static int with_world(const struct config *config, int (*what)(struct process *p
         return fail(NODE_EXIT_FAILED, &e);
     p.env = world_env(p.world);
     bool opened = log_start(&p, &e) == ERR_OK && open_tls(&p, &e) == ERR_OK;
-    int code = opened ? what(&p, out)
+    int code = opened ? body(&p, out)
                       : fail(err_is_shortage(e.code) || e.code == ERR_UNAVAILABLE ? NODE_EXIT_FAILED
                                                                                   : NODE_EXIT_USAGE,
                              &e);
@@ -536,7 +536,7 @@ static int init_joining(struct process *p, FILE *out)
 }
 
 /* Makes the authority of a new cluster, if its connections must be encrypted and the config names no certificates. */
-static err_t make_authority(struct process *p, FILE *out, struct err *e)
+static err_t make_authority_if_needed(struct process *p, FILE *out, struct err *e)
 {
     struct tls_directory d;
     tls_directory_paths(p->config->data_dir, &d);
@@ -584,7 +584,7 @@ static int init(struct process *p, FILE *out)
     if (rc != ERR_OK)
         return fail(rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : NODE_EXIT_STORE, &e);
     fprintf(out, "created a store in %s\n", p->config->data_dir);
-    if (make_authority(p, out, &e) != ERR_OK)
+    if (make_authority_if_needed(p, out, &e) != ERR_OK)
         return fail(NODE_EXIT_STORE, &e);
     return NODE_EXIT_CLEAN;
 }

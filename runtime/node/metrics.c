@@ -44,6 +44,7 @@ static void add_requests(const struct node *n, const struct metrics_sink *s)
     for (unsigned i = 0; i < n->calls.count; i++) {
         const struct node_method *m = &n->calls.methods[i];
         for (unsigned code = 0; code < NODE_CODES; code++) {
+            /* errors that have never occurred are left out */
             if (m->outcomes[code] == 0 && code != ERR_OK)
                 continue;
             snprintf(labels, sizeof labels, "method=\"%s\",code=\"%s\"", m->name,
@@ -98,7 +99,7 @@ static void clock_offset_sample(void *user, const struct region_offset *o)
 static void add_regions(const struct node *n, const struct metrics_sink *s)
 {
     const struct region_stats *v = region_stats(n->regions);
-    struct metrics_sink to = *s; /* a copy, because a callback gets no const pointer */
+    struct metrics_sink sink = *s; /* a copy, because a callback gets no const pointer */
     gauge(s, "flotilla_region_committed_index", "committed log entries, summed over the regions",
           (double)v->committed);
     gauge(s, "flotilla_region_applied_index", "applied log entries, summed over the regions",
@@ -163,7 +164,7 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_clock_jumps_total", "jumps of the wall clock", v->clock_jumps);
     gauge(s, "flotilla_clock_suspect", "1: the wall clock is wrong, and nothing is served",
           v->clock_suspect ? 1 : 0);
-    region_offsets(n->regions, clock_offset_sample, &to);
+    region_offsets(n->regions, clock_offset_sample, &sink);
     histogram(s, "flotilla_log_sync_seconds", "time to write and sync a log batch", &v->sync_us);
     histogram(s, "flotilla_apply_seconds", "time to apply a batch of log entries", &v->apply_us);
     histogram(s, "flotilla_write_seconds", "time of a write from its proposal to its result",
@@ -377,18 +378,18 @@ static void leader_sample(void *user, const struct region_info *info)
 /* Adds the metrics whose names do not begin with "flotilla_". */
 static void add_unprefixed(struct node *n, const struct metrics_sink *s)
 {
-    static const double quantiles[] = { 50, 90, 99 };
+    static const double percentiles[] = { 50, 90, 99 };
     const struct histogram *h = &region_stats(n->regions)->write_us;
     const struct metric commit = { "raft_commit_duration_ms",
                                    "a write from its proposal to its answer, by quantile",
                                    METRIC_GAUGE };
-    struct metrics_sink to = *s; /* a copy, because a callback gets no const pointer */
+    struct metrics_sink sink = *s; /* a copy, because a callback gets no const pointer */
     struct leaders l = { .sink = s };
     char labels[40];
-    node_assertions_each_count(n->assertions, ingested_sample, &to);
-    for (size_t i = 0; i < sizeof quantiles / sizeof *quantiles; i++) {
-        snprintf(labels, sizeof labels, "quantile=\"%g\"", quantiles[i] / 100);
-        s->sample(s->user, &commit, labels, (double)histogram_percentile(h, quantiles[i]) / 1000);
+    node_assertions_each_count(n->assertions, ingested_sample, &sink);
+    for (size_t i = 0; i < sizeof percentiles / sizeof *percentiles; i++) {
+        snprintf(labels, sizeof labels, "quantile=\"%g\"", percentiles[i] / 100);
+        s->sample(s->user, &commit, labels, (double)histogram_percentile(h, percentiles[i]) / 1000);
     }
     region_each(n->regions, leader_sample, &l);
 }
@@ -419,9 +420,10 @@ static void print(struct buf *b, const char *fmt, ...)
     char line[512];
     va_list args;
     va_start(args, fmt);
-    int n = vsnprintf(line, sizeof line, fmt, args);
+    int len = vsnprintf(line, sizeof line, fmt, args);
     va_end(args);
-    if (n > 0 && (size_t)n < sizeof line && buf_append(b, bytes_from(line, (size_t)n)) != ERR_OK)
+    if (len > 0 && (size_t)len < sizeof line &&
+        buf_append(b, bytes_from(line, (size_t)len)) != ERR_OK)
         /* no memory: this line is left out, and the next text may be complete again */
         return;
 }
@@ -454,6 +456,7 @@ static void text_histogram(void *user, const struct metric *m, const char *label
                *close = labels[0] != 0 ? "}" : "";
     uint64_t cumulative = 0;
     print_head(t, m);
+    /* the last bucket has no bound: it follows as "+Inf" */
     for (unsigned b = 0; b + 1 < HISTOGRAM_BUCKETS; b++) {
         cumulative += h->buckets[b];
         print(t->out, "%s_bucket{%s%sle=\"%.6f\"} %llu\n", m->name, labels, comma,

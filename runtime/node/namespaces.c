@@ -57,6 +57,7 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
 {
     char mode[sizeof n->mode];
     uint32_t buckets = 0;
+    /* a text that is too long for a mode becomes "", which is refused below */
     snprintf(mode, sizeof mode, "%.*s", (int)(c->mode.len < 16 ? c->mode.len : 0),
              (const char *)c->mode.data);
     if (c->function.len > 0 && (c->mode.len == 0 || strcmp(mode, "strong") == 0))
@@ -93,12 +94,12 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
 /* Checks whether the namespace can be created, and sets n->mode. */
 static err_t check_request(struct node_namespaces *n, struct node_namespace_create *c)
 {
-    bool good = c->name.len >= 1 && c->name.len <= NAME_MAX_LEN;
-    for (size_t i = 0; good && i < c->name.len; i++) {
+    bool is_valid_name = c->name.len >= 1 && c->name.len <= NAME_MAX_LEN;
+    for (size_t i = 0; is_valid_name && i < c->name.len; i++) {
         uint8_t b = c->name.data[i];
-        good = (b >= 'a' && b <= 'z') || (b >= '0' && b <= '9') || b == '_' || b == '-';
+        is_valid_name = (b >= 'a' && b <= 'z') || (b >= '0' && b <= '9') || b == '_' || b == '-';
     }
-    if (!good)
+    if (!is_valid_name)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
                        "a namespace's name is 1 to %d of a-z, 0-9, _ and -", NAME_MAX_LEN);
     err_t rc = choose_mode(n, c);
@@ -106,10 +107,10 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
         rc = check_cluster_version(n, PD_VERSION_RESTORE, c);
     if (rc != ERR_OK)
         return rc;
-    struct storage_namespace have;
-    if (storage_namespace_find(n->store, c->name, &have) == ERR_OK)
+    struct storage_namespace existing;
+    if (storage_namespace_find(n->store, c->name, &existing) == ERR_OK)
         return err_set(&c->error, ERR_ALREADY_EXISTS, "namespace \"%s\" exists, with id %u",
-                       have.name, have.id);
+                       existing.name, existing.id);
     return ERR_OK;
 }
 
@@ -140,6 +141,7 @@ static void create_written(struct region_write *w)
     struct storage_namespace other;
     n->busy = false;
     err_t rc = w->rc;
+    /* ALREADY_EXISTS although no namespace has the name: so the id is in use */
     if (rc == ERR_OK && region_write_result(w, 0)->rc == ERR_ALREADY_EXISTS &&
         storage_namespace_find(n->store, c->name, &other) != ERR_OK) {
         /* The previous leader has used this id for another namespace, so the next id is tried. */
@@ -192,10 +194,10 @@ static void put_mode(struct node_namespaces *n, struct bytes function)
 static uint32_t next_id(const struct node_namespaces *n)
 {
     struct region_info system;
-    uint32_t next = storage_namespace_next(n->store), first = 0;
+    uint32_t next = storage_namespace_next(n->store), lowest_allowed = 0;
     if (region_info(n->regions, REGION_SYSTEM, &system) == ERR_OK)
-        first = (uint32_t)region_recoveries(system.conf_ver) << 16;
-    return next > first ? next : first;
+        lowest_allowed = (uint32_t)region_recoveries(system.conf_ver) << 16;
+    return next > lowest_allowed ? next : lowest_allowed;
 }
 
 /* Proposes the first waiting namespace, unless another one is being created. */

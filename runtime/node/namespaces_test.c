@@ -39,7 +39,7 @@ static struct storage_config store_config(void)
 }
 
 /* Makes a store whose region 1 has gone through one `flotilla recover`, which raises its epoch. */
-static void store_init(void)
+static void store_init_recovered(void)
 {
     static const uint64_t stores[] = { 1 };
     struct storage_config c = store_config();
@@ -76,7 +76,7 @@ static void store_open(void)
     CHECK_OK(region_store_open(sim_world_env(world), NULL, store, &config, &regions, &e), e);
 }
 
-static void created(struct node_namespace_create *c)
+static void must_succeed(struct node_namespace_create *c)
 {
     CHECK_OK(c->rc, c->error);
 }
@@ -85,7 +85,7 @@ static uint32_t create(struct node_namespaces *n, const char *name)
 {
     struct node_namespace_create c = { .name = BYTES(name),
                                        .deadline = env_now(sim_world_env(world)) + 10 * SECOND,
-                                       .done = created };
+                                       .done = must_succeed };
     node_namespaces_create(n, &c);
     sim_world_run_for(world, SECOND);
     CHECK_STR(c.created.name, name);
@@ -99,7 +99,7 @@ TEST(namespaces_after_a_recovery_do_not_get_the_ids_of_lost_ones)
     struct sim_disk *disk = sim_disk_new(1);
     struct node_calls calls = { 0 };
     world = sim_world_new(1, disk);
-    store_init();
+    store_init_recovered();
     store_open();
     sim_world_run_for(world, 5 * SECOND);
     struct node_namespaces *n = node_namespaces_new(&calls, regions, store);
@@ -154,6 +154,7 @@ TEST(namespaces_of_new_modes_wait_until_a_new_leader_knows_the_versions)
     node_namespaces_create(node->namespaces, &c);
     sim_world_run_for(world, 5 * SECOND);
     CHECK_EQ(c.rc, ERR_SERVER_IS_BUSY);
+    /* by now the leader has applied an entry of its term */
     node_namespaces_create(node->namespaces, &c);
     sim_world_run_for(world, SECOND);
     CHECK_OK(c.rc, c.error);

@@ -14,11 +14,11 @@
 #include "store_check.h"
 #include "tls/tls.h"
 
-#define MS         UINT64_C(1000000)
-#define PUBLISH_NS (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
-#define COUNT_NS   (10000 * MS) /* interval at which the regions with problems are counted */
-#define DELAY_NS   (100 * MS)   /* interval of the timer that measures the loop's delay */
-#define LINGER_NS  (100 * MS)   /* for clients to read the final error frame */
+#define MS                UINT64_C(1000000)
+#define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
+#define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
+#define LOOP_DELAY_NS     (100 * MS)   /* interval of the timer that measures the loop's delay */
+#define LINGER_NS         (100 * MS)   /* for clients to read the final error frame */
 enum {
     TSO_WAITING_MAX = 65536, /* requests for timestamps that may wait */
     SLOW_READER_MS = 30000,  /* until a client that does not read its responses is disconnected */
@@ -206,12 +206,12 @@ static void count_region_problems(struct node *n)
     struct err e = { 0 };
     struct pd_view view;
     uint64_t now = env_now(n->env);
-    if (now - n->problems_counted < COUNT_NS)
+    if (now - n->problems_counted < COUNT_PROBLEMS_NS)
         return;
     n->region_problems = (struct region_health_counts){ 0 };
     if (n->pd != NULL && pd_get_view(n->pd, &view, &e) == ERR_OK) {
         if (view.session_ms < PD_REPORTS_MS)
-            return; /* this function tries again a second later */
+            return; /* a new PD leader still lacks reports; the next call is a second later */
         n->region_problems = region_health_count(&view, config_replicas(&n->config));
     }
     n->problems_counted = now;
@@ -240,8 +240,8 @@ static void loop_delay_fired(struct env_timer *timer)
     struct node *n = container_of(timer, struct node, loop_delay_timer);
     uint64_t now = env_now(n->env);
     histogram_add(&n->loop_delay_us, (now - n->loop_delay_due) / 1000);
-    n->loop_delay_due = now + DELAY_NS;
-    env_timer_start(n->env, &n->loop_delay_timer, DELAY_NS);
+    n->loop_delay_due = now + LOOP_DELAY_NS;
+    env_timer_start(n->env, &n->loop_delay_timer, LOOP_DELAY_NS);
     node_notice_hung_disk(n);
 }
 
@@ -297,12 +297,12 @@ static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes w
 
 /* Checks the identity of a store that connects, and remembers its address. */
 static err_t handle_store_hello(void *user, uint64_t store, uint64_t incarnation,
-                                struct bytes history, struct bytes address, struct err *e)
+                                struct bytes encoded_starts, struct bytes address, struct err *e)
 {
     struct node *n = user;
     struct storage_starts starts;
-    err_t rc = node_store_check_hello(n->store_check, store, incarnation, history, e);
-    if (rc == ERR_OK && storage_starts_decode(history, &starts) == ERR_OK)
+    err_t rc = node_store_check_hello(n->store_check, store, incarnation, encoded_starts, e);
+    if (rc == ERR_OK && storage_starts_decode(encoded_starts, &starts) == ERR_OK)
         node_pd_client_store_moved(n->pd_client, store, &starts, address);
     return rc;
 }
@@ -375,15 +375,15 @@ static err_t open_peers(struct node *n, struct err *e)
 }
 
 /* Returns the limits of regions that `flotilla config set` can change. */
-static struct region_config changeable_region_config(const struct config *o)
+static struct region_config changeable_region_config(const struct config *config)
 {
-    return (struct region_config){ .uncommitted_bytes_max = o->region.uncommitted_bytes_max,
-                                   .uncommitted_max = o->region.uncommitted_max,
-                                   .busy_backoff_ms = o->region.busy_backoff_ms,
-                                   .reads_max = o->region.reads_max,
-                                   .apply_inline_bytes = o->region.apply_inline_bytes,
-                                   .behind_max = o->region.behind_max,
-                                   .copy_bytes_per_s = o->region.copy_bytes_per_s };
+    return (struct region_config){ .uncommitted_bytes_max = config->region.uncommitted_bytes_max,
+                                   .uncommitted_max = config->region.uncommitted_max,
+                                   .busy_backoff_ms = config->region.busy_backoff_ms,
+                                   .reads_max = config->region.reads_max,
+                                   .apply_inline_bytes = config->region.apply_inline_bytes,
+                                   .behind_max = config->region.behind_max,
+                                   .copy_bytes_per_s = config->region.copy_bytes_per_s };
 }
 
 err_t node_change_option(struct node *n, const char *name, const char *value, struct err *e)
@@ -392,7 +392,7 @@ err_t node_change_option(struct node *n, const char *name, const char *value, st
     if (rc != ERR_OK)
         return rc;
     struct region_config limits = changeable_region_config(&n->config);
-    if (n->regions != NULL) /* a gateway has none */
+    if (n->regions != NULL)
         region_store_change_limits(n->regions, &limits);
     logger_info(n->log, "option changed, until the node stops", logger_text("option", name),
                 logger_text("value", value));
@@ -415,15 +415,15 @@ static err_t open_store(struct node *n, struct err *e)
     rc = open_peers(n, e);
     if (rc != ERR_OK)
         return rc;
-    const struct config *o = &n->config;
-    struct region_config regions_config = changeable_region_config(o);
-    regions_config.samples = o->region.samples;
-    regions_config.cache_bytes = config_divide_memory(o).entries;
-    regions_config.disk_reserve_percent = o->storage.disk_reserve_percent;
-    regions_config.max_offset_ms = o->hlc.max_offset_ms;
-    regions_config.hlc_window_ms = o->hlc.window_ms;
+    const struct config *config = &n->config;
+    struct region_config regions_config = changeable_region_config(config);
+    regions_config.samples = config->region.samples;
+    regions_config.cache_bytes = config_divide_memory(config).entries;
+    regions_config.disk_reserve_percent = config->storage.disk_reserve_percent;
+    regions_config.max_offset_ms = config->hlc.max_offset_ms;
+    regions_config.hlc_window_ms = config->hlc.window_ms;
     regions_config.transport = (struct region_transport){ .send = send_batch, .user = n };
-    regions_config.path = o->data_dir;
+    regions_config.path = config->data_dir;
     regions_config.failed = store_failed;
     regions_config.user = n;
     if (n->options.limits != NULL)
@@ -440,8 +440,8 @@ static err_t open_store(struct node *n, struct err *e)
     }
     if (rc != ERR_OK)
         return rc;
-    struct pd_tso_config tso = { .window_ms = o->tso.window_ms,
-                                 .count_max = o->tso.count_max,
+    struct pd_tso_config tso = { .window_ms = config->tso.window_ms,
+                                 .count_max = config->tso.count_max,
                                  .waiting_max = TSO_WAITING_MAX };
     n->oracle = pd_tso_open(n->env, n->log, n->store, n->regions, &tso);
     n->store_check = node_store_check_new(n);
@@ -528,7 +528,7 @@ static void make_handlers(struct node *n)
 /* Returns the stamp above which a new client numbers its exactly-once writes. A region refuses numbers that are ahead
  * of its clock, so the stamp must not come from a clock that may be wrong. If it is too low, the client gets a better
  * one with its first response. */
-static uint64_t read_hlc(void *user)
+static uint64_t hlc_for_new_client(void *user)
 {
     const struct node *n = user;
     return config_is_gateway(&n->config) ? node_hashed_scan_hlc(n->hashed)
@@ -540,11 +540,11 @@ static uint64_t read_hlc(void *user)
 static void advertise(struct node *n)
 {
     const char *configured = config_advertised_address(&n->config);
-    const char *text = configured != NULL ? configured : n->address;
+    const char *address = configured != NULL ? configured : n->address;
     struct err e = { 0 };
-    snprintf(n->advertised, sizeof n->advertised, "%s", text);
-    snprintf(n->numeric, sizeof n->numeric, "%s", text);
-    if (n->options.numeric != NULL && n->options.numeric(text, n->numeric, &e) != ERR_OK) {
+    snprintf(n->advertised, sizeof n->advertised, "%s", address);
+    snprintf(n->numeric, sizeof n->numeric, "%s", address);
+    if (n->options.numeric != NULL && n->options.numeric(address, n->numeric, &e) != ERR_OK) {
         n->numeric[0] = 0;
         logger_warn(
             n->log,
@@ -552,7 +552,7 @@ static void advertise(struct node *n)
             "to it",
             logger_err(&e));
     }
-    if (config_is_any_address(text)) {
+    if (config_is_any_address(address)) {
         snprintf(n->advertised, sizeof n->advertised, "%s", n->numeric);
         logger_info(
             n->log,
@@ -585,24 +585,24 @@ static err_t check_peer(void *user, const struct env_peer *peer, uint64_t store,
 
 static err_t open_server(struct node *n, struct err *e)
 {
-    const struct config *o = &n->config;
-    struct config_memory memory = config_divide_memory(o);
-    uint32_t connections = config_divide_descriptors(o, n->options.descriptors).connections;
-    if (connections < o->limits.connections_max)
+    const struct config *config = &n->config;
+    struct config_memory memory = config_divide_memory(config);
+    uint32_t connections = config_divide_descriptors(config, n->options.descriptors).connections;
+    if (connections < config->limits.connections_max)
         logger_info(
             n->log,
             "fewer connections than limits.connections_max: the process may not open more files "
             "(ulimit -n)",
             logger_u64("connections", connections), logger_u64("files", n->options.descriptors));
     struct net_server_config c = {
-        .address = o->address,
-        .limits = { .frame_max = o->limits.frame_max,
+        .address = config->address,
+        .limits = { .frame_max = config->limits.frame_max,
                     .connections_max = connections,
-                    .inflight_max = o->limits.inflight_max,
+                    .inflight_max = config->limits.inflight_max,
                     .inflight_bytes_max = memory.requests,
-                    .backlog_max = o->limits.backlog_max,
-                    .hello_ms = o->limits.hello_ms,
-                    .idle_ms = o->limits.idle_ms,
+                    .backlog_max = config->limits.backlog_max,
+                    .hello_ms = config->limits.hello_ms,
+                    .idle_ms = config->limits.idle_ms,
                     .slow_ms = SLOW_READER_MS },
         .handlers = n->handlers,
         .handler_count = NODE_HANDLERS,
@@ -618,7 +618,7 @@ static err_t open_server(struct node *n, struct err *e)
         .check_store_user = n,
         .push = handle_push,
         .push_user = n,
-        .clock = read_hlc,
+        .clock = hlc_for_new_client,
         .clock_user = n,
     };
     err_t rc = net_server_open(n->env, n->log, &c, &n->server, e);
@@ -626,24 +626,25 @@ static err_t open_server(struct node *n, struct err *e)
         return rc;
     snprintf(n->address, sizeof n->address, "%s", net_server_address(n->server));
     advertise(n);
-    net_server_expect(n->server, NET_RAW_SCAN, o->region.scan_bytes_max);
-    net_server_expect(n->server, NET_CAS_SCAN, o->region.scan_bytes_max);
+    net_server_expect(n->server, NET_RAW_SCAN, config->region.scan_bytes_max);
+    net_server_expect(n->server, NET_CAS_SCAN, config->region.scan_bytes_max);
     return ERR_OK;
 }
 
 static err_t open_scripts(struct node *n, struct err *e)
 {
-    const struct config *o = &n->config;
+    const struct config *config = &n->config;
     struct script_config c = {
-        .lua_dir = o->policy.lua_dir[0] != 0 ? o->policy.lua_dir : NULL,
-        .policy = { o->policy.memory_bytes, o->policy.instructions, o->policy.deadline_ms },
-        .session = { o->policy.session_memory_bytes, o->policy.session_instructions,
-                     o->policy.session_deadline_ms },
-        .sessions_max = o->console.sessions_max,
+        .lua_dir = config->policy.lua_dir[0] != 0 ? config->policy.lua_dir : NULL,
+        .policy = { config->policy.memory_bytes, config->policy.instructions,
+                    config->policy.deadline_ms },
+        .session = { config->policy.session_memory_bytes, config->policy.session_instructions,
+                     config->policy.session_deadline_ms },
+        .sessions_max = config->console.sessions_max,
         .api = node_script_api(n),
-        .watch = o->policy.watch,
-        .params = config_load_params(o),
-        .checks = node_pd_repair_config(o),
+        .watch = config->policy.watch,
+        .params = config_load_params(config),
+        .checks = node_pd_repair_config(config),
     };
     err_t rc = script_host_open(n->env, n->log, &c, &n->scripts, e);
     if (rc != ERR_OK)
@@ -657,14 +658,14 @@ static err_t open_scripts(struct node *n, struct err *e)
 
 static err_t open_console(struct node *n, struct err *e)
 {
-    const struct config *o = &n->config;
+    const struct config *config = &n->config;
     char address[CONFIG_PATH_MAX + 32];
-    if (strcmp(o->console.address, "off") == 0)
+    if (strcmp(config->console.address, "off") == 0)
         return ERR_OK;
-    snprintf(address, sizeof address, "unix:%s/console.sock", o->data_dir);
+    snprintf(address, sizeof address, "unix:%s/console.sock", config->data_dir);
     struct node_console_config c = {
-        .address = o->console.address[0] != 0 ? o->console.address : address,
-        .idle_ms = o->console.idle_s * 1000,
+        .address = config->console.address[0] != 0 ? config->console.address : address,
+        .idle_ms = config->console.idle_s * 1000,
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
         .node_id = n->node_id,
         .more = node_enroll_console_handler(n->enroll),
@@ -786,9 +787,9 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->state = NODE_SERVING;
     node_pd_client_start(n->pd_client);
     node_enroll_start(n->enroll);
-    n->loop_delay_due = env_now(n->env) + DELAY_NS;
+    n->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;
     env_timer_start(n->env, &n->publish_timer, 0);
-    env_timer_start(n->env, &n->loop_delay_timer, DELAY_NS);
+    env_timer_start(n->env, &n->loop_delay_timer, LOOP_DELAY_NS);
     logger_info(n->log, "serving", logger_text("address", node_address(n)),
                 logger_u64("node", n->node_id),
                 logger_u64("applied", region_stats(n->regions)->applied),

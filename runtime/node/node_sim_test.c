@@ -25,6 +25,7 @@
 #include "run_operators.h"
 
 #define SECOND UINT64_C(1000000000)
+enum { STAMPS = 3 }; /* timestamps that an OP_TSO requests */
 enum { KEYS = 12, OPS = 80, ROUNDS = 4, SEEDS = 10 };
 
 /* ---- A client on the wire ----------------------------------------------------------------- */
@@ -37,7 +38,7 @@ struct op {
     bool answered;
     unsigned code;
     bool found;
-    uint64_t have, version, first; /* from the response: value, version, first timestamp */
+    uint64_t value_read, version, first_stamp; /* from the response */
 };
 
 struct client {
@@ -46,7 +47,7 @@ struct client {
     struct env_stream *stream;
     struct buf in;
     uint64_t next_id;
-    bool hello, gone;
+    bool hello_answered, disconnected;
     struct op ops[OPS];
     unsigned count;
 };
@@ -86,7 +87,7 @@ static void read_answer(struct op *op, struct bytes in)
         if (f.number == 1)
             read_status(f.bytes, &op->code, &op->version);
         else if (op->kind == OP_TSO && f.number == 2)
-            op->first = f.value;
+            op->first_stamp = f.value;
         else if (op->kind == OP_CAS && f.number == 2)
             op->version = f.value;
         else if ((op->kind == OP_GET || op->kind == OP_CAS_GET) && f.number == 2)
@@ -99,7 +100,7 @@ static void read_answer(struct op *op, struct bytes in)
     CHECK_EQ(in.len, 0);
     if (op->found) {
         CHECK_EQ(value.len, 8);
-        memcpy(&op->have, value.data, 8);
+        memcpy(&op->value_read, value.data, 8);
     }
 }
 
@@ -109,7 +110,7 @@ static void client_read(void *user, size_t len, err_t rc)
     struct client *c = user;
     (void)rc;
     if (len == 0) {
-        c->gone = true;
+        c->disconnected = true;
         env_stream_close(c->stream);
         return;
     }
@@ -120,7 +121,7 @@ static void client_read(void *user, size_t len, err_t rc)
                             &size) == ERR_OK) {
         at += size;
         if (f.kind == NET_FRAME_RESPONSE && f.method == NET_HELLO)
-            c->hello = true;
+            c->hello_answered = true;
         for (unsigned i = 0; i < c->count; i++)
             if (f.kind == NET_FRAME_ERROR &&
                 !c->ops[i].answered) { /* a final error frame: the request was not done */
@@ -137,7 +138,7 @@ static void client_read(void *user, size_t len, err_t rc)
 static void client_closed(void *user)
 {
     struct client *c = user;
-    c->gone = true;
+    c->disconnected = true;
     c->stream = NULL;
 }
 
@@ -175,7 +176,7 @@ static void client_connected(struct env_connect *connect, err_t rc, struct env_s
 {
     struct client *c = container_of(connect, struct client, connect);
     if (rc != ERR_OK) {
-        c->gone = true;
+        c->disconnected = true;
         return;
     }
     struct buf body = { 0 };
@@ -186,8 +187,7 @@ static void client_connected(struct env_connect *connect, err_t rc, struct env_s
     (void)client_send(c, NET_HELLO, &body);
 }
 
-/* Sends a request, and returns its entry in c->ops. `what.version`: the version that an OP_CAS expects. OP_TSO requests
- * three timestamps. */
+/* Sends a request, and returns its entry in c->ops. `what.version`: the version that an OP_CAS expects. */
 static struct op *client_ask(struct client *c, struct op what)
 {
     static const uint16_t methods[] = {
@@ -199,9 +199,9 @@ static struct op *client_ask(struct client *c, struct op what)
     snprintf(key, sizeof key, "k%02u", what.key);
     struct bytes value = bytes_from(&what.number, 8);
     if (what.kind == OP_TSO) {
-        pb_append_u64(&body, 1, 3);
+        pb_append_u64(&body, 1, STAMPS);
     } else {
-        pb_append_u64(&body, 2, 1);
+        pb_append_u64(&body, 2, 1); /* the namespace "default" */
         pb_append_bytes(&body, 3, BYTES(key));
     }
     if (what.kind == OP_PUT)
@@ -221,13 +221,13 @@ static struct op *client_ask(struct client *c, struct op what)
 /* ---- The expected state ------------------------------------------------------------------- */
 
 struct key {
-    /* the raw key has the value `number`, or after an unanswered write perhaps `raw_maybe` */
-    uint64_t number, raw_maybe;
-    bool raw_is_open; /* `raw_maybe` is possible */
+    /* the raw key has the value `raw_value`, or after an unanswered write perhaps `raw_maybe` */
+    uint64_t raw_value, raw_maybe;
+    bool raw_is_doubtful; /* `raw_maybe` is possible */
     /* the versioned key has this version and the value `cas_value`; after an unanswered write perhaps the next version
      * and `cas_maybe` */
     uint64_t version, cas_value, cas_maybe;
-    bool cas_is_open;           /* `cas_maybe` is possible */
+    bool cas_is_doubtful;       /* `cas_maybe` is possible */
     struct op *raw_op, *cas_op; /* the last request, until its result is known */
 };
 
@@ -284,9 +284,9 @@ static void run_connect(struct run *r)
     r->client->env = sim_world_env(r->home);
     r->client->connect.done = client_connected;
     CHECK_OK(env_connect(r->client->env, node_address(r->node), &r->client->connect, &e), e);
-    for (int i = 0; i < 100000 && !r->client->hello; i++)
-        CHECK(turn(r) && !r->client->gone);
-    CHECK(r->client->hello);
+    for (int i = 0; i < 100000 && !r->client->hello_answered; i++)
+        CHECK(turn(r) && !r->client->disconnected);
+    CHECK(r->client->hello_answered);
 }
 
 static void run_disconnect(struct run *r)
@@ -302,10 +302,10 @@ static void run_disconnect(struct run *r)
     r->client = NULL;
 }
 
-static void wait_for(struct run *r, const struct op *op)
+static void wait_for_success(struct run *r, const struct op *op)
 {
     for (int i = 0; i < 1000000 && !op->answered; i++)
-        CHECK(turn(r) && !r->client->gone);
+        CHECK(turn(r) && !r->client->disconnected);
     CHECK(op->answered);
     CHECK_EQ(op->code, 0);
 }
@@ -318,29 +318,31 @@ static void run_check_values(struct run *r)
     for (unsigned i = 0; i < KEYS; i++) {
         struct key *k = &r->keys[i];
         struct op *op = client_ask(r->client, (struct op){ .kind = OP_GET, .key = i });
-        wait_for(r, op);
-        if (op->have != k->number && !(k->raw_is_open && op->have == k->raw_maybe))
+        wait_for_success(r, op);
+        if (op->value_read != k->raw_value &&
+            !(k->raw_is_doubtful && op->value_read == k->raw_maybe))
             fail_msg("seed %llu: key %u has %llu, not %llu (or %llu)", (unsigned long long)r->seed,
-                     i, (unsigned long long)op->have, (unsigned long long)k->number,
+                     i, (unsigned long long)op->value_read, (unsigned long long)k->raw_value,
                      (unsigned long long)k->raw_maybe);
-        k->number = op->have;
-        k->raw_is_open = false;
+        k->raw_value = op->value_read;
+        k->raw_is_doubtful = false;
         op = client_ask(r->client, (struct op){ .kind = OP_CAS_GET, .key = i });
-        wait_for(r, op);
-        bool before = op->version == k->version && op->have == k->cas_value,
-             after = k->cas_is_open && op->version == k->version + 1 && op->have == k->cas_maybe;
-        if (!before && !after)
+        wait_for_success(r, op);
+        bool is_old = op->version == k->version && op->value_read == k->cas_value,
+             is_new = k->cas_is_doubtful && op->version == k->version + 1 &&
+                      op->value_read == k->cas_maybe;
+        if (!is_old && !is_new)
             fail_msg("seed %llu: versioned key %u has version %llu, not %llu%s",
                      (unsigned long long)r->seed, i, (unsigned long long)op->version,
-                     (unsigned long long)k->version, k->cas_is_open ? " or the next" : "");
+                     (unsigned long long)k->version, k->cas_is_doubtful ? " or the next" : "");
         k->version = op->version;
-        k->cas_value = op->have;
-        k->cas_is_open = false;
+        k->cas_value = op->value_read;
+        k->cas_is_doubtful = false;
     }
     struct op *op = client_ask(r->client, (struct op){ .kind = OP_TSO });
-    wait_for(r, op);
-    CHECK(op->first > r->last_stamp);
-    r->last_stamp = op->first + 2;
+    wait_for_success(r, op);
+    CHECK(op->first_stamp > r->last_stamp);
+    r->last_stamp = op->first_stamp + STAMPS - 1;
     run_disconnect(r);
 }
 
@@ -352,11 +354,11 @@ static void settle_raw(struct run *r, struct key *k)
     if (op == NULL)
         return;
     if (op->answered && op->code == 0) {
-        k->number = op->number;
+        k->raw_value = op->number;
         r->acknowledged++;
     } else if (!op->answered || op->code == ERR_UNDETERMINED) {
         k->raw_maybe = op->number;
-        k->raw_is_open = true;
+        k->raw_is_doubtful = true;
         r->unanswered++;
     }
 }
@@ -376,7 +378,7 @@ static void settle_cas(struct run *r, struct key *k)
         r->acknowledged++;
     } else if (!op->answered || op->code == ERR_UNDETERMINED) {
         k->cas_maybe = op->number;
-        k->cas_is_open = true;
+        k->cas_is_doubtful = true;
         r->unanswered++;
     }
 }
@@ -411,7 +413,7 @@ static void run_write(struct run *r)
     run_connect(r);
     sim_disk_stop_at(r->disk, sim_disk_effects(r->disk) + prng_range(&r->prng, 1, 60));
     struct client *c = r->client;
-    while (!c->gone && !sim_world_crashed(r->machine) && !r->stopped) {
+    while (!c->disconnected && !sim_world_crashed(r->machine) && !r->stopped) {
         if (c->count < OPS && prng_chance(&r->prng, 1, 3))
             start_random_write(r);
         if (!turn(r))
@@ -428,7 +430,8 @@ static void run_crash(struct run *r)
     static const enum sim_crash kinds[] = { SIM_CRASH_RANDOM, SIM_CRASH_KILL, SIM_CRASH_LOSE,
                                             SIM_CRASH_SECTORS, SIM_CRASH_PREFIX };
     sim_world_crash(r->machine, kinds[prng_below(&r->prng, 5)]);
-    for (int i = 0; i < 1000 && !r->client->gone; i++) /* responses may still be on their way */
+    /* responses may still be on their way */
+    for (int i = 0; i < 1000 && !r->client->disconnected; i++)
         if (!turn(r))
             break;
     for (unsigned i = 0; i < KEYS; i++) {
@@ -501,21 +504,21 @@ TEST(node_survives_crashes_at_random_disk_operations)
 
 TEST(node_timestamps_grow_across_restarts_and_a_clock_set_back_by_an_hour)
 {
-    struct run *r = run_new(77);
+    struct run *r = run_new(/* seed */ 77);
     uint64_t last = 0;
     for (int round = 0; round < 8; round++) {
         run_boot(r);
         run_connect(r);
         for (int i = 0; i < 20; i++) {
             struct op *op = client_ask(r->client, (struct op){ .kind = OP_TSO });
-            wait_for(r, op);
-            CHECK(op->first > last);
-            last = op->first + 2;
+            wait_for_success(r, op);
+            CHECK(op->first_stamp > last);
+            last = op->first_stamp + STAMPS - 1;
             if (i == 10)
                 sim_world_step_wall(r->machine, -(int64_t)(3600 * SECOND));
         }
         run_disconnect(r);
-        if (round % 2 == 0) {
+        if (round % 2 == 0) { /* crashes and clean stops in turn */
             sim_world_crash(r->machine, SIM_CRASH_LOSE);
             node_abandon(r->node);
         } else {
@@ -528,7 +531,7 @@ TEST(node_timestamps_grow_across_restarts_and_a_clock_set_back_by_an_hour)
 
 TEST(node_answers_running_requests_before_it_exits)
 {
-    struct run *r = run_new(78);
+    struct run *r = run_new(/* seed */ 78);
     run_boot(r);
     run_connect(r);
     for (unsigned i = 0; i < KEYS; i++) {
@@ -536,7 +539,7 @@ TEST(node_answers_running_requests_before_it_exits)
             r->client, (struct op){ .kind = OP_PUT, .key = i, .number = ++r->last_number });
         if (i == KEYS / 2)
             /* so that some requests are done and others still run */
-            wait_for(r, r->keys[i].raw_op);
+            wait_for_success(r, r->keys[i].raw_op);
     }
     for (int i = 0; i < 3; i++)
         CHECK(turn(r));
@@ -546,7 +549,7 @@ TEST(node_answers_running_requests_before_it_exits)
         CHECK(turn(r));
     CHECK(r->stopped);
     CHECK_EQ(r->exit_code, NODE_EXIT_CLEAN);
-    for (int i = 0; i < 1000 && !r->client->gone; i++)
+    for (int i = 0; i < 1000 && !r->client->disconnected; i++)
         turn(r);
     for (unsigned i = 0; i < KEYS; i++) {
         CHECK(r->keys[i].raw_op->answered); /* no result is unknown: each was done or refused */
@@ -557,6 +560,7 @@ TEST(node_answers_running_requests_before_it_exits)
     run_disconnect(r);
     node_close(r->node);
     sim_world_close(r->machine);
+    /* after a restart the acknowledged writes are there, and the refused ones are not */
     run_boot(r);
     run_check_values(r);
     node_close(r->node);
@@ -566,7 +570,7 @@ TEST(node_answers_running_requests_before_it_exits)
 
 TEST(node_says_that_it_must_exit_when_a_sync_fails)
 {
-    struct run *r = run_new(79);
+    struct run *r = run_new(/* seed */ 79);
     run_boot(r);
     run_connect(r);
     struct op *op = client_ask(r->client, (struct op){ .kind = OP_PUT, .key = 1, .number = 8 });
@@ -575,7 +579,7 @@ TEST(node_says_that_it_must_exit_when_a_sync_fails)
     for (int i = 0; i < 100000 && !op->answered; i++)
         CHECK(turn(r));
     CHECK_EQ(op->code, ERR_OK);
-    sim_disk_plan_fault(r->disk, SIM_FAULT_SYNC, "wal", 1);
+    sim_disk_plan_fault(r->disk, SIM_FAULT_SYNC, "wal", /* nth */ 1);
     op = client_ask(r->client, (struct op){ .kind = OP_PUT, .key = 1, .number = 9 });
     for (int i = 0; i < 100000 && !(r->stopped && op->answered); i++)
         CHECK(turn(r));
@@ -584,6 +588,7 @@ TEST(node_says_that_it_must_exit_when_a_sync_fails)
     run_disconnect(r);
     node_close(r->node);
     sim_world_close(r->machine);
+    /* the next start finds the file PANIC */
     struct err e = { 0 };
     enum node_exit code;
     r->machine = sim_world_add(r->home, r->disk);
@@ -601,7 +606,7 @@ TEST(node_says_that_it_must_exit_when_a_sync_fails)
  * id comes from its directory. */
 TEST(node_announces_the_address_of_the_store_that_its_directory_has)
 {
-    struct run *r = run_new(81);
+    struct run *r = run_new(/* seed */ 81);
     struct config *c = &r->config;
     strcpy(c->address, "0.0.0.0:7700");
     memset(c->init.cluster_id, 'a', 32);
@@ -614,7 +619,7 @@ TEST(node_announces_the_address_of_the_store_that_its_directory_has)
     CHECK_STR(node_advertised(r->node), "10.0.0.2:7700");
     node_close(r->node);
     sim_world_close(r->machine);
-    c->init.store_id = 1;
+    c->init.store_id = 1; /* the directory is still that of store 2 */
     run_boot(r);
     CHECK_STR(node_advertised(r->node), "10.0.0.2:7700");
     node_close(r->node);
@@ -626,8 +631,9 @@ TEST(node_announces_the_address_of_the_store_that_its_directory_has)
  * release can take a finished merge for a failed one. */
 TEST(node_merges_regions_only_if_the_version_of_the_cluster_allows_it)
 {
-    struct run *r = run_new(82);
+    struct run *r = run_new(/* seed */ 82);
     run_boot(r);
+    /* its cluster_version is 0 at first */
     struct node_operators o = { .regions = r->node->regions, .log = r->node->log };
     struct pd_operator merge = { .id = 1, .kind = PD_OPERATOR_MERGE, .region = 1, .right = 2 };
     node_operators_run(&o, &merge, 1);
@@ -636,6 +642,7 @@ TEST(node_merges_regions_only_if_the_version_of_the_cluster_allows_it)
     o.cluster_version = PD_VERSION_MERGE;
     merge.id = 2;
     node_operators_run(&o, &merge, 1);
+    /* still refused, because the operator is made up, but no longer because of the version */
     CHECK(o.refused_count == 2 && o.refused[1].rc != ERR_UPGRADE_REQUIRED);
     node_close(r->node);
     sim_world_close(r->machine);
@@ -644,7 +651,7 @@ TEST(node_merges_regions_only_if_the_version_of_the_cluster_allows_it)
 
 TEST(node_refuses_a_directory_without_a_store)
 {
-    struct run *r = run_new(80);
+    struct run *r = run_new(/* seed */ 80);
     struct err e = { 0 };
     enum node_exit code;
     r->machine = sim_world_add(r->home, r->disk);
@@ -662,16 +669,17 @@ TEST(node_that_cannot_start_for_a_shortage_may_be_restarted)
 {
     static const enum sim_fault shortages[] = { SIM_FAULT_DESCRIPTOR, SIM_FAULT_INODE,
                                                 SIM_FAULT_FULL };
-    struct run *r = run_new(81);
+    struct run *r = run_new(/* seed */ 81);
     unsigned refused = 0;
     run_boot(r);
     node_close(r->node);
     sim_world_close(r->machine);
     for (unsigned i = 0; i < sizeof shortages / sizeof shortages[0]; i++) {
-        uint64_t met = 0;
+        uint64_t faults_so_far = 0;
         /* The nth start meets the shortage at the nth call that can meet it. The loop ends when a start has fewer
          * calls. */
-        for (uint64_t nth = 1; sim_disk_fault_count(r->disk, shortages[i]) == met; nth++, met++) {
+        for (uint64_t nth = 1; sim_disk_fault_count(r->disk, shortages[i]) == faults_so_far;
+             nth++, faults_so_far++) {
             struct err e = { 0 };
             enum node_exit code = NODE_EXIT_CLEAN;
             r->machine = sim_world_add(r->home, r->disk);

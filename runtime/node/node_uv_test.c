@@ -16,6 +16,7 @@
 #include "uv/world.h"
 
 enum { CLIENTS = 4, ROUNDS = 300 };
+enum { DEFAULT_NAMESPACE = 1 }; /* the id of the namespace "default" */
 
 struct fixture {
     struct world *world;
@@ -46,8 +47,9 @@ static bool run_round(struct client *c, struct flotilla *db, unsigned i, struct 
     struct flotilla_scan *scan;
     struct flotilla_row row;
     snprintf(key, sizeof key, "%u/%03u", c->id, i);
-    if (flotilla_raw_put(db, 1, FLOTILLA_TEXT(key), FLOTILLA_TEXT(key), e) != FLOTILLA_OK ||
-        flotilla_get(db, 1, FLOTILLA_TEXT(key), &v, e) != FLOTILLA_OK)
+    if (flotilla_raw_put(db, DEFAULT_NAMESPACE, FLOTILLA_TEXT(key), FLOTILLA_TEXT(key), e) !=
+            FLOTILLA_OK ||
+        flotilla_get(db, DEFAULT_NAMESPACE, FLOTILLA_TEXT(key), &v, e) != FLOTILLA_OK)
         return false;
     bool same = v.found && v.len == strlen(key) && memcmp(v.data, key, v.len) == 0;
     flotilla_value_free(&v);
@@ -55,19 +57,19 @@ static bool run_round(struct client *c, struct flotilla *db, unsigned i, struct 
         snprintf(e->message, sizeof e->message, "%s reads back wrong", key);
         return false;
     }
-    if (flotilla_cas_put(db, 1, FLOTILLA_TEXT(key), 0, FLOTILLA_TEXT("1"), &version, NULL, e) !=
-            FLOTILLA_OK ||
-        flotilla_get_tso(db, 3, &stamp, e) != FLOTILLA_OK)
+    if (flotilla_cas_put(db, DEFAULT_NAMESPACE, FLOTILLA_TEXT(key), /* expected */ 0,
+                         FLOTILLA_TEXT("1"), &version, NULL, e) != FLOTILLA_OK ||
+        flotilla_get_tso(db, /* count */ 3, &stamp, e) != FLOTILLA_OK)
         return false;
     if (i % 10 != 0)
         return true;
     unsigned rows = 0;
-    if (flotilla_scan(db, 1, NULL, &scan, e) != FLOTILLA_OK)
+    if (flotilla_scan(db, DEFAULT_NAMESPACE, NULL, &scan, e) != FLOTILLA_OK)
         return false;
     while (flotilla_scan_next(scan, &row, e))
         rows++;
     flotilla_scan_close(scan);
-    if (rows <= i)
+    if (rows <= i) /* this client alone has written i + 1 keys */
         snprintf(e->message, sizeof e->message, "a scan has %u rows alone", rows);
     return rows > i;
 }
@@ -77,18 +79,19 @@ static bool run_round(struct client *c, struct flotilla *db, unsigned i, struct 
 static bool use_namespace(struct client *c, struct flotilla *db, struct flotilla_error *e)
 {
     char name[16];
-    struct flotilla_value here = { 0 }, there = { 0 };
+    struct flotilla_value in_own = { 0 }, in_default = { 0 };
     snprintf(name, sizeof name, "space-%u", c->id);
     if (flotilla_namespace_create(db, name, "strong", &c->ns, e) != FLOTILLA_OK ||
         flotilla_raw_put(db, c->ns, FLOTILLA_TEXT("only-here"), FLOTILLA_TEXT(name), e) !=
             FLOTILLA_OK ||
-        flotilla_get(db, c->ns, FLOTILLA_TEXT("only-here"), &here, e) != FLOTILLA_OK ||
-        flotilla_get(db, 1, FLOTILLA_TEXT("only-here"), &there, e) != FLOTILLA_OK)
+        flotilla_get(db, c->ns, FLOTILLA_TEXT("only-here"), &in_own, e) != FLOTILLA_OK ||
+        flotilla_get(db, DEFAULT_NAMESPACE, FLOTILLA_TEXT("only-here"), &in_default, e) !=
+            FLOTILLA_OK)
         return false;
-    bool good = here.found && here.len == strlen(name) && memcmp(here.data, name, here.len) == 0 &&
-                !there.found;
-    flotilla_value_free(&here);
-    flotilla_value_free(&there);
+    bool good = in_own.found && in_own.len == strlen(name) &&
+                memcmp(in_own.data, name, in_own.len) == 0 && !in_default.found;
+    flotilla_value_free(&in_own);
+    flotilla_value_free(&in_default);
     if (good && flotilla_namespace_create(db, name, NULL, NULL, e) != FLOTILLA_ALREADY_EXISTS)
         good = false;
     if (good &&
@@ -141,6 +144,7 @@ static bool http_get(const char *address, const char *path)
                               .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int len = snprintf(text, sizeof text,
                        "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path);
+    /* the first 12 bytes of the response must be like "HTTP/1.1 200" */
     bool good = connect(fd, (struct sockaddr *)&to, sizeof to) == 0 &&
                 write(fd, text, (size_t)len) == len && read(fd, text, 12) == 12 &&
                 memcmp(text + 9, "200", 3) == 0;
@@ -172,15 +176,15 @@ static void all_done(struct env_job *job)
 
 static void stopped(void *user, enum node_exit code)
 {
-    struct fixture *r = user;
-    r->stopped = true;
-    r->code = code;
-    env_stop(r->env);
+    struct fixture *f = user;
+    f->stopped = true;
+    f->code = code;
+    env_stop(f->env);
 }
 
 TEST(node_on_libuv_serves_many_client_threads_and_drains)
 {
-    struct fixture r = { .end = { .done = all_done } };
+    struct fixture f = { .end = { .done = all_done } };
     struct err e = { 0 };
     struct config config;
     struct client clients[CLIENTS] = { 0 };
@@ -193,28 +197,28 @@ TEST(node_on_libuv_serves_many_client_threads_and_drains)
     config.storage.segment_bytes = 1 << 20;
     config.storage.ballast_bytes = 1 << 20;
     config.policy.interval_ms = 50; /* so that policies run during the test */
-    CHECK_OK(world_open(NULL, &r.world, &e), e);
-    r.env = world_env(r.world);
-    struct node_options o = { .env = r.env,
+    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    f.env = world_env(f.world);
+    struct node_options o = { .env = f.env,
                               .engine = &engine_mem,
                               .config = &config,
                               .version = "test",
                               .stopped = stopped,
-                              .user = &r };
+                              .user = &f };
     CHECK_OK(node_init(&o, &e), e);
-    CHECK_OK(node_open(&o, &r.node, &code, &e), e);
-    snprintf(r.address, sizeof r.address, "%s", node_address(r.node));
-    atomic_store(&r.running, CLIENTS);
+    CHECK_OK(node_open(&o, &f.node, &code, &e), e);
+    snprintf(f.address, sizeof f.address, "%s", node_address(f.node));
+    atomic_store(&f.running, CLIENTS);
     for (unsigned i = 0; i < CLIENTS; i++) {
-        clients[i] = (struct client){ .fixture = &r, .id = i };
+        clients[i] = (struct client){ .fixture = &f, .id = i };
         CHECK_EQ(pthread_create(&clients[i].thread, NULL, client_run, &clients[i]), 0);
     }
-    struct visitor visitor = { .fixture = &r };
-    snprintf(visitor.address, sizeof visitor.address, "%s", node_http_text(r.node));
+    struct visitor visitor = { .fixture = &f };
+    snprintf(visitor.address, sizeof visitor.address, "%s", node_http_text(f.node));
     CHECK_EQ(pthread_create(&visitor.thread, NULL, visitor_run, &visitor), 0);
-    world_run(r.world);
-    CHECK(r.stopped);
-    CHECK_EQ(r.code, NODE_EXIT_CLEAN);
+    world_run(f.world);
+    CHECK(f.stopped);
+    CHECK_EQ(f.code, NODE_EXIT_CLEAN);
     for (unsigned i = 0; i < CLIENTS; i++) {
         pthread_join(clients[i].thread, NULL);
         CHECK_STR(clients[i].failure, "");
@@ -222,11 +226,11 @@ TEST(node_on_libuv_serves_many_client_threads_and_drains)
             CHECK(clients[i].ns != clients[j].ns);
     }
     /* before the join: the visitor's last request may wait for the event loop, and node_close() ends it */
-    node_close(r.node);
+    node_close(f.node);
     pthread_join(visitor.thread, NULL);
     CHECK(visitor.requests > 0);
     CHECK_EQ(visitor.failures, 0);
-    world_close(r.world);
+    world_close(f.world);
     free(dir);
 }
 

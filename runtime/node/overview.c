@@ -69,7 +69,7 @@ static void put_known_stores(struct node *n, struct value *list)
     }
 }
 
-static void list_namespace(void *user, const struct storage_namespace *ns)
+static void add_namespace(void *user, const struct storage_namespace *ns)
 {
     struct value *v = value_add(user);
     value_put_map(v);
@@ -108,7 +108,7 @@ static void show_node(struct node_overview *o)
     put_known_stores(n, value_set(v, "stores"));
     struct value *namespaces = value_set(v, "namespaces");
     value_put_list(namespaces);
-    node_pd_client_namespaces(n->pd_client, list_namespace, namespaces);
+    node_pd_client_namespaces(n->pd_client, add_namespace, namespaces);
     put_slow_requests(n, value_set(v, "slow"));
     if (n->options.tls != NULL) {
         value_set_number(v, "certificate_expires_ms", (double)tls_expires(n->options.tls) * 1000);
@@ -172,7 +172,7 @@ static void part_request_ended(struct node_cluster_request *request)
     }
     struct value *part = request->result;
     struct bytes next = value_get_bytes(part, "next", (struct bytes){ 0 });
-    bool full =
+    bool is_full =
         buf_append(&o->regions, value_get_bytes(part, "regions", (struct bytes){ 0 })) != ERR_OK ||
         o->regions.len > REGIONS_BYTES_MAX;
     value_put_bytes(value_set(o->arguments, "after"), next);
@@ -180,7 +180,7 @@ static void part_request_ended(struct node_cluster_request *request)
         o->cluster = part;
     else
         value_free(part);
-    if (next.len > 0 && !full) {
+    if (next.len > 0 && !is_full) {
         /* a timer, so that the loop does other work before the next part */
         env_timer_start(o->node->env, &o->next_part, 0);
         return;
@@ -209,7 +209,8 @@ void node_overview_refresh(void *user)
 {
     struct node_overview *o = user;
     if (o->running) {
-        if (o->late) /* the PD leader has still not answered, but this node has changed */
+        /* the PD leader has still not answered: shows at least the new state of this node */
+        if (o->late)
             show_node(o);
         return;
     }

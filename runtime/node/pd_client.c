@@ -92,6 +92,7 @@ uint32_t node_pd_client_version(const struct node_pd_client *a)
 
 bool node_pd_client_leader_is_old(const struct node_pd_client *a)
 {
+    /* a heartbeat was answered, but the response had no version */
     return a->answered_sent_at != 0 && a->cluster_version == 0;
 }
 
@@ -238,6 +239,7 @@ static void metadata_changed(struct node_pd_client *a)
 
 void node_pd_client_store_lost(struct node_pd_client *a, uint64_t store)
 {
+    /* adds the store if it is not known, so that it can be marked */
     pd_metadata_add_store(&a->metadata, &(struct pd_store){ .id = store });
     for (size_t i = 0; i < a->metadata.store_count; i++)
         if (a->metadata.stores[i].id == store)
@@ -294,6 +296,8 @@ static void load_stores(struct node_pd_client *a)
 uint64_t node_pd_client_leader(const struct node_pd_client *a)
 {
     struct region_info info;
+    /* The own replica of region 1 knows the leader best, unless that leader has just failed a heartbeat, or the
+     * replica is in an older term than the cached metadata. */
     if (region_info(a->node->regions, REGION_SYSTEM, &info) == ERR_OK && info.leader_store != 0 &&
         info.leader_store != a->not_leader && info.term >= a->metadata.term)
         return info.leader_store;
@@ -306,8 +310,9 @@ uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a)
            (a->answered_sent_at != 0 ? a->answered_sent_at : a->node->opened);
 }
 
-/* Returns the store that gets the next heartbeat while the PD leader is not known; 0: there is no other store. */
-static uint64_t next_store(struct node_pd_client *a)
+/* Returns the store that gets the next heartbeat while the PD leader is not known: the other stores in turn, by id.
+ * 0: there is no other store. */
+static uint64_t next_store_to_try(struct node_pd_client *a)
 {
     const struct pd_store *first = NULL, *next = NULL;
     for (size_t i = 0; i < a->metadata.store_count; i++) {
@@ -332,32 +337,32 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
 {
     const struct node *n = a->node;
     const struct region_stats *s = region_stats(n->regions);
-    struct pd_heartbeat b = { .regions = s->regions,
-                              .leaders = s->leaders,
-                              .snapshots = s->snapshots_sent + s->snapshots_received,
-                              .hlc = region_hlc_certain(n->regions),
-                              .starts = *storage_starts(n->store),
-                              .synced = storage_synced(n->store),
-                              .suspect = s->clock_suspect,
-                              .uncertainty_ms = region_uncertainty_ms(n->regions),
-                              .version = STORAGE_VERSION,
-                              .min_version = a->min_version,
-                              .pending_writes = node_eventual_pending(n->eventual),
-                              .capacity = s->disk_total,
-                              .available = s->disk_available,
-                              .reads_per_s = s->reads_per_s,
-                              .writes_per_s = s->writes_per_s,
-                              .cursor = pd_metadata_cursor(&a->metadata) };
-    b.store.id = n->node_id;
-    b.store.incarnation = storage_ident(n->store)->incarnation;
-    b.store.gateway = config_is_gateway(&n->config);
+    struct pd_heartbeat heartbeat = { .regions = s->regions,
+                                      .leaders = s->leaders,
+                                      .snapshots = s->snapshots_sent + s->snapshots_received,
+                                      .hlc = region_hlc_certain(n->regions),
+                                      .starts = *storage_starts(n->store),
+                                      .synced = storage_synced(n->store),
+                                      .suspect = s->clock_suspect,
+                                      .uncertainty_ms = region_uncertainty_ms(n->regions),
+                                      .version = STORAGE_VERSION,
+                                      .min_version = a->min_version,
+                                      .pending_writes = node_eventual_pending(n->eventual),
+                                      .capacity = s->disk_total,
+                                      .available = s->disk_available,
+                                      .reads_per_s = s->reads_per_s,
+                                      .writes_per_s = s->writes_per_s,
+                                      .cursor = pd_metadata_cursor(&a->metadata) };
+    heartbeat.store.id = n->node_id;
+    heartbeat.store.incarnation = storage_ident(n->store)->incarnation;
+    heartbeat.store.gateway = config_is_gateway(&n->config);
     /* A gateway sends no stamp: no store checks its clock, and the PD leader would refuse a stamp that is ahead. */
-    if (b.store.gateway)
-        b.hlc = 0;
-    snprintf(b.store.address, sizeof b.store.address, "%s", node_advertised(n));
+    if (heartbeat.store.gateway)
+        heartbeat.hlc = 0;
+    snprintf(heartbeat.store.address, sizeof heartbeat.store.address, "%s", node_advertised(n));
     /* config_check() has accepted the labels */
-    (void)!config_labels_read(n->config.cluster.labels, &b.store);
-    return b;
+    (void)!config_labels_read(n->config.cluster.labels, &heartbeat.store);
+    return heartbeat;
 }
 
 static void send_heartbeat(struct node_pd_client *a);
@@ -505,7 +510,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     struct pd_response answer;
     struct err e = { 0 };
     bool changed; /* the stores, the namespaces, the users or the revoked certificates */
-    uint64_t session = a->metadata.cursor.session;
+    uint64_t old_session = a->metadata.cursor.session;
     err_t rc = pd_metadata_apply(&a->metadata, in, &answer, &changed, &e);
     if (rc == ERR_OK)
         rc = region_hlc_observe(a->node->regions, answer.hlc, &e);
@@ -520,10 +525,10 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->not_leader = 0;
     a->redirects = 0;
     a->answered_sent_at = a->sent_at;
-    if (answer.cursor.session != session) {
+    if (answer.cursor.session != old_session) {
         node_operators_reset(&a->operators);
         /* the heartbeat had only changes, but the new PD session needs reports of all regions */
-        if (session != 0) {
+        if (old_session != 0) {
             node_reports_reset(&a->reports);
             a->send_again = true;
         }
@@ -659,7 +664,7 @@ static void send_heartbeat(struct node_pd_client *a)
     bool leads = pd_is_leader(n->pd);
     a->target = leads ? n->node_id : node_pd_client_leader(a);
     if (!leads && (a->target == 0 || a->target == n->node_id))
-        a->target = next_store(a);
+        a->target = next_store_to_try(a);
     /* If all stores have new addresses, only cluster.join can lead to them. */
     if (a->target == 0 || (!leads && node_pd_client_heartbeat_age(a) > LOST_NS))
         find_cluster(a);
@@ -691,9 +696,9 @@ static void send_heartbeat(struct node_pd_client *a)
 static bool regions_changed_since_last_call(struct node_pd_client *a)
 {
     const struct region_stats *s = region_stats(a->node->regions);
-    uint64_t now[4] = { s->elections, s->splits, s->snapshots_received, s->replicas_removed };
-    bool regions_changed = memcmp(now, a->last_counters, sizeof now) != 0;
-    memcpy(a->last_counters, now, sizeof now);
+    uint64_t counters[4] = { s->elections, s->splits, s->snapshots_received, s->replicas_removed };
+    bool regions_changed = memcmp(counters, a->last_counters, sizeof counters) != 0;
+    memcpy(a->last_counters, counters, sizeof counters);
     return node_operators_changed(&a->operators, env_now(a->node->env)) || regions_changed;
 }
 
@@ -711,14 +716,14 @@ static void heartbeat_if_due(struct env_timer *timer)
 err_t node_pd_client_handle_wake(struct node_pd_client *a, uint64_t store, struct bytes body,
                                  struct err *e)
 {
-    struct pd_store who;
-    err_t rc = pd_store_read(body, &who, e);
-    if (rc == ERR_OK && (who.id != store || who.address[0] == '\0'))
+    struct pd_store leader;
+    err_t rc = pd_store_read(body, &leader, e);
+    if (rc == ERR_OK && (leader.id != store || leader.address[0] == '\0'))
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the message of the PD leader has no address");
     if (rc != ERR_OK)
         return rc;
     a->pd_leader = store;
-    learn_store(a, &who);
+    learn_store(a, &leader);
     node_pd_client_heartbeat_now(a);
     return ERR_OK;
 }
@@ -770,14 +775,16 @@ static err_t check_unknown(struct node_pd_client *a, uint64_t key)
         return ERR_NOT_FOUND;
     struct unknown_namespace *oldest = &a->unknown_namespace[0];
     for (unsigned i = 0; i < UNKNOWN_MAX; i++) {
-        struct unknown_namespace *q = &a->unknown_namespace[i];
-        /* true: this store knows all namespaces that were created before q->since */
-        bool up_to_date = leads ? a->last_proof >= q->since : a->answered_sent_at > q->since;
-        if (q->key == key && now - q->since < UNKNOWN_NS)
+        struct unknown_namespace *entry = &a->unknown_namespace[i];
+        /* true: this store knows all namespaces that were created before entry->since */
+        bool up_to_date =
+            leads ? a->last_proof >= entry->since : a->answered_sent_at > entry->since;
+        if (entry->key == key && now - entry->since < UNKNOWN_NS)
             return up_to_date ? ERR_NOT_FOUND : ERR_SERVER_IS_BUSY;
-        if (q->since < oldest->since)
-            oldest = q;
+        if (entry->since < oldest->since)
+            oldest = entry;
     }
+    /* the first request for this namespace: its entry replaces the oldest one */
     *oldest = (struct unknown_namespace){ key, now };
     if (!leads)
         node_pd_client_heartbeat_now(a);
@@ -786,7 +793,7 @@ static err_t check_unknown(struct node_pd_client *a, uint64_t key)
 
 err_t node_pd_client_check_namespace(struct node_pd_client *a, uint32_t id)
 {
-    bool exists = id == 1 || storage_namespace_exists(a->node->store, id) ||
+    bool exists = id == 1 /* "default" */ || storage_namespace_exists(a->node->store, id) ||
                   pd_metadata_find_namespace(&a->metadata, id);
     return exists ? ERR_OK : check_unknown(a, id);
 }
@@ -835,6 +842,7 @@ err_t node_pd_client_check_store(const struct node_pd_client *a, uint64_t store,
     if (s != NULL && s->desired_state == PD_STORE_REMOVED)
         return err_set(e, ERR_ALREADY_EXISTS, "store %llu was removed from the cluster",
                        (unsigned long long)store);
+    /* incarnation 0: not known yet */
     if (s == NULL || s->incarnation == 0 || s->incarnation == incarnation)
         return ERR_OK;
     return err_set(e, ERR_ALREADY_EXISTS,
