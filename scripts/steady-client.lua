@@ -12,7 +12,7 @@ ffi.cdef 'struct steady_time { long seconds, nanoseconds; }; int clock_gettime(i
 
 local time = ffi.new 'struct steady_time'
 local function now_ms()
-  ffi.C.clock_gettime(1, time)
+  ffi.C.clock_gettime(1, time) -- 1: CLOCK_MONOTONIC
   return tonumber(time.seconds) * 1000 + tonumber(time.nanoseconds) / 1e6
 end
 
@@ -32,8 +32,9 @@ local function stopped()
   return file ~= nil
 end
 
-local ends = now_ms() + seconds * 1000
-while now_ms() < ends and (writes % 50 ~= 0 or not stopped()) do
+local end_ms = now_ms() + seconds * 1000
+-- looks for the stop file once in 50 writes
+while now_ms() < end_ms and (writes % 50 ~= 0 or not stopped()) do
   writes = writes + 1
   local key, value = ('steady/%03d'):format(writes % 100), tostring(writes)
   local began = now_ms()

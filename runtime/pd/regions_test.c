@@ -27,7 +27,7 @@ static struct pd_report report(uint64_t id, uint64_t conf_ver, uint64_t version,
     return r;
 }
 
-static enum pd_report_effect handle(struct pd_regions *t, struct pd_report r)
+static enum pd_report_effect handle_report(struct pd_regions *t, struct pd_report r)
 {
     return pd_regions_handle_report(t, &r, 1000);
 }
@@ -49,7 +49,7 @@ static void check_loads(const struct pd_regions *t)
 }
 
 /* Checks that the known regions are in the order of their keys and do not overlap, and that their loads are right. */
-static void check_order(const struct pd_regions *t)
+static void check_table(const struct pd_regions *t)
 {
     for (size_t i = 0; i < t->count; i++) {
         const struct pd_region *r = t->items[i];
@@ -112,17 +112,18 @@ TEST(regions_older_terms_and_epochs_are_ignored)
 {
     struct pd_regions t;
     pd_regions_init(&t, 1);
-    CHECK_EQ(handle(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_STATISTICS);
-    CHECK_EQ(handle(&t, report(1, 1, 3, "", NULL, 6)), PD_REPORT_STALE);
-    CHECK_EQ(handle(&t, report(1, 1, 2, "", NULL, 8)), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_STATISTICS);
+    /* an earlier term; then a later term with an older `version` */
+    CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 6)), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, report(1, 1, 2, "", NULL, 8)), PD_REPORT_STALE);
     /* `conf_ver` is newer, but `version` is older */
-    CHECK_EQ(handle(&t, report(1, 2, 2, "", NULL, 8)), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, report(1, 2, 2, "", NULL, 8)), PD_REPORT_STALE);
     CHECK_EQ(pd_regions_find(&t, 1)->term, 7);
-    CHECK_EQ(handle(&t, report(1, 2, 3, "", NULL, 8)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, report(1, 2, 3, "", NULL, 8)), PD_REPORT_CHANGED);
     CHECK_EQ(pd_regions_find(&t, 1)->view.peers[2].id, 4);
     /* a region that was recovered from a single replica (region/lost_majority.h) may have an earlier term */
-    CHECK_EQ(handle(&t, report(1, 9, 9, "", NULL, 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, report(1, 9, 9, "", NULL, 4)), PD_REPORT_CHANGED);
     pd_regions_free(&t);
 }
 
@@ -136,22 +137,22 @@ TEST(regions_a_new_leader_does_not_make_a_region_small)
     old.region.approx_bytes = 1000, old.region.approx_keys = 10, old.measured = true;
     old.region.middle_key = BYTES("m");
     new.region.approx_bytes = 7;
-    CHECK_EQ(handle(&t, old), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, new), PD_REPORT_STATISTICS);
-    CHECK_EQ(handle(&t, new), PD_REPORT_STATISTICS);
+    CHECK_EQ(handle_report(&t, old), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, new), PD_REPORT_STATISTICS);
+    CHECK_EQ(handle_report(&t, new), PD_REPORT_STATISTICS);
     const struct pd_region_view *r = &pd_regions_find(&t, 1)->view;
     CHECK_EQ(r->approx_bytes, 1000);
     CHECK_EQ(r->approx_keys, 10);
     CHECK_BYTES(r->middle_key, BYTES("m"));
     new.measured = true; /* now the new leader has measured it: most rows were deleted */
-    CHECK_EQ(handle(&t, new), PD_REPORT_STATISTICS);
+    CHECK_EQ(handle_report(&t, new), PD_REPORT_STATISTICS);
     CHECK_EQ(r->approx_bytes, 7);
     CHECK_EQ(r->middle_key.len, 0);
     new.measured = false;
     /* another range: an estimate is better than the size of the old range */
     new.region.version = 2;
     new.region.approx_bytes = 3;
-    CHECK_EQ(handle(&t, new), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, new), PD_REPORT_CHANGED);
     CHECK_EQ(r->approx_bytes, 3);
     pd_regions_free(&t);
 }
@@ -159,21 +160,24 @@ TEST(regions_a_new_leader_does_not_make_a_region_small)
 TEST(regions_a_former_leader_clears_only_its_own_leadership)
 {
     struct pd_regions t;
-    struct pd_report follower = report(1, 1, 3, "", NULL, 0), other = follower;
-    other.peer = 3;
+    struct pd_report follower = report(1, 1, 3, "", NULL, 0), other_peer = follower;
+    other_peer.peer = 3;
     pd_regions_init(&t, 1);
-    CHECK_EQ(handle(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, other), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_CHANGED);
+    /* peer 3 says that it does not lead: peer 2 stays the leader */
+    CHECK_EQ(handle_report(&t, other_peer), PD_REPORT_STALE);
     CHECK_EQ(pd_regions_find(&t, 1)->view.leader_store, 2);
-    CHECK_EQ(handle(&t, report(1, 1, 2, "", NULL, 0)), PD_REPORT_STALE); /* a late report */
+    CHECK_EQ(handle_report(&t, report(1, 1, 2, "", NULL, 0)), PD_REPORT_STALE); /* a late report */
     CHECK_EQ(pd_regions_find(&t, 1)->view.leader_store, 2);
-    CHECK_EQ(handle(&t, follower), PD_REPORT_CHANGED);
+    /* peer 2 says that it does not lead any more */
+    CHECK_EQ(handle_report(&t, follower), PD_REPORT_CHANGED);
     CHECK_EQ(pd_regions_find(&t, 1)->view.leader_store, 0);
-    CHECK_EQ(handle(&t, follower), PD_REPORT_STALE);
-    check_order(&t);
-    CHECK_EQ(handle(&t, report(1, 1, 3, "", NULL, 8)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, follower), PD_REPORT_STALE);
+    check_table(&t);
+    /* peer 2 is elected again */
+    CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 8)), PD_REPORT_CHANGED);
     CHECK_EQ(pd_regions_find(&t, 1)->view.leader_store, 2);
-    check_order(&t);
+    check_table(&t);
     pd_regions_free(&t);
 }
 
@@ -183,14 +187,14 @@ TEST(regions_a_split_may_be_reported_by_either_half_first)
         struct pd_regions t;
         struct pd_report left = report(1, 1, 2, "", "m", 5), right = report(2, 1, 2, "m", NULL, 5);
         pd_regions_init(&t, 1);
-        CHECK_EQ(handle(&t, report(1, 1, 1, "", NULL, 5)), PD_REPORT_CHANGED);
-        CHECK_EQ(handle(&t, right_first ? right : left), PD_REPORT_CHANGED);
-        check_order(&t);
+        CHECK_EQ(handle_report(&t, report(1, 1, 1, "", NULL, 5)), PD_REPORT_CHANGED);
+        CHECK_EQ(handle_report(&t, right_first ? right : left), PD_REPORT_CHANGED);
+        check_table(&t);
         CHECK_EQ(t.count, 1);
         /* a report from before the split */
-        CHECK_EQ(handle(&t, report(1, 1, 1, "", NULL, 5)), PD_REPORT_STALE);
-        CHECK_EQ(handle(&t, right_first ? left : right), PD_REPORT_CHANGED);
-        check_order(&t);
+        CHECK_EQ(handle_report(&t, report(1, 1, 1, "", NULL, 5)), PD_REPORT_STALE);
+        CHECK_EQ(handle_report(&t, right_first ? left : right), PD_REPORT_CHANGED);
+        check_table(&t);
         CHECK_EQ(t.count, 2);
         CHECK_EQ(pd_regions_find_by_key(&t, BYTES("a"))->view.id, 1);
         CHECK_EQ(pd_regions_find_by_key(&t, BYTES("m"))->view.id, 2);
@@ -204,12 +208,14 @@ TEST(regions_d22_the_report_of_a_removed_replica_is_recognized)
     struct pd_report removed = report(1, 1, 1, "", NULL, 0), member = removed;
     removed.peer = 1, member.peer = 3;
     pd_regions_init(&t, 1);
-    CHECK_EQ(handle(&t, removed), PD_REPORT_CHANGED); /* accepted: no leader has reported yet */
-    CHECK_EQ(handle(&t, report(1, 1, 1, "", NULL, 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, removed), PD_REPORT_STALE); /* peer 1 is still in the region */
-    CHECK_EQ(handle(&t, report(1, 2, 1, "", NULL, 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, member), PD_REPORT_STALE);
-    CHECK_EQ(handle(&t, removed), PD_REPORT_FROM_REMOVED_PEER);
+    CHECK_EQ(handle_report(&t, removed),
+             PD_REPORT_CHANGED); /* accepted: no leader has reported yet */
+    CHECK_EQ(handle_report(&t, report(1, 1, 1, "", NULL, 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE); /* peer 1 is still in the region */
+    /* the leader reports the next `conf_ver`, with the peers 2 to 4 */
+    CHECK_EQ(handle_report(&t, report(1, 2, 1, "", NULL, 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, member), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, removed), PD_REPORT_FROM_REMOVED_PEER);
     /* the reports of other replicas do not change the leader */
     CHECK_EQ(pd_regions_find(&t, 1)->view.leader_store, 2);
     pd_regions_free(&t);
@@ -222,13 +228,14 @@ TEST(regions_the_replica_of_a_merged_region_is_recognized)
     struct pd_regions t;
     struct pd_report left_over = report(2, 5, 3, "m", "p", 0);
     pd_regions_init(&t, 1);
-    CHECK_EQ(handle(&t, report(1, 1, 5, "", "m", 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, left_over), PD_REPORT_CHANGED); /* nothing is known about its range yet */
-    CHECK_EQ(handle(&t, report(7, 1, 5, "m", NULL, 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle(&t, left_over), PD_REPORT_OF_MERGED_REGION);
+    CHECK_EQ(handle_report(&t, report(1, 1, 5, "", "m", 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, left_over),
+             PD_REPORT_CHANGED); /* nothing is known about its range yet */
+    CHECK_EQ(handle_report(&t, report(7, 1, 5, "m", NULL, 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, left_over), PD_REPORT_OF_MERGED_REGION);
     /* another region has its range with the same version, so region 2 may be the newer one */
     left_over.region.version = 5;
-    CHECK_EQ(handle(&t, left_over), PD_REPORT_STALE);
+    CHECK_EQ(handle_report(&t, left_over), PD_REPORT_STALE);
     CHECK_EQ(t.count, 2);
     pd_regions_free(&t);
 }
@@ -236,18 +243,18 @@ TEST(regions_the_replica_of_a_merged_region_is_recognized)
 TEST(regions_a_new_pd_leader_starts_from_the_saved_rows)
 {
     struct pd_regions t;
-    struct pd_report a = report(1, 1, 1, "", NULL, 9), b = report(2, 2, 2, "m", NULL, 9);
-    for (int order = 0; order < 2; order++) {
+    struct pd_report whole = report(1, 1, 1, "", NULL, 9), right = report(2, 2, 2, "m", NULL, 9);
+    for (int right_first = 0; right_first < 2; right_first++) {
         pd_regions_init(&t, 1);
-        pd_regions_restore(&t, order ? &b : &a, 5);
-        pd_regions_restore(&t, order ? &a : &b, 5);
+        pd_regions_restore(&t, right_first ? &right : &whole, 5);
+        pd_regions_restore(&t, right_first ? &whole : &right, 5);
         pd_regions_restored(&t);
-        check_order(&t);
+        check_table(&t);
         CHECK_EQ(t.count, 1); /* the row of region 1 is from before the split */
         CHECK_EQ(t.unsaved, 0);
         CHECK_EQ(pd_regions_find(&t, 2)->view.leader_store, 0);
-        CHECK_EQ(handle(&t, report(1, 1, 1, "", NULL, 1)), PD_REPORT_STALE);
-        CHECK_EQ(handle(&t, report(1, 1, 2, "", "m", 1)), PD_REPORT_CHANGED);
+        CHECK_EQ(handle_report(&t, report(1, 1, 1, "", NULL, 1)), PD_REPORT_STALE);
+        CHECK_EQ(handle_report(&t, report(1, 1, 2, "", "m", 1)), PD_REPORT_CHANGED);
         CHECK_EQ(t.count, 2);
         CHECK_EQ(t.unsaved, 1);
         pd_regions_free(&t);
@@ -260,18 +267,19 @@ TEST(regions_any_order_of_reports_ends_with_the_newest)
 {
     enum { REGIONS = 40, REPORTS = 400 };
     for (uint64_t seed = 1; seed <= 50; seed++) {
-        static struct pd_report past[REPORTS];
+        static struct pd_report history[REPORTS];
         static char keys[REGIONS][4];
-        struct pd_report now[REGIONS];
+        struct pd_report newest[REGIONS];
         struct prng p;
         struct pd_regions t;
-        size_t count = 1, reported = 0;
+        size_t count = 1, history_count = 0;
         prng_seed(&p, seed);
         pd_regions_init(&t, seed);
-        now[0] = report(1, 1, 1, "", NULL, 1);
-        past[reported++] = now[0];
+        newest[0] = report(1, 1, 1, "", NULL, 1);
+        history[history_count++] = newest[0];
+        /* splits random regions at random keys; `history` gets every state that a region has had */
         while (count < REGIONS) {
-            struct pd_report *left = &now[prng_below(&p, count)], right = *left;
+            struct pd_report *left = &newest[prng_below(&p, count)], right = *left;
             snprintf(keys[count], 4, "%03u", (unsigned)prng_below(&p, 1000));
             struct bytes key = BYTES(keys[count]);
             if (bytes_compare(key, left->region.start_key) <= 0 ||
@@ -281,37 +289,37 @@ TEST(regions_any_order_of_reports_ends_with_the_newest)
             right.region.start_key = left->region.end_key = key;
             left->region.end_unbounded = false;
             right.region.version = ++left->region.version;
-            now[count++] = right;
-            past[reported++] = *left;
-            past[reported++] = right;
+            newest[count++] = right;
+            history[history_count++] = *left;
+            history[history_count++] = right;
         }
         for (int i = 0; i < REPORTS; i++) {
-            (void)handle(&t, past[prng_below(&p, reported)]);
-            check_order(&t);
+            (void)handle_report(&t, history[prng_below(&p, history_count)]);
+            check_table(&t);
         }
         for (size_t i = 0; i < count; i++)
-            (void)handle(&t, now[i]);
-        check_order(&t);
+            (void)handle_report(&t, newest[i]);
+        check_table(&t);
         CHECK_EQ(t.count, count);
         for (size_t i = 0; i < count; i++)
-            CHECK_EQ(pd_regions_find_by_key(&t, now[i].region.start_key)->view.id,
-                     now[i].region.id);
+            CHECK_EQ(pd_regions_find_by_key(&t, newest[i].region.start_key)->view.id,
+                     newest[i].region.id);
         pd_regions_free(&t);
         /* A new PD leader reads the saved rows. Some of them are old, and some regions have no row. */
         pd_regions_init(&t, seed);
         for (uint64_t id = 1; id <= count; id++) {
             const struct pd_report *row = NULL;
-            for (size_t i = 0; i < reported; i++)
-                if (past[i].region.id == id && (row == NULL || prng_chance(&p, 2, 3)))
-                    row = &past[i];
+            for (size_t i = 0; i < history_count; i++)
+                if (history[i].region.id == id && (row == NULL || prng_chance(&p, 2, 3)))
+                    row = &history[i];
             if (id == 1 || prng_chance(&p, 9, 10))
                 pd_regions_restore(&t, row, 5);
         }
         pd_regions_restored(&t);
-        check_order(&t);
+        check_table(&t);
         for (size_t i = 0; i < count; i++)
-            (void)handle(&t, now[i]);
-        check_order(&t);
+            (void)handle_report(&t, newest[i]);
+        check_table(&t);
         CHECK_EQ(t.count, count);
         pd_regions_free(&t);
     }

@@ -139,18 +139,18 @@ static uint64_t choose_new_leader(const struct pd_view *view, const struct pd_re
 static bool next_vote_change(const struct pd_view *view, const struct pd_region_view *r,
                              uint64_t to, struct pd_proposal *ret)
 {
-    bool leads = r->leader_store == r->from && r->from != 0;
-    uint64_t other = leads ? choose_new_leader(view, r, r->from) : 0;
-    if (other != 0) {
-        *ret = make_proposal(r, PD_TRANSFER_LEADER, NO_STORE, other);
+    bool source_leads = r->leader_store == r->from && r->from != 0;
+    uint64_t new_leader = source_leads ? choose_new_leader(view, r, r->from) : 0;
+    if (new_leader != 0) {
+        *ret = make_proposal(r, PD_TRANSFER_LEADER, NO_STORE, new_leader);
         snprintf(ret->reason, sizeof ret->reason,
                  "store %llu leads, and its replica is to be removed", ID(r->from));
-    } else if (leads && to == 0) {
+    } else if (source_leads && to == 0) {
         return false; /* no other replica can lead yet */
     } else {
         /* If store r->from still leads, its replica cannot become a learner yet. This step then only makes the replica
          * on `to` a voter, which can lead later. */
-        *ret = make_proposal(r, PD_SWAP, leads ? NO_STORE : r->from, to);
+        *ret = make_proposal(r, PD_SWAP, source_leads ? NO_STORE : r->from, to);
         snprintf(ret->reason, sizeof ret->reason, "the replica on store %llu has caught up",
                  ID(to));
         if (to == 0)
@@ -165,28 +165,29 @@ static bool next_vote_change(const struct pd_view *view, const struct pd_region_
 static bool next_target_step(const struct pd_view *view, const struct pd_region_view *r,
                              const struct pd_repair_config *config, struct pd_proposal *ret)
 {
-    const struct pd_peer_view *new = pd_check_find_peer(r, r->to);
+    const struct pd_peer_view *target_peer = pd_check_find_peer(r, r->to);
     const struct pd_store_view *s = pd_check_find_store(view, r->to);
-    const char *lost = replace_reason(s, config->down_ms < SILENT_MS ? config->down_ms : SILENT_MS);
-    if (lost != NULL) {
+    const char *why_lost =
+        replace_reason(s, config->down_ms < SILENT_MS ? config->down_ms : SILENT_MS);
+    if (why_lost != NULL) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason, "store %llu, where it was to go, is %s",
-                 ID(r->to), lost);
+                 ID(r->to), why_lost);
         return true;
     }
     /* after the directive is cancelled, the next plan may find a store that has room */
-    if (new == NULL && !pd_repair_has_room(s, r, config->free_min)) {
+    if (target_peer == NULL && !pd_repair_has_room(s, r, config->free_min)) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason, "store %llu has no room for it any more",
                  ID(r->to));
         return true;
     }
-    if (new == NULL) {
+    if (target_peer == NULL) {
         *ret = make_proposal(r, PD_ADD, NO_STORE, r->to);
         snprintf(ret->reason, sizeof ret->reason, "a replica is to come to store %llu", ID(r->to));
         return true;
     }
-    return pd_check_is_caught_up(new) && next_vote_change(view, r, r->to, ret);
+    return pd_check_is_caught_up(target_peer) && next_vote_change(view, r, r->to, ret);
 }
 
 /* Returns true if the region has a directive, and the last report of its leader is too old. Such a directive is
@@ -200,19 +201,19 @@ static bool is_stuck(const struct pd_region_view *r, const struct pd_repair_conf
 bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
                     const struct pd_repair_config *config, struct pd_proposal *ret)
 {
-    const struct pd_peer_view *new = r->to != 0 ? pd_check_find_peer(r, r->to) : NULL;
-    const struct pd_peer_view *old = r->from != 0 ? pd_check_find_peer(r, r->from) : NULL;
+    const struct pd_peer_view *target_peer = r->to != 0 ? pd_check_find_peer(r, r->to) : NULL;
+    const struct pd_peer_view *source_peer = r->from != 0 ? pd_check_find_peer(r, r->from) : NULL;
     if (is_stuck(r, config)) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason, "its leader does not report for %llu s",
                  ID(r->reported_ms / 1000));
         return true;
     }
-    if (r->to != 0 && (new == NULL || new->learner))
+    if (r->to != 0 && (target_peer == NULL || target_peer->learner))
         return next_target_step(view, r, config, ret);
-    if (old == NULL)
+    if (source_peer == NULL)
         return false; /* the directive is done: the PD leader ends it with the region's next report */
-    if (!old->learner)
+    if (!source_peer->learner)
         return next_vote_change(view, r, NO_STORE, ret);
     *ret = make_proposal(r, PD_REMOVE, r->from, NO_STORE);
     snprintf(ret->reason, sizeof ret->reason, "store %llu does not vote any more", ID(r->from));
@@ -235,7 +236,7 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
     struct health h = { 0 };
     /* A dead voter is the first choice for h.surplus, then one on the store with the most replicas. The next two locals
      * describe the voter that is chosen so far. */
-    uint64_t surplus_store_size = 0;
+    uint64_t surplus_store_replicas = 0;
     bool surplus_alive = true;
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
@@ -252,10 +253,10 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
             h.lost = p->store, h.why = why;
         if (p->leader || s == NULL)
             continue;
-        uint64_t size = replicas_after_moves(s);
+        uint64_t store_replicas = replicas_after_moves(s);
         if (h.surplus == 0 || (surplus_alive && !p->alive) ||
-            (surplus_alive == p->alive && size > surplus_store_size))
-            h.surplus = p->store, surplus_store_size = size, surplus_alive = p->alive;
+            (surplus_alive == p->alive && store_replicas > surplus_store_replicas))
+            h.surplus = p->store, surplus_store_replicas = store_replicas, surplus_alive = p->alive;
     }
     return h;
 }
@@ -265,10 +266,13 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
 static unsigned wanted_voters(const struct pd_view *view, const struct pd_region_view *r,
                               unsigned replicas)
 {
-    unsigned fit = 0;
+    unsigned usable_stores = 0;
     for (size_t i = 0; i < view->store_count; i++)
-        fit += is_up(&view->stores[i]) || pd_check_find_peer(r, view->stores[i].id) != NULL;
-    return fit >= replicas ? replicas : fit - (fit % 2 == 0 && fit > 0);
+        usable_stores +=
+            is_up(&view->stores[i]) || pd_check_find_peer(r, view->stores[i].id) != NULL;
+    return usable_stores >= replicas
+               ? replicas
+               : usable_stores - (usable_stores % 2 == 0 && usable_stores > 0);
 }
 
 /* Sets `ret` to the proposal that moves the replica on store h->lost to another store. If the region has enough other
@@ -277,10 +281,10 @@ static bool replace_or_remove(const struct pd_view *view, struct pd_store_view *
                               const struct pd_region_view *r, const struct health *h,
                               const struct pd_repair_config *config, struct pd_proposal *ret)
 {
-    bool enough = h->voters > pd_repair_replicas(r, config);
+    bool enough_voters = h->voters > pd_repair_replicas(r, config);
     struct pd_store_view *to =
-        enough ? NULL : best_store(view, stores, r, h->lost, config->free_min);
-    if (to == NULL && !enough)
+        enough_voters ? NULL : best_store(view, stores, r, h->lost, config->free_min);
+    if (to == NULL && !enough_voters)
         return false;
     *ret = make_proposal(r, PD_MOVE, h->lost, to != NULL ? to->id : NO_STORE);
     snprintf(ret->reason, sizeof ret->reason, "store %llu is %s", ID(h->lost), h->why);
@@ -327,9 +331,10 @@ size_t pd_repair(const struct pd_view *view, struct pd_store_view *stores,
     size_t n = 0;
     for (size_t i = 0; i < view->region_count && n < max; i++) {
         const struct pd_region_view *r = &view->regions[i];
-        bool led = r->leader_store != 0 && r->reported_ms <= PD_REPORT_AGE_MAX_MS;
-        if (r->busy || (!led && !is_stuck(r, config)))
+        bool has_leader = r->leader_store != 0 && r->reported_ms <= PD_REPORT_AGE_MAX_MS;
+        if (r->busy || (!has_leader && !is_stuck(r, config)))
             continue;
+        /* a region with a directive gets its next step */
         if (r->from != 0 || r->to != 0)
             n += pd_repair_step(view, r, config, &ret[n]);
         else

@@ -85,8 +85,8 @@ static void refresh(struct model *m)
     }
 }
 
-/* Ends the region's directive if it is done. */
-static void end_directive(struct pd_region_view *r)
+/* A directive is done when its target store has a voter, and its source store has no replica. */
+static void end_directive_if_done(struct pd_region_view *r)
 {
     const struct pd_peer_view *to = r->to != 0 ? pd_check_find_peer(r, r->to) : NULL;
     bool arrived = r->to == 0 || (to != NULL && !to->learner);
@@ -100,6 +100,7 @@ static struct pd_peer_view *peer_of(struct model *m, struct pd_region_view *r, u
     return &m->peers[r - m->regions][p - r->peers];
 }
 
+/* Changes the model as the PD leader and the leader of the region would after this proposal. */
 static void carry_out(struct model *m, const struct pd_proposal *p)
 {
     struct pd_region_view *r = &m->regions[p->region_id - 1];
@@ -133,7 +134,7 @@ static void carry_out(struct model *m, const struct pd_proposal *p)
     default:
         fail_msg("%s is not for repairs", pd_kind_name(p->kind));
     }
-    end_directive(r);
+    end_directive_if_done(r);
     m->carried_out++;
 }
 
@@ -151,14 +152,14 @@ static void settle(struct model *m)
 {
     static struct pd_proposal proposals[PROPOSALS];
     for (int round = 0; round < ROUNDS; round++) {
-        struct pd_store_view counted[STORES];
+        struct pd_store_view stores_copy[STORES];
         refresh(m);
         struct pd_view view = { .stores = m->stores,
                                 .store_count = m->store_count,
                                 .regions = m->regions,
                                 .region_count = m->region_count };
-        memcpy(counted, m->stores, sizeof counted);
-        size_t n = pd_repair(&view, counted, &m->config, proposals, PROPOSALS), done = 0;
+        memcpy(stores_copy, m->stores, sizeof stores_copy);
+        size_t n = pd_repair(&view, stores_copy, &m->config, proposals, PROPOSALS), done = 0;
         for (size_t i = 0; i < n; i++) {
             struct pd_region_view *r = &m->regions[proposals[i].region_id - 1];
             struct err e = { 0 };
@@ -166,12 +167,12 @@ static void settle(struct model *m)
             if (rc == ERR_SERVER_IS_BUSY)
                 continue;
             CHECK_OK(rc, e);
-            unsigned before = live_voters(m, r);
+            unsigned voters_before = live_voters(m, r);
             carry_out(m, &proposals[i]);
             done++;
             /* a step may cost one live voter, but only if a directive removes it, or if the region has more than
              * three */
-            CHECK(live_voters(m, r) + (r->from != 0 || before > 3) >= before);
+            CHECK(live_voters(m, r) + (r->from != 0 || voters_before > 3) >= voters_before);
             refresh(m);
         }
         if (n == 0)
@@ -198,7 +199,7 @@ static struct model *model_new(size_t stores, size_t regions, size_t replicas)
 }
 
 /* Marks a store as down for longer than down_ms. */
-static void lose(struct model *m, uint64_t store)
+static void lose_store(struct model *m, uint64_t store)
 {
     store_of(m, store)->state = "down";
     store_of(m, store)->last_heartbeat_ms = 2000;
@@ -219,10 +220,10 @@ static void check_replicas(struct model *m, size_t n, uint64_t except)
 
 TEST(repair_a_healthy_cluster_is_left_alone)
 {
-    struct model *m = model_new(5, REGIONS, 3);
+    struct model *m = model_new(/* stores */ 5, REGIONS, /* replicas */ 3);
     settle(m);
     CHECK_EQ(m->carried_out, 0);
-    lose(m, 2);
+    lose_store(m, 2);
     /* the store has been down for a short time, and may come back */
     store_of(m, 2)->last_heartbeat_ms = 500;
     settle(m);
@@ -232,10 +233,11 @@ TEST(repair_a_healthy_cluster_is_left_alone)
 
 TEST(repair_replaces_what_a_lost_store_held)
 {
-    struct model *m = model_new(5, REGIONS, 3);
-    lose(m, 2);
+    struct model *m = model_new(/* stores */ 5, REGIONS, /* replicas */ 3);
+    lose_store(m, 2);
     settle(m);
-    check_replicas(m, 3, 2);
+    check_replicas(m, 3, /* except */ 2);
+    /* one directive for each replica that store 2 had */
     CHECK_EQ(m->directives, REGIONS * 3 / 5);
     /* the most and the fewest replicas on one store; the lost store 2 does not count */
     uint64_t most = 0, least = REGIONS;
@@ -251,10 +253,10 @@ TEST(repair_replaces_what_a_lost_store_held)
 /* A plan takes its earlier proposals into account when it chooses a store for the next replica. */
 TEST(repair_d78_one_plan_uses_all_stores)
 {
-    struct model *m = model_new(5, 10, 3);
+    struct model *m = model_new(/* stores */ 5, /* regions */ 10, /* replicas */ 3);
     struct pd_proposal proposals[PROPOSALS];
-    unsigned to[STORES] = { 0 };
-    lose(m, 2);
+    unsigned moves_to[STORES] = { 0 };
+    lose_store(m, 2);
     refresh(m);
     struct pd_view view = {
         .stores = m->stores, .store_count = 5, .regions = m->regions, .region_count = 10
@@ -262,9 +264,10 @@ TEST(repair_d78_one_plan_uses_all_stores)
     size_t n = pd_repair(&view, m->stores, &m->config, proposals, PROPOSALS);
     CHECK_EQ(n, 6);
     for (size_t i = 0; i < n; i++)
-        to[proposals[i].to_store - 1]++;
+        moves_to[proposals[i].to_store - 1]++;
     for (unsigned i = 0; i < 5; i++)
-        CHECK(i == 1 ? to[i] == 0 : to[i] >= 1 && to[i] <= 2);
+        /* the lost store 2 gets none of its six replicas, each other store one or two */
+        CHECK(i == 1 ? moves_to[i] == 0 : moves_to[i] >= 1 && moves_to[i] <= 2);
     free(m);
 }
 
@@ -272,13 +275,14 @@ TEST(repair_d78_one_plan_uses_all_stores)
  * moves is limited. So it is cancelled after a while. */
 TEST(repair_gives_up_directives_of_regions_without_a_leader)
 {
-    struct model *m = model_new(5, 2, 3);
+    struct model *m = model_new(/* stores */ 5, /* regions */ 2, /* replicas */ 3);
     struct pd_proposal proposals[PROPOSALS];
     refresh(m);
     struct pd_view view = {
         .stores = m->stores, .store_count = 5, .regions = m->regions, .region_count = 2
     };
     m->config.down_ms = 300000;
+    /* region 1 has a directive and no leader; its last report is 1 ms younger than down_ms */
     m->regions[0].from = m->regions[0].peers[1].store;
     m->regions[0].leader_store = 0;
     m->regions[0].reported_ms = 299999;
@@ -294,36 +298,36 @@ TEST(repair_gives_up_directives_of_regions_without_a_leader)
  * stores. */
 TEST(repair_goes_elsewhere_when_the_target_has_filled_up)
 {
-    struct model *m = model_new(5, REGIONS, 3);
-    lose(m, 2);
+    struct model *m = model_new(/* stores */ 5, REGIONS, /* replicas */ 3);
+    lose_store(m, 2);
     for (size_t i = 0; i < REGIONS; i++)
         if (pd_check_find_peer(&m->regions[i], 2) != NULL &&
             pd_check_find_peer(&m->regions[i], 5) == NULL)
             m->regions[i].from = 2, m->regions[i].to = 5;
     store_of(m, 5)->available_bytes = store_of(m, 5)->capacity_bytes / 10;
     settle(m);
-    check_replicas(m, 3, 2);
+    check_replicas(m, 3, /* except */ 2);
     free(m);
 }
 
 TEST(repair_waits_where_no_store_is_left)
 {
-    struct model *m = model_new(3, REGIONS, 3);
-    lose(m, 2);
+    struct model *m = model_new(/* stores */ 3, REGIONS, /* replicas */ 3);
+    lose_store(m, 2);
     settle(m);
     CHECK_EQ(m->carried_out, 0);
     add_store(m, NULL);
     settle(m);
-    check_replicas(m, 3, 2);
+    check_replicas(m, 3, /* except */ 2);
     free(m);
 }
 
 TEST(repair_empties_a_store_that_drains)
 {
-    struct model *m = model_new(4, REGIONS, 3);
+    struct model *m = model_new(/* stores */ 4, REGIONS, /* replicas */ 3);
     store_of(m, 1)->state = "draining";
     settle(m);
-    check_replicas(m, 3, 1);
+    check_replicas(m, 3, /* except */ 1);
     free(m);
 }
 
@@ -331,25 +335,25 @@ TEST(repair_empties_a_store_that_drains)
  * three. */
 TEST(repair_adds_replicas_as_stores_join)
 {
-    struct model *m = model_new(1, REGIONS, 1);
+    struct model *m = model_new(/* stores */ 1, REGIONS, /* replicas */ 1);
     add_store(m, NULL);
     settle(m);
     CHECK_EQ(m->carried_out, 0);
     add_store(m, NULL);
     settle(m);
-    check_replicas(m, 3, 0);
+    check_replicas(m, 3, /* except */ 0);
     free(m);
 }
 
 TEST(repair_removes_surplus_replicas_but_not_for_a_failed_policy)
 {
-    struct model *m = model_new(5, REGIONS, 5);
+    struct model *m = model_new(/* stores */ 5, REGIONS, /* replicas */ 5);
     m->config.fallback = true;
     settle(m);
     CHECK_EQ(m->carried_out, 0);
     m->config.fallback = false;
     settle(m);
-    check_replicas(m, 3, 0);
+    check_replicas(m, 3, /* except */ 0);
     free(m);
 }
 
@@ -363,7 +367,7 @@ TEST(repair_spreads_over_zones)
     for (size_t i = 0; i < REGIONS; i++)
         add_region(m, (uint64_t[]){ i % 6 + 1 }, 1);
     settle(m);
-    check_replicas(m, 3, 0);
+    check_replicas(m, 3, /* except */ 0);
     for (size_t i = 0; i < m->region_count; i++) {
         const struct pd_region_view *r = &m->regions[i];
         unsigned seen = 0;
@@ -381,7 +385,7 @@ TEST(repair_settles_whatever_happens_to_stores)
     for (uint64_t seed = 1; seed <= 200; seed++) {
         struct prng p;
         prng_seed(&p, seed);
-        struct model *m = model_new(5 + seed % 3, REGIONS, 3);
+        struct model *m = model_new(/* stores */ 5 + seed % 3, REGIONS, /* replicas */ 3);
         for (int event = 0; event < 10; event++) {
             uint64_t id = 1 + prng_below(&p, m->store_count), up = 0;
             struct pd_store_view *s = store_of(m, id);
@@ -390,7 +394,7 @@ TEST(repair_settles_whatever_happens_to_stores)
             if (strcmp(s->state, "up") != 0)
                 s->state = "up", s->last_heartbeat_ms = 0;
             else if (up > 3 && prng_chance(&p, 1, 2))
-                lose(m, id);
+                lose_store(m, id);
             else if (up > 3)
                 s->state = "draining";
             settle(m);
@@ -398,7 +402,7 @@ TEST(repair_settles_whatever_happens_to_stores)
         for (size_t i = 0; i < m->store_count; i++)
             m->stores[i].state = "up", m->stores[i].last_heartbeat_ms = 0;
         settle(m);
-        check_replicas(m, 3, 0);
+        check_replicas(m, 3, /* except */ 0);
         free(m);
     }
 }

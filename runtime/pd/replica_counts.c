@@ -81,6 +81,7 @@ static uint32_t last_namespace(const struct pd_region_view *region)
     if (region->end_key.len < NAMESPACE_BYTES)
         return 0;
     uint32_t end = load_u32_be(region->end_key.data);
+    /* an end key that is only an id is the first key of that namespace, so the region has none of its keys */
     return region->end_key.len == NAMESPACE_BYTES && end > 0 ? end - 1 : end;
 }
 
@@ -93,18 +94,19 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
         return;
     uint32_t first =
         region->start_key.len >= NAMESPACE_BYTES ? load_u32_be(region->start_key.data) : 0;
-    uint32_t last = last_namespace(region), of_first = wanted_replicas(r, configured, first);
-    region->replicas = of_first;
+    uint32_t last = last_namespace(region),
+             replicas_of_first = wanted_replicas(r, configured, first);
+    region->replicas = replicas_of_first;
     /* r->items has only namespaces with a number of their own. All namespaces between two items have the configured
      * number, so the loop checks the first of them and skips the others. */
     for (uint64_t id = (uint64_t)first + 1; id <= last;) {
         size_t at = find_index(r, (uint32_t)id);
         bool is_item = at < r->count && r->items[at].namespace_id == id;
-        uint32_t number = is_item ? r->items[at].replicas : configured;
-        if (number != of_first && region->split_namespace == 0)
+        uint32_t replicas = is_item ? r->items[at].replicas : configured;
+        if (replicas != replicas_of_first && region->split_namespace == 0)
             region->split_namespace = (uint32_t)id;
-        if (number > region->replicas)
-            region->replicas = number;
+        if (replicas > region->replicas)
+            region->replicas = replicas;
         if (is_item)
             id++;
         else

@@ -26,6 +26,7 @@ TEST(a_region_has_as_many_replicas_as_its_namespace_with_the_most)
     struct pd_replicas all = { 0 };
     const struct bytes none = { (const uint8_t *)"", 0 };
     expect(&all, none, none, 3, 0);
+    /* namespace 7 has one replica, namespace 5 has five; a key begins with the four bytes of its namespace */
     pd_replicas_set(&all, 7, 1);
     pd_replicas_set(&all, 5, 4);
     pd_replicas_set(&all, 5, 5);
@@ -60,11 +61,12 @@ static unsigned voters(struct fixture *r)
 
 TEST(the_number_stays_when_the_pd_leader_changes)
 {
-    struct fixture *r = fixture_new(5, 5);
+    struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 5);
     struct err e = { 0 };
     fixture_run(r, 5 * SECOND);
     CHECK_EQ(voters(r), 3);
     CHECK_EQ(pd_set_replicas(r->pd, 9, PD_REPLICAS_MAX + 1, &e), ERR_INVALID_ARGUMENT);
+    /* namespace 9, which is in region 1, gets five replicas; then the PD leader changes */
     CHECK_OK(pd_set_replicas(r->pd, 9, 5, &e), e);
     fixture_run(r, SECOND);
     fixture_stop(r);
@@ -72,6 +74,7 @@ TEST(the_number_stays_when_the_pd_leader_changes)
     fixture_run(r, 60 * SECOND);
     CHECK_EQ(pd_get_replicas(r->pd, 9), 5);
     CHECK_EQ(voters(r), 5);
+    /* back to the configured number */
     CHECK_OK(pd_set_replicas(r->pd, 9, 0, &e), e);
     fixture_run(r, 60 * SECOND);
     CHECK_EQ(voters(r), 3);
@@ -80,7 +83,7 @@ TEST(the_number_stays_when_the_pd_leader_changes)
 
 TEST(the_number_is_refused_while_an_earlier_version_may_become_the_pd_leader)
 {
-    struct fixture *r = fixture_new(6, 3);
+    struct fixture *r = fixture_new(/* seed */ 6, /* stores */ 3);
     struct err e = { 0 };
     r->min_version = PD_VERSION_FIRST;
     fixture_run(r, 2 * SECOND);
@@ -92,6 +95,7 @@ TEST(the_number_is_refused_while_an_earlier_version_may_become_the_pd_leader)
 
 TEST(a_damaged_row_is_refused)
 {
+    /* truncated; no number of replicas; no namespace; ten replicas, more than PD_REPLICAS_MAX */
     static const char *const damaged[] = { "\x0a\x04\x08\x05\x10", "\x0a\x02\x08\x05",
                                            "\x0a\x02\x10\x05", "\x0a\x04\x08\x05\x10\x0a" };
     struct pd_replicas all = { 0 };

@@ -110,6 +110,7 @@ err_t pd_report_read_region(struct bytes in, struct pd_report *ret, struct err *
 
 /* ---- RegionReport ------------------------------------------------------------------------- */
 
+/* Returns the rate as it is sent: in operations per 1000 seconds, from 0 to rate_max. */
 static uint64_t encode_rate(double per_s)
 {
     double rate = per_s * thousand;
@@ -117,7 +118,7 @@ static uint64_t encode_rate(double per_s)
 }
 
 /* Appends all fields of a RegionReport but the first, which is the kv.Region. */
-static void put_facts(struct buf *out, const struct pd_report *report)
+static void put_report_fields(struct buf *out, const struct pd_report *report)
 {
     const struct pd_region_view *r = &report->region;
     pb_append_u64(out, 2, report->term);
@@ -149,14 +150,14 @@ void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *rep
     struct buf region = { 0 }, body = { 0 };
     pd_report_put_region(&region, &report->region);
     pb_append_item(&body, 1, buf_bytes(&region));
-    put_facts(&body, report);
+    put_report_fields(&body, report);
     pb_append_item(out, number, buf_bytes(&body));
     buf_free(&region);
     buf_free(&body);
 }
 
 /* Decodes a PeerReport. */
-static bool read_peer_facts(struct bytes in, struct pd_peer_view *p)
+static bool read_peer_report(struct bytes in, struct pd_peer_view *p)
 {
     struct pb_field f;
     while (pb_next(&in, &f)) {
@@ -230,7 +231,7 @@ err_t pd_report_read(struct bytes in, struct pd_report *ret, struct err *e)
 {
     struct pd_region_view *r = &ret->region;
     struct pb_field f;
-    size_t peers = 0;
+    size_t peer_reports = 0;
     bool good = true;
     *ret = (struct pd_report){ 0 };
     while (good && pb_next(&in, &f)) {
@@ -243,7 +244,9 @@ err_t pd_report_read(struct bytes in, struct pd_report *ret, struct err *e)
         } else if (f.number == 7 && is_inside(r, f.bytes)) {
             r->middle_key = f.bytes;
         } else if (f.number == 12) {
-            good = peers < r->peer_count && read_peer_facts(f.bytes, &ret->peers[peers++]);
+            /* the PeerReports are in the order of the region's peers */
+            good = peer_reports < r->peer_count &&
+                   read_peer_report(f.bytes, &ret->peers[peer_reports++]);
         } else if (f.number == 13 && r->sample_count < PD_SAMPLES_MAX && is_inside(r, f.bytes)) {
             ret->samples[r->sample_count++] = f.bytes;
         }

@@ -4,39 +4,39 @@
 
 #include "base/pb.h"
 
-void pd_response_put(struct buf *out, const struct pd_response *a)
+void pd_response_put(struct buf *out, const struct pd_response *response)
 {
-    pb_append_u64(out, 2, a->term);
-    pd_cursor_put(out, 3, &a->cursor);
-    pb_append_u64(out, 4, a->more);
-    pb_append_fixed64(out, 11, a->hlc);
-    pb_append_u64(out, 13, a->version);
-    pb_append_u64(out, 14, a->require_version);
+    pb_append_u64(out, 2, response->term);
+    pd_cursor_put(out, 3, &response->cursor);
+    pb_append_u64(out, 4, response->more);
+    pb_append_fixed64(out, 11, response->hlc);
+    pb_append_u64(out, 13, response->version);
+    pb_append_u64(out, 14, response->require_version);
 }
 
 err_t pd_response_read(struct bytes in, struct pd_response *ret, struct err *e)
 {
-    struct pd_response a = { 0 };
+    struct pd_response response = { 0 };
     struct pb_field f;
     err_t rc = ERR_OK;
     while (rc == ERR_OK && pb_next(&in, &f)) {
         if (f.number == 2 && f.type == PB_VARINT)
-            a.term = f.value;
+            response.term = f.value;
         else if (f.number == 3 && f.type == PB_BYTES)
-            rc = pd_cursor_read(f.bytes, &a.cursor, e);
+            rc = pd_cursor_read(f.bytes, &response.cursor, e);
         else if (f.number == 4 && f.type == PB_VARINT)
-            a.more = f.value != 0;
+            response.more = f.value != 0;
         else if (f.number == 11 && f.type == PB_FIXED64)
-            a.hlc = f.value;
+            response.hlc = f.value;
         else if (f.number == 13 && f.type == PB_VARINT)
-            a.version = (uint32_t)f.value;
+            response.version = (uint32_t)f.value;
         else if (f.number == 14 && f.type == PB_VARINT)
-            a.require_version = (uint32_t)f.value;
+            response.require_version = (uint32_t)f.value;
     }
-    if (rc == ERR_OK && (in.len != 0 || a.term == 0))
+    if (rc == ERR_OK && (in.len != 0 || response.term == 0))
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the response to a heartbeat is malformed");
     if (rc == ERR_OK)
-        *ret = a;
+        *ret = response;
     return rc;
 }
 

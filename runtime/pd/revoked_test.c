@@ -3,14 +3,14 @@
 
 #include "pd/revoked.h"
 
-static struct pd_revocation named(const char *name, uint64_t time_ms)
+static struct pd_revocation by_name(const char *name, uint64_t time_ms)
 {
     struct pd_revocation r = { .time_ms = time_ms };
     snprintf(r.name, sizeof r.name, "%s", name);
     return r;
 }
 
-static struct pd_revocation numbered(const char *serial)
+static struct pd_revocation by_serial(const char *serial)
 {
     struct pd_revocation r = { .time_ms = 1 };
     snprintf(r.serial, sizeof r.serial, "%s", serial);
@@ -33,13 +33,15 @@ static const struct pd_revoked *list_of(const struct fixture *r, unsigned store)
 
 TEST(every_node_has_the_list_whoever_is_the_pd_leader)
 {
-    struct fixture *r = fixture_new(3, 3);
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct err e = { 0 };
-    struct pd_revocation anna = named("anna", 5), later = named("anna", 9), one = numbered("AB12");
+    struct pd_revocation anna = by_name("anna", 5), anna_again = by_name("anna", 9),
+                         serial = by_serial("AB12");
     fixture_run(r, 2 * SECOND);
     CHECK_OK(pd_revoke(r->pd, &anna, &e), e);
-    CHECK_OK(pd_revoke(r->pd, &one, &e), e);
-    CHECK_OK(pd_revoke(r->pd, &later, &e), e);
+    CHECK_OK(pd_revoke(r->pd, &serial, &e), e);
+    /* replaces the first revocation, which has the same name */
+    CHECK_OK(pd_revoke(r->pd, &anna_again, &e), e);
     fixture_run(r, SECOND);
     for (unsigned leaders = 0; leaders < 2; leaders++) {
         for (unsigned i = 0; i < 3; i++) {
@@ -50,6 +52,7 @@ TEST(every_node_has_the_list_whoever_is_the_pd_leader)
         }
         change_leader(r);
     }
+    /* the removal of a revocation outlasts a change of the PD leader too */
     CHECK_OK(pd_unrevoke(r->pd, &anna, &e), e);
     CHECK_EQ(pd_unrevoke(r->pd, &anna, &e), ERR_NOT_FOUND);
     CHECK_CONTAINS(e.msg, "\"anna\" is not revoked");
@@ -61,7 +64,7 @@ TEST(every_node_has_the_list_whoever_is_the_pd_leader)
 TEST(a_node_keeps_the_list_for_its_next_start)
 {
     struct pd_metadata before = { 0 }, after = { 0 };
-    struct pd_revocation anna = named("anna", 5);
+    struct pd_revocation anna = by_name("anna", 5);
     struct buf file = { 0 };
     struct err e = { 0 };
     bool changed = false;
@@ -91,12 +94,12 @@ TEST(the_list_has_a_limit)
     char name[20];
     for (unsigned i = 0; i < PD_REVOKED_MAX; i++) {
         snprintf(name, sizeof name, "user%u", i);
-        struct pd_revocation one = named(name, 1);
+        struct pd_revocation one = by_name(name, 1);
         CHECK_OK(pd_revoked_add(&list, &one, &e), e);
     }
-    struct pd_revocation last = named("user7", 2), more = named("more", 1);
-    CHECK_OK(pd_revoked_add(&list, &last, &e), e);
-    CHECK_EQ(pd_revoked_add(&list, &more, &e), ERR_RESOURCE_EXHAUSTED);
+    struct pd_revocation replacement = by_name("user7", 2), one_too_many = by_name("more", 1);
+    CHECK_OK(pd_revoked_add(&list, &replacement, &e), e);
+    CHECK_EQ(pd_revoked_add(&list, &one_too_many, &e), ERR_RESOURCE_EXHAUSTED);
     CHECK_CONTAINS(e.msg, "flotilla cert unrevoke");
     pd_revoked_free(&list);
 }

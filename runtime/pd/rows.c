@@ -110,13 +110,13 @@ struct scan {
 static err_t scan_row(void *user, struct bytes key, struct bytes value, struct err *e)
 {
     struct scan *s = user;
-    size_t prefix = prefix_of(s->kind).len, id = is_single(s->kind) ? 0 : 8;
-    if (key.len != prefix + id)
+    size_t prefix_len = prefix_of(s->kind).len, id_len = is_single(s->kind) ? 0 : 8;
+    if (key.len != prefix_len + id_len)
         return err_set(e, ERR_CORRUPTION, "a row of the placement driver has a key of %zu bytes",
                        key.len);
     memcpy(s->last, key.data, key.len);
     s->rows++;
-    return s->each(s->user, id > 0 ? load_u64_be(key.data + prefix) : 0, value, e);
+    return s->each(s->user, id_len > 0 ? load_u64_be(key.data + prefix_len) : 0, value, e);
 }
 
 err_t pd_rows_get(const struct mvcc *store, enum pd_row kind, uint64_t id, struct buf *ret,
@@ -144,6 +144,7 @@ err_t pd_rows_each(const struct mvcc *store, enum pd_row kind,
     do {
         s.rows = 0;
         rc = store->scan_at(store->self, &range, scan_row, &s, e);
+        /* the last key (prefix and id) and a zero byte */
         range.start = bytes_from(s.last, prefix.len + 8 + 1);
     } while (rc == ERR_OK && s.rows == PAGE);
     return rc;

@@ -12,7 +12,7 @@
 #include "base/hlc.h"
 #include "base/pb.h"
 
-#define SAVE_NS (100 * PD_MS)
+#define SAVE_DELAY_NS (100 * PD_MS)
 /* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. */
 enum { REGIONS_BYTES = 1 << 20 };
 
@@ -208,15 +208,16 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
 
 static bool has_unsaved_changes(const struct pd *pd)
 {
-    bool some = pd->regions.unsaved > 0 || pd->regions.changed_routes_count > 0 ||
-                !pd->catalog_compared || pd_ids_next_bound(&pd->ids) != 0 ||
-                pd->version.next != pd->version.saved || pd_tokens_has_unsaved(&pd->tokens) ||
-                pd->revoked.unsaved || pd->replicas.unsaved;
-    for (size_t i = 0; !some && i < pd->stores.count; i++)
-        some = !pd->stores.items[i]->saved;
+    bool unsaved = pd->regions.unsaved > 0 || pd->regions.changed_routes_count > 0 ||
+                   !pd->catalog_compared || pd_ids_next_bound(&pd->ids) != 0 ||
+                   pd->version.next != pd->version.saved || pd_tokens_has_unsaved(&pd->tokens) ||
+                   pd->revoked.unsaved || pd->replicas.unsaved;
+    for (size_t i = 0; !unsaved && i < pd->stores.count; i++)
+        unsaved = !pd->stores.items[i]->saved;
     list_for_each(node, &pd->directives.items)
-        some = some || container_of(node, struct pd_directive, node)->state != PD_DIRECTIVE_SAVED;
-    return some;
+        unsaved =
+            unsaved || container_of(node, struct pd_directive, node)->state != PD_DIRECTIVE_SAVED;
+    return unsaved;
 }
 
 void pd_schedule_save(struct pd *pd)
@@ -226,7 +227,7 @@ void pd_schedule_save(struct pd *pd)
         return;
     /* Without ids no store can join and no replica can be added, so a higher bound for ids is saved at once. */
     bool urgent = pd->ids.next == pd->ids.end;
-    env_timer_start(pd->env, &pd->save.timer, urgent ? 0 : SAVE_NS);
+    env_timer_start(pd->env, &pd->save.timer, urgent ? 0 : SAVE_DELAY_NS);
 }
 
 /* Called after a successful write: the new directives that it has saved may begin, and ended ones are removed. */
@@ -250,7 +251,7 @@ static void apply_saved_directives(struct pd *pd)
 static err_t add_to_journal(struct pd *pd, struct err *e)
 {
     if (pd->save.plan.identity.version == 0)
-        return ERR_OK;
+        return ERR_OK; /* this write has not changed the catalog */
     pd->head = pd->save.plan.identity;
     return catalog_journal_add(pd->journal, &pd->save.plan.delta, e);
 }
@@ -279,7 +280,7 @@ static void write_done(struct pd_write *w)
     if (same_session && (rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE)) {
         /* region 1 accepts no write at the moment, for example because this machine's clock is wrong */
         pd->save.refused = true;
-        env_timer_start(pd->env, &pd->save.timer, SAVE_NS);
+        env_timer_start(pd->env, &pd->save.timer, SAVE_DELAY_NS);
         return;
     }
     pd->save.under_way = false;

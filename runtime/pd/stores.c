@@ -79,6 +79,7 @@ static err_t check_identity(const struct pd_store_status *s, const struct pd_hea
                        "its directory away, and add the machine as a new store with flotilla init "
                        "--join",
                        (unsigned long long)store->id);
+    /* incarnation 0: the store has never sent a heartbeat, so any data directory is accepted */
     if (s->store.incarnation != 0 && s->store.incarnation != store->incarnation)
         return err_set(
             e, ERR_ALREADY_EXISTS,
@@ -192,6 +193,7 @@ void pd_stores_save_silence(struct pd_stores *t, uint64_t now, uint64_t enough_m
 {
     for (size_t i = 0; i < t->count; i++) {
         struct pd_store_status *s = t->items[i];
+        /* the row of a store that is down is written again when its silence has grown by PD_DOWN_MS */
         if (!s->store.gateway && s->store.desired_state != PD_STORE_REMOVED &&
             !pd_stores_is_up(s, now) && s->saved_silence_ms < enough_ms &&
             pd_stores_silence_ms(s, now) >= s->saved_silence_ms + PD_DOWN_MS)
@@ -214,13 +216,13 @@ void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now)
 
 struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t now)
 {
-    static const char *const names[] = { NULL, "draining", "removed" };
-    const char *up = s->suspect ? "suspect" : "up";
-    const char *state = s->store.gateway ? "gateway" : pd_stores_is_up(s, now) ? up : "down";
+    static const char *const desired_names[] = { NULL, "draining", "removed" };
+    const char *if_up = s->suspect ? "suspect" : "up";
+    const char *liveness = s->store.gateway ? "gateway" : pd_stores_is_up(s, now) ? if_up : "down";
     return (struct pd_store_view){
         .id = s->store.id,
         .address = s->store.address,
-        .state = s->saved_state != PD_STORE_SERVING ? names[s->saved_state] : state,
+        .state = s->saved_state != PD_STORE_SERVING ? desired_names[s->saved_state] : liveness,
         .capacity_bytes = s->capacity,
         .available_bytes = s->available,
         .labels = s->labels,

@@ -33,6 +33,7 @@ TEST(stores_a_changed_address_is_sent_to_all_stores)
     struct pd_heartbeat b = heartbeat(3, 111, "127.0.0.1:1");
     CHECK_OK(pd_stores_handle_heartbeat(&t, &b, SECOND, &e), e);
     pd_stores_find(&t, 3)->saved = true;
+    /* the version of the table decides whether stores get the records: the same heartbeat must not change it */
     uint64_t version = t.version;
     CHECK_OK(pd_stores_handle_heartbeat(&t, &b, SECOND, &e), e);
     CHECK_EQ(t.version, version);
@@ -72,6 +73,7 @@ TEST(stores_state_shows_desired_state_and_liveness)
     CHECK_EQ(t.count, 5);
     for (size_t i = 0; i < 5; i++)
         CHECK_EQ(t.items[i]->store.id, 2 * i + 1);
+    /* liveness: the last heartbeat came at second 1 */
     struct pd_store_status *s = pd_stores_find(&t, 5);
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "up");
     s->suspect = true; /* its clock is wrong: it gets no replicas and loses none */
@@ -79,12 +81,14 @@ TEST(stores_state_shows_desired_state_and_liveness)
     CHECK_STR(pd_stores_view(s, 12 * SECOND).state, "down");
     s->suspect = false;
     CHECK_EQ(pd_stores_view(s, 12 * SECOND).last_heartbeat_ms, 11000);
+    /* a desired state shows once its row is saved */
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_DRAINING, &e), e);
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "up"); /* the desired state is not saved yet */
     s->saved = true;
     CHECK(pd_stores_saved(&t));
     CHECK(!pd_stores_saved(&t));
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "draining");
+    /* a drain can be undone, a removal cannot */
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_SERVING, &e), e);
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_REMOVED, &e), e);
     CHECK_EQ(pd_stores_set_desired_state(&t, 5, PD_STORE_SERVING, &e), ERR_FAILED_PRECONDITION);
@@ -131,33 +135,35 @@ TEST(stores_gateways_have_no_row_and_are_removed_when_silent)
  * has reported. A new PD leader knows only the last start, from the row. */
 TEST(stores_d24_an_older_copy_is_refused)
 {
-    struct pd_stores t = { 0 }, next = { 0 };
+    struct pd_stores t = { 0 }, next_leader = { 0 };
     struct pd_heartbeat heartbeat = { .store = { .id = 3, .incarnation = 5 }, .synced = 40 };
     struct err e = { 0 };
-    storage_starts_add(&heartbeat.starts, 11, 0);
+    storage_starts_add(&heartbeat.starts, /* id */ 11, /* began */ 0);
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);
     struct pd_heartbeat copy = heartbeat;
     heartbeat.synced = 90;
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);
     /* the copy starts after batch 41, but the store has already synced batch 90 */
-    storage_starts_add(&copy.starts, 12, 41);
+    storage_starts_add(&copy.starts, /* id */ 12, /* began */ 41);
     CHECK_EQ(pd_stores_handle_heartbeat(&t, &copy, 0, &e), ERR_DATA_LOSS);
     CHECK_CONTAINS(e.msg, "store 3 comes with an older copy of its data directory");
-    storage_starts_add(&heartbeat.starts, 13, 95);
+    /* the real store restarts, and is accepted */
+    storage_starts_add(&heartbeat.starts, /* id */ 13, /* began */ 95);
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);
     uint64_t version = t.version;
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);
     CHECK_EQ(t.version, version); /* the row is written once for each start */
+    /* the next PD leader has only the row of the store, and tells the two apart too */
     struct buf row = { 0 };
-    struct pd_store back;
+    struct pd_store from_row;
     pd_store_put(&row, &pd_stores_find(&t, 3)->store);
-    CHECK_OK(pd_store_read(buf_bytes(&row), &back, &e), e);
-    (void)pd_stores_add(&next, &back, 0);
-    CHECK_EQ(pd_stores_handle_heartbeat(&next, &copy, 0, &e), ERR_DATA_LOSS);
-    CHECK_OK(pd_stores_handle_heartbeat(&next, &heartbeat, 0, &e), e);
+    CHECK_OK(pd_store_read(buf_bytes(&row), &from_row, &e), e);
+    (void)pd_stores_add(&next_leader, &from_row, 0);
+    CHECK_EQ(pd_stores_handle_heartbeat(&next_leader, &copy, 0, &e), ERR_DATA_LOSS);
+    CHECK_OK(pd_stores_handle_heartbeat(&next_leader, &heartbeat, 0, &e), e);
     buf_free(&row);
     pd_stores_free(&t);
-    pd_stores_free(&next);
+    pd_stores_free(&next_leader);
 }
 
 TEST_MAIN()

@@ -12,7 +12,7 @@
 #include "region/region.h"
 #include "region/lost_majority.h"
 
-#define WRITE_NS (UINT64_C(5) * 1000000000)
+#define WRITE_TIMEOUT_NS (UINT64_C(5) * 1000000000)
 
 struct pd_system_region {
     struct env *env;
@@ -23,7 +23,7 @@ struct pd_system_region {
     struct command command;
     /* After ERR_UNDETERMINED: the write may be in the log up to this index, and be applied later. 0: there is no such
      * write. */
-    raft_index uncertain;
+    raft_index uncertain_index;
     raft_term uncertain_term;
     uint64_t last_stamp;
 };
@@ -35,15 +35,16 @@ static bool leads(void *self, raft_term *term)
 {
     struct pd_system_region *s = self;
     struct region_info info;
-    raft_term led;
-    if (!region_leads(s->regions, REGION_SYSTEM, &led))
+    raft_term leader_term;
+    if (!region_leads(s->regions, REGION_SYSTEM, &leader_term))
         return false;
-    if (s->uncertain != 0 && s->uncertain_term == led &&
-        (region_info(s->regions, REGION_SYSTEM, &info) != ERR_OK || info.applied < s->uncertain))
+    if (s->uncertain_index != 0 && s->uncertain_term == leader_term &&
+        (region_info(s->regions, REGION_SYSTEM, &info) != ERR_OK ||
+         info.applied < s->uncertain_index))
         return false;
-    s->uncertain = 0;
+    s->uncertain_index = 0;
     if (term != NULL)
-        *term = led;
+        *term = leader_term;
     return true;
 }
 
@@ -56,7 +57,7 @@ static void write_ended(struct region_write *w)
     struct region_info info;
     s->under_way = NULL;
     if (w->rc == ERR_UNDETERMINED && region_info(s->regions, REGION_SYSTEM, &info) == ERR_OK) {
-        s->uncertain = info.last;
+        s->uncertain_index = info.last;
         s->uncertain_term = info.term;
     }
     request->rc = w->rc == ERR_OK ? region_write_result(w, 0)->rc : w->rc;
@@ -80,7 +81,7 @@ static void write(void *self, struct pd_write *w)
     s->write = (struct region_write){ .commands = &s->command,
                                       .bodies = &w->batch,
                                       .count = 1,
-                                      .deadline = env_now(s->env) + WRITE_NS,
+                                      .deadline = env_now(s->env) + WRITE_TIMEOUT_NS,
                                       .when_full = true,
                                       .done = write_ended };
     region_propose(s->regions, &s->write);

@@ -35,13 +35,13 @@ static void append(struct pd_tokens *t, const struct pd_token *token)
 err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t now_ms,
                     struct err *e)
 {
-    size_t left = 0;
+    size_t kept = 0;
     for (size_t i = 0; i < t->count; i++) {
         struct pd_token *old = &t->items[i];
         old->removed = old->removed || old->expires_ms + DAY_MS < now_ms;
-        left += !old->removed;
+        kept += !old->removed;
     }
-    if (left >= PD_TOKENS_MAX)
+    if (kept >= PD_TOKENS_MAX)
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
                        "there are %d join tokens: wait until one has expired for a day",
                        PD_TOKENS_MAX);
@@ -157,6 +157,7 @@ err_t pd_token_check(struct pd *pd, const struct digest *secret, const struct di
         return err_set(e, ERR_PERMISSION_DENIED,
                        "this cluster does not know the join token, or it expired more than a day "
                        "ago: make one with flotilla cluster token");
+    /* a used token is valid only for a repetition of the request that has used it */
     if (token->store != 0 && !digest_equal(&token->key, key))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "the join token was used, by store %llu, and works once: make another one "
@@ -186,7 +187,7 @@ err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct dige
         return err_set(e, ERR_PERMISSION_DENIED,
                        "the cluster's authority was replaced after the join token was made: make "
                        "another one with flotilla cluster token");
-    if (token->store == 0) {
+    if (token->store == 0) { /* the first use; a repeated request gets the same id */
         rc = pd_allocate_store_id(pd, version, &token->store, e);
         if (rc != ERR_OK)
             return rc;

@@ -10,8 +10,8 @@
 #include "base/tso.h"
 
 /* time limit for saving a window, and for a proof of leadership */
-#define SAVE_NS  UINT64_C(5000000000)
-#define AGAIN_NS UINT64_C(1000000) /* pause before an inconclusive proof is repeated */
+#define TIMEOUT_NS UINT64_C(5000000000)
+#define AGAIN_NS   UINT64_C(1000000) /* pause before an inconclusive proof is repeated */
 /* If the wall clock is behind the hybrid logical clock by more than this, somebody has set it back. */
 enum { BEHIND_MS = 1000 };
 
@@ -142,7 +142,7 @@ static void save_window(struct pd_tso *t, uint64_t window_ms)
     t->save = (struct region_write){ .commands = &t->command,
                                      .bodies = &t->body_bytes,
                                      .count = 1,
-                                     .deadline = env_now(t->env) + SAVE_NS,
+                                     .deadline = env_now(t->env) + TIMEOUT_NS,
                                      .when_full = true,
                                      .done = window_write_ended };
     region_propose(t->regions, &t->save);
@@ -157,7 +157,7 @@ static err_t start_oracle(struct pd_tso *t, raft_term term, struct err *e)
     struct region_info info = { 0 };
     (void)!region_info(t->regions, REGION_SYSTEM, &info);
     err_t rc = tso_start(&t->tso, t->config.count_max, t->config.window_ms, trusted_ms(t),
-                         storage_tso_window(t->store), info.applied_hlc == 0,
+                         storage_tso_window(t->store), /* first_start */ info.applied_hlc == 0,
                          /* guard_ms */ 0, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "could not start the timestamp oracle");
@@ -215,10 +215,10 @@ static void serve(struct pd_tso *t)
     wait_for_next_proof(t);
     if (t->stats.stamps == t->stamps_at_renewal)
         return; /* an idle oracle saves nothing */
-    uint64_t wanted = tso_window_wanted(&t->tso, now_ms);
-    if (wanted != 0 && t->saving_ms == 0) {
+    uint64_t next_window_ms = tso_window_wanted(&t->tso, now_ms);
+    if (next_window_ms != 0 && t->saving_ms == 0) {
         t->stamps_at_renewal = t->stats.stamps;
-        save_window(t, wanted);
+        save_window(t, next_window_ms);
     }
 }
 
@@ -256,6 +256,7 @@ static void proof_ended(struct region_barrier *b)
         wait_for_next_proof(t);
         env_timer_start(t->env, &t->timer, AGAIN_NS);
     } else if (term == t->term || t->saving_ms == 0) {
+        /* the oracle runs in this term already, or can be started, because no window is being saved */
         err_t rc = term == t->term ? ERR_OK : start_oracle(t, term, &b->error);
         if (rc == ERR_OK)
             serve(t);
@@ -285,7 +286,7 @@ static void prove(struct pd_tso *t)
     t->proof_term = 0;
     (void)region_leads(t->regions, REGION_SYSTEM, &t->proof_term);
     t->barrier = (struct region_barrier){ .region_id = REGION_SYSTEM,
-                                          .deadline = env_now(t->env) + SAVE_NS,
+                                          .deadline = env_now(t->env) + TIMEOUT_NS,
                                           .done = proof_ended };
     region_barrier(t->regions, &t->barrier);
 }

@@ -24,7 +24,8 @@ struct machine {
 
 /* Creates the data directory of store 1. `with_region` false: it has neither region 1 nor the first window of the
  * oracle. */
-static void init(struct machine *m, const struct storage_config *c, bool with_region, struct err *e)
+static void create_directory(struct machine *m, const struct storage_config *c, bool with_region,
+                             struct err *e)
 {
     static const uint64_t store_id = 1;
     struct storage_ident ident = { .store_id = store_id, .incarnation = 1 };
@@ -42,22 +43,22 @@ static void machine_start(struct machine *m)
 {
     struct err e = { 0 };
     struct storage_config c = { .path = "/store", .engine = &engine_mem, .segment_bytes = 1 << 20 };
-    struct region_config rc_config = { .uncommitted_bytes_max = 16 << 20,
-                                       .uncommitted_max = 1000,
-                                       .reads_max = 100,
-                                       .apply_inline_bytes = 64 << 10,
-                                       .max_offset_ms = 500,
-                                       .hlc_window_ms = 500,
-                                       .path = "/store" };
+    struct region_config region_config = { .uncommitted_bytes_max = 16 << 20,
+                                           .uncommitted_max = 1000,
+                                           .reads_max = 100,
+                                           .apply_inline_bytes = 64 << 10,
+                                           .max_offset_ms = 500,
+                                           .hlc_window_ms = 500,
+                                           .path = "/store" };
     m->world = sim_world_new(m->seed++, m->disk);
     m->env = sim_world_env(m->world);
     err_t rc = storage_open(m->env, &c, &m->store, &e);
     if (rc == ERR_NOT_FOUND) {
-        init(m, &c, /* with_region */ true, &e);
+        create_directory(m, &c, /* with_region */ true, &e);
         rc = storage_open(m->env, &c, &m->store, &e);
     }
     CHECK_OK(rc, e);
-    CHECK_OK(region_store_open(m->env, NULL, m->store, &rc_config, &m->regions, &e), e);
+    CHECK_OK(region_store_open(m->env, NULL, m->store, &region_config, &m->regions, &e), e);
     m->oracle = pd_tso_open(m->env, NULL, m->store, m->regions, &m->config);
 }
 
@@ -113,7 +114,7 @@ static void ask_start(struct machine *m, struct ask *a, uint32_t count)
 }
 
 /* Requests `count` timestamps, waits for them, and returns the first one. */
-static uint64_t ask_now(struct machine *m, uint32_t count)
+static uint64_t ask_and_wait(struct machine *m, uint32_t count)
 {
     struct ask a;
     ask_start(m, &a, count);
@@ -128,10 +129,10 @@ TEST(pd_tso_is_near_the_clock_and_within_the_saved_window)
 {
     struct machine *m = machine_new(1);
     struct pd_tso_stats s;
-    uint64_t stamp = ask_now(m, 1), now_ms = env_wall(m->env) / 1000000;
+    uint64_t stamp = ask_and_wait(m, 1), now_ms = env_wall(m->env) / 1000000;
     CHECK(tso_physical(stamp) <= now_ms && tso_physical(stamp) + 1000 > now_ms);
     for (int i = 0; i < 50; i++) {
-        stamp = ask_now(m, 1000);
+        stamp = ask_and_wait(m, 1000);
         pd_tso_stats(m->oracle, &s);
         CHECK(tso_physical(stamp) < s.window_ms);
         sim_world_run_for(m->world, SECOND / 10);
@@ -142,16 +143,16 @@ TEST(pd_tso_is_near_the_clock_and_within_the_saved_window)
 }
 
 /* Timestamps grow, although the machine restarts or crashes and its wall clock is set back by an hour each time. */
-TEST(pd_tso_window_that_was_not_saved_is_never_used)
+TEST(pd_tso_timestamps_grow_after_restarts_with_a_clock_that_was_set_back)
 {
     struct machine *m = machine_new(2);
-    uint64_t last = ask_now(m, 1);
+    uint64_t last = ask_and_wait(m, 1);
     for (int round = 0; round < 10; round++) {
-        last = ask_now(m, 3) + 2;
+        last = ask_and_wait(m, 3) + 2; /* the last of the three */
         machine_end(m, /* clean */ round % 3 == 0);
         machine_start(m);
         sim_world_step_wall(m->world, -(int64_t)(3600 * SECOND));
-        uint64_t next = ask_now(m, 1);
+        uint64_t next = ask_and_wait(m, 1);
         CHECK(next > last);
         last = next;
     }
@@ -166,6 +167,7 @@ TEST(pd_tso_waiting_is_limited_and_count_0_refused)
     if (!zero.done) /* no leader is elected yet */
         sim_world_run_for(m->world, SECOND);
     CHECK_EQ(zero.request.rc, ERR_INVALID_ARGUMENT);
+    /* after a restart, ten requests come at once */
     machine_end(m, /* clean */ true);
     machine_start(m);
     for (int i = 0; i < 10; i++) /* no timestamps before the first window is saved */
@@ -188,7 +190,7 @@ TEST(pd_tso_idle_oracle_saves_nothing)
 {
     struct machine *m = machine_new(4);
     struct pd_tso_stats before, after;
-    (void)ask_now(m, 1);
+    (void)ask_and_wait(m, 1);
     sim_world_run_for(m->world, 2 * SECOND);
     pd_tso_stats(m->oracle, &before);
     sim_world_run_for(m->world, 60 * SECOND);
@@ -203,13 +205,14 @@ TEST(d46_pd_tso_missing_window_is_data_loss)
     struct machine *m = machine_new(5);
     struct err e = { 0 };
     struct ask a;
+    /* replaces the disk of the machine with one that has such a directory */
     machine_end(m, /* clean */ true);
     sim_disk_free(m->disk);
     m->disk = sim_disk_new(6);
     m->world = sim_world_new(7, m->disk);
     m->env = sim_world_env(m->world);
     struct storage_config c = { .path = "/store", .engine = &engine_mem, .segment_bytes = 1 << 20 };
-    init(m, &c, /* with_region */ false, &e);
+    create_directory(m, &c, /* with_region */ false, &e);
     c.without_raft = true;
     CHECK_OK(storage_open(m->env, &c, &m->store, &e), e);
     CHECK_OK(storage_put_raw(m->store, 1, BYTES("k"), BYTES("v"), &e), e);

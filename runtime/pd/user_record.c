@@ -12,7 +12,7 @@
 static const struct {
     uint32_t right;
     const char *name;
-} names[] = {
+} right_names[] = {
     { PD_RIGHT_ADMIN, "admin" },
     { PD_RIGHT_AUDIT, "audit" },
     { PD_RIGHT_OPERATE, "operate" },
@@ -21,17 +21,17 @@ static const struct {
 
 const char *pd_right_name(uint32_t right)
 {
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (names[i].right == right)
-            return names[i].name;
+    for (size_t i = 0; i < sizeof right_names / sizeof *right_names; i++)
+        if (right_names[i].right == right)
+            return right_names[i].name;
     return NULL;
 }
 
 uint32_t pd_right_of(struct bytes name)
 {
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (bytes_equal(BYTES(names[i].name), name))
-            return names[i].right;
+    for (size_t i = 0; i < sizeof right_names / sizeof *right_names; i++)
+        if (bytes_equal(BYTES(right_names[i].name), name))
+            return right_names[i].right;
     return 0;
 }
 
@@ -211,7 +211,7 @@ static bool read_grant(struct bytes in, struct pd_grant *ret, bool *is_known)
 /* Reads a user and adds it. False: `in` is malformed, or has the name of a user who was added before. */
 static bool read_user(struct pd_users *u, struct bytes in)
 {
-    struct bytes name = { 0 }, password = { 0 }, grants = in;
+    struct bytes name = { 0 }, password = { 0 }, second_pass = in;
     struct pd_grant grant;
     struct pb_field f;
     uint64_t rights = 0;
@@ -229,7 +229,8 @@ static bool read_user(struct pd_users *u, struct bytes in)
     struct pd_user *user = add_user(u, name, &is_new);
     user->rights = (uint32_t)rights;
     user->password = copy(u, password);
-    while (pb_next(&grants, &f)) {
+    /* the grants are read in a second pass, because they need the user, whose name may come after them */
+    while (pb_next(&second_pass, &f)) {
         if (f.number != 3 || f.type != PB_BYTES)
             continue;
         if (!read_grant(f.bytes, &grant, &is_known))
@@ -322,7 +323,7 @@ err_t pd_users_create(struct pd_users *u, struct bytes name, struct err *e)
     if (!is_new)
         return err_set(e, ERR_ALREADY_EXISTS, "user \"%.*s\" exists", (int)name.len,
                        (const char *)name.data);
-    if (u->count == 1)
+    if (u->count == 1) /* the first user */
         user->rights = PD_RIGHT_ADMIN;
     return ERR_OK;
 }
@@ -345,7 +346,7 @@ err_t pd_users_remove(struct pd_users *u, struct bytes name, struct err *e)
 {
     struct pd_user *user;
     err_t rc = find_user(u, name, &user, e);
-    if (rc == ERR_OK && u->count > 1)
+    if (rc == ERR_OK && u->count > 1) /* the only user may be removed: then no rights are checked */
         rc = check_last_admin(u, user, e);
     if (rc != ERR_OK)
         return rc;
@@ -362,7 +363,7 @@ err_t pd_users_grant(struct pd_users *u, struct bytes name, uint32_t right,
     err_t rc = find_user(u, name, &user, e);
     if (rc != ERR_OK)
         return rc;
-    if (right != 0) {
+    if (right != 0) { /* a right over the cluster; 0: `grant`, a right to keys */
         user->rights |= right;
         return ERR_OK;
     }
@@ -388,7 +389,7 @@ err_t pd_users_revoke(struct pd_users *u, struct bytes name, uint32_t right,
     err_t rc = find_user(u, name, &user, e);
     if (rc != ERR_OK)
         return rc;
-    if (right != 0)
+    if (right != 0) /* a right over the cluster; 0: `grant`, a right to keys */
         has = (user->rights & right) != 0;
     else
         at = grant_index(user, grant, &has);
@@ -401,7 +402,7 @@ err_t pd_users_revoke(struct pd_users *u, struct bytes name, uint32_t right,
         return rc;
     if (right != 0) {
         user->rights &= ~right;
-    } else if (grant->write) {
+    } else if (grant->write) { /* the user may still read */
         user->grants[at].write = false;
     } else {
         user->grant_count--;
@@ -434,7 +435,7 @@ uint64_t pd_user_password_id(const struct pd_user *user)
         return 0;
     /* the hash of a password has a random salt, so this digest changes with every new password */
     struct digest d = digest_of(user->password);
-    return load_u64(d.bytes) | 1;
+    return load_u64(d.bytes) | 1; /* never 0 */
 }
 
 /* ---- Checks ---- */
@@ -446,6 +447,7 @@ bool pd_user_may_use_key(const struct pd_user *user, uint32_t ns, struct bytes k
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
         if (g->ns > ns) /* grants are sorted by namespace */
             return false;
+        /* namespace 0 in a grant: every namespace */
         if ((g->ns == ns || g->ns == 0) && (g->write || !write) &&
             bytes_starts_with(key, g->prefix))
             return true;
@@ -454,10 +456,11 @@ bool pd_user_may_use_key(const struct pd_user *user, uint32_t ns, struct bytes k
 }
 
 /* Returns true if all keys in [prefix, end) begin with `prefix`. `end` NULL: the range has no end. */
-static bool ends_within(const struct bytes *end, struct bytes prefix)
+static bool ends_within_prefix(const struct bytes *end, struct bytes prefix)
 {
     uint8_t next[PD_PREFIX_MAX];
     size_t len = prefix.len;
+    /* `next` is the prefix with its last byte increased; a 0xff cannot be increased, and is dropped */
     while (len > 0 && prefix.data[len - 1] == 0xff)
         len--;
     if (len == 0 || end == NULL)
@@ -474,7 +477,7 @@ bool pd_user_may_read_range(const struct pd_user *user, uint32_t ns, struct byte
         return true;
     for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++)
         if ((g->ns == ns || g->ns == 0) && bytes_compare(start, g->prefix) >= 0 &&
-            ends_within(end, g->prefix))
+            ends_within_prefix(end, g->prefix))
             return true;
     return false;
 }

@@ -4,12 +4,15 @@
 #include "base/password.h"
 #include "base/test.h"
 
+/* Values of the parameter `write`. */
+static const bool READ = false, WRITE = true;
+
 static struct pd_grant grant(uint32_t ns, const char *prefix, bool write)
 {
     return (struct pd_grant){ .ns = ns, .prefix = BYTES(prefix), .write = write };
 }
 
-static void give(struct pd_users *u, const char *name, struct pd_grant g)
+static void give_grant(struct pd_users *u, const char *name, struct pd_grant g)
 {
     struct err e = { 0 };
     CHECK_OK(pd_users_grant(u, BYTES(name), 0, &g, &e), e);
@@ -23,11 +26,12 @@ static void make_users(struct pd_users *u)
     *u = (struct pd_users){ 0 };
     CHECK_OK(pd_users_create(u, BYTES("bob"), &e), e);
     CHECK_OK(pd_users_create(u, BYTES("anna"), &e), e);
+    /* bob was the first user, so he is the administrator until now */
     CHECK_OK(pd_users_grant(u, BYTES("anna"), PD_RIGHT_ADMIN, NULL, &e), e);
     CHECK_OK(pd_users_revoke(u, BYTES("bob"), PD_RIGHT_ADMIN, NULL, &e), e);
-    give(u, "bob", grant(7, "", false));
-    give(u, "bob", grant(1, "b/", false));
-    give(u, "bob", grant(1, "a/", true));
+    give_grant(u, "bob", grant(7, "", READ));
+    give_grant(u, "bob", grant(1, "b/", READ));
+    give_grant(u, "bob", grant(1, "a/", WRITE));
 }
 
 TEST(user_first_one_is_the_administrator_and_others_have_no_rights)
@@ -102,20 +106,21 @@ TEST(user_may_use_keys_with_a_granted_prefix)
     make_users(&u);
     const struct pd_user *bob = pd_users_find(&u, BYTES("bob")),
                          *anna = pd_users_find(&u, BYTES("anna"));
-    CHECK(pd_user_may_use_key(bob, 1, BYTES("a/x"), true));
-    CHECK(pd_user_may_use_key(bob, 1, BYTES("a/"), false));
-    CHECK(!pd_user_may_use_key(bob, 1, BYTES("a"), false));
-    CHECK(pd_user_may_use_key(bob, 1, BYTES("b/x"), false));
-    CHECK(!pd_user_may_use_key(bob, 1, BYTES("b/x"), true));
-    CHECK(!pd_user_may_use_key(bob, 2, BYTES("a/x"), false));
-    CHECK(pd_user_may_use_all(bob, 7, false) && !pd_user_may_use_all(bob, 7, true));
-    CHECK(!pd_user_may_use_all(bob, 1, false));
+    CHECK(pd_user_may_use_key(bob, 1, BYTES("a/x"), WRITE));
+    CHECK(pd_user_may_use_key(bob, 1, BYTES("a/"), READ));
+    CHECK(!pd_user_may_use_key(bob, 1, BYTES("a"), READ));
+    CHECK(pd_user_may_use_key(bob, 1, BYTES("b/x"), READ));
+    CHECK(!pd_user_may_use_key(bob, 1, BYTES("b/x"), WRITE));
+    CHECK(!pd_user_may_use_key(bob, 2, BYTES("a/x"), READ));
+    CHECK(pd_user_may_use_all(bob, 7, READ) && !pd_user_may_use_all(bob, 7, WRITE));
+    CHECK(!pd_user_may_use_all(bob, 1, READ));
     CHECK(pd_user_may_use_some(bob, 1) && !pd_user_may_use_some(bob, 2));
-    CHECK(pd_user_may_use_all(anna, 9, true) && pd_user_may_use_some(anna, 9));
-    give(&u, "bob", grant(0, "c/", true));
+    CHECK(pd_user_may_use_all(anna, 9, WRITE) && pd_user_may_use_some(anna, 9));
+    /* a grant for every namespace */
+    give_grant(&u, "bob", grant(0, "c/", WRITE));
     bob = pd_users_find(&u, BYTES("bob"));
-    CHECK(pd_user_may_use_key(bob, 2, BYTES("c/x"), true) && pd_user_may_use_some(bob, 2));
-    CHECK(pd_user_may_use_key(bob, 7, BYTES("z"), false));
+    CHECK(pd_user_may_use_key(bob, 2, BYTES("c/x"), WRITE) && pd_user_may_use_some(bob, 2));
+    CHECK(pd_user_may_use_key(bob, 7, BYTES("z"), READ));
     pd_users_free(&u);
 }
 
@@ -138,9 +143,10 @@ TEST(user_may_scan_only_within_a_granted_prefix)
     CHECK(!bob_may_scan(&u, "a", "a/5") && !bob_may_scan(&u, "", NULL));
     /* bob may read a/ and b/, but not the keys between them */
     CHECK(!bob_may_scan(&u, "a/", "b0"));
-    give(&u, "bob", grant(1, "\xff\xff", false));
+    /* prefixes that end with 0xff */
+    give_grant(&u, "bob", grant(1, "\xff\xff", READ));
     CHECK(bob_may_scan(&u, "\xff\xff", NULL) && !bob_may_scan(&u, "\xff", NULL));
-    give(&u, "bob", grant(1, "m\xff", false));
+    give_grant(&u, "bob", grant(1, "m\xff", READ));
     CHECK(bob_may_scan(&u, "m\xff", "n") && !bob_may_scan(&u, "m\xff", "na"));
     pd_users_free(&u);
 }
@@ -149,15 +155,16 @@ TEST(user_without_the_right_to_write_may_still_read)
 {
     struct pd_users u;
     struct err e = { 0 };
-    struct pd_grant g = grant(1, "a/", true);
+    struct pd_grant g = grant(1, "a/", WRITE);
     make_users(&u);
     CHECK_OK(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), e);
-    CHECK(pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), false));
-    CHECK(!pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), true));
+    CHECK(pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), READ));
+    CHECK(!pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), WRITE));
     CHECK_EQ(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), ERR_NOT_FOUND);
+    /* now the whole grant is revoked */
     g.write = false;
     CHECK_OK(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), e);
-    CHECK(!pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), false));
+    CHECK(!pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), READ));
     CHECK_EQ(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), ERR_NOT_FOUND);
     CHECK_EQ(pd_users_revoke(&u, BYTES("bob"), PD_RIGHT_AUDIT, NULL, &e), ERR_NOT_FOUND);
     CHECK_EQ(pd_users_revoke(&u, BYTES("carl"), 0, &g, &e), ERR_NOT_FOUND);
@@ -172,12 +179,12 @@ TEST(user_has_a_limited_number_of_rights_and_a_repeated_one_needs_no_room)
     make_users(&u);
     for (unsigned i = 3; i < PD_GRANTS_MAX; i++) { /* bob has three grants already */
         snprintf(prefix, sizeof prefix, "p%u", i);
-        give(&u, "bob", grant(2, prefix, true));
+        give_grant(&u, "bob", grant(2, prefix, WRITE));
     }
-    struct pd_grant more = grant(2, "q", false), again = grant(2, "p5", false);
+    struct pd_grant more = grant(2, "q", READ), again = grant(2, "p5", READ);
     CHECK_EQ(pd_users_grant(&u, BYTES("bob"), 0, &more, &e), ERR_RESOURCE_EXHAUSTED);
     CHECK_OK(pd_users_grant(&u, BYTES("bob"), 0, &again, &e), e);
-    CHECK(pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 2, BYTES("p5"), true));
+    CHECK(pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 2, BYTES("p5"), WRITE));
     pd_users_free(&u);
 }
 
@@ -193,7 +200,7 @@ TEST(user_row_is_read_as_it_was_written_and_damage_is_found)
     pd_users_put(&again, &back);
     CHECK_BYTES(buf_bytes(&again), buf_bytes(&row));
     CHECK_EQ(back.version, 77);
-    CHECK(pd_user_may_use_key(pd_users_find(&back, BYTES("bob")), 1, BYTES("a/x"), true));
+    CHECK(pd_user_may_use_key(pd_users_find(&back, BYTES("bob")), 1, BYTES("a/x"), WRITE));
     /* A truncated row is refused, unless it ends exactly between two fields: then it has fewer users. */
     for (size_t len = 0; len < row.len; len++)
         if (pd_users_read(bytes_from(row.data, len), &cut, &e) == ERR_OK) {
@@ -238,8 +245,8 @@ TEST(user_list_that_cannot_be_read_has_a_version_and_is_sent_later)
 {
     const struct mvcc rows = { .get_at = fail_to_read, .last_commit_ts = no_commit };
     struct buf out = { 0 };
-    CHECK(pd_users_put_new(&rows, 0, 1, &out) != 0);
-    CHECK_EQ(pd_users_put_new(&rows, 7, 1, &out), 7);
+    CHECK(pd_users_put_new(&rows, /* known */ 0, /* number */ 1, &out) != 0);
+    CHECK_EQ(pd_users_put_new(&rows, /* known */ 7, /* number */ 1, &out), 7);
     CHECK_EQ(out.len, 0);
 }
 

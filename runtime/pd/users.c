@@ -60,13 +60,13 @@ static err_t check_caller(const struct pd_users *u, const struct pd_change *c, s
 {
     if (c->is_trusted)
         return ERR_OK;
-    const struct pd_user *by = pd_users_find(u, c->by);
+    const struct pd_user *caller = pd_users_find(u, c->by);
     if (u->count == 0 && c->kind == PD_CHANGE_CREATE && !bytes_equal(c->by, c->name))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the first user becomes the administrator, and you are \"%.*s\": create "
                        "that user first, or you may do nothing afterwards",
                        (int)c->by.len, (const char *)c->by.data);
-    if (u->count > 0 && (by == NULL || (by->rights & PD_RIGHT_ADMIN) == 0))
+    if (u->count > 0 && (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "\"%.*s\" is no administrator: only administrators change users",
                        (int)c->by.len, (const char *)c->by.data);
@@ -85,8 +85,8 @@ static err_t import_users(struct pd_users *u, const struct pd_change *c, struct 
     err_t rc = pd_users_read(c->imported, &new, e);
     if (rc != ERR_OK)
         return rc;
-    const struct pd_user *by = pd_users_find(&new, c->by);
-    if (!c->is_trusted && (by == NULL || (by->rights & PD_RIGHT_ADMIN) == 0)) {
+    const struct pd_user *caller = pd_users_find(&new, c->by);
+    if (!c->is_trusted && (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0)) {
         pd_users_free(&new);
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "you are \"%.*s\", who is no administrator among these users, and could do "
@@ -253,13 +253,13 @@ void pd_user_writer_stop(struct pd_user_writer *w)
     w->stopped = true;
     env_timer_stop(w->env, &w->again);
     err_set(&e, ERR_UNAVAILABLE, "the node is stopping");
-    struct list rest;
-    list_init(&rest);
-    list_splice(&rest, &w->waiting);
+    struct list refused;
+    list_init(&refused);
+    list_splice(&refused, &w->waiting);
     if (w->writing) /* the write under way ends when the regions stop */
-        list_push_back(&w->waiting, list_pop_front(&rest));
-    while (!list_empty(&rest)) {
-        struct pd_change *c = container_of(list_pop_front(&rest), struct pd_change, node);
+        list_push_back(&w->waiting, list_pop_front(&refused));
+    while (!list_empty(&refused)) {
+        struct pd_change *c = container_of(list_pop_front(&refused), struct pd_change, node);
         w->waiting_count--;
         c->rc = ERR_UNAVAILABLE;
         c->error = e;

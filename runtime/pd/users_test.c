@@ -86,9 +86,9 @@ static void fake_free(struct fake *f)
     free(f);
 }
 
-static void done(struct pd_change *c)
+static void mark_done(struct pd_change *c)
 {
-    c->name = (struct bytes){ 0 }; /* shows that `done` was called */
+    c->name = (struct bytes){ 0 }; /* shows that `mark_done` was called */
 }
 
 /* Returns a change that the user `by` requests; "": a trusted caller without a name. */
@@ -104,14 +104,15 @@ static struct pd_change change(unsigned kind, const char *by, const char *name)
                                            .from = BYTES("10.0.0.1:5"),
                                            .what = BYTES(name),
                                            .result = BYTES("OK") },
-                               .done = done };
+                               .done = mark_done };
 }
 
+/* Makes the change, waits until it has ended, and returns its result. */
 static err_t run(struct fake *f, struct pd_change c)
 {
     pd_users_change(f->writer, &c);
     sim_world_run_for(f->world, 10 * SECOND);
-    CHECK(c.name.data == NULL);
+    CHECK(c.name.data == NULL); /* mark_done() was called */
     return c.rc;
 }
 
@@ -129,11 +130,12 @@ static void count_record(void *user, const struct pd_audit_record *r, const stru
 }
 
 /* Returns how many records the audit log has. */
-static uint64_t records(const struct fake *f)
+static uint64_t count_records(const struct fake *f)
 {
     struct counted c = { 0 };
     struct err e = { 0 };
-    CHECK_OK(pd_audit_each(&f->rows, 0, UINT64_MAX, count_record, &c, &e), e);
+    CHECK_OK(pd_audit_each(&f->rows, /* before */ 0, /* limit */ UINT64_MAX, count_record, &c, &e),
+             e);
     return c.count;
 }
 
@@ -155,7 +157,7 @@ TEST(users_only_administrators_change_them_and_the_first_one_is_whoever_creates_
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "bob", "carl")), ERR_PERMISSION_DENIED);
     CHECK_EQ(run(f, change(PD_CHANGE_REMOVE, "carl", "anna")), ERR_PERMISSION_DENIED);
     CHECK_OK(run(f, change(PD_CHANGE_REMOVE, "", "bob")), (struct err){ 0 });
-    CHECK_EQ(records(f), 3);
+    CHECK_EQ(count_records(f), 3);
     fake_free(f);
 }
 
@@ -173,6 +175,7 @@ TEST(users_are_only_imported_into_a_cluster_without_any_by_an_administrator_amon
     by_anna.imported = by_bob.imported = buf_bytes(&row);
     CHECK_EQ(run(f, by_bob), ERR_FAILED_PRECONDITION); /* bob could do nothing afterwards */
     CHECK_OK(run(f, by_anna), (struct err){ 0 });
+    /* now the cluster has users */
     CHECK_EQ(run(f, by_anna), ERR_FAILED_PRECONDITION);
     CHECK_EQ(run(f, by_bob), ERR_PERMISSION_DENIED);
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "anna", "bob")), ERR_ALREADY_EXISTS);
@@ -192,7 +195,7 @@ TEST(users_change_is_repeated_after_a_conflict_and_ends_when_another_store_leads
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "", "bob")), ERR_NOT_LEADER);
     f->is_follower = false;
     CHECK_OK(run(f, change(PD_CHANGE_CREATE, "", "bob")), (struct err){ 0 });
-    CHECK_EQ(records(f), 2);
+    CHECK_EQ(count_records(f), 2);
     fake_free(f);
 }
 
@@ -238,6 +241,7 @@ TEST(audit_log_shows_a_record_that_was_changed_or_removed)
         CHECK_OK(run(f, change(PD_CHANGE_NONE, "anna", "region.split")), (struct err){ 0 });
     struct pd_audit_check whole = verify(f);
     CHECK(whole.first == 1 && whole.next == 6 && whole.broken == 0);
+    /* each record in turn is changed, removed and put back */
     for (uint64_t i = 1; i <= 5; i++) {
         buf_clear(&row);
         CHECK_OK(pd_rows_get(&f->rows, PD_ROW_AUDIT_RECORD, i, &row, &e), e);
@@ -275,7 +279,7 @@ TEST(audit_log_keeps_a_limited_number_of_records_and_stays_valid)
     }
     struct pd_audit_check check = verify(f);
     CHECK(check.first == 6 && check.next == PD_AUDIT_KEPT + 6 && check.broken == 0);
-    CHECK_EQ(records(f), PD_AUDIT_KEPT);
+    CHECK_EQ(count_records(f), PD_AUDIT_KEPT);
     struct counted older = { 0 };
     CHECK_OK(pd_audit_each(&f->rows, /* before */ 9, /* limit */ 100, count_record, &older, &e), e);
     CHECK(older.count == 3 && older.last_number == 6);

@@ -39,6 +39,7 @@ uint32_t pd_version_to_require(const struct pd *pd, uint64_t store)
     const struct pd_store_status *s = pd_stores_find(&pd->stores, store);
     uint32_t wanted =
         pd->version.required > pd->version.next ? pd->version.required : pd->version.next;
+    /* 0: the store need not raise its min_version */
     return s != NULL && limits_version(s) && s->min_version < wanted ? wanted : 0;
 }
 
@@ -146,6 +147,7 @@ err_t pd_finalize(struct pd *pd, struct pd_finalization *ret, struct err *e)
             rc = check_is_upgraded(pd, pd->stores.items[i], target, e);
     if (rc != ERR_OK)
         return rc;
+    /* the responses to their next heartbeats make the stores raise their min_version */
     pd->version.required = target;
     for (size_t i = 0; i < pd->stores.count; i++) {
         const struct pd_store_status *s = pd->stores.items[i];

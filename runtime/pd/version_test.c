@@ -5,7 +5,7 @@
 /* While a store may go back to an earlier version, the cluster uses nothing that the earlier version cannot read. */
 TEST(pd_version_grows_when_an_upgrade_is_finalized)
 {
-    struct fixture *r = fixture_new(3, 3);
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct pd_finalization f;
     struct err e = { 0 };
     r->version = r->min_version = 0; /* the first release does not report them */
@@ -21,10 +21,12 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
     CHECK_EQ(r->stores[1].require_version, 0);
+    /* the upgrade cannot be finalized while a store is down */
     r->stores[2].up = false;
     fixture_run(r, 11 * SECOND);
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "store 3 sends no heartbeats");
+    /* with all stores up it can: they are told to raise their min_version */
     r->stores[2].up = true;
     fixture_run(r, SECOND);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
@@ -46,7 +48,7 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
 
 TEST(pd_version_is_the_newest_one_in_a_new_cluster)
 {
-    struct fixture *r = fixture_new(3, 3);
+    struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
     struct pd_store third = r->stores[2].store;
     struct err e = { 0 };
     fixture_stop(r);
@@ -65,12 +67,12 @@ TEST(pd_version_is_the_newest_one_in_a_new_cluster)
 
 TEST(pd_version_refuses_stores_of_earlier_versions)
 {
-    struct fixture *r = fixture_new(4, 3);
+    struct fixture *r = fixture_new(/* seed */ 4, /* stores */ 3);
     struct err e = { 0 };
     uint64_t id;
     fixture_run(r, SECOND);
-    r->version = r->min_version = 0;
-    CHECK_EQ(pd_allocate_store_id(r->pd, 1, &id, &e), ERR_UPGRADE_REQUIRED);
+    r->version = r->min_version = 0; /* the stores go back to the first release */
+    CHECK_EQ(pd_allocate_store_id(r->pd, /* version */ 1, &id, &e), ERR_UPGRADE_REQUIRED);
     CHECK_EQ(fixture_heartbeat(r, &r->stores[2], &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 3 runs an earlier version");
     /* The store has another data directory, and also runs an earlier version. It must get ALREADY_EXISTS, which stops
@@ -98,7 +100,7 @@ static uint64_t one_recovery(void *self)
  * ids that may have been allocated. */
 TEST(pd_believes_the_node_about_removed_stores)
 {
-    struct fixture *r = fixture_new(5, 3);
+    struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 3);
     struct err e = { 0 };
     uint64_t id;
     fixture_run(r, SECOND);
@@ -112,7 +114,7 @@ TEST(pd_believes_the_node_about_removed_stores)
     CHECK_CONTAINS(e.msg, "store 3 was removed");
     fixture_run(r, SECOND);
     CHECK_OK(pd_allocate_store_id(r->pd, STORAGE_VERSION, &id, &e), e);
-    CHECK(id > UINT64_C(1) << 40);
+    CHECK(id > UINT64_C(1) << 40); /* far above all ids from before the recovery */
     /* the next PD leader reads the removal from the rows */
     fixture_stop(r);
     r->config.removed_stores = NULL;

@@ -103,6 +103,7 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
     CHECK_EQ(back.pending_writes, 5);
     CHECK(back.reads_per_s == 12.5);
     check_proto(&flotilla__pd__store_heartbeat_request__descriptor, &b);
+    /* the repeated fields: a report of a region, and the result of an operator */
     buf_clear(&b);
     pd_report_put(&b, PD_HEARTBEAT_REPORT, &r);
     pd_operator_result_put(&b, PD_HEARTBEAT_OPERATOR_RESULT, &result);
@@ -170,7 +171,7 @@ TEST(wire_response_is_decoded_as_it_was_encoded)
 
 /* A truncated report is refused, or decoded with fewer fields, and is never read beyond its end. A region is refused if
  * two of its peers are on one store, or if its range is empty. */
-TEST(wire_truncated_reports_are_refused)
+TEST(wire_truncated_reports_are_read_safely_and_invalid_regions_refused)
 {
     struct pd_report r = a_report(), got;
     struct buf b = { 0 }, region = { 0 };
@@ -187,11 +188,13 @@ TEST(wire_truncated_reports_are_refused)
     }
     buf_free(&b);
 
-    struct pd_peer_view twice[] = { { .id = 4, .store = 1 }, { .id = 9, .store = 1 } };
-    r.region.peers = twice, r.region.peer_count = 2;
+    /* two peers on one store */
+    struct pd_peer_view peers[] = { { .id = 4, .store = 1 }, { .id = 9, .store = 1 } };
+    r.region.peers = peers, r.region.peer_count = 2;
     pd_report_put_region(&region, &r.region);
     CHECK_EQ(pd_report_read_region(buf_bytes(&region), &got, NULL), ERR_INVALID_ARGUMENT);
-    twice[1].store = 2, r.region.end_key = r.region.start_key;
+    /* an empty range */
+    peers[1].store = 2, r.region.end_key = r.region.start_key;
     buf_clear(&region);
     pd_report_put_region(&region, &r.region);
     CHECK_EQ(pd_report_read_region(buf_bytes(&region), &got, NULL), ERR_INVALID_ARGUMENT);
@@ -203,10 +206,12 @@ TEST(wire_operators_of_a_later_version_are_refused_with_a_reason)
     struct buf b = { 0 };
     struct pd_operator op = { .id = 1, .kind = 9, .region = 2 }, got;
     struct bytes in, item;
+    /* this version knows no kind 9 */
     pd_operator_put(&b, PD_RESPONSE_OPERATOR, &op);
     in = buf_bytes(&b);
     CHECK(pd_next_item(&in, PD_RESPONSE_OPERATOR, &item));
     CHECK_EQ(pd_operator_read(item, &got, NULL), ERR_UPGRADE_REQUIRED);
+    /* each known role of a peer, then an unknown one */
     for (unsigned role = PD_ROLE_VOTER; role <= PD_ROLE_REMOVED + 1; role++) {
         op = (struct pd_operator){ .id = 1, .kind = PD_OPERATOR_CHANGE_PEERS, .region = 2 };
         op.peers[op.peer_count++].peer = 5;

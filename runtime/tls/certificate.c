@@ -185,11 +185,11 @@ static err_t issuer_parse(const struct tls_pair *authority, struct issuer *ret, 
     struct issuer issuer = { parse_certificate(buf_bytes(&authority->certificate)),
                              PEM_read_bio_PrivateKey(from, NULL, NULL, NULL) };
     BIO_free(from);
-    bool fits = issuer.certificate != NULL && issuer.key != NULL &&
-                X509_check_private_key(issuer.certificate, issuer.key) == 1 &&
-                X509_check_ca(issuer.certificate) > 0;
+    bool is_valid = issuer.certificate != NULL && issuer.key != NULL &&
+                    X509_check_private_key(issuer.certificate, issuer.key) == 1 &&
+                    X509_check_ca(issuer.certificate) > 0;
     ERR_clear_error();
-    if (fits) {
+    if (is_valid) {
         *ret = issuer;
         return ERR_OK;
     }
@@ -253,11 +253,12 @@ err_t tls_sign_request(const struct tls_pair *authority, struct bytes text, enum
     BIO *from = BIO_new_mem_buf(text.data, (int)text.len);
     X509_REQ *request = PEM_read_bio_X509_REQ(from, NULL, NULL, NULL);
     EVP_PKEY *key = request != NULL ? X509_REQ_get0_pubkey(request) : NULL;
-    bool proved = key != NULL && X509_REQ_verify(request, key) == 1;
+    bool is_signed_with_key = key != NULL && X509_REQ_verify(request, key) == 1;
     ERR_clear_error();
-    rc = proved ? make_certificate(&issuer, key, owner, name, now, days, ret, e)
-                : err_set(e, ERR_INVALID_ARGUMENT,
-                          "the request for a certificate is malformed, or not signed with its key");
+    rc = is_signed_with_key
+             ? make_certificate(&issuer, key, owner, name, now, days, ret, e)
+             : err_set(e, ERR_INVALID_ARGUMENT,
+                       "the request for a certificate is malformed, or not signed with its key");
     X509_REQ_free(request);
     BIO_free(from);
     issuer_free(&issuer);

@@ -6,7 +6,7 @@
 
 #include "tls/certificate.h"
 
-enum { NOW = 1800000000, DAY = 24 * 3600 };
+enum { NOW = 1800000000, DAY = 24 * 3600, AUTHORITY_DAYS = 3650, CERTIFICATE_DAYS = 30 };
 
 static X509 *parse(const struct buf *pem)
 {
@@ -41,9 +41,9 @@ TEST(nodes_may_serve_and_users_may_not)
 {
     struct tls_pair authority, node, user;
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("cluster", NOW, 3650, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, 30, &node, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", NOW, 30, &user, &e), e);
+    CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", NOW, CERTIFICATE_DAYS, &user, &e), e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_CLIENT, NOW), X509_V_OK);
     CHECK_EQ(verify(&authority, &user, X509_PURPOSE_SSL_CLIENT, NOW), X509_V_OK);
@@ -62,8 +62,8 @@ TEST(an_authority_that_was_made_while_the_clock_was_ahead_can_be_used)
 {
     struct tls_pair authority, node;
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("cluster", NOW + 10 * DAY, 3650, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, 30, &node, &e), e);
+    CHECK_OK(tls_make_authority("cluster", NOW + 10 * DAY, AUTHORITY_DAYS, &authority, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
     tls_pair_free(&authority);
     tls_pair_free(&node);
@@ -73,11 +73,14 @@ TEST(only_an_authority_signs)
 {
     struct tls_pair authority, node, none = { 0 };
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("cluster", NOW, 3650, &authority, &e), e);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, 30, &node, &e), e);
-    CHECK_EQ(tls_sign(&node, TLS_NODE, "store 2", NOW, 30, &none, &e), ERR_INVALID_ARGUMENT);
-    CHECK_EQ(tls_sign(&none, TLS_NODE, "store 2", NOW, 30, &none, &e), ERR_INVALID_ARGUMENT);
-    CHECK_EQ(tls_sign(&authority, TLS_NODE, "", NOW, 30, &none, &e), ERR_INVALID_ARGUMENT);
+    CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "store 1", NOW, CERTIFICATE_DAYS, &node, &e), e);
+    CHECK_EQ(tls_sign(&node, TLS_NODE, "store 2", NOW, CERTIFICATE_DAYS, &none, &e),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(tls_sign(&none, TLS_NODE, "store 2", NOW, CERTIFICATE_DAYS, &none, &e),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(tls_sign(&authority, TLS_NODE, "", NOW, CERTIFICATE_DAYS, &none, &e),
+             ERR_INVALID_ARGUMENT);
     tls_pair_free(&authority);
     tls_pair_free(&node);
 }
@@ -87,10 +90,10 @@ TEST(a_key_stays_with_its_owner)
     struct tls_pair authority, request, node = { 0 };
     struct err e = { 0 };
     uint8_t fingerprint[TLS_FINGERPRINT], other[TLS_FINGERPRINT];
-    CHECK_OK(tls_make_authority("cluster", NOW, 3650, &authority, &e), e);
+    CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
     CHECK_OK(tls_make_request(&request, &e), e);
     CHECK_OK(tls_sign_request(&authority, buf_bytes(&request.certificate), TLS_NODE, "store 2", NOW,
-                              30, &node.certificate, &e),
+                              CERTIFICATE_DAYS, &node.certificate, &e),
              e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
     CHECK_OK(tls_fingerprint(buf_bytes(&authority.certificate), fingerprint, &e), e);
@@ -102,7 +105,7 @@ TEST(a_key_stays_with_its_owner)
         uint8_t *byte = &request.certificate.data[i], was = *byte;
         *byte = was == 'A' ? 'B' : 'A';
         err_t rc = tls_sign_request(&authority, buf_bytes(&request.certificate), TLS_NODE, "x", NOW,
-                                    30, &refused, &e);
+                                    CERTIFICATE_DAYS, &refused, &e);
         CHECK(rc == ERR_INVALID_ARGUMENT || rc == ERR_OK);
         *byte = was;
         buf_free(&refused);

@@ -34,7 +34,7 @@ static X509 *next_certificate(BIO *from)
 }
 
 /* After next_certificate() has returned NULL: checks that the file has ended. */
-static err_t check_end(const char *path, struct err *e)
+static err_t check_end_of_file(const char *path, struct err *e)
 {
     if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE)
         return fail(e, path, "a certificate is damaged");
@@ -43,7 +43,7 @@ static err_t check_end(const char *path, struct err *e)
 }
 
 /* Returns when the certificate expires, in seconds since 1970. */
-static int64_t end_of(const X509 *certificate)
+static int64_t expiry_of(const X509 *certificate)
 {
     struct tm until;
     return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until) == 1 ? timegm(&until) : 0;
@@ -67,9 +67,9 @@ static err_t use_certificate(struct tls_credentials *c, const char *path, struct
         X509_free(intermediate);
     }
     if (rc == ERR_OK)
-        rc = check_end(path, e);
+        rc = check_end_of_file(path, e);
     if (rc == ERR_OK)
-        c->expires = end_of(own);
+        c->expires = expiry_of(own);
     X509_free(own);
     BIO_free(from);
     return rc;
@@ -104,7 +104,7 @@ static err_t use_authority(struct tls_credentials *c, const char *path, struct e
         X509_free(one);
     }
     BIO_free(from);
-    return count > 0 ? check_end(path, e) : fail(e, path, "no certificate of an authority");
+    return count > 0 ? check_end_of_file(path, e) : fail(e, path, "no certificate of an authority");
 }
 
 /* Returns true if an authority in c->authority has signed this node's own certificate, directly or through intermediate
@@ -123,7 +123,7 @@ static bool is_signed_by_authority(struct tls_credentials *c)
     bool is_signed = X509_verify_cert(check) == 1;
     const STACK_OF(X509) *signers = is_signed ? X509_STORE_CTX_get0_chain(check) : NULL;
     for (int i = 1; i < sk_X509_num(signers); i++) { /* 0: the node's own certificate */
-        int64_t end = end_of(sk_X509_value(signers, i));
+        int64_t end = expiry_of(sk_X509_value(signers, i));
         if (c->authority_expires == 0 || end < c->authority_expires)
             c->authority_expires = end;
     }
@@ -135,7 +135,8 @@ static bool is_signed_by_authority(struct tls_credentials *c)
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority)
 {
     STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(c->context));
-    bool found = !c->fits;
+    /* if no authority in the file has signed this node's certificate, the file may be a mistake: all are accepted */
+    bool found = !c->is_signed;
     for (int i = 0; !found && i < sk_X509_num(all); i++) {
         const X509 *one = sk_X509_value(all, i);
         found = X509_NAME_cmp(X509_get_subject_name(one), X509_get_subject_name(authority)) == 0 &&
@@ -171,6 +172,7 @@ bool tls_trusts_only(const struct tls *tls, struct bytes authorities)
 
 bool tls_is_node(X509 *certificate)
 {
+    /* without an extended key usage, OpenSSL would accept the certificate for every purpose */
     return (X509_get_extension_flags(certificate) & EXFLAG_XKUSAGE) != 0 &&
            X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1;
 }
@@ -196,6 +198,7 @@ void tls_common_name(X509 *certificate, char *ret, size_t size)
     const X509_NAME *subject = X509_get_subject_name(certificate);
     int at = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
     unsigned char *text = NULL;
+    /* -1: the certificate has no common name, or more than one */
     int len =
         at >= 0 && X509_NAME_get_index_by_NID(subject, NID_commonName, at) < 0
             ? ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)))
@@ -232,16 +235,18 @@ static bool is_current(const struct tls_expiring *x, int64_t now)
 
 void tls_note_client(struct tls *tls, X509 *certificate)
 {
-    struct tls_expiring *x = &tls->expiring;
+    struct tls_expiring *noted = &tls->expiring;
     struct tm from;
-    int64_t now = wall_seconds(tls), end = end_of(certificate);
+    int64_t now = wall_seconds(tls), end = expiry_of(certificate);
     int64_t life =
         ASN1_TIME_to_tm(X509_get0_notBefore(certificate), &from) == 1 ? end - timegm(&from) : 0;
+    /* a certificate expires soon in the last tenth of its life, but for at most SOON */
     int64_t since = end - (life / 10 < SOON ? life / 10 : SOON);
-    if (now < since || tls_is_node(certificate) || (is_current(x, now) && x->expires < end))
+    /* of the certificates of users that expire soon, only the one that expires first is remembered */
+    if (now < since || tls_is_node(certificate) || (is_current(noted, now) && noted->expires < end))
         return;
-    *x = (struct tls_expiring){ .expires = end, .since = since, .last_shown = now };
-    tls_common_name(certificate, x->name, sizeof x->name);
+    *noted = (struct tls_expiring){ .expires = end, .since = since, .last_shown = now };
+    tls_common_name(certificate, noted->name, sizeof noted->name);
 }
 
 const struct tls_expiring *tls_expiring_client(const struct tls *tls)
@@ -270,10 +275,11 @@ static int verify(int valid, X509_STORE_CTX *chain)
     bool is_of_server = !SSL_is_server(ssl) && X509_STORE_CTX_get_error_depth(chain) == 0;
     if (valid != 1 || !is_of_server)
         return valid;
-    bool is_gateway = tls->is_pinned && tls_is_gateway(certificate);
-    if (tls_is_node(certificate) && !is_gateway)
+    bool is_refused_gateway = tls->is_pinned && tls_is_gateway(certificate);
+    if (tls_is_node(certificate) && !is_refused_gateway)
         return valid;
-    X509_STORE_CTX_set_error(chain, is_gateway ? TLS_GATEWAY_REFUSED : X509_V_ERR_INVALID_PURPOSE);
+    X509_STORE_CTX_set_error(chain,
+                             is_refused_gateway ? TLS_GATEWAY_REFUSED : X509_V_ERR_INVALID_PURPOSE);
     return 0;
 }
 
@@ -284,11 +290,11 @@ static int verify_pinned(X509_STORE_CTX *chain, void *user)
     const struct tls *tls = user;
     STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(chain), *trusted = sk_X509_new_null();
     for (int i = 0; i < sk_X509_num(shown); i++) {
-        uint8_t own[TLS_FINGERPRINT];
+        uint8_t fingerprint[TLS_FINGERPRINT];
         unsigned len;
         X509 *one = sk_X509_value(shown, i);
-        if (X509_digest(one, EVP_sha256(), own, &len) == 1 &&
-            memcmp(own, tls->fingerprint, sizeof own) == 0)
+        if (X509_digest(one, EVP_sha256(), fingerprint, &len) == 1 &&
+            memcmp(fingerprint, tls->fingerprint, sizeof fingerprint) == 0)
             sk_X509_push(trusted, one);
     }
     int rc = 0;
@@ -326,7 +332,7 @@ static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err
         rc = use_key(c, tls->paths[1], e);
     if (rc == ERR_OK)
         rc = use_authority(c, tls->paths[2], e);
-    c->fits = rc == ERR_OK && is_signed_by_authority(c);
+    c->is_signed = rc == ERR_OK && is_signed_by_authority(c);
     return rc;
 }
 
@@ -363,24 +369,25 @@ bool tls_is_plain_peer(void)
 
 void tls_explain(const SSL *ssl, char *out, size_t size)
 {
-    unsigned long number = ERR_peek_last_error();
-    const char *reason = number != 0 ? ERR_reason_error_string(number) : NULL;
+    unsigned long error = ERR_peek_last_error();
+    const char *reason = error != 0 ? ERR_reason_error_string(error) : NULL;
     long verified = SSL_get_verify_result(ssl);
     bool is_plain = tls_is_plain_peer();
     ERR_clear_error();
+    /* a reason above SSL_AD_REASON_OFFSET is an alert that the other side has sent */
     if (verified != X509_V_OK)
         snprintf(out, size, "the certificate of the other side is not accepted: %s",
                  X509_verify_cert_error_string(verified));
     else if (is_plain)
         snprintf(out, size, "the other side does not encrypt: check its TLS options and the port");
-    else if (ERR_GET_REASON(number) == SSL_AD_REASON_OFFSET + SSL_AD_CERTIFICATE_REVOKED)
+    else if (ERR_GET_REASON(error) == SSL_AD_REASON_OFFSET + SSL_AD_CERTIFICATE_REVOKED)
         snprintf(out, size,
                  "our certificate was revoked: the other side refuses it. If that was a mistake, "
                  "take it back there (flotilla cert unrevoke), else get a new one");
-    else if (ERR_GET_REASON(number) >= SSL_AD_REASON_OFFSET + SSL_AD_BAD_CERTIFICATE &&
-             ERR_GET_REASON(number) <= SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA)
+    else if (ERR_GET_REASON(error) >= SSL_AD_REASON_OFFSET + SSL_AD_BAD_CERTIFICATE &&
+             ERR_GET_REASON(error) <= SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA)
         snprintf(out, size, "the other side does not accept our certificate: %s%s", reason,
-                 ERR_GET_REASON(number) == SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA
+                 ERR_GET_REASON(error) == SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA
                      ? "; it has the authority, or a join token, of another cluster"
                      : "");
     else

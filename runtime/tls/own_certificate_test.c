@@ -12,7 +12,7 @@ struct fixture {
     struct tls_directory d;
 };
 
-static struct fixture begin(void)
+static struct fixture fixture_new(void)
 {
     struct fixture f = { .world = sim_world_new(1, NULL) };
     struct err e = { 0 };
@@ -50,7 +50,7 @@ static bool renew_replaces(struct fixture *f)
 
 TEST(a_certificate_is_renewed_after_two_thirds_of_its_life)
 {
-    struct fixture f = begin();
+    struct fixture f = fixture_new();
     struct err e = { 0 };
     bool found;
     CHECK_OK(tls_directory_find(f.env, &f.d, &found, &e), e);
@@ -60,6 +60,7 @@ TEST(a_certificate_is_renewed_after_two_thirds_of_its_life)
     CHECK(found);
     renew(&f);
     CHECK(!renew_replaces(&f));
+    /* it is valid for 30 days: not due after 19, due after 21 */
     (void)sim_world_run_for(f.world, 19 * DAY_NS);
     CHECK(!renew_replaces(&f));
     (void)sim_world_run_for(f.world, 2 * DAY_NS);
@@ -73,7 +74,7 @@ TEST(a_certificate_is_renewed_after_two_thirds_of_its_life)
  * the current address as its name. */
 TEST(a_node_that_has_moved_gets_a_certificate_with_its_new_address)
 {
-    struct fixture f = begin();
+    struct fixture f = fixture_new();
     struct err e = { 0 };
     CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
     CHECK_OK(tls_directory_renew(f.env, &f.d, "10.0.0.9:7700", &e), e);
@@ -85,7 +86,7 @@ TEST(a_node_that_has_moved_gets_a_certificate_with_its_new_address)
 /* For example, the cluster was off for so long that all certificates have expired, or files were lost. */
 TEST(expired_missing_and_damaged_certificates_are_made_anew)
 {
-    struct fixture f = begin();
+    struct fixture f = fixture_new();
     struct err e = { 0 };
     CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
     renew(&f);
@@ -104,7 +105,7 @@ TEST(expired_missing_and_damaged_certificates_are_made_anew)
  * get the new key together with the old certificate. */
 TEST(an_authority_that_is_half_replaced_is_not_read)
 {
-    struct fixture f = begin();
+    struct fixture f = fixture_new();
     struct err e = { 0 };
     struct tls_pair new, none;
     CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
@@ -117,7 +118,7 @@ TEST(an_authority_that_is_half_replaced_is_not_read)
 
 TEST(a_gateway_signs_nothing)
 {
-    struct fixture f = begin();
+    struct fixture f = fixture_new();
     struct err e = { 0 };
     struct tls_pair authority, none;
     CHECK_OK(tls_make_authority("cluster", 1800000000, 30, &authority, &e), e);

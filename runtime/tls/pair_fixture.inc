@@ -9,7 +9,7 @@
 
 static struct tls_pair authority;
 
-static int64_t seconds(struct env *env)
+static int64_t wall_seconds(struct env *env)
 {
     return (int64_t)(env_wall(env) / UINT64_C(1000000000));
 }
@@ -34,7 +34,7 @@ static struct tls *open_as(struct env *env, struct logger *log, const char *dir,
     static const char *const names[] = { "node.crt", "node.key", "ca.crt" };
     for (unsigned i = 0; i < 3; i++)
         snprintf(paths[i], sizeof paths[i], "%s/%s", dir, names[i]);
-    CHECK_OK(tls_sign(signer, owner, "test", now, 30, &own, &e), e);
+    CHECK_OK(tls_sign(signer, owner, "test", now, /* days */ 30, &own, &e), e);
     write_file(env, dir, names[0], &own.certificate);
     write_file(env, dir, names[1], &own.key);
     write_file(env, dir, names[2], &authority.certificate);
@@ -44,11 +44,12 @@ static struct tls *open_as(struct env *env, struct logger *log, const char *dir,
     return tls;
 }
 
+/* Replaces `authority` with a new one. */
 static void make_authority(struct env *env)
 {
     struct err e = { 0 };
     tls_pair_free(&authority);
-    CHECK_OK(tls_make_authority("test", seconds(env), 30, &authority, &e), e);
+    CHECK_OK(tls_make_authority("test", wall_seconds(env), /* days */ 30, &authority, &e), e);
 }
 
 /* ---- Two machines with certificates of their own ---- */

@@ -17,7 +17,7 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-enum { LISTS_MAX = 8 << 20 /* bytes of a file with revocation lists: some 100,000 certificates */ };
+enum { LISTS_BYTES_MAX = 8 << 20 }; /* of a file with revocation lists: some 100,000 certificates */
 
 static int64_t seconds_of(const ASN1_TIME *time)
 {
@@ -47,7 +47,7 @@ static bool is_in_revocations(const struct tls *tls, X509 *certificate)
 }
 
 /* True if the certificate is on a revocation list of the file tls_config.revoked. */
-static bool is_listed(const struct tls *tls, X509 *certificate)
+static bool is_in_list_file(const struct tls *tls, X509 *certificate)
 {
     X509_REVOKED *entry;
     if ((X509_get_extension_flags(certificate) & EXFLAG_SS) != 0)
@@ -72,7 +72,7 @@ bool tls_is_revoked(struct tls *tls, X509 *certificate)
     const X509 *own = own_certificate(tls);
     /* a node accepts its own certificate even if that is revoked (tls_revoke) */
     if ((own != NULL && X509_cmp(own, certificate) == 0) ||
-        (!is_in_revocations(tls, certificate) && !is_listed(tls, certificate)))
+        (!is_in_revocations(tls, certificate) && !is_in_list_file(tls, certificate)))
         return false;
     tls_common_name(certificate, name, sizeof name);
     tls_serial(certificate, serial, sizeof serial);
@@ -92,10 +92,10 @@ bool tls_revokes_own(const struct tls *tls, const struct tls_revocation *r)
 }
 
 /* Logs an error if this node's own certificate is revoked, because other nodes then refuse its connections. */
-static void check_own(const struct tls *tls)
+static void log_if_own_is_revoked(const struct tls *tls)
 {
     X509 *own = own_certificate(tls);
-    if (own != NULL && (is_in_revocations(tls, own) || is_listed(tls, own)))
+    if (own != NULL && (is_in_revocations(tls, own) || is_in_list_file(tls, own)))
         logger_error(tls->log,
                      "this node's own certificate is revoked: nodes that have another one refuse "
                      "it. Give the node a new certificate");
@@ -114,7 +114,7 @@ void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t coun
     free(tls->revocations);
     tls->revocations = copy;
     tls->revocation_count = count;
-    check_own(tls);
+    log_if_own_is_revoked(tls);
     tls_streams_check(tls);
 }
 
@@ -175,14 +175,14 @@ static err_t parse_lists(const struct tls *tls, struct bytes text, bool is_copy,
             ret->expires = expires;
         rc = is_copy ? ERR_OK : check_list(tls, one, e);
     }
-    bool ended = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    bool reached_end = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
     ERR_clear_error();
     BIO_free(from);
-    if (rc == ERR_OK && (!ended || sk_X509_CRL_num(ret->items) == 0))
+    if (rc == ERR_OK && (!reached_end || sk_X509_CRL_num(ret->items) == 0))
         rc = err_set(e, ERR_INVALID_ARGUMENT,
-                     ended ? "there is no revocation list in it: it must begin with "
-                             "\"-----BEGIN X509 CRL-----\""
-                           : "a revocation list is damaged");
+                     reached_end ? "there is no revocation list in it: it must begin with "
+                                   "\"-----BEGIN X509 CRL-----\""
+                                 : "a revocation list is damaged");
     return rc == ERR_OK ? buf_append(&ret->text, text) : rc;
 }
 
@@ -193,7 +193,7 @@ static err_t read_lists(const struct tls *tls, const char *path, struct tls_list
     struct buf text = { 0 };
     struct tls_lists new = { 0 };
     bool is_copy = path == tls->lists_copy_path;
-    err_t rc = env_read_file(tls->env, path, LISTS_MAX, &text, e);
+    err_t rc = env_read_file(tls->env, path, LISTS_BYTES_MAX, &text, e);
     bool same =
         rc == ERR_OK && ret->items != NULL && bytes_equal(buf_bytes(&text), buf_bytes(&ret->text));
     if (rc == ERR_OK && !same &&
@@ -226,7 +226,7 @@ err_t tls_lists_open(struct tls *tls, struct err *e)
     }
     if (rc != ERR_OK)
         return err_wrap(e, rc, "could not read the revocation list tls.crl_file");
-    check_own(tls);
+    log_if_own_is_revoked(tls);
     return ERR_OK;
 }
 
@@ -239,10 +239,10 @@ err_t tls_lists_reload(struct tls *tls, struct err *e)
     if (rc != ERR_OK)
         return err_wrap(e, rc, "the revocation list stays as it was");
     if (tls->lists.items == before)
-        return ERR_OK;
+        return ERR_OK; /* the file has not changed */
     logger_info(tls->log, "the changed revocation list is used",
                 logger_i64("expires", tls->lists.expires));
-    check_own(tls);
+    log_if_own_is_revoked(tls);
     tls_streams_check(tls);
     return ERR_OK;
 }

@@ -9,23 +9,25 @@
 static void write_list(struct env *env, const struct tls_pair *signer, struct bytes revoked,
                        int days)
 {
-    BIO *in = BIO_new_mem_buf(signer->certificate.data, (int)signer->certificate.len),
-        *key = BIO_new_mem_buf(signer->key.data, (int)signer->key.len),
-        *one = BIO_new_mem_buf(revoked.data, (int)revoked.len), *out = BIO_new(BIO_s_mem());
-    X509 *issuer = PEM_read_bio_X509(in, NULL, NULL, NULL),
-         *certificate = PEM_read_bio_X509(one, NULL, NULL, NULL);
-    EVP_PKEY *with = PEM_read_bio_PrivateKey(key, NULL, NULL, NULL);
+    BIO *issuer_text = BIO_new_mem_buf(signer->certificate.data, (int)signer->certificate.len),
+        *key_text = BIO_new_mem_buf(signer->key.data, (int)signer->key.len),
+        *revoked_text = BIO_new_mem_buf(revoked.data, (int)revoked.len),
+        *out = BIO_new(BIO_s_mem());
+    X509 *issuer = PEM_read_bio_X509(issuer_text, NULL, NULL, NULL),
+         *certificate = PEM_read_bio_X509(revoked_text, NULL, NULL, NULL);
+    EVP_PKEY *issuer_key = PEM_read_bio_PrivateKey(key_text, NULL, NULL, NULL);
     X509_CRL *list = X509_CRL_new();
     X509_REVOKED *entry = X509_REVOKED_new();
-    ASN1_TIME *time = ASN1_TIME_set(NULL, (time_t)seconds(env) - 3600);
+    ASN1_TIME *time = ASN1_TIME_set(NULL, (time_t)wall_seconds(env) - 3600);
     CHECK(X509_CRL_set_version(list, 1) == 1 &&
           X509_CRL_set_issuer_name(list, X509_get_subject_name(issuer)) == 1);
     X509_CRL_set1_lastUpdate(list, time);
     X509_REVOKED_set_revocationDate(entry, time);
-    ASN1_TIME_set(time, (time_t)(seconds(env) + days * 24 * 3600));
+    ASN1_TIME_set(time, (time_t)(wall_seconds(env) + days * 24 * 3600));
     X509_CRL_set1_nextUpdate(list, time);
     X509_REVOKED_set_serialNumber(entry, X509_get_serialNumber(certificate));
-    CHECK(X509_CRL_add0_revoked(list, entry) == 1 && X509_CRL_sign(list, with, EVP_sha256()) > 0 &&
+    CHECK(X509_CRL_add0_revoked(list, entry) == 1 &&
+          X509_CRL_sign(list, issuer_key, EVP_sha256()) > 0 &&
           PEM_write_bio_X509_CRL(out, list) == 1);
     char *text;
     struct buf file = { 0 };
@@ -37,10 +39,10 @@ static void write_list(struct env *env, const struct tls_pair *signer, struct by
     X509_CRL_free(list);
     X509_free(issuer);
     X509_free(certificate);
-    EVP_PKEY_free(with);
-    BIO_free(in);
-    BIO_free(key);
-    BIO_free(one);
+    EVP_PKEY_free(issuer_key);
+    BIO_free(issuer_text);
+    BIO_free(key_text);
+    BIO_free(revoked_text);
     BIO_free(out);
 }
 
@@ -69,8 +71,8 @@ static err_t open_with_list(struct pair *p, struct err *e)
 static struct pair *pair_of_user(struct buf *certificate)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_USER, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     read_certificate(&p->client, certificate);
     return p;
 }
@@ -96,7 +98,7 @@ TEST(a_revoked_certificate_is_refused_by_name_and_by_number)
         struct buf certificate = { 0 };
         struct pair *p = pair_of_user(&certificate);
         char serial[41];
-        struct tls_revocation r = { .name = "test", .until = seconds(p->server.env) };
+        struct tls_revocation r = { .name = "test", .until = wall_seconds(p->server.env) };
         read_serial(&certificate, serial);
         if (how == 1)
             r.until--;
@@ -156,18 +158,21 @@ TEST(open_connections_end_when_their_authority_is_removed)
     struct tls_pair next, own;
     struct err e = { 0 };
     exchange_messages(p);
-    CHECK_OK(tls_make_authority("test", seconds(p->server.env), 30, &next, &e), e);
-    CHECK_OK(tls_sign(&next, TLS_NODE, "next", seconds(p->server.env), 30, &own, &e), e);
+    CHECK_OK(tls_make_authority("test", wall_seconds(p->server.env), /* days */ 30, &next, &e), e);
+    CHECK_OK(
+        tls_sign(&next, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e), e);
     replace_authorities(p, &next.certificate);
     /* The new file lacks the authority that has signed the server's own certificate. That may be a mistake, so the
      * connection stays open. */
     CHECK(!p->server.closed);
+    /* the server gets a certificate of the next authority, and trusts both */
     CHECK_EQ(buf_append(&both, buf_bytes(&next.certificate)), ERR_OK);
     CHECK_EQ(buf_append(&both, buf_bytes(&authority.certificate)), ERR_OK);
     write_file(p->server.env, "/test", "node.crt", &own.certificate);
     write_file(p->server.env, "/test", "node.key", &own.key);
     replace_authorities(p, &both);
     CHECK(!p->server.closed);
+    /* now the old authority is removed, which has signed the client's certificate */
     replace_authorities(p, &next.certificate);
     CHECK(p->server.closed && p->server.end_rc == ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(p->server.logged, "an open connection was ended");
@@ -189,8 +194,12 @@ TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
         struct pair *p = pair_of_user(&unused);
         struct tls_pair next, own;
         struct err e = { 0 };
-        CHECK_OK(tls_make_authority("test", seconds(p->server.env), 30, &next, &e), e);
-        CHECK_OK(tls_sign(&next, TLS_NODE, "next", seconds(p->server.env), 30, &own, &e), e);
+        /* the server gets a certificate of the next authority; both sides trust the old and the next one */
+        CHECK_OK(tls_make_authority("test", wall_seconds(p->server.env), /* days */ 30, &next, &e),
+                 e);
+        CHECK_OK(
+            tls_sign(&next, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e),
+            e);
         CHECK_EQ(buf_append(&both, buf_bytes(&next.certificate)), ERR_OK);
         CHECK_EQ(buf_append(&both, buf_bytes(&authority.certificate)), ERR_OK);
         write_file(p->server.env, "/test", "node.crt", &own.certificate);
@@ -198,6 +207,7 @@ TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
         write_file(p->client.env, "/test", "ca.crt", &both);
         CHECK_OK(tls_reload(p->client.tls, &e), e);
         replace_authorities(p, &both);
+        /* the old authority is removed `moment` steps after the client has begun to connect */
         CHECK_OK(env_listen(p->server.env, "127.0.0.1:7700", accepted, p, &p->listener, &e), e);
         CHECK_OK(env_connect(p->client.env, env_listener_address(p->listener), &p->connect, &e), e);
         (void)sim_world_run_for(p->client.world, (uint64_t)moment * STEP);
@@ -218,17 +228,19 @@ TEST(a_revocation_list_is_read_again_and_also_used_when_it_has_expired)
     struct buf client = { 0 }, own = { 0 };
     struct pair *p = pair_of_user(&client);
     struct err e = { 0 };
+    /* the first list revokes only the server's own certificate */
     read_certificate(&p->server, &own);
-    write_list(p->server.env, &authority, buf_bytes(&own), 30);
+    write_list(p->server.env, &authority, buf_bytes(&own), /* days */ 30);
     CHECK_OK(open_with_list(p, &e), e);
     CHECK_CONTAINS(p->server.logged, "own certificate is revoked");
     exchange_messages(p); /* the server still accepts connections */
     CHECK_STR(p->server.got, "from the client");
-    write_list(p->server.env, &authority, buf_bytes(&client), -1);
+    /* the second list has expired, and revokes the client's; the server reads it within 30 s */
+    write_list(p->server.env, &authority, buf_bytes(&client), /* days */ -1);
     (void)sim_world_run_for(p->client.world, UINT64_C(31000000000));
     CHECK(p->server.closed && p->server.end_rc == ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(p->server.logged, "the revocation list has expired: it is still used");
-    CHECK(tls_revoked_expires(p->server.tls) < seconds(p->server.env));
+    CHECK(tls_revoked_expires(p->server.tls) < wall_seconds(p->server.env));
     buf_free(&client);
     buf_free(&own);
     pair_free(p);
@@ -245,7 +257,7 @@ TEST(nodes_with_the_same_certificate_do_not_refuse_each_other)
     write_file(p->client.env, "/test", "node.crt", &client);
     write_file(p->client.env, "/test", "node.key", &key);
     CHECK_OK(tls_reload(p->client.tls, &e), e);
-    write_list(p->server.env, &authority, buf_bytes(&client), 30);
+    write_list(p->server.env, &authority, buf_bytes(&client), /* days */ 30);
     CHECK_OK(open_with_list(p, &e), e);
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
@@ -262,12 +274,15 @@ TEST(a_node_starts_after_its_authority_was_replaced)
     struct pair *p = pair_of_user(&client);
     struct tls_pair other, own;
     struct err e = { 0 };
-    write_list(p->server.env, &authority, buf_bytes(&client), 30);
+    write_list(p->server.env, &authority, buf_bytes(&client), /* days */ 30);
     CHECK_OK(open_with_list(p, &e), e);
     /* after 30 s, the server saves its copy of the list */
     (void)sim_world_run_for(p->client.world, UINT64_C(31000000000));
-    CHECK_OK(tls_make_authority("other", seconds(p->client.env), 30, &other, &e), e);
-    CHECK_OK(tls_sign(&other, TLS_NODE, "next", seconds(p->server.env), 30, &own, &e), e);
+    CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
+             e);
+    CHECK_OK(
+        tls_sign(&other, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e),
+        e);
     write_file(p->server.env, "/test", "node.crt", &own.certificate);
     write_file(p->server.env, "/test", "node.key", &own.key);
     write_file(p->server.env, "/test", "ca.crt", &other.certificate);
@@ -287,20 +302,24 @@ TEST(a_bad_revocation_list_does_not_readmit_a_revoked_user)
     struct pair *p = pair_of_user(&client);
     struct tls_pair other;
     struct err e = { 0 };
+    /* without a list and without a copy, the server does not start */
     CHECK_EQ(open_with_list(p, &e), ERR_NOT_FOUND);
     CHECK_CONTAINS(e.msg, "tls.crl_file");
-    write_list(p->server.env, &authority, buf_bytes(&client), 30);
+    write_list(p->server.env, &authority, buf_bytes(&client), /* days */ 30);
     e = (struct err){ 0 };
     CHECK_OK(open_with_list(p, &e), e);
     /* after 30 s, the server saves its copy of the list */
     (void)sim_world_run_for(p->client.world, UINT64_C(31000000000));
-    CHECK_OK(tls_make_authority("other", seconds(p->client.env), 30, &other, &e), e);
-    write_list(p->server.env, &other, buf_bytes(&client), 30);
+    /* a list of another authority, then a damaged one */
+    CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
+             e);
+    write_list(p->server.env, &other, buf_bytes(&client), /* days */ 30);
     CHECK_EQ(tls_reload(p->server.tls, &e), ERR_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.msg, "the revocation list stays as it was");
     CHECK_CONTAINS(e.msg, "not signed by an authority of this cluster");
     CHECK_OK(env_write_file(p->server.env, "/test/list.pem", BYTES("-----BEGIN X509 CRL"), &e), e);
     CHECK_EQ(tls_reload(p->server.tls, &e), ERR_INVALID_ARGUMENT);
+    /* after a restart the server uses its copy, and still refuses the client */
     e = (struct err){ 0 };
     CHECK_OK(open_with_list(p, &e), e);
     CHECK_CONTAINS(p->server.logged, "starts with the last good one");
@@ -318,7 +337,7 @@ TEST(nothing_is_sent_after_a_revocation)
 {
     struct buf certificate = { 0 };
     struct pair *p = pair_of_user(&certificate);
-    struct tls_revocation r = { .name = "test", .until = seconds(p->server.env) };
+    struct tls_revocation r = { .name = "test", .until = wall_seconds(p->server.env) };
     struct bytes late = BYTES(", and more");
     exchange_messages(p);
     env_stream_pause(p->server.stream);

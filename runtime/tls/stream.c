@@ -21,12 +21,12 @@
 #include "base/list.h"
 
 enum {
-    GATHER = 16 * 1024,       /* the most bytes of a TLS record; smaller pieces are gathered */
-    MARK = 3,                 /* this many first bytes distinguish TLS from a frame of Flotilla */
-    STRANGER_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
-    PROTOCOL_MAX = 64 * 1024, /* while protocol_bytes is larger, nothing is read */
+    RECORD_MAX = 16 * 1024,    /* the most bytes of a TLS record; smaller pieces are gathered */
+    RECOGNIZE_BYTES = 3,       /* this many first bytes distinguish TLS from a frame of Flotilla */
+    HANDSHAKE_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
+    PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
     /* while a stream in tls->arrivals keeps more bytes than this, nothing is read from it */
-    ARRIVAL_MAX = 4 * STRANGER_ROOM,
+    ARRIVAL_MAX = 4 * HANDSHAKE_ROOM,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a
  * handshake takes 0.2 ms of processor time, or 4 ms if the node has an RSA key of 4096 bits. */
@@ -85,7 +85,7 @@ static struct tls_stream *stream_of(struct env_stream *base)
 /* ---- Writing ---- */
 
 static void advance(struct tls_stream *s);
-static void update_flow(struct tls_stream *s);
+static void pause_or_resume_under(struct tls_stream *s);
 
 /* Called when a write to the stream below is done, or has failed. */
 static void written(struct env_write *under, err_t rc)
@@ -101,7 +101,7 @@ static void written(struct env_write *under, err_t rc)
     if (user != NULL)
         user->done(user, rc);
     else
-        update_flow(s);
+        pause_or_resume_under(s);
     if (was_alert) {
         s->alert = NULL;
         advance(s);
@@ -134,7 +134,7 @@ static void write_under(struct tls_stream *s, struct tls_write *w)
 
 /* Sends the TLS messages that OpenSSL has written to s->out: parts of the handshake, alerts, key updates. Returns the
  * write; NULL: there is nothing to send, or the stream below has ended. */
-static struct tls_write *send_protocol(struct tls_stream *s)
+static struct tls_write *send_tls_messages(struct tls_stream *s)
 {
     if (s->out.len == 0)
         return NULL;
@@ -161,14 +161,14 @@ static void encrypt(struct tls_stream *s, const void *data, size_t len)
  * a call of OpenSSL. */
 static void encrypt_pieces(struct tls_stream *s, const struct bytes *iov, unsigned n)
 {
-    uint8_t gathered[GATHER];
+    uint8_t gathered[RECORD_MAX];
     size_t len = 0;
     for (unsigned i = 0; i < n; i++) {
-        if (iov[i].len > GATHER - len) {
+        if (iov[i].len > RECORD_MAX - len) {
             encrypt(s, gathered, len);
             len = 0;
         }
-        if (iov[i].len > GATHER) {
+        if (iov[i].len > RECORD_MAX) {
             encrypt(s, iov[i].data, iov[i].len);
         } else if (iov[i].len > 0) {
             memcpy(gathered + len, iov[i].data, iov[i].len);
@@ -183,6 +183,7 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
 {
     struct tls_stream *s = stream_of(base);
     assert(!s->end_requested);
+    /* after a close, the stream below ends the write with an error */
     if (s->state == PLAIN || s->closing) {
         env_stream_write(s->under, iov, n, write);
         return;
@@ -195,6 +196,7 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
         write_under(s, w);
         return;
     }
+    /* before the handshake is done, a copy of the bytes waits for send_waiting() */
     for (unsigned i = 0; i < n; i++)
         append(&w->bytes, iov[i].data, iov[i].len);
     s->waiting_bytes += w->bytes.len;
@@ -210,7 +212,7 @@ static void end_under(struct tls_stream *s)
     if (s->state == OPEN) {
         (void)SSL_shutdown(s->ssl);
         ERR_clear_error();
-        send_protocol(s);
+        send_tls_messages(s);
     }
     s->under_ended = true;
     env_stream_end(s->under);
@@ -256,6 +258,7 @@ void tls_stream_end(struct env_stream *base)
 /* Moves the next received bytes to `to`, at most `max`. Returns their number. */
 static size_t take_received(struct tls_stream *s, char *to, size_t max)
 {
+    /* the bytes in `held` are older than those in `arrived`, so they come first */
     struct bytes next = s->arrived;
     if (s->held.len > 0)
         next = bytes_from(s->held.data + s->held_used, s->held.len - s->held_used);
@@ -361,7 +364,7 @@ static void refuse(struct tls_stream *s)
     env_stream_peer(s->under, &peer);
     logger_warn(s->tls->log, "an encrypted connection was refused",
                 logger_text("peer", peer.address), logger_text("reason", why));
-    s->alert = send_protocol(s);
+    s->alert = send_tls_messages(s);
 }
 
 /* Returns true if the peer's certificate is no longer accepted. `why` gets the reason. */
@@ -413,7 +416,7 @@ static void step_handshake(struct tls_stream *s)
     if (rc == 1) {
         if (s->connect != NULL)
             s->tls->refusal[0] = '\0'; /* forgets why an earlier server was refused */
-        send_protocol(s);
+        send_tls_messages(s);
         s->state = OPEN;
         note_client(s);
         send_waiting(s);
@@ -422,7 +425,7 @@ static void step_handshake(struct tls_stream *s)
         if (SSL_get_SSL_CTX(s->ssl) != s->tls->credentials.context)
             end_if_refused(s);
     } else if (SSL_get_error(s->ssl, rc) == SSL_ERROR_WANT_READ) {
-        send_protocol(s);
+        send_tls_messages(s);
     } else {
         refuse(s);
     }
@@ -455,7 +458,8 @@ static void report_connected(struct tls_stream *s)
  * bytes are its length, little-endian. This frame has less than 64 KiB, so its third byte is 0. */
 static bool is_tls(struct bytes b)
 {
-    return b.len >= MARK && b.data[0] == 0x16 && b.data[1] == 3 && b.data[2] != 0;
+    /* 0x16: a TLS record of the handshake; 3: the major version */
+    return b.len >= RECOGNIZE_BYTES && b.data[0] == 0x16 && b.data[1] == 3 && b.data[2] != 0;
 }
 
 /* Decides by the first bytes of a client whether it encrypts. Does nothing while there are too few of them. */
@@ -463,11 +467,13 @@ static void recognize(struct tls_stream *s)
 {
     struct tls *tls = s->tls;
     struct bytes first = buf_bytes(&s->held);
-    if (first.len == 0 || (first.len < MARK && first.data[0] == 0x16 && s->end_rc == ERR_OK))
+    if (first.len == 0 ||
+        (first.len < RECOGNIZE_BYTES && first.data[0] == 0x16 && s->end_rc == ERR_OK))
         return;
     if (is_tls(first)) {
         if (list_linked(&s->arrival) || s->end_rc != ERR_OK)
             return;
+        /* the state stays UNKNOWN until tls_streams_begin() begins the handshake */
         list_push_front(&tls->arrivals, &s->arrival);
         if (!env_timer_active(&tls->begin))
             env_timer_start(tls->env, &tls->begin, 0);
@@ -508,6 +514,7 @@ static void deliver_decrypted(struct tls_stream *s)
     while (may_deliver(s)) {
         uint8_t first;
         ERR_clear_error();
+        /* asks the user for memory only if there is a decrypted byte */
         int rc = SSL_peek(s->ssl, &first, 1);
         if (rc <= 0) {
             int error = SSL_get_error(s->ssl, rc);
@@ -517,7 +524,7 @@ static void deliver_decrypted(struct tls_stream *s)
                 refuse(s);
             return;
         }
-        struct env_room room = s->ops->room(s->user, GATHER);
+        struct env_room room = s->ops->room(s->user, RECORD_MAX);
         size_t len = 0;
         if (SSL_read_ex(s->ssl, room.data, room.len, &len) != 1)
             abort(); /* cannot happen: SSL_peek() has found bytes */
@@ -527,15 +534,15 @@ static void deliver_decrypted(struct tls_stream *s)
 
 /* Pauses or resumes the stream below. It is read only while the handshake or the user needs its bytes, and never while
  * more than PROTOCOL_MAX bytes of TLS messages wait for a peer that does not read them. */
-static void update_flow(struct tls_stream *s)
+static void pause_or_resume_under(struct tls_stream *s)
 {
-    bool wanted = (s->state == UNKNOWN || s->state == HANDSHAKE || may_deliver(s)) &&
-                  s->protocol_bytes <= PROTOCOL_MAX &&
-                  !(list_linked(&s->arrival) && s->held.len > ARRIVAL_MAX);
-    if (s->closing || wanted == s->reading)
+    bool should_read = (s->state == UNKNOWN || s->state == HANDSHAKE || may_deliver(s)) &&
+                       s->protocol_bytes <= PROTOCOL_MAX &&
+                       !(list_linked(&s->arrival) && s->held.len > ARRIVAL_MAX);
+    if (s->closing || should_read == s->reading)
         return;
-    s->reading = wanted;
-    if (wanted)
+    s->reading = should_read;
+    if (should_read)
         env_stream_resume(s->under);
     else
         env_stream_pause(s->under);
@@ -563,8 +570,8 @@ static void advance(struct tls_stream *s)
     }
     s->advancing = false;
     if (!s->closing)
-        send_protocol(s);
-    update_flow(s);
+        send_tls_messages(s);
+    pause_or_resume_under(s);
 }
 
 /* True if received bytes need no decryption, so that the stream below can read into the user's memory. */
@@ -580,19 +587,19 @@ static struct env_room under_room(void *user, size_t suggested)
     if (is_direct(s))
         return s->ops->room(s->user, suggested);
     /* Before the handshake is done, received bytes may have to be kept in `held`, so a peer gets little memory. */
-    return (struct env_room){ s->tls->room, s->state == OPEN ? TLS_ROOM : STRANGER_ROOM };
+    return (struct env_room){ s->tls->room, s->state == OPEN ? TLS_ROOM : HANDSHAKE_ROOM };
 }
 
 /* Receives bytes from the stream below. Keeps those in `held` that advance() cannot decrypt or deliver yet. */
 static void under_read(void *user, size_t len, err_t rc)
 {
     struct tls_stream *s = user;
-    if (len == 0) {
+    if (len == 0) { /* the stream below has ended */
         if (s->end_rc == ERR_OK)
             s->end_rc = rc;
     } else if (is_direct(s)) {
         s->ops->read(s->user, len, ERR_OK);
-        update_flow(s);
+        pause_or_resume_under(s);
         return;
     } else if (s->state == UNKNOWN || s->state == PLAIN) {
         append(&s->held, s->tls->room, len);
@@ -641,7 +648,7 @@ void tls_stream_pause(struct env_stream *base)
 {
     struct tls_stream *s = stream_of(base);
     s->paused = true;
-    update_flow(s);
+    pause_or_resume_under(s);
 }
 
 void tls_stream_resume(struct env_stream *base)

@@ -128,6 +128,7 @@ void tls_connect_failed(struct tls_connect *c)
     struct env *env = c->tls->env;
     struct err e = { 0 };
     c->stream = NULL;
+    /* if the server does not encrypt, and that is allowed, connects again without TLS */
     if (!c->is_plain || c->rc == ERR_CANCELLED ||
         env->ops->connect(env, c->address, &c->under, &e) != ERR_OK)
         tls_connect_end(c, c->rc, NULL);
@@ -185,7 +186,7 @@ static bool is_for_clients(const struct tls_credentials *c)
 /* Logs a warning if this node does not trust its own certificate. Other nodes usually have the same authorities. */
 static void warn_if_not_signed(const struct tls *tls)
 {
-    if (!tls->is_pinned && !tls->credentials.fits)
+    if (!tls->is_pinned && !tls->credentials.is_signed)
         logger_warn(
             tls->log,
             "this node's certificate is not signed by an authority in tls.ca_file, so nodes "
@@ -243,8 +244,8 @@ err_t tls_reload(struct tls *tls, struct err *e)
 
 /* Logs a warning if less than `days` are left until `expires`, in seconds since 1970; 0: not known. `whose`: whose
  * certificate expires. `how`: how to replace it. Returns true if it was logged. */
-static bool warn_before(const struct tls *tls, int64_t expires, int days, const char *whose,
-                        const char *how)
+static bool warn_if_expires_soon(const struct tls *tls, int64_t expires, int days,
+                                 const char *whose, const char *how)
 {
     char time[UNITS_TEXT_MAX];
     int64_t now = (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
@@ -263,17 +264,17 @@ static void warn_of_expiry(struct tls *tls)
     char client[80] = "";
     uint64_t now = env_now(tls->env);
     tls_streams_note_clients(tls);
-    const struct tls_expiring *x = tls_expiring_client(tls);
+    const struct tls_expiring *expiring = tls_expiring_client(tls);
     if (tls->expiry_logged != 0 && now - tls->expiry_logged < DAY_NS)
         return;
-    if (x != NULL)
-        snprintf(client, sizeof client, "client %s", x->name);
-    bool of_node = warn_before(tls, tls_expires(tls), CERTIFICATE_DAYS, "this node",
-                               "flotilla cert node"),
-         of_authority = warn_before(tls, tls_authority_expires(tls), AUTHORITY_DAYS,
-                                    "the authority", "docs/deploy.md"),
-         of_client = warn_before(tls, x != NULL ? x->expires : 0, CLIENT_DAYS, client,
-                                 "flotilla cert user");
+    if (expiring != NULL)
+        snprintf(client, sizeof client, "client %s", expiring->name);
+    bool of_node = warn_if_expires_soon(tls, tls_expires(tls), CERTIFICATE_DAYS, "this node",
+                                        "flotilla cert node"),
+         of_authority = warn_if_expires_soon(tls, tls_authority_expires(tls), AUTHORITY_DAYS,
+                                             "the authority", "docs/deploy.md"),
+         of_client = warn_if_expires_soon(tls, expiring != NULL ? expiring->expires : 0,
+                                          CLIENT_DAYS, client, "flotilla cert user");
     if (of_node || of_authority || of_client)
         tls->expiry_logged = now;
 }

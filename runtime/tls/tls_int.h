@@ -20,7 +20,7 @@ struct tls_credentials {
     int64_t expires;                        /* of the certificate, seconds since 1970 */
     /* when the first of the authorities in the certificate's chain expires; 0: not known */
     int64_t authority_expires;
-    bool fits; /* an authority in the files has signed this node's own certificate */
+    bool is_signed; /* an authority in the files has signed this node's own certificate */
 };
 
 /* The revocation lists in the file tls_config.revoked. */

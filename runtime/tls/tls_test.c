@@ -47,7 +47,7 @@ static struct env *contract_open(struct env_contract *c)
     c->unix_dir = c->dir;
     c->world = w;
     make_authority(env);
-    w->tls = open_as(env, NULL, c->dir, &authority, TLS_NODE, seconds(env));
+    w->tls = open_as(env, NULL, c->dir, &authority, TLS_NODE, wall_seconds(env));
     return env;
 }
 
@@ -93,8 +93,8 @@ ENV_CONTRACT_STREAM(ADD)
 TEST(nodes_know_each_other)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     CHECK_STR(p->client.got, "from the server");
@@ -106,8 +106,8 @@ TEST(nodes_know_each_other)
 TEST(a_user_is_no_node)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_USER, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     CHECK(p->server.peer.has_certificate && !p->server.peer.is_node);
@@ -117,8 +117,8 @@ TEST(a_user_is_no_node)
 TEST(a_gateway_also_counts_as_a_node)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_GATEWAY, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_GATEWAY, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     CHECK(p->server.peer.is_node && p->server.peer.is_gateway);
@@ -130,8 +130,8 @@ TEST(a_gateway_also_counts_as_a_node)
 TEST(a_user_cannot_act_as_a_server)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_USER, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_USER, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(p->client.logged, "unsuitable certificate purpose");
@@ -144,9 +144,10 @@ TEST(a_certificate_of_another_authority_is_refused)
     struct pair *p = pair_new();
     struct tls_pair other;
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("other", seconds(p->client.env), 30, &other, &e), e);
-    open_tls(&p->client, &other, TLS_NODE, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
+             e);
+    open_tls(&p->client, &other, TLS_NODE, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "");
     CHECK_CONTAINS(p->server.logged, "certificate of the other side is not accepted");
@@ -160,10 +161,11 @@ TEST(a_node_warns_if_no_authority_of_its_file_has_signed_its_certificate)
     struct pair *p = pair_new();
     struct tls_pair other;
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("other", seconds(p->client.env), 30, &other, &e), e);
-    open_tls(&p->client, &other, TLS_NODE, seconds(p->client.env));
+    CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
+             e);
+    open_tls(&p->client, &other, TLS_NODE, wall_seconds(p->client.env));
     CHECK_CONTAINS(p->client.logged, "is not signed by an authority in tls.ca_file");
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     CHECK_STR(p->server.logged, "");
     write_file(p->server.env, "/test", "ca.crt", &other.certificate);
     CHECK_OK(tls_reload(p->server.tls, &e), e);
@@ -176,8 +178,8 @@ TEST(an_expired_certificate_is_refused)
 {
     static const int64_t two_months = 60 * 24 * 3600;
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env) - two_months);
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env) - two_months);
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "");
     CHECK_CONTAINS(p->server.logged, "certificate has expired");
@@ -190,14 +192,14 @@ TEST(a_node_warns_of_a_clients_certificate_that_expires_soon)
     static const int64_t day = 24 * 3600;
     static const struct {
         enum tls_owner owner;
-        int64_t age;
+        int64_t age_days; /* of 30; the warning comes in the last tenth */
         bool is_reported;
     } cases[] = { { TLS_USER, 26, false }, { TLS_USER, 28, true }, { TLS_NODE, 28, false } };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct pair *p = pair_new();
-        int64_t made = seconds(p->client.env) - cases[i].age * day;
+        int64_t made = wall_seconds(p->client.env) - cases[i].age_days * day;
         open_tls(&p->client, &authority, cases[i].owner, made);
-        open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+        open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
         exchange_messages(p);
         const struct tls_expiring *x = tls_expiring_client(p->server.tls);
         CHECK_EQ(x != NULL, cases[i].is_reported);
@@ -219,8 +221,9 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
 {
     static const int64_t day = 24 * 3600;
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env) - 25 * day);
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+    /* 5 days are left of the server's certificate, 30 of the client's and of the authority */
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env) - 25 * day);
     exchange_messages(p);
     (void)sim_world_run_for(p->client.world, 70 * UINT64_C(1000000000));
     CHECK_CONTAINS(p->server.logged, "whose=\"this node\"");
@@ -234,7 +237,7 @@ TEST(a_node_warns_before_its_certificate_and_the_authority_expire)
 TEST(a_client_without_encryption_is_recognized)
 {
     struct pair *p = pair_new();
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     CHECK_STR(p->client.got, "from the server");
@@ -245,7 +248,7 @@ TEST(a_client_without_encryption_is_recognized)
 TEST(a_server_without_encryption_is_refused)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(p->client.logged, "does not encrypt");
@@ -255,7 +258,8 @@ TEST(a_server_without_encryption_is_refused)
 TEST(nodes_can_begin_to_encrypt_one_after_the_other)
 {
     struct pair *p = pair_new();
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+    /* open_tls() has made the files; the client opens them again with allow_plain */
     tls_close(p->client.tls);
     struct tls_config config = { .certificate = "/test/node.crt",
                                  .key = "/test/node.key",
@@ -297,23 +301,25 @@ static void remove_purpose(struct tls_pair *pair)
 TEST(a_certificate_without_a_purpose_belongs_to_no_node)
 {
     /* 0: the client has such a certificate; 1: the server */
-    for (unsigned server = 0; server < 2; server++) {
+    for (unsigned on_server = 0; on_server < 2; on_server++) {
         struct pair *p = pair_new();
-        struct end *x = server ? &p->server : &p->client;
+        struct end *x = on_server ? &p->server : &p->client;
         struct tls_pair own;
         struct err e = { 0 };
-        open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
-        open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
-        CHECK_OK(tls_sign(&authority, TLS_USER, "test", seconds(x->env), 30, &own, &e), e);
+        open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+        open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
+        CHECK_OK(
+            tls_sign(&authority, TLS_USER, "test", wall_seconds(x->env), /* days */ 30, &own, &e),
+            e);
         remove_purpose(&own);
         write_file(x->env, "/test", "node.crt", &own.certificate);
         write_file(x->env, "/test", "node.key", &own.key);
         CHECK_OK(tls_reload(x->tls, &e), e);
         tls_pair_free(&own);
         exchange_messages(p);
-        CHECK_STR(p->server.got, server ? "" : "from the client");
+        CHECK_STR(p->server.got, on_server ? "" : "from the client");
         CHECK(!p->server.peer.is_node);
-        CHECK_EQ(p->connect_rc, server ? ERR_PERMISSION_DENIED : ERR_OK);
+        CHECK_EQ(p->connect_rc, on_server ? ERR_PERMISSION_DENIED : ERR_OK);
         pair_free(p);
     }
 }
@@ -322,7 +328,7 @@ TEST(a_certificate_without_a_purpose_belongs_to_no_node)
 
 /* Opens the TLS of a node whose cluster makes its own certificates. `made`: when the node's certificate was made, in
  * seconds since 1970. */
-static void open_own(struct end *x, int64_t made)
+static void open_with_own_certificates(struct end *x, int64_t made)
 {
     struct tls_directory d;
     struct tls_pair own;
@@ -356,7 +362,7 @@ TEST(a_node_that_joins_knows_the_authority_by_its_fingerprint)
 {
     struct pair *p = pair_new();
     open_pinned(&p->client, &authority);
-    open_own(&p->server, seconds(p->server.env));
+    open_with_own_certificates(&p->server, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_OK);
     CHECK_STR(p->server.got, "from the client");
@@ -370,9 +376,9 @@ TEST(a_node_that_joins_refuses_other_clusters)
     struct pair *p = pair_new();
     struct tls_pair other;
     struct err e = { 0 };
-    CHECK_OK(tls_make_authority("test", seconds(p->client.env), 30, &other, &e), e);
+    CHECK_OK(tls_make_authority("test", wall_seconds(p->client.env), /* days */ 30, &other, &e), e);
     open_pinned(&p->client, &other);
-    open_own(&p->server, seconds(p->server.env));
+    open_with_own_certificates(&p->server, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(tls_refusal(p->client.tls), "another cluster than the join token");
@@ -387,7 +393,7 @@ TEST(a_node_that_joins_accepts_no_user_as_a_server)
 {
     struct pair *p = pair_new();
     open_pinned(&p->client, &authority);
-    open_tls(&p->server, &authority, TLS_USER, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_USER, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     pair_free(p);
@@ -397,7 +403,7 @@ TEST(an_authority_may_expire_before_the_certificates)
 {
     static const int64_t day = 24 * 3600;
     struct pair *p = pair_new(); /* its authority expires in 30 days */
-    int64_t now = seconds(p->client.env);
+    int64_t now = wall_seconds(p->client.env);
     /* this certificate expires 30 days after it is made */
     open_tls(&p->client, &authority, TLS_NODE, now + 10 * day);
     CHECK_EQ(tls_expires(p->client.tls), now + 40 * day);
@@ -413,7 +419,7 @@ TEST(a_node_that_joins_accepts_no_gateway_as_a_server)
 {
     struct pair *p = pair_new();
     open_pinned(&p->client, &authority);
-    open_tls(&p->server, &authority, TLS_GATEWAY, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_GATEWAY, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(tls_refusal(p->client.tls), "name the address of a store");
@@ -427,7 +433,7 @@ TEST(a_stranger_is_told_apart_where_the_administrator_makes_the_certificates)
 {
     struct pair *p = pair_new();
     open_pinned(&p->client, &authority);
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     CHECK(p->server.peer.is_stranger && !p->server.peer.has_certificate && !p->server.peer.is_node);
@@ -441,9 +447,9 @@ TEST(a_renewal_interrupts_no_connection)
     struct pair *p = pair_new();
     struct bytes more = BYTES(", again");
     /* a certificate of this age is renewed within the next hour */
-    int64_t made = seconds(p->client.env) - 20 * day + 1800;
-    open_own(&p->client, made);
-    open_own(&p->server, made);
+    int64_t made = wall_seconds(p->client.env) - 20 * day + 1800;
+    open_with_own_certificates(&p->client, made);
+    open_with_own_certificates(&p->server, made);
     exchange_messages(p);
     CHECK_EQ(tls_expires(p->server.tls), made + 30 * day);
     (void)sim_world_run_for(p->client.world, two_hours);
@@ -475,8 +481,8 @@ TEST(small_writes_are_fast_after_a_large_one)
     static struct env_write writes[2 * SMALL_WRITES + 1];
     struct pair *p = pair_new();
     struct bytes large = { calloc(1, LARGE), LARGE };
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     exchange_messages(p);
     double before = write_small(p->client.stream, writes);
     writes[2 * SMALL_WRITES].done = ignore_write;
@@ -492,10 +498,12 @@ TEST(files_are_read_again)
     struct pair *p = pair_new();
     struct err e = { 0 };
     struct tls_pair next;
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     int64_t before = tls_expires(p->server.tls);
-    CHECK_EQ(before, seconds(p->server.env) + 30 * 24 * 3600);
-    CHECK_OK(tls_sign(&authority, TLS_NODE, "next", seconds(p->server.env), 60, &next, &e), e);
+    CHECK_EQ(before, wall_seconds(p->server.env) + 30 * 24 * 3600);
+    CHECK_OK(tls_sign(&authority, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 60,
+                      &next, &e),
+             e);
     write_file(p->server.env, "/test", "node.crt", &next.certificate);
     CHECK_EQ(tls_reload(p->server.tls, &e),
              ERR_INVALID_ARGUMENT); /* the key is still the old one */
@@ -506,7 +514,7 @@ TEST(files_are_read_again)
     CHECK_OK(tls_reload(p->server.tls, &e), e);
     CHECK_EQ(tls_expires(p->server.tls), before + 30 * INT64_C(24) * 3600);
     tls_pair_free(&next);
-    open_tls(&p->client, &authority, TLS_NODE, seconds(p->client.env));
+    open_tls(&p->client, &authority, TLS_NODE, wall_seconds(p->client.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
     pair_free(p);
@@ -518,10 +526,12 @@ TEST(a_node_keeps_its_certificate_if_the_new_one_is_for_clients)
     struct pair *p = pair_new();
     struct err e = { 0 };
     struct tls_pair user;
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
-    open_tls(&p->client, &authority, TLS_USER, seconds(p->client.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
     CHECK(!tls_is_for_clients(p->server.tls) && tls_is_for_clients(p->client.tls));
-    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", seconds(p->server.env), 60, &user, &e), e);
+    CHECK_OK(tls_sign(&authority, TLS_USER, "anna", wall_seconds(p->server.env), /* days */ 60,
+                      &user, &e),
+             e);
     write_file(p->server.env, "/test", "node.crt", &user.certificate);
     write_file(p->server.env, "/test", "node.key", &user.key);
     tls_pair_free(&user);
@@ -541,7 +551,7 @@ TEST(a_damaged_second_authority_is_not_left_out)
     struct err e = { 0 };
     CHECK_OK(env_mkdir(env, "/test", &e), e);
     make_authority(env);
-    struct tls *tls = open_as(env, NULL, "/test", &authority, TLS_NODE, seconds(env));
+    struct tls *tls = open_as(env, NULL, "/test", &authority, TLS_NODE, wall_seconds(env));
     struct buf both = { 0 };
     struct bytes one = buf_bytes(&authority.certificate);
     CHECK_EQ(buf_append(&both, one), ERR_OK);
@@ -645,11 +655,12 @@ TEST(key_updates_for_a_client_that_does_not_read_are_limited)
     c.ssl = SSL_new(context);
     SSL_set_bio(c.ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
     SSL_set_connect_state(c.ssl);
-    open_tls(&p->server, &authority, TLS_NODE, seconds(p->server.env));
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     CHECK_OK(env_listen(p->server.env, "127.0.0.1:7700", accepted, p, &p->listener, &e), e);
     CHECK_OK(env_connect(p->client.env, env_listener_address(p->listener), &c.connect, &e), e);
     (void)sim_world_run_for(p->client.world, SECOND);
     CHECK(SSL_is_init_finished(c.ssl));
+    /* from now on the client reads nothing */
     env_stream_pause(c.stream);
     for (int i = 0; i < UPDATES; i++) {
         CHECK_EQ(SSL_key_update(c.ssl, SSL_KEY_UPDATE_REQUESTED), 1);
@@ -675,8 +686,8 @@ enum { CLIENTS = 300 };
 struct crowd {
     struct env *env;
     int clients[CLIENTS + 1];
-    unsigned
-        answered; /* handshakes that the server has answered when it reads from the last client */
+    /* handshakes that the server has answered when it reads from the last client */
+    unsigned answered;
     uint8_t room[16];
     struct env_stream *streams[CLIENTS + 1];
     unsigned accepted, closed;
@@ -694,8 +705,8 @@ static struct env_room crowd_room(void *user, size_t suggested)
     return (struct env_room){ ((struct crowd *)user)->room, 16 };
 }
 
-/* Called only for the client that does not encrypt, because the handshakes of the others do not end. Counts those that
- * the server has answered until now. */
+/* Called only for the client that does not encrypt, because the handshakes of the others do not end. Counts the
+ * handshakes that the server has answered until now. */
 static void crowd_read(void *user, size_t len, err_t rc)
 {
     struct crowd *c = user;
@@ -720,7 +731,7 @@ static void crowd_accepted(void *user, struct env_stream *stream)
     env_stream_start(stream, &ops, c);
 }
 
-/* Returns the first message of a client's handshake. */
+/* Appends the first message of a client's handshake to `ret`. */
 static void make_first_message(struct buf *ret)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
@@ -759,7 +770,7 @@ TEST(many_handshakes_leave_time_for_other_work)
     c.env = world_env(world);
     make_authority(c.env);
     char *dir = test_dir();
-    struct tls *tls = open_as(c.env, NULL, dir, &authority, TLS_NODE, seconds(c.env));
+    struct tls *tls = open_as(c.env, NULL, dir, &authority, TLS_NODE, wall_seconds(c.env));
     CHECK_OK(env_listen(c.env, "127.0.0.1:0", crowd_accepted, &c, &listener, &e), e);
     uint16_t port = (uint16_t)atoi(strrchr(env_listener_address(listener), ':') + 1);
     make_first_message(&first);
