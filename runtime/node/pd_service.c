@@ -26,11 +26,11 @@ struct node_pd_service {
     unsigned commands; /* number of forwarded commands that have no response yet */
 };
 
-void node_pd_reply(struct node_call *call, const struct buf *rest)
+void node_pd_reply(struct node_call *call, const struct buf *fields)
 {
     struct buf body = { 0 };
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    if (buf_append(&body, buf_bytes(rest)) != ERR_OK)
+    if (buf_append(&body, buf_bytes(fields)) != ERR_OK)
         abort(); /* no memory for a small response */
     node_call_reply(call, ERR_OK, &body);
     buf_free(&body);
@@ -39,7 +39,7 @@ void node_pd_reply(struct node_call *call, const struct buf *rest)
 void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, const char *why)
 {
     struct region_hint hint = { REGION_SYSTEM, node_pd_client_leader(n->pd_client) };
-    node_call_refuse(call, rc, why, rc == ERR_SERVER_IS_BUSY ? 100 : 0, &hint);
+    node_call_refuse(call, rc, why, /* backoff_ms */ rc == ERR_SERVER_IS_BUSY ? 100 : 0, &hint);
 }
 
 /* ---- Heartbeats --------------------------------------------------------------------------- */
@@ -184,14 +184,15 @@ static void command_done(struct node_cluster_request *request)
 static err_t check_gateway_command(const struct net_call *net, struct bytes name,
                                    struct value *arguments, struct err *e)
 {
-    char text[40];
+    char command[40];
     if (!net_call_peer(net)->is_gateway)
         return ERR_OK;
-    snprintf(text, sizeof text, "%.*s", (int)(name.len < sizeof text ? name.len : 0),
+    /* a name that is too long becomes "", and is not cut to the name of another command */
+    snprintf(command, sizeof command, "%.*s", (int)(name.len < sizeof command ? name.len : 0),
              (const char *)name.data);
-    if (arguments->kind == VALUE_MAP && strcmp(text, "audit.add") == 0)
+    if (arguments->kind == VALUE_MAP && strcmp(command, "audit.add") == 0)
         value_set_u64(arguments, "node", net_call_store(net));
-    return node_access_check_gateway(text, e);
+    return node_access_check_gateway(command, e);
 }
 
 /* Runs a command that another node has forwarded. Field numbers of DriverAskRequest: name 1, arguments 2 (packed
@@ -261,7 +262,7 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
     if (ns == NULL ||
         (!assertion_row_mode(ns->mode, &buckets) && !node_hashed_mode(ns->mode, &buckets)))
         return;
-    key->len = BUCKET_PREFIX;
+    key->len = BUCKET_PREFIX; /* now it is the first key of its bucket */
     uint16_t bucket = load_u16_be(key->data + 4);
     if (bytes_compare(buf_bytes(key), region_start) <= 0 && bucket + 1u < buckets)
         /* the region begins in this bucket, so it can be split only behind this bucket */

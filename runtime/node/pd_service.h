@@ -19,8 +19,8 @@ void node_pd_service_wake_all(struct node *n);
 /* No forwarded command may be running. NULL is allowed. */
 void node_pd_service_free(struct node_pd_service *d);
 
-/* Sends a response with status OK. `rest`: the other fields of the response, encoded. */
-void node_pd_reply(struct node_call *call, const struct buf *rest);
+/* Sends a response with status OK. `fields`: the other fields of the response, encoded. */
+void node_pd_reply(struct node_call *call, const struct buf *fields);
 /* Sends the error `rc`. If it is NOT_LEADER, the response names the PD leader. */
 void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, const char *why);
 

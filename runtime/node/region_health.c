@@ -17,6 +17,7 @@ unsigned region_health_wanted(const struct pd_region_view *region,
 {
     unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured,
              usable = cluster->usable;
+    /* with too few stores: their number, less one if it is even */
     return usable < wanted ? usable - (usable > 0 && usable % 2 == 0) : wanted;
 }
 

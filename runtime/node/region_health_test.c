@@ -8,25 +8,25 @@ TEST(region_health_counts_regions_with_problems)
     const struct pd_store_view stores[] = { { .id = 1, .state = "up" },
                                             { .id = 2, .state = "up" },
                                             { .id = 3, .state = "down" } };
-    const struct pd_peer_view whole[] = { { .store = 1, .alive = true },
-                                          { .store = 2, .alive = true },
-                                          { .store = 3, .alive = true } },
+    const struct pd_peer_view healthy[] = { { .store = 1, .alive = true },
+                                            { .store = 2, .alive = true },
+                                            { .store = 3, .alive = true } },
                               behind[] = { { .store = 1, .alive = true },
                                            { .store = 2, .alive = true },
                                            { .store = 3, .alive = true, .behind = PD_BEHIND_ALL } };
     const struct pd_region_view regions[] = {
-        { .id = 1, .leader_store = 1, .peers = whole, .peer_count = 3 },
+        { .id = 1, .leader_store = 1, .peers = healthy, .peer_count = 3 },
         { .id = 2, .leader_store = 2, .peers = behind, .peer_count = 3 },
-        { .id = 3, .leader_store = 1, .peers = whole, .peer_count = 2 },
+        { .id = 3, .leader_store = 1, .peers = healthy, .peer_count = 2 },
         { .id = 4, .leader_store = 3, .peers = behind, .peer_count = 3 },
     };
     const struct pd_view view = {
         .stores = stores, .store_count = 3, .regions = regions, .region_count = 4
     };
-    struct region_health_counts three = region_health_count(&view, 3),
-                                one = region_health_count(&view, 1);
-    CHECK(three.no_leader == 1 && three.degraded == 2);
-    CHECK(one.no_leader == 1 && one.degraded == 1); /* one replica would be enough */
+    struct region_health_counts wants_three = region_health_count(&view, /* configured */ 3),
+                                wants_one = region_health_count(&view, /* configured */ 1);
+    CHECK(wants_three.no_leader == 1 && wants_three.degraded == 2);
+    CHECK(wants_one.no_leader == 1 && wants_one.degraded == 1); /* region 3 has enough replicas */
 }
 
 TEST_MAIN()

@@ -115,6 +115,7 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
     for (size_t i = 0; i < info->peer_count; i++) {
         const struct region_peer_info *p = &info->peers[i];
         bool self = p->id == info->peer_id;
+        /* `match` 0: the peer has acknowledged nothing to this leader yet */
         uint64_t behind = p->match == 0                ? PD_BEHIND_ALL
                           : p->match < info->committed ? info->committed - p->match
                                                        : 0;
@@ -161,15 +162,17 @@ static bool report_region(void *user, const struct region_info *info)
 {
     struct round *w = user;
     struct pd_report report;
-    struct reported *t = reported_of(w->r, info->id);
+    struct reported *last = reported_of(w->r, info->id);
     node_reports_fill(info, &report);
-    struct reported now = summarize(info, &report);
-    bool changed = !is_equal(t, &now), left_out = now.term == 0 && now.leader != 0 && t->term == 0;
+    struct reported current = summarize(info, &report);
+    /* term 0: this store does not lead the region */
+    bool changed = !is_equal(last, &current),
+         left_out = current.term == 0 && current.leader != 0 && last->term == 0;
     bool full = w->out->len >= CHANGED_BYTES;
     w->r->more = w->r->more || (full && changed && !left_out);
     if (!left_out && (full || (!changed && w->unchanged == UNCHANGED_MAX)))
         return false;
-    *t = now;
+    *last = current;
     if (left_out)
         return true;
     w->unchanged += !changed;

@@ -127,17 +127,20 @@ static bool is_removed(const struct node *n, uint64_t store)
 /* Returns a store that uses a certificate revoked by `one`, or a store whose address is the revoked name; 0: there is
  * none. A gateway with a gateway's certificate does not count: no data depends on it, and otherwise nobody could revoke
  * a stolen certificate while the thief uses it. */
-static uint64_t find_store_that_uses(const struct node_revoked *x, const struct pd_revocation *one)
+static uint64_t find_store_that_uses(const struct node_revoked *revoked,
+                                     const struct pd_revocation *one)
 {
-    const struct node *n = x->node;
+    const struct node *n = revoked->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct tls_revocation r = to_tls_revocation(one);
-    if (tls_revokes_own(n->options.tls, &r))
+    struct tls_revocation revocation = to_tls_revocation(one);
+    if (tls_revokes_own(n->options.tls, &revocation))
         return n->node_id;
-    for (size_t i = 0; i < x->count; i++)
-        if (!x->members[i].peer.is_gateway && revokes_peer(n, one, &x->members[i].peer) &&
-            is_member(x, &x->members[i]) && !is_removed(n, x->members[i].store))
-            return x->members[i].store;
+    for (size_t i = 0; i < revoked->count; i++)
+        if (!revoked->members[i].peer.is_gateway &&
+            revokes_peer(n, one, &revoked->members[i].peer) &&
+            is_member(revoked, &revoked->members[i]) && !is_removed(n, revoked->members[i].store))
+            return revoked->members[i].store;
+    /* Only for a revocation by name: also stores that have sent no heartbeat to this node. */
     for (size_t i = 0; i < m->store_count && one->serial[0] == '\0'; i++)
         if (m->stores[i].desired_state != PD_STORE_REMOVED &&
             is_name_of(one->name, m->stores[i].address) && !is_removed(n, m->stores[i].id))
@@ -168,7 +171,7 @@ static bool read_serial(struct bytes in, char ret[PD_REVOKED_SERIAL + 1])
     size_t len = 0, odd;
     for (size_t i = 0; i < in.len; i++) {
         if (in.data[i] == ':' || (len == 0 && in.data[i] == '0'))
-            continue;
+            continue; /* a separator, or a leading zero */
         if (!isxdigit(in.data[i]) || len == PD_REVOKED_SERIAL)
             return false;
         digits[len++] = (char)toupper(in.data[i]);
@@ -181,6 +184,7 @@ static bool read_serial(struct bytes in, char ret[PD_REVOKED_SERIAL + 1])
     return true;
 }
 
+/* Reads the argument `name` or `serial`; exactly one of them must be given. The revocation gets the present time. */
 static err_t read_revocation(const struct node *n, const struct value *arguments,
                              struct pd_revocation *ret, struct err *e)
 {
@@ -205,7 +209,7 @@ static err_t read_revocation(const struct node *n, const struct value *arguments
     return ERR_OK;
 }
 
-static err_t refuse_own(struct err *e)
+static err_t refuse_own_certificate(struct err *e)
 {
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "that is your own certificate, and you would lose access at once: revoke it on "
@@ -222,12 +226,12 @@ err_t node_revoked_check_not_own(const struct node *n, const struct value *argum
         return ERR_OK;
     snprintf(address, sizeof address, "%.*s", (int)sender.address.len,
              (const char *)sender.address.data);
-    return tls_peer_has_shown(n->options.tls, address, serial) ? refuse_own(e) : ERR_OK;
+    return tls_peer_has_shown(n->options.tls, address, serial) ? refuse_own_certificate(e) : ERR_OK;
 }
 
 /* Refuses to revoke a certificate that a store uses, or the sender's own name. */
-static err_t check_use(const struct node *n, const struct value *arguments,
-                       const struct pd_revocation *one, struct err *e)
+static err_t check_not_in_use(const struct node *n, const struct value *arguments,
+                              const struct pd_revocation *one, struct err *e)
 {
     struct node_sender sender = node_access_sender(arguments);
     uint64_t store = find_store_that_uses(n->revoked, one);
@@ -240,7 +244,7 @@ static err_t check_use(const struct node *n, const struct value *arguments,
                        (unsigned long long)store, (unsigned long long)store);
     if (sender.kind == NODE_SENDER_USER && one->name[0] != '\0' &&
         bytes_equal(sender.name, BYTES(one->name)))
-        return refuse_own(e);
+        return refuse_own_certificate(e);
     return ERR_OK;
 }
 
@@ -257,18 +261,19 @@ static void put_revocation(const struct pd_revocation *one, struct value *ret)
 
 /* Looks for a gateway at `address` whose certificate has another name: a gateway that has moved keeps the certificate
  * with its old address. Returns that name; NULL: there is no such gateway. */
-static const char *find_other_name(const struct node *n, const char *address)
+static const char *find_moved_gateway_name(const struct node *n, const char *address)
 {
-    const struct node_revoked *x = n->revoked;
+    const struct node_revoked *revoked = n->revoked;
     struct pd_view view;
     struct err e = { 0 };
     if (pd_get_view(n->pd, &view, &e) != ERR_OK)
         return NULL;
     for (size_t i = 0; i < view.store_count; i++)
-        for (size_t k = 0; is_name_of(address, view.stores[i].address) && k < x->count; k++)
-            if (x->members[k].store == view.stores[i].id && x->members[k].peer.is_gateway &&
-                strcmp(x->members[k].peer.name, address) != 0)
-                return x->members[k].peer.name;
+        for (size_t k = 0; is_name_of(address, view.stores[i].address) && k < revoked->count; k++)
+            if (revoked->members[k].store == view.stores[i].id &&
+                revoked->members[k].peer.is_gateway &&
+                strcmp(revoked->members[k].peer.name, address) != 0)
+                return revoked->members[k].peer.name;
     return NULL;
 }
 
@@ -282,29 +287,29 @@ static const char *find_note(const struct node *n, const struct pd_revocation *o
                              size_t size, bool *known)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    const char *other = one->serial[0] == '\0' ? find_other_name(n, one->name) : NULL;
+    const char *moved_name = one->serial[0] == '\0' ? find_moved_gateway_name(n, one->name) : NULL;
     if (one->serial[0] != '\0')
-        return NULL;
-    if (other != NULL) {
+        return NULL; /* only revocations by name get notes */
+    if (moved_name != NULL) {
         *known = false;
         snprintf(
             text, size,
             "the gateway there has moved, and its certificate has the name \"%s\": revoke that "
             "to cut it off",
-            other);
+            moved_name);
         return text;
     }
     for (size_t i = 0; i < n->revoked->count; i++)
         if (n->revoked->members[i].peer.is_gateway &&
             strcmp(n->revoked->members[i].peer.name, one->name) == 0)
-            return NULL;
+            return NULL; /* the name of a gateway */
     for (size_t i = 0; i < m->store_count; i++)
         if (is_name_of(one->name, m->stores[i].address))
             return "a store also has the authority's key: if its disk is in wrong hands, replace "
                    "the authority";
     if (m->users.count > 0 ? pd_users_find(&m->users, BYTES(one->name)) != NULL
                            : strchr(one->name, ':') == NULL)
-        return NULL;
+        return NULL; /* the name of a user, or possibly so */
     *known = false;
     snprintf(text, size,
              "no store, gateway or user of this cluster has the name \"%s\". A certificate with it "
@@ -321,7 +326,7 @@ NODE_CLUSTER_COMMAND(cert_revoke)
     if (rc == ERR_OK)
         rc = read_revocation(n, arguments, &one, e);
     if (rc == ERR_OK)
-        rc = check_use(n, arguments, &one, e);
+        rc = check_not_in_use(n, arguments, &one, e);
     if (rc == ERR_OK)
         rc = pd_revoke(n->pd, &one, e);
     if (rc != ERR_OK)

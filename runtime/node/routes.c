@@ -39,12 +39,13 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
     buf_clear(&p->start);
     *ret = (struct kv_route){ .region_id = cached.id, .leader_store = cached.leader_store };
     if (region_info_at(n->regions, key, &info) == ERR_OK)
-        put_local(p, &info, ret);
+        put_local(p, &info, ret); /* a replica on this store is preferred to the cache */
     else if (!is_cached || pd_report_read_region(cached.region, &report, NULL) != ERR_OK)
         return false;
     else if (buf_append(&p->region, cached.region) != ERR_OK ||
              buf_append(&p->start, report.region.start_key) != ERR_OK)
         abort(); /* no memory for less than a kilobyte */
+    /* If the replica on this store knows no leader, the cache may know one. */
     if (ret->leader_store == 0 && ret->region_id == cached.id)
         ret->leader_store = cached.leader_store;
     ret->region = buf_bytes(&p->region);
@@ -91,7 +92,7 @@ void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *rou
     node_pd_client_namespaces(p->node->pd_client, exclude_hashed, &shown);
     if ((!shown.hashed && shown.from == 0 && shown.end == 0) ||
         pd_report_read_region(route->region, &report, NULL) != ERR_OK)
-        return;
+        return; /* there is no hash namespace, or the region is malformed */
     store_u32_be(from, shown.hashed ? ns : shown.from);
     store_u32_be(end, shown.hashed ? ns + 1 : shown.end);
     struct pd_region_view *r = &report.region;

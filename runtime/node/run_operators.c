@@ -69,7 +69,8 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
         return region_merge(o->regions, op->region,
                             (struct region_epoch){ op->conf_ver, op->version },
                             (struct region_epoch){ op->right_conf_ver, op->right_version }, e);
-    case PD_OPERATOR_DELETE_REPLICA: /* `store` has the id of the removed peer */
+    case PD_OPERATOR_DELETE_REPLICA:
+        /* `store` has the id of the removed peer. `conf_ver` 0: the region was merged. */
         region_removed(o->regions, op->region, op->store,
                        op->conf_ver != 0 ? op->conf_ver : REGION_ENDED);
         return ERR_OK;
@@ -107,6 +108,7 @@ void node_operators_run(struct node_operators *o, const struct pd_operator *op, 
 {
     struct region_info info;
     struct err e = { 0 };
+    /* DELETE_REPLICA has the id 0: it runs each time, and its errors are not reported. */
     for (size_t i = 0; i < NODE_OPERATORS_KEPT; i++)
         if (op->id != 0 && o->received[i] == op->id)
             return; /* the PD leader repeats an operator until a report shows its result */
@@ -162,7 +164,7 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
                            "the other replica did not become the leader");
             changed = true;
         }
-        *w = o->watched[--o->watched_count];
+        *w = o->watched[--o->watched_count]; /* stops watching the region */
     }
     return changed;
 }

@@ -208,10 +208,10 @@ static void scan_answered(struct node_cluster_request *request)
     struct bytes next = value_get_bytes(request->result, "next", (struct bytes){ 0 });
     for (size_t i = 0; rows != NULL && rows->kind == VALUE_LIST && i < rows->count; i++)
         value_put_copy(value_add(s->rows), &rows->items[i]);
-    double left = s->limit - (double)s->rows->count;
-    bool more = next.len > 0 && left >= 1;
+    double rows_left = s->limit - (double)s->rows->count;
+    bool more = next.len > 0 && rows_left >= 1;
     value_put_bytes(value_set(s->arguments, "from"), next);
-    value_put_number(value_set(s->arguments, "limit"), left);
+    value_put_number(value_set(s->arguments, "limit"), rows_left);
     value_free(request->result);
     if (!more)
         scan_end(s, ERR_OK, NULL);
@@ -264,6 +264,7 @@ static void run_command(void *user, const char *name, const struct value *argume
 
 /* ---- Rights ------------------------------------------------------------------------------- */
 
+/* Called before a command of a script runs: checks that its sender may run it. */
 static err_t check_rights(void *user, const char *name, const struct value *arguments,
                           struct err *e)
 {

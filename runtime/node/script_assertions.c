@@ -62,15 +62,16 @@ static void ask(struct node *n, uint16_t method, struct buf *message, const stru
     if (asked == NULL)
         abort(); /* no memory for a small struct */
     *asked = (struct asked){ call, convert };
-    pb_append_u64(message, 2, ns.id);
+    pb_append_u64(message, 2, ns.id); /* namespace_id, in queries and appends */
     node_assertions_ask(n->assertions, method, message, /* trace */ (struct bytes){ 0 }, answered,
                         asked);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. If the assertion
- * does not say since when it is valid, `since` is the time of its stamp, in parentheses. */
+/* Adds an assertion to `rows`, with only the fields that a screen has room for, and its id to `ids`. `found`: a
+ * StoredAssertion { record 1, hlc 2 }. If the assertion does not say since when it is valid, the field `since` is the
+ * time of its stamp, in parentheses. */
 static void add_row(struct bytes found, struct value *rows, struct value *ids)
 {
     char id_text[ASSERTION_ID_TEXT], time[UNITS_TEXT_MAX], since[UNITS_TEXT_MAX + 2];
@@ -100,7 +101,7 @@ static void add_row(struct bytes found, struct value *rows, struct value *ids)
     value_put_text(value_set(row, "since"), since);
 }
 
-/* Converts a QueryAssertionsResponse (assertion_query.c has its fields). */
+/* Converts a QueryAssertionsResponse. Field numbers: assertions 2, more 3, next 4, missing 6 (a list of shards). */
 static struct value *convert_query(struct bytes in, struct err *e)
 {
     struct value *ret = value_new(VALUE_MAP), *rows = value_new(VALUE_LIST),
@@ -175,6 +176,7 @@ void node_script_query_assertions(struct node *n, const struct value *arguments,
         return;
     }
     double limit = value_get_number(arguments, "limit", 0);
+    /* a QueryAssertionsRequest (proto/assertpb.proto) */
     pb_append_bytes(&message, 4, value_get_bytes(arguments, "subject", none));
     pb_append_bytes(&message, 5, value_get_bytes(arguments, "predicate", none));
     pb_append_u64(&message, 6, value_get_bool(arguments, "oldest_first", false));
@@ -213,7 +215,7 @@ void node_script_show_assertion(struct node *n, const struct value *arguments,
                           "an id is 66 hexadecimal digits that begin with 01", NULL);
         return;
     }
-    pb_append_item(&message, 3, bytes_from(id.bytes, sizeof id.bytes));
+    pb_append_item(&message, 3, bytes_from(id.bytes, sizeof id.bytes)); /* the field `ids` */
     ask(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_show);
 }
 

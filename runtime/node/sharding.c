@@ -79,14 +79,14 @@ static err_t call_function(struct shard_function *f, struct bytes first, struct 
 err_t node_sharding_bucket(struct shard_function *f, struct bytes first, struct bytes second,
                            uint32_t buckets, uint16_t *ret, struct err *e)
 {
-    struct buf text = { 0 };
+    struct buf function_result = { 0 };
     struct err why = { 0 };
-    err_t rc = f != NULL ? call_function(f, first, second, &text, &why) : ERR_OK;
+    err_t rc = f != NULL ? call_function(f, first, second, &function_result, &why) : ERR_OK;
     if (rc == ERR_OK)
-        *ret = assertion_row_bucket(f != NULL ? buf_bytes(&text) : first, buckets);
+        *ret = assertion_row_bucket(f != NULL ? buf_bytes(&function_result) : first, buckets);
     else
         rc = err_set(e, ERR_INVALID_ARGUMENT, "the namespace's shard function fails: %s", why.msg);
-    buf_free(&text);
+    buf_free(&function_result);
     return rc;
 }
 
@@ -114,18 +114,18 @@ static void count_shard_function(void *user, const struct storage_namespace *ns)
 void node_sharding_check(struct env *env, struct storage *store, struct cores *cores,
                          struct node_sharding_check *c)
 {
-    unsigned count = 0;
+    unsigned function_count = 0;
     c->error = (struct err){ 0 };
     c->rc = ERR_OK;
-    storage_namespaces(store, count_shard_function, &count);
+    storage_namespaces(store, count_shard_function, &function_count);
     if (c->text.len > SCRIPT_SHARD_TEXT_MAX)
         c->rc = err_set(&c->error, ERR_TOO_LARGE,
                         "the shard function has %zu bytes, and the limit is %d", c->text.len,
                         SCRIPT_SHARD_TEXT_MAX);
-    else if (count >= SHARDING_FUNCTIONS_MAX)
-        c->rc =
-            err_set(&c->error, ERR_RESOURCE_EXHAUSTED,
-                    "%u namespaces have a shard function, the most that a cluster can have", count);
+    else if (function_count >= SHARDING_FUNCTIONS_MAX)
+        c->rc = err_set(&c->error, ERR_RESOURCE_EXHAUSTED,
+                        "%u namespaces have a shard function, the most that a cluster can have",
+                        function_count);
     if (c->rc != ERR_OK || c->restored) {
         c->done(c);
         return;

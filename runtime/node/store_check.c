@@ -66,41 +66,44 @@ static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_
  * directories of all stores from older copies, a gateway that still runs remembers their later starts. If it refused
  * the stores, all of them would stop, and could not be started again. */
 err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_t incarnation,
-                             struct bytes in, struct err *e)
+                             struct bytes encoded_starts, struct err *e)
 {
     bool checks_starts = !config_is_gateway(&w->node->config);
     struct storage_starts starts;
-    if (storage_starts_decode(in, &starts) != ERR_OK)
+    if (storage_starts_decode(encoded_starts, &starts) != ERR_OK)
         return err_set(e, ERR_INVALID_ARGUMENT, "the start counters of store %llu are malformed",
                        (unsigned long long)store);
-    const struct pd_store *listed =
+    const struct pd_store *in_metadata =
         pd_metadata_find_store(node_pd_client_metadata(w->node->pd_client), store);
     /* A refused store stops. If removed stores kept running and had a majority of a region's replicas, they could elect
      * a leader among themselves. */
-    if (listed != NULL && listed->desired_state == PD_STORE_REMOVED)
+    if (in_metadata != NULL && in_metadata->desired_state == PD_STORE_REMOVED)
         return err_set(
             e, ERR_ALREADY_EXISTS,
             "store %llu was removed from the cluster, and its data is obsolete: move its "
             "directory away, and add the machine as a new store with flotilla init "
             "--join",
             (unsigned long long)store);
-    struct known_store *k = get_known(w, store);
+    struct known_store *seen = get_known(w, store);
     /* the last log batch that the store has synced, according to its messages to this node */
     uint64_t synced = region_store_synced(w->node->regions, store);
-    k->last_report.synced = synced > k->last_report.synced ? synced : k->last_report.synced;
-    err_t rc = check_directory(store, k->incarnation, incarnation, e);
+    seen->last_report.synced =
+        synced > seen->last_report.synced ? synced : seen->last_report.synced;
+    /* The store is compared with what this node has seen itself, and then with the cluster metadata. */
+    err_t rc = check_directory(store, seen->incarnation, incarnation, e);
     if (rc == ERR_OK && checks_starts)
-        rc = storage_starts_check(store, &starts, &k->last_report, e);
-    if (rc == ERR_OK && listed != NULL)
-        rc = check_directory(store, listed->incarnation, incarnation, e);
-    if (rc == ERR_OK && listed != NULL && checks_starts)
-        rc = storage_starts_check(
-            store, &starts,
-            &(struct storage_last_report){ .starts = listed->starts, .start_id = listed->start_id },
-            e);
+        rc = storage_starts_check(store, &starts, &seen->last_report, e);
+    if (rc == ERR_OK && in_metadata != NULL)
+        rc = check_directory(store, in_metadata->incarnation, incarnation, e);
+    if (rc == ERR_OK && in_metadata != NULL && checks_starts)
+        rc =
+            storage_starts_check(store, &starts,
+                                 &(struct storage_last_report){ .starts = in_metadata->starts,
+                                                                .start_id = in_metadata->start_id },
+                                 e);
     if (rc == ERR_OK)
-        *k = (struct known_store){ store,
-                                   incarnation,
-                                   { starts.count, starts.last[0].id, k->last_report.synced } };
+        *seen = (struct known_store){
+            store, incarnation, { starts.count, starts.last[0].id, seen->last_report.synced }
+        };
     return rc;
 }

@@ -75,7 +75,7 @@ static void describe_user(const struct node *n, const struct pd_user *user, stru
 /* ---- Changes ------------------------------------------------------------------------------ */
 
 /* Ends the request. After an error, frees request->result. */
-static void answer(struct node_cluster_request *request, err_t rc)
+static void end_request(struct node_cluster_request *request, err_t rc)
 {
     request->rc = rc;
     if (rc != ERR_OK) {
@@ -112,7 +112,7 @@ static void change_ended(struct pd_change *c)
     buf_free(&op->imported);
     err_t rc = c->rc;
     free(op);
-    answer(request, rc);
+    end_request(request, rc);
 }
 
 /* Reads the arguments `right`, `namespace` and `prefix` into `c`. Only the rights to keys, read and write, have a
@@ -122,29 +122,29 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
 {
     const struct bytes none = { 0 };
     struct bytes right = value_get_bytes(arguments, "right", none),
-                 name = value_get_bytes(arguments, "namespace", none);
+                 ns_name = value_get_bytes(arguments, "namespace", none);
     struct storage_namespace ns;
     uint32_t buckets;
     c->right = pd_right_of(right);
     c->grant.write = bytes_equal(right, BYTES("write"));
     c->grant.prefix = value_get_bytes(arguments, "prefix", BYTES(""));
-    if (c->right != 0 && (name.len > 0 || c->grant.prefix.len > 0))
+    if (c->right != 0 && (ns_name.len > 0 || c->grant.prefix.len > 0))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "\"%s\" is a right over the whole cluster: leave out namespace and prefix",
                        pd_right_name(c->right));
     if (c->right != 0)
-        return ERR_OK;
+        return ERR_OK; /* a right over the whole cluster */
     if (!c->grant.write && !bytes_equal(right, BYTES("read")))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "a right is read, write, policy, operate, audit or admin");
-    if (name.len == 0)
+    if (ns_name.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the rights read and write need a namespace: -n NAME, or -n '*' for all");
-    if (bytes_equal(name, BYTES("*")))
-        return ERR_OK;
-    if (!node_pd_client_namespace_by_name(n->pd_client, name, &ns))
+    if (bytes_equal(ns_name, BYTES("*")))
+        return ERR_OK; /* c->grant.ns stays 0: all namespaces */
+    if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
         return err_set(e, ERR_NOT_FOUND, "there is no namespace \"%.*s\"",
-                       (int)(name.len < 80 ? name.len : 80), (const char *)name.data);
+                       (int)(ns_name.len < 80 ? ns_name.len : 80), (const char *)ns_name.data);
     if (assertion_row_mode(ns.mode, &buckets) && c->grant.prefix.len > 0)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
@@ -247,7 +247,7 @@ void node_users_change(struct node *n, struct bytes command, const struct value 
     if (rc != ERR_OK) {
         buf_free(&op->imported);
         free(op);
-        answer(request, rc);
+        end_request(request, rc);
         return;
     }
     fill_record(op, command, arguments);

@@ -65,6 +65,7 @@ NODE_CLUSTER_COMMAND(user_export)
 
 /* ---- Reading ---- */
 
+/* Returns the list in the field `key`; an empty value if the field is missing or no list. */
 static const struct value *list_of(const struct value *map, const char *key)
 {
     static const struct value none;
@@ -82,23 +83,23 @@ static bool is_admin(const struct value *user)
     return false;
 }
 
-static err_t add_grant(const struct node *n, struct pd_users *users, struct bytes name,
+static err_t add_grant(const struct node *n, struct pd_users *users, struct bytes user_name,
                        const struct value *grant, struct err *e)
 {
-    struct bytes in = value_get_bytes(grant, "namespace", BYTES(""));
+    struct bytes ns_name = value_get_bytes(grant, "namespace", BYTES(""));
     struct pd_grant g = { .write = value_get_bool(grant, "write", false),
                           .prefix = value_get_bytes(grant, "prefix", BYTES("")) };
     struct storage_namespace ns;
-    if (!bytes_equal(in, BYTES(ALL))) {
-        if (!node_pd_client_namespace_by_name(n->pd_client, in, &ns))
+    if (!bytes_equal(ns_name, BYTES(ALL))) {
+        if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
             return err_set(e, ERR_NOT_FOUND,
                            "user \"%.*s\" has a right to namespace \"%.*s\", which does not exist: "
                            "restore all namespaces first",
-                           (int)name.len, (const char *)name.data, (int)(in.len < 80 ? in.len : 80),
-                           (const char *)in.data);
+                           (int)user_name.len, (const char *)user_name.data,
+                           (int)(ns_name.len < 80 ? ns_name.len : 80), (const char *)ns_name.data);
         g.ns = ns.id;
     }
-    return pd_users_grant(users, name, /* right */ 0, &g, e);
+    return pd_users_grant(users, user_name, /* right */ 0, &g, e);
 }
 
 /* Sets the rights and the password of a user whom add_users() has added. */

@@ -155,7 +155,7 @@ static unsigned answer_api(struct web *w, const char *path, const struct value *
     return code;
 }
 
-static const char *type_of(const char *name)
+static const char *content_type_of(const char *name)
 {
     const char *dot = strrchr(name, '.');
     return strcmp(dot, ".css") == 0   ? "text/css; charset=utf-8"
@@ -171,7 +171,7 @@ struct web_response web_answer(struct web *w, const char *path, const struct val
     for (size_t i = 0; i < web_files_count; i++)
         if (strcmp(web_files[i].name, name) == 0)
             return (struct web_response){ .code = 200,
-                                          .type = type_of(name),
+                                          .type = content_type_of(name),
                                           .body = bytes_from(
                                               web_files[i].begin,
                                               (size_t)(web_files[i].end - web_files[i].begin)) };

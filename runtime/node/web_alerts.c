@@ -83,7 +83,7 @@ static void put_unreachable(const struct value *stores, char *out, size_t size)
 
 /* Adds the alert that the PD leader does not answer, or runs a version that does not know this page. In both cases
  * web_alerts() adds no other alert about the cluster, because what this node knows of it may be old. */
-static void check_pd_leader(struct alerts *a)
+static void add_pd_leader_alert(struct alerts *a)
 {
     struct bytes error = value_get_bytes(a->view->node, "pd_error", BYTES(""));
     char text[1200], stores[500], age[UNITS_TEXT_MAX],
@@ -114,16 +114,16 @@ static void check_pd_leader(struct alerts *a)
 static void check_expiry(struct alerts *a, const char *key, int days, const char *what,
                          const char *help, const char *command)
 {
-    double expires = value_get_number(a->view->node, key, 0);
-    double left = expires - value_get_number(a->view->node, "now_ms", 0);
+    double expires_ms = value_get_number(a->view->node, key, 0);
+    double left_ms = expires_ms - value_get_number(a->view->node, "now_ms", 0);
     char text[160];
-    if (expires == 0 || left > days * DAY_MS)
+    if (expires_ms == 0 || left_ms > days * DAY_MS)
         return;
-    if (left > 0)
-        snprintf(text, sizeof text, "%s expires in %.0f days.", what, left / DAY_MS);
+    if (left_ms > 0)
+        snprintf(text, sizeof text, "%s expires in %.0f days.", what, left_ms / DAY_MS);
     else
         snprintf(text, sizeof text, "%s has expired.", what);
-    add_alert(a, left > 0 ? WARNING : ERROR, text, help, command);
+    add_alert(a, left_ms > 0 ? WARNING : ERROR, text, help, command);
 }
 
 static void check_certificates(struct alerts *a)
@@ -218,16 +218,17 @@ static void check_store(struct alerts *a, const struct value *store)
  * can go back to the earlier one. */
 static void check_versions(struct alerts *a, const struct value *stores)
 {
-    double cluster = value_get_number(a->view->node, "cluster_version", 0), lowest = 0, highest = 0;
+    double cluster_version = value_get_number(a->view->node, "cluster_version", 0), lowest = 0,
+           highest = 0;
     char text[200];
     for (size_t i = 0; stores != NULL && i < stores->count; i++) {
         double version = value_get_number(&stores->items[i], "version", 0);
         if (version == 0 || is_state(&stores->items[i], "removed"))
-            continue;
+            continue; /* version 0: the store has sent no heartbeat yet */
         lowest = lowest == 0 || version < lowest ? version : lowest;
         highest = version > highest ? version : highest;
     }
-    if (cluster == 0 || highest <= cluster)
+    if (cluster_version == 0 || highest <= cluster_version)
         return;
     if (lowest < highest) {
         snprintf(text, sizeof text, "Stores run different versions, %.0f to %.0f.", lowest,
@@ -235,7 +236,7 @@ static void check_versions(struct alerts *a, const struct value *stores)
         add_alert(a, NOTE, text, "Upgrade the others. Until then nothing new is used.", "");
     } else {
         snprintf(text, sizeof text, "All stores run version %.0f, and the cluster still uses %.0f.",
-                 highest, cluster);
+                 highest, cluster_version);
         add_alert(a, NOTE, text,
                   "If no store is to be taken back, end the upgrade:", "cluster finalize");
     }
@@ -285,8 +286,9 @@ static bool check_region(void *user, const struct pd_region_view *r)
 
 /* Adds the alert for a group, if it has regions: "Region 7 ONE.", or "12 regions MANY: 7, 8, 9, 11, 14, ...". `command`
  * NULL: the command that shows the first region. */
-static void add_group(struct alerts *a, enum severity severity, const struct group *g,
-                      const char *one, const char *many, const char *help, const char *command)
+static void add_group_alert(struct alerts *a, enum severity severity, const struct group *g,
+                            const char *one, const char *many, const char *help,
+                            const char *command)
 {
     char text[400], line[80];
     if (g->count == 0)
@@ -311,20 +313,21 @@ static void check_regions(struct alerts *a)
         return; /* a new PD leader does not know the leaders of all regions yet */
     struct pd_store_view *stores = web_regions_stores(a->view, &all.cluster);
     web_regions_each(a->view, check_region, &all);
-    add_group(a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",
-              "have no leader, so their keys cannot be read or written",
-              "Most of its replicas must run. Start the stores that are down.", NULL);
-    add_group(
+    add_group_alert(a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",
+                    "have no leader, so their keys cannot be read or written",
+                    "Most of its replicas must run. Start the stores that are down.", NULL);
+    add_group_alert(
         a, ERROR, &all.differs, "has a replica with other data than its leader",
         "have a replica with other data than its leader",
         "Back the region up, then replace the replica (troubleshooting: replicas that differ).",
         NULL);
-    add_group(a, WARNING, &all.degraded, "lacks a replica that is up to date",
-              "lack a replica that is up to date",
-              "Missing replicas are replaced when there is a store for them:", "policy decisions");
-    add_group(a, WARNING, &all.gaps, "does not begin where the one before it ends",
-              "do not begin where the one before them ends",
-              "That is so for a moment after a split or merge. If it stays:", "region check");
+    add_group_alert(
+        a, WARNING, &all.degraded, "lacks a replica that is up to date",
+        "lack a replica that is up to date",
+        "Missing replicas are replaced when there is a store for them:", "policy decisions");
+    add_group_alert(a, WARNING, &all.gaps, "does not begin where the one before it ends",
+                    "do not begin where the one before them ends",
+                    "That is so for a moment after a split or merge. If it stays:", "region check");
     if (!all.unbounded)
         add_alert(a, WARNING, "The last keys belong to no region.",
                   "That is so for a moment after a split or merge. If it stays:", "region check");
@@ -337,11 +340,11 @@ static void check_regions(struct alerts *a)
 static void check_policies(struct alerts *a)
 {
     const struct value *decisions = value_get(a->view->cluster, "decisions");
-    const struct value *last =
+    const struct value *newest =
         decisions != NULL && decisions->count > 0 ? &decisions->items[0] : NULL;
-    if (last == NULL || value_get_bool(last, "ok", true))
+    if (newest == NULL || value_get_bool(newest, "ok", true))
         return;
-    struct bytes error = value_get_bytes(last, "error", BYTES(""));
+    struct bytes error = value_get_bytes(newest, "error", BYTES(""));
     char text[600];
     snprintf(text, sizeof text, "The placement policy fails: %.*s", (int)error.len,
              (const char *)error.data);
@@ -357,7 +360,7 @@ void web_alerts(const struct web_view *view, struct value *ret)
     value_put_list(ret);
     check_node(&a);
     if (!view->current) {
-        check_pd_leader(&a);
+        add_pd_leader_alert(&a);
         return;
     }
     for (size_t i = 0; stores != NULL && i < stores->count; i++)

@@ -59,18 +59,19 @@ static const struct value *find_store(const struct value *stores, uint64_t id)
  * connected to it. */
 static void put_stores(struct value *list, const struct web_view *view)
 {
-    const struct value *known = value_get(view->node, "stores");
-    const struct value *from = view->cluster != NULL ? value_get(view->cluster, "stores") : known;
+    const struct value *stores_of_node = value_get(view->node, "stores");
+    const struct value *stores =
+        view->cluster != NULL ? value_get(view->cluster, "stores") : stores_of_node;
     value_put_list(list);
-    for (size_t i = 0; from != NULL && i < from->count; i++) {
+    for (size_t i = 0; stores != NULL && i < stores->count; i++) {
         struct value *v = value_add(list);
-        value_put_copy(v, &from->items[i]);
+        value_put_copy(v, &stores->items[i]);
         uint64_t id = value_get_u64(v, "id", 0);
-        const struct value *here = find_store(known, id);
+        const struct value *as_node_sees_it = find_store(stores_of_node, id);
         if (!view->current)
             value_set_text(v, "state",
-                           value_get_bool(here, "connected", false) ? "connected"
-                                                                    : "no connection");
+                           value_get_bool(as_node_sees_it, "connected", false) ? "connected"
+                                                                               : "no connection");
     }
 }
 

@@ -23,18 +23,19 @@ static struct value *add_row(struct value *list, const struct value *decision, c
 }
 
 /* Writes for example "move region 7 from store 1 to store 4". */
-static void put_action(struct value *row, const struct value *namespaces, const struct value *p)
+static void put_action(struct value *row, const struct value *namespaces,
+                       const struct value *proposal)
 {
     static const char *const store_fields[] = { "from", "to" };
     struct buf text = { 0 };
-    struct bytes kind = value_get_bytes(p, "kind", BYTES("")),
-                 key = value_get_bytes(p, "key", BYTES(""));
+    struct bytes kind = value_get_bytes(proposal, "kind", BYTES("")),
+                 key = value_get_bytes(proposal, "key", BYTES(""));
     if (bytes_equal(kind, BYTES(pd_kind_name(PD_TRANSFER_LEADER))))
         kind = BYTES("move the leader of");
     err_t rc = buf_printf(&text, "%.*s region %llu", (int)kind.len, (const char *)kind.data,
-                          (unsigned long long)value_get_u64(p, "region", 0));
+                          (unsigned long long)value_get_u64(proposal, "region", 0));
     for (unsigned i = 0; i < 2 && rc == ERR_OK; i++) {
-        unsigned long long store = value_get_u64(p, store_fields[i], 0);
+        unsigned long long store = value_get_u64(proposal, store_fields[i], 0);
         if (store != 0)
             rc = buf_printf(&text, " %s store %llu", store_fields[i], store);
     }
@@ -45,18 +46,18 @@ static void put_action(struct value *row, const struct value *namespaces, const 
 }
 
 static void add_proposal(struct value *list, const struct value *namespaces,
-                         const struct value *decision, const struct value *p)
+                         const struct value *decision, const struct value *proposal)
 {
-    struct bytes outcome = value_get_bytes(p, "outcome", BYTES(""));
-    bool accepted = value_get_bool(p, "accepted", false);
+    struct bytes outcome = value_get_bytes(proposal, "outcome", BYTES(""));
+    bool accepted = value_get_bool(proposal, "accepted", false);
     const char *state = !accepted                                   ? "refused"
                         : outcome.len == 0                          ? "running"
                         : bytes_starts_with(outcome, BYTES("done")) ? "done"
                                                                     : "failed";
     struct value *row = add_row(list, decision, state);
-    put_action(row, namespaces, p);
-    put_text(row, "reason", p, "reason");
-    put_text(row, "result", p, accepted ? "outcome" : "verdict");
+    put_action(row, namespaces, proposal);
+    put_text(row, "reason", proposal, "reason");
+    put_text(row, "result", proposal, accepted ? "outcome" : "verdict");
 }
 
 void web_decisions(const struct web_view *view, struct value *ret)

@@ -23,25 +23,25 @@ static bool copy_host(const char *address, char out[HOST_MAX])
 /* Returns true if `host` is an IPv4 address, or an IPv6 address in brackets. Removes the closing bracket. */
 static bool is_ip_address(char *host)
 {
-    struct in6_addr to;
+    struct in6_addr parsed;
     size_t len = strlen(host);
-    if (inet_pton(AF_INET, host, &to) == 1)
+    if (inet_pton(AF_INET, host, &parsed) == 1)
         return true;
     if (len < 2 || host[0] != '[' || host[len - 1] != ']')
         return false;
     host[len - 1] = '\0';
-    return inet_pton(AF_INET6, host + 1, &to) == 1;
+    return inet_pton(AF_INET6, host + 1, &parsed) == 1;
 }
 
 bool web_is_own_host(const char *host, const char *const *own)
 {
-    char name[HOST_MAX], mine[HOST_MAX];
+    char name[HOST_MAX], own_name[HOST_MAX];
     if (host == NULL)
         return true; /* no browser has sent the request: browsers always send the header */
     if (!copy_host(host, name) || name[0] == '\0')
         return false;
     for (; *own != NULL; own++)
-        if (copy_host(*own, mine) && strcasecmp(name, mine) == 0)
+        if (copy_host(*own, own_name) && strcasecmp(name, own_name) == 0)
             return true;
     return strcasecmp(name, "localhost") == 0 || is_ip_address(name);
 }

@@ -50,7 +50,7 @@ static int compare_keys(const void *a, const void *b)
 static void read_columns(struct matrix *m, struct bytes in)
 {
     struct heat_band bands[HEAT_BANDS];
-    size_t all = 0;
+    size_t band_total = 0;
     uint64_t at_ms;
     m->bands = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->bands);
     m->starts = new_array((size_t)HEAT_COLUMNS * HEAT_BANDS, sizeof *m->starts);
@@ -58,15 +58,15 @@ static void read_columns(struct matrix *m, struct bytes in)
         size_t count = heat_next_column(&in, &at_ms, bands);
         if (count == 0)
             break;
-        m->columns[m->column_count++] = (struct column){ at_ms, all, count };
-        for (size_t i = 0; i < count; i++, all++) {
-            m->bands[all] = bands[i];
-            m->starts[all] = bands[i].start;
+        m->columns[m->column_count++] = (struct column){ at_ms, band_total, count };
+        for (size_t i = 0; i < count; i++, band_total++) {
+            m->bands[band_total] = bands[i];
+            m->starts[band_total] = bands[i].start;
         }
     }
-    if (all > 0)
-        qsort(m->starts, all, sizeof *m->starts, compare_keys);
-    for (size_t i = 0; i < all; i++)
+    if (band_total > 0)
+        qsort(m->starts, band_total, sizeof *m->starts, compare_keys);
+    for (size_t i = 0; i < band_total; i++)
         if (m->start_count == 0 || !bytes_equal(m->starts[m->start_count - 1], m->starts[i]))
             m->starts[m->start_count++] = m->starts[i];
 }
@@ -78,7 +78,7 @@ static void for_each_share(struct matrix *m,
 {
     for (size_t c = 0; c < m->column_count; c++) {
         const struct column *column = &m->columns[c];
-        size_t first = 0, end = 0;
+        size_t first = 0, end = 0; /* the band has the small ranges [first, end) */
         for (size_t i = 0; i < column->count; i++) {
             const struct heat_band *band = &m->bands[column->first + i];
             /* Bands have only the first bytes of long start keys, so neighbouring bands may have the same `start`. Such
@@ -86,6 +86,7 @@ static void for_each_share(struct matrix *m,
             if (i == 0 || !bytes_equal(band->start, band[-1].start))
                 first = end;
             end = first + 1;
+            /* The band ends where the next one begins. The last band has all remaining ranges. */
             while (end < m->start_count &&
                    (i + 1 == column->count || bytes_compare(m->starts[end], band[1].start) < 0))
                 end++;
@@ -119,16 +120,16 @@ static void choose_rows(struct weights *w)
     struct matrix *m = &w->matrix;
     double before = 0;                      /* sum of the weights of the ranges before this one */
     double sum = w->total_load > 0 ? 2 : 1; /* of all weights */
-    size_t last = 0;
+    size_t previous_group = 0;
     m->row_of = new_array(m->start_count, sizeof *m->row_of);
     for (size_t i = 0; i < m->start_count; i++) {
         double weight =
             1.0 / (double)m->start_count + (w->total_load > 0 ? w->loads[i] / w->total_load : 0);
         size_t group = m->start_count <= ROWS_MAX ? i : heat_group(before, weight, sum, ROWS_MAX);
-        m->rows += i == 0 || group != last;
+        m->rows += i == 0 || group != previous_group; /* each group that has ranges becomes a row */
         m->row_of[i] = m->rows - 1;
         m->parts[m->rows - 1] += weight / sum;
-        last = group;
+        previous_group = group;
         before += weight;
     }
 }
@@ -153,7 +154,7 @@ static void put_rows(struct value *list, const struct matrix *m, const struct va
     for (size_t i = 0; i < m->start_count; i++) {
         struct buf text = { 0 };
         if (i > 0 && m->row_of[i] == m->row_of[i - 1])
-            continue;
+            continue; /* not the first small range of its row */
         struct value *row = value_add(list);
         value_put_map(row);
         web_key_text(namespaces, m->starts[i], &text);

@@ -39,7 +39,7 @@ static uint32_t buckets_of(const struct value *ns)
 
 /* ---- Keys as text ------------------------------------------------------------------------- */
 
-static const struct value *find_id(const struct value *namespaces, uint32_t id)
+static const struct value *find_namespace_by_id(const struct value *namespaces, uint32_t id)
 {
     for (size_t i = 0; namespaces != NULL && i < namespaces->count; i++)
         if (value_get_number(&namespaces->items[i], "id", -1) == id)
@@ -77,7 +77,7 @@ static const struct value *append_namespace(const struct value *namespaces, stru
     if (key->len < NAMESPACE_SIZE)
         return NULL;
     uint32_t id = load_u32_be(key->data);
-    const struct value *ns = find_id(namespaces, id);
+    const struct value *ns = find_namespace_by_id(namespaces, id);
     snprintf(text, sizeof text, "%u", (unsigned)id);
     append(ret, id == 0 ? BYTES("system") : value_get_bytes(ns, "name", BYTES(text)));
     append(ret, BYTES(":"));
@@ -106,7 +106,7 @@ void web_key_text(const struct value *namespaces, struct bytes key, struct buf *
 
 /* ---- What a person has typed -------------------------------------------------------------- */
 
-static const struct value *find_name(const struct value *namespaces, struct bytes name)
+static const struct value *find_namespace_by_name(const struct value *namespaces, struct bytes name)
 {
     for (size_t i = 0; namespaces != NULL && i < namespaces->count; i++)
         if (bytes_equal(value_get_bytes(&namespaces->items[i], "name", BYTES("")), name))
@@ -121,9 +121,9 @@ static const struct value *take_namespace(const struct value *namespaces, struct
     const uint8_t *colon = typed->len > 0 ? memchr(typed->data, ':', typed->len) : NULL;
     size_t head = colon != NULL ? (size_t)(colon - typed->data) : 0;
     const struct value *ns =
-        colon != NULL ? find_name(namespaces, bytes_from(typed->data, head)) : NULL;
+        colon != NULL ? find_namespace_by_name(namespaces, bytes_from(typed->data, head)) : NULL;
     if (ns == NULL)
-        return find_name(namespaces, BYTES("default"));
+        return find_namespace_by_name(namespaces, BYTES("default"));
     *typed = bytes_from(colon + 1, typed->len - head - 1);
     return ns;
 }
@@ -135,7 +135,7 @@ static struct buf unescape(struct bytes text)
     if (text.len >= 3 && memcmp(text.data + text.len - 3, "...", 3) == 0)
         text.len -= 3;
     while (text.len > 0 && key.len < KEY_MAX) {
-        size_t taken = 4;
+        size_t taken = 4; /* the length of \xNN */
         if (text.len < 4 || memcmp(text.data, "\\x", 2) != 0 ||
             hex_decode(bytes_from(text.data + 2, 2), &key) != ERR_OK) {
             append(&key, bytes_from(text.data, 1));
@@ -168,16 +168,16 @@ static void append_bucketed(struct web_key_range *ret, uint32_t id, uint32_t buc
                             struct bytes key)
 {
     uint16_t bucket;
-    bool named = take_bucket(&key, &bucket);
-    if (hashed && !named) {
+    bool has_bucket = take_bucket(&key, &bucket);
+    if (hashed && !has_bucket) {
         ret->len = node_hashed_encode(id, buckets, key, ret->start).len;
         ret->exact = true;
         return;
     }
-    store_u16_be(ret->start + ret->len, named ? bucket : assertion_row_bucket(key, buckets));
+    store_u16_be(ret->start + ret->len, has_bucket ? bucket : assertion_row_bucket(key, buckets));
     ret->len += BUCKET_SIZE;
     /* If no bucket was typed, `key` is the subject of an assertion, and the range is its whole shard. */
-    if (named && key.len > 0) {
+    if (has_bucket && key.len > 0) {
         memcpy(ret->start + ret->len, key.data, key.len);
         ret->len += key.len;
     }
@@ -187,6 +187,7 @@ void web_key_parse(const struct value *namespaces, struct bytes typed, struct we
 {
     char mode[40];
     const struct value *ns = take_namespace(namespaces, &typed);
+    /* 1: the id of "default", for a node that knows no namespaces yet */
     uint32_t id = ns != NULL ? (uint32_t)value_get_number(ns, "id", 0) : 1, buckets = 0;
     struct buf key = unescape(typed);
     store_u32_be(ret->start, id);

@@ -103,16 +103,16 @@ static bool read_choice(const struct value *arguments, const char *name, const c
                         unsigned count, unsigned *ret, struct err *e)
 {
     struct bytes text = value_get_bytes(arguments, name, BYTES(words[*ret]));
-    char all[120] = "";
+    char choices[120] = "";
     for (unsigned i = 0; i < count; i++) {
         if (bytes_equal(text, BYTES(words[i]))) {
             *ret = i;
             return true;
         }
-        size_t used = strlen(all);
-        snprintf(all + used, sizeof all - used, "%s%s", i > 0 ? ", " : "", words[i]);
+        size_t used = strlen(choices);
+        snprintf(choices + used, sizeof choices - used, "%s%s", i > 0 ? ", " : "", words[i]);
     }
-    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is one of %s", name, all);
+    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is one of %s", name, choices);
     return false;
 }
 
@@ -147,6 +147,8 @@ static bool read_query(const struct value *arguments, struct query *q, struct er
 static bool overlaps(const struct pd_region_view *r, const struct web_key_range *range)
 {
     struct bytes prefix = bytes_from(range->start, range->len);
+    /* The region begins before the end of `range` if it begins at or before the prefix, or among the keys with the
+     * prefix. */
     bool begins_before_end = bytes_compare(r->start_key, prefix) <= 0 ||
                              (!range->exact && bytes_starts_with(r->start_key, prefix));
     return begins_before_end && (r->end_unbounded || bytes_compare(r->end_key, prefix) > 0);
@@ -176,6 +178,7 @@ static bool is_wanted(const struct query *q, const struct pd_region_view *r)
 /* Returns the number by which the region's row is sorted. */
 static double rank_of(const struct query *q, const struct pd_region_view *r)
 {
+    /* q->all: the position of the region in the order of the keys */
     const double by[ORDERS] = {
         [BY_RANGE] = (double)q->all,           [BY_ID] = (double)r->id,
         [BY_LEADER] = (double)r->leader_store, [BY_BYTES] = (double)r->approx_bytes,
@@ -277,6 +280,7 @@ static bool put_row_of_region(void *user, const struct pd_region_view *r)
 {
     struct listing *l = user;
     if (l->next < l->count && l->by_place[l->next]->at == l->at) {
+        /* the index in the sorted q->rows, counted from the beginning of the page */
         size_t row = (size_t)(l->by_place[l->next] - l->q->rows) - l->q->offset;
         put_region(&l->list->items[row], l->q, r);
         l->next++;

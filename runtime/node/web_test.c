@@ -117,9 +117,10 @@ static void add_region(struct buf *out, uint64_t id, const char *start, const ch
     node_cluster_put_region(out, &r);
 }
 
-/* Gives the page three regions: the second has the most bytes, and the third the most writes. `third_differing`: how
- * many replicas of the third region differ from its leader, or THIRD_IS_DEAD. */
-static void show_regions(struct fixture *f, uint64_t third_leader, unsigned third_differing)
+/* Gives the page the regions 1, 7 and 9, which are divided at the keys "<b>" and "m". Region 7 has the most bytes, and
+ * region 9 the most writes. `leader_of_9`: a store; 0: none. `differing_in_9`: how many replicas of region 9 differ
+ * from its leader, or THIRD_IS_DEAD. */
+static void publish_regions(struct fixture *f, uint64_t leader_of_9, unsigned differing_in_9)
 {
     struct buf regions = { 0 };
     struct value *cluster = parse(cluster_json);
@@ -128,15 +129,20 @@ static void show_regions(struct fixture *f, uint64_t third_leader, unsigned thir
     add_region(&regions, 7, "<b>", "m",
                &(struct pd_region_view){ .leader_store = 2, .approx_bytes = 5000 });
     add_region(&regions, 9, "m", NULL,
-               &(struct pd_region_view){ .leader_store = third_leader,
+               &(struct pd_region_view){ .leader_store = leader_of_9,
                                          .writes_per_s = 12.5,
-                                         .differing = third_differing });
+                                         .differing = differing_in_9 });
     value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
     if (f->session_ms > 0)
         value_set_number(cluster, "session_ms", f->session_ms);
     buf_free(&regions);
     web_put(f->web, WEB_CLUSTER, cluster);
     web_put(f->web, WEB_NODE, parse(node_json));
+}
+
+static void publish_healthy_regions(struct fixture *f)
+{
+    publish_regions(f, /* leader_of_9 */ 3, /* differing_in_9 */ 0);
 }
 
 /* Requests the regions and checks their ids, such as "1 7 9 ". */
@@ -155,8 +161,9 @@ static void check_regions(struct fixture *f, const char *ids)
 TEST(web_regions_are_sorted_filtered_and_cut_into_pages)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     check_regions(&f, "1 7 9 ");
+    /* orders and pages; each request has only the arguments that were set since the last one */
     set_argument(&f, "sort", "bytes");
     set_argument(&f, "order", "descending");
     check_regions(&f, "7 1 9 ");
@@ -169,10 +176,12 @@ TEST(web_regions_are_sorted_filtered_and_cut_into_pages)
     check_regions(&f, "9 ");
     set_argument(&f, "offset", "3");
     check_regions(&f, "");
+    /* filters that no region passes */
     set_argument(&f, "store", "4");
     check_regions(&f, "");
     set_argument(&f, "show", "bad");
     check_regions(&f, "");
+    /* invalid arguments */
     set_argument(&f, "limit", "1001");
     ask(&f, "/api/regions");
     CHECK_EQ(f.code, 400);
@@ -185,7 +194,8 @@ TEST(web_regions_are_sorted_filtered_and_cut_into_pages)
 TEST(web_regions_are_found_by_id_key_and_namespace)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
+    /* the search text, and the ids of the regions that it finds */
     const char *const searches[][2] = {
         { "9", "1 9 " }, /* the region 9, and the one that holds the key "9" */
         { "m", "9 " },
@@ -207,7 +217,7 @@ TEST(web_regions_are_found_by_id_key_and_namespace)
 TEST(web_keys_are_text)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     ask(&f, "/api/regions");
     const struct value *list = value_get(f.answer, "regions");
     CHECK_BYTES(text_of(&list->items[0], "start"), BYTES(""));
@@ -216,6 +226,7 @@ TEST(web_keys_are_text)
     fixture_free(&f);
 }
 
+/* Namespace 2, "events", has buckets. The first two bytes of the key must not be shown as the number of one. */
 TEST(web_slow_requests_have_keys_without_a_bucket)
 {
     struct fixture f = fixture_new();
@@ -224,7 +235,7 @@ TEST(web_slow_requests_have_keys_without_a_bucket)
     struct value *request = value_add(slow);
     value_put_map(request);
     value_put_bytes(value_set(request, "key"), bytes_from("\0\0\0\2user:7", 10));
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     web_put(f.web, WEB_NODE, node);
     ask(&f, "/api/cluster");
     CHECK_BYTES(text_of(&value_get(f.answer, "slow")->items[0], "key"), BYTES("events:user:7"));
@@ -285,27 +296,28 @@ static void check_alert(struct fixture *f, const char *text, const char *command
 TEST(web_alerts_name_what_is_wrong_and_the_command)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     ask(&f, "/api/cluster");
     CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
-    show_regions(&f, 0, 0);
+    publish_regions(&f, /* leader_of_9 */ 0, /* differing_in_9 */ 0);
     check_alert(&f, "Region 9 has no leader", "flotilla region show 9 -e 127.0.0.1:7701");
-    show_regions(&f, 3, 1);
+    publish_regions(&f, /* leader_of_9 */ 3, /* differing_in_9 */ 1);
     check_alert(&f, "Region 9 has a replica with other data",
                 "flotilla region show 9 -e 127.0.0.1:7701");
-    show_regions(&f, 1, THIRD_IS_DEAD);
+    publish_regions(&f, /* leader_of_9 */ 1, THIRD_IS_DEAD);
     check_alert(&f, "Region 9 lacks a replica", "flotilla policy decisions -e 127.0.0.1:7701");
     f.session_ms = 100; /* the new PD leader does not know the leaders of all regions yet */
-    show_regions(&f, 0, 0);
+    publish_regions(&f, /* leader_of_9 */ 0, /* differing_in_9 */ 0);
     ask(&f, "/api/cluster");
     CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
     fixture_free(&f);
 }
 
-TEST(web_alerts_name_the_end_of_an_upgrade)
+/* The only store runs version 2, and the cluster still has version 1. */
+TEST(web_alerts_name_an_upgrade_that_is_not_finalized)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     struct value *node = parse(node_json),
                  *cluster = parse("{\"configured_replicas\":3,\"stores\":[{\"id\":1,\"state\":"
                                   "\"up\",\"version\":2}]}");
@@ -321,7 +333,7 @@ TEST(web_alerts_name_the_end_of_an_upgrade)
 }
 
 /* Sets after how many days the node's certificate and authority expire, and requests /api/cluster. */
-static void show_expiry(struct fixture *f, double certificate_days, double authority_days)
+static void publish_expiry(struct fixture *f, double certificate_days, double authority_days)
 {
     struct value *node = parse(node_json);
     double day_ms = 24 * 3600 * 1000.0, now_ms = value_get_number(node, "now_ms", 0);
@@ -334,14 +346,14 @@ static void show_expiry(struct fixture *f, double certificate_days, double autho
 TEST(web_alerts_name_certificates_that_expire)
 {
     struct fixture f = fixture_new();
-    show_regions(&f, 3, 0);
+    publish_healthy_regions(&f);
     /* no alert yet: nodes that renew their certificates do so ten days before the end */
-    show_expiry(&f, 10, 3650);
+    publish_expiry(&f, /* certificate_days */ 10, /* authority_days */ 3650);
     CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
-    show_expiry(&f, 6, 3650);
+    publish_expiry(&f, /* certificate_days */ 6, /* authority_days */ 3650);
     check_alert(&f, "The certificate of this node expires in 6 days",
                 "flotilla help cert node -e 127.0.0.1:7701");
-    show_expiry(&f, 30, 50);
+    publish_expiry(&f, /* certificate_days */ 30, /* authority_days */ 50);
     check_alert(&f, "The authority of the certificates expires in 50 days",
                 "flotilla help cert authority -e 127.0.0.1:7701");
     struct value *node = parse(node_json);
@@ -360,6 +372,7 @@ TEST(web_shows_what_the_node_knows_without_a_pd_leader)
     struct buf regions = { 0 };
     ask(&f, "/api/cluster");
     CHECK_EQ(f.code, 503); /* nothing was gathered yet */
+    /* No PD leader answers: the page shows the replicas and the connections of this node. */
     struct value *node = parse(node_json);
     value_set_text(node, "pd_error", "nobody leads");
     add_region(&regions, 7, NULL, NULL, &(struct pd_region_view){ .leader_store = 2 });
@@ -373,6 +386,7 @@ TEST(web_shows_what_the_node_knows_without_a_pd_leader)
     const struct value *stores = value_get(f.answer, "stores");
     CHECK_BYTES(text_of(&stores->items[0], "state"), BYTES("connected"));
     CHECK_BYTES(text_of(&stores->items[1], "state"), BYTES("no connection"));
+    /* The PD leader answers, but its version does not have the page. */
     node = parse(node_json);
     value_set_text(node, "pd_error", "there is no command of that name");
     value_set_bool(node, "pd_too_old", true);
@@ -436,11 +450,12 @@ TEST(heat_groups_keep_heavy_items_alone)
     const size_t groups[] = { 0, 0, 0, 0, 2, 3, 3, 3, 3 };
     double before = 0;
     for (size_t i = 0; i < sizeof weights / sizeof *weights; i++) {
-        CHECK_EQ(heat_group(before, weights[i], 28, 4), groups[i]);
+        CHECK_EQ(heat_group(before, weights[i], /* all */ 28, /* groups */ 4), groups[i]);
         before += weights[i];
     }
-    CHECK_EQ(heat_group(5, 0, 5, 4), 3);
-    CHECK_EQ(heat_group(0, 0, 0, 4), 0);
+    /* an item without weight at the very end, and a sequence without any weight */
+    CHECK_EQ(heat_group(/* before */ 5, /* weight */ 0, /* all */ 5, /* groups */ 4), 3);
+    CHECK_EQ(heat_group(/* before */ 0, /* weight */ 0, /* all */ 0, /* groups */ 4), 0);
 }
 
 /* ---- Browsers ----------------------------------------------------------------------------- */
@@ -496,7 +511,8 @@ static int status_of(const struct node_http *http, const char *path)
     return atoi(text + 9);
 }
 
-/* The last metrics of such a node say that it is ready, so no alert would fire. */
+/* A loop that hangs publishes nothing. Its last metrics say that the node is ready: if they were still served, no alert
+ * would fire. */
 TEST(metrics_and_health_fail_while_the_loop_hangs)
 {
     static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
@@ -509,7 +525,7 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
         node_http_publish(http, &metrics, "");
         CHECK_EQ(status_of(http, paths[i]), 200);
-        sim_world_run_for(f.world, 11 * UINT64_C(1000000000));
+        sim_world_run_for(f.world, 11 * UINT64_C(1000000000)); /* without a publication */
         CHECK_EQ(status_of(http, paths[i]), 503);
     }
     node_http_close(http);

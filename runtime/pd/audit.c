@@ -67,7 +67,7 @@ err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out, const struct
                       struct err *e)
 {
     struct audit_log log;
-    struct buf record = { 0 }, head = { 0 };
+    struct buf record = { 0 }, log_row = { 0 };
     err_t rc = read_log(rows, &log, e);
     if (rc != ERR_OK)
         return rc;
@@ -84,17 +84,18 @@ err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out, const struct
     if (log.next - log.first > PD_AUDIT_KEPT)
         pd_rows_remove(out, PD_ROW_AUDIT_RECORD, log.first++);
     log.hash = digest_of(buf_bytes(&record));
-    pb_append_u64(&head, 1, log.first);
-    pb_append_u64(&head, 2, log.next);
-    put_digest(&head, 3, &log.hash);
-    pd_rows_put(out, PD_ROW_AUDIT_LOG, 0, buf_bytes(&head));
+    pb_append_u64(&log_row, 1, log.first);
+    pb_append_u64(&log_row, 2, log.next);
+    put_digest(&log_row, 3, &log.hash);
+    pd_rows_put(out, PD_ROW_AUDIT_LOG, 0, buf_bytes(&log_row));
     buf_free(&record);
-    buf_free(&head);
+    buf_free(&log_row);
     return ERR_OK;
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
+/* Decodes a record, with the field numbers of pd_audit_append(). False: it is malformed. */
 static bool read_record(struct bytes in, struct pd_audit_record *ret)
 {
     struct pb_field f;
@@ -136,6 +137,7 @@ err_t pd_audit_each(const struct mvcc *rows, uint64_t before, uint64_t limit,
     struct pd_audit_record r;
     struct buf row = { 0 };
     err_t rc = read_log(rows, &log, e);
+    /* log.next is used as a cursor, which moves from the newest record to the oldest */
     if (rc == ERR_OK && before != 0 && before < log.next)
         log.next = before;
     for (; rc == ERR_OK && log.next > log.first && limit > 0; limit--) {
@@ -158,20 +160,22 @@ err_t pd_audit_verify(const struct mvcc *rows, struct pd_audit_check *ret, struc
     if (rc != ERR_OK)
         return rc;
     struct pd_audit_check c = { .first = log.first, .next = log.next, .hash = log.hash };
-    struct digest before = { 0 };
+    struct digest previous_hash = { 0 };
     for (uint64_t i = log.first; i < log.next && c.broken == 0; i++) {
         rc = get_record(rows, i, &row, &r, e);
         if (rc != ERR_OK && rc != ERR_CORRUPTION)
             break;
         /* `previous` of record 1 is zero. If the log begins with a later record, the `previous` of that one cannot be
          * checked: the record before it was deleted. */
-        bool follows = i == log.first && i > 1 ? true : digest_equal(&r.previous, &before);
+        bool follows = i == log.first && i > 1 ? true : digest_equal(&r.previous, &previous_hash);
         if (rc != ERR_OK || !follows)
             c.broken = i;
         rc = ERR_OK;
-        before = digest_of(buf_bytes(&row));
+        previous_hash = digest_of(buf_bytes(&row));
     }
-    if (rc == ERR_OK && c.broken == 0 && !digest_equal(&before, &log.hash) && log.next > log.first)
+    /* No record follows the newest one, so its hash is compared with that in the row PD_ROW_AUDIT_LOG. */
+    if (rc == ERR_OK && c.broken == 0 && !digest_equal(&previous_hash, &log.hash) &&
+        log.next > log.first)
         c.broken = log.next - 1;
     buf_free(&row);
     if (rc == ERR_OK) {

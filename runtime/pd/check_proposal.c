@@ -93,19 +93,19 @@ static err_t check_transfer(const struct pd_view *view, const struct pd_region_v
 static err_t check_majority(const struct pd_region_view *r, uint64_t from, uint64_t to,
                             struct err *e)
 {
-    unsigned voters = 0, up = 0;
+    unsigned voters = 0, caught_up = 0;
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
         if (p->store == from || (p->learner && p->store != to))
             continue;
         voters++;
-        up += pd_check_is_caught_up(p);
+        caught_up += pd_check_is_caught_up(p);
     }
-    if (up > voters / 2)
+    if (caught_up > voters / 2)
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "of the %u replicas that would vote only %u are alive and caught up", voters,
-                   up);
+                   caught_up);
 }
 
 static bool is_lost(const struct pd_store_view *s)
@@ -121,6 +121,7 @@ static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to,
     unsigned factor = repairs ? 2 : 1, incoming = 0, outgoing = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
+        /* The limit of a store applies to the target, and to the source unless the move is a repair. */
         bool takes_part = s->id == to || (s->id == from && !repairs);
         incoming += s->incoming;
         outgoing += s->outgoing;
@@ -169,22 +170,22 @@ static err_t check_voter_count(const struct pd_view *view, const struct pd_regio
                                uint64_t from, const struct pd_repair_config *config, struct err *e)
 {
     const struct pd_peer_view *leaving = pd_check_find_peer(r, from);
-    bool alive = leaving->alive || leaving->leader;
-    unsigned left = 0, stores = count_stores(view, config->down_ms);
+    bool leaving_is_alive = leaving->alive || leaving->leader;
+    unsigned voters_left = 0, stores = count_stores(view, config->down_ms);
     unsigned replicas = pd_repair_replicas(r, config);
     unsigned required = stores < replicas ? stores : replicas;
     if (leaving->learner)
         return ERR_OK;
     for (size_t i = 0; i < r->peer_count; i++) {
         const struct pd_peer_view *p = &r->peers[i];
-        left += p != leaving && !p->learner && (p->alive || p->leader || !alive);
+        voters_left += p != leaving && !p->learner && (p->alive || p->leader || !leaving_is_alive);
     }
-    if (left >= required)
+    if (voters_left >= required)
         return ERR_OK;
     return err_set(e, ERR_FAILED_PRECONDITION,
                    "%u replicas would be left, %u are required: only an administrator may do that, "
                    "with force",
-                   left, required);
+                   voters_left, required);
 }
 
 /* Checks that store `to` can get a replica, or that the learner there can become a voter. */
@@ -203,6 +204,7 @@ static err_t check_target(const struct pd_view *view, const struct pd_region_vie
     return check_room(view, r, to, free_min, e);
 }
 
+/* Checks a proposal for a new directive. from_store 0: it only adds a replica; to_store 0: it only removes one. */
 static err_t check_move(const struct pd_view *view, const struct pd_region_view *r,
                         const struct pd_proposal *p, const struct pd_repair_config *config,
                         struct err *e)
@@ -239,18 +241,18 @@ static err_t check_add(const struct pd_view *view, const struct pd_region_view *
 static err_t check_swap(const struct pd_view *view, const struct pd_region_view *r, uint64_t from,
                         uint64_t to, const struct pd_repair_config *config, struct err *e)
 {
-    const struct pd_peer_view *new = to != 0 ? pd_check_find_peer(r, to) : NULL;
-    const struct pd_peer_view *old = from != 0 ? pd_check_find_peer(r, from) : NULL;
-    if (to != 0 && (new == NULL || !new->learner))
+    const struct pd_peer_view *promoted = to != 0 ? pd_check_find_peer(r, to) : NULL;
+    const struct pd_peer_view *demoted = from != 0 ? pd_check_find_peer(r, from) : NULL;
+    if (to != 0 && (promoted == NULL || !promoted->learner))
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica that learns", ID(to));
-    if (new != NULL && !pd_check_is_caught_up(new))
+    if (promoted != NULL && !pd_check_is_caught_up(promoted))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the replica on store %llu has not caught up: %llu entries behind", ID(to),
-                       ID(new->behind));
-    if (from != 0 && (old == NULL || old->learner))
+                       ID(promoted->behind));
+    if (from != 0 && (demoted == NULL || demoted->learner))
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica that votes",
                        ID(from));
-    if (old != NULL && old->leader)
+    if (demoted != NULL && demoted->leader)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "store %llu leads the region: transfer its leadership first", ID(from));
     err_t rc = check_majority(r, from, to, e);
@@ -284,6 +286,7 @@ static err_t check_step(const struct pd_view *view, const struct pd_region_view 
     if (r->from == 0 && r->to == 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the region has no directive that this could be a step of: move first");
+    /* A step names the source of the directive, its target, or both. */
     if ((from != 0 && from != r->from) || (to != 0 && to != r->to) || (from == 0 && to == 0))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the region's directive goes from %llu to %llu, this from %llu to %llu",
@@ -293,7 +296,7 @@ static err_t check_step(const struct pd_view *view, const struct pd_region_view 
         return check_add(view, r, to, config->free_min, e);
     case PD_SWAP:
         return check_swap(view, r, from, to, config, e);
-    default:
+    default: /* PD_REMOVE */
         return check_remove(r, from, e);
     }
 }
@@ -370,6 +373,7 @@ err_t pd_check_merge(const struct pd_region_view *left, const struct pd_region_v
             e, ERR_FAILED_PRECONDITION,
             "its keys are to have %u replicas, and those of its neighbour, region %llu, %u",
             left->replicas, ID(right->id), right->replicas);
+    /* Both regions must have only voters, on the same stores. */
     bool same_stores = left->peer_count == right->peer_count;
     for (size_t i = 0; same_stores && i < left->peer_count; i++) {
         const struct pd_peer_view *a = &left->peers[i], *b = pd_check_find_peer(right, a->store);

@@ -13,10 +13,11 @@ static struct pd_store_view stores[] = {
 };
 static const struct pd_view view = { .stores = stores, .store_count = 6 };
 
-/* Region 7 has replicas on stores 1, 2 and 3, and store 1 leads it. If a test sets `peer_count` to 4, the region also
- * has a learner on store 4. */
+/* Region 7 has the keys from "b" to "m", and replicas on stores 1, 2 and 3; store 1 leads it. If a test sets
+ * `peer_count` to 4, the region also has a learner on store 4. peers[i] is on store i + 1. A test gives the region a
+ * directive by setting `from` and `to`. */
 static struct pd_peer_view peers[4];
-static struct pd_region_view region(void)
+static struct pd_region_view fresh_region(void)
 {
     static const struct pd_peer_view fresh[4] = {
         { .id = 11, .store = 1, .leader = true, .alive = true },
@@ -51,6 +52,7 @@ static struct pd_proposal proposal(enum pd_kind kind, uint64_t from, uint64_t to
 
 static const struct pd_repair_config config = { .replicas = 3, .down_ms = 300000, .free_min = 0.1 };
 
+/* Checks that pd_check() returns `rc` for the proposal, with a message that contains `text`. */
 static void expect(const struct pd_region_view *r, struct pd_proposal p, err_t rc, const char *text)
 {
     struct err e = { 0 };
@@ -65,14 +67,14 @@ static void expect(const struct pd_region_view *r, struct pd_proposal p, err_t r
 TEST(check_d12_split_keys_lie_strictly_inside)
 {
     static uint8_t key[5000] = "\0\0\0\1c";
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     struct pd_proposal p = proposal(PD_SPLIT, NO_STORE, NO_STORE);
     expect(&r, p, ERR_INVALID_ARGUMENT, "needs its key");
     p.split_key = (struct buf){ key, 5, sizeof key };
     expect(&r, p, ERR_OK, "");
     key[4] = 'b';
     expect(&r, p, ERR_INVALID_ARGUMENT, "after the region's start");
-    p.split_key.len = 6;
+    p.split_key.len = 6; /* "b" and a zero byte: the first key after the start */
     expect(&r, p, ERR_OK, "");
     key[4] = 'm', p.split_key.len = 5;
     expect(&r, p, ERR_INVALID_ARGUMENT, "before the region's end");
@@ -80,7 +82,7 @@ TEST(check_d12_split_keys_lie_strictly_inside)
     expect(&r, p, ERR_OK, "");
     p.split_key.len = 3;
     expect(&r, p, ERR_INVALID_ARGUMENT, "cut off");
-    p.split_key.len = 4100;
+    p.split_key.len = 4100; /* REGION_KEY_MAX */
     expect(&r, p, ERR_OK, "");
     p.split_key.len = 4101;
     expect(&r, p, ERR_INVALID_ARGUMENT, "longer than a key");
@@ -88,7 +90,7 @@ TEST(check_d12_split_keys_lie_strictly_inside)
 
 TEST(check_refuses_proposals_without_region_reason_or_epoch)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     struct pd_proposal p = proposal(PD_MOVE, 1, 4);
     expect(&r, p, ERR_OK, "");
     expect(NULL, p, ERR_REGION_NOT_FOUND, "no region 7");
@@ -100,17 +102,17 @@ TEST(check_refuses_proposals_without_region_reason_or_epoch)
     p.version = 5;
     r.busy = true;
     expect(&r, p, ERR_SERVER_IS_BUSY, "under way");
-    r = region();
+    r = fresh_region();
     r.reported_ms = PD_REPORT_AGE_MAX_MS + 1;
     expect(&r, p, ERR_UNAVAILABLE, "no known leader");
-    r = region();
+    r = fresh_region();
     expect(&r, proposal(PD_MERGE, NO_STORE, NO_STORE), ERR_OK, "");
     expect(&r, proposal(99, NO_STORE, NO_STORE), ERR_INVALID_ARGUMENT, "unknown kind");
 }
 
 TEST(check_moves_need_a_replica_and_a_suitable_store)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     expect(&r, proposal(PD_MOVE, 1, 2), ERR_ALREADY_EXISTS, "store 2 has a replica");
     expect(&r, proposal(PD_MOVE, 4, 4), ERR_INVALID_ARGUMENT, "two stores");
     expect(&r, proposal(PD_MOVE, 4, 6), ERR_FAILED_PRECONDITION, "store 4 has no replica");
@@ -122,31 +124,35 @@ TEST(check_moves_need_a_replica_and_a_suitable_store)
 /* While a region has a directive, another move is refused: the directive must be done or cancelled first. */
 TEST(check_d76_a_region_has_one_directive)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_OK, "");
     r.from = 2, r.to = 4;
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_ALREADY_EXISTS, "directive already");
     expect(&r, proposal(PD_MOVE, 4, 2), ERR_ALREADY_EXISTS, "directive already");
     expect(&r, proposal(PD_CANCEL, NO_STORE, NO_STORE), ERR_OK, "");
 }
+
+/* Even with force, a removal must leave a majority of voters that are alive. */
 TEST(check_d73_the_last_healthy_replicas_are_not_removed)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     struct pd_proposal p = proposal(PD_MOVE, 2, NO_STORE);
     p.forced = true;
     expect(&r, p, ERR_OK, "");
+    /* The replica on store 3 is dead: it may be removed, but the one on store 2 may not. */
     peers[2].alive = false;
     p.from_store = 3;
     expect(&r, p, ERR_OK, "");
     p.from_store = 2;
     expect(&r, p, ERR_FAILED_PRECONDITION, "only 1 are alive");
+    /* The step of a directive that exists already is refused too. */
     r.from = 2, r.to = 0;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_FAILED_PRECONDITION, "only 1 are alive");
 }
 
 TEST(check_keeps_the_configured_number_of_replicas)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     expect(&r, proposal(PD_MOVE, 2, NO_STORE), ERR_FAILED_PRECONDITION,
            "2 replicas would be left, 3");
     peers[1].alive = false; /* a dead replica may be replaced, but not simply removed */
@@ -155,7 +161,7 @@ TEST(check_keeps_the_configured_number_of_replicas)
     expect(&r, proposal(PD_MOVE, 2, 4), ERR_OK, "");
 
     /* One of four replicas may be removed. If one is dead, it must be that one. */
-    r = region();
+    r = fresh_region();
     r.peer_count = 4, peers[3].learner = false;
     expect(&r, proposal(PD_MOVE, 2, NO_STORE), ERR_OK, "");
     peers[1].alive = false;
@@ -165,7 +171,7 @@ TEST(check_keeps_the_configured_number_of_replicas)
 
     /* A step cannot take the vote of the old replica away before the new one votes: the directive may be given up after
      * this step. */
-    r = region();
+    r = fresh_region();
     r.peer_count = 4, r.from = 2, r.to = 4;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_FAILED_PRECONDITION,
            "2 replicas would be left, 3");
@@ -181,11 +187,12 @@ TEST(check_keeps_the_configured_number_of_replicas)
  * store that has been down only for a short time counts too. */
 TEST(check_keeps_as_many_replicas_as_there_are_stores)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
+    /* only stores 1 and 2 count */
     for (int i = 2; i < 6; i++)
         stores[i].last_heartbeat_ms = config.down_ms;
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_OK, "");
-    stores[2].last_heartbeat_ms = config.down_ms - 1;
+    stores[2].last_heartbeat_ms = config.down_ms - 1; /* store 3 counts too */
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_FAILED_PRECONDITION,
            "2 replicas would be left, 3");
     for (int i = 2; i < 6; i++)
@@ -194,14 +201,17 @@ TEST(check_keeps_as_many_replicas_as_there_are_stores)
 
 TEST(check_d77_repairs_have_their_own_limit)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
+    /* Store 4 is at its limit for moves. An added replica, or one from a store that is down, is a repair. */
     stores[3].incoming = PD_STORE_MOVES_MAX;
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "come to store 4");
     expect(&r, proposal(PD_MOVE, NO_STORE, 4), ERR_OK, "");
     stores[0].state = "down";
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_OK, "");
+    /* now store 4 is at its limit for repairs too */
     stores[3].incoming = 2 * PD_STORE_MOVES_MAX;
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "come to store 4");
+    /* The cluster is at its limit for moves, but not at that for repairs. */
     stores[0].state = "up";
     stores[3].incoming = 0;
     stores[5].incoming = PD_CLUSTER_MOVES_MAX;
@@ -215,12 +225,14 @@ TEST(check_d77_repairs_have_their_own_limit)
 
 TEST(check_steps_belong_to_a_directive_and_come_in_order)
 {
-    struct pd_region_view r = region();
+    struct pd_region_view r = fresh_region();
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_FAILED_PRECONDITION, "no directive");
+    /* The directive moves the replica of store 1 to store 4. First store 4 must get a learner. */
     r.from = 1, r.to = 4;
     expect(&r, proposal(PD_ADD, NO_STORE, 6), ERR_INVALID_ARGUMENT, "directive goes from 1 to 4");
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_OK, "");
     expect(&r, proposal(PD_SWAP, 1, 4), ERR_FAILED_PRECONDITION, "no replica that learns");
+    /* Store 4 has its learner. Store 1 must give the leadership to a voter that has caught up. */
     r.peer_count = 4;
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_ALREADY_EXISTS, "has a replica already");
     expect(&r, proposal(PD_SWAP, 1, 4), ERR_FAILED_PRECONDITION, "transfer its leadership first");
@@ -236,6 +248,7 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
     peers[1].behind = PD_BEHIND_ALL;
     expect(&r, proposal(PD_TRANSFER_LEADER, NO_STORE, 2), ERR_SERVER_IS_BUSY, "again in a moment");
     peers[1].behind = 0;
+    /* Store 2 leads. The votes are swapped when the learner has caught up. */
     peers[0].leader = false, peers[1].leader = true, r.leader_store = 2;
     peers[3].behind = PD_BEHIND_MAX + 1;
     expect(&r, proposal(PD_SWAP, 1, 4), ERR_FAILED_PRECONDITION, "not caught up");
@@ -243,11 +256,12 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
     expect(&r, proposal(PD_SWAP, 1, 4), ERR_OK, "");
     expect(&r, proposal(PD_REMOVE, 1, NO_STORE), ERR_FAILED_PRECONDITION,
            "make it a learner before removing it");
+    /* After the swap, the replica on store 1 can be removed. */
     peers[0].learner = true, peers[3].learner = false;
     expect(&r, proposal(PD_REMOVE, 1, NO_STORE), ERR_OK, "");
     expect(&r, proposal(PD_REMOVE, NO_STORE, NO_STORE), ERR_INVALID_ARGUMENT,
            "directive goes from");
-    r.from = r.to = 0;
+    r.from = r.to = 0; /* the directive has ended */
     expect(&r, proposal(PD_CANCEL, NO_STORE, NO_STORE), ERR_NOT_FOUND, "no directive");
 }
 

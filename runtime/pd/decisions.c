@@ -28,19 +28,20 @@ const struct pd_decision *pd_decision(const struct pd *pd, unsigned back)
 /* Returns true if the next decision may overwrite the newest one. The newest one must have no proposals, and either its
  * plan succeeded, or the decision before it has the same error. So of equal failures in a row, the first and the last
  * are kept. */
-static bool last_is_redundant(const struct pd *pd)
+static bool newest_is_redundant(const struct pd *pd)
 {
-    const struct pd_decision *last = pd_decision(pd, 0), *before = pd_decision(pd, 1);
-    if (last == NULL || last->count > 0)
+    const struct pd_decision *newest = pd_decision(pd, 0), *before = pd_decision(pd, 1);
+    if (newest == NULL || newest->count > 0)
         return false;
-    return last->rc == ERR_OK || (before != NULL && before->count == 0 && before->rc == last->rc &&
-                                  strcmp(before->error, last->error) == 0);
+    return newest->rc == ERR_OK ||
+           (before != NULL && before->count == 0 && before->rc == newest->rc &&
+            strcmp(before->error, newest->error) == 0);
 }
 
 struct pd_decision *pd_decisions_new(struct pd *pd, uint64_t id, const char *by)
 {
     static const struct pd_decision nothing = { 0 };
-    pd->decision_count += !last_is_redundant(pd);
+    pd->decision_count += !newest_is_redundant(pd); /* else the newest one is overwritten */
     struct pd_decision *d = &pd->decisions[(pd->decision_count - 1) % PD_DECISIONS_KEPT];
     *d = nothing;
     d->id = id;
@@ -56,16 +57,17 @@ struct pd_origin pd_decisions_add(struct pd_decision *d, const struct pd_proposa
         d->left_out++;
         return origin;
     }
-    struct pd_proposal_record *c = &d->proposals[d->count++];
-    *c = (struct pd_proposal_record){ .kind = p->kind,
-                                      .region_id = p->region_id,
-                                      .from_store = p->from_store,
-                                      .to_store = p->to_store };
-    size_t len = p->split_key.len < sizeof c->split_key ? p->split_key.len : sizeof c->split_key;
+    struct pd_proposal_record *record = &d->proposals[d->count++];
+    *record = (struct pd_proposal_record){ .kind = p->kind,
+                                           .region_id = p->region_id,
+                                           .from_store = p->from_store,
+                                           .to_store = p->to_store };
+    size_t len =
+        p->split_key.len < sizeof record->split_key ? p->split_key.len : sizeof record->split_key;
     if (len > 0)
-        memcpy(c->split_key, p->split_key.data, len);
-    c->split_key_len = (uint32_t)len;
-    snprintf(c->reason, sizeof c->reason, "%s", p->reason);
+        memcpy(record->split_key, p->split_key.data, len);
+    record->split_key_len = (uint32_t)len;
+    snprintf(record->reason, sizeof record->reason, "%s", p->reason);
     return origin;
 }
 
@@ -86,10 +88,10 @@ void pd_decisions_set_result(struct pd *pd, const struct pd_origin *origin, cons
         struct pd_decision *d = &pd->decisions[i];
         if (d->id != origin->decision || origin->slot >= d->count)
             continue;
-        struct pd_proposal_record *c = &d->proposals[origin->slot];
+        struct pd_proposal_record *record = &d->proposals[origin->slot];
         double seconds = now > d->at_ms ? (double)(now - d->at_ms) / 1000 : 0;
-        c->done = why == NULL;
-        snprintf(c->result, sizeof c->result, "%s after %.1f s%s%s", what, seconds,
+        record->done = why == NULL;
+        snprintf(record->result, sizeof record->result, "%s after %.1f s%s%s", what, seconds,
                  why != NULL ? ": " : "", why != NULL ? why : "");
     }
 }
@@ -119,12 +121,14 @@ void pd_decisions_mark_unknown(struct pd *pd)
 {
     for (unsigned i = 0; i < PD_DECISIONS_KEPT; i++) {
         struct pd_decision *d = &pd->decisions[i];
-        for (struct pd_proposal_record *c = d->proposals; c < d->proposals + d->count; c++) {
-            if (c->rc != ERR_OK || c->result[0] != '\0')
+        for (struct pd_proposal_record *record = d->proposals; record < d->proposals + d->count;
+             record++) {
+            if (record->rc != ERR_OK || record->result[0] != '\0')
                 continue;
-            c->abandoned = true;
-            bool handed_over = c->kind == PD_TRANSFER_LEADER && c->region_id == REGION_SYSTEM;
-            snprintf(c->result, sizeof c->result, "%s",
+            record->abandoned = true;
+            bool handed_over =
+                record->kind == PD_TRANSFER_LEADER && record->region_id == REGION_SYSTEM;
+            snprintf(record->result, sizeof record->result, "%s",
                      handed_over ? "another store leads region 1, and is the PD leader now"
                                  : "not known: another store became the PD leader");
         }

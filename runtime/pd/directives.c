@@ -44,21 +44,22 @@ struct pd_directive *pd_directives_find(const struct pd_directives *t, uint64_t 
 struct pd_directive *pd_directives_add(struct pd_directives *t,
                                        const struct pd_directive *directive)
 {
-    struct pd_directive *m = malloc(sizeof *m);
-    if (m == NULL)
+    struct pd_directive *copy = malloc(sizeof *copy);
+    if (copy == NULL)
         abort(); /* no memory for a small struct */
-    *m = *directive;
-    list_init(&m->node);
-    list_push_back(&t->items, &m->node);
+    *copy = *directive;
+    list_init(&copy->node);
+    list_push_back(&t->items, &copy->node);
     t->count++;
-    return m;
+    return copy;
 }
 
-bool pd_directives_is_done(const struct pd_directive *m, const struct pd_region_view *r)
+bool pd_directives_is_done(const struct pd_directive *directive, const struct pd_region_view *r)
 {
-    const struct pd_peer_view *to = m->to != 0 ? pd_check_find_peer(r, m->to) : NULL;
-    bool arrived = m->to == 0 || (to != NULL && !to->learner);
-    return arrived && (m->from == 0 || pd_check_find_peer(r, m->from) == NULL);
+    const struct pd_peer_view *target =
+        directive->to != 0 ? pd_check_find_peer(r, directive->to) : NULL;
+    bool arrived = directive->to == 0 || (target != NULL && !target->learner);
+    return arrived && (directive->from == 0 || pd_check_find_peer(r, directive->from) == NULL);
 }
 
 void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *s)

@@ -24,12 +24,12 @@ enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };
 static void put_deltas(struct pd *pd, struct catalog_identity *cursor, struct pd_response *response,
                        struct buf *out)
 {
-    size_t before = out->len;
+    size_t len_before = out->len;
     for (;;) {
         struct bytes delta = catalog_journal_after(pd->journal, cursor->version);
         if (delta.len == 0)
             break;
-        if (out->len - before > DELTAS_BYTES) {
+        if (out->len - len_before > DELTAS_BYTES) {
             response->more = true;
             break;
         }
@@ -78,26 +78,27 @@ static err_t update_snapshot(struct pd *pd, struct err *e)
 static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
                          struct pd_response *response, struct buf *out)
 {
-    struct bytes all = buf_bytes(&pd->snapshot);
+    struct bytes snapshot = buf_bytes(&pd->snapshot);
     bool accepts_parts = store_cursor->part_next != 0;
-    struct pd_snapshot_part part = { .version = pd->snapshot_identity.version, .size = all.len };
+    struct pd_snapshot_part part = { .version = pd->snapshot_identity.version,
+                                     .size = snapshot.len };
     /* if the snapshot is older than the catalog, the store also needs the deltas that follow it */
     response->more = response->more || part.version < pd->head.version;
-    if (all.len <= part_bytes(pd) || (!accepts_parts && all.len <= WHOLE_SNAPSHOT_MAX)) {
-        pb_append_item(out, PD_RESPONSE_CATALOG_SNAPSHOT, all);
+    if (snapshot.len <= part_bytes(pd) || (!accepts_parts && snapshot.len <= WHOLE_SNAPSHOT_MAX)) {
+        pb_append_item(out, PD_RESPONSE_CATALOG_SNAPSHOT, snapshot);
         return;
     }
     if (!accepts_parts) {
         response->more = false; /* else the store would request the same at once, again and again */
         logger_warn(pd->log,
                     "the catalog is too long for a store of an earlier version: upgrade it",
-                    logger_u64("bytes", all.len));
+                    logger_u64("bytes", snapshot.len));
         return;
     }
     /* `part_next` is one more than the number of bytes that the store has */
-    if (store_cursor->part_version == part.version && store_cursor->part_next - 1 < all.len)
+    if (store_cursor->part_version == part.version && store_cursor->part_next - 1 < snapshot.len)
         part.offset = store_cursor->part_next - 1;
-    part.bytes = bytes_from(all.data + part.offset, all.len - part.offset);
+    part.bytes = bytes_from(snapshot.data + part.offset, snapshot.len - part.offset);
     if (part.bytes.len > part_bytes(pd)) {
         part.bytes.len = part_bytes(pd);
         response->more = true;
@@ -141,11 +142,11 @@ static void put_locations(struct pd *pd, uint64_t seen, struct pd_response *resp
                           struct buf *out)
 {
     struct buf region = { 0 };
-    size_t before = out->len;
+    size_t len_before = out->len;
     for (struct list *node = first_change_after(&pd->regions, seen); node != &pd->regions.changes;
          node = node->next) {
         const struct pd_region *r = container_of(node, struct pd_region, changes_node);
-        if (out->len - before > LOCATIONS_BYTES) {
+        if (out->len - len_before > LOCATIONS_BYTES) {
             response->more = true;
             break;
         }

@@ -105,6 +105,7 @@ static bool has_target_caught_up(struct pd *pd, uint64_t region, const struct pd
 static void append_delete_operator(const struct pd_report *report, const struct pd_region *r,
                                    struct buf *response)
 {
+    /* In this kind of operator, `store` has the id of the peer (operator_record.h). */
     struct pd_operator o = { .kind = PD_OPERATOR_DELETE_REPLICA,
                              .region = report->region.id,
                              .conf_ver = r != NULL ? r->view.conf_ver : 0,
@@ -164,6 +165,7 @@ static void handle_reports(struct pd *pd, uint64_t store, struct bytes heartbeat
     struct err e = { 0 };
     while (pd_next_item(&heartbeat, PD_HEARTBEAT_REPORT, &item)) {
         err_t rc = pd_report_read(item, &report, &e);
+        /* only a report of the leader has a term */
         if (rc == ERR_OK && report.term != 0 && report.region.leader_store != store)
             rc = err_set(&e, ERR_INVALID_ARGUMENT,
                          "store %llu reports region %llu as its leader, and has no replica of it",

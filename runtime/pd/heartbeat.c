@@ -93,7 +93,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
     pb_append_u64(out, 20, b->uncertainty_ms);
 }
 
-static void read_number(const struct pb_field *f, struct pd_heartbeat *b)
+static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
 {
     if (f->number == 2)
         b->capacity = f->value;
@@ -130,7 +130,7 @@ err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e
     err_t rc = ERR_OK;
     while (rc == ERR_OK && pb_next(&in, &f)) {
         if (f.type == PB_VARINT)
-            read_number(&f, &b);
+            read_varint_field(&f, &b);
         else if (f.number == 1)
             rc = pd_store_read(f.bytes, &b.store, e);
         else if (f.number == 6)

@@ -19,6 +19,7 @@ void pd_ids_mark_used(struct pd_ids *ids, uint64_t taken)
 
 uint64_t pd_ids_next_bound(const struct pd_ids *ids)
 {
+    /* a new bound is due when less than half of PD_IDS_AHEAD ids are left */
     return ids->end - ids->next < PD_IDS_AHEAD / 2 ? ids->next + PD_IDS_AHEAD : 0;
 }
 

@@ -23,23 +23,23 @@ TEST(ids_are_allocated_only_below_the_saved_bound)
 TEST(ids_are_not_reused_by_the_next_leader)
 {
     struct pd_ids ids;
-    uint64_t stored = 0, last = 0, first;
+    uint64_t saved_bound = 0, highest_taken = 0, first;
     for (int leader = 0; leader < 20; leader++) {
-        pd_ids_start(&ids, stored);
+        pd_ids_start(&ids, saved_bound);
         for (int i = 0; i < 700; i++) {
             uint64_t bound = pd_ids_next_bound(&ids);
             if (bound != 0 && i % 3 == 0) { /* a save ends only in some rounds */
-                stored = bound;
+                saved_bound = bound;
                 pd_ids_saved(&ids, bound);
             }
             if (!pd_ids_take(&ids, 3, &first))
                 continue;
-            CHECK(first > last);
-            last = first + 2;
-            CHECK(last < stored);
+            CHECK(first > highest_taken);
+            highest_taken = first + 2;
+            CHECK(highest_taken < saved_bound);
         }
     }
-    CHECK(last > 20 * 700);
+    CHECK(highest_taken > 20 * 700); /* many rounds have got their ids */
 }
 
 TEST(ids_used_elsewhere_are_skipped)
@@ -50,7 +50,7 @@ TEST(ids_used_elsewhere_are_skipped)
     pd_ids_saved(&ids, pd_ids_next_bound(&ids));
     pd_ids_mark_used(&ids, 50); /* smaller than `next`: no effect */
     CHECK(pd_ids_take(&ids, 1, &first) && first == 100);
-    pd_ids_mark_used(&ids, 1u << 31);
+    pd_ids_mark_used(&ids, 1u << 31); /* above the saved bound: a new one must be saved first */
     CHECK(!pd_ids_take(&ids, 1, &first));
     CHECK(pd_ids_next_bound(&ids) > 1u << 31);
     pd_ids_saved(&ids, pd_ids_next_bound(&ids));

@@ -43,7 +43,7 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     struct pd_cursor c = m->cursor;
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
-    c.part_next = m->parts.len + 1;
+    c.part_next = m->parts.len + 1; /* never 0, which means that a store accepts no parts */
     c.revoked = m->revoked.version;
     return c;
 }
@@ -181,6 +181,7 @@ bool pd_metadata_read_namespaces(struct pd_metadata *m, struct bytes in)
 {
     struct bytes item, counted_in = in;
     size_t found = 0, bytes = 0;
+    /* Counts first: `functions` must not be enlarged later, because the namespaces point into it. */
     for (; pd_next_item(&counted_in, PD_RESPONSE_NAMESPACE, &item); found++)
         bytes += item.len;
     if (found == 0)
@@ -378,7 +379,7 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
         *p = (struct location){ leader, region.len };
         memcpy(p->region, region.data, region.len);
         if (map_put_u64(&m->locations, region_id(region), p, &old) != ERR_OK)
-            old = p;
+            old = p; /* it was not added, so it is freed */
         free(old);
     }
 }
@@ -388,11 +389,11 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
 static void drop_stale_locations(struct pd_metadata *m)
 {
     const struct catalog_table *table = catalog_reader_enter(m->reader);
-    size_t count = catalog_table_count(table);
+    size_t region_count = catalog_table_count(table);
     struct map kept;
     map_init(&kept, m->locations.seed);
-    if (m->locations.count > 2 * count + LOCATIONS_SPARE) {
-        for (size_t i = 0; i < count; i++) {
+    if (m->locations.count > 2 * region_count + LOCATIONS_SPARE) {
+        for (size_t i = 0; i < region_count; i++) {
             uint64_t id = catalog_table_at(table, i)->group_id;
             struct location *p = map_remove_u64(&m->locations, id);
             if (p != NULL && map_put_u64(&kept, id, p, NULL) != ERR_OK)

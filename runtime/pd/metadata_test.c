@@ -41,27 +41,30 @@ TEST(metadata_the_latest_start_of_a_store_has_its_address)
     struct sim_disk *disk = sim_disk_new(1);
     struct sim_world *world = sim_world_new(1, disk);
     struct pd_metadata metadata = { 0 };
-    struct buf list = { 0 };
+    struct buf old_list = { 0 };
     struct err e = { 0 };
-    struct pd_store config = { .id = 3, .address = "old:1" },
+    struct pd_store from_config = { .id = 3, .address = "old:1" },
                     moved = { .id = 3, .starts = 5, .start_id = 7, .address = "new:1" },
-                    before = { .id = 3, .starts = 4, .start_id = 6, .address = "old:1" };
+                    before_move = { .id = 3, .starts = 4, .start_id = 6, .address = "old:1" };
     struct pd_store remembered = { .id = 4, .address = "new:2" },
                     in_config = { .id = 4, .address = "old:2" };
     CHECK_OK(pd_metadata_open(&metadata, sim_world_env(world), &e), e);
+    /* store 4: neither address has a start counter, so the first one stays */
     pd_metadata_add_store(&metadata, &remembered);
     pd_metadata_add_store(&metadata, &in_config);
     CHECK_STR(pd_metadata_find_store(&metadata, 4)->address, "new:2");
-    pd_metadata_add_store(&metadata, &before);
-    pd_metadata_put_stores(&metadata, &list);
+    /* store 3: the address of start 5 replaces that of start 4, and is not replaced by older ones */
+    pd_metadata_add_store(&metadata, &before_move);
+    pd_metadata_put_stores(&metadata, &old_list);
     pd_metadata_add_store(&metadata, &moved);
-    pd_metadata_add_store(&metadata, &config);
-    pd_metadata_add_store(&metadata, &before);
+    pd_metadata_add_store(&metadata, &from_config);
+    pd_metadata_add_store(&metadata, &before_move);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
-    CHECK_OK(pd_metadata_read_stores(&metadata, buf_bytes(&list), &e), e);
+    /* nor by a whole list of stores from before the move */
+    CHECK_OK(pd_metadata_read_stores(&metadata, buf_bytes(&old_list), &e), e);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
     CHECK_EQ(pd_metadata_find_store(&metadata, 3)->starts, 5);
-    buf_free(&list);
+    buf_free(&old_list);
     pd_metadata_close(&metadata);
     sim_world_close(world);
     sim_disk_free(disk);
@@ -76,12 +79,12 @@ TEST(metadata_stores_after_an_id_begin_again_with_the_lowest)
                                  { .id = 9 } };
     struct pd_metadata metadata = { .stores = stores, .store_count = 5 };
     uint64_t ret[4];
-    CHECK_EQ(pd_metadata_stores_after(&metadata, 3, ret, 4), 3);
+    CHECK_EQ(pd_metadata_stores_after(&metadata, /* id */ 3, ret, /* max */ 4), 3);
     CHECK(ret[0] == 6 && ret[1] == 9 && ret[2] == 1);
-    CHECK_EQ(pd_metadata_stores_after(&metadata, 9, ret, 1), 1);
+    CHECK_EQ(pd_metadata_stores_after(&metadata, /* id */ 9, ret, /* max */ 1), 1);
     CHECK_EQ(ret[0], 1);
     metadata.store_count = 1;
-    CHECK_EQ(pd_metadata_stores_after(&metadata, 1, ret, 4), 0);
+    CHECK_EQ(pd_metadata_stores_after(&metadata, /* id */ 1, ret, /* max */ 4), 0);
 }
 
 TEST_MAIN()

@@ -13,6 +13,7 @@ void pd_operator_put(struct buf *out, uint32_t number, const struct pd_operator 
     pb_append_u64(&body, 1, o->id);
     pb_append_u64(&body, 2, o->kind);
     pb_append_u64(&body, 3, o->region);
+    /* pb_append_head() begins a nested message, whose fields follow: here the epoch */
     pb_append_head(&body, 4, pb_u64_size(1, o->conf_ver) + pb_u64_size(2, o->version));
     pb_append_u64(&body, 1, o->conf_ver);
     pb_append_u64(&body, 2, o->version);
@@ -52,7 +53,7 @@ static bool read_epoch(struct bytes in, uint64_t *conf_ver, uint64_t *version)
     return in.len == 0;
 }
 
-static bool read_peer(struct bytes in, struct pd_operator *o)
+static bool read_and_add_peer(struct bytes in, struct pd_operator *o)
 {
     struct pb_field f;
     struct pd_operator_peer p = { 0 };
@@ -77,6 +78,7 @@ static bool read_field(const struct pb_field *f, struct pd_operator *o)
         o->id = f->value;
         break;
     case 2:
+        /* 0: a kind that only later versions know */
         o->kind = f->value <= PD_OPERATOR_MERGE ? (enum pd_operator_kind)f->value : 0;
         break;
     case 3:
@@ -91,7 +93,7 @@ static bool read_field(const struct pb_field *f, struct pd_operator *o)
         o->right = f->value;
         break;
     case 7:
-        return read_peer(f->bytes, o);
+        return read_and_add_peer(f->bytes, o);
     case 8:
         o->store = f->value;
         break;

@@ -81,7 +81,7 @@ static err_t make_split(struct pd_operator *o, const struct pd_region_view *r, s
     o->kind = PD_OPERATOR_SPLIT;
     o->right = first;
     for (unsigned i = 0; i < r->peer_count; i++)
-        add_peer_change(o, first + 1 + i, 0, PD_ROLE_VOTER);
+        add_peer_change(o, first + 1 + i, /* store */ 0, PD_ROLE_VOTER);
     return ERR_OK;
 }
 
@@ -89,7 +89,7 @@ static err_t make_split(struct pd_operator *o, const struct pd_region_view *r, s
 static err_t make_operator(struct pd_operator *o, const struct pd_proposal *p,
                            const struct pd_region_view *r, struct pd_ids *ids, struct err *e)
 {
-    uint64_t id;
+    uint64_t peer_id;
     err_t rc = ERR_OK;
     o->kind = PD_OPERATOR_CHANGE_PEERS;
     switch (p->kind) {
@@ -100,17 +100,20 @@ static err_t make_operator(struct pd_operator *o, const struct pd_proposal *p,
         o->store = p->to_store;
         break;
     case PD_ADD:
-        if ((rc = take_ids(ids, 1, &id, e)) == ERR_OK)
-            add_peer_change(o, id, p->to_store, PD_ROLE_LEARNER);
+        if ((rc = take_ids(ids, 1, &peer_id, e)) == ERR_OK)
+            add_peer_change(o, peer_id, p->to_store, PD_ROLE_LEARNER);
         break;
     case PD_SWAP:
         if (p->to_store != 0)
-            add_peer_change(o, pd_check_find_peer(r, p->to_store)->id, 0, PD_ROLE_VOTER);
+            add_peer_change(o, pd_check_find_peer(r, p->to_store)->id, /* store */ 0,
+                            PD_ROLE_VOTER);
         if (p->from_store != 0)
-            add_peer_change(o, pd_check_find_peer(r, p->from_store)->id, 0, PD_ROLE_LEARNER);
+            add_peer_change(o, pd_check_find_peer(r, p->from_store)->id, /* store */ 0,
+                            PD_ROLE_LEARNER);
         break;
     case PD_REMOVE:
-        add_peer_change(o, pd_check_find_peer(r, p->from_store)->id, 0, PD_ROLE_REMOVED);
+        add_peer_change(o, pd_check_find_peer(r, p->from_store)->id, /* store */ 0,
+                        PD_ROLE_REMOVED);
         break;
     default:
         return err_set(e, ERR_INTERNAL, "%s is not an operator", pd_kind_name(p->kind));

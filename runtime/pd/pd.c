@@ -40,6 +40,7 @@ static err_t load_store(void *user, uint64_t id, struct bytes value, struct err 
     struct pd_store_status *s = pd_stores_add(&pd->stores, &store, env_now(pd->env));
     struct pb_field f;
     s->saved = true;
+    /* The row also says how long the store has been silent under former PD leaders. */
     while (pb_next(&value, &f))
         if (f.number == PD_ROW_STORE_SILENCE && f.type == PB_VARINT)
             s->silent_before_ms = s->saved_silence_ms = f.value;
@@ -55,9 +56,9 @@ static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
     while (pb_next(&row, &f)) {
         if (f.number != PD_ROW_REGION_COOLDOWN || f.type != PB_FIXED64 || f.value <= now_ms)
             continue;
-        uint64_t left = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
+        uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
         pd_regions_find(&pd->regions, id)->moved_by_admin =
-            env_now(pd->env) - (PD_COOLDOWN_MS - left) * PD_MS;
+            env_now(pd->env) - (PD_COOLDOWN_MS - left_ms) * PD_MS;
     }
 }
 
@@ -170,7 +171,7 @@ static void begin_session(struct pd *pd, raft_term term)
     pd->term = term;
     pd->leads = true;
     pd_regions_init(&pd->regions, pd->session);
-    pd_ids_start(&pd->ids, 0);
+    pd_ids_start(&pd->ids, 0); /* load_rows() sets the saved bound, if there is one */
     pd_directives_init(&pd->directives);
     pd_operators_init(&pd->operators);
     pd->catalog = (struct catalog){ .store = pd->system.rows };
@@ -222,12 +223,13 @@ void pd_step_down(struct pd *pd, err_t rc)
 bool pd_is_leader(struct pd *pd)
 {
     raft_term term;
-    bool leads = !pd->stopped && pd->system.leads(pd->system.self, &term);
-    if (pd->leads && (!leads || term != pd->term)) {
+    bool leads_region_1 = !pd->stopped && pd->system.leads(pd->system.self, &term);
+    /* pd->leads: a PD session runs. In a new term it ends, and another one begins. */
+    if (pd->leads && (!leads_region_1 || term != pd->term)) {
         logger_info(pd->log, "this store is no longer the PD leader");
         pd_step_down(pd, ERR_NOT_LEADER);
     }
-    if (leads && !pd->leads)
+    if (leads_region_1 && !pd->leads)
         begin_session(pd, term);
     return pd->leads;
 }

@@ -4,12 +4,14 @@
 #include "fixture.inc"
 
 enum { NO_STORE = 0 };
+/* The only region of a new fixture. It has replicas on stores 1, 2 and 3, and store 1 leads it. */
+enum { FIRST_REGION = 1 };
 
 /* Returns a proposal that names the region's present epoch. */
-static struct pd_proposal proposal(struct fixture *r, uint64_t region, enum pd_kind kind,
+static struct pd_proposal proposal(struct fixture *f, uint64_t region, enum pd_kind kind,
                                    uint64_t from, uint64_t to)
 {
-    const struct pd_region_view *view = &fixture_region(r, region)->view;
+    const struct pd_region_view *view = &fixture_region(f, region)->view;
     return (struct pd_proposal){ .kind = kind,
                                  .region_id = region,
                                  .from_store = from,
@@ -19,32 +21,32 @@ static struct pd_proposal proposal(struct fixture *r, uint64_t region, enum pd_k
                                  .reason = "test" };
 }
 
-static void move(struct fixture *r, uint64_t region, uint64_t from, uint64_t to)
+static void propose_move(struct fixture *f, uint64_t region, uint64_t from, uint64_t to)
 {
     struct err e = { 0 };
-    struct pd_proposal p = proposal(r, region, PD_MOVE, from, to);
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
+    struct pd_proposal p = proposal(f, region, PD_MOVE, from, to);
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
 }
 
 /* Splits a region, and waits until the split is done. */
-static void split(struct fixture *r, uint64_t region, const char *key)
+static void split(struct fixture *f, uint64_t region, const char *key)
 {
     struct err e = { 0 };
-    struct pd_proposal p = proposal(r, region, PD_SPLIT, NO_STORE, NO_STORE);
+    struct pd_proposal p = proposal(f, region, PD_SPLIT, NO_STORE, NO_STORE);
     CHECK_EQ(buf_append(&p.split_key, BYTES(key)), ERR_OK);
-    size_t before = r->region_count;
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
+    size_t before = f->region_count;
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
     buf_free(&p.split_key);
-    for (int i = 0; i < 50 && r->region_count == before; i++)
-        fixture_run(r, SECOND / 5);
-    CHECK_EQ(r->region_count, before + 1);
-    fixture_run(r, SECOND);
+    for (int i = 0; i < 50 && f->region_count == before; i++)
+        fixture_run(f, SECOND / 5);
+    CHECK_EQ(f->region_count, before + 1);
+    fixture_run(f, SECOND);
 }
 
 /* Returns true if the region has three voters, on stores a, b and c, and no other replica. */
-static bool is_on(struct fixture *r, uint64_t region, uint64_t a, uint64_t b, uint64_t c)
+static bool is_on_stores(struct fixture *f, uint64_t region, uint64_t a, uint64_t b, uint64_t c)
 {
-    const struct pd_region_view *v = &fixture_region(r, region)->view;
+    const struct pd_region_view *v = &fixture_region(f, region)->view;
     bool good = v->peer_count == 3;
     for (size_t i = 0; i < v->peer_count; i++)
         good = good && !v->peers[i].learner &&
@@ -52,11 +54,12 @@ static bool is_on(struct fixture *r, uint64_t region, uint64_t a, uint64_t b, ui
     return good;
 }
 
-static void wait_until_on(struct fixture *r, uint64_t region, uint64_t a, uint64_t b, uint64_t c)
+static void wait_until_on_stores(struct fixture *f, uint64_t region, uint64_t a, uint64_t b,
+                                 uint64_t c)
 {
-    for (int i = 0; i < 500 && !is_on(r, region, a, b, c); i++)
-        fixture_run(r, SECOND / 5);
-    CHECK(is_on(r, region, a, b, c));
+    for (int i = 0; i < 500 && !is_on_stores(f, region, a, b, c); i++)
+        fixture_run(f, SECOND / 5);
+    CHECK(is_on_stores(f, region, a, b, c));
 }
 
 static err_t count_row(void *user, uint64_t id, struct bytes value, struct err *e)
@@ -66,11 +69,11 @@ static err_t count_row(void *user, uint64_t id, struct bytes value, struct err *
     return ERR_OK;
 }
 
-static size_t count_rows(struct fixture *r, enum pd_row kind)
+static size_t count_rows(struct fixture *f, enum pd_row kind)
 {
     size_t n = 0;
     struct err e = { 0 };
-    CHECK_OK(pd_rows_each(&r->rows, kind, count_row, &n, &e), e);
+    CHECK_OK(pd_rows_each(&f->rows, kind, count_row, &n, &e), e);
     return n;
 }
 
@@ -78,40 +81,40 @@ static size_t count_rows(struct fixture *r, enum pd_row kind)
 
 TEST(pd_stores_and_regions_are_durable_and_in_one_catalog)
 {
-    struct fixture *r = fixture_new(1, 3);
-    struct catalog catalog = { .store = &r->rows };
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
+    struct catalog catalog = { .store = &f->rows };
     struct catalog_snapshot s;
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(count_rows(r, PD_ROW_STORE), 3);
-    CHECK_EQ(count_rows(r, PD_ROW_REGION), 1);
-    split(r, 1, "0000m");
-    split(r, 1, "0000c");
-    CHECK_EQ(count_rows(r, PD_ROW_REGION), 3);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(count_rows(f, PD_ROW_STORE), 3);
+    CHECK_EQ(count_rows(f, PD_ROW_REGION), 1);
+    split(f, FIRST_REGION, "0000m");
+    split(f, FIRST_REGION, "0000c");
+    CHECK_EQ(count_rows(f, PD_ROW_REGION), 3);
     CHECK_OK(catalog_snapshot(&catalog, &s, &e), e);
     CHECK_EQ(s.routes.count, 3);
     CHECK_BYTES(s.routes.items[1].start, BYTES("0000c"));
     CHECK_BYTES(s.routes.items[1].end, BYTES("0000m"));
     CHECK_EQ(s.routes.items[1].group_id, s.routes.items[1].id);
-    uint64_t version = s.identity.version, later;
+    uint64_t version = s.identity.version, later_version;
     catalog_snapshot_free(&s);
-    fixture_run(r, 10 * SECOND); /* without changes nothing is saved */
-    CHECK_OK(catalog_version(&catalog, &later, &e), e);
-    CHECK_EQ(later, version);
+    fixture_run(f, 10 * SECOND); /* without changes nothing is saved */
+    CHECK_OK(catalog_version(&catalog, &later_version, &e), e);
+    CHECK_EQ(later_version, version);
     struct pd_stats before, after;
-    pd_stats(r->pd, &before);
-    fixture_run(r, 10 * SECOND);
-    pd_stats(r->pd, &after);
+    pd_stats(f->pd, &before);
+    fixture_run(f, 10 * SECOND);
+    pd_stats(f->pd, &after);
     CHECK_EQ(before.saves, after.saves);
     CHECK(after.heartbeats > before.heartbeats);
-    fixture_free(r);
+    fixture_free(f);
 }
 
 /* Returns the state of the region's route in the catalog. ROUTE_MIGRATING_TARGET, which the PD never sets, means that
  * the catalog has no route for the region. */
-static enum route_state route_state_of(struct fixture *r, uint64_t region)
+static enum route_state route_state_of(struct fixture *f, uint64_t region)
 {
-    struct catalog catalog = { .store = &r->rows };
+    struct catalog catalog = { .store = &f->rows };
     struct catalog_snapshot s;
     struct err e = { 0 };
     enum route_state state = ROUTE_MIGRATING_TARGET;
@@ -126,68 +129,69 @@ static enum route_state route_state_of(struct fixture *r, uint64_t region)
 /* A fenced region refuses writes by itself. The state of its route only shows people that it is fenced. */
 TEST(pd_a_region_that_is_being_merged_has_a_fenced_route)
 {
-    struct fixture *r = fixture_new(7, 3);
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    uint64_t right = r->regions[1].view.id;
-    struct pd_region_view *v = &fixture_region(r, right)->view;
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    uint64_t right = f->regions[1].view.id;
+    struct pd_region_view *v = &fixture_region(f, right)->view;
     v->fenced = true, v->version++;
-    fixture_run(r, SECOND);
-    CHECK_EQ(route_state_of(r, 1), ROUTE_ACTIVE);
-    CHECK_EQ(route_state_of(r, right), ROUTE_WRITE_FENCED);
+    fixture_run(f, SECOND);
+    CHECK_EQ(route_state_of(f, FIRST_REGION), ROUTE_ACTIVE);
+    CHECK_EQ(route_state_of(f, right), ROUTE_WRITE_FENCED);
     /* the region's saved row lacks the fence: the next PD leader learns of it from a report */
-    fixture_stop(r);
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(route_state_of(r, right), ROUTE_WRITE_FENCED);
+    fixture_stop(f);
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(route_state_of(f, right), ROUTE_WRITE_FENCED);
     v->fenced = false, v->version++; /* the merge was given up */
-    fixture_run(r, SECOND);
-    CHECK_EQ(route_state_of(r, right), ROUTE_ACTIVE);
-    fixture_free(r);
+    fixture_run(f, SECOND);
+    CHECK_EQ(route_state_of(f, right), ROUTE_ACTIVE);
+    fixture_free(f);
 }
 
 /* Every store gets the newest catalog, by deltas or by a snapshot, also after a change of the PD leader. */
 static void check_catalog_reaches_stores(uint32_t part_bytes)
 {
-    struct fixture *r = fixture_new(2, 4);
+    struct fixture *f = fixture_new(/* seed */ 2, /* stores */ 4);
     char key[8];
-    fixture_stop(r);
-    r->config.part_bytes = part_bytes;
-    fixture_start(r);
-    r->lose = 3; /* of ten responses */
-    fixture_run(r, 2 * SECOND);
+    fixture_stop(f);
+    f->config.part_bytes = part_bytes;
+    fixture_start(f);
+    f->lost_of_ten = 3;
+    fixture_run(f, 2 * SECOND);
     for (int i = 0; i < 30; i++) {
+        /* falling keys, so that each one is still in the first region */
         snprintf(key, sizeof key, "0000%02d", 90 - i * 2);
         /* store 4 is away until the journal no longer has the deltas that it needs */
-        r->stores[3].up = i < 5 || i > 20;
+        f->stores[3].up = i < 5 || i > 20;
         if (i % 7 == 6) {
-            fixture_stop(r);
-            fixture_start(r);
-            fixture_run(r, 2 * SECOND);
+            fixture_stop(f);
+            fixture_start(f);
+            fixture_run(f, 2 * SECOND);
         }
-        split(r, 1, key);
+        split(f, FIRST_REGION, key);
     }
-    r->lose = 0;
-    fixture_run(r, 3 * SECOND);
-    for (size_t i = 0; i < r->store_count; i++) {
-        const struct pd_metadata *metadata = &r->stores[i].metadata;
+    f->lost_of_ten = 0;
+    fixture_run(f, 3 * SECOND);
+    for (size_t i = 0; i < f->store_count; i++) {
+        const struct pd_metadata *metadata = &f->stores[i].metadata;
         CHECK_EQ(pd_metadata_cursor(metadata).catalog.version,
-                 pd_metadata_cursor(&r->stores[0].metadata).catalog.version);
+                 pd_metadata_cursor(&f->stores[0].metadata).catalog.version);
         CHECK_EQ(metadata->store_count, 4);
         CHECK_STR(pd_metadata_find_store(metadata, 2)->address, "127.0.0.1:7002");
-        for (size_t k = 0; k < r->region_count; k++) {
-            const struct pd_region_view *v = &r->regions[k].view;
-            struct pd_region_location place;
+        for (size_t k = 0; k < f->region_count; k++) {
+            const struct pd_region_view *v = &f->regions[k].view;
+            struct pd_region_location location;
             struct pd_report region;
             struct err e = { 0 };
-            CHECK(pd_metadata_locate(metadata, v->start_key, &place));
-            CHECK_EQ(place.id, v->id);
-            CHECK_EQ(place.leader_store, v->leader_store);
-            CHECK_OK(pd_report_read_region(place.region, &region, &e), e);
+            CHECK(pd_metadata_locate(metadata, v->start_key, &location));
+            CHECK_EQ(location.id, v->id);
+            CHECK_EQ(location.leader_store, v->leader_store);
+            CHECK_OK(pd_report_read_region(location.region, &region, &e), e);
             CHECK_EQ(region.region.version, v->version);
         }
     }
-    fixture_free(r);
+    fixture_free(f);
 }
 
 TEST(pd_stores_follow_the_catalog)
@@ -210,50 +214,50 @@ static void align_to_six_bytes(void *user, struct bytes region_start, struct buf
 /* Rows that are written together stay in one region, whatever key was proposed. */
 TEST(pd_splits_where_a_region_may_be_split)
 {
-    struct fixture *r = fixture_new(3, 3);
-    fixture_stop(r);
-    r->config.align_split = align_to_six_bytes;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "nnnnbbsubject");
+    struct fixture *f = fixture_new(/* seed */ 3, /* stores */ 3);
+    fixture_stop(f);
+    f->config.align_split = align_to_six_bytes;
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "nnnnbbsubject");
     bool found = false;
-    for (size_t i = 0; i < r->region_count; i++)
-        found = found || bytes_equal(r->regions[i].view.start_key, BYTES("nnnnbb"));
+    for (size_t i = 0; i < f->region_count; i++)
+        found = found || bytes_equal(f->regions[i].view.start_key, BYTES("nnnnbb"));
     CHECK(found);
     struct pd_region_view right;
     struct err e = { 0 };
-    CHECK(pd_find_region_by_key(r->pd, BYTES("nnnnbbsubject"), &right));
-    struct pd_proposal p = proposal(r, right.id, PD_SPLIT, NO_STORE, NO_STORE);
+    CHECK(pd_find_region_by_key(f->pd, BYTES("nnnnbbsubject"), &right));
+    struct pd_proposal p = proposal(f, right.id, PD_SPLIT, NO_STORE, NO_STORE);
     CHECK_EQ(buf_append(&p.split_key, BYTES("nnnnbbother")), ERR_OK);
-    CHECK_EQ(pd_propose(r->pd, &p, "test", &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.msg, "is never divided");
     buf_free(&p.split_key);
     /* Policies do not see a middle key at which the region cannot be split. */
-    fixture_region(r, right.id)->view.middle_key = BYTES("nnnnbbother");
-    fixture_run(r, 3 * SECOND);
-    CHECK(pd_find_region(r->pd, right.id, &right));
+    fixture_region(f, right.id)->view.middle_key = BYTES("nnnnbbother");
+    fixture_run(f, 3 * SECOND);
+    CHECK(pd_find_region(f->pd, right.id, &right));
     CHECK_EQ(right.middle_key.len, 0);
-    fixture_free(r);
+    fixture_free(f);
 }
 
 /* ---- Operators and directives ------------------------------------------------------------- */
 
 TEST(pd_a_replica_moves_in_steps)
 {
-    struct fixture *r = fixture_new(3, 4);
-    fixture_run(r, 2 * SECOND);
-    move(r, 1, 1, 4); /* store 1 leads */
-    wait_until_on(r, 1, 2, 3, 4);
-    CHECK(fixture_region(r, 1)->view.leader_store != 1);
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(count_rows(r, PD_ROW_DIRECTIVE), 0);
+    struct fixture *f = fixture_new(/* seed */ 3, /* stores */ 4);
+    fixture_run(f, 2 * SECOND);
+    propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4); /* store 1 leads */
+    wait_until_on_stores(f, FIRST_REGION, 2, 3, 4);
+    CHECK(fixture_region(f, FIRST_REGION)->view.leader_store != 1);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(count_rows(f, PD_ROW_DIRECTIVE), 0);
     struct pd_region_view v;
-    CHECK(pd_find_region(r->pd, 1, &v));
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &v));
     CHECK(v.from == 0 && v.to == 0 && !v.busy);
     /* The decisions have the proposals and their results. */
     unsigned steps = 0;
-    for (unsigned back = 0; pd_decision(r->pd, back) != NULL; back++) {
-        const struct pd_decision *d = pd_decision(r->pd, back);
+    for (unsigned back = 0; pd_decision(f->pd, back) != NULL; back++) {
+        const struct pd_decision *d = pd_decision(f->pd, back);
         for (unsigned i = 0; i < d->count; i++) {
             CHECK_EQ(d->proposals[i].rc, ERR_OK);
             CHECK(strncmp(d->proposals[i].result, "done after ", 11) == 0);
@@ -263,15 +267,15 @@ TEST(pd_a_replica_moves_in_steps)
         }
     }
     CHECK_EQ(steps, 4); /* transfer, add, swap, remove */
-    fixture_free(r);
+    fixture_free(f);
 }
 
 /* Returns the newest decision that begins with a move. */
-static const struct pd_decision *last_move(struct fixture *r)
+static const struct pd_decision *newest_move(struct fixture *f)
 {
     unsigned back = 0;
     const struct pd_decision *d;
-    while ((d = pd_decision(r->pd, back)) != NULL &&
+    while ((d = pd_decision(f->pd, back)) != NULL &&
            (d->count == 0 || d->proposals[0].kind != PD_MOVE))
         back++;
     CHECK(d != NULL);
@@ -280,59 +284,61 @@ static const struct pd_decision *last_move(struct fixture *r)
 
 TEST(pd_records_why_a_directive_was_given_up)
 {
-    struct fixture *r = fixture_new(4, 4);
+    struct fixture *f = fixture_new(/* seed */ 4, /* stores */ 4);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    r->stores[3].up = false;
-    move(r, 1, 1, 4); /* the PD leader has not noticed yet that store 4 is down */
-    CHECK_STR(last_move(r)->proposals[0].result, "");
-    fixture_run(r, 3 * SECOND);
-    struct pd_proposal p = proposal(r, 1, PD_CANCEL, NO_STORE, NO_STORE);
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
-    CHECK(strncmp(last_move(r)->proposals[0].result, "given up after 3.", 17) == 0);
-    CHECK(strstr(last_move(r)->proposals[0].result, " s: test") != NULL);
-    fixture_free(r);
+    fixture_run(f, 2 * SECOND);
+    f->stores[3].up = false;
+    /* the PD leader has not noticed yet that store 4 is down */
+    propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
+    CHECK_STR(newest_move(f)->proposals[0].result, "");
+    fixture_run(f, 3 * SECOND);
+    struct pd_proposal p = proposal(f, FIRST_REGION, PD_CANCEL, NO_STORE, NO_STORE);
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
+    CHECK(strncmp(newest_move(f)->proposals[0].result, "given up after 3.", 17) == 0);
+    CHECK(strstr(newest_move(f)->proposals[0].result, " s: test") != NULL);
+    fixture_free(f);
 }
 
 /* The PD leader transfers its own leadership of region 1, which ends its session. The decision still gets a result. */
 TEST(pd_records_that_it_has_handed_over_the_leadership)
 {
-    struct fixture *r = fixture_new(7, 3);
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    struct pd_proposal first = proposal(r, 1, PD_TRANSFER_LEADER, 0, 2);
-    struct pd_proposal other = proposal(r, r->regions[1].view.id, PD_TRANSFER_LEADER, 0, 2);
-    CHECK_OK(pd_propose(r->pd, &first, "test", &e), e);
-    CHECK_OK(pd_propose(r->pd, &other, "test", &e), e);
-    r->leads = false;
-    CHECK(!pd_is_leader(r->pd));
-    CHECK_STR(pd_decision(r->pd, 1)->proposals[0].result,
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    struct pd_proposal of_region_1 = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 2);
+    struct pd_proposal of_other_region =
+        proposal(f, f->regions[1].view.id, PD_TRANSFER_LEADER, NO_STORE, 2);
+    CHECK_OK(pd_propose(f->pd, &of_region_1, "test", &e), e);
+    CHECK_OK(pd_propose(f->pd, &of_other_region, "test", &e), e);
+    f->leads = false;
+    CHECK(!pd_is_leader(f->pd));
+    CHECK_STR(pd_decision(f->pd, 1)->proposals[0].result,
               "another store leads region 1, and is the PD leader now");
-    CHECK_STR(pd_decision(r->pd, 0)->proposals[0].result,
+    CHECK_STR(pd_decision(f->pd, 0)->proposals[0].result,
               "not known: another store became the PD leader");
-    fixture_free(r);
+    fixture_free(f);
 }
 
 /* The row of a directive has the reason of the move, so the next PD leader can show it together with the result. */
 TEST(pd_records_the_directives_of_the_former_pd_leader)
 {
-    struct fixture *r = fixture_new(5, 4);
-    fixture_run(r, 2 * SECOND);
-    move(r, 1, 1, 4);
-    sim_world_run_for(r->world, 150000000);
-    uint64_t at_ms = last_move(r)->at_ms;
-    fixture_stop(r);
-    fixture_start(r);
-    fixture_run(r, SECOND / 5);
-    const struct pd_decision *d = last_move(r);
+    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 4);
+    fixture_run(f, 2 * SECOND);
+    propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
+    sim_world_run_for(f->world, 150000000); /* long enough to save the directive's row */
+    uint64_t at_ms = newest_move(f)->at_ms;
+    fixture_stop(f);
+    fixture_start(f);
+    fixture_run(f, SECOND / 5);
+    const struct pd_decision *d = newest_move(f);
     CHECK_STR(d->by, "former PD leader");
     CHECK_EQ(d->at_ms, at_ms);
     CHECK_STR(d->proposals[0].reason, "test");
-    wait_until_on(r, 1, 2, 3, 4);
-    fixture_run(r, 2 * SECOND);
-    CHECK(strncmp(last_move(r)->proposals[0].result, "done after ", 11) == 0);
-    fixture_free(r);
+    wait_until_on_stores(f, FIRST_REGION, 2, 3, 4);
+    fixture_run(f, 2 * SECOND);
+    CHECK(strncmp(newest_move(f)->proposals[0].result, "done after ", 11) == 0);
+    fixture_free(f);
 }
 
 static void fail_plan(void *self, const struct pd_view *view,
@@ -347,300 +353,314 @@ static void fail_plan(void *self, const struct pd_view *view,
  * newest are kept. */
 TEST(pd_keeps_the_first_and_last_of_equal_failures)
 {
-    struct fixture *r = fixture_new(6, 3);
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    pd_set_policy(r->pd, &(struct pd_policy){ .plan = fail_plan });
-    fixture_run(r, 200 * SECOND);
-    const struct pd_decision *last = pd_decision(r->pd, 0), *first = pd_decision(r->pd, 1);
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 3);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    pd_set_policy(f->pd, &(struct pd_policy){ .plan = fail_plan });
+    fixture_run(f, 200 * SECOND);
+    const struct pd_decision *last = pd_decision(f->pd, 0), *first = pd_decision(f->pd, 1);
     CHECK_EQ(last->rc, ERR_INVALID_ARGUMENT);
     CHECK_STR(last->error, "split.lua:7: no");
     CHECK_EQ(first->rc, ERR_INVALID_ARGUMENT);
     CHECK(last->at_ms - first->at_ms > 100000);
-    CHECK_EQ(pd_decision(r->pd, 2)->proposals[0].kind, PD_SPLIT);
-    fixture_free(r);
+    CHECK_EQ(pd_decision(f->pd, 2)->proposals[0].kind, PD_SPLIT);
+    fixture_free(f);
 }
 
 /* The PD leader stops at different moments, and its last write is applied or lost. The next PD leader finishes the
  * move. */
 TEST(pd_the_next_pd_leader_continues_directives_at_any_step)
 {
-    unsigned kept = 0;
+    unsigned unfinished = 0;
     for (uint64_t moment = 0; moment < 25; moment++) {
-        struct fixture *r = fixture_new(100 + moment, 4);
-        fixture_run(r, 2 * SECOND);
-        move(r, 1, 1, 4);
+        struct fixture *f = fixture_new(/* seed */ 100 + moment, /* stores */ 4);
+        fixture_run(f, 2 * SECOND);
+        propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
         /* long enough to save the directive's row, from which the next PD leader continues */
-        sim_world_run_for(r->world, 150000000);
-        fixture_run(r, moment * SECOND / 10);
-        fixture_stop(r);
-        kept += count_rows(r, PD_ROW_DIRECTIVE);
-        fixture_start(r);
-        wait_until_on(r, 1, 2, 3, 4);
-        fixture_run(r, 3 * SECOND);
-        CHECK_EQ(count_rows(r, PD_ROW_DIRECTIVE), 0);
-        CHECK(is_on(r, 1, 2, 3, 4));
-        fixture_free(r);
+        sim_world_run_for(f->world, 150000000);
+        fixture_run(f, moment * SECOND / 10);
+        fixture_stop(f);
+        unfinished += count_rows(f, PD_ROW_DIRECTIVE);
+        fixture_start(f);
+        wait_until_on_stores(f, FIRST_REGION, 2, 3, 4);
+        fixture_run(f, 3 * SECOND);
+        CHECK_EQ(count_rows(f, PD_ROW_DIRECTIVE), 0);
+        CHECK(is_on_stores(f, FIRST_REGION, 2, 3, 4));
+        fixture_free(f);
     }
-    CHECK(kept >= 5 && kept < 25); /* in some runs the move was still under way, in others done */
+    /* in some runs the move was still under way, in others done */
+    CHECK(unfinished >= 5 && unfinished < 25);
 }
 
 /* Without a cooldown, the balance policies would undo the move at once. */
 TEST(pd_a_region_that_an_administrator_moved_has_a_cooldown)
 {
-    struct fixture *r = fixture_new(1, 3);
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
     struct pd_region_view v;
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    CHECK(pd_find_region(r->pd, 1, &v));
+    fixture_run(f, 2 * SECOND);
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &v));
     CHECK_EQ(v.cooldown_ms, 0);
-    uint64_t to = v.leader_store % 3 + 1;
+    uint64_t to = v.leader_store % 3 + 1; /* another one of the three stores */
     struct pd_proposal p = { .kind = PD_TRANSFER_LEADER,
                              .region_id = 1,
                              .to_store = to,
                              .conf_ver = v.conf_ver,
                              .version = v.version,
                              .reason = "test" };
-    CHECK_OK(pd_propose(r->pd, &p, "somebody", &e), e);
-    fixture_run(r, 10 * SECOND);
-    CHECK(pd_find_region(r->pd, 1, &v));
+    CHECK_OK(pd_propose(f->pd, &p, "somebody", &e), e);
+    fixture_run(f, 10 * SECOND);
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &v));
     CHECK_EQ(v.leader_store, to);
     CHECK(v.cooldown_ms > 0 && v.cooldown_ms <= PD_COOLDOWN_MS - 10000);
-    fixture_stop(r); /* another store becomes the PD leader */
-    fixture_start(r);
-    fixture_run(r, 10 * SECOND);
-    CHECK(pd_find_region(r->pd, 1, &v));
+    fixture_stop(f); /* another store becomes the PD leader */
+    fixture_start(f);
+    fixture_run(f, 10 * SECOND);
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &v));
     CHECK(v.cooldown_ms > PD_COOLDOWN_MS - 30000 && v.cooldown_ms <= PD_COOLDOWN_MS - 20000);
-    fixture_run(r, PD_COOLDOWN_MS * (SECOND / 1000));
-    CHECK(pd_find_region(r->pd, 1, &v));
+    fixture_run(f, PD_COOLDOWN_MS * (SECOND / 1000));
+    CHECK(pd_find_region(f->pd, FIRST_REGION, &v));
     CHECK_EQ(v.cooldown_ms, 0);
-    fixture_free(r);
+    fixture_free(f);
 }
 
 TEST(pd_d74_an_operator_for_another_epoch_is_stale)
 {
-    struct fixture *r = fixture_new(4, 3);
+    struct fixture *f = fixture_new(/* seed */ 4, /* stores */ 3);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    struct pd_proposal p = proposal(r, 1, PD_TRANSFER_LEADER, NO_STORE, 2);
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
+    fixture_run(f, 2 * SECOND);
+    struct pd_proposal p = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 2);
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
     /* a region has at most one operator at a time */
-    CHECK_EQ(pd_propose(r->pd, &p, "test", &e), ERR_SERVER_IS_BUSY);
-    fixture_region(r, 1)->view.conf_ver++; /* another change: now the operator's epoch is old */
-    fixture_run(r, SECOND);
-    CHECK_EQ(fixture_region(r, 1)->view.leader_store, 1);
+    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_SERVER_IS_BUSY);
+    /* another change: now the operator's epoch is old */
+    fixture_region(f, FIRST_REGION)->view.conf_ver++;
+    fixture_run(f, SECOND);
+    CHECK_EQ(fixture_region(f, FIRST_REGION)->view.leader_store, 1);
     unsigned back = 0;
-    const struct pd_decision *d = pd_decision(r->pd, back);
+    const struct pd_decision *d = pd_decision(f->pd, back);
     while (d->count == 0 || d->proposals[0].rc != ERR_OK) /* the newest accepted proposal */
-        d = pd_decision(r->pd, ++back);
+        d = pd_decision(f->pd, ++back);
     CHECK_CONTAINS(d->proposals[0].result, "stale");
-    p = proposal(r, 1, PD_TRANSFER_LEADER, NO_STORE, 2);
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
-    fixture_run(r, SECOND);
-    CHECK_EQ(fixture_region(r, 1)->view.leader_store, 2);
-    fixture_free(r);
+    /* with the new epoch the same transfer succeeds */
+    p = proposal(f, FIRST_REGION, PD_TRANSFER_LEADER, NO_STORE, 2);
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
+    fixture_run(f, SECOND);
+    CHECK_EQ(fixture_region(f, FIRST_REGION)->view.leader_store, 2);
+    fixture_free(f);
 }
 
 /* An administrator cancels a move at different moments. If a learner was added already, it is removed again. */
 TEST(pd_d79_a_directive_can_be_given_up_at_any_step)
 {
-    unsigned half_way = 0, stayed = 0;
+    unsigned cancelled = 0, stayed = 0;
     for (uint64_t moment = 0; moment < 10; moment++) {
-        struct fixture *r = fixture_new(200 + moment, 4);
+        struct fixture *f = fixture_new(/* seed */ 200 + moment, /* stores */ 4);
         struct err e = { 0 };
         err_t rc = ERR_EPOCH_NOT_MATCH;
-        fixture_run(r, 2 * SECOND);
-        move(r, 1, 2, 4);
-        fixture_run(r, moment * SECOND / 5);
+        fixture_run(f, 2 * SECOND);
+        propose_move(f, FIRST_REGION, /* from */ 2, /* to */ 4);
+        fixture_run(f, moment * SECOND / 5);
         /* repeated, because the PD leader may not know the region's newest epoch yet */
         for (int i = 0; i < 100 && rc == ERR_EPOCH_NOT_MATCH; i++) {
-            struct pd_proposal p = proposal(r, 1, PD_CANCEL, NO_STORE, NO_STORE);
-            rc = pd_propose(r->pd, &p, "test", &e);
-            fixture_run(r, SECOND / 10);
+            struct pd_proposal p = proposal(f, FIRST_REGION, PD_CANCEL, NO_STORE, NO_STORE);
+            rc = pd_propose(f->pd, &p, "test", &e);
+            fixture_run(f, SECOND / 10);
         }
-        half_way += rc == ERR_OK;
-        CHECK(rc == ERR_OK || is_on(r, 1, 1, 3, 4)); /* else the move was done already */
-        fixture_run(r, 20 * SECOND);
-        CHECK(is_on(r, 1, 1, 3, 4) || is_on(r, 1, 1, 2, 3));
-        stayed += is_on(r, 1, 1, 2, 3);
-        CHECK_EQ(count_rows(r, PD_ROW_DIRECTIVE), 0);
-        fixture_free(r);
+        cancelled += rc == ERR_OK;
+        /* a cancel fails only if the move is done already */
+        CHECK(rc == ERR_OK || is_on_stores(f, FIRST_REGION, 1, 3, 4));
+        fixture_run(f, 20 * SECOND);
+        CHECK(is_on_stores(f, FIRST_REGION, 1, 3, 4) || is_on_stores(f, FIRST_REGION, 1, 2, 3));
+        stayed += is_on_stores(f, FIRST_REGION, 1, 2, 3);
+        CHECK_EQ(count_rows(f, PD_ROW_DIRECTIVE), 0);
+        fixture_free(f);
     }
-    print_message("%u were under way, %u stayed\n", half_way, stayed);
-    CHECK(half_way >= 3 && stayed >= 2);
+    print_message("%u were under way, %u stayed\n", cancelled, stayed);
+    CHECK(cancelled >= 3 && stayed >= 2);
 }
 
 /* Stores with version 1 can mistake a finished merge for a failed one. */
 TEST(pd_merges_nothing_before_the_upgrade_is_finalized)
 {
-    struct fixture *r = fixture_new(11, 3);
+    struct fixture *f = fixture_new(/* seed */ 11, /* stores */ 3);
     struct err e = { 0 };
-    r->min_version = 1;
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    struct pd_proposal p = proposal(r, 1, PD_MERGE, NO_STORE, NO_STORE);
-    CHECK_EQ(pd_propose(r->pd, &p, "test", &e), ERR_UPGRADE_REQUIRED);
+    f->min_version = 1;
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    struct pd_proposal p = proposal(f, FIRST_REGION, PD_MERGE, NO_STORE, NO_STORE);
+    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
-    fixture_free(r);
+    fixture_free(f);
 }
 
 TEST(pd_merges_a_region_with_its_right_neighbour)
 {
-    struct fixture *r = fixture_new(11, 3);
+    struct fixture *f = fixture_new(/* seed */ 11, /* stores */ 3);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    split(r, 1, "0000c");
-    struct pd_proposal p = proposal(r, 1, PD_MERGE, NO_STORE, NO_STORE);
-    uint64_t middle = r->regions[2].view.id;
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    split(f, FIRST_REGION, "0000c");
+    struct pd_proposal p = proposal(f, FIRST_REGION, PD_MERGE, NO_STORE, NO_STORE);
+    uint64_t middle = f->regions[2].view.id;
     struct pd_region_view v;
-    CHECK_OK(pd_propose(r->pd, &p, "test", &e), e);
+    CHECK_OK(pd_propose(f->pd, &p, "test", &e), e);
     /* the right neighbour is busy with the same merge */
-    CHECK(pd_find_region(r->pd, middle, &v) && v.busy);
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(r->region_count, 2);
-    CHECK(!pd_find_region(r->pd, middle, &v));
-    CHECK_EQ(count_rows(r, PD_ROW_REGION), 2);
-    CHECK(pd_find_region_by_key(r->pd, BYTES("0000d"), &v) && v.id == 1);
-    p = proposal(r, r->regions[1].view.id, PD_MERGE, NO_STORE, NO_STORE);
-    CHECK_EQ(pd_propose(r->pd, &p, "test", &e), ERR_FAILED_PRECONDITION);
+    CHECK(pd_find_region(f->pd, middle, &v) && v.busy);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(f->region_count, 2);
+    CHECK(!pd_find_region(f->pd, middle, &v));
+    CHECK_EQ(count_rows(f, PD_ROW_REGION), 2);
+    CHECK(pd_find_region_by_key(f->pd, BYTES("0000d"), &v) && v.id == 1);
+    /* the last region has no right neighbour */
+    p = proposal(f, f->regions[1].view.id, PD_MERGE, NO_STORE, NO_STORE);
+    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "no region is known after it");
-    fixture_region(r, 1)->view.leader_store = 2;
-    fixture_run(r, SECOND);
-    p = proposal(r, 1, PD_MERGE, NO_STORE, NO_STORE);
-    CHECK_EQ(pd_propose(r->pd, &p, "test", &e), ERR_FAILED_PRECONDITION);
+    /* two regions with different leaders are not merged */
+    fixture_region(f, FIRST_REGION)->view.leader_store = 2;
+    fixture_run(f, SECOND);
+    p = proposal(f, FIRST_REGION, PD_MERGE, NO_STORE, NO_STORE);
+    CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "transfer one of them first");
-    fixture_free(r);
+    fixture_free(f);
 }
 
 TEST(pd_replaces_a_lost_store_and_refuses_it_with_an_empty_directory)
 {
-    struct fixture *r = fixture_new(5, 4);
+    struct fixture *f = fixture_new(/* seed */ 5, /* stores */ 4);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    r->stores[1].up = false;
-    fixture_run(r, 15 * SECOND);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    f->stores[1].up = false;
+    fixture_run(f, 15 * SECOND);
     /* the store may come back: its replicas are replaced only after down_ms */
-    CHECK(is_on(r, 1, 1, 2, 3));
-    wait_until_on(r, 1, 1, 3, 4);
-    wait_until_on(r, r->regions[1].view.id, 1, 3, 4);
-    r->stores[1].store.incarnation = 7;
-    CHECK_EQ(fixture_heartbeat(r, &r->stores[1], &e), ERR_ALREADY_EXISTS);
+    CHECK(is_on_stores(f, FIRST_REGION, 1, 2, 3));
+    wait_until_on_stores(f, FIRST_REGION, 1, 3, 4);
+    wait_until_on_stores(f, f->regions[1].view.id, 1, 3, 4);
+    f->stores[1].store.incarnation = 7; /* store 2 comes back with a new data directory */
+    CHECK_EQ(fixture_heartbeat(f, &f->stores[1], &e), ERR_ALREADY_EXISTS);
     CHECK_CONTAINS(e.msg, "another data directory");
-    fixture_free(r);
+    fixture_free(f);
 }
 
 /* Returns true if one of the region's replicas is on the store. */
-static bool has_replica(struct fixture *r, uint64_t region, uint64_t store)
+static bool has_replica(struct fixture *f, uint64_t region, uint64_t store)
 {
-    return pd_check_find_peer(&fixture_region(r, region)->view, store) != NULL;
+    return pd_check_find_peer(&fixture_region(f, region)->view, store) != NULL;
 }
 
 /* Each PD leader is replaced before the store has been silent for down_ms. */
 TEST(pd_replaces_a_lost_store_although_pd_leaders_change_often)
 {
-    struct fixture *r = fixture_new(6, 4);
-    r->config.repair.down_ms = 40000;
-    fixture_stop(r);
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    r->stores[1].up = false;
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 4);
+    f->config.repair.down_ms = 40000;
+    fixture_stop(f);
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    f->stores[1].up = false;
+    /* 30 s of silence, under two PD leaders, are less than down_ms */
     for (int i = 0; i < 2; i++) {
-        fixture_run(r, 15 * SECOND);
-        CHECK(has_replica(r, 1, 2));
-        fixture_stop(r);
-        fixture_start(r);
+        fixture_run(f, 15 * SECOND);
+        CHECK(has_replica(f, FIRST_REGION, /* store */ 2));
+        fixture_stop(f);
+        fixture_start(f);
     }
     /* the store comes back for a moment, so its silence begins anew */
-    r->stores[1].up = true;
-    fixture_run(r, SECOND);
-    r->stores[1].up = false;
-    for (int i = 0; i < 8 && has_replica(r, 1, 2); i++) {
+    f->stores[1].up = true;
+    fixture_run(f, SECOND);
+    f->stores[1].up = false;
+    /* Each PD leader stays for 15 s. The replica must outlast two of them, and be replaced by the seventh at the
+     * latest. */
+    for (int i = 0; i < 8 && has_replica(f, FIRST_REGION, /* store */ 2); i++) {
         CHECK(i < 7);
-        fixture_run(r, 15 * SECOND);
-        CHECK(i >= 2 || has_replica(r, 1, 2));
-        fixture_stop(r);
-        fixture_start(r);
+        fixture_run(f, 15 * SECOND);
+        CHECK(i >= 2 || has_replica(f, FIRST_REGION, /* store */ 2));
+        fixture_stop(f);
+        fixture_start(f);
     }
-    fixture_free(r);
+    fixture_free(f);
 }
 
 TEST(pd_stamps_are_above_those_that_stores_have_seen)
 {
-    struct fixture *r = fixture_new(9, 3);
+    struct fixture *f = fixture_new(/* seed */ 9, /* stores */ 3);
     struct err e = { 0 };
-    fixture_run(r, SECOND);
-    uint64_t ahead = fixture_stamp(r) + ((uint64_t)10000 << 16);
-    r->stores[1].hlc = ahead;
-    CHECK_OK(fixture_heartbeat(r, &r->stores[1], &e), e);
-    CHECK(fixture_stamp(r) > ahead);
+    fixture_run(f, SECOND);
+    /* the clock of store 2 is 10 s ahead: the milliseconds of a stamp begin at bit 16 */
+    uint64_t ahead = fixture_stamp(f) + ((uint64_t)10000 << 16);
+    f->stores[1].hlc = ahead;
+    CHECK_OK(fixture_heartbeat(f, &f->stores[1], &e), e);
+    CHECK(fixture_stamp(f) > ahead);
     /* the clock of store 2 is far ahead, so its heartbeat is refused */
-    r->stores[1].hlc = ahead + ((uint64_t)100000 << 16);
-    CHECK_EQ(fixture_heartbeat(r, &r->stores[1], &e), ERR_HLC_REFUSED);
-    CHECK(fixture_stamp(r) < r->stores[1].hlc);
-    fixture_free(r);
+    f->stores[1].hlc = ahead + ((uint64_t)100000 << 16);
+    CHECK_EQ(fixture_heartbeat(f, &f->stores[1], &e), ERR_HLC_REFUSED);
+    CHECK(fixture_stamp(f) < f->stores[1].hlc);
+    fixture_free(f);
 }
 
 TEST(pd_drains_a_store_and_removes_it_for_good)
 {
-    struct fixture *r = fixture_new(6, 5);
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 5);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "drain it first");
-    CHECK_OK(pd_set_desired_state(r->pd, 1, PD_STORE_DRAINING, &e), e);
-    fixture_run(r, SECOND / 100);
-    CHECK_EQ(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
+    /* store 1 begins to drain; it cannot be removed until its replica has moved */
+    CHECK_OK(pd_set_desired_state(f->pd, 1, PD_STORE_DRAINING, &e), e);
+    fixture_run(f, SECOND / 100);
+    CHECK_EQ(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "add a store");
-    for (int i = 0; i < 100 && pd_check_find_peer(&fixture_region(r, 1)->view, 1) != NULL; i++)
-        fixture_run(r, SECOND / 5);
-    CHECK(pd_check_find_peer(&fixture_region(r, 1)->view, 1) == NULL);
-    fixture_run(r, SECOND); /* the new replicas of the region are saved */
-    fixture_stop(r);
-    fixture_start(r); /* the next PD leader reads the desired state */
-    r->pending_writes = 3;
+    for (int i = 0;
+         i < 100 && pd_check_find_peer(&fixture_region(f, FIRST_REGION)->view, 1) != NULL; i++)
+        fixture_run(f, SECOND / 5);
+    CHECK(pd_check_find_peer(&fixture_region(f, FIRST_REGION)->view, 1) == NULL);
+    fixture_run(f, SECOND); /* the new replicas of the region are saved */
+    fixture_stop(f);
+    fixture_start(f); /* the next PD leader reads the desired state */
+    f->pending_writes = 3;
     /* the number of pending writes comes only with the store's first heartbeat to this PD leader */
-    CHECK_EQ(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), ERR_SERVER_IS_BUSY);
     CHECK_CONTAINS(e.msg, "has sent no heartbeat");
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "has accepted 3 writes");
-    r->pending_writes = 0;
-    r->undeleted = 1;
-    fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), ERR_SERVER_IS_BUSY);
+    /* no writes are pending any more, but the store still has the data of a replica */
+    f->pending_writes = 0;
+    f->undeleted_replicas = 1;
+    fixture_run(f, 2 * SECOND);
+    CHECK_EQ(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), ERR_SERVER_IS_BUSY);
     CHECK_CONTAINS(e.msg, "has not deleted all its replicas");
-    r->undeleted = 0;
-    fixture_run(r, 2 * SECOND);
-    CHECK_OK(pd_set_desired_state(r->pd, 1, PD_STORE_REMOVED, &e), e);
+    /* now nothing prevents the removal */
+    f->undeleted_replicas = 0;
+    fixture_run(f, 2 * SECOND);
+    CHECK_OK(pd_set_desired_state(f->pd, 1, PD_STORE_REMOVED, &e), e);
     /* This heartbeat still succeeds: the PD leader refuses the store only after the removal is saved, because the
      * next PD leader has only what is saved. */
-    CHECK_OK(fixture_heartbeat(r, &r->stores[0], &e), e);
-    sim_world_run_for(r->world, SECOND);
-    CHECK_EQ(fixture_heartbeat(r, &r->stores[0], &e), ERR_FAILED_PRECONDITION);
+    CHECK_OK(fixture_heartbeat(f, &f->stores[0], &e), e);
+    sim_world_run_for(f->world, SECOND);
+    CHECK_EQ(fixture_heartbeat(f, &f->stores[0], &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "was removed");
-    fixture_free(r);
+    fixture_free(f);
 }
 
-/* Two of three stores are down for a moment. Region 1 needs one of them for a majority, and a removal is final. So none
- * of them may be removed until one is back. */
+/* Store 2 is down, and may be removed. But not while store 3 is down too: region 1 then needs one of the two for a
+ * majority, and a removal is final. */
 TEST(pd_removes_no_store_that_a_majority_needs)
 {
-    struct fixture *r = fixture_new(7, 3);
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
     struct err e = { 0 };
-    fixture_run(r, 2 * SECOND);
-    r->stores[1].up = false;
-    fixture_run(r, 30 * SECOND);
-    CHECK_OK(pd_check_removal(r->pd, 2, &e), e);
-    r->stores[2].up = false;
-    fixture_run(r, 30 * SECOND);
-    CHECK_EQ(pd_check_removal(r->pd, 2, &e), ERR_FAILED_PRECONDITION);
+    fixture_run(f, 2 * SECOND);
+    f->stores[1].up = false;
+    fixture_run(f, 30 * SECOND);
+    CHECK_OK(pd_check_removal(f->pd, 2, &e), e);
+    f->stores[2].up = false;
+    fixture_run(f, 30 * SECOND);
+    CHECK_EQ(pd_check_removal(f->pd, 2, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "region 1 has only 1 of 3 voters");
-    r->stores[2].up = true;
-    fixture_run(r, SECOND);
-    CHECK_OK(pd_check_removal(r->pd, 2, &e), e);
-    fixture_free(r);
+    f->stores[2].up = true;
+    fixture_run(f, SECOND);
+    CHECK_OK(pd_check_removal(f->pd, 2, &e), e);
+    fixture_free(f);
 }
 
 struct waiting {
@@ -648,62 +668,62 @@ struct waiting {
     bool done;
 };
 
-static void waited(struct pd_wait *w)
+static void mark_done(struct pd_wait *w)
 {
     container_of(w, struct waiting, wait)->done = true;
 }
 
 /* Region 1 refuses a write with the error `refused`: it was split or has other peers by now, or is too busy. The
  * placement driver repeats the write. */
-static void repeats_a_write(err_t refused)
+static void check_write_is_repeated(err_t refused)
 {
-    struct fixture *r = fixture_new(6, 5);
+    struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 5);
     struct err e = { 0 };
     struct pd_view view;
-    struct waiting w = { .wait.done = waited };
-    fixture_run(r, 2 * SECOND);
-    r->write_rc = refused;
-    CHECK_OK(pd_set_desired_state(r->pd, 2, PD_STORE_DRAINING, &e), e);
-    pd_wait(r->pd, &w.wait);
-    fixture_run(r, SECOND / 2);
-    CHECK_OK(pd_get_view(r->pd, &view, &e), e);
+    struct waiting w = { .wait.done = mark_done };
+    fixture_run(f, 2 * SECOND);
+    f->write_rc = refused;
+    CHECK_OK(pd_set_desired_state(f->pd, 2, PD_STORE_DRAINING, &e), e);
+    pd_wait(f->pd, &w.wait);
+    fixture_run(f, SECOND / 2);
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
     CHECK_STR(view.stores[1].state, "up"); /* the new state counts only when its row is saved */
     CHECK(!w.done);
-    r->write_rc = ERR_OK;
-    fixture_run(r, SECOND / 5);
+    f->write_rc = ERR_OK;
+    fixture_run(f, SECOND / 5);
     CHECK(w.done);
     CHECK_EQ(w.wait.rc, ERR_OK);
-    CHECK_OK(pd_get_view(r->pd, &view, &e), e);
+    CHECK_OK(pd_get_view(f->pd, &view, &e), e);
     CHECK_STR(view.stores[1].state, "draining");
-    r->write_rc = refused; /* fixture_free() stops the PD while a write waits */
-    CHECK_OK(pd_set_desired_state(r->pd, 2, PD_STORE_SERVING, &e), e);
-    fixture_run(r, SECOND / 2);
-    fixture_free(r);
+    f->write_rc = refused; /* fixture_free() stops the PD while a write waits */
+    CHECK_OK(pd_set_desired_state(f->pd, 2, PD_STORE_SERVING, &e), e);
+    fixture_run(f, SECOND / 2);
+    fixture_free(f);
 }
 
 TEST(pd_repeats_a_write_that_met_another_epoch)
 {
-    repeats_a_write(ERR_EPOCH_NOT_MATCH);
+    check_write_is_repeated(ERR_EPOCH_NOT_MATCH);
 }
 TEST(pd_repeats_a_write_that_was_refused_by_a_busy_region)
 {
-    repeats_a_write(ERR_SERVER_IS_BUSY);
-    repeats_a_write(ERR_UNAVAILABLE);
+    check_write_is_repeated(ERR_SERVER_IS_BUSY);
+    check_write_is_repeated(ERR_UNAVAILABLE);
 }
 
 /* ---- Policies ----------------------------------------------------------------------------- */
 
 /* A policy that gives the same answer to every view. */
-struct policy {
+struct fixed_policy {
     unsigned asked; /* how often */
     uint64_t last_id;
     struct pd_plan answer;
 };
 
-static void plan(void *self, const struct pd_view *v,
-                 void (*done)(void *user, const struct pd_plan *plan), void *user)
+static void give_fixed_plan(void *self, const struct pd_view *v,
+                            void (*done)(void *user, const struct pd_plan *plan), void *user)
 {
-    struct policy *p = self;
+    struct fixed_policy *p = self;
     p->asked++;
     /* a decision's id seeds the policy's random numbers, so no id is used twice */
     CHECK(v->decision_id > p->last_id);
@@ -714,7 +734,7 @@ static void plan(void *self, const struct pd_view *v,
 
 TEST(pd_checks_what_policies_propose)
 {
-    struct fixture *r = fixture_new(7, 3);
+    struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
     struct pd_proposal proposals[] = {
         { .kind = PD_MOVE, .region_id = 8, .reason = "nowhere" },
         { .kind = PD_TRANSFER_LEADER,
@@ -724,22 +744,22 @@ TEST(pd_checks_what_policies_propose)
           .version = 1,
           .reason = "so" },
     };
-    struct policy p = { .answer = { .proposals = proposals, .count = 2, .notes = "two" } };
-    fixture_stop(r);
-    r->policy = (struct pd_policy){ plan, &p };
-    r->has_policy = true;
-    fixture_start(r);
+    struct fixed_policy p = { .answer = { .proposals = proposals, .count = 2, .notes = "two" } };
+    fixture_stop(f);
+    f->policy = (struct pd_policy){ give_fixed_plan, &p };
+    f->has_policy = true;
+    fixture_start(f);
     while (p.asked == 0)
-        fixture_run(r, SECOND / 5);
-    const struct pd_decision *d = pd_decision(r->pd, 0);
+        fixture_run(f, SECOND / 5);
+    const struct pd_decision *d = pd_decision(f->pd, 0);
     CHECK_STR(d->notes, "two");
     CHECK_EQ(d->count, 2);
     CHECK_EQ(d->proposals[0].rc, ERR_REGION_NOT_FOUND);
     CHECK_CONTAINS(d->proposals[0].verdict, "no region 8");
     CHECK_EQ(d->proposals[1].rc, ERR_OK);
-    fixture_run(r, SECOND);
-    CHECK_EQ(fixture_region(r, 1)->view.leader_store, 3);
-    fixture_free(r);
+    fixture_run(f, SECOND);
+    CHECK_EQ(fixture_region(f, FIRST_REGION)->view.leader_store, 3);
+    fixture_free(f);
 }
 
 /* A policy whose plan ends when the test calls `done`. */
@@ -759,41 +779,42 @@ static void begin_slow_plan(void *self, const struct pd_view *v,
  * only when the plan ends. */
 TEST(pd_a_plan_that_ends_in_a_later_term_uses_the_regions_of_the_new_session)
 {
-    struct fixture *r = fixture_new(12, 3);
+    struct fixture *f = fixture_new(/* seed */ 12, /* stores */ 3);
     struct slow_policy p = { 0 };
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    fixture_stop(r);
-    r->policy = (struct pd_policy){ begin_slow_plan, &p };
-    r->has_policy = true;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    fixture_stop(f);
+    f->policy = (struct pd_policy){ begin_slow_plan, &p };
+    f->has_policy = true;
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
     CHECK(p.done != NULL);
-    struct pd_proposal merge = proposal(r, 1, PD_MERGE, NO_STORE, NO_STORE);
-    r->term++;
+    struct pd_proposal merge = proposal(f, FIRST_REGION, PD_MERGE, NO_STORE, NO_STORE);
+    f->term++;
     p.done(p.user, &(struct pd_plan){ .proposals = &merge, .count = 1 });
     /* the new session does not know yet who leads the regions */
-    CHECK_EQ(pd_decision(r->pd, 0)->proposals[0].rc, ERR_UNAVAILABLE);
-    fixture_free(r);
+    CHECK_EQ(pd_decision(f->pd, 0)->proposals[0].rc, ERR_UNAVAILABLE);
+    fixture_free(f);
 }
 
 /* The policy never proposes a step of a directive. The built-in policy carries out the administrator's move instead. */
 TEST(pd_continues_directives_that_policies_ignore)
 {
-    struct fixture *r = fixture_new(9, 4);
-    struct policy p = { .answer = { .notes = "nothing" } };
-    fixture_stop(r);
-    r->policy = (struct pd_policy){ plan, &p };
-    r->has_policy = true;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    move(r, 1, 1, 4);
-    fixture_run(r, 20 * SECOND);
-    CHECK(is_on(r, 1, 1, 2, 3));
+    struct fixture *f = fixture_new(/* seed */ 9, /* stores */ 4);
+    struct fixed_policy p = { .answer = { .notes = "nothing" } };
+    fixture_stop(f);
+    f->policy = (struct pd_policy){ give_fixed_plan, &p };
+    f->has_policy = true;
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    propose_move(f, FIRST_REGION, /* from */ 1, /* to */ 4);
+    fixture_run(f, 20 * SECOND);
+    /* the built-in policy waits 30 s before each step */
+    CHECK(is_on_stores(f, FIRST_REGION, 1, 2, 3));
     for (int i = 0; i < 10; i++)
-        fixture_run(r, 30 * SECOND);
-    CHECK(is_on(r, 1, 2, 3, 4));
-    fixture_free(r);
+        fixture_run(f, 30 * SECOND);
+    CHECK(is_on_stores(f, FIRST_REGION, 2, 3, 4));
+    fixture_free(f);
 }
 
 /* One plan continues the directives of two regions. The check of the first directive's step fills the array of store
@@ -801,42 +822,43 @@ TEST(pd_continues_directives_that_policies_ignore)
  * find store 5, the target of the second directive. */
 TEST(pd_continues_several_directives_in_a_cluster_with_a_gateway)
 {
-    struct fixture *r = fixture_new(10, 5);
-    struct policy p = { .answer = { .notes = "nothing" } };
-    fixture_stop(r);
-    r->policy = (struct pd_policy){ plan, &p };
-    r->has_policy = true;
-    r->stores[3].store.gateway = true;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    split(r, 1, "0000m");
-    uint64_t right = r->regions[1].view.id;
-    move(r, 1, 3, 5);
-    move(r, right, 3, 5);
+    struct fixture *f = fixture_new(/* seed */ 10, /* stores */ 5);
+    struct fixed_policy p = { .answer = { .notes = "nothing" } };
+    fixture_stop(f);
+    f->policy = (struct pd_policy){ give_fixed_plan, &p };
+    f->has_policy = true;
+    f->stores[3].store.gateway = true;
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    split(f, FIRST_REGION, "0000m");
+    uint64_t right = f->regions[1].view.id;
+    propose_move(f, FIRST_REGION, /* from */ 3, /* to */ 5);
+    propose_move(f, right, /* from */ 3, /* to */ 5);
     for (int i = 0; i < 10; i++)
-        fixture_run(r, 30 * SECOND);
-    CHECK(is_on(r, 1, 1, 2, 5));
-    CHECK(is_on(r, right, 1, 2, 5));
-    fixture_free(r);
+        fixture_run(f, 30 * SECOND);
+    CHECK(is_on_stores(f, FIRST_REGION, 1, 2, 5));
+    CHECK(is_on_stores(f, right, 1, 2, 5));
+    fixture_free(f);
 }
 
 TEST(pd_d86_the_built_in_policy_acts_for_a_failed_one_and_says_so)
 {
-    struct fixture *r = fixture_new(8, 4);
-    struct policy p = { .answer = { .rc = ERR_BUDGET, .error = "too many instructions" } };
-    fixture_stop(r);
-    r->policy = (struct pd_policy){ plan, &p };
-    r->has_policy = true;
-    fixture_start(r);
-    fixture_run(r, 2 * SECOND);
-    CHECK_STR(pd_decision(r->pd, 0)->error, "too many instructions");
-    r->stores[2].up = false;
-    wait_until_on(r, 1, 1, 2, 4);
-    bool said = false;
-    for (unsigned back = 0; pd_decision(r->pd, back) != NULL; back++)
-        said = said || strstr(pd_decision(r->pd, back)->by, "since the policies failed") != NULL;
-    CHECK(said);
-    fixture_free(r);
+    struct fixture *f = fixture_new(/* seed */ 8, /* stores */ 4);
+    struct fixed_policy p = { .answer = { .rc = ERR_BUDGET, .error = "too many instructions" } };
+    fixture_stop(f);
+    f->policy = (struct pd_policy){ give_fixed_plan, &p };
+    f->has_policy = true;
+    fixture_start(f);
+    fixture_run(f, 2 * SECOND);
+    CHECK_STR(pd_decision(f->pd, 0)->error, "too many instructions");
+    f->stores[2].up = false;
+    wait_until_on_stores(f, FIRST_REGION, 1, 2, 4);
+    bool names_fallback = false;
+    for (unsigned back = 0; pd_decision(f->pd, back) != NULL; back++)
+        names_fallback = names_fallback ||
+                         strstr(pd_decision(f->pd, back)->by, "since the policies failed") != NULL;
+    CHECK(names_fallback);
+    fixture_free(f);
 }
 
 /* ---- Everything at once ------------------------------------------------------------------- */
@@ -846,50 +868,52 @@ TEST(pd_d86_the_built_in_policy_acts_for_a_failed_one_and_says_so)
 TEST(pd_restores_all_replicas_after_random_failures)
 {
     for (uint64_t seed = 200; seed < 212; seed++) {
-        struct fixture *r = fixture_new(seed, 6);
-        r->lose = 2; /* of ten responses */
-        fixture_run(r, 2 * SECOND);
+        struct fixture *f = fixture_new(seed, /* stores */ 6);
+        f->lost_of_ten = 2;
+        fixture_run(f, 2 * SECOND);
         for (int i = 0; i < 60; i++) {
-            struct fixture_region *g = &r->regions[prng_below(&r->prng, r->region_count)];
-            struct pd_proposal p = proposal(r, g->view.id, PD_MOVE, 1 + prng_below(&r->prng, 6),
-                                            1 + prng_below(&r->prng, 6));
+            struct fixture_region *region = &f->regions[prng_below(&f->prng, f->region_count)];
+            struct pd_proposal p =
+                proposal(f, region->view.id, PD_MOVE, 1 + prng_below(&f->prng, 6),
+                         1 + prng_below(&f->prng, 6));
             char key[8];
-            snprintf(key, sizeof key, "0000%03u", (unsigned)prng_below(&r->prng, 1000));
-            if (prng_chance(&r->prng, 1, 4) && r->region_count < 20) {
+            snprintf(key, sizeof key, "0000%03u", (unsigned)prng_below(&f->prng, 1000));
+            if (prng_chance(&f->prng, 1, 4) && f->region_count < 20) {
                 p.kind = PD_SPLIT;
                 CHECK_EQ(buf_append(&p.split_key, BYTES(key)), ERR_OK);
-            } else if (prng_chance(&r->prng, 1, 6)) {
+            } else if (prng_chance(&f->prng, 1, 6)) {
                 p.kind = PD_MERGE;
             }
-            (void)!pd_propose(r->pd, &p, "chaos", NULL); /* many are refused */
+            (void)!pd_propose(f->pd, &p, "chaos", NULL); /* many are refused */
             buf_free(&p.split_key);
-            if (prng_chance(&r->prng, 1, 8)) {
-                struct fixture_store *s = &r->stores[prng_below(&r->prng, 6)];
+            if (prng_chance(&f->prng, 1, 8)) {
+                struct fixture_store *s = &f->stores[prng_below(&f->prng, 6)];
                 for (size_t k = 0; k < 6; k++)
-                    r->stores[k].up = true; /* at most one store is down */
+                    f->stores[k].up = true; /* at most one store is down */
                 s->up = false;
             }
-            if (prng_chance(&r->prng, 1, 10)) {
-                fixture_stop(r);
-                fixture_start(r);
+            if (prng_chance(&f->prng, 1, 10)) {
+                fixture_stop(f);
+                fixture_start(f);
             }
-            fixture_run(r, prng_below(&r->prng, 3 * SECOND));
+            fixture_run(f, prng_below(&f->prng, 3 * SECOND));
         }
+        /* the failures end, and the cluster gets time for its repairs */
         for (size_t k = 0; k < 6; k++)
-            r->stores[k].up = true;
-        r->lose = 0;
-        fixture_run(r, 60 * SECOND);
-        CHECK_EQ(count_rows(r, PD_ROW_DIRECTIVE), 0);
-        for (size_t i = 0; i < r->region_count; i++) {
-            const struct pd_region_view *v = &r->regions[i].view;
+            f->stores[k].up = true;
+        f->lost_of_ten = 0;
+        fixture_run(f, 60 * SECOND);
+        CHECK_EQ(count_rows(f, PD_ROW_DIRECTIVE), 0);
+        for (size_t i = 0; i < f->region_count; i++) {
+            const struct pd_region_view *v = &f->regions[i].view;
             CHECK_EQ(v->peer_count, 3);
             for (size_t k = 0; k < 3; k++)
                 CHECK(!v->peers[k].learner);
             struct pd_region_view known;
-            CHECK(pd_find_region(r->pd, v->id, &known));
+            CHECK(pd_find_region(f->pd, v->id, &known));
             CHECK(known.conf_ver == v->conf_ver && known.version == v->version);
         }
-        fixture_free(r);
+        fixture_free(f);
     }
 }
 

@@ -249,7 +249,7 @@ static err_t check_and_begin(struct pd *pd, const struct pd_proposal *p,
     }
 }
 
-static bool has_key(const struct pd_region_view *r, struct bytes key)
+static bool contains_key(const struct pd_region_view *r, struct bytes key)
 {
     return bytes_compare(key, r->start_key) >= 0 &&
            (r->end_unbounded || bytes_compare(key, r->end_key) < 0);
@@ -260,7 +260,7 @@ static bool has_key(const struct pd_region_view *r, struct bytes key)
 static bool align_split(struct pd *pd, const struct pd_region_view *r, struct buf *key)
 {
     pd->config.align_split(pd->config.user, r->start_key, key);
-    return bytes_compare(buf_bytes(key), r->start_key) > 0 && has_key(r, buf_bytes(key));
+    return bytes_compare(buf_bytes(key), r->start_key) > 0 && contains_key(r, buf_bytes(key));
 }
 
 bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes key)
@@ -289,7 +289,8 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
     bool is_inside = align_split(pd, &r->view, &aligned.split_key);
     struct bytes proposed = buf_bytes(&p->split_key);
     bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
-    err_t rc = has_moved && !is_inside && has_key(&r->view, proposed)
+    /* The proposed key is in the region, and the aligned one is not inside it: this gets an error of its own. */
+    err_t rc = has_moved && !is_inside && contains_key(&r->view, proposed)
                    ? err_set(e, ERR_INVALID_ARGUMENT,
                              "the region cannot be split at this key: the bucket or shard that has "
                              "it is never divided; name a key of another one")
@@ -362,7 +363,7 @@ void pd_schedule_plan(struct pd *pd)
 {
     bool due_soon =
         env_timer_active(&pd->timer) && pd->timer.node.due <= env_now(pd->env) + SOON_NS;
-    pd->plan_again = pd->planning;
+    pd->plan_again = pd->planning; /* during a plan, schedule_next_plan() starts the timer */
     if (!due_soon)
         start_timer(pd, SOON_NS);
 }
@@ -385,7 +386,7 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
 
 /* Continues directives that have had no operator for UNTOUCHED_NS: perhaps the policies do not handle directives at
  * all. If they wait on purpose, this does no harm, because the checks refuse a step that must not be done yet. */
-static void continue_directives(struct pd *pd, struct pd_decision *d)
+static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
 {
     struct pd_proposal step;
     struct err e = { 0 };
@@ -429,7 +430,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
     }
     for (size_t i = 0; plan->rc == ERR_OK && i < plan->count; i++)
         (void)handle_proposal(pd, d, &plan->proposals[i], &e);
-    continue_directives(pd, d);
+    continue_idle_directives(pd, d);
     schedule_next_plan(pd);
 }
 
@@ -493,30 +494,32 @@ static unsigned count_voters(struct pd *pd, const struct pd_region_view *r, uint
     return voters;
 }
 
-err_t pd_check_removal(struct pd *pd, uint64_t id, struct err *e)
+err_t pd_check_removal(struct pd *pd, uint64_t store_id, struct err *e)
 {
     for (size_t i = 0; i < pd->regions.count; i++) {
         const struct pd_region_view *r = &pd->regions.items[i]->view;
-        const struct pd_peer_view *peer = pd_check_find_peer(r, id);
-        unsigned up, voters = count_voters(pd, r, id, &up);
+        const struct pd_peer_view *peer = pd_check_find_peer(r, store_id);
+        unsigned up, voters = count_voters(pd, r, store_id, &up);
         if (peer != NULL && !peer->learner && 2 * up <= voters)
             return err_set(
                 e, ERR_FAILED_PRECONDITION,
                 "without store %llu region %llu has only %u of %u voters, and could never "
                 "serve again: start the store, or remove it with force if its disk is lost",
-                (unsigned long long)id, (unsigned long long)r->id, up, voters);
+                (unsigned long long)store_id, (unsigned long long)r->id, up, voters);
     }
     return ERR_OK;
 }
 
-err_t pd_set_desired_state(struct pd *pd, uint64_t id, enum pd_desired_state state, struct err *e)
+err_t pd_set_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_state state,
+                           struct err *e)
 {
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
-    const struct pd_store_status *store = pd_stores_find(&pd->stores, id);
+    const struct pd_store_status *store = pd_stores_find(&pd->stores, store_id);
     size_t replicas = 0;
     for (size_t i = 0; store != NULL && i < pd->regions.count; i++)
-        replicas += pd_check_find_peer(&pd->regions.items[i]->view, id) != NULL;
+        replicas += pd_check_find_peer(&pd->regions.items[i]->view, store_id) != NULL;
+    /* A store that is up is removed only if it holds nothing any more. The next four checks are for that case. */
     if (state == PD_STORE_REMOVED && replicas > 0 && pd_stores_is_up(store, env_now(pd->env)))
         return err_set(
             e, ERR_FAILED_PRECONDITION,
@@ -525,21 +528,21 @@ err_t pd_set_desired_state(struct pd *pd, uint64_t id, enum pd_desired_state sta
                   "taken them; if those have replicas of them already, add a store"
                 : "store %llu is alive and has %zu regions: drain it first, and remove it "
                   "when it is empty; or stop it, and try again 10 seconds later",
-            (unsigned long long)id, replicas);
+            (unsigned long long)store_id, replicas);
     /* A new PD leader does not know yet how many writes are pending on the store. */
     if (state == PD_STORE_REMOVED && store != NULL && store->saved_state != PD_STORE_REMOVED &&
         !store->has_reported && pd_stores_is_up(store, env_now(pd->env)))
         return err_set(
             e, ERR_SERVER_IS_BUSY,
             "store %llu has sent no heartbeat to the new PD leader yet: try again in %d s",
-            (unsigned long long)id, PD_DOWN_MS / 1000);
-    /* The regions do not have these replicas any more, but the store does not know that yet. Until it has deleted them,
-     * it accepts writes of eventual namespaces, and a removed store could not pass them on. */
+            (unsigned long long)store_id, PD_DOWN_MS / 1000);
+    /* The store still reports replicas that were removed from their regions. Until it has deleted them, it accepts
+     * writes of eventual namespaces, and a removed store could not pass these on. */
     if (state == PD_STORE_REMOVED && store != NULL && store->replicas > 0 &&
         pd_stores_is_up(store, env_now(pd->env)))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "store %llu has not deleted all its replicas yet: try again in some seconds",
-                       (unsigned long long)id);
+                       (unsigned long long)store_id);
     if (state == PD_STORE_REMOVED && store != NULL && store->pending_writes > 0 &&
         pd_stores_is_up(store, env_now(pd->env)))
         return err_set(
@@ -547,10 +550,11 @@ err_t pd_set_desired_state(struct pd *pd, uint64_t id, enum pd_desired_state sta
             "store %llu has accepted %llu writes of eventual namespaces that the cluster "
             "does not have yet: remove it when they have a quorum again; or stop it, and "
             "they are lost",
-            (unsigned long long)id, (unsigned long long)store->pending_writes);
-    err_t rc = pd_stores_set_desired_state(&pd->stores, id, state, e);
+            (unsigned long long)store_id, (unsigned long long)store->pending_writes);
+    err_t rc = pd_stores_set_desired_state(&pd->stores, store_id, state, e);
     if (rc == ERR_OK) {
-        logger_info(pd->log, "the desired state of a store has changed", logger_u64("store", id),
+        logger_info(pd->log, "the desired state of a store has changed",
+                    logger_u64("store", store_id),
                     logger_text("state", pd_desired_state_name(state)));
         pd_schedule_save(pd); /* plans use the new state only after it is saved */
     }

@@ -40,26 +40,28 @@ static void replace_view(struct pd_regions *t, struct pd_region *r,
 {
     bool load_changed = r->memory == NULL || r->view.conf_ver != from->conf_ver ||
                         r->view.leader_store != from->leader_store;
-    size_t peers = from->peer_count * sizeof *from->peers;
-    size_t samples = from->sample_count * sizeof *from->samples;
-    size_t size = peers + samples + from->start_key.len + from->end_key.len + from->middle_key.len;
+    size_t peers_size = from->peer_count * sizeof *from->peers;
+    size_t samples_size = from->sample_count * sizeof *from->samples;
+    size_t size =
+        peers_size + samples_size + from->start_key.len + from->end_key.len + from->middle_key.len;
     for (size_t i = 0; i < from->sample_count; i++)
         size += from->samples[i].len;
+    /* layout: the peers, the array of samples, the bytes of all keys */
     struct pd_peer_view *memory = malloc(size);
     if (memory == NULL)
         abort();
-    struct bytes *keys = (struct bytes *)(void *)((uint8_t *)memory + peers);
-    uint8_t *at = (uint8_t *)keys + samples;
-    memcpy(memory, from->peers, peers);
+    struct bytes *sample_keys = (struct bytes *)(void *)((uint8_t *)memory + peers_size);
+    uint8_t *at = (uint8_t *)sample_keys + samples_size;
+    memcpy(memory, from->peers, peers_size);
     for (size_t i = 0; i < from->sample_count; i++)
-        keys[i] = copy_bytes(&at, from->samples[i]);
+        sample_keys[i] = copy_bytes(&at, from->samples[i]);
     if (load_changed)
         change_loads(t, &r->view, -1);
     void *old = r->memory; /* `from` may still point into it */
     r->memory = memory;
     r->view = *from;
     r->view.peers = memory;
-    r->view.samples = keys;
+    r->view.samples = sample_keys;
     r->view.start_key = copy_bytes(&at, from->start_key);
     r->view.end_key = copy_bytes(&at, from->end_key);
     r->view.middle_key = copy_bytes(&at, from->middle_key);
@@ -93,6 +95,7 @@ static void *grow(void *items, size_t *cap, size_t count, size_t size)
 
 /* ---- Ranges ------------------------------------------------------------------------------- */
 
+/* Returns true if all keys of the region are less than `key`. */
 static bool ends_before(const struct pd_region_view *r, struct bytes key)
 {
     return !r->end_unbounded && bytes_compare(r->end_key, key) <= 0;
@@ -112,6 +115,7 @@ static size_t first_ending_after(const struct pd_regions *t, struct bytes key)
     return low;
 }
 
+/* Returns true if the region begins before the end of `range`. */
 static bool begins_before_end(const struct pd_region *r, const struct pd_region_view *range)
 {
     return range->end_unbounded || bytes_compare(r->view.start_key, range->end_key) < 0;
@@ -258,22 +262,22 @@ static void apply_statistics(struct pd_regions *t, struct pd_region *r,
                              const struct pd_report *report)
 {
     struct pd_region_view view = report->region;
-    bool known = r->measured && r->view.version == view.version;
-    if (known && !report->measured) {
+    bool has_measured_sizes = r->measured && r->view.version == view.version;
+    if (has_measured_sizes && !report->measured) {
         view.approx_bytes = r->view.approx_bytes;
         view.approx_keys = r->view.approx_keys;
         view.middle_key = r->view.middle_key;
     }
-    r->measured = known || report->measured;
+    r->measured = has_measured_sizes || report->measured;
     replace_view(t, r, &view);
 }
 
 /* Returns true if a region's new range contains the old one and is larger, because another region was merged into it.
  * The region then keeps its age. After a split, or a merge that was given up, the age begins at 0 again. */
 static bool has_grown_by_merge(const struct pd_region_view *before,
-                               const struct pd_region_view *now)
+                               const struct pd_region_view *after)
 {
-    return before->id == now->id && is_within(before, now) && !is_within(now, before);
+    return before->id == after->id && is_within(before, after) && !is_within(after, before);
 }
 
 /* Applies a newer epoch, or the first report of a region. */
@@ -288,7 +292,7 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
     apply_statistics(t, r, report);
     if (!r->has_range)
         add_range(t, r);
-    t->unsaved += r->saved;
+    t->unsaved += r->saved; /* unless it is counted already */
     r->saved = false;
     record_change(t, r);
 }
@@ -337,8 +341,8 @@ static enum pd_report_effect handle_follower_report(struct pd_regions *t, struct
     bool was_leader = r != NULL && is_led_by(&r->view, report->peer);
     if (was_leader)
         clear_leader(t, r);
-    bool newer = r == NULL || is_older(&r->view, &report->region);
-    if (!newer || overlaps_newer_region(t, &report->region))
+    bool newer_epoch = r == NULL || is_older(&r->view, &report->region);
+    if (!newer_epoch || overlaps_newer_region(t, &report->region))
         return was_leader ? PD_REPORT_CHANGED : PD_REPORT_STALE;
     if (r == NULL)
         r = region_new(t, report->region.id);
@@ -351,21 +355,22 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
 {
     const struct pd_region_view *reported = &report->region;
     struct pd_region *r = pd_regions_find(t, reported->id);
+    /* only a report of the leader has a term */
     if (report->term == 0)
         return handle_follower_report(t, r, report, now);
-    bool newer = r == NULL || is_older(&r->view, reported);
+    bool newer_epoch = r == NULL || is_older(&r->view, reported);
     /* Terms are compared only within one epoch: a region that was recovered from a single replica
      * (region/lost_majority.h) has a newer epoch, and perhaps an earlier term. */
-    if (r != NULL && (is_older(reported, &r->view) || (!newer && report->term < r->term)))
+    if (r != NULL && (is_older(reported, &r->view) || (!newer_epoch && report->term < r->term)))
         return PD_REPORT_STALE;
-    if ((newer || !r->has_range) && overlaps_newer_region(t, reported))
+    if ((newer_epoch || !r->has_range) && overlaps_newer_region(t, reported))
         return PD_REPORT_STALE;
     if (r == NULL)
         r = region_new(t, reported->id);
     bool new_leader = reported->leader_store != r->view.leader_store;
     if (new_leader && report->term > r->term)
         change_leader(r, reported->reads_per_s, now);
-    if (newer) {
+    if (newer_epoch) {
         apply_epoch(t, r, report, now);
     } else {
         /* A fence comes with a new epoch. But a new PD session knows this epoch already from the region's row, which
@@ -381,7 +386,7 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
     r->term = report->term;
     r->last_report = now;
     r->view.busy = report->changing;
-    return newer || new_leader ? PD_REPORT_CHANGED : PD_REPORT_STATISTICS;
+    return newer_epoch || new_leader ? PD_REPORT_CHANGED : PD_REPORT_STATISTICS;
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */
@@ -429,13 +434,14 @@ void pd_regions_restored(struct pd_regions *t)
         t->items[count++] = entry->value;
     qsort((void *)t->items, count, sizeof *t->items, compare_ranges);
     for (size_t i = 0; i < count; i++) {
-        struct pd_region *r = t->items[i], *last;
+        struct pd_region *r = t->items[i], *last_kept;
         bool wins = true;
+        /* while `r` overlaps the last region that was kept, the one with the smaller version loses */
         while (wins && t->count > 0 &&
-               !ends_before(&(last = t->items[t->count - 1])->view, r->view.start_key)) {
-            wins = last->view.version < r->view.version;
+               !ends_before(&(last_kept = t->items[t->count - 1])->view, r->view.start_key)) {
+            wins = last_kept->view.version < r->view.version;
             t->count -= wins;
-            resolve_overlap(t, wins ? last : r, wins ? r : last);
+            resolve_overlap(t, wins ? last_kept : r, wins ? r : last_kept);
         }
         if (!wins)
             continue;
@@ -449,14 +455,15 @@ void pd_regions_restored(struct pd_regions *t)
 void pd_regions_moved_by_admin(struct pd_regions *t, struct pd_region *r, uint64_t now)
 {
     r->moved_by_admin = now;
-    t->unsaved += r->saved;
+    t->unsaved += r->saved; /* unless it is counted already */
     r->saved = false;
 }
 
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now)
 {
-    uint64_t ms = (now - r->moved_by_admin) / MS;
-    return r->moved_by_admin != 0 && ms < PD_COOLDOWN_MS ? PD_COOLDOWN_MS - ms : 0;
+    uint64_t since_move_ms = (now - r->moved_by_admin) / MS;
+    return r->moved_by_admin != 0 && since_move_ms < PD_COOLDOWN_MS ? PD_COOLDOWN_MS - since_move_ms
+                                                                    : 0;
 }
 
 /* ---- The table ---------------------------------------------------------------------------- */
