@@ -49,10 +49,10 @@ static bool is_known(struct sim_cluster *c, unsigned i)
 static void wait_until_known(struct sim_cluster *c, unsigned first, unsigned end)
 {
     for (unsigned i = first; i < end; i++) {
-        int s = 0;
-        for (; s < WAIT_S && !is_known(c, i); s++)
+        int waited_s = 0;
+        for (; waited_s < WAIT_S && !is_known(c, i); waited_s++)
             sim_cluster_run(c, SECOND);
-        CHECK(s < WAIT_S);
+        CHECK(waited_s < WAIT_S);
     }
 }
 
@@ -101,7 +101,7 @@ static void put(struct sim_cluster *c, struct sim_client *client)
 
 TEST(addresses_of_all_stores_change_at_once)
 {
-    struct sim_cluster *c = start(1, NULL, NULL);
+    struct sim_cluster *c = start(/* seed */ 1, /* fourth */ NULL, /* log */ NULL);
     wait_until_known(c, 0, STORES);
     stop_all(c);
     for (unsigned i = 0; i < STORES; i++)
@@ -113,7 +113,7 @@ TEST(addresses_of_all_stores_change_at_once)
 /* All nodes may have the same `cluster.join`, with their own address in it. There may be blanks after the commas. */
 TEST(addresses_are_found_with_one_list_for_all_nodes)
 {
-    struct sim_cluster *c = start(2, NULL, NULL);
+    struct sim_cluster *c = start(/* seed */ 2, /* fourth */ NULL, /* log */ NULL);
     wait_until_known(c, 0, STORES);
     stop_all(c);
     start_elsewhere(c, 1, "10.9.0.2:7800, 10.9.0.3:7800, 10.9.0.1:7800");
@@ -126,7 +126,7 @@ TEST(addresses_are_found_with_one_list_for_all_nodes)
 
 TEST(addresses_change_while_a_gateway_is_down)
 {
-    struct sim_cluster *c = start(3, "gateway", NULL);
+    struct sim_cluster *c = start(/* seed */ 3, /* fourth */ "gateway", /* log */ NULL);
     const char *address = "10.9.0.4:7800";
     wait_until_known(c, 0, STORES + 1);
     stop_all(c);
@@ -166,10 +166,11 @@ static void stop(struct sim_cluster *c, unsigned i)
  * too. The store finds the PD leader through the only store that has kept its address. */
 TEST(addresses_of_a_store_and_the_pd_leader_change)
 {
-    struct sim_cluster *c = start(5, "store", NULL);
+    struct sim_cluster *c = start(/* seed */ 5, /* fourth */ "store", /* log */ NULL);
     struct err e = { 0 };
     wait_until_known(c, 0, STORES + 1);
     stop(c, FOURTH);
+    /* while the fourth store is down, all others but the PD leader get new addresses */
     unsigned unmoved = pd_leader(c);
     for (unsigned i = 0; i < STORES; i++) {
         if (i == unmoved)
@@ -178,6 +179,7 @@ TEST(addresses_of_a_store_and_the_pd_leader_change)
         start_elsewhere(c, i, "");
         wait_until_known(c, i, i + 1);
     }
+    /* one of the moved stores becomes the PD leader, and the former one comes back with its old address */
     stop(c, unmoved);
     CHECK(pd_leader(c) != unmoved);
     sim_cluster_allow_restart(c, unmoved);
@@ -196,7 +198,7 @@ TEST(addresses_of_a_dead_store_may_be_used_by_another)
     char *log = NULL;
     size_t len = 0;
     FILE *file = open_memstream(&log, &len);
-    struct sim_cluster *c = start(6, NULL, file);
+    struct sim_cluster *c = start(/* seed */ 6, /* fourth */ NULL, file);
     struct err e = { 0 };
     wait_until_known(c, 0, STORES);
     stop(c, 1);
@@ -208,11 +210,11 @@ TEST(addresses_of_a_dead_store_may_be_used_by_another)
     CHECK_OK(sim_cluster_start(c, 2, &e), e);
     wait_until_known(c, 2, 3);
     CHECK(fflush(file) == 0);
-    size_t before = len;
+    size_t log_len_before = len;
     sim_cluster_run(c, WAIT_S * SECOND);
     CHECK(fflush(file) == 0);
     /* a broken connection would have been replaced by a new one */
-    CHECK(strstr(log + before, "connected to a store") == NULL);
+    CHECK(strstr(log + log_len_before, "connected to a store") == NULL);
     sim_cluster_free(c);
     fclose(file);
     free(log);
@@ -225,10 +227,10 @@ TEST(addresses_of_another_cluster_are_refused)
     char *log = NULL;
     size_t len = 0;
     FILE *file = open_memstream(&log, &len);
-    struct sim_cluster *c = start(4, NULL, file);
+    struct sim_cluster *c = start(/* seed */ 4, /* fourth */ NULL, file);
     wait_until_known(c, 0, STORES);
     stop_all(c);
-    /* Node 3 gets a new disk, and the id of another cluster. */
+    /* The third node gets a new disk, and the id of another cluster. The second node is told to join only it. */
     struct config *o = sim_cluster_node_config(c, 2);
     memset(o->init.cluster_id, 'f', 32);
     sim_cluster_replace_disk(c, 2);

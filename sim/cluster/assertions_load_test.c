@@ -57,13 +57,13 @@ static void submitted(void *user, struct bytes reply)
     unsigned i = s->first;
     while (pb_next(&reply, &f)) {
         uint64_t stamp = 0;
-        if (f.number != 2)
+        if (f.number != APPENDED_RESULT)
             continue;
         for (struct bytes in = f.bytes; pb_next(&in, &g);) {
-            if (g.number == 1)
+            if (g.number == RESULT_STATUS)
                 CHECK_EQ(net_status_read(g.bytes, &status), ERR_OK);
-            stamp = g.number == 3 ? g.value : stamp;
-            l->duplicates += g.number == 5;
+            stamp = g.number == RESULT_HLC ? g.value : stamp;
+            l->duplicates += g.number == RESULT_DUPLICATE;
         }
         if (status.code == ERR_OK) {
             CHECK(stamp != 0 && (l->stamps[i] == 0 || l->stamps[i] == stamp));
@@ -84,12 +84,12 @@ static void submit(struct load *l, unsigned node, unsigned first)
     CHECK(s != NULL);
     *s = (struct submission){ l->submissions, l, first };
     l->submissions = s;
-    pb_append_u64(&message, 2, NS);
+    pb_append_u64(&message, APPEND_NAMESPACE, NS);
     for (unsigned i = first; i < first + PER_REQUEST; i++) {
         print_subject(i, subject);
         snprintf(object, sizeof object, "%u", i);
         struct buf a = sign(subject, object);
-        pb_append_item(&message, 3, buf_bytes(&a));
+        pb_append_item(&message, APPEND_RECORD, buf_bytes(&a));
         buf_free(&a);
     }
     node_ask_assertions(sim_cluster_node(l->c, node), NET_APPEND_ASSERTION, &message, submitted, s);
@@ -110,53 +110,54 @@ static void submit_some(struct load *l, unsigned node)
 }
 
 /* Checks an assertion in a page of the current search. The search must not have returned it before, and its stamp must
- * be the acknowledged one. Assertions come in the order of their stamps: `last` has the stamp of the previous one
+ * be the acknowledged one. Assertions come in the order of their stamps: `last_stamp` has the stamp of the previous one
  * (0: none), and is set to the stamp of this one. */
-static void check_found(struct load *l, struct bytes in, bool oldest_first, uint64_t *last)
+static void check_found(struct load *l, struct bytes in, bool oldest_first, uint64_t *last_stamp)
 {
     struct assertion a = { 0 };
     struct pb_field f;
     uint64_t stamp = 0;
     while (pb_next(&in, &f)) {
-        if (f.number == 1)
+        if (f.number == STORED_RECORD)
             CHECK_EQ(assertion_decode(f.bytes, &a), ASSERTION_NONE);
-        stamp = f.number == 2 ? f.value : stamp;
+        stamp = f.number == STORED_HLC ? f.value : stamp;
     }
+    /* the object of an assertion is its number */
     unsigned i = (unsigned)strtoul((const char *)a.object.data, NULL, 10);
     CHECK(i < ASSERTIONS && !l->found[i]);
     CHECK(l->stamps[i] == 0 || l->stamps[i] == stamp);
-    CHECK(*last == 0 || (oldest_first ? stamp >= *last : stamp <= *last));
+    CHECK(*last_stamp == 0 || (oldest_first ? stamp >= *last_stamp : stamp <= *last_stamp));
     l->found[i] = true;
-    *last = stamp;
+    *last_stamp = stamp;
 }
 
 /* Requests the page that begins after the position `after`, and checks its assertions. Sets `after` to the end of the
- * page, or empties it after the last page. Returns false if a shard or the node did not answer. `last`: see
+ * page, or empties it after the last page. Returns false if a shard or the node did not answer. `last_stamp`: see
  * check_found(). */
 static bool check_page(struct load *l, unsigned node, const char *subject, bool oldest_first,
-                       unsigned limit, struct buf *after, uint64_t *last)
+                       unsigned limit, struct buf *after, uint64_t *last_stamp)
 {
     struct buf message = { 0 }, reply = { 0 };
     struct net_status status;
     struct pb_field f;
     bool complete = true;
-    pb_append_u64(&message, 2, NS);
-    pb_append_bytes(&message, 4, BYTES(subject));
-    pb_append_bytes(&message, 5, BYTES("is"));
-    pb_append_u64(&message, 6, oldest_first);
-    pb_append_u64(&message, 7, limit);
-    pb_append_bytes(&message, 9, buf_bytes(after));
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_SUBJECT, BYTES(subject));
+    pb_append_bytes(&message, QUERY_PREDICATE, BYTES("is"));
+    pb_append_u64(&message, QUERY_OLDEST_FIRST, oldest_first);
+    pb_append_u64(&message, QUERY_LIMIT, limit);
+    pb_append_bytes(&message, QUERY_AFTER, buf_bytes(after));
     buf_clear(after);
     if (!send_request(l->c, node, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply))
         return false;
     for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
-        if (f.number == 1)
+        if (f.number == PAGE_STATUS)
             complete = net_status_read(f.bytes, &status) == ERR_OK && status.code == ERR_OK;
-        else if (f.number == 2)
-            check_found(l, f.bytes, oldest_first, last);
-        else if (f.number == 4)
+        else if (f.number == PAGE_ASSERTION)
+            check_found(l, f.bytes, oldest_first, last_stamp);
+        else if (f.number == PAGE_NEXT)
             CHECK_EQ(buf_append(after, f.bytes), ERR_OK);
-        else if (f.number == 6) /* shards that did not answer */
+        else if (f.number == PAGE_MISSING) /* shards that did not answer */
             complete = false;
     }
     buf_free(&reply);
@@ -173,7 +174,7 @@ static bool search(struct load *l, unsigned node)
     unsigned limit = (unsigned)prng_range(&l->prng, searched_subject < SUBJECTS ? 1 : 20, 300);
     char subject[16] = "";
     struct buf after = { 0 };
-    uint64_t last = 0;
+    uint64_t last_stamp = 0;
     if (searched_subject < SUBJECTS)
         print_subject(searched_subject, subject);
     for (unsigned i = 0; i < ASSERTIONS; i++) {
@@ -182,7 +183,7 @@ static bool search(struct load *l, unsigned node)
         l->found[i] = false;
     }
     do
-        complete = check_page(l, node, subject, oldest_first, limit, &after, &last);
+        complete = check_page(l, node, subject, oldest_first, limit, &after, &last_stamp);
     while (complete && after.len > 0);
     for (unsigned i = 0; i < ASSERTIONS && complete; i++)
         CHECK(!l->expected[i] || l->found[i]);
@@ -215,7 +216,7 @@ static void append_under_changes(uint64_t seed)
 {
     struct load *l = calloc(1, sizeof *l);
     CHECK(l != NULL);
-    l->c = start_cluster(seed, STORES, 1, "assertion:8");
+    l->c = start_cluster(seed, STORES, /* clients */ 1, "assertion:8");
     prng_seed(&l->prng, seed);
     while (l->sent < ASSERTIONS) {
         unsigned node = (unsigned)prng_below(&l->prng, STORES);
@@ -225,12 +226,14 @@ static void append_under_changes(uint64_t seed)
         if (prng_chance(&l->prng, 1, 6))
             (void)search(l, (node + 1) % STORES);
     }
+    /* the faults end: now every search must be complete */
     sim_cluster_restore_links(l->c);
     sim_cluster_restart_soon(l->c);
     sim_cluster_run(l->c, 20 * SECOND);
     wait_until_equal(l->c);
     for (unsigned i = 0; i < 2 * STORES; i++)
         CHECK(search(l, i % STORES));
+    /* enough has happened in this run */
     CHECK(l->splits > 3 && l->moves > 0 && l->duplicates > 0 && l->searches > 2 * STORES);
     sim_cluster_free(l->c);
     while (l->submissions != NULL) {

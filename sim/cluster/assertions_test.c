@@ -32,19 +32,19 @@ static struct appended append(struct sim_cluster *c, unsigned node, const struct
     struct buf message = { 0 }, reply = { 0 };
     struct net_status status;
     struct pb_field f, g;
-    pb_append_head(&message, 1, pb_u64_size(5, seen));
-    pb_append_u64(&message, 5, seen);
-    pb_append_u64(&message, 2, NS);
-    pb_append_item(&message, 3, buf_bytes(record));
+    pb_append_head(&message, APPEND_CONTEXT, pb_u64_size(CONTEXT_HLC, seen));
+    pb_append_u64(&message, CONTEXT_HLC, seen);
+    pb_append_u64(&message, APPEND_NAMESPACE, NS);
+    pb_append_item(&message, APPEND_RECORD, buf_bytes(record));
     if (!send_request(c, node, NET_APPEND_ASSERTION, &message, timeout, &reply))
         return ret;
     for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);)
-        for (struct bytes inner = f.number == 2 ? f.bytes : (struct bytes){ 0 };
+        for (struct bytes inner = f.number == APPENDED_RESULT ? f.bytes : (struct bytes){ 0 };
              pb_next(&inner, &g);) {
-            if (g.number == 1 && net_status_read(g.bytes, &status) == ERR_OK)
+            if (g.number == RESULT_STATUS && net_status_read(g.bytes, &status) == ERR_OK)
                 ret.rc = status.code;
-            ret.stamp = g.number == 3 ? g.value : ret.stamp;
-            ret.duplicate = g.number == 5 ? g.value != 0 : ret.duplicate;
+            ret.stamp = g.number == RESULT_HLC ? g.value : ret.stamp;
+            ret.duplicate = g.number == RESULT_DUPLICATE ? g.value != 0 : ret.duplicate;
         }
     buf_free(&reply);
     return ret;
@@ -56,7 +56,7 @@ static struct appended append_with_retries(struct sim_cluster *c, unsigned node,
 {
     struct appended a = { .rc = ERR_UNAVAILABLE };
     for (unsigned i = 0; i < 60 && a.rc != ERR_OK; i++) {
-        a = append(c, (node + i) % NODES, record, 0, 12 * SECOND);
+        a = append(c, (node + i) % NODES, record, /* seen */ 0, 12 * SECOND);
         if (a.rc != ERR_OK)
             sim_cluster_run(c, 200 * MS);
     }
@@ -65,20 +65,22 @@ static struct appended append_with_retries(struct sim_cluster *c, unsigned node,
 }
 
 /* Counts the assertions about a subject, up to 1000. Sets `*newest` to the stamp of the newest one. */
-static unsigned count(struct sim_cluster *c, unsigned node, const char *subject, uint64_t *newest)
+static unsigned count_by_subject(struct sim_cluster *c, unsigned node, const char *subject,
+                                 uint64_t *newest)
 {
     struct buf message = { 0 }, reply = { 0 };
     struct pb_field f, g;
     unsigned n = 0;
-    pb_append_u64(&message, 2, NS);
-    pb_append_bytes(&message, 4, BYTES(subject));
-    pb_append_u64(&message, 7, 1000);
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_SUBJECT, BYTES(subject));
+    pb_append_u64(&message, QUERY_LIMIT, 1000);
     CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
     for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
-        if (f.number != 2)
+        if (f.number != PAGE_ASSERTION)
             continue;
+        /* the newest assertion comes first */
         for (struct bytes inner = f.bytes; n == 0 && pb_next(&inner, &g);)
-            *newest = g.number == 2 ? g.value : *newest;
+            *newest = g.number == STORED_HLC ? g.value : *newest;
         n++;
     }
     buf_free(&reply);
@@ -89,11 +91,11 @@ static unsigned count(struct sim_cluster *c, unsigned node, const char *subject,
 
 static struct sim_cluster *start(uint64_t seed)
 {
-    return start_cluster(seed, NODES, 1, "assertion:8");
+    return start_cluster(seed, NODES, /* clients */ 1, "assertion:8");
 }
 
 /* Waits until all stores have applied the same entries and have equal rows. */
-static void check_replicas(struct sim_cluster *c)
+static void wait_for_equal_replicas(struct sim_cluster *c)
 {
     struct digest digests[NODES];
     struct err e = { 0 };
@@ -117,12 +119,12 @@ TEST(assertion_has_a_greater_stamp_than_its_author_has_read)
 {
     struct sim_cluster *c = start(1);
     struct buf a = sign("s", "a"), b = sign("other subject", "supersedes a");
-    unsigned l = wait_for_leader(c);
-    struct appended first = append_with_retries(c, l, &a);
+    unsigned leader = wait_for_leader(c);
+    struct appended first = append_with_retries(c, leader, &a);
     /* The request contains the newest stamp that the author has read. Here it is 200 ms ahead, as if it came from a
      * store whose clock is ahead. */
     uint64_t seen = first.stamp + (UINT64_C(200) << 16);
-    struct appended second = append(c, (l + 1) % NODES, &b, seen, 20 * SECOND);
+    struct appended second = append(c, (leader + 1) % NODES, &b, seen, 20 * SECOND);
     CHECK_EQ(second.rc, ERR_OK);
     CHECK(second.stamp > seen);
     buf_free(&a), buf_free(&b);
@@ -146,11 +148,12 @@ TEST(assertions_do_not_exclude_a_store_whose_clock_was_ahead)
     sim_cluster_run(c, 5 * SECOND);
     uint64_t seen = region_hlc(node_regions(sim_cluster_node(c, 2)));
     CHECK(append(c, 2, &a, seen, 20 * SECOND).rc != ERR_OK);
+    /* the clock is corrected, and the store is connected again */
     sim_cluster_set_wall_offset(c, 2, 0);
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 5 * SECOND);
-    CHECK_EQ(append(c, 2, &a, 0, 20 * SECOND).rc, ERR_OK);
-    check_replicas(c);
+    CHECK_EQ(append(c, 2, &a, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
+    wait_for_equal_replicas(c);
     buf_free(&a);
     sim_cluster_free(c);
 }
@@ -162,10 +165,10 @@ TEST(assertions_are_accepted_through_a_gateway_whose_clock_is_wrong)
     enum { GATEWAY = NODES };
     struct sim_cluster *c = start_with_gateway(7, NODES, "assertion:8");
     struct buf a = sign("s", "a"), b = sign("s", "b"), d = sign("s", "d");
-    CHECK_EQ(append(c, GATEWAY, &a, 0, 20 * SECOND).rc, ERR_OK);
+    CHECK_EQ(append(c, GATEWAY, &a, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
     sim_cluster_set_wall_offset(c, GATEWAY, 2 * (int64_t)SECOND);
     sim_cluster_run(c, 5 * SECOND);
-    struct appended second = append(c, GATEWAY, &b, 0, 20 * SECOND);
+    struct appended second = append(c, GATEWAY, &b, /* seen */ 0, 20 * SECOND);
     CHECK_EQ(second.rc, ERR_OK);
     sim_cluster_set_wall_offset(c, GATEWAY, -3600 * (int64_t)SECOND);
     struct appended third = append(c, GATEWAY, &d, second.stamp, 20 * SECOND);
@@ -182,7 +185,7 @@ TEST(assertions_are_accepted_through_a_store_whose_clock_is_wrong)
     for (unsigned i = 0; i < 2; i++) {
         struct sim_cluster *c = start(13 + i);
         struct buf a = sign("s", "a"), b = sign("s", "b");
-        struct appended first = append(c, 0, &a, 0, 20 * SECOND);
+        struct appended first = append(c, 0, &a, /* seen */ 0, 20 * SECOND);
         CHECK_EQ(first.rc, ERR_OK);
         sim_cluster_crash(c, 2, SIM_CRASH_KILL, SECOND);
         sim_cluster_set_wall_offset(c, 2, hours[i] * 3600 * (int64_t)SECOND);
@@ -209,7 +212,7 @@ TEST(assertions_are_accepted_through_a_gateway_while_regions_are_split)
             char subject[16];
             snprintf(subject, sizeof subject, "s%u", number++);
             struct buf a = sign(subject, "a");
-            CHECK_EQ(append(c, GATEWAY, &a, 0, 20 * SECOND).rc, ERR_OK);
+            CHECK_EQ(append(c, GATEWAY, &a, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
             buf_free(&a);
             sim_cluster_run(c, 5 * MS);
         }
@@ -224,18 +227,18 @@ TEST(assertions_are_accepted_after_the_leader_fails)
     struct sim_cluster *c = start(2);
     struct buf a = sign("s", "before"), b = sign("s", "after");
     uint64_t newest = 0;
-    unsigned l = wait_for_leader(c);
-    struct appended first = append_with_retries(c, l, &a);
-    sim_cluster_keep_down(c, l);
-    sim_cluster_crash(c, l, SIM_CRASH_RANDOM, SECOND);
-    struct appended second = append_with_retries(c, (l + 1) % NODES, &b);
+    unsigned leader = wait_for_leader(c);
+    struct appended first = append_with_retries(c, leader, &a);
+    sim_cluster_keep_down(c, leader);
+    sim_cluster_crash(c, leader, SIM_CRASH_RANDOM, SECOND);
+    struct appended second = append_with_retries(c, (leader + 1) % NODES, &b);
     CHECK(second.stamp > first.stamp);
-    struct appended again = append_with_retries(c, (l + 2) % NODES, &a);
+    struct appended again = append_with_retries(c, (leader + 2) % NODES, &a);
     CHECK(again.duplicate && again.stamp == first.stamp);
-    CHECK_EQ(count(c, (l + 1) % NODES, "s", &newest), 2);
+    CHECK_EQ(count_by_subject(c, (leader + 1) % NODES, "s", &newest), 2);
     CHECK_EQ(newest, second.stamp);
-    sim_cluster_allow_restart(c, l);
-    check_replicas(c); /* the former leader too */
+    sim_cluster_allow_restart(c, leader);
+    wait_for_equal_replicas(c); /* the former leader too */
     buf_free(&a), buf_free(&b);
     sim_cluster_free(c);
 }
@@ -243,7 +246,7 @@ TEST(assertions_are_accepted_after_the_leader_fails)
 TEST(assertions_reach_a_follower_that_was_down)
 {
     struct sim_cluster *c = start(3);
-    unsigned l = wait_for_leader(c), away = (l + 1) % NODES;
+    unsigned leader = wait_for_leader(c), away = (leader + 1) % NODES;
     uint64_t newest = 0;
     char text[16];
     sim_cluster_keep_down(c, away);
@@ -251,12 +254,12 @@ TEST(assertions_reach_a_follower_that_was_down)
     for (int i = 0; i < 50; i++) {
         snprintf(text, sizeof text, "%d", i);
         struct buf a = sign("s", text);
-        CHECK_EQ(append(c, l, &a, 0, 20 * SECOND).rc, ERR_OK);
+        CHECK_EQ(append(c, leader, &a, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
         buf_free(&a);
     }
     sim_cluster_allow_restart(c, away);
-    check_replicas(c);
-    CHECK_EQ(count(c, away, "s", &newest), 50);
+    wait_for_equal_replicas(c);
+    CHECK_EQ(count_by_subject(c, away, "s", &newest), 50);
     sim_cluster_free(c);
 }
 
@@ -264,19 +267,20 @@ TEST(assertions_are_refused_by_a_minority)
 {
     struct sim_cluster *c = start(4);
     struct buf a = sign("s", "said to the minority"), b = sign("s", "said to the majority");
-    unsigned l = wait_for_leader(c), x = (l + 1) % NODES, y = (l + 2) % NODES;
+    unsigned leader = wait_for_leader(c), x = (leader + 1) % NODES, y = (leader + 2) % NODES;
     uint64_t newest = 0;
-    sim_cluster_cut_link(c, l, x), sim_cluster_cut_link(c, x, l);
-    sim_cluster_cut_link(c, l, y), sim_cluster_cut_link(c, y, l);
-    CHECK(append(c, l, &a, 0, 15 * SECOND).rc != ERR_OK);
-    struct appended good = append(c, x, &b, 0, 30 * SECOND);
+    /* separates the leader from both followers */
+    sim_cluster_cut_link(c, leader, x), sim_cluster_cut_link(c, x, leader);
+    sim_cluster_cut_link(c, leader, y), sim_cluster_cut_link(c, y, leader);
+    CHECK(append(c, leader, &a, /* seen */ 0, 15 * SECOND).rc != ERR_OK);
+    struct appended good = append(c, x, &b, /* seen */ 0, 30 * SECOND);
     CHECK_EQ(good.rc, ERR_OK);
     sim_cluster_restore_links(c);
-    check_replicas(c);
+    wait_for_equal_replicas(c);
     /* the first assertion may have been stored, although it was not acknowledged */
-    unsigned stored = count(c, l, "s", &newest);
+    unsigned stored = count_by_subject(c, leader, "s", &newest);
     CHECK(stored == 1 || stored == 2);
-    CHECK_EQ(append(c, l, &b, 0, 20 * SECOND).stamp, good.stamp);
+    CHECK_EQ(append(c, leader, &b, /* seen */ 0, 20 * SECOND).stamp, good.stamp);
     buf_free(&a), buf_free(&b);
     sim_cluster_free(c);
 }
@@ -288,19 +292,19 @@ TEST(assertion_that_may_still_be_stored_is_undetermined)
 {
     struct sim_cluster *c = start(5);
     struct buf a = sign("s", "said before the others were back");
-    unsigned l = wait_for_leader(c);
+    unsigned leader = wait_for_leader(c);
     uint64_t newest = 0;
     for (unsigned i = 0; i < NODES; i++) {
-        if (i == l)
+        if (i == leader)
             continue;
         sim_cluster_keep_down(c, i);
         sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
     }
-    CHECK_EQ(append(c, l, &a, 0, 15 * SECOND).rc, ERR_UNDETERMINED);
+    CHECK_EQ(append(c, leader, &a, /* seen */ 0, 15 * SECOND).rc, ERR_UNDETERMINED);
     for (unsigned i = 0; i < NODES; i++)
         sim_cluster_allow_restart(c, i);
-    check_replicas(c);
-    CHECK_EQ(count(c, l, "s", &newest), 1);
+    wait_for_equal_replicas(c);
+    CHECK_EQ(count_by_subject(c, leader, "s", &newest), 1);
     buf_free(&a);
     sim_cluster_free(c);
 }
@@ -325,8 +329,8 @@ static void append_during_crashes(uint64_t seed)
         buf_free(&a);
     }
     sim_cluster_restart_soon(c);
-    check_replicas(c);
-    CHECK_EQ(count(c, wait_for_leader(c), "hot", &newest), COUNT);
+    wait_for_equal_replicas(c);
+    CHECK_EQ(count_by_subject(c, wait_for_leader(c), "hot", &newest), COUNT);
     CHECK_EQ(newest, stamps[COUNT - 1]);
     sim_cluster_free(c);
 }
@@ -342,11 +346,11 @@ static struct buf request_of_many(unsigned from, unsigned count)
 {
     struct buf message = { 0 };
     char text[16];
-    pb_append_u64(&message, 2, NS);
+    pb_append_u64(&message, APPEND_NAMESPACE, NS);
     for (unsigned i = from; i < from + count; i++) {
         snprintf(text, sizeof text, "%u", i);
         struct buf a = sign("hot", text);
-        pb_append_item(&message, 3, buf_bytes(&a));
+        pb_append_item(&message, APPEND_RECORD, buf_bytes(&a));
         buf_free(&a);
     }
     return message;
@@ -359,9 +363,9 @@ static unsigned count_accepted(const struct buf *reply)
     struct pb_field f, g;
     unsigned accepted = 0;
     for (struct bytes in = buf_bytes(reply); pb_next(&in, &f);)
-        for (struct bytes inner = f.number == 2 ? f.bytes : (struct bytes){ 0 };
+        for (struct bytes inner = f.number == APPENDED_RESULT ? f.bytes : (struct bytes){ 0 };
              pb_next(&inner, &g);)
-            accepted += g.number == 1 && net_status_read(g.bytes, &status) == ERR_OK &&
+            accepted += g.number == RESULT_STATUS && net_status_read(g.bytes, &status) == ERR_OK &&
                         status.code == ERR_OK;
     return accepted;
 }
@@ -377,7 +381,7 @@ static unsigned append_many(struct sim_cluster *c, unsigned node, unsigned from,
 }
 
 /* Returns the number of assertions about a subject, over all pages. */
-static unsigned count_pages(struct sim_cluster *c, unsigned node, const char *subject)
+static unsigned count_in_all_pages(struct sim_cluster *c, unsigned node, const char *subject)
 {
     struct buf after = { 0 };
     unsigned n = 0;
@@ -385,17 +389,17 @@ static unsigned count_pages(struct sim_cluster *c, unsigned node, const char *su
     while (more) {
         struct buf message = { 0 }, reply = { 0 };
         struct pb_field f;
-        pb_append_u64(&message, 2, NS);
-        pb_append_bytes(&message, 4, BYTES(subject));
-        pb_append_u64(&message, 7, 1000);
-        pb_append_bytes(&message, 9, buf_bytes(&after));
+        pb_append_u64(&message, QUERY_NAMESPACE, NS);
+        pb_append_bytes(&message, QUERY_SUBJECT, BYTES(subject));
+        pb_append_u64(&message, QUERY_LIMIT, 1000);
+        pb_append_bytes(&message, QUERY_AFTER, buf_bytes(&after));
         CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
         buf_clear(&after);
         more = false;
         for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
-            n += f.number == 2;
-            more = more || (f.number == 3 && f.value != 0);
-            if (f.number == 4)
+            n += f.number == PAGE_ASSERTION;
+            more = more || (f.number == PAGE_MORE && f.value != 0);
+            if (f.number == PAGE_NEXT)
                 CHECK_EQ(buf_append(&after, f.bytes), ERR_OK);
         }
         buf_free(&reply);
@@ -411,8 +415,8 @@ TEST(all_of_10000_assertions_about_one_subject_are_stored)
     for (unsigned from = 0; from < COUNT; from += PART)
         CHECK_EQ(append_many(c, from / PART % NODES, from, PART), PART);
     for (unsigned i = 0; i < NODES; i++)
-        CHECK_EQ(count_pages(c, i, "hot"), COUNT);
-    check_replicas(c);
+        CHECK_EQ(count_in_all_pages(c, i, "hot"), COUNT);
+    wait_for_equal_replicas(c);
     sim_cluster_free(c);
 }
 
@@ -426,7 +430,7 @@ TEST(many_assertions_are_stored_by_nodes_with_small_log_segments)
     start_nodes(c, "assertion:8");
     CHECK_EQ(append_many(c, 0, 0, COUNT), COUNT);
     CHECK_EQ(append_many(c, 1, COUNT, COUNT), COUNT);
-    CHECK_EQ(count_pages(c, 2, "hot"), 2 * COUNT);
+    CHECK_EQ(count_in_all_pages(c, 2, "hot"), 2 * COUNT);
     sim_cluster_free(c);
 }
 
@@ -444,44 +448,45 @@ TEST(assertions_are_stored_while_a_gateway_is_overloaded)
     enum { GATEWAY = NODES, CALLERS = 100, PER_REQUEST = 16, HALF_TIME_MS = 30000, STEP_MS = 10 };
     struct sim_cluster *c = start_with_gateway(11, NODES, "assertion:8");
     struct caller *callers = calloc(CALLERS, sizeof *callers);
-    unsigned next = 0, stored = 0;
+    unsigned next_request = 0, stored = 0;
     CHECK(callers != NULL);
     /* checks 5 requests a second: each has two jobs */
     sim_world_set_lane_time(sim_cluster_world(c, GATEWAY), ENV_LANE_READ, 100 * MS, 100 * MS);
     for (unsigned ms = 0; ms < 2 * HALF_TIME_MS; ms += STEP_MS, sim_cluster_run(c, STEP_MS * MS)) {
+        /* only the second half counts, when the overload has built up */
         stored = ms == HALF_TIME_MS ? 0 : stored;
-        for (struct caller *a = callers; a < callers + CALLERS; a++) {
+        for (struct caller *caller = callers; caller < callers + CALLERS; caller++) {
             struct buf copy = { 0 };
-            if (a->request.done) {
-                bool done = count_accepted(&a->request.reply) == PER_REQUEST;
-                stored += done;
-                if (done)
-                    buf_free(&a->message);
-                a->due = sim_cluster_now(c) + (done ? 0 : SECOND);
-                a->request.done = false;
-                buf_clear(&a->request.reply);
+            if (caller->request.done) {
+                bool all_accepted = count_accepted(&caller->request.reply) == PER_REQUEST;
+                stored += all_accepted;
+                if (all_accepted)
+                    buf_free(&caller->message);
+                caller->due = sim_cluster_now(c) + (all_accepted ? 0 : SECOND);
+                caller->request.done = false;
+                buf_clear(&caller->request.reply);
             }
-            if (sim_cluster_now(c) < a->due)
+            if (sim_cluster_now(c) < caller->due)
                 continue;
-            if (a->message.len == 0)
-                a->message = request_of_many(next++ * PER_REQUEST, PER_REQUEST);
-            a->due = UINT64_MAX;
-            CHECK_EQ(buf_append(&copy, buf_bytes(&a->message)), ERR_OK);
+            if (caller->message.len == 0)
+                caller->message = request_of_many(next_request++ * PER_REQUEST, PER_REQUEST);
+            caller->due = UINT64_MAX;
+            CHECK_EQ(buf_append(&copy, buf_bytes(&caller->message)), ERR_OK);
             node_ask_assertions(sim_cluster_node(c, GATEWAY), NET_APPEND_ASSERTION, &copy,
-                                on_response, &a->request);
+                                on_response, &caller->request);
         }
     }
     CHECK(stored > 100); /* of 150 that are possible in the second half */
     sim_cluster_free(c);
-    for (struct caller *a = callers; a < callers + CALLERS; a++) {
-        buf_free(&a->message);
-        buf_free(&a->request.reply);
+    for (struct caller *caller = callers; caller < callers + CALLERS; caller++) {
+        buf_free(&caller->message);
+        buf_free(&caller->request.reply);
     }
     free(callers);
 }
 
 /* Returns the node that leads the region of the namespace if this region is fenced, else NODES. */
-static unsigned find_fenced(struct sim_cluster *c)
+static unsigned leader_if_fenced(struct sim_cluster *c)
 {
     static const uint8_t key[] = { 0, 0, 0, NS };
     struct region_info info;
@@ -510,14 +515,14 @@ TEST(assertions_are_not_read_from_a_region_that_is_being_merged)
         sim_cluster_run(c, 100 * MS);
     sim_cluster_run(c, 2 * SECOND);
     /* asks for a merge each second, until the region of the assertions is fenced */
-    for (unsigned i = 0; (leader = find_fenced(c)) == NODES; i++, sim_cluster_run(c, MS))
+    for (unsigned i = 0; (leader = leader_if_fenced(c)) == NODES; i++, sim_cluster_run(c, MS))
         if (i % 1000 == 0)
             (void)replicas_merge(c, wait_for_leader(c), &prng);
-    pb_append_u64(&message, 2, NS);
-    pb_append_bytes(&message, 4, BYTES("s"));
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_SUBJECT, BYTES("s"));
     node_ask_assertions(sim_cluster_node(c, leader), NET_QUERY_ASSERTIONS, &message, on_response,
                         q);
-    for (; find_fenced(c) != NODES; fenced_ms++, sim_cluster_run(c, MS))
+    for (; leader_if_fenced(c) != NODES; fenced_ms++, sim_cluster_run(c, MS))
         CHECK(!q->done);
     CHECK(fenced_ms > 0);
     while (!q->done)
@@ -557,13 +562,13 @@ static struct id_result query_id(struct sim_cluster *c, unsigned node, const str
     uint64_t begun = sim_cluster_now(c);
     CHECK_EQ(assertion_decode(buf_bytes(record), &a), ASSERTION_NONE);
     struct assertion_id id = assertion_id_of(a.content);
-    pb_append_u64(&message, 2, NS);
-    pb_append_item(&message, 3, bytes_from(id.bytes, sizeof id.bytes));
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_item(&message, QUERY_ID, bytes_from(id.bytes, sizeof id.bytes));
     CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 60 * SECOND, &reply));
     for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
-        ret.found += f.number == 2;
+        ret.found += f.number == PAGE_ASSERTION;
         /* the numbers of the missing shards, with one byte each */
-        ret.missing += f.number == 6 ? (unsigned)f.bytes.len : 0;
+        ret.missing += f.number == PAGE_MISSING ? (unsigned)f.bytes.len : 0;
     }
     buf_free(&reply);
     ret.took = sim_cluster_now(c) - begun;
@@ -576,11 +581,12 @@ static err_t query_subject(struct sim_cluster *c, unsigned node, struct bytes su
     struct net_status status = { 0 };
     struct buf message = { 0 }, reply = { 0 };
     struct pb_field f;
-    pb_append_u64(&message, 2, NS);
-    pb_append_bytes(&message, 4, subject);
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_SUBJECT, subject);
     CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 60 * SECOND, &reply));
     struct bytes in = buf_bytes(&reply);
-    CHECK(pb_next(&in, &f) && f.number == 1 && net_status_read(f.bytes, &status) == ERR_OK);
+    CHECK(pb_next(&in, &f) && f.number == PAGE_STATUS &&
+          net_status_read(f.bytes, &status) == ERR_OK);
     buf_free(&reply);
     return status.code;
 }
@@ -591,40 +597,42 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
 {
     enum { GATEWAY = NODES };
     struct sim_cluster *c = start_with_gateway(9, NODES, "assertion:8");
-    struct buf here = { 0 }, there = { 0 };
+    struct buf reachable = { 0 }, unreachable = { 0 };
     struct prng prng;
-    unsigned far;
+    unsigned cut_off;
     prng_seed(&prng, 9);
-    /* `here` is an assertion in one of the shards 0 to 3, `there` in one of the shards 4 to 7 */
-    for (char name[] = "a"; here.len == 0 || there.len == 0; name[0]++) {
-        struct buf *one = assertion_row_bucket(BYTES(name), BUCKETS) < 4 ? &here : &there;
+    /* `reachable` is an assertion in one of the shards 0 to 3, `unreachable` in one of the shards 4 to 7 */
+    for (char name[] = "a"; reachable.len == 0 || unreachable.len == 0; name[0]++) {
+        struct buf *one =
+            assertion_row_bucket(BYTES(name), BUCKETS) < 4 ? &reachable : &unreachable;
         buf_free(one);
         *one = sign(name, "x");
     }
     while (!split_at_bucket(c, 4))
         sim_cluster_run(c, 10 * MS);
     sim_cluster_run(c, 2 * SECOND);
-    /* waits until shards 0 to 3 and shards 4 to 7 have different leaders; `far` leads shards 4 to 7 */
-    while ((far = leader_of_bucket(c, 4)) == NO_NODE || leader_of_bucket(c, 0) == NO_NODE ||
-           far == leader_of_bucket(c, 0)) {
+    /* waits until shards 0 to 3 and shards 4 to 7 have different leaders; `cut_off` leads shards 4 to 7 */
+    while ((cut_off = leader_of_bucket(c, 4)) == NO_NODE || leader_of_bucket(c, 0) == NO_NODE ||
+           cut_off == leader_of_bucket(c, 0)) {
         (void)change_any_region(c, replicas_transfer_leader, &prng);
         sim_cluster_run(c, 200 * MS);
     }
-    CHECK_EQ(append(c, GATEWAY, &here, 0, 20 * SECOND).rc, ERR_OK);
-    CHECK_EQ(append(c, GATEWAY, &there, 0, 20 * SECOND).rc, ERR_OK);
-    sim_cluster_cut_link(c, GATEWAY, far);
-    sim_cluster_cut_link(c, far, GATEWAY);
+    CHECK_EQ(append(c, GATEWAY, &reachable, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
+    CHECK_EQ(append(c, GATEWAY, &unreachable, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
+    sim_cluster_cut_link(c, GATEWAY, cut_off);
+    sim_cluster_cut_link(c, cut_off, GATEWAY);
     struct assertion a;
-    CHECK_EQ(assertion_decode(buf_bytes(&there), &a), ASSERTION_NONE);
+    CHECK_EQ(assertion_decode(buf_bytes(&unreachable), &a), ASSERTION_NONE);
     /* not UNDETERMINED, which means that something may have been written */
     CHECK_EQ(query_subject(c, GATEWAY, a.subject), ERR_UNAVAILABLE);
-    struct id_result found = query_id(c, GATEWAY, &here), lost = query_id(c, GATEWAY, &there);
+    struct id_result found = query_id(c, GATEWAY, &reachable),
+                     lost = query_id(c, GATEWAY, &unreachable);
     CHECK_EQ(found.found, 1);
     CHECK_EQ(found.missing, 0);
     CHECK(found.took < 4 * SECOND);
     CHECK_EQ(lost.found, 0);
     CHECK_EQ(lost.missing, 4);
-    buf_free(&here), buf_free(&there);
+    buf_free(&reachable), buf_free(&unreachable);
     sim_cluster_free(c);
 }
 
@@ -665,15 +673,15 @@ static void page_done(void *user, err_t rc, const char *error, struct value *res
  * leader. Returns the number of assertions in all pages. */
 static uint64_t reindex_while_regions_change(struct sim_cluster *c, struct prng *prng)
 {
-    struct value *before = NULL; /* the result of the page before */
+    struct value *last_result = NULL; /* the result of the page before */
     uint64_t assertions = 0;
     do {
         struct reindexed_page page = { 0 };
         struct value *arguments = value_new(VALUE_MAP);
         value_put_text(value_set(arguments, "namespace"), "tested");
-        if (before != NULL)
-            value_put_copy(value_set(arguments, "from"), value_get(before, "next"));
-        value_free(before);
+        if (last_result != NULL)
+            value_put_copy(value_set(arguments, "from"), value_get(last_result, "next"));
+        value_free(last_result);
         if (prng_chance(prng, 2, 3))
             split_at_bucket(c, (uint16_t)prng_below(prng, BUCKETS));
         else
@@ -685,9 +693,9 @@ static uint64_t reindex_while_regions_change(struct sim_cluster *c, struct prng 
             sim_cluster_run(c, MS);
         CHECK_EQ(page.rc, ERR_OK);
         assertions += value_get_u64(page.result, "assertions", 0);
-        before = page.result;
-    } while (value_get(before, "next") != NULL);
-    value_free(before);
+        last_result = page.result;
+    } while (value_get(last_result, "next") != NULL);
+    value_free(last_result);
     return assertions;
 }
 
@@ -697,12 +705,12 @@ static unsigned count_by_predicate(struct sim_cluster *c)
     struct buf message = { 0 }, reply = { 0 };
     struct pb_field f;
     unsigned n = 0;
-    pb_append_u64(&message, 2, NS);
-    pb_append_bytes(&message, 5, BYTES("is"));
-    pb_append_u64(&message, 7, 1000);
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_PREDICATE, BYTES("is"));
+    pb_append_u64(&message, QUERY_LIMIT, 1000);
     CHECK(send_request(c, /* node */ 0, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
     for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);)
-        n += f.number == 2;
+        n += f.number == PAGE_ASSERTION;
     buf_free(&reply);
     return n;
 }
@@ -727,13 +735,13 @@ TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
         delete_index_rows(c, &record, last_stamp);
         buf_free(&record);
     }
-    CHECK_EQ(count(c, /* node */ 0, "frequent", &newest), 0);
+    CHECK_EQ(count_by_subject(c, /* node */ 0, "frequent", &newest), 0);
     CHECK_EQ(count_by_predicate(c), 0);
 
     /* Later rounds meet more regions, and must not add anything. */
     for (int round = 0; round < ROUNDS; round++) {
         CHECK_EQ(reindex_while_regions_change(c, &prng), ASSERTIONS);
-        CHECK_EQ(count(c, /* node */ 0, "frequent", &newest), ASSERTIONS / 2);
+        CHECK_EQ(count_by_subject(c, /* node */ 0, "frequent", &newest), ASSERTIONS / 2);
         CHECK_EQ(newest, last_stamp);
         CHECK_EQ(count_by_predicate(c), ASSERTIONS);
     }
