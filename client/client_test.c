@@ -16,7 +16,7 @@ static void serve_ok(struct fake *s)
     if (!fake_hello(s))
         return;
     while (fake_request(s, &f))
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2)); /* a Status with the code OK */
+        fake_answer(s, &f, OK_RESPONSE);
 }
 
 static void receive_one_and_close(struct fake *s)
@@ -69,7 +69,7 @@ static void answer_busy_twice(struct fake *s)
         if (n < 2)
             fake_answer_status(s, &f, ERR_SERVER_IS_BUSY, "full", 30);
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
 }
 
 static void always_busy(struct fake *s)
@@ -120,13 +120,14 @@ static void keep_traces(struct fake *s)
         return;
     while (fake_request(s, &f)) {
         net_trace_print(f.raw, s->user);
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+        fake_answer(s, &f, OK_RESPONSE);
     }
 }
 
 TEST(flotilla_trace_ids_are_sent_only_to_servers_that_take_them)
 {
     static const char parent[] = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    /* first a server that takes no trace ids, then one that does */
     for (uint64_t features = 0; features <= NET_FEATURE_TRACES; features += NET_FEATURE_TRACES) {
         char trace[NET_TRACE_TEXT] = "?";
         struct fake s = { .scripts = { keep_traces }, .features = features, .user = trace };
@@ -204,7 +205,7 @@ TEST(flotilla_busy_is_the_result_when_no_time_is_left)
     struct fake s = { .scripts = { always_busy } };
     struct flotilla_error e;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 2000);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 2000);
     CHECK_EQ(put(db, &e), FLOTILLA_SERVER_IS_BUSY);
     CHECK_EQ(e.backoff_ms, 50);
     CHECK_STR(e.message, "full");
@@ -219,7 +220,7 @@ TEST(flotilla_deadline_fails_reads_and_makes_writes_undetermined)
     struct fake s = { .scripts = { never_answer } };
     struct flotilla_error e;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 1000);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 1000);
     CHECK_EQ(get(db, &e), FLOTILLA_DEADLINE_EXCEEDED);
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
     CHECK_CONTAINS(e.message, "no answer within the deadline");
@@ -246,15 +247,17 @@ TEST(flotilla_assertions_without_an_answer_are_undetermined)
     struct fake s = { .scripts = { never_answer, receive_one_and_close, always_busy } };
     struct flotilla_error e;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 500);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 500);
+    /* The server does not answer until the deadline. */
     CHECK_EQ(append(db, &e), FLOTILLA_UNDETERMINED);
     CHECK_CONTAINS(e.message, "may still be: submit it again");
     flotilla_close(db);
-    db = fake_connect(&s, 500);
-    CHECK_EQ(append(db, &e),
-             FLOTILLA_UNDETERMINED); /* the server refuses only the second attempt */
+    db = fake_connect(&s, /* timeout_ms */ 500);
+    /* The first attempt gets no answer, and may have been done. The refusals of later attempts do not change that. */
+    CHECK_EQ(append(db, &e), FLOTILLA_UNDETERMINED);
     CHECK_CONTAINS(e.message, "(full); submit it again");
     CHECK(atomic_load(&s.requests) > 2);
+    /* All attempts are refused, so nothing was stored. */
     CHECK_EQ(append(db, &e), FLOTILLA_SERVER_IS_BUSY);
     flotilla_close(db);
     fake_stop(&s);
@@ -265,7 +268,7 @@ TEST(flotilla_deadline_of_a_request_that_was_never_sent)
     struct fake s = { .scripts = { never_answer }, .inflight_max = 1 };
     struct flotilla_error e;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 1000);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 1000);
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
     /* The limit of unanswered requests is reached, so the second put is never sent. */
     CHECK_EQ(put(db, &e), FLOTILLA_DEADLINE_EXCEEDED);
@@ -281,7 +284,7 @@ TEST(flotilla_deadline_of_a_request_that_was_never_sent)
 static void answer_with_code(struct fake *s)
 {
     struct net_frame f;
-    uint8_t body[] = { 0x0a, 2, 0x08, 0 };
+    uint8_t body[] = { 0x0a, 2, 0x08, 0 }; /* a Status; its last byte is the code */
     if (!fake_hello(s))
         return;
     for (int n = 0; fake_request(s, &f); n++) {
@@ -297,16 +300,16 @@ TEST(flotilla_every_error_code_is_returned_and_only_refusals_are_retried)
         struct flotilla_error e;
         fake_start(&s);
         enum flotilla_class class = flotilla_error_class((int)code);
-        bool repeated = class == FLOTILLA_CLASS_RETRY_SAME || class == FLOTILLA_CLASS_RETRY_ROUTE;
+        bool retried = class == FLOTILLA_CLASS_RETRY_SAME || class == FLOTILLA_CLASS_RETRY_ROUTE;
         struct flotilla *db = fake_connect(&s, 20000);
         /* Unknown codes leave the write undetermined. So does a CONFLICT without details, which is
          * not a valid response. */
         bool known = err_is_wire(code) && code != FLOTILLA_CONFLICT;
-        int want = repeated ? FLOTILLA_OK : known ? (int)code : FLOTILLA_UNDETERMINED;
+        int want = retried ? FLOTILLA_OK : known ? (int)code : FLOTILLA_UNDETERMINED;
         CHECK_EQ(put(db, &e), want);
         CHECK_EQ(e.code, want);
-        CHECK_EQ(e.message[0] == '\0', repeated);
-        CHECK_EQ(atomic_load(&s.requests), repeated ? 4 : 1);
+        CHECK_EQ(e.message[0] == '\0', retried);
+        CHECK_EQ(atomic_load(&s.requests), retried ? 4 : 1);
         flotilla_close(db);
         fake_stop(&s);
     }
@@ -358,7 +361,7 @@ static void send_damaged_frame(struct fake *s)
     struct net_frame reply = { .kind = NET_FRAME_RESPONSE,
                                .method = f.method,
                                .request_id = f.request_id,
-                               .body = bytes_from("\x0a\x00", 2) };
+                               .body = OK_RESPONSE };
     if (net_frame_append(&wire, &reply) != ERR_OK)
         abort();
     wire.data[24] ^= 1; /* the checksum */
@@ -375,6 +378,7 @@ TEST(flotilla_damaged_frame_ends_the_connection)
     struct flotilla *db = fake_connect(&s, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
     CHECK_CONTAINS(e.message, "damaged");
+    /* A read gets a damaged frame too, but is sent again on a third connection. */
     CHECK_EQ(get(db, &e), FLOTILLA_OK);
     CHECK_EQ(atomic_load(&s.connections), 3);
     flotilla_close(db);
@@ -431,6 +435,7 @@ TEST(flotilla_open_error_names_the_cause)
                                    close_at_once } };
     struct flotilla_error e;
     fake_start(&s);
+    /* Each attempt gets the next script of the server. */
     CHECK_EQ(open_and_fail(s.endpoint, NULL, &e), FLOTILLA_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.message, "HTTP/1.1 400 Bad Request");
     CHECK_EQ(open_and_fail(s.endpoint, "00112233445566778899aabbccddeeff", &e),
@@ -439,6 +444,7 @@ TEST(flotilla_open_error_names_the_cause)
     CHECK_EQ(open_and_fail(s.endpoint, NULL, &e), FLOTILLA_RESOURCE_EXHAUSTED);
     CHECK_CONTAINS(e.message, "limit of 2");
     CHECK_EQ(open_and_fail(s.endpoint, NULL, &e), FLOTILLA_UNAVAILABLE);
+    /* No server listens, or an option is wrong. */
     fake_stop(&s);
     CHECK_EQ(open_and_fail(s.endpoint, NULL, &e), FLOTILLA_UNAVAILABLE);
     CHECK_CONTAINS(e.message, "is the node running there?");
@@ -486,7 +492,7 @@ TEST(flotilla_server_returns_the_hello_response)
     struct fake s = { .scripts = { serve_ok }, .send_single_bytes = true };
     struct flotilla_server server;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 0);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 0);
     CHECK_EQ(flotilla_server(db, &server), FLOTILLA_OK);
     CHECK_STR(server.identity, "flotilla/fake");
     CHECK_STR(server.cluster_id, "aabbccddeeff00112233445566778899");
@@ -501,7 +507,7 @@ TEST(flotilla_idle_connections_are_probed_by_the_kernel)
 {
     struct fake s = { .scripts = { serve_ok } };
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 0);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 0);
     int idle_s = 0;
     socklen_t len = sizeof idle_s;
     CHECK_EQ(getsockopt(flotilla_fd(db), IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, &len), 0);
@@ -515,12 +521,12 @@ TEST(flotilla_lazy_handle_fails_at_the_first_call)
 {
     struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     socklen_t len = sizeof at;
-    int held = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int bound_socket = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     char endpoint[64];
     struct flotilla *db;
     struct flotilla_error e;
-    CHECK_EQ(bind(held, (struct sockaddr *)&at, sizeof at), 0);
-    CHECK_EQ(getsockname(held, (struct sockaddr *)&at, &len), 0);
+    CHECK_EQ(bind(bound_socket, (struct sockaddr *)&at, sizeof at), 0);
+    CHECK_EQ(getsockname(bound_socket, (struct sockaddr *)&at, &len), 0);
     snprintf(endpoint, sizeof endpoint, "127.0.0.1:%u", ntohs(at.sin_port));
     struct flotilla_options o = {
         .size = sizeof o, .endpoint = endpoint, .lazy = true, .timeout_ms = 150
@@ -531,7 +537,7 @@ TEST(flotilla_lazy_handle_fails_at_the_first_call)
     CHECK_CONTAINS(e.message, "nothing was done");
     CHECK_CONTAINS(e.message, "refused");
     flotilla_close(db);
-    close(held);
+    close(bound_socket);
 }
 
 /* ---- Many operations at once ---- */
@@ -543,7 +549,7 @@ struct tally {
 };
 
 /* Counts the result of an operation. Submits another operation, `resubmit` times in all. */
-static void count(void *user, const struct flotilla_result *r)
+static void count_result(void *user, const struct flotilla_result *r)
 {
     struct tally *t = user;
     struct flotilla_error e;
@@ -556,7 +562,7 @@ static void count(void *user, const struct flotilla_result *r)
     if (t->resubmit > 0) {
         t->resubmit--;
         struct flotilla_op op = { .kind = FLOTILLA_OP_GET, .ns = 1, .key = KEY };
-        CHECK_EQ(flotilla_submit(t->db, &op, count, t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(t->db, &op, count_result, t, &e), FLOTILLA_OK);
         struct flotilla_value v;
         /* blocking calls are not allowed in a callback */
         CHECK_EQ(flotilla_get(t->db, 1, KEY, &v, &e), FLOTILLA_FAILED_PRECONDITION);
@@ -572,7 +578,7 @@ static void answer_last_first(struct fake *s)
     for (size_t n = 0; fake_request(s, &f[n]);)
         if (++n == 8)
             while (n > 0)
-                fake_answer(s, &f[--n], bytes_from("\x0a\x00", 2));
+                fake_answer(s, &f[--n], OK_RESPONSE);
 }
 
 TEST(flotilla_responses_may_arrive_in_any_order)
@@ -586,7 +592,7 @@ TEST(flotilla_responses_may_arrive_in_any_order)
         struct flotilla_op op = { .kind = i % 2 == 0 ? FLOTILLA_OP_RAW_PUT : FLOTILLA_OP_GET,
                                   .ns = 1,
                                   .key = KEY };
-        CHECK_EQ(flotilla_submit(db, &op, count, &t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(db, &op, count_result, &t, &e), FLOTILLA_OK);
     }
     CHECK_EQ(flotilla_pending(db), 500);
     while (flotilla_pending(db) > 0)
@@ -622,7 +628,7 @@ TEST(flotilla_partly_sent_request_is_sent_again)
         struct flotilla_op op = {
             .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY, .value = flotilla_bytes(value, SIZE)
         };
-        CHECK_EQ(flotilla_submit(db, &op, count, &t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(db, &op, count_result, &t, &e), FLOTILLA_OK);
     }
     while (flotilla_pending(db) > 0)
         flotilla_wait(db, -1);
@@ -646,11 +652,11 @@ TEST(flotilla_close_ends_running_operations)
     struct tally t = { 0 };
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY };
     for (int i = 0; i < 10; i++)
-        CHECK_EQ(flotilla_submit(db, &op, count, &t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(db, &op, count_result, &t, &e), FLOTILLA_OK);
     while (atomic_load(&s.requests) < 4)
         flotilla_wait(db, 20);
     flotilla_close(db);
-    CHECK_EQ(t.undetermined, 4);
+    CHECK_EQ(t.undetermined, 4); /* the writes that were sent: inflight_max */
     CHECK_EQ(t.cancelled, 6);
     fake_stop(&s);
 }
@@ -691,7 +697,8 @@ TEST(flotilla_read_only_admin_command_is_never_undetermined)
     struct flotilla_error e;
     char *json;
     fake_start(&s);
-    struct flotilla *db = fake_connect(&s, 0);
+    struct flotilla *db = fake_connect(&s, /* timeout_ms */ 0);
+    /* Both commands lose their connection before the response. Only the second one changes something. */
     CHECK_EQ(flotilla_admin(db, "region.list", NULL, &json, &e), FLOTILLA_UNAVAILABLE);
     CHECK_EQ(e.code, FLOTILLA_UNAVAILABLE);
     CHECK_EQ(flotilla_admin(db, "region.split", NULL, &json, &e), FLOTILLA_UNDETERMINED);
@@ -715,10 +722,12 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
     struct flotilla *db = fake_connect(&s, 10000);
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY, .value = VALUE };
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
+    /* This put is still pending at the fork(). `code` is -1 until it has a result. */
     CHECK_EQ(flotilla_submit(db, &op, keep_code, &code, &e), FLOTILLA_OK);
     struct pollfd p = { .fd = flotilla_loop_fd(db), .events = POLLIN };
     pid_t child = fork();
     if (child == 0) {
+        /* The first call in the child ends its copy of the pending put. */
         bool good = put(db, &e) == FLOTILLA_OK && code == FLOTILLA_UNDETERMINED;
         /* the descriptor for event loops still has the same number, and works */
         good = good && flotilla_submit(db, &op, keep_code, &code, &e) == FLOTILLA_OK;
@@ -727,6 +736,7 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
         flotilla_close(db);
         _exit(good ? 0 : 1);
     }
+    /* The parent gets the real result. */
     while (code == -1)
         flotilla_wait(db, -1);
     CHECK_EQ(code, FLOTILLA_OK);
@@ -739,26 +749,28 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
     fake_stop(&s);
 }
 
+/* A closed socket stays in the epoll while a child has a copy of it, unless the client removes it. An event loop
+ * would then be woken forever. */
 TEST(flotilla_lost_connection_is_not_reported_again_while_a_child_has_it)
 {
     struct fake s = { .scripts = { receive_one_and_close, serve_ok } };
     struct flotilla_error e;
-    int keep[2];
+    int child_waits[2];
     fake_start(&s);
     struct flotilla *db = fake_connect(&s, 10000);
     struct pollfd p = { .fd = flotilla_loop_fd(db), .events = POLLIN };
-    CHECK_EQ(pipe(keep), 0);
+    CHECK_EQ(pipe(child_waits), 0);
     pid_t child = fork();
     if (child == 0) { /* keeps its copy of the client's socket until the test ends */
         close(s.fd);  /* the server's end */
-        close(keep[1]);
-        _exit((int)read(keep[0], &e, 1));
+        close(child_waits[1]);
+        _exit((int)read(child_waits[0], &e, 1));
     }
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
     flotilla_process(db);
     CHECK_EQ(poll(&p, 1, 0), 0);
-    close(keep[0]);
-    close(keep[1]);
+    close(child_waits[0]);
+    close(child_waits[1]);
     CHECK_EQ(waitpid(child, NULL, 0), child);
     flotilla_close(db);
     fake_stop(&s);

@@ -28,7 +28,7 @@ static void serve_ok(struct fake *s)
     if (!fake_hello(s))
         return;
     while (fake_request(s, &f))
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+        fake_answer(s, &f, OK_RESPONSE);
 }
 
 /* Answers every request with NOT_LEADER. `user` is the leader's address; NULL: not known. */
@@ -41,7 +41,7 @@ static void answer_not_leader(struct fake *s)
         fake_answer_not_leader(s, &f, s->user);
 }
 
-static void answer_epoch_once_then_ok(struct fake *s)
+static void answer_epoch_not_match_once(struct fake *s)
 {
     struct net_frame f;
     if (!fake_hello(s))
@@ -50,7 +50,7 @@ static void answer_epoch_once_then_ok(struct fake *s)
         if (n == 0)
             fake_answer_status(s, &f, ERR_EPOCH_NOT_MATCH, "split", 0);
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
 }
 
 static void answer_unavailable(struct fake *s)
@@ -69,7 +69,7 @@ static void serve_one_and_close(struct fake *s)
     struct net_frame f;
     if (!fake_hello(s) || !fake_request(s, &f))
         return;
-    fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+    fake_answer(s, &f, OK_RESPONSE);
     if (atomic_load(&s->connections) == 1 && fake_frame(s, &f)) { /* a GetRegion request */
         CHECK_EQ(f.method, NET_GET_REGION);
         fake_answer_status(s, &f, ERR_UNIMPLEMENTED, "no such method", 0);
@@ -118,8 +118,7 @@ static void refuse_user(struct fake *s)
         fake_answer_status(s, &f, ERR_PERMISSION_DENIED, "wrong password", 0);
 }
 
-/* Reads requests and answers nothing, not even pings, like a process that was stopped by a
- * signal. */
+/* Reads one request, and then answers nothing, not even pings, like a process that was stopped by a signal. */
 static void freeze(struct fake *s)
 {
     struct net_frame f;
@@ -142,24 +141,24 @@ struct cluster {
 /* Starts a server for each script. `b` and `c` may be NULL. */
 static struct cluster *start(fake_script *a, fake_script *b, fake_script *c)
 {
-    struct cluster *all = calloc(1, sizeof *all);
+    struct cluster *cluster = calloc(1, sizeof *cluster);
     fake_script *scripts[] = { a, b, c };
-    for (; all->n < SERVERS_MAX && scripts[all->n] != NULL; all->n++) {
-        struct fake *s = &all->s[all->n];
-        s->scripts[0] = scripts[all->n];
+    for (; cluster->n < SERVERS_MAX && scripts[cluster->n] != NULL; cluster->n++) {
+        struct fake *s = &cluster->s[cluster->n];
+        s->scripts[0] = scripts[cluster->n];
         fake_start(s);
-        size_t len = strlen(all->endpoints);
-        snprintf(all->endpoints + len, sizeof all->endpoints - len, "%s%s", len > 0 ? "," : "",
-                 s->endpoint);
+        size_t len = strlen(cluster->endpoints);
+        snprintf(cluster->endpoints + len, sizeof cluster->endpoints - len, "%s%s",
+                 len > 0 ? "," : "", s->endpoint);
     }
-    return all;
+    return cluster;
 }
 
-static void stop(struct cluster *all)
+static void stop(struct cluster *cluster)
 {
-    for (size_t i = 0; i < all->n; i++)
-        fake_stop(&all->s[i]);
-    free(all);
+    for (size_t i = 0; i < cluster->n; i++)
+        fake_stop(&cluster->s[i]);
+    free(cluster);
 }
 
 static int try_open(const char *endpoint, uint32_t timeout_ms, struct flotilla **ret,
@@ -171,32 +170,32 @@ static int try_open(const char *endpoint, uint32_t timeout_ms, struct flotilla *
     return flotilla_open(&o, ret, e);
 }
 
-static struct flotilla *open_connected(const struct cluster *all, uint32_t timeout_ms)
+static struct flotilla *open_connected(const struct cluster *cluster, uint32_t timeout_ms)
 {
     struct flotilla *db;
     struct flotilla_error e;
-    if (try_open(all->endpoints, timeout_ms, &db, &e) != FLOTILLA_OK)
+    if (try_open(cluster->endpoints, timeout_ms, &db, &e) != FLOTILLA_OK)
         fail_msg("open: %s", e.message);
     return db;
 }
 
-static struct flotilla *open_lazy(const struct cluster *all)
+static struct flotilla *open_lazy(const struct cluster *cluster)
 {
     struct flotilla *db;
     struct flotilla_error e;
-    struct flotilla_options o = { .size = sizeof o, .endpoint = all->endpoints, .lazy = true };
+    struct flotilla_options o = { .size = sizeof o, .endpoint = cluster->endpoints, .lazy = true };
     CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
     return db;
 }
 
-static unsigned requests(const struct cluster *all, size_t i)
+static unsigned requests(const struct cluster *cluster, size_t i)
 {
-    return atomic_load(&all->s[i].requests);
+    return atomic_load(&cluster->s[i].requests);
 }
 
-static unsigned connections(const struct cluster *all, size_t i)
+static unsigned connections(const struct cluster *cluster, size_t i)
 {
-    return atomic_load(&all->s[i].connections);
+    return atomic_load(&cluster->s[i].connections);
 }
 
 /* Waits until the client has noticed that the server has closed the connection. */
@@ -219,17 +218,18 @@ static void dead_endpoint(char out[64])
 
 TEST(cluster_next_endpoint_is_tried_when_one_is_gone)
 {
-    struct cluster *all = start(serve_ok, NULL, NULL);
+    struct cluster *cluster = start(serve_ok, NULL, NULL);
     struct flotilla *db;
     struct flotilla_error e;
     char dead[64], list[300];
     dead_endpoint(dead);
-    snprintf(list, sizeof list, "%s,%s", dead, all->endpoints);
+    snprintf(list, sizeof list, "%s,%s", dead, cluster->endpoints);
     CHECK_EQ(try_open(list, 10000, &db, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
     flotilla_close(db);
-    stop(all);
+    /* Now both servers are gone. */
+    stop(cluster);
     CHECK_EQ(try_open(list, 10000, &db, &e), FLOTILLA_UNAVAILABLE);
     CHECK_CONTAINS(e.message, dead); /* the message names both endpoints */
     CHECK_CONTAINS(e.message, strrchr(list, ',') + 1);
@@ -237,141 +237,142 @@ TEST(cluster_next_endpoint_is_tried_when_one_is_gone)
 
 TEST(cluster_write_without_an_answer_is_not_sent_to_another_server)
 {
-    struct cluster *all = start(receive_one_and_close, serve_ok, NULL);
+    struct cluster *cluster = start(receive_one_and_close, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_UNDETERMINED);
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 0);
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 0);
     CHECK_EQ(put(db, &e), FLOTILLA_OK); /* the next call uses the other server */
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_read_without_an_answer_is_sent_to_another_server)
 {
-    struct cluster *all = start(receive_one_and_close, receive_one_and_close, serve_ok);
+    struct cluster *cluster = start(receive_one_and_close, receive_one_and_close, serve_ok);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(get(db, &e), FLOTILLA_OK);
     for (size_t i = 0; i < 3; i++)
-        CHECK_EQ(requests(all, i), 1);
+        CHECK_EQ(requests(cluster, i), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_write_that_a_stopping_node_has_not_done_goes_to_another)
 {
-    struct cluster *all = start(receive_one_and_stop_the_node, serve_ok, NULL);
+    struct cluster *cluster = start(receive_one_and_stop_the_node, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_server_that_refuses_the_client_is_skipped_unless_all_do)
 {
-    struct cluster *all = start(refuse_cluster, serve_ok, NULL);
+    struct cluster *cluster = start(refuse_cluster, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     flotilla_close(db);
-    db = open_lazy(all);
+    db = open_lazy(cluster);
     /* The first server refuses the client, and the waiting put goes to the second one. */
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     flotilla_close(db);
-    stop(all);
-    all = start(refuse_cluster, refuse_cluster, NULL);
-    CHECK_EQ(try_open(all->endpoints, 10000, &db, &e), FLOTILLA_FAILED_PRECONDITION);
+    stop(cluster);
+    /* Both servers refuse the client. */
+    cluster = start(refuse_cluster, refuse_cluster, NULL);
+    CHECK_EQ(try_open(cluster->endpoints, 10000, &db, &e), FLOTILLA_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.message, "another cluster");
-    db = open_lazy(all);
+    db = open_lazy(cluster);
     /* the put fails at once, although its deadline is far away */
     CHECK_EQ(put(db, &e), FLOTILLA_FAILED_PRECONDITION);
-    CHECK_EQ(connections(all, 0), 2);
+    CHECK_EQ(connections(cluster, 0), 2);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* If the password is wrong, calls must report that, even while a node is down. */
 TEST(cluster_refused_user_does_not_wait_for_a_server_that_is_down)
 {
-    struct cluster *all = start(refuse_user, NULL, NULL);
+    struct cluster *cluster = start(refuse_user, NULL, NULL);
     struct flotilla *db;
     struct flotilla_error e;
     char dead[64], list[300];
     dead_endpoint(dead);
-    snprintf(list, sizeof list, "%s,%s", all->endpoints, dead);
+    snprintf(list, sizeof list, "%s,%s", cluster->endpoints, dead);
     struct flotilla_options o = { .size = sizeof o, .endpoint = list, .lazy = true };
     CHECK_EQ(flotilla_open(&o, &db, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_PERMISSION_DENIED);
     CHECK_CONTAINS(e.message, "wrong password");
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_frozen_server_is_left_before_the_deadline)
 {
-    struct cluster *all = start(freeze, serve_ok, NULL);
+    struct cluster *cluster = start(freeze, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 60000);
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 60000);
     CHECK_EQ(get(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_node_that_is_not_ready_is_skipped)
 {
-    struct cluster *all = start(answer_unavailable, serve_ok, NULL);
+    struct cluster *cluster = start(answer_unavailable, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_idle_connection_is_reopened_to_the_same_server)
 {
-    struct cluster *all = start(serve_one_and_close, serve_ok, NULL);
+    struct cluster *cluster = start(serve_one_and_close, serve_ok, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     for (unsigned i = 1; i <= 3; i++) {
         CHECK_EQ(put(db, &e), FLOTILLA_OK);
-        CHECK_EQ(requests(all, 0), i);
+        CHECK_EQ(requests(cluster, 0), i);
         wait_until_disconnected(db);
     }
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* ---- Finding the leader ---- */
 
 TEST(cluster_leader_is_followed_and_remembered)
 {
-    struct cluster *all = start(answer_not_leader, serve_ok, serve_ok);
+    struct cluster *cluster = start(answer_not_leader, serve_ok, serve_ok);
     struct flotilla_error e;
-    char *endpoints = all->endpoints;
-    all->s[0].user = all->s[2].endpoint;
+    char *endpoints = cluster->endpoints;
+    cluster->s[0].user = cluster->s[2].endpoint;
     /* only the first server is configured; responses name the others */
     *strchr(endpoints, ',') = '\0';
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     CHECK_EQ(get(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 1);
-    CHECK_EQ(requests(all, 1), 0);
-    CHECK_EQ(requests(all, 2), 3);
-    CHECK_EQ(connections(all, 2), 1); /* the connection was kept */
+    CHECK_EQ(requests(cluster, 0), 1);
+    CHECK_EQ(requests(cluster, 1), 0);
+    CHECK_EQ(requests(cluster, 2), 3);
+    CHECK_EQ(connections(cluster, 2), 1); /* the connection was kept */
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* A server of another cluster: accepts only clients whose hello names no cluster. */
@@ -382,28 +383,28 @@ static void serve_another_cluster(struct fake *s)
     if (!fake_frame(s, &f))
         return;
     for (struct bytes in = f.body; pb_next(&in, &field);)
-        if (field.number == 3) {
+        if (field.number == 3) { /* cluster_id */
             fake_answer_status(s, &f, ERR_FAILED_PRECONDITION, "another cluster", 0);
             return;
         }
     fake_answer_hello(s, &f);
     while (fake_request(s, &f))
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+        fake_answer(s, &f, OK_RESPONSE);
 }
 
 /* The address in a redirect may belong to a node of another cluster by now. */
 TEST(cluster_redirect_to_another_cluster_is_not_followed)
 {
-    struct cluster *all = start(answer_not_leader, serve_another_cluster, NULL);
+    struct cluster *cluster = start(answer_not_leader, serve_another_cluster, NULL);
     struct flotilla_error e;
-    all->s[0].user = all->s[1].endpoint;
-    *strchr(all->endpoints, ',') = '\0';
-    struct flotilla *db = open_connected(all, 300);
+    cluster->s[0].user = cluster->s[1].endpoint;
+    *strchr(cluster->endpoints, ',') = '\0'; /* only the first server is configured */
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 300);
     CHECK(put(db, &e) != FLOTILLA_OK);
-    CHECK(connections(all, 1) > 0);
-    CHECK_EQ(requests(all, 1), 0);
+    CHECK(connections(cluster, 1) > 0);
+    CHECK_EQ(requests(cluster, 1), 0);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* Answers one request. All later connections are to a server of another cluster. */
@@ -429,50 +430,51 @@ static void replace_cluster_after_one_batch(struct fake *s)
 TEST(cluster_that_was_replaced_gets_no_keys_of_created_namespaces)
 {
     enum { ORDERS = 5 };
-    struct cluster *all = start(replace_cluster_after_one_request, NULL, NULL);
+    struct cluster *cluster = start(replace_cluster_after_one_request, NULL, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(flotilla_raw_put(db, ORDERS, KEY, VALUE, &e), FLOTILLA_OK);
     wait_until_disconnected(db);
     for (int i = 0; i < 2; i++) {
         CHECK_EQ(flotilla_raw_put(db, ORDERS, KEY, VALUE, &e), FLOTILLA_FAILED_PRECONDITION);
         CHECK_CONTAINS(e.message, "open a new handle");
     }
-    CHECK_EQ(requests(all, 0), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_that_was_replaced_gets_no_batch_for_created_namespaces)
 {
-    struct cluster *all = start(replace_cluster_after_one_batch, NULL, NULL);
+    struct cluster *cluster = start(replace_cluster_after_one_batch, NULL, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     struct flotilla_batch *batch = flotilla_batch_new();
     CHECK_EQ(flotilla_batch_put(batch, FLOTILLA_NAMESPACE, KEY, VALUE), FLOTILLA_OK);
-    CHECK_EQ(flotilla_batch_put(batch, 5, KEY, VALUE), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_put(batch, /* a created namespace */ 5, KEY, VALUE), FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_UNDETERMINED);
     CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_FAILED_PRECONDITION);
-    CHECK_EQ(requests(all, 0), 1);
+    CHECK_EQ(requests(cluster, 0), 1);
     flotilla_batch_free(batch);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* The namespace "default" has the same id in all clusters. */
 TEST(cluster_that_was_replaced_gets_keys_of_the_default_namespace)
 {
-    struct cluster *all = start(replace_cluster_after_one_request, NULL, NULL);
+    struct cluster *cluster = start(replace_cluster_after_one_request, NULL, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     wait_until_disconnected(db);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 0), 2);
+    CHECK_EQ(requests(cluster, 0), 2);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
+/* Redirects requests for timestamps to the address in `user`, and answers all others with OK. */
 static void serve_all_but_timestamps(struct fake *s)
 {
     struct net_frame f;
@@ -482,136 +484,139 @@ static void serve_all_but_timestamps(struct fake *s)
         if (f.method == NET_GET_TSO)
             fake_answer_not_leader(s, &f, s->user);
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
 }
 
 /* Answers requests for timestamps. The response to any other request is empty, which is malformed. */
 static void serve_only_timestamps(struct fake *s)
 {
-    static const uint8_t stamp[] = { 0x0a, 0, 0x11, 1, 2, 3, 4, 5, 6, 7, 8 };
+    static const uint8_t tso_response[] = { 0x0a, 0, 0x11, 1, 2, 3, 4, 5, 6, 7, 8 };
     struct net_frame f;
     if (!fake_hello(s))
         return;
     while (fake_request(s, &f))
-        fake_answer(s, &f, bytes_from(stamp, f.method == NET_GET_TSO ? sizeof stamp : 0));
+        fake_answer(s, &f,
+                    bytes_from(tso_response, f.method == NET_GET_TSO ? sizeof tso_response : 0));
 }
 
 TEST(cluster_placement_driver_has_a_leader_of_its_own)
 {
-    struct cluster *all = start(serve_all_but_timestamps, serve_only_timestamps, NULL);
+    struct cluster *cluster = start(serve_all_but_timestamps, serve_only_timestamps, NULL);
     struct flotilla_error e;
     uint64_t first = 0;
-    all->s[0].user = all->s[1].endpoint;
-    struct flotilla *db = open_connected(all, 10000);
+    cluster->s[0].user = cluster->s[1].endpoint;
+    struct flotilla *db = open_connected(cluster, 10000);
     for (int i = 0; i < 3; i++) {
         CHECK_EQ(flotilla_get_tso(db, 1, &first, &e), FLOTILLA_OK);
         CHECK_EQ(put(db, &e), FLOTILLA_OK); /* the write is still sent to the first server */
     }
     CHECK_EQ(first, 0x0807060504030201);
-    CHECK_EQ(requests(all, 0), 1 + 3);
-    CHECK_EQ(requests(all, 1), 3);
+    /* one redirected request for a timestamp, and the puts */
+    CHECK_EQ(requests(cluster, 0), 1 + 3);
+    CHECK_EQ(requests(cluster, 1), 3);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* For a key of a hash namespace, a node answers GetRegion with itself as the leader. If all clients asked the PD
  * leader, it would get all of their requests. */
 TEST(cluster_regions_are_requested_from_the_current_server)
 {
-    struct cluster *all = start(serve_all_but_timestamps, serve_only_timestamps, NULL);
+    struct cluster *cluster = start(serve_all_but_timestamps, serve_only_timestamps, NULL);
     struct flotilla_error e;
     uint64_t first = 0;
-    all->s[0].user = all->s[1].endpoint;
-    all->s[1].knows_regions = true; /* so that it counts these requests */
-    struct flotilla *db = open_connected(all, 10000);
+    cluster->s[0].user = cluster->s[1].endpoint;
+    cluster->s[1].knows_regions = true; /* so that it counts these requests */
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(flotilla_get_tso(db, 1, &first, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_OK); /* followed by a GetRegion request */
     CHECK_EQ(flotilla_get_tso(db, 1, &first, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 1), 2);
+    CHECK_EQ(requests(cluster, 1), 2); /* the PD leader got only the requests for timestamps */
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_without_a_known_leader_all_servers_are_asked)
 {
-    struct cluster *all = start(answer_not_leader, answer_not_leader, serve_ok);
+    struct cluster *cluster = start(answer_not_leader, answer_not_leader, serve_ok);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     for (size_t i = 0; i < 3; i++)
-        CHECK_EQ(requests(all, i), 1);
+        CHECK_EQ(requests(cluster, i), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_redirects_in_a_circle_are_followed_with_pauses)
 {
-    struct cluster *all = start(answer_not_leader, answer_not_leader, NULL);
+    struct cluster *cluster = start(answer_not_leader, answer_not_leader, NULL);
     struct flotilla_error e;
-    all->s[0].user = all->s[1].endpoint;
-    all->s[1].user = all->s[0].endpoint;
-    struct flotilla *db = open_connected(all, 1000);
+    cluster->s[0].user = cluster->s[1].endpoint;
+    cluster->s[1].user = cluster->s[0].endpoint;
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 1000);
     CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
     /* The first three redirects are followed at once, so four requests are sent without a pause. The first four pauses
      * are at least 10, 20, 40 and 80 ms, and all later ones more than 100 ms. */
-    CHECK(requests(all, 0) + requests(all, 1) >= 5);
-    CHECK(requests(all, 0) + requests(all, 1) <= 4 + 4 + 9);
+    CHECK(requests(cluster, 0) + requests(cluster, 1) >= 5);
+    CHECK(requests(cluster, 0) + requests(cluster, 1) <= 4 + 4 + 9);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_redirects_to_the_same_server_are_followed_with_pauses)
 {
-    struct cluster *all = start(answer_not_leader, NULL, NULL);
+    struct cluster *cluster = start(answer_not_leader, NULL, NULL);
     struct flotilla_error e;
-    all->s[0].user = all->s[0].endpoint;
-    struct flotilla *db = open_connected(all, 2000);
+    cluster->s[0].user = cluster->s[0].endpoint;
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 2000);
     CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
-    CHECK(requests(all, 0) >= 2 && requests(all, 0) <= 1 + 4 + 19);
+    /* The first request, four after short pauses, and at most 19 after pauses of more than 100 ms. */
+    CHECK(requests(cluster, 0) >= 2 && requests(cluster, 0) <= 1 + 4 + 19);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_redirect_to_a_lost_server_ends_at_the_next_one)
 {
-    struct cluster *all = start(answer_not_leader, serve_ok, NULL);
+    struct cluster *cluster = start(answer_not_leader, serve_ok, NULL);
     struct flotilla_error e;
     char dead[64];
     dead_endpoint(dead);
-    all->s[0].user = dead;
-    struct flotilla *db = open_connected(all, 10000);
+    cluster->s[0].user = dead;
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_redirect_to_a_host_name_is_not_followed)
 {
-    struct cluster *all = start(answer_not_leader, serve_ok, NULL);
+    struct cluster *cluster = start(answer_not_leader, serve_ok, NULL);
     struct flotilla_error e;
     char name[80];
-    snprintf(name, sizeof name, "localhost%s", strchr(all->s[1].endpoint, ':'));
-    all->s[0].user = name;
-    *strchr(all->endpoints, ',') = '\0';
-    struct flotilla *db = open_connected(all, 2000);
+    snprintf(name, sizeof name, "localhost%s", strchr(cluster->s[1].endpoint, ':'));
+    cluster->s[0].user = name;
+    *strchr(cluster->endpoints, ',') = '\0'; /* only the first server is configured */
+    struct flotilla *db = open_connected(cluster, /* timeout_ms */ 2000);
     CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
-    CHECK_EQ(connections(all, 1), 0);
+    CHECK_EQ(connections(cluster, 1), 0);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST(cluster_request_is_retried_after_epoch_not_match)
 {
-    struct cluster *all = start(answer_epoch_once_then_ok, answer_epoch_once_then_ok, NULL);
+    struct cluster *cluster = start(answer_epoch_not_match_once, answer_epoch_not_match_once, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     /* Each server refuses the put once, and then the first one accepts it. */
-    CHECK_EQ(requests(all, 0), 2);
-    CHECK_EQ(requests(all, 1), 1);
+    CHECK_EQ(requests(cluster, 0), 2);
+    CHECK_EQ(requests(cluster, 1), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* ---- Many operations in the caller's event loop ---- */
@@ -620,7 +625,7 @@ struct tally {
     unsigned done, ok;
 };
 
-static void count(void *user, const struct flotilla_result *r)
+static void count_result(void *user, const struct flotilla_result *r)
 {
     struct tally *t = user;
     t->done++;
@@ -638,7 +643,7 @@ static void answer_not_leader_often(struct fake *s)
         if (n % 3 == 0 || n % 7 == 0)
             fake_answer_not_leader(s, &f, n % 3 == 0 ? s->user : NULL);
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
 }
 
 /* Runs the event loop of an application until no operation is pending. */
@@ -652,43 +657,44 @@ static void run_event_loop(struct flotilla *db)
 
 TEST(cluster_many_operations_in_the_callers_event_loop)
 {
-    struct cluster *all =
+    struct cluster *cluster =
         start(answer_not_leader_often, answer_not_leader_often, answer_not_leader_often);
     struct flotilla_error e;
     for (size_t i = 0; i < 3; i++)
-        all->s[i].user = all->s[(i + 1) % 3].endpoint;
-    struct flotilla *db = open_connected(all, 60000);
+        cluster->s[i].user = cluster->s[(i + 1) % 3].endpoint;
+    struct flotilla *db = open_connected(cluster, 60000);
     struct tally t = { 0 };
     for (int i = 0; i < 2000; i++) {
         struct flotilla_op op = { .kind = i % 2 == 0 ? FLOTILLA_OP_RAW_PUT : FLOTILLA_OP_GET,
                                   .ns = 1,
                                   .key = KEY };
-        CHECK_EQ(flotilla_submit(db, &op, count, &t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(db, &op, count_result, &t, &e), FLOTILLA_OK);
     }
     run_event_loop(db);
     CHECK_EQ(t.done, 2000);
     CHECK_EQ(t.ok, 2000);
     for (size_t i = 0; i < 3; i++)
-        CHECK_EQ(connections(all, i), 1);
+        CHECK_EQ(connections(cluster, i), 1);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
+/* Two puts are refused by the first server. Both must go to the second server, not one of them to the third. */
 TEST(cluster_two_refusals_of_one_server_skip_only_that_server)
 {
-    struct cluster *all = start(answer_not_leader, serve_ok, serve_ok);
+    struct cluster *cluster = start(answer_not_leader, serve_ok, serve_ok);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 60000);
+    struct flotilla *db = open_connected(cluster, 60000);
     struct tally t = { 0 };
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY };
     for (int i = 0; i < 2; i++)
-        CHECK_EQ(flotilla_submit(db, &op, count, &t, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_submit(db, &op, count_result, &t, &e), FLOTILLA_OK);
     run_event_loop(db);
     CHECK_EQ(t.ok, 2);
-    CHECK_EQ(requests(all, 0), 2);
-    CHECK_EQ(requests(all, 1), 2);
+    CHECK_EQ(requests(cluster, 0), 2);
+    CHECK_EQ(requests(cluster, 1), 2);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 /* A callback that flotilla_close() calls. It tries to submit another operation, which is refused. */
@@ -702,15 +708,15 @@ static void submit_again(void *user, const struct flotilla_result *r)
 
 TEST(cluster_close_refuses_new_operations)
 {
-    struct cluster *all = start(freeze, close_at_once, NULL);
+    struct cluster *cluster = start(freeze, close_at_once, NULL);
     struct flotilla_error e;
-    struct flotilla *db = open_connected(all, 10000);
+    struct flotilla *db = open_connected(cluster, 10000);
     struct flotilla_op op = { .kind = FLOTILLA_OP_GET, .ns = 1, .key = KEY };
     for (int i = 0; i < 200; i++)
         CHECK_EQ(flotilla_submit(db, &op, submit_again, db, &e), FLOTILLA_OK);
     flotilla_process(db);
     flotilla_close(db);
-    stop(all);
+    stop(cluster);
 }
 
 TEST_MAIN()

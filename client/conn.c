@@ -77,13 +77,13 @@ static void close_socket(struct client_conn *c)
  * count as not sent. */
 static void take_unanswered(struct client_conn *c, struct list *lost, bool server_did_none)
 {
-    bool whole = !server_did_none;
+    bool sent_whole = !server_did_none;
     while (!list_empty(&c->wire)) {
         struct list *node = c->wire.next;
         if (node == c->unsent)
-            whole = false;
+            sent_whole = false;
         struct client_op *op = container_of(node, struct client_op, link);
-        op->sent_whole = whole;
+        op->sent_whole = sent_whole;
         list_remove(node);
         list_push_back(lost, node);
     }
@@ -101,10 +101,11 @@ static void drop(struct client_conn *c, uint64_t now, bool server_did_none)
     close_socket(c);
     if (was_ready)
         c->failures = 0;
-    uint64_t most = CLIENT_BACKOFF_LEAST_MS;
-    for (unsigned i = 0; i < c->failures && most < CLIENT_BACKOFF_MOST_MS; i++)
-        most *= 2;
-    c->retry_at = now + prng_range(&c->f->prng, most / 2, most) * ms;
+    /* The pause before the next attempt doubles with each failure in a row. */
+    uint64_t longest_pause_ms = CLIENT_BACKOFF_LEAST_MS;
+    for (unsigned i = 0; i < c->failures && longest_pause_ms < CLIENT_BACKOFF_MOST_MS; i++)
+        longest_pause_ms *= 2;
+    c->retry_at = now + prng_range(&c->f->prng, longest_pause_ms / 2, longest_pause_ms) * ms;
     c->failures++;
     struct list lost;
     list_init(&lost);
@@ -256,7 +257,7 @@ static bool send_control(struct client_conn *c, enum net_frame_kind kind, uint16
         memcpy(client_op_body(op), body.data, body.len);
     op->id = id;
     op->finish = ignore_result;
-    encode_header(op, kind, 0);
+    encode_header(op, kind, /* deadline_ms */ 0);
     struct list *before = c->unsent;
     if (c->unsent_at > 0)
         before = before->next; /* a request that was sent in part comes first */
@@ -355,8 +356,8 @@ static void log_in(struct client_conn *c, uint64_t now)
 static void handle_login(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
-    struct bytes wire = client_message_bytes(frame->body, 1);
-    if (!client_message_valid(frame->body) || net_status_read(wire, &status) != ERR_OK)
+    struct bytes encoded_status = client_message_bytes(frame->body, 1);
+    if (!client_message_valid(frame->body) || net_status_read(encoded_status, &status) != ERR_OK)
         status = (struct net_status){ .code = ERR_INTERNAL };
     if (status.code == ERR_OK) {
         become_ready(c);
@@ -376,11 +377,11 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
 static void handle_hello(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
-    struct bytes wire = client_message_bytes(frame->body, 1),
-                 id = client_message_bytes(frame->body, 3),
-                 who = client_message_bytes(frame->body, 5);
+    struct bytes encoded_status = client_message_bytes(frame->body, 1),
+                 cluster_id = client_message_bytes(frame->body, 3),
+                 identity = client_message_bytes(frame->body, 5);
     if (frame->method != NET_HELLO || !client_message_valid(frame->body) ||
-        net_status_read(wire, &status) != ERR_OK) {
+        net_status_read(encoded_status, &status) != ERR_OK) {
         client_error(&c->last, FLOTILLA_FAILED_PRECONDITION, "%s answers hello with something else",
                      c->endpoint);
         drop_unusable_server(c, now);
@@ -401,26 +402,26 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
             client_conn_drop(c, now);
         return;
     }
-    struct flotilla_server *s = &c->f->server;
-    *s = (struct flotilla_server){ 0 };
-    snprintf(s->identity, sizeof s->identity, "%.*s", (int)(who.len > 63 ? 63 : who.len),
-             (const char *)who.data);
-    for (size_t i = 0; i < id.len && i < 16; i++)
-        snprintf(s->cluster_id + 2 * i, 3, "%02x", id.data[i]);
-    if (!c->f->cluster_id_is_option && id.len == sizeof c->f->cluster_id) {
-        memcpy(c->f->cluster_id, id.data, id.len);
+    struct flotilla_server *server = &c->f->server;
+    *server = (struct flotilla_server){ 0 };
+    snprintf(server->identity, sizeof server->identity, "%.*s",
+             (int)(identity.len > 63 ? 63 : identity.len), (const char *)identity.data);
+    for (size_t i = 0; i < cluster_id.len && i < 16; i++)
+        snprintf(server->cluster_id + 2 * i, 3, "%02x", cluster_id.data[i]);
+    if (!c->f->cluster_id_is_option && cluster_id.len == sizeof c->f->cluster_id) {
+        memcpy(c->f->cluster_id, cluster_id.data, cluster_id.len);
         c->f->know_cluster_id = true;
     }
-    s->protocol = bounded_u32(client_message_u64(frame->body, 2), 0, UINT32_MAX);
-    s->node_id = client_message_u64(frame->body, 4);
-    s->frame_max =
+    server->protocol = bounded_u32(client_message_u64(frame->body, 2), 0, UINT32_MAX);
+    server->node_id = client_message_u64(frame->body, 4);
+    server->frame_max =
         bounded_u32(client_message_u64(frame->body, 7), NET_FRAME_MAX_UNKNOWN, NET_FRAME_MAX);
-    s->inflight_max = bounded_u32(client_message_u64(frame->body, 8), 1, UINT32_MAX);
+    server->inflight_max = bounded_u32(client_message_u64(frame->body, 8), 1, UINT32_MAX);
     c->f->have_server = true;
-    c->takes_traces = (client_message_u64(frame->body, 6) & NET_FEATURE_TRACES) != 0;
+    c->takes_traces = (client_message_u64(frame->body, /* features */ 6) & NET_FEATURE_TRACES) != 0;
     c->clock = client_message_u64(frame->body, 10);
-    c->frame_max = s->frame_max;
-    c->inflight_max = s->inflight_max;
+    c->frame_max = server->frame_max;
+    c->inflight_max = server->inflight_max;
     if (c->f->inflight_max != 0 && c->f->inflight_max < c->inflight_max)
         c->inflight_max = c->f->inflight_max;
     if (c->f->user != NULL)
@@ -431,8 +432,8 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
 
 static void start_connecting(struct client_conn *c, uint64_t now)
 {
-    bool local = strncmp(c->endpoint, "unix:", 5) == 0;
-    if (!local && c->address == NULL && !resolve(c)) {
+    bool is_unix_socket = strncmp(c->endpoint, "unix:", 5) == 0;
+    if (!is_unix_socket && c->address == NULL && !resolve(c)) {
         client_conn_drop(c, now);
         return;
     }
@@ -452,11 +453,11 @@ static void finish_connect(struct client_conn *c, uint64_t now)
     struct pollfd p = { .fd = c->fd, .events = POLLOUT };
     if (poll(&p, 1, 0) <= 0 || p.revents == 0)
         return;
-    int number = 0;
-    socklen_t len = sizeof number;
-    getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &number, &len);
-    if (number != 0)
-        connect_failed(c, number, now);
+    int error_number = 0;
+    socklen_t len = sizeof error_number;
+    getsockopt(c->fd, SOL_SOCKET, SO_ERROR, &error_number, &len);
+    if (error_number != 0)
+        connect_failed(c, error_number, now);
     else
         send_hello(c, now);
 }
@@ -496,8 +497,8 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
                            client_op_wire_size(op), (unsigned)c->frame_max);
             continue;
         }
-        uint64_t left = op->deadline > now ? (op->deadline - now + ms - 1) / ms : 1;
-        encode_header(op, NET_FRAME_REQUEST, left > UINT32_MAX ? UINT32_MAX : (uint32_t)left);
+        uint64_t left_ms = op->deadline > now ? (op->deadline - now + ms - 1) / ms : 1;
+        encode_header(op, NET_FRAME_REQUEST, left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms);
         put_on_wire(c, op, &c->wire);
     }
 }
@@ -523,15 +524,15 @@ static void record_sent_bytes(struct client_conn *c, size_t n)
     }
 }
 
-/* Records why the connection has ended. `number`: errno; 0: the server has closed it. */
-static void record_end(struct client_conn *c, int number)
+/* Records why the connection has ended. `error_number`: errno; 0: the server has closed it. */
+static void record_why_closed(struct client_conn *c, int error_number)
 {
     const char *why = client_tls_why(c);
-    if (why == NULL && number == 0)
+    if (why == NULL && error_number == 0)
         client_error(&c->last, FLOTILLA_UNAVAILABLE, "%s closed the connection", c->endpoint);
     else
         client_error(&c->last, FLOTILLA_UNAVAILABLE, "the connection to %s broke: %s", c->endpoint,
-                     why != NULL ? why : strerror(number));
+                     why != NULL ? why : strerror(error_number));
 }
 
 /* Sends as many bytes of `wire` as the socket takes. */
@@ -556,7 +557,7 @@ static void send_wire(struct client_conn *c, uint64_t now)
         if (sent < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             return;
         if (sent < 0) {
-            record_end(c, errno);
+            record_why_closed(c, errno);
             client_conn_drop(c, now);
             return;
         }
@@ -568,16 +569,16 @@ static void send_wire(struct client_conn *c, uint64_t now)
 
 bool client_conn_unsend(struct client_conn *c, struct client_op *op)
 {
-    bool begun = c->unsent_at > 0;
+    bool partly_sent = c->unsent_at > 0;
     for (struct list *node = c->unsent; node != &c->wire; node = node->next) {
-        if (node == &op->link && !begun) {
+        if (node == &op->link && !partly_sent) {
             if (c->unsent == node)
                 c->unsent = node->next;
             list_remove(node);
             c->wire_count--;
             return true;
         }
-        begun = false;
+        partly_sent = false; /* only the first of these requests can have been sent in part */
     }
     return false;
 }
@@ -602,18 +603,18 @@ void client_conn_probe(struct client_conn *c, uint64_t now)
 /* Refuses a server that speaks another protocol. The error quotes the beginning of the server's first line. */
 static void refuse_unknown_protocol(struct client_conn *c, uint64_t now)
 {
-    char said[80];
-    size_t n = c->in.len - c->in_at, k = 0;
-    for (size_t i = 0; i < n && k + 1 < sizeof said; i++) {
+    char first_line[80];
+    size_t received = c->in.len - c->in_at, len = 0;
+    for (size_t i = 0; i < received && len + 1 < sizeof first_line; i++) {
         uint8_t byte = c->in.data[c->in_at + i];
         if (byte == '\r' || byte == '\n')
             break;
-        said[k++] = byte >= 0x20 && byte < 0x7f ? (char)byte : '.';
+        first_line[len++] = byte >= 0x20 && byte < 0x7f ? (char)byte : '.';
     }
-    said[k] = '\0';
+    first_line[len] = '\0';
     client_error(&c->last, FLOTILLA_FAILED_PRECONDITION,
                  "%s does not speak Flotilla's protocol (it says \"%s\"); check the port",
-                 c->endpoint, said);
+                 c->endpoint, first_line);
     drop_unusable_server(c, now);
 }
 
@@ -686,6 +687,8 @@ static void handle_frames(struct client_conn *c, uint64_t now)
         c->in_at += size;
         handle_frame(c, &frame, now);
     }
+    /* Removes the handled bytes from the buffer. If a part of a frame follows them, it is moved to the front only
+     * when they are more than half of the content. */
     if (c->in_at == c->in.len) {
         c->in_at = c->in.len = 0;
         if (c->in.cap > INPUT_KEPT)
@@ -717,11 +720,12 @@ static void receive(struct client_conn *c, uint64_t now)
         if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             return;
         if (got <= 0) {
+            /* The server has answered the hello with bytes that are no complete frame. */
             if (c->state == CLIENT_HELLO && c->in.len > c->in_at) {
                 refuse_unknown_protocol(c, now);
                 return;
             }
-            record_end(c, got == 0 ? 0 : errno);
+            record_why_closed(c, got == 0 ? 0 : errno);
             client_conn_drop(c, now);
             return;
         }
@@ -729,7 +733,8 @@ static void receive(struct client_conn *c, uint64_t now)
         c->probe_until = 0;
         c->silent_since = now;
         handle_frames(c, now);
-        if (c->tls == NULL && (size_t)got < room) /* TLS returns one record at a time */
+        /* A short read means that the socket is empty. Not so with TLS, which returns one record at a time. */
+        if (c->tls == NULL && (size_t)got < room)
             return;
     }
 }

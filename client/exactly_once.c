@@ -85,27 +85,28 @@ static struct client_op *add_contexts(struct client_op *op)
     size_t size = 0;
     while (next_command(&in, &c))
         size += pb_item_size(2, command_size(&c));
-    struct client_op *to = client_op_new(op->method, op->flags, size, /* tail */ 0);
-    if (to == NULL)
+    struct client_op *copy = client_op_new(op->method, op->flags, size, /* tail */ 0);
+    if (copy == NULL)
         return NULL;
-    uint8_t *at = client_op_body(to);
+    uint8_t *at = client_op_body(copy);
     for (in = body_of(op); next_command(&in, &c);) {
-        pb_put_head(&at, 2, command_size(&c));
+        pb_put_head(&at, /* commands */ 2, command_size(&c));
         pb_put_head(&at, c.number, CONTEXT + c.request.len);
-        pb_put_head(&at, 1, CONTEXT_BODY);
+        pb_put_head(&at, /* context */ 1, CONTEXT_BODY);
+        /* The fields client_id (8) and seq (9) are 0 until number_commands() sets them. */
         put_u8(&at, 8 << 3 | PB_FIXED64);
         put_u64(&at, 0);
         put_u8(&at, 9 << 3 | PB_FIXED64);
         put_u64(&at, 0);
         put_bytes(&at, c.request);
     }
-    assert(at == client_op_body(to) + size);
-    to->kind = op->kind;
-    to->batch = op->batch;
-    to->keys = op->keys;
-    to->ns = op->ns;
-    to->count = op->count;
-    return to;
+    assert(at == client_op_body(copy) + size);
+    copy->kind = op->kind;
+    copy->batch = op->batch;
+    copy->keys = op->keys;
+    copy->ns = op->ns;
+    copy->count = op->count;
+    return copy;
 }
 
 /* Writes the client id and the sequence numbers into the contexts of the commands. */
@@ -128,9 +129,9 @@ struct client_op *client_number_mark(const struct flotilla *f, struct client_op 
     if (!f->once || !(op->flags & CLIENT_WRITE))
         return op;
     if (op->keys == CLIENT_KEYS_MANY) {
-        struct client_op *to = add_contexts(op);
+        struct client_op *copy = add_contexts(op);
         client_op_free(op);
-        op = to;
+        op = copy;
     }
     if (op != NULL)
         op->flags |= CLIENT_NUMBERED;
@@ -153,7 +154,7 @@ void client_number_assign(struct flotilla *f, struct client_op *op)
     f->seq = op->seq;
     list_push_back(&f->numbered, &op->numbered);
     if (op->keys == CLIENT_KEYS_MANY) {
-        f->seq += op->count - 1;
+        f->seq += op->count - 1; /* each write of the batch takes one number */
         number_commands(op);
     } else {
         client_route_encode_context(f, op);
@@ -264,8 +265,8 @@ void client_number_note_stamp(struct flotilla *f, const struct client_op *op,
 }
 
 /* Called after a server has refused a number that is ahead of its clock. Returns true if the write can get a lower
- * number, because the refused one came from the clock of another server, which may be wrong. A lower number
- * needs a new client id, because the numbers of one id must grow: begins one, unless another write has done so. */
+ * number: the refused one came from the clock of another server, which may be wrong. The numbers of one client id must
+ * grow, so this function then draws a new id, unless it has done so for another write already. */
 static bool begin_lower_numbers(struct flotilla *f, const struct client_op *op)
 {
     if (newest_stamp(f, op) + 1 >= op->seq)
@@ -275,7 +276,7 @@ static bool begin_lower_numbers(struct flotilla *f, const struct client_op *op)
     return true;
 }
 
-/* Returns true if the write was not done, and has to be sent again with a new number. */
+/* Returns true if the write was not done, and has to be sent again with a new number. May draw a new client id. */
 static bool needs_new_number(struct flotilla *f, const struct client_op *op, int code)
 {
     if (op->doubtful)
@@ -295,12 +296,13 @@ bool client_number_retry(struct flotilla *f, struct client_op *op, const struct 
                client_split_expired(f, op, reply);
     if (needs_new_number(f, op, reply->code)) {
         op->redirects++;
-        op->seq = 0;
+        op->seq = 0; /* client_number_assign() gives it a new number */
         list_remove(&op->numbered);
         list_remove(&op->link);
         client_route(f, op);
         return true;
     }
+    /* After UNDETERMINED the write is sent again with the same number, after a pause. */
     if (reply->code != FLOTILLA_UNDETERMINED)
         return false;
     client_number_mark_doubtful(f, op);
@@ -315,5 +317,6 @@ bool client_number_retry(struct flotilla *f, struct client_op *op, const struct 
 
 bool client_number_settles(const struct client_op *op, const struct client_reply *reply)
 {
+    /* Only a response with a stamp is from the region. SESSION_EXPIRED: the region has forgotten the result. */
     return !op->doubtful || (reply->code != FLOTILLA_SESSION_EXPIRED && stamp_of(op, reply) != 0);
 }

@@ -3,6 +3,7 @@
 #include "fake_server.inc"
 
 enum { RECEIVED_MAX = 8, COMMANDS_MAX = 4 };
+/* A time in 2023, as a stamp: 48 bits of milliseconds, then 16 bits of counter. */
 #define CLOCK (UINT64_C(1700000000000) << 16)
 
 /* The context of a request that the server has received (kv.Context). */
@@ -41,7 +42,7 @@ static void record_request(struct fake *s, const struct net_frame *frame)
     while (pb_next(&body, &f)) {
         if (frame->method != NET_BATCH && f.number == 1)
             read_context(f.bytes, &request->client, &request->seq, &request->answered);
-        /* in a batch, each command (field 2) has a context of its own */
+        /* In a batch, each command (field 2) holds one request, whose first field (1) is a context of its own. */
         if (frame->method != NET_BATCH || f.number != 2 || !pb_next(&f.bytes, &member) ||
             !pb_next(&member.bytes, &field) || field.number != 1)
             continue;
@@ -189,7 +190,7 @@ static void refuse_all_with_wrong_clock(struct fake *s)
 }
 
 /* A server that refuses sequence numbers ahead of its clock, and accepts all others. */
-static void check_numbers(struct fake *s)
+static void refuse_numbers_ahead_of_clock(struct fake *s)
 {
     struct log *log = s->user;
     struct net_frame f;
@@ -243,6 +244,7 @@ TEST(number_write_refused_after_a_lost_response_is_undetermined)
 {
     struct log log = { 0 }, other = { 0 };
     CHECK_EQ(put_to(receive_one_and_close, refuse_all, &log, FLOTILLA_UNDETERMINED), 2);
+    /* Without a lost response, the refusal is the result. */
     CHECK_EQ(put_to(refuse_all, refuse_all, &other, FLOTILLA_INVALID_ARGUMENT), 1);
 }
 
@@ -250,7 +252,9 @@ TEST(number_that_is_too_old_is_replaced_unless_the_write_is_doubtful)
 {
     struct log log = { 0 }, other = { 0 };
     CHECK_EQ(put_to(answer_expired_once, answer_all, &log, FLOTILLA_OK), 2);
+    /* The new number is greater than the stamp of the refusal. */
     CHECK(log.received[0].seq < CLOCK && log.received[1].seq > CLOCK);
+    /* The first attempt gets no response, so the write is doubtful when its number is refused. */
     CHECK_EQ(put_to(receive_one_and_close, answer_expired_once, &other, FLOTILLA_UNDETERMINED), 2);
 }
 
@@ -265,7 +269,7 @@ TEST(number_of_a_wrong_clock_is_replaced)
 {
     struct log log = { 0 };
     struct fake wrong = { .scripts = { refuse_all_with_wrong_clock } },
-                right = { .scripts = { check_numbers }, .user = &log };
+                right = { .scripts = { refuse_numbers_ahead_of_clock }, .user = &log };
     struct flotilla *db;
     struct flotilla_error e;
     char endpoints[160];
@@ -283,6 +287,7 @@ TEST(number_of_a_wrong_clock_is_replaced)
     CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_OK);
     unsigned n = atomic_load(&log.count);
     CHECK_EQ(n, 4); /* the first put was sent twice */
+    /* The lower number has a new client id, which the later writes keep. */
     CHECK(log.received[0].client != 0 && log.received[1].client != log.received[0].client);
     CHECK_EQ(log.received[2].client, log.received[1].client);
     CHECK_EQ(log.received[3].client, log.received[1].client);
@@ -349,9 +354,11 @@ TEST(number_new_writes_wait_for_doubtful_ones)
     struct flotilla *db = fake_connect(&s, 20000);
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = FLOTILLA_TEXT("k") };
     flotilla_set_exactly_once(db, true);
+    /* The server closes the connection after the first put, which makes the put doubtful. */
     CHECK_EQ(flotilla_submit(db, &op, expect_ok, &done, &e), FLOTILLA_OK);
     while (atomic_load(&log.count) < 1)
         flotilla_wait(db, 20);
+    /* These three puts must not be sent before the first one has its result. */
     for (int i = 0; i < 3; i++)
         CHECK_EQ(flotilla_submit(db, &op, expect_ok, &done, &e), FLOTILLA_OK);
     while (flotilla_pending(db) > 0)
@@ -364,7 +371,7 @@ TEST(number_new_writes_wait_for_doubtful_ones)
     fake_stop(&s);
 }
 
-static void count_end(void *user, const struct flotilla_result *r)
+static void expect_ended_by_close(void *user, const struct flotilla_result *r)
 {
     CHECK(r->code == FLOTILLA_UNDETERMINED || r->code == FLOTILLA_CANCELLED);
     ++*(unsigned *)user;
@@ -380,10 +387,12 @@ TEST(number_waiting_writes_end_when_the_handle_is_closed)
     struct flotilla *db = fake_connect(&s, 20000);
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = FLOTILLA_TEXT("k") };
     flotilla_set_exactly_once(db, true);
-    CHECK_EQ(flotilla_submit(db, &op, count_end, &done, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_submit(db, &op, expect_ended_by_close, &done, &e), FLOTILLA_OK);
+    /* The first put loses its connection and is sent again: it is doubtful now. */
     while (atomic_load(&log.count) < 2)
         flotilla_wait(db, 20);
-    CHECK_EQ(flotilla_submit(db, &op, count_end, &done, &e), FLOTILLA_OK);
+    /* The second put waits for the first one, and is never sent. */
+    CHECK_EQ(flotilla_submit(db, &op, expect_ended_by_close, &done, &e), FLOTILLA_OK);
     flotilla_wait(db, 20);
     flotilla_close(db);
     CHECK_EQ(done, 2);
@@ -429,6 +438,7 @@ TEST(numbers_of_a_batch_that_are_too_old_are_replaced_unless_it_is_doubtful)
     commit_to(answer_expired_once, answer_all, &log, FLOTILLA_OK);
     CHECK(log.received[1].seqs[0] > CLOCK);
     CHECK_EQ(log.received[1].seqs[1], log.received[1].seqs[0] + 1);
+    /* The first attempt gets no response, so the batch is doubtful when its numbers are refused. */
     commit_to(receive_one_and_close, answer_expired_once, &other, FLOTILLA_UNDETERMINED);
 }
 

@@ -28,28 +28,29 @@ struct region {
 struct fake_cluster {
     pthread_mutex_t lock;
     struct fake s[SERVERS];
-    const struct fake *suspect; /* refuses all reads and writes, like a store with a wrong clock */
+    /* the server that refuses all reads and writes, like a store with a wrong clock; NULL: none */
+    const struct fake *unavailable;
     struct region regions[REGIONS_MAX];
-    size_t count;
+    size_t region_count;
     struct row rows[ROWS_MAX];
     size_t row_count;
     uint64_t next_id, next_version;
     struct prng prng;
     bool forwards, hides_hints; /* hides_hints: refusals name no leader and no regions */
     bool region_requests_fail;
-    uint64_t full[2]; /* ids of regions for which requests fail with DISK_FULL; 0: none */
+    uint64_t disk_full[2]; /* ids of regions for which requests fail with DISK_FULL; 0: none */
     /* Counters of requests and refusals. `misrouted`: requests that name the right region and epoch, and also have a
      * key outside that region: a fault of the client. */
     unsigned region_requests, not_leader, epoch_not_match, misrouted, forwarded, batches;
-    unsigned submitted;      /* pages that the test has requested with flotilla_scan_submit() */
-    bool loses_responses;    /* every 13th write loses its response */
-    unsigned writes, lost;   /* with loses_responses: number of writes, and of lost responses */
-    uint64_t done[DONE_MAX]; /* sequence numbers of the writes that were done */
+    unsigned pages_submitted; /* pages that the test has requested with flotilla_scan_submit() */
+    bool loses_responses;     /* every 13th write loses its response */
+    unsigned writes, lost;    /* with loses_responses: number of writes, and of lost responses */
+    uint64_t done[DONE_MAX];  /* sequence numbers of the writes that were done */
     size_t done_count;
 };
 
 /* Writes a key as "<namespace>:<key>". */
-static void text_of(char out[16], uint32_t ns, ProtobufCBinaryData key)
+static void key_to_text(char out[16], uint32_t ns, ProtobufCBinaryData key)
 {
     snprintf(out, 16, "%u:%.*s", (unsigned)ns, (int)key.len, (const char *)key.data);
 }
@@ -57,7 +58,7 @@ static void text_of(char out[16], uint32_t ns, ProtobufCBinaryData key)
 /* Returns the region that holds a key. */
 static struct region *region_of(struct fake_cluster *t, const char *key)
 {
-    for (size_t i = 0; i < t->count; i++)
+    for (size_t i = 0; i < t->region_count; i++)
         if (strcmp(t->regions[i].start, key) <= 0 && strcmp(key, t->regions[i].end) < 0)
             return &t->regions[i];
     abort();
@@ -91,7 +92,7 @@ static int by_key(const void *a, const void *b)
 }
 
 /* Encodes a start or end key such as "1:k07" as its bytes on the wire. */
-static ProtobufCBinaryData encoded(uint8_t out[24], const char *text)
+static ProtobufCBinaryData key_to_wire(uint8_t out[24], const char *text)
 {
     if (text[0] == '\0')
         return (ProtobufCBinaryData){ 0, out };
@@ -116,13 +117,13 @@ static void to_wire(struct wire_region *w, const struct region *r)
     w->m.epoch = &w->epoch;
     w->epoch.conf_ver = r->conf_ver;
     w->epoch.version = r->version;
-    w->m.start_key = encoded(w->start, r->start);
+    w->m.start_key = key_to_wire(w->start, r->start);
     if (r->end[0] == '~') {
         w->m.end_case = FLOTILLA__KV__REGION__END_UNBOUNDED;
         w->m.unbounded = true;
     } else {
         w->m.end_case = FLOTILLA__KV__REGION__END_END_KEY;
-        w->m.end_key = encoded(w->end, r->end);
+        w->m.end_key = key_to_wire(w->end, r->end);
     }
 }
 
@@ -148,7 +149,7 @@ static void answer_message(struct received_request *a, const ProtobufCMessage *m
 }
 
 /* Answers EPOCH_NOT_MATCH, with the regions that hold these keys. */
-static void answer_epoch(struct received_request *a, char (*keys)[16], size_t n)
+static void answer_epoch_not_match(struct received_request *a, char (*keys)[16], size_t n)
 {
     struct wire_region w[REGIONS_MAX];
     Flotilla__Kv__Region *list[REGIONS_MAX];
@@ -182,26 +183,26 @@ static bool admit_or_refuse(struct received_request *a, char (*keys)[16], size_t
 {
     struct fake_cluster *t = a->t;
     const struct region *r = region_of(t, keys[0]);
-    bool named = a->context != NULL && a->context->region_id != 0, inside = true;
+    bool names_region = a->context != NULL && a->context->region_id != 0, in_one_region = true;
     for (size_t i = 0; i < n; i++)
-        inside = inside && region_of(t, keys[i]) == r;
-    if (scan_end != NULL && named && strcmp(scan_end, r->end) > 0)
-        inside = false;
-    if (named && (a->context->region_id != r->id || a->context->version != r->version ||
-                  a->context->conf_ver != r->conf_ver)) {
-        answer_epoch(a, keys, n);
+        in_one_region = in_one_region && region_of(t, keys[i]) == r;
+    if (scan_end != NULL && names_region && strcmp(scan_end, r->end) > 0)
+        in_one_region = false;
+    if (names_region && (a->context->region_id != r->id || a->context->version != r->version ||
+                         a->context->conf_ver != r->conf_ver)) {
+        answer_epoch_not_match(a, keys, n);
         return false;
     }
-    if (!inside) {
-        t->misrouted += named;
-        answer_epoch(a, keys, n);
+    if (!in_one_region) {
+        t->misrouted += names_region;
+        answer_epoch_not_match(a, keys, n);
         return false;
     }
-    if (t->suspect == a->s) {
+    if (t->unavailable == a->s) {
         fake_answer_status(a->s, a->f, ERR_UNAVAILABLE, "try another node", 0);
         return false;
     }
-    if (r->id == t->full[0] || r->id == t->full[1]) {
+    if (r->id == t->disk_full[0] || r->id == t->disk_full[1]) {
         fake_answer_status(a->s, a->f, ERR_DISK_FULL, "the disk is full", 0);
         return false;
     }
@@ -230,7 +231,7 @@ static void on_get_region(struct received_request *a)
     if (q == NULL || q->key.len < 4)
         abort();
     char key[16];
-    text_of(key, load_u32_be(q->key.data),
+    key_to_text(key, load_u32_be(q->key.data),
             (ProtobufCBinaryData){ q->key.len - 4, q->key.data + 4 });
     const struct region *r = region_of(a->t, key);
     struct wire_region w;
@@ -274,13 +275,13 @@ static void on_put(struct received_request *a)
         flotilla__kv__raw_put_request__unpack(NULL, a->f->body.len, a->f->body.data);
     char keys[1][16];
     a->context = q->context;
-    text_of(keys[0], q->namespace_id, q->key);
-    if (admit_or_refuse(a, keys, 1, NULL)) {
+    key_to_text(keys[0], q->namespace_id, q->key);
+    if (admit_or_refuse(a, keys, 1, /* scan_end */ NULL)) {
         struct row *r = find_or_add_row(a->t, keys[0]);
         if (!is_repetition(a->t, q->context))
             snprintf(r->value, sizeof r->value, "%.*s", (int)q->value.len, (char *)q->value.data);
         if (!loses_response(a))
-            fake_answer(a->s, a->f, bytes_from("\x0a\x00\x10\x01", 4));
+            fake_answer(a->s, a->f, bytes_from("\x0a\x00\x10\x01", 4)); /* OK, stamp 1 */
     }
     flotilla__kv__raw_put_request__free_unpacked(q, NULL);
 }
@@ -293,8 +294,8 @@ static void on_get(struct received_request *a)
     Flotilla__Kv__RawGetResponse m = FLOTILLA__KV__RAW_GET_RESPONSE__INIT;
     char keys[1][16];
     a->context = q->context;
-    text_of(keys[0], q->namespace_id, q->key);
-    if (admit_or_refuse(a, keys, 1, NULL)) {
+    key_to_text(keys[0], q->namespace_id, q->key);
+    if (admit_or_refuse(a, keys, 1, /* scan_end */ NULL)) {
         struct row *r = find_row(a->t, keys[0]);
         m.status = &ok;
         m.found = r != NULL && r->value[0] != '\0';
@@ -305,6 +306,7 @@ static void on_get(struct received_request *a)
     flotilla__kv__raw_get_request__free_unpacked(q, NULL);
 }
 
+/* Answers with one page of at most 8 rows, which ends with the region at the latest. */
 static void on_scan(struct received_request *a)
 {
     Flotilla__Kv__RawScanRequest *q =
@@ -314,12 +316,13 @@ static void on_scan(struct received_request *a)
     Flotilla__Kv__KeyValue row[8], *rows[8];
     char keys[1][16], end[16], next[16];
     a->context = q->context;
-    text_of(keys[0], q->namespace_id, q->start_key);
+    key_to_text(keys[0], q->namespace_id, q->start_key);
+    /* Without an end key, a scan ends where the next namespace begins. */
     snprintf(end, sizeof end, "%u", (unsigned)q->namespace_id + 1);
     if (q->end_case == FLOTILLA__KV__RAW_SCAN_REQUEST__END_END_KEY)
-        text_of(end, q->namespace_id, q->end_key);
-    /* A scan without an end key ends with its namespace, whose digit is end[0] - 1. If the region does not end within
-     * this namespace, the whole scan is inside the region, and the end needs no check (""). */
+        key_to_text(end, q->namespace_id, q->end_key);
+    /* The end of a scan without an end key needs no check (""), unless the region ends within the scan's namespace,
+     * whose digit is end[0] - 1. */
     bool unbounded = q->end_case != FLOTILLA__KV__RAW_SCAN_REQUEST__END_END_KEY;
     const char *checked_end =
         unbounded && region_of(a->t, keys[0])->end[0] != end[0] - 1 ? "" : end;
@@ -348,7 +351,7 @@ static void on_scan(struct received_request *a)
             rows[m.n_rows] = &row[m.n_rows];
             m.n_rows++;
         }
-        /* the following rows are in another region */
+        /* the region ends before the scan does, and within its namespace: the next page begins there */
         if (!m.more && stop != end && stop[0] == keys[0][0]) {
             snprintf(next, sizeof next, "%s", stop + 2);
             m.more = true;
@@ -377,24 +380,24 @@ static void do_command(struct fake_cluster *t, const Flotilla__Kv__Command *c, c
 
 static void on_batch(struct received_request *a)
 {
-    enum { MOST = 256 };
+    enum { COMMANDS_MAX = 256 };
     Flotilla__Kv__BatchRequest *q =
         flotilla__kv__batch_request__unpack(NULL, a->f->body.len, a->f->body.data);
     Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT;
     Flotilla__Kv__BatchResponse m = FLOTILLA__KV__BATCH_RESPONSE__INIT;
-    Flotilla__Kv__CommandResult result[MOST], *results[MOST];
-    char keys[MOST][16];
-    if (q->n_commands == 0 || q->n_commands > MOST)
+    Flotilla__Kv__CommandResult result[COMMANDS_MAX], *results[COMMANDS_MAX];
+    char keys[COMMANDS_MAX][16];
+    if (q->n_commands == 0 || q->n_commands > COMMANDS_MAX)
         abort();
     for (size_t i = 0; i < q->n_commands; i++) {
         const Flotilla__Kv__Command *c = q->commands[i];
         if (c->command_case == FLOTILLA__KV__COMMAND__COMMAND_RAW_PUT)
-            text_of(keys[i], c->raw_put->namespace_id, c->raw_put->key);
+            key_to_text(keys[i], c->raw_put->namespace_id, c->raw_put->key);
         else
-            text_of(keys[i], c->raw_delete->namespace_id, c->raw_delete->key);
+            key_to_text(keys[i], c->raw_delete->namespace_id, c->raw_delete->key);
     }
     a->context = q->context;
-    if (admit_or_refuse(a, keys, q->n_commands, NULL)) {
+    if (admit_or_refuse(a, keys, q->n_commands, /* scan_end */ NULL)) {
         for (size_t i = 0; i < q->n_commands; i++) {
             flotilla__kv__command_result__init(&result[i]);
             result[i].status = &ok;
@@ -450,6 +453,7 @@ static void serve(struct fake *s)
 /* What a server does with a request for a region that another server leads. */
 enum fake_follower { FOLLOWER_REFUSES, FOLLOWER_FORWARDS };
 
+/* Starts the servers. There is one region with all keys, and server 0 leads it. */
 static struct fake_cluster *fake_cluster_start(uint64_t seed, enum fake_follower follower)
 {
     struct fake_cluster *t = calloc(1, sizeof *t);
@@ -457,7 +461,7 @@ static struct fake_cluster *fake_cluster_start(uint64_t seed, enum fake_follower
     prng_seed(&t->prng, seed);
     t->forwards = follower == FOLLOWER_FORWARDS;
     t->regions[0] = (struct region){ .id = 1, .conf_ver = 1, .version = 1, .end = "~" };
-    t->count = 1;
+    t->region_count = 1;
     t->next_id = 1;
     for (int i = 0; i < SERVERS; i++) {
         t->s[i].scripts[0] = serve;
@@ -468,6 +472,7 @@ static struct fake_cluster *fake_cluster_start(uint64_t seed, enum fake_follower
     return t;
 }
 
+/* Stops the servers. Fails the test if the client has sent a misrouted request. */
 static void fake_cluster_stop(struct fake_cluster *t)
 {
     for (int i = 0; i < SERVERS; i++)
@@ -488,9 +493,9 @@ static struct flotilla *fake_cluster_connect(struct fake_cluster *t)
 static void fake_cluster_split(struct fake_cluster *t, const char *key)
 {
     struct region *r = region_of(t, key);
-    if (strcmp(r->start, key) == 0 || t->count == REGIONS_MAX)
+    if (strcmp(r->start, key) == 0 || t->region_count == REGIONS_MAX)
         return;
-    struct region *right = &t->regions[t->count++];
+    struct region *right = &t->regions[t->region_count++];
     *right = *r;
     right->id = ++t->next_id;
     right->conf_ver = 1;
@@ -508,9 +513,10 @@ static void fake_cluster_merge(struct fake_cluster *t, const char *key)
     struct region *right = region_of(t, r->end);
     r->version = (r->version > right->version ? r->version : right->version) + 1;
     memcpy(r->end, right->end, sizeof r->end);
-    *right = t->regions[--t->count];
+    *right = t->regions[--t->region_count];
 }
 
+/* Writes a random key such as "1:k07", in namespace 1, 2 or 3. */
 static void random_key(struct prng *prng, char out[16])
 {
     snprintf(out, 16, "%u:k%02u", (unsigned)prng_range(prng, 1, 3),

@@ -22,6 +22,9 @@
 
 enum { SCRIPTS_MAX = 8 };
 
+/* The body of a response that has only a Status with the code OK. */
+#define OK_RESPONSE bytes_from("\x0a\x00", 2)
+
 struct fake;
 typedef void fake_script(struct fake *s);
 
@@ -49,7 +52,7 @@ struct fake {
 /* ---- Reading and sending frames ---- */
 
 /* Waits for input; false when the test is over. */
-static bool fake_readable(struct fake *s, int fd)
+static bool fake_wait_readable(struct fake *s, int fd)
 {
     struct pollfd p = { .fd = fd, .events = POLLIN };
     while (!atomic_load(&s->stop))
@@ -65,7 +68,7 @@ static bool fake_frame(struct fake *s, struct net_frame *f)
     err_t rc;
     while ((rc = net_frame_decode(buf_bytes(&s->in), NET_FRAME_MAX, f, &size)) == ERR_SHORT) {
         uint8_t *to = buf_reserve(&s->in, 65536);
-        if (to == NULL || !fake_readable(s, s->fd))
+        if (to == NULL || !fake_wait_readable(s, s->fd))
             return false;
         ssize_t n = recv(s->fd, to, 65536, 0);
         if (n <= 0)
@@ -123,11 +126,12 @@ __attribute__((unused)) static void fake_answer_not_leader(struct fake *s,
                                                            const char *address)
 {
     uint8_t body[256], *at = body;
-    size_t detail = address != NULL ? 2 + pb_bytes_size(3, strlen(address)) : 0;
-    pb_put_head(&at, 1, 2 + (address != NULL ? pb_head_size(6, detail) + detail : 0));
+    /* Encodes a Status with its code, and a NotLeader (field 6). The code and the region take 2 bytes each. */
+    size_t detail_size = address != NULL ? 2 + pb_bytes_size(3, strlen(address)) : 0;
+    pb_put_head(&at, 1, 2 + (address != NULL ? pb_head_size(6, detail_size) + detail_size : 0));
     pb_put_u64(&at, 1, ERR_NOT_LEADER);
     if (address != NULL) {
-        pb_put_head(&at, 6, detail);
+        pb_put_head(&at, 6, detail_size);
         pb_put_u64(&at, 1, 9); /* region */
         pb_put_bytes(&at, 3, BYTES(address));
     }
@@ -136,14 +140,15 @@ __attribute__((unused)) static void fake_answer_not_leader(struct fake *s,
 
 static void fake_answer_hello(struct fake *s, const struct net_frame *f)
 {
-    uint8_t body[128] = { 0x0a, 0 }, *at = body + 2;
-    pb_put_u64(&at, 2, 1);
+    uint8_t body[128] = { 0x0a, 0 }, *at = body + 2; /* begins with the Status OK */
+    pb_put_u64(&at, /* protocol */ 2, 1);
     pb_put_bytes(
-        &at, 3, bytes_from("\xaa\xbb\xcc\xdd\xee\xff\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99", 16));
-    pb_put_u64(&at, 4, 7);
-    pb_put_bytes(&at, 5, BYTES("flotilla/fake"));
+        &at, /* cluster_id */ 3,
+        bytes_from("\xaa\xbb\xcc\xdd\xee\xff\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99", 16));
+    pb_put_u64(&at, /* node_id */ 4, 7);
+    pb_put_bytes(&at, /* identity */ 5, BYTES("flotilla/fake"));
     pb_put_u64(&at, 6, s->features);
-    pb_put_u64(&at, 7, NET_FRAME_MAX);
+    pb_put_u64(&at, /* frame_max */ 7, NET_FRAME_MAX);
     pb_put_u64(&at, 8, s->inflight_max != 0 ? s->inflight_max : 128);
     if (s->clock != 0)
         pb_put_fixed64(&at, 10, s->clock);
@@ -187,10 +192,11 @@ __attribute__((unused)) static bool fake_request(struct fake *s, struct net_fram
 
 /* ---- The thread ---- */
 
+/* Accepts one connection after the other, and runs its script. The connection is closed when the script returns. */
 static void *fake_run(void *user)
 {
     struct fake *s = user;
-    for (size_t n = 0; fake_readable(s, s->listener); n++) {
+    for (size_t n = 0; fake_wait_readable(s, s->listener); n++) {
         s->fd = accept(s->listener, NULL, NULL);
         if (s->fd < 0)
             continue;
@@ -204,6 +210,7 @@ static void *fake_run(void *user)
     return NULL;
 }
 
+/* Starts the server on a free port, and sets s->endpoint. */
 static void fake_start(struct fake *s)
 {
     struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
@@ -228,6 +235,7 @@ static void fake_stop(struct fake *s)
     buf_free(&s->frame);
 }
 
+/* Opens a handle for this server. `timeout_ms`: the deadline of its calls; 0: the default. */
 __attribute__((unused)) static struct flotilla *fake_connect(const struct fake *s,
                                                              uint32_t timeout_ms)
 {

@@ -23,9 +23,9 @@ static void pause_asking(struct flotilla *f, uint64_t for_ms)
  * has a region with a leader for the key in `op`. */
 static bool cache_region(struct flotilla *f, struct client_op *op, struct bytes answer)
 {
-    struct bytes address = client_message_bytes(answer, 4);
+    struct bytes address = client_message_bytes(answer, /* leader_address */ 4);
     struct client_conn *leader = client_servers_from_hint(f, address);
-    (void)!client_regions_learn(f, client_message_bytes(answer, 2), leader);
+    (void)!client_regions_learn(f, client_message_bytes(answer, /* region */ 2), leader);
     const struct client_region *r = client_regions_find(f, op->ns, client_op_key(op));
     return r != NULL && r->leader != NULL;
 }
@@ -53,13 +53,13 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
         return true;
     if (f->ask_paused || f->closing)
         return false;
-    size_t encoded = 4 + key.len;
-    struct client_op *op =
-        client_op_new(NET_GET_REGION, CLIENT_INNER, pb_bytes_size(1, encoded), /* tail */ 0);
+    size_t encoded_key_len = 4 + key.len; /* the namespace, then the key */
+    struct client_op *op = client_op_new(NET_GET_REGION, CLIENT_INNER,
+                                         pb_bytes_size(1, encoded_key_len), /* tail */ 0);
     if (op == NULL)
         return false;
     uint8_t *at = client_op_body(op);
-    pb_put_head(&at, 1, encoded);
+    pb_put_head(&at, 1, encoded_key_len);
     put_u32_be(&at, ns);
     put_bytes(&at, key);
     op->ns = ns;

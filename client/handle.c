@@ -142,6 +142,7 @@ static int connect_once(struct flotilla *f, struct flotilla_error *error)
             return FLOTILLA_OK;
         int n = snprintf(messages + len, sizeof messages - len, "%s%s", i > 0 ? "; " : "",
                          f->conns[i]->last.message);
+        /* if the message was cut off, the buffer is full */
         len = n < 0 || (size_t)n >= sizeof messages - len ? sizeof messages - 1 : len + (size_t)n;
     }
     return client_error(error, f->current->last.code, "%s", messages);
@@ -152,8 +153,8 @@ static int connect_once(struct flotilla *f, struct flotilla_error *error)
  * caller has forgotten to set `size`. */
 static void read_options(const struct flotilla_options *from, struct flotilla_options *ret)
 {
-    const size_t first_version = offsetof(struct flotilla_options, lazy) + sizeof ret->lazy;
-    size_t size = from->size < first_version ? first_version : from->size;
+    const size_t oldest_struct_size = offsetof(struct flotilla_options, lazy) + sizeof ret->lazy;
+    size_t size = from->size < oldest_struct_size ? oldest_struct_size : from->size;
     memcpy(ret, from, size < sizeof *ret ? size : sizeof *ret);
 }
 
@@ -227,13 +228,13 @@ static void end_operations(struct flotilla *f, bool forked)
  * program that has called flotilla_loop_fd() and then daemon() still waits for that number. */
 static void replace_epoll(struct flotilla *f)
 {
-    int own = epoll_create1(EPOLL_CLOEXEC);
-    if (own < 0 || dup3(own, f->epoll, O_CLOEXEC) < 0) {
+    int new_epoll = epoll_create1(EPOLL_CLOEXEC);
+    if (new_epoll < 0 || dup3(new_epoll, f->epoll, O_CLOEXEC) < 0) {
         close(f->epoll);
         f->epoll = -1;
     }
-    if (own >= 0)
-        close(own);
+    if (new_epoll >= 0)
+        close(new_epoll);
 }
 
 void client_check_fork(struct flotilla *f)
@@ -241,12 +242,13 @@ void client_check_fork(struct flotilla *f)
     if (f->pid == getpid() || f->busy)
         return;
     f->pid = getpid();
+    /* else the child would draw the same client id and pauses as its parent */
     seed_prng(f);
     if (f->epoll >= 0)
         replace_epoll(f);
     f->readable = false;
     for (size_t i = 0; i < f->conn_count; i++)
-        f->conns[i]->watched = 0;
+        f->conns[i]->watched = 0; /* the new epoll has no sockets */
     end_operations(f, /* forked */ true);
     f->busy = f->closing = false;
     /* the servers have not failed: they may be tried at once */

@@ -71,10 +71,10 @@ int flotilla_timeout(const struct flotilla *f)
         due = 0;
     if (due == UINT64_MAX && !f->epoll_failed)
         return -1;
-    uint64_t now = client_now(), wait = due <= now ? 0 : (due - now + ms - 1) / ms;
-    if (f->epoll_failed && wait > POLL_WITHOUT_EPOLL_MS)
+    uint64_t now = client_now(), wait_ms = due <= now ? 0 : (due - now + ms - 1) / ms;
+    if (f->epoll_failed && wait_ms > POLL_WITHOUT_EPOLL_MS)
         return POLL_WITHOUT_EPOLL_MS;
-    return wait > 1000000 ? 1000000 : (int)wait;
+    return wait_ms > 1000000 ? 1000000 : (int)wait_ms;
 }
 
 /* ---- The epoll ---- */
@@ -148,6 +148,7 @@ void flotilla_process(struct flotilla *f)
     uint64_t now = client_now();
     for (size_t i = 0; i < f->conn_count; i++) {
         struct client_conn *c = f->conns[i];
+        /* c->watched 0: the socket is not in the epoll yet, so no event can have been reported for it */
         bool readable = c->readable || !use_epoll || c->watched == 0;
         c->readable = false;
         client_conn_receive(c, readable, now);
@@ -163,9 +164,9 @@ void flotilla_process(struct flotilla *f)
 
 void client_loop_wait(struct flotilla *f, int timeout_ms)
 {
-    int most = flotilla_timeout(f);
-    if (timeout_ms < 0 || (most >= 0 && most < timeout_ms))
-        timeout_ms = most;
+    int next_work_ms = flotilla_timeout(f);
+    if (timeout_ms < 0 || (next_work_ms >= 0 && next_work_ms < timeout_ms))
+        timeout_ms = next_work_ms;
     struct pollfd p = { .fd = flotilla_fd(f), .events = flotilla_events(f) };
     if (timeout_ms < 0 && p.fd < 0)
         return; /* no socket is open and no operation is pending: the wait would never end */
@@ -177,11 +178,11 @@ void client_loop_wait(struct flotilla *f, int timeout_ms)
 
 size_t flotilla_wait(struct flotilla *f, int timeout_ms)
 {
-    size_t before = f->completed;
+    size_t completed_before = f->completed;
     flotilla_process(f);
-    if (f->completed != before || f->busy)
-        return f->completed - before;
+    if (f->completed != completed_before || f->busy)
+        return f->completed - completed_before;
     client_loop_wait(f, timeout_ms);
     flotilla_process(f);
-    return f->completed - before;
+    return f->completed - completed_before;
 }

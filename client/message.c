@@ -158,8 +158,8 @@ struct client_op *client_message_request(const struct flotilla_op *op, struct fl
     } else if (op->kind == FLOTILLA_OP_BATCH) {
         request->keys = CLIENT_KEYS_MANY;
         request->count = (uint32_t)flotilla_batch_count(op->batch);
-        /* The greatest number, because client_op_submit() checks whether the batch uses one above FLOTILLA_NAMESPACE.
-         * Then client_split() sets `ns` to the namespace of the first key. */
+        /* The greatest namespace id: client_op_submit() checks whether the batch uses one above FLOTILLA_NAMESPACE.
+         * Afterwards client_split() sets `ns` to the namespace of the first key. */
         request->ns = client_batch_greatest_namespace(op->batch);
         put_bytes(&at, client_batch_bytes(op->batch));
     } else {
@@ -209,6 +209,7 @@ bool client_message_result(const struct client_op *op, const struct client_reply
     if (reply->code == FLOTILLA_CONFLICT) {
         const struct net_status *s = &reply->status;
         ret->version = s->current_version;
+        /* The key has a value, unless it was deleted (`absent`) or never written (version 0). */
         ret->found = s->has_conflict && !s->absent && s->current_version != 0;
         if (s->has_value)
             ret->value =
@@ -238,5 +239,6 @@ bool client_message_result(const struct client_op *op, const struct client_reply
         return client_batch_fill(op->batch, reply->body);
     if (op->kind == FLOTILLA_OP_GET_TSO)
         return ret->first != 0;
+    /* the response to a successful CAS write must have the new version */
     return !is_cas_write(op->kind) || ret->version != 0;
 }

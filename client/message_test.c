@@ -29,7 +29,7 @@
         }                                                                                          \
     } while (0)
 
-static bool is(ProtobufCBinaryData b, const char *text)
+static bool equals(ProtobufCBinaryData b, const char *text)
 {
     return bytes_equal(BIN(b), BYTES(text));
 }
@@ -42,8 +42,8 @@ static void serve_raw(struct fake *s)
     EXPECT(fake_hello(s) && fake_request(s, &f) && f.method == NET_RAW_PUT && f.deadline_ms > 0);
     Flotilla__Kv__RawPutRequest *put =
         flotilla__kv__raw_put_request__unpack(NULL, f.body.len, f.body.data);
-    EXPECT(put != NULL && put->namespace_id == 300 && is(put->key, "key") &&
-           is(put->value, "value"));
+    EXPECT(put != NULL && put->namespace_id == 300 && equals(put->key, "key") &&
+           equals(put->value, "value"));
     flotilla__kv__raw_put_request__free_unpacked(put, NULL);
     Flotilla__Kv__RawPutResponse put_answer = FLOTILLA__KV__RAW_PUT_RESPONSE__INIT;
     put_answer.status = &ok;
@@ -54,7 +54,7 @@ static void serve_raw(struct fake *s)
         EXPECT(fake_request(s, &f) && f.method == NET_RAW_GET);
         Flotilla__Kv__RawGetRequest *get =
             flotilla__kv__raw_get_request__unpack(NULL, f.body.len, f.body.data);
-        EXPECT(get != NULL && get->namespace_id == 1 && is(get->key, "key"));
+        EXPECT(get != NULL && get->namespace_id == 1 && equals(get->key, "key"));
         flotilla__kv__raw_get_request__free_unpacked(get, NULL);
         Flotilla__Kv__RawGetResponse get_answer = FLOTILLA__KV__RAW_GET_RESPONSE__INIT;
         get_answer.status = &ok;
@@ -66,7 +66,7 @@ static void serve_raw(struct fake *s)
     EXPECT(fake_request(s, &f) && f.method == NET_RAW_DELETE);
     Flotilla__Kv__RawDeleteRequest *del =
         flotilla__kv__raw_delete_request__unpack(NULL, f.body.len, f.body.data);
-    EXPECT(del != NULL && del->namespace_id == 1 && is(del->key, "key"));
+    EXPECT(del != NULL && del->namespace_id == 1 && equals(del->key, "key"));
     flotilla__kv__raw_delete_request__free_unpacked(del, NULL);
     Flotilla__Kv__RawDeleteResponse del_answer = FLOTILLA__KV__RAW_DELETE_RESPONSE__INIT;
     del_answer.status = &ok;
@@ -92,7 +92,7 @@ TEST(flotilla_raw_calls_speak_protobuf)
     uint64_t first = 0;
     fake_start(&s);
     struct flotilla *db = fake_connect(&s, 0);
-    CHECK_EQ(flotilla_raw_put(db, 300, FLOTILLA_TEXT("key"), FLOTILLA_TEXT("value"), &e),
+    CHECK_EQ(flotilla_raw_put(db, /* ns */ 300, FLOTILLA_TEXT("key"), FLOTILLA_TEXT("value"), &e),
              FLOTILLA_OK);
     CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("key"), &v, &e), FLOTILLA_OK);
     CHECK(v.found);
@@ -117,7 +117,7 @@ static void serve_cas(struct fake *s)
     struct net_frame f;
     Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT, conflict = FLOTILLA__KV__STATUS__INIT;
     Flotilla__Kv__Conflict detail = FLOTILLA__KV__CONFLICT__INIT;
-    conflict.code = 18;
+    conflict.code = ERR_CONFLICT;
     conflict.detail_case = FLOTILLA__KV__STATUS__DETAIL_CONFLICT;
     conflict.conflict = &detail;
     detail.current_version = 10;
@@ -128,8 +128,9 @@ static void serve_cas(struct fake *s)
         EXPECT(fake_request(s, &f) && f.method == NET_CAS);
         Flotilla__Kv__CasRequest *cas =
             flotilla__kv__cas_request__unpack(NULL, f.body.len, f.body.data);
-        EXPECT(cas != NULL && cas->namespace_id == 1 && is(cas->key, "key") &&
-               is(cas->value, "ours"));
+        EXPECT(cas != NULL && cas->namespace_id == 1 && equals(cas->key, "key") &&
+               equals(cas->value, "ours"));
+        /* the first CAS expects version 0; the second one expects 5, and wants the current value */
         EXPECT(cas->expected_version == 5u * (unsigned)i && cas->want_current == (i == 1));
         flotilla__kv__cas_request__free_unpacked(cas, NULL);
         Flotilla__Kv__CasResponse answer = FLOTILLA__KV__CAS_RESPONSE__INIT;
@@ -168,13 +169,14 @@ TEST(flotilla_cas_calls_speak_protobuf)
     fake_start(&s);
     struct flotilla *db = fake_connect(&s, 0);
     struct flotilla_bytes key = FLOTILLA_TEXT("key"), ours = FLOTILLA_TEXT("ours");
-    CHECK_EQ(flotilla_cas_put(db, 1, key, 0, ours, &version, NULL, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_cas_put(db, 1, key, /* expected */ 0, ours, &version, NULL, &e), FLOTILLA_OK);
     CHECK_EQ(version, 1);
-    CHECK_EQ(flotilla_cas_put(db, 1, key, 5, ours, &version, &v, &e), FLOTILLA_CONFLICT);
+    CHECK_EQ(flotilla_cas_put(db, 1, key, /* expected */ 5, ours, &version, &v, &e),
+             FLOTILLA_CONFLICT);
     CHECK_EQ(v.version, 10);
     CHECK(v.found);
     CHECK_STR(v.data, "theirs");
-    CHECK_EQ(version, 1);
+    CHECK_EQ(version, 1); /* a conflict leaves it unchanged */
     flotilla_value_free(&v);
     CHECK_EQ(flotilla_cas_get(db, 1, key, &v, &e), FLOTILLA_OK);
     CHECK(!v.found && v.version == 12);
@@ -199,20 +201,20 @@ static void serve_batch(struct fake *s)
         EXPECT(b != NULL && b->n_commands == 4);
         Flotilla__Kv__Command **c = b->commands;
         EXPECT(c[0]->command_case == FLOTILLA__KV__COMMAND__COMMAND_RAW_PUT &&
-               is(c[0]->raw_put->key, "a") && is(c[0]->raw_put->value, "1") &&
+               equals(c[0]->raw_put->key, "a") && equals(c[0]->raw_put->value, "1") &&
                c[0]->raw_put->namespace_id == 1);
         EXPECT(c[1]->command_case == FLOTILLA__KV__COMMAND__COMMAND_RAW_DELETE &&
-               is(c[1]->raw_delete->key, "b"));
+               equals(c[1]->raw_delete->key, "b"));
         EXPECT(c[2]->command_case == FLOTILLA__KV__COMMAND__COMMAND_CAS &&
-               is(c[2]->cas->key, "c") && is(c[2]->cas->value, "3") &&
+               equals(c[2]->cas->key, "c") && equals(c[2]->cas->value, "3") &&
                c[2]->cas->expected_version == 9);
         EXPECT(c[3]->command_case == FLOTILLA__KV__COMMAND__COMMAND_CAS_DELETE &&
-               is(c[3]->cas_delete->key, "d") && c[3]->cas_delete->conditional &&
+               equals(c[3]->cas_delete->key, "d") && c[3]->cas_delete->conditional &&
                c[3]->cas_delete->expected_version == 4);
         flotilla__kv__batch_request__free_unpacked(b, NULL);
         Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT, conflict = FLOTILLA__KV__STATUS__INIT;
         Flotilla__Kv__Conflict detail = FLOTILLA__KV__CONFLICT__INIT;
-        conflict.code = 18;
+        conflict.code = ERR_CONFLICT;
         conflict.detail_case = FLOTILLA__KV__STATUS__DETAIL_CONFLICT;
         conflict.conflict = &detail;
         detail.current_version = 44;
@@ -240,12 +242,15 @@ TEST(flotilla_batches_speak_protobuf)
     fake_start(&s);
     struct flotilla *db = fake_connect(&s, 0);
     struct flotilla_batch *b = flotilla_batch_new();
+    /* An empty batch and an empty key are refused. */
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_INVALID_ARGUMENT);
     CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_NONE, FLOTILLA_TEXT("1")),
              FLOTILLA_INVALID_ARGUMENT);
+    /* One write of each kind. The server answers the last one with CONFLICT. */
     CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("1")), FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_delete(b, 1, FLOTILLA_TEXT("b")), FLOTILLA_OK);
-    CHECK_EQ(flotilla_batch_cas_put(b, 1, FLOTILLA_TEXT("c"), 9, FLOTILLA_TEXT("3")), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_cas_put(b, 1, FLOTILLA_TEXT("c"), /* expected */ 9, FLOTILLA_TEXT("3")),
+             FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_cas_delete(b, 1, FLOTILLA_TEXT("d"), &four), FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_count(b), 4);
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
@@ -255,6 +260,7 @@ TEST(flotilla_batches_speak_protobuf)
     CHECK_EQ(flotilla_batch_result(b, 3, &version), FLOTILLA_CONFLICT);
     CHECK_EQ(version, 44);
     CHECK_EQ(flotilla_batch_result(b, 4, NULL), FLOTILLA_INVALID_ARGUMENT);
+    /* The second response lacks one result. */
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_UNDETERMINED);
     CHECK_EQ(flotilla_batch_result(b, 0, NULL), FLOTILLA_UNDETERMINED);
     flotilla_batch_clear(b);
@@ -275,27 +281,27 @@ static void serve_scan(struct fake *s)
             flotilla__kv__cas_scan_request__unpack(NULL, f.body.len, f.body.data);
         EXPECT(r != NULL && r->limit > 0);
         EXPECT(r->end_case == FLOTILLA__KV__CAS_SCAN_REQUEST__END_UNBOUNDED ||
-               is(r->end_key, "k9"));
-        int from = r->start_key.len == 0 ? 1 : r->start_key.data[1] - '0',
-            n = r->limit < 3 ? (int)r->limit : 3;
+               equals(r->end_key, "k9"));
+        int first_row = r->start_key.len == 0 ? 1 : r->start_key.data[1] - '0',
+            page_rows = r->limit < 3 ? (int)r->limit : 3;
         Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT;
         Flotilla__Kv__KeyValue row[3], *rows[3];
         char keys[4][3];
         Flotilla__Kv__CasScanResponse answer = FLOTILLA__KV__CAS_SCAN_RESPONSE__INIT;
         answer.status = &ok;
         answer.rows = rows;
-        for (int i = 0; i < n && from + i <= 7; i++) {
+        for (int i = 0; i < page_rows && first_row + i <= 7; i++) {
             flotilla__kv__key_value__init(&row[i]);
-            snprintf(keys[i], 3, "k%d", from + i);
+            snprintf(keys[i], 3, "k%d", first_row + i);
             row[i].key = (ProtobufCBinaryData)PB_BYTES(keys[i]);
-            row[i].version = (unsigned)(from + i) * 100;
+            row[i].version = (unsigned)(first_row + i) * 100;
             if (!r->keys_only)
                 row[i].value = (ProtobufCBinaryData)PB_BYTES("v");
             rows[answer.n_rows++] = &row[i];
         }
         flotilla__kv__cas_scan_request__free_unpacked(r, NULL);
-        answer.more = from + n <= 7;
-        snprintf(keys[3], 3, "k%d", from + n);
+        answer.more = first_row + page_rows <= 7;
+        snprintf(keys[3], 3, "k%d", first_row + page_rows);
         if (answer.more)
             answer.next_key = (ProtobufCBinaryData)PB_BYTES(keys[3]);
         ANSWER(flotilla__kv__cas_scan_response, answer);
@@ -333,7 +339,7 @@ TEST(flotilla_scans_read_all_pages)
     CHECK_EQ(atomic_load(&s.requests), 3);
     CHECK_EQ(scan_rows(db, &(struct flotilla_range){ .limit = 5, .keys_only = true }), 5);
     CHECK_EQ(scan_rows(db, &(struct flotilla_range){ .page = 1, .end = FLOTILLA_TEXT("k9") }), 7);
-    CHECK_EQ(atomic_load(&s.requests), 3 + 2 + 7);
+    CHECK_EQ(atomic_load(&s.requests), 3 + 2 + 7); /* the pages of the three scans */
     flotilla_close(db);
     fake_stop(&s);
 }
@@ -353,7 +359,7 @@ static void serve_namespaces(struct fake *s)
     EXPECT(fake_hello(s) && fake_request(s, &f) && f.method == NET_GET_NAMESPACE);
     Flotilla__Pd__GetNamespaceRequest *get =
         flotilla__pd__get_namespace_request__unpack(NULL, f.body.len, f.body.data);
-    EXPECT(get != NULL && is(get->name, "orders"));
+    EXPECT(get != NULL && equals(get->name, "orders"));
     flotilla__pd__get_namespace_request__free_unpacked(get, NULL);
     Flotilla__Pd__GetNamespaceResponse got = FLOTILLA__PD__GET_NAMESPACE_RESPONSE__INIT;
     got.status = &ok;
@@ -362,7 +368,7 @@ static void serve_namespaces(struct fake *s)
     EXPECT(fake_request(s, &f) && f.method == NET_CREATE_NAMESPACE);
     Flotilla__Pd__CreateNamespaceRequest *create =
         flotilla__pd__create_namespace_request__unpack(NULL, f.body.len, f.body.data);
-    EXPECT(create != NULL && is(create->name, "new") && is(create->mode, "strong"));
+    EXPECT(create != NULL && equals(create->name, "new") && equals(create->mode, "strong"));
     flotilla__pd__create_namespace_request__free_unpacked(create, NULL);
     fake_answer_status(s, &f, ERR_ALREADY_EXISTS, "\"new\" exists", 0);
     EXPECT(fake_request(s, &f) && f.method == NET_LIST_NAMESPACES);
@@ -375,7 +381,7 @@ static void serve_namespaces(struct fake *s)
     EXPECT(fake_request(s, &f) && f.method == NET_ADMIN);
     Flotilla__Admin__AdminRequest *admin =
         flotilla__admin__admin_request__unpack(NULL, f.body.len, f.body.data);
-    EXPECT(admin != NULL && is(admin->verb, "status") && is(admin->arguments, "{}"));
+    EXPECT(admin != NULL && equals(admin->verb, "status") && equals(admin->arguments, "{}"));
     flotilla__admin__admin_request__free_unpacked(admin, NULL);
     Flotilla__Admin__AdminResponse done = FLOTILLA__ADMIN__ADMIN_RESPONSE__INIT;
     done.status = &ok;

@@ -11,14 +11,14 @@ void *__wrap_realloc(void *memory, size_t size);
 
 /* Which allocation fails: 1 is the next one; 0: none fails. */
 static _Thread_local unsigned long countdown;
-static _Thread_local bool failed;
+static _Thread_local bool allocation_failed;
 
 /* Counts down the allocations. Returns true for the one that is to fail. */
 static bool allocation_fails(void)
 {
     if (countdown == 0 || --countdown > 0)
         return false;
-    failed = true;
+    allocation_failed = true;
     return true;
 }
 
@@ -65,7 +65,7 @@ static void serve(struct fake *s)
         else if (f.method == NET_BATCH)
             fake_answer(s, &f, bytes_from(batch, sizeof batch));
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
     }
 }
 
@@ -143,11 +143,11 @@ TEST(flotilla_survives_failure_of_any_allocation)
     fake_start(&s);
     unsigned long n = 0, errors = 0;
     do {
-        failed = false;
+        allocation_failed = false;
         countdown = ++n;
         errors += use_all_functions(&s) != FLOTILLA_OK;
         countdown = 0;
-    } while (failed && n < 1000);
+    } while (allocation_failed && n < 1000);
     /* Every allocation has failed once, and none failed in the last round. */
     CHECK(n > 15 && n < 1000);
     /* Not every failed allocation causes an error. After some, only a name is not cached, or a read is sent again. */

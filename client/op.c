@@ -128,7 +128,7 @@ static bool is_write(const struct client_op *op)
     return (op->flags & (CLIENT_WRITE | CLIENT_REPEATABLE)) != 0;
 }
 
-/* Returns what to do about a write that may have been done. */
+/* Returns the end of an error message: what the user should do about a write that may have been done. */
 static const char *advice(const struct client_op *op)
 {
     return op->flags & CLIENT_REPEATABLE ? "submit it again" : "read before you decide";
@@ -144,7 +144,8 @@ static bool is_settled(const struct client_op *op, const struct client_reply *re
     return client_number_settles(op, reply);
 }
 
-/* Delivers the result of an operation: `reply`, or UNDETERMINED if that does not settle it. */
+/* Delivers the result of an operation: `reply`, or UNDETERMINED if `reply` does not show whether an earlier
+ * attempt has done the write. */
 static void finish(struct flotilla *f, struct client_op *op, const struct client_reply *reply,
                    enum afterwards afterwards)
 {
@@ -165,7 +166,7 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
         f->pending_bytes -= op->size;
         f->completed++;
     }
-    op->abandoned = true;
+    op->abandoned = true; /* with KEEP_IN_WIRE, the late response is dropped */
     op->finish(op, reply);
     if (afterwards == FREE_OP) {
         list_remove(&op->link);
@@ -207,6 +208,7 @@ uint64_t client_op_pause(struct flotilla *f, unsigned attempts, uint32_t least_m
         mean_ms *= 2;
     if (mean_ms < asked_ms)
         mean_ms = asked_ms;
+    /* from half the mean, but at least `asked_ms`, to one and a half times the mean */
     return prng_range(&f->prng, asked_ms > mean_ms / 2 ? asked_ms : mean_ms / 2,
                       mean_ms + mean_ms / 2) *
            ms;
@@ -335,8 +337,10 @@ static void expire_on_wire(struct flotilla *f, struct client_op *op, uint64_t no
     client_conn_probe(c, now);
 }
 
-/* Moves the expired operations of `from` to `to`. Lowers `*next` to the earliest deadline of those that stay. */
-static void collect_expired(struct list *from, struct list *to, uint64_t now, uint64_t *next)
+/* Moves the expired operations of `from` to `to`. Lowers `*next_deadline` to the earliest deadline of those that
+ * stay. */
+static void collect_expired(struct list *from, struct list *to, uint64_t now,
+                            uint64_t *next_deadline)
 {
     list_for_each_safe(node, from) {
         struct client_op *op = container_of(node, struct client_op, link);
@@ -345,33 +349,33 @@ static void collect_expired(struct list *from, struct list *to, uint64_t now, ui
         if (op->deadline <= now) {
             list_remove(node);
             list_push_back(to, node);
-        } else if (op->deadline < *next) {
-            *next = op->deadline;
+        } else if (op->deadline < *next_deadline) {
+            *next_deadline = op->deadline;
         }
     }
 }
 
-/* Ends the expired operations in `wire`, and lowers `*next` to the earliest deadline of the others. After each callback
- * the search begins anew, because the callback may have changed the list. */
+/* Ends the expired operations in `wire`, and lowers `*next_deadline` to the earliest deadline of the others. After
+ * each callback the search begins anew, because the callback may have changed the list. */
 static void expire_all_on_wire(struct flotilla *f, struct client_conn *c, uint64_t now,
-                               uint64_t *next)
+                               uint64_t *next_deadline)
 {
-    bool found;
+    bool expired_one;
     do {
-        found = false;
+        expired_one = false;
         list_for_each(node, &c->wire) {
             struct client_op *op = container_of(node, struct client_op, link);
             if (op->abandoned || (op->flags & CLIENT_CONTROL))
                 continue;
             if (op->deadline <= now) {
                 expire_on_wire(f, op, now);
-                found = true;
+                expired_one = true;
                 break;
             }
-            if (op->deadline < *next)
-                *next = op->deadline;
+            if (op->deadline < *next_deadline)
+                *next_deadline = op->deadline;
         }
-    } while (found);
+    } while (expired_one);
 }
 
 /* Ends all operations whose deadline has passed, and finds the next deadline. */
@@ -380,19 +384,19 @@ static void expire(struct flotilla *f, uint64_t now)
     struct list expired;
     list_init(&expired);
     f->next_deadline = UINT64_MAX;
-    uint64_t next = UINT64_MAX;
+    uint64_t next_deadline = UINT64_MAX;
     for (size_t i = 0; i < f->conn_count; i++)
-        collect_expired(&f->conns[i]->queue, &expired, now, &next);
-    collect_expired(&f->delayed, &expired, now, &next);
-    collect_expired(&f->asking, &expired, now, &next);
-    collect_expired(&f->blocked, &expired, now, &next);
+        collect_expired(&f->conns[i]->queue, &expired, now, &next_deadline);
+    collect_expired(&f->delayed, &expired, now, &next_deadline);
+    collect_expired(&f->asking, &expired, now, &next_deadline);
+    collect_expired(&f->blocked, &expired, now, &next_deadline);
     while (!list_empty(&expired))
         expire_unsent(f, container_of(expired.next, struct client_op, link));
     for (size_t i = 0; i < f->conn_count; i++)
-        expire_all_on_wire(f, f->conns[i], now, &next);
+        expire_all_on_wire(f, f->conns[i], now, &next_deadline);
     /* A callback may have submitted an operation with an earlier deadline. */
-    if (next < f->next_deadline)
-        f->next_deadline = next;
+    if (next_deadline < f->next_deadline)
+        f->next_deadline = next_deadline;
 }
 
 bool client_op_cancel(struct flotilla *f, uint64_t id)

@@ -1,6 +1,6 @@
 /* Completion queues: results that wait until they are fetched, for languages without callbacks.
  *
- *   submit(tag) -> running ---- finish ----> completed -> next() -> shown: valid until next() is called again
+ *   submit(tag) -> running ---- finish ----> completed -> next() -> last_fetched: valid until next() is called again
  *
  * The entry for a result is allocated when the operation is submitted, so every result can be stored. If there is no
  * memory for a copy of a value that was read, the result of the operation is RESOURCE_EXHAUSTED. */
@@ -23,7 +23,7 @@ struct flotilla_queue {
     struct flotilla *f;
     struct list running, completed;
     /* the result that flotilla_queue_next() has returned last; the caller may still use it */
-    struct entry *shown;
+    struct entry *last_fetched;
     size_t pending; /* number of entries in `running` and `completed` */
 };
 
@@ -61,7 +61,7 @@ void flotilla_queue_close(struct flotilla_queue *q)
     }
     while (!list_empty(&q->completed))
         entry_free(container_of(q->completed.next, struct entry, link));
-    entry_free(q->shown);
+    entry_free(q->last_fetched);
     free(q);
 }
 
@@ -70,13 +70,13 @@ void flotilla_queue_close(struct flotilla_queue *q)
 static void copy_result(struct entry *e, const struct flotilla_result *r)
 {
     struct flotilla_completion *c = &e->c;
-    /* sizes of the copies: the value with a NUL after it, and the message */
-    size_t value = r->value.data != NULL ? r->value.len + 1 : 0;
-    size_t text = r->code != FLOTILLA_OK ? strnlen(r->message, MESSAGE_KEPT) : 0;
+    /* the copy of the value has a NUL after it */
+    size_t value_size = r->value.data != NULL ? r->value.len + 1 : 0;
+    size_t message_len = r->code != FLOTILLA_OK ? strnlen(r->message, MESSAGE_KEPT) : 0;
     c->message = "";
-    if (value + text == 0)
+    if (value_size + message_len == 0)
         return;
-    char *at = e->copy = malloc(value + text + 1);
+    char *at = e->copy = malloc(value_size + message_len + 1);
     if (at == NULL) {
         c->message = r->code != FLOTILLA_OK ? flotilla_code_name(r->code) : "";
         if (e->reads && r->code == FLOTILLA_OK) {
@@ -85,15 +85,15 @@ static void copy_result(struct entry *e, const struct flotilla_result *r)
         }
         return;
     }
-    if (value > 0) {
+    if (value_size > 0) {
         memcpy(at, r->value.data, r->value.len);
         at[r->value.len] = '\0';
         c->value = flotilla_bytes(at, r->value.len);
     }
-    if (text > 0)
-        memcpy(at + value, r->message, text);
-    at[value + text] = '\0';
-    c->message = at + value;
+    if (message_len > 0)
+        memcpy(at + value_size, r->message, message_len);
+    at[value_size + message_len] = '\0';
+    c->message = at + value_size;
 }
 
 /* An operation of the queue has ended: copies its result, and makes it available to flotilla_queue_next(). */
@@ -159,14 +159,14 @@ static void wait_for_one(struct flotilla_queue *q, int timeout_ms)
 
 bool flotilla_queue_next(struct flotilla_queue *q, int timeout_ms, struct flotilla_completion *ret)
 {
-    entry_free(q->shown);
-    q->shown = NULL;
+    entry_free(q->last_fetched);
+    q->last_fetched = NULL;
     if (list_empty(&q->completed) && !list_empty(&q->running))
         wait_for_one(q, timeout_ms);
     if (list_empty(&q->completed))
         return false;
-    q->shown = container_of(list_pop_front(&q->completed), struct entry, link);
+    q->last_fetched = container_of(list_pop_front(&q->completed), struct entry, link);
     q->pending--;
-    *ret = q->shown->c;
+    *ret = q->last_fetched->c;
     return true;
 }

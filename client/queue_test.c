@@ -21,7 +21,7 @@ static void serve(struct fake *s)
         else if (f.method == NET_CAS)
             fake_answer(s, &f, bytes_from(conflict, sizeof conflict));
         else
-            fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+            fake_answer(s, &f, OK_RESPONSE);
 }
 
 static void never_answer(struct fake *s)
@@ -40,41 +40,41 @@ struct fixture {
 
 static struct fixture *fixture_new(fake_script *script)
 {
-    struct fixture *b = calloc(1, sizeof *b);
-    b->s.scripts[0] = script;
-    fake_start(&b->s);
-    b->db = fake_connect(&b->s, 10000);
-    CHECK_EQ(flotilla_queue_open(b->db, &b->q, NULL), FLOTILLA_OK);
-    return b;
+    struct fixture *fx = calloc(1, sizeof *fx);
+    fx->s.scripts[0] = script;
+    fake_start(&fx->s);
+    fx->db = fake_connect(&fx->s, 10000);
+    CHECK_EQ(flotilla_queue_open(fx->db, &fx->q, NULL), FLOTILLA_OK);
+    return fx;
 }
 
-static void fixture_free(struct fixture *b)
+static void fixture_free(struct fixture *fx)
 {
-    flotilla_queue_close(b->q);
-    flotilla_close(b->db);
-    fake_stop(&b->s);
-    free(b);
+    flotilla_queue_close(fx->q);
+    flotilla_close(fx->db);
+    fake_stop(&fx->s);
+    free(fx);
 }
 
-static int submit(struct fixture *b, enum flotilla_op_kind kind, uint64_t tag)
+static int submit(struct fixture *fx, enum flotilla_op_kind kind, uint64_t tag)
 {
     struct flotilla_op op = {
         .kind = kind, .ns = 1, .key = KEY, .value = FLOTILLA_TEXT("v"), .want_current = true
     };
-    return flotilla_queue_submit(b->q, &op, tag, NULL);
+    return flotilla_queue_submit(fx->q, &op, tag, NULL);
 }
 
 TEST(queue_returns_every_tag_once)
 {
     enum { N = 1000 };
-    struct fixture *b = fixture_new(serve);
+    struct fixture *fx = fixture_new(serve);
     struct flotilla_completion c;
     bool seen[N] = { false };
-    CHECK(!flotilla_queue_next(b->q, -1, &c)); /* nothing is pending, so it does not wait */
+    CHECK(!flotilla_queue_next(fx->q, -1, &c)); /* nothing is pending, so it does not wait */
     for (uint64_t i = 0; i < N; i++)
-        CHECK_EQ(submit(b, i % 2 == 0 ? FLOTILLA_OP_GET : FLOTILLA_OP_RAW_PUT, i), FLOTILLA_OK);
-    CHECK_EQ(flotilla_queue_pending(b->q), N);
-    while (flotilla_queue_next(b->q, -1, &c)) {
+        CHECK_EQ(submit(fx, i % 2 == 0 ? FLOTILLA_OP_GET : FLOTILLA_OP_RAW_PUT, i), FLOTILLA_OK);
+    CHECK_EQ(flotilla_queue_pending(fx->q), N);
+    while (flotilla_queue_next(fx->q, -1, &c)) {
         CHECK(c.tag < N && !seen[c.tag]);
         seen[c.tag] = true;
         CHECK_EQ(c.code, FLOTILLA_OK);
@@ -83,64 +83,64 @@ TEST(queue_returns_every_tag_once)
         if (c.tag % 2 == 0)
             CHECK_STR(c.value.data, "abc"); /* the value is followed by a NUL */
     }
-    CHECK_EQ(flotilla_queue_pending(b->q), 0);
+    CHECK_EQ(flotilla_queue_pending(fx->q), 0);
     for (size_t i = 0; i < N; i++)
         CHECK(seen[i]);
-    fixture_free(b);
+    fixture_free(fx);
 }
 
 TEST(queue_copies_value_and_message)
 {
-    struct fixture *b = fixture_new(serve);
+    struct fixture *fx = fixture_new(serve);
     struct flotilla_completion c;
-    CHECK_EQ(submit(b, FLOTILLA_OP_CAS_PUT, UINT64_MAX), FLOTILLA_OK);
-    CHECK(flotilla_queue_next(b->q, 5000, &c));
+    CHECK_EQ(submit(fx, FLOTILLA_OP_CAS_PUT, UINT64_MAX), FLOTILLA_OK);
+    CHECK(flotilla_queue_next(fx->q, 5000, &c));
     CHECK(c.tag == UINT64_MAX);
     CHECK_EQ(c.code, FLOTILLA_CONFLICT);
     CHECK_STR(c.message, "no");
     CHECK_EQ(c.version, 44);
     CHECK_BYTES(bytes_from(c.value.data, c.value.len), BYTES("now"));
-    fixture_free(b);
+    fixture_free(fx);
 }
 
 TEST(queue_next_waits_at_most_its_timeout)
 {
-    struct fixture *b = fixture_new(never_answer);
+    struct fixture *fx = fixture_new(never_answer);
     struct flotilla_completion c;
-    CHECK_EQ(submit(b, FLOTILLA_OP_GET, 1), FLOTILLA_OK);
-    CHECK(!flotilla_queue_next(b->q, 0, &c));
-    CHECK(!flotilla_queue_next(b->q, 30, &c));
-    CHECK_EQ(flotilla_queue_pending(b->q), 1);
-    while (atomic_load(&b->s.requests) < 1) /* a call that does not wait still sends requests */
-        CHECK(!flotilla_queue_next(b->q, 0, &c));
-    fixture_free(b);
+    CHECK_EQ(submit(fx, FLOTILLA_OP_GET, 1), FLOTILLA_OK);
+    CHECK(!flotilla_queue_next(fx->q, 0, &c));
+    CHECK(!flotilla_queue_next(fx->q, 30, &c));
+    CHECK_EQ(flotilla_queue_pending(fx->q), 1);
+    while (atomic_load(&fx->s.requests) < 1) /* a call that does not wait still sends requests */
+        CHECK(!flotilla_queue_next(fx->q, 0, &c));
+    fixture_free(fx);
 }
 
 TEST(queue_refused_operation_is_not_pending)
 {
-    struct fixture *b = fixture_new(serve);
+    struct fixture *fx = fixture_new(serve);
     struct flotilla_error e;
     struct flotilla_op op = { .kind = FLOTILLA_OP_GET, .ns = 1 };
-    CHECK_EQ(flotilla_queue_submit(b->q, &op, 1, &e), FLOTILLA_INVALID_ARGUMENT);
+    CHECK_EQ(flotilla_queue_submit(fx->q, &op, 1, &e), FLOTILLA_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.message, "the key is empty");
-    CHECK_EQ(flotilla_queue_pending(b->q), 0);
-    fixture_free(b);
+    CHECK_EQ(flotilla_queue_pending(fx->q), 0);
+    fixture_free(fx);
 }
 
 TEST(queue_close_leaves_operations_running)
 {
-    struct fixture *b = fixture_new(serve);
+    struct fixture *fx = fixture_new(serve);
     struct flotilla_completion c;
     for (uint64_t i = 0; i < 10; i++)
-        CHECK_EQ(submit(b, FLOTILLA_OP_GET, i), FLOTILLA_OK);
-    CHECK(flotilla_queue_next(b->q, -1, &c));
-    flotilla_queue_close(b->q);
-    while (flotilla_pending(b->db) > 0)
-        flotilla_wait(b->db, -1);
-    CHECK_EQ(flotilla_queue_open(b->db, &b->q, NULL), FLOTILLA_OK);
+        CHECK_EQ(submit(fx, FLOTILLA_OP_GET, i), FLOTILLA_OK);
+    CHECK(flotilla_queue_next(fx->q, -1, &c));
+    flotilla_queue_close(fx->q);
+    while (flotilla_pending(fx->db) > 0)
+        flotilla_wait(fx->db, -1);
+    CHECK_EQ(flotilla_queue_open(fx->db, &fx->q, NULL), FLOTILLA_OK);
     for (uint64_t i = 0; i < 10; i++)
-        CHECK_EQ(submit(b, FLOTILLA_OP_GET, i), FLOTILLA_OK);
-    fixture_free(b); /* closes the handle while all operations are running */
+        CHECK_EQ(submit(fx, FLOTILLA_OP_GET, i), FLOTILLA_OK);
+    fixture_free(fx); /* closes the handle while all operations are running */
 }
 
 /* Receives a batch and a put, and only then answers both. */
@@ -154,28 +154,28 @@ static void answer_batch_late(struct fake *s)
     if (!fake_request(s, &put))
         return;
     fake_answer(s, &batch, bytes_from(one_result, sizeof one_result));
-    fake_answer(s, &put, bytes_from("\x0a\x00", 2));
+    fake_answer(s, &put, OK_RESPONSE);
     while (fake_request(s, &put)) {}
 }
 
 TEST(queue_that_is_closed_writes_no_results_to_its_batches)
 {
-    struct fixture *b = fixture_new(answer_batch_late);
+    struct fixture *fx = fixture_new(answer_batch_late);
     struct flotilla_completion c;
     struct flotilla_error e;
     struct flotilla_batch *batch = flotilla_batch_new();
     CHECK_EQ(flotilla_batch_put(batch, 1, KEY, FLOTILLA_TEXT("v")), FLOTILLA_OK);
     struct flotilla_op op = { .kind = FLOTILLA_OP_BATCH, .batch = batch };
-    CHECK_EQ(flotilla_queue_submit(b->q, &op, 1, &e), FLOTILLA_OK);
-    CHECK(!flotilla_queue_next(b->q, 100, &c)); /* the batch was sent, but has no result yet */
-    flotilla_queue_close(b->q);
-    b->q = NULL;
+    CHECK_EQ(flotilla_queue_submit(fx->q, &op, 1, &e), FLOTILLA_OK);
+    CHECK(!flotilla_queue_next(fx->q, 100, &c)); /* the batch was sent, but has no result yet */
+    flotilla_queue_close(fx->q);
+    fx->q = NULL;
     CHECK_EQ(flotilla_batch_result(batch, 0, NULL), FLOTILLA_INVALID_ARGUMENT);
     /* the address sanitizer would report a result that the client writes to the freed batch */
     flotilla_batch_free(batch);
-    CHECK_EQ(flotilla_raw_put(b->db, 1, KEY, FLOTILLA_TEXT("v"), &e), FLOTILLA_OK);
-    CHECK_EQ(flotilla_pending(b->db), 0);
-    fixture_free(b);
+    CHECK_EQ(flotilla_raw_put(fx->db, 1, KEY, FLOTILLA_TEXT("v"), &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_pending(fx->db), 0);
+    fixture_free(fx);
 }
 
 TEST_MAIN()

@@ -26,6 +26,7 @@ static int compare(uint32_t ns, struct bytes key, struct bytes other)
     int order = n > 0 ? memcmp(head, other.data, n) : 0;
     if (order != 0)
         return order;
+    /* `other` is only a prefix of the namespace, so it sorts first */
     if (other.len < 4)
         return 1;
     return bytes_compare(key, bytes_from(other.data + 4, other.len - 4));
@@ -103,72 +104,75 @@ struct new_region {
 /* Decodes a kv.Region. False: it is malformed. */
 static bool read_region(struct bytes in, struct new_region *ret)
 {
-    struct new_region s = { 0 };
+    struct new_region region = { 0 };
     struct pb_field f;
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_VARINT)
-            s.epoch.id = f.value;
+            region.epoch.id = f.value;
         else if (f.number == 2 && f.type == PB_BYTES)
-            s.start = f.bytes;
+            region.start = f.bytes;
         else if (f.number == 3 && f.type == PB_BYTES)
-            s.end = f.bytes, s.bounded = true;
+            region.end = f.bytes, region.bounded = true;
         else if (f.number == 4 && f.type == PB_VARINT)
-            s.unbounded = f.value != 0;
-        else if (f.number == 5 && (f.type != PB_BYTES || !read_epoch(f.bytes, &s.epoch)))
+            region.unbounded = f.value != 0;
+        else if (f.number == 5 && (f.type != PB_BYTES || !read_epoch(f.bytes, &region.epoch)))
             return false;
     }
-    *ret = s;
-    return in.len == 0 && s.epoch.id != 0 && s.bounded != s.unbounded &&
-           s.start.len <= ENCODED_MAX && s.end.len <= ENCODED_MAX &&
-           (s.unbounded || bytes_compare(s.start, s.end) < 0);
+    *ret = region;
+    /* The message must have exactly one of the fields `end_key` and `unbounded`. */
+    return in.len == 0 && region.epoch.id != 0 && region.bounded != region.unbounded &&
+           region.start.len <= ENCODED_MAX && region.end.len <= ENCODED_MAX &&
+           (region.unbounded || bytes_compare(region.start, region.end) < 0);
 }
 
-/* Returns true if `s`, a region from a response, is older than the cached region `known`, or has the same id and epoch.
- * The two regions overlap. */
-static bool not_newer(const struct new_region *s, const struct client_region *known)
+/* Returns true if `received`, a region from a response, is older than the cached region `known`, or has the same id
+ * and epoch. The two regions overlap. */
+static bool not_newer(const struct new_region *received, const struct client_region *known)
 {
-    const struct client_epoch *a = &s->epoch, *b = &known->epoch;
+    const struct client_epoch *a = &received->epoch, *b = &known->epoch;
     if (a->id == b->id)
         return a->version < b->version || a->conf_ver < b->conf_ver ||
                (a->version == b->version && a->conf_ver == b->conf_ver);
     return a->version < b->version;
 }
 
-/* Returns how many cached regions overlap with the region `s`. `*first` is the index of the first one, or if there is
- * none, the index at which `s` belongs. */
-static size_t count_overlapping(const struct flotilla *f, const struct new_region *s, size_t *first)
+/* Returns how many cached regions overlap with the region `received`. `*first` is the index of the first one, or if
+ * there is none, the index at which `received` belongs. */
+static size_t count_overlapping(const struct flotilla *f, const struct new_region *received,
+                                size_t *first)
 {
     size_t low = 0, high = f->region_count;
-    while (low < high) { /* finds the first region that ends after the start key of `s` */
+    while (low < high) { /* finds the first region that ends after the start key of `received` */
         size_t middle = low + (high - low) / 2;
         const struct client_region *r = f->regions[middle];
-        if (r->bounded && bytes_compare(client_region_end(r), s->start) <= 0)
+        if (r->bounded && bytes_compare(client_region_end(r), received->start) <= 0)
             low = middle + 1;
         else
             high = middle;
     }
     size_t n = 0;
     while (low + n < f->region_count &&
-           (!s->bounded || bytes_compare(start_of(f->regions[low + n]), s->end) < 0))
+           (!received->bounded || bytes_compare(start_of(f->regions[low + n]), received->end) < 0))
         n++;
     *first = low;
     return n;
 }
 
-static struct client_region *region_new(const struct new_region *s, struct client_conn *leader)
+static struct client_region *region_new(const struct new_region *received,
+                                        struct client_conn *leader)
 {
-    struct client_region *r = malloc(sizeof *r + s->start.len + s->end.len);
+    struct client_region *r = malloc(sizeof *r + received->start.len + received->end.len);
     if (r == NULL)
         return NULL;
-    *r = (struct client_region){ .epoch = s->epoch,
+    *r = (struct client_region){ .epoch = received->epoch,
                                  .leader = leader,
-                                 .bounded = s->bounded,
-                                 .start_len = (uint32_t)s->start.len,
-                                 .end_len = (uint32_t)s->end.len };
-    if (s->start.len > 0)
-        memcpy(r->keys, s->start.data, s->start.len);
-    if (s->end.len > 0)
-        memcpy(r->keys + s->start.len, s->end.data, s->end.len);
+                                 .bounded = received->bounded,
+                                 .start_len = (uint32_t)received->start.len,
+                                 .end_len = (uint32_t)received->end.len };
+    if (received->start.len > 0)
+        memcpy(r->keys, received->start.data, received->start.len);
+    if (received->end.len > 0)
+        memcpy(r->keys + received->start.len, received->end.data, received->end.len);
     return r;
 }
 
@@ -190,15 +194,15 @@ static bool make_room(struct flotilla *f)
 
 bool client_regions_learn(struct flotilla *f, struct bytes message, struct client_conn *leader)
 {
-    struct new_region s;
+    struct new_region received;
     size_t first;
-    if (!read_region(message, &s) || !make_room(f))
+    if (!read_region(message, &received) || !make_room(f))
         return false;
-    size_t n = count_overlapping(f, &s, &first);
-    for (size_t i = first; i < first + n; i++) {
+    size_t overlapping = count_overlapping(f, &received, &first);
+    for (size_t i = first; i < first + overlapping; i++) {
         struct client_region *known = f->regions[i];
-        if (not_newer(&s, known)) {
-            bool same = memcmp(&s.epoch, &known->epoch, sizeof s.epoch) == 0;
+        if (not_newer(&received, known)) {
+            bool same = memcmp(&received.epoch, &known->epoch, sizeof received.epoch) == 0;
             if (leader != NULL && same)
                 known->leader = leader;
             return false;
@@ -207,14 +211,15 @@ bool client_regions_learn(struct flotilla *f, struct bytes message, struct clien
             /* probably the leader of the cached region leads its replacement too */
             leader = known->leader;
     }
-    struct client_region *r = region_new(&s, leader);
+    struct client_region *r = region_new(&received, leader);
     if (r == NULL)
         return false;
-    for (size_t i = first; i < first + n; i++)
+    /* The new region replaces all that overlap with it. */
+    for (size_t i = first; i < first + overlapping; i++)
         free(f->regions[i]);
-    memmove(f->regions + first + 1, f->regions + first + n,
-            (f->region_count - first - n) * sizeof(struct client_region *));
+    memmove(f->regions + first + 1, f->regions + first + overlapping,
+            (f->region_count - first - overlapping) * sizeof(struct client_region *));
     f->regions[first] = r;
-    f->region_count += 1 - n;
+    f->region_count += 1 - overlapping;
     return true;
 }

@@ -3,7 +3,7 @@
 #include "client_int.h"
 
 /* Returns a handle that sends no GetRegion requests, so that only the test changes its cache. */
-static struct flotilla *handle(void)
+static struct flotilla *open_handle(void)
 {
     struct flotilla *f;
     struct flotilla_error e;
@@ -19,8 +19,8 @@ static struct flotilla *handle(void)
 
 /* Encodes a kv.Region. The keys are in namespace 1. `start` NULL: from the first key; `end` NULL: to
  * the last one. */
-static struct bytes region(uint8_t out[256], uint64_t id, const char *start, const char *end,
-                           uint64_t conf_ver, uint64_t version)
+static struct bytes encode_region(uint8_t out[256], uint64_t id, const char *start, const char *end,
+                                  uint64_t conf_ver, uint64_t version)
 {
     uint8_t *at = out, key[64] = { 0, 0, 0, 1 };
     pb_put_u64(&at, 1, id);
@@ -40,11 +40,12 @@ static struct bytes region(uint8_t out[256], uint64_t id, const char *start, con
     return bytes_from(out, (size_t)(at - out));
 }
 
+/* Passes a region without a leader to the cache, as a response does. Returns true if the cache has added it. */
 static bool learn(struct flotilla *f, uint64_t id, const char *start, const char *end,
                   uint64_t conf_ver, uint64_t version)
 {
     uint8_t out[256];
-    return client_regions_learn(f, region(out, id, start, end, conf_ver, version), NULL);
+    return client_regions_learn(f, encode_region(out, id, start, end, conf_ver, version), NULL);
 }
 
 /* Returns the id of the cached region that has a key; 0: none. */
@@ -56,7 +57,7 @@ static uint64_t region_at(struct flotilla *f, uint32_t ns, const char *key)
 
 TEST(regions_hold_the_keys_between_their_bounds)
 {
-    struct flotilla *f = handle();
+    struct flotilla *f = open_handle();
     CHECK_EQ(region_at(f, 1, "a"), 0);
     CHECK(learn(f, 7, "b", "d", 1, 1));
     CHECK(learn(f, 9, "f", NULL, 1, 1));
@@ -78,17 +79,20 @@ TEST(regions_hold_the_keys_between_their_bounds)
 
 TEST(regions_are_replaced_by_newer_ones)
 {
-    struct flotilla *f = handle();
-    CHECK(learn(f, 1, NULL, NULL, 1, 1));
-    CHECK(!learn(f, 1, NULL, NULL, 1, 1)); /* the same region again */
+    struct flotilla *f = open_handle();
+    CHECK(learn(f, 1, NULL, NULL, /* conf_ver */ 1, /* version */ 1));
+    /* the same region again */
+    CHECK(!learn(f, 1, NULL, NULL, /* conf_ver */ 1, /* version */ 1));
     /* a split: this is the right half. It replaces the whole region, so the left half is not cached */
-    CHECK(learn(f, 2, "m", NULL, 1, 2));
+    CHECK(learn(f, 2, "m", NULL, /* conf_ver */ 1, /* version */ 2));
     CHECK_EQ(region_at(f, 1, "a"), 0);
     CHECK_EQ(region_at(f, 1, "m"), 2);
-    CHECK(learn(f, 1, NULL, "m", 1, 2));
+    CHECK(learn(f, 1, NULL, "m", /* conf_ver */ 1, /* version */ 2));
     CHECK_EQ(region_at(f, 1, "a"), 1);
-    CHECK(learn(f, 1, NULL, "m", 2, 2));  /* the region has one more peer */
-    CHECK(learn(f, 2, NULL, NULL, 1, 3)); /* a merge */
+    /* the region has one more peer */
+    CHECK(learn(f, 1, NULL, "m", /* conf_ver */ 2, /* version */ 2));
+    /* a merge */
+    CHECK(learn(f, 2, NULL, NULL, /* conf_ver */ 1, /* version */ 3));
     CHECK_EQ(region_at(f, 1, "a"), 2);
     CHECK_EQ(f->region_count, 1);
     flotilla_close(f);
@@ -98,20 +102,22 @@ TEST(regions_are_replaced_by_newer_ones)
  * regions with different ids overlap, only `version` counts. */
 TEST(d04_older_regions_are_ignored)
 {
-    struct flotilla *f = handle();
-    CHECK(learn(f, 1, "a", "m", 5, 5));
-    CHECK(!learn(f, 1, "a", "z", 5, 4));
-    CHECK(!learn(f, 1, "a", "z", 4, 5));
+    struct flotilla *f = open_handle();
+    CHECK(learn(f, 1, "a", "m", /* conf_ver */ 5, /* version */ 5));
+    CHECK(!learn(f, 1, "a", "z", /* conf_ver */ 5, /* version */ 4));
+    CHECK(!learn(f, 1, "a", "z", /* conf_ver */ 4, /* version */ 5));
     /* one counter of the epoch is greater and the other lower: the response mixes two states of the region */
-    CHECK(!learn(f, 1, "a", "z", 4, 6));
-    CHECK(!learn(f, 1, "a", "z", 6, 4));
-    CHECK(!learn(f, 2, "a", "z", 9, 4));
+    CHECK(!learn(f, 1, "a", "z", /* conf_ver */ 4, /* version */ 6));
+    CHECK(!learn(f, 1, "a", "z", /* conf_ver */ 6, /* version */ 4));
+    /* another id, and a lower version */
+    CHECK(!learn(f, 2, "a", "z", /* conf_ver */ 9, /* version */ 4));
     /* a new region begins with a low conf_ver, but has a newer version */
-    CHECK(learn(f, 2, "c", "d", 1, 6));
+    CHECK(learn(f, 2, "c", "d", /* conf_ver */ 1, /* version */ 6));
     CHECK_EQ(region_at(f, 1, "c"), 2);
-    CHECK(learn(f, 3, "x", "y", 1, 1)); /* overlaps with no cached region */
+    /* overlaps with no cached region */
+    CHECK(learn(f, 3, "x", "y", /* conf_ver */ 1, /* version */ 1));
     /* overlaps with several regions and is older than one of them */
-    CHECK(!learn(f, 4, "b", "z", 1, 5));
+    CHECK(!learn(f, 4, "b", "z", /* conf_ver */ 1, /* version */ 5));
     CHECK_EQ(region_at(f, 1, "x"), 3);
     CHECK_EQ(region_at(f, 1, "c"), 2);
     flotilla_close(f);
@@ -119,14 +125,14 @@ TEST(d04_older_regions_are_ignored)
 
 TEST(regions_that_are_malformed_are_ignored)
 {
-    struct flotilla *f = handle();
+    struct flotilla *f = open_handle();
     uint8_t out[256], long_key[5000] = { 0 }, big[6000], *to = big;
     /* no id; an empty range; an end before the start */
     CHECK(!learn(f, 0, "a", "b", 1, 1));
     CHECK(!learn(f, 1, "b", "b", 1, 1));
     CHECK(!learn(f, 1, "c", "b", 1, 1));
     /* a message that was cut off: it may still be valid if it ends between two fields */
-    struct bytes good = region(out, 1, "a", "b", 1, 1);
+    struct bytes good = encode_region(out, 1, "a", "b", 1, 1);
     for (size_t n = 0; n < good.len; n++) {
         client_regions_learn(f, bytes_from(out, n), NULL);
         CHECK(f->region_count <= 1);
@@ -143,16 +149,16 @@ TEST(regions_that_are_malformed_are_ignored)
 
 TEST(regions_split_off_keep_the_leader_of_the_old_region)
 {
-    struct flotilla *f = handle();
+    struct flotilla *f = open_handle();
     uint8_t out[256];
-    CHECK(client_regions_learn(f, region(out, 1, NULL, NULL, 1, 1), f->conns[1]));
+    CHECK(client_regions_learn(f, encode_region(out, 1, NULL, NULL, 1, 1), f->conns[1]));
     CHECK(learn(f, 2, "m", NULL, 1, 2));
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == f->conns[1]);
-    /* the response names another leader */
-    CHECK(!client_regions_learn(f, region(out, 2, "m", NULL, 1, 2), f->conns[0]));
+    /* the same region again, with another leader: only the leader is updated */
+    CHECK(!client_regions_learn(f, encode_region(out, 2, "m", NULL, 1, 2), f->conns[0]));
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == f->conns[0]);
     /* older than the cached region */
-    CHECK(!client_regions_learn(f, region(out, 2, "m", NULL, 1, 1), f->conns[1]));
+    CHECK(!client_regions_learn(f, encode_region(out, 2, "m", NULL, 1, 1), f->conns[1]));
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == f->conns[0]);
     client_regions_forget_leader(f, f->conns[0]);
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == NULL);
@@ -167,7 +173,7 @@ TEST(regions_random_history_agrees_with_a_map_of_every_key)
     struct prng prng;
     prng_seed(&prng, 11);
     for (int round = 0; round < 50; round++) {
-        struct flotilla *f = handle();
+        struct flotilla *f = open_handle();
         uint64_t map[KEYS] = { 0 }, version = 0;
         for (uint64_t id = 1; id < 60; id++) {
             uint64_t from = prng_below(&prng, KEYS), to = prng_range(&prng, from + 1, KEYS);
@@ -189,6 +195,7 @@ TEST(regions_random_history_agrees_with_a_map_of_every_key)
                 char key[8];
                 snprintf(key, sizeof key, "%02u", k);
                 CHECK_EQ(region_at(f, 1, key), map[k]);
+                /* a key between this one and the next is in the same region */
                 strcat(key, "x");
                 CHECK_EQ(region_at(f, 1, key), map[k]);
             }
@@ -199,7 +206,7 @@ TEST(regions_random_history_agrees_with_a_map_of_every_key)
 
 TEST(regions_are_all_dropped_when_there_are_too_many)
 {
-    struct flotilla *f = handle();
+    struct flotilla *f = open_handle();
     char start[16], end[16];
     for (unsigned i = 0; i <= CLIENT_REGIONS_MAX; i++) {
         snprintf(start, sizeof start, "%07u", i);

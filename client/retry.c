@@ -66,9 +66,7 @@ static void forget_leader(struct flotilla *f, struct client_op *op)
         f->pd_leader = NULL;
 }
 
-/* Caches the regions that an EPOCH_NOT_MATCH response names. If none of them is new, the region to which the request
- * was sent may be outdated: drops it from the cache if the response has no regions, or the request was sent several
- * times. Returns true if the cache has changed. */
+/* Caches the regions that an EPOCH_NOT_MATCH response names. Returns true if the cache has changed. */
 static bool learn_regions(struct flotilla *f, struct client_op *op, const struct net_status *status)
 {
     struct bytes in = status->epoch_not_match;
@@ -77,6 +75,8 @@ static bool learn_regions(struct flotilla *f, struct client_op *op, const struct
     while (pb_next(&in, &field))
         if (field.number == 1 && field.type == PB_BYTES)
             changed = client_regions_learn(f, field.bytes, NULL) || changed;
+    /* If no region was new, the cached region of the request may be outdated all the same. It is dropped if the
+     * response has no regions, or if the request was retried several times. */
     return changed || ((status->epoch_not_match.len == 0 || op->attempts >= CLIENT_REDIRECTS_MAX) &&
                        forget_region(f, op));
 }

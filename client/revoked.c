@@ -11,12 +11,13 @@ static bool has_signer(const struct client_tls *t, const char *path, X509_CRL *l
 {
     BIO *from = path != NULL ? t->BIO_new_file(path, "r") : NULL;
     bool found = false;
-    X509 *one;
-    while (!found && from != NULL && (one = t->PEM_read_bio_X509(from, NULL, NULL, NULL)) != NULL) {
-        found =
-            t->X509_NAME_cmp(t->X509_get_subject_name(one), t->X509_CRL_get_issuer(list)) == 0 &&
-            t->X509_CRL_verify(list, t->X509_get0_pubkey(one)) == 1;
-        t->X509_free(one);
+    X509 *certificate;
+    while (!found && from != NULL &&
+           (certificate = t->PEM_read_bio_X509(from, NULL, NULL, NULL)) != NULL) {
+        found = t->X509_NAME_cmp(t->X509_get_subject_name(certificate),
+                                 t->X509_CRL_get_issuer(list)) == 0 &&
+                t->X509_CRL_verify(list, t->X509_get0_pubkey(certificate)) == 1;
+        t->X509_free(certificate);
     }
     t->BIO_free(from);
     t->ERR_clear_error();
@@ -24,7 +25,7 @@ static bool has_signer(const struct client_tls *t, const char *path, X509_CRL *l
 }
 
 /* Adds `list` to `lists`, which then owns it. False: there is no memory, and `list` was freed. */
-static bool add(const struct client_tls *t, struct client_lists *lists, X509_CRL *list)
+static bool add_list(const struct client_tls *t, struct client_lists *lists, X509_CRL *list)
 {
     X509_CRL **more = realloc(lists->items, (lists->count + 1) * sizeof(X509_CRL *));
     if (more == NULL) {
@@ -53,15 +54,15 @@ int client_lists_read(const struct client_tls *t, struct client_lists *ret,
 {
     const char *path = t->files[TLS_REVOKED].path, *fault = NULL;
     struct client_lists lists = { 0 };
-    X509_CRL *one;
+    X509_CRL *list;
     if (path == NULL)
         return FLOTILLA_OK;
     t->ERR_clear_error();
     BIO *from = t->BIO_new_file(path, "r");
     if (from == NULL)
         return client_tls_refuse_file(t, path, "cannot be read", error);
-    while (fault == NULL && (one = t->PEM_read_bio_X509_CRL(from, NULL, NULL, NULL)) != NULL)
-        fault = add(t, &lists, one) ? find_fault(t, one) : "needs more memory than there is";
+    while (fault == NULL && (list = t->PEM_read_bio_X509_CRL(from, NULL, NULL, NULL)) != NULL)
+        fault = add_list(t, &lists, list) ? find_fault(t, list) : "needs more memory than there is";
     /* PEM_R_NO_START_LINE: the end of the file */
     if (fault == NULL && ERR_GET_REASON(t->ERR_peek_last_error()) != PEM_R_NO_START_LINE)
         fault = "has a damaged revocation list";
@@ -85,6 +86,7 @@ void client_lists_free(const struct client_tls *t, struct client_lists *lists)
     *lists = (struct client_lists){ 0 };
 }
 
+/* Returns true if the certificate is on a revocation list of its issuer. */
 static bool is_listed(const struct client_tls *t, X509 *certificate)
 {
     X509_REVOKED *entry;

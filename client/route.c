@@ -50,33 +50,35 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
     return c != NULL && client_conn_is_usable(c) ? c : f->current;
 }
 
-/* Encodes the context of an operation into the space before its body: region, stamps and sequence number. `e`: the
+/* Encodes the context of an operation into the space before its body: region, stamps and sequence number. `region`: the
  * region and its epoch; id 0: not known. */
-static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch e)
+static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
     bool may_be_stale = client_op_may_be_stale(f, op);
     uint64_t seen = client_op_writes_keys(op) ? f->seen : 0,
              stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->at : 0;
     size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
+    /* a batch has its numbers in the contexts of its commands */
     bool numbered = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
-    /* all writes with a lower number have a result */
-    uint64_t answered = numbered ? client_number_lowest_pending(f, op->client) : 0;
-    if (e.id != 0)
-        size += pb_u64_size(1, e.id) + pb_u64_size(2, e.conf_ver) + pb_u64_size(3, e.version);
+    /* for the field `answered`: all writes with a lower number have a result */
+    uint64_t lowest_pending = numbered ? client_number_lowest_pending(f, op->client) : 0;
+    if (region.id != 0)
+        size += pb_u64_size(1, region.id) + pb_u64_size(2, region.conf_ver) +
+                pb_u64_size(3, region.version);
     if (numbered)
         size += pb_fixed64_size(8, op->client) + pb_fixed64_size(9, op->seq) +
-                pb_fixed64_size(10, answered);
-    op->region = e;
+                pb_fixed64_size(10, lowest_pending);
+    op->region = region;
     op->context_len = size == 0 ? 0 : (uint32_t)pb_item_size(1, size);
     if (size == 0)
         return;
     /* The context is written so that it ends where the body begins. */
     uint8_t *at = client_op_wire(op) + NET_FRAME_HEADER;
     pb_put_head(&at, 1, size);
-    if (e.id != 0) {
-        pb_put_u64(&at, 1, e.id);
-        pb_put_u64(&at, 2, e.conf_ver);
-        pb_put_u64(&at, 3, e.version);
+    if (region.id != 0) {
+        pb_put_u64(&at, 1, region.id);
+        pb_put_u64(&at, 2, region.conf_ver);
+        pb_put_u64(&at, 3, region.version);
     }
     pb_put_u64(&at, 5, seen);
     pb_put_u64(&at, 6, stale_ms);
@@ -84,7 +86,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     if (numbered) {
         pb_put_fixed64(&at, 8, op->client);
         pb_put_fixed64(&at, 9, op->seq);
-        pb_put_fixed64(&at, 10, answered);
+        pb_put_fixed64(&at, 10, lowest_pending);
     }
 }
 
@@ -99,7 +101,7 @@ static void put_range_end(struct client_op *op, const struct client_region *r)
 {
     struct bytes end = op->end;
     op->clipped = false;
-    /* the region ends within the namespace of the scan */
+    /* the region ends within the namespace of the scan: the first 4 bytes of its end key are the namespace */
     if (r != NULL && r->bounded && r->end_len > 4 &&
         load_u32_be(client_region_end(r).data) == op->ns) {
         struct bytes region_end = bytes_from(client_region_end(r).data + 4, r->end_len - 4);
@@ -108,9 +110,9 @@ static void put_range_end(struct client_op *op, const struct client_region *r)
     }
     uint8_t *at = client_op_tail(op);
     if (end.data != NULL)
-        pb_put_bytes(&at, 4, end);
+        pb_put_bytes(&at, /* end_key */ 4, end);
     else
-        pb_put_u64(&at, 5, 1);
+        pb_put_u64(&at, /* unbounded */ 5, 1);
     op->tail_len = (uint32_t)(at - client_op_tail(op));
 }
 
@@ -171,6 +173,7 @@ void client_route_refused(struct flotilla *f, struct client_conn *c)
     bool is_denied = c->last.code == FLOTILLA_PERMISSION_DENIED;
     struct list waiting;
     list_init(&waiting);
+    /* The operations keep waiting while some server of the options may still accept the client. */
     for (size_t i = 0; i < f->seed_count; i++)
         if (!f->conns[i]->refused && !(is_denied && is_down(f->conns[i])))
             return;

@@ -9,7 +9,7 @@
 /* ---- Regions that change rarely ---- */
 
 /* Writes a key such as "1:k07", where 1 is the namespace. */
-static void put_text(struct flotilla *db, const char *key, const char *value)
+static void put_key(struct flotilla *db, const char *key, const char *value)
 {
     struct flotilla_error e;
     if (flotilla_raw_put(db, (uint32_t)(key[0] - '0'), FLOTILLA_TEXT(key + 2), FLOTILLA_TEXT(value),
@@ -18,7 +18,7 @@ static void put_text(struct flotilla *db, const char *key, const char *value)
 }
 
 /* Reads a key such as "1:k07", and compares its value. `want` "": the key is absent. */
-static void check_text(struct flotilla *db, const char *key, const char *want)
+static void check_value(struct flotilla *db, const char *key, const char *want)
 {
     struct flotilla_error e;
     struct flotilla_value v;
@@ -32,25 +32,25 @@ static void check_text(struct flotilla *db, const char *key, const char *want)
 
 TEST(routing_asks_nothing_once_all_regions_are_cached)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     fake_cluster_split(t, "1:k20");
     fake_cluster_split(t, "1:k40");
     for (unsigned i = 0; i < 3; i++)
         t->regions[i].leader = i;
     struct flotilla *db = fake_cluster_connect(t);
     char key[16];
-    unsigned refused = 0, asked = 0;
+    unsigned refusals_before = 0, asked = 0;
     for (unsigned round = 0; round < 3; round++) {
         for (unsigned i = 0; i < KEYS; i++) {
             snprintf(key, sizeof key, "1:k%02u", i);
-            put_text(db, key, "v");
+            put_key(db, key, "v");
         }
         pthread_mutex_lock(&t->lock);
         if (round > 1) { /* all regions are cached */
-            CHECK_EQ(t->not_leader + t->epoch_not_match, refused);
+            CHECK_EQ(t->not_leader + t->epoch_not_match, refusals_before);
             CHECK_EQ(t->region_requests, asked);
         }
-        refused = t->not_leader + t->epoch_not_match;
+        refusals_before = t->not_leader + t->epoch_not_match;
         asked = t->region_requests;
         pthread_mutex_unlock(&t->lock);
     }
@@ -63,26 +63,26 @@ TEST(routing_asks_nothing_once_all_regions_are_cached)
 
 TEST(routing_learns_a_split_from_one_refusal)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
-    put_text(db, "1:k01", "a");
-    while (db->region_count == 0)
+    put_key(db, "1:k01", "a");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
         flotilla_wait(db, 1);
     fake_cluster_split(t, "1:k30");
-    put_text(db, "1:k50", "b");
+    put_key(db, "1:k50", "b");
     CHECK_EQ(t->epoch_not_match, 1);
-    put_text(db, "1:k51", "b");
+    put_key(db, "1:k51", "b");
     CHECK_EQ(t->epoch_not_match, 1);
-    check_text(db, "1:k50", "b");
+    check_value(db, "1:k50", "b");
     flotilla_close(db);
     fake_cluster_stop(t);
 }
 
 TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     struct flotilla_error e;
-    uint64_t version, before = 0;
+    uint64_t version, previous_version = 0;
     fake_cluster_split(t, "1:k20");
     fake_cluster_split(t, "1:k40");
     fake_cluster_split(t, "2:");
@@ -97,15 +97,15 @@ TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
                  FLOTILLA_OK);
     }
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
-    CHECK_EQ(t->batches, 4);
+    CHECK_EQ(t->batches, 4); /* one for each region */
     for (unsigned i = 0; i < 100; i++)
         CHECK_EQ(flotilla_batch_result(b, i, &version), FLOTILLA_OK);
     /* The writes to a region are done in the order of the batch. The odd writes are all in namespace 2, which is one
      * region. */
     for (unsigned i = 1; i < 100; i += 2) {
         CHECK_EQ(flotilla_batch_result(b, i, &version), FLOTILLA_OK);
-        CHECK(version > before);
-        before = version;
+        CHECK(version > previous_version);
+        previous_version = version;
     }
     /* once more, now that all regions are cached */
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
@@ -124,7 +124,7 @@ TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
 
 TEST(routing_batch_done_in_part_returns_each_result)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     struct flotilla_error e;
     fake_cluster_split(t, "1:k20");
     struct flotilla *db = fake_cluster_connect(t);
@@ -132,13 +132,13 @@ TEST(routing_batch_done_in_part_returns_each_result)
     static const char *const keys[] = { "k30", "k10", "k31", "k11" };
     for (size_t i = 0; i < 4; i++)
         CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT(keys[i]), FLOTILLA_TEXT("v")), FLOTILLA_OK);
-    t->full[0] = 2; /* region 2, which begins at "k20", refuses writes */
+    t->disk_full[0] = 2; /* region 2, which begins at "k20", refuses writes */
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_UNDETERMINED);
     CHECK_CONTAINS(e.message, "the disk is full");
     CHECK_CONTAINS(e.message, "a part of the batch was done");
     for (size_t i = 0; i < 4; i++)
         CHECK_EQ(flotilla_batch_result(b, i, NULL), i % 2 == 0 ? FLOTILLA_DISK_FULL : FLOTILLA_OK);
-    t->full[1] = 1;
+    t->disk_full[1] = 1; /* now region 1 refuses writes too */
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_DISK_FULL); /* nothing was done */
     for (size_t i = 0; i < 4; i++)
         CHECK_EQ(flotilla_batch_result(b, i, NULL), FLOTILLA_DISK_FULL);
@@ -149,17 +149,18 @@ TEST(routing_batch_done_in_part_returns_each_result)
 
 TEST(routing_works_while_get_region_fails)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_FORWARDS);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_FORWARDS);
     struct flotilla_error e;
     struct flotilla *db = fake_cluster_connect(t);
     struct flotilla_batch *b = flotilla_batch_new();
+    /* The client cannot learn who leads, so server 0 has to forward all ten batches and the get. */
     t->region_requests_fail = true;
     t->regions[0].leader = 2;
     for (int i = 0; i < 10; i++) {
         CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT("k01"), FLOTILLA_TEXT("v")), FLOTILLA_OK);
         CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
     }
-    check_text(db, "1:k01", "v");
+    check_value(db, "1:k01", "v");
     CHECK_EQ(t->forwarded, 11);
     CHECK(t->region_requests >= 1 && t->region_requests < 11);
     t->region_requests_fail = false;
@@ -177,18 +178,19 @@ TEST(routing_works_while_get_region_fails)
 
 TEST(routing_finds_the_new_leader_after_a_leader_has_died)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_FORWARDS);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_FORWARDS);
     struct flotilla *db = fake_cluster_connect(t);
     t->regions[0].leader = 1;
-    put_text(db, "1:k01", "v");
-    while (db->region_count == 0)
+    put_key(db, "1:k01", "v");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
         flotilla_wait(db, 1);
-    put_text(db, "1:k01", "v");
+    put_key(db, "1:k01", "v");
     CHECK_EQ(t->forwarded, 1); /* the second request went to the leader itself */
+    /* The leader dies. At first server 0 forwards the reads, but soon the client must send them to the new leader. */
     fake_stop(&t->s[1]);
     t->regions[0].leader = 2;
     for (int i = 0; i < 20; i++)
-        check_text(db, "1:k01", "v");
+        check_value(db, "1:k01", "v");
     CHECK(t->forwarded <= 10);
     CHECK(atomic_load(&t->s[2].requests) >= 10);
     atomic_store(&t->s[1].stop, false);
@@ -200,15 +202,16 @@ TEST(routing_finds_the_new_leader_after_a_leader_has_died)
 /* A read that may be stale is first sent to the current server, which may have no replica of the region. */
 TEST(routing_stale_read_follows_the_first_redirect)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
-    put_text(db, "1:k01", "v");
-    while (db->region_count == 0)
+    put_key(db, "1:k01", "v");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
         flotilla_wait(db, 1);
+    /* Server 0 stays the current server, but refuses reads from now on. Each read must be refused only once. */
     t->regions[0].leader = 1;
     flotilla_set_staleness(db, 1000);
     for (unsigned i = 1; i <= 10; i++) {
-        check_text(db, "1:k01", "v");
+        check_value(db, "1:k01", "v");
         CHECK_EQ(t->not_leader, i);
     }
     flotilla_close(db);
@@ -218,18 +221,19 @@ TEST(routing_stale_read_follows_the_first_redirect)
 /* A store whose clock is wrong answers UNAVAILABLE, not NOT_LEADER, although another store leads its regions by now. */
 TEST(routing_leaves_a_leader_that_serves_nothing)
 {
-    struct fake_cluster *t = fake_cluster_start(1, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
     t->regions[0].leader = 1;
-    put_text(db, "1:k01", "v");
-    while (db->region_count == 0)
+    put_key(db, "1:k01", "v");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
         flotilla_wait(db, 1);
-    put_text(db, "1:k01", "v");
-    t->suspect = &t->s[1];
+    put_key(db, "1:k01", "v");
+    /* Server 1, the cached leader, refuses everything from now on. */
+    t->unavailable = &t->s[1];
     t->regions[0].leader = 2;
     flotilla_set_timeout(db, 2000);
-    put_text(db, "1:k01", "w");
-    check_text(db, "1:k01", "w");
+    put_key(db, "1:k01", "w");
+    check_value(db, "1:k01", "w");
     flotilla_close(db);
     fake_cluster_stop(t);
 }
@@ -260,19 +264,20 @@ static void maybe_submit_page(struct flotilla *db, struct fake_cluster *t,
 {
     struct flotilla_error e;
     struct flotilla_row row;
-    bool came = false;
+    bool arrived = false;
     if (flotilla_scan_ready(scan)) {
-        CHECK_EQ(flotilla_scan_submit(scan, page_arrived, &came, &e), FLOTILLA_FAILED_PRECONDITION);
+        CHECK_EQ(flotilla_scan_submit(scan, page_arrived, &arrived, &e),
+                 FLOTILLA_FAILED_PRECONDITION);
         return;
     }
     if (prng_chance(&t->prng, 1, 2))
         return;
-    CHECK_EQ(flotilla_scan_submit(scan, page_arrived, &came, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_scan_submit(scan, page_arrived, &arrived, &e), FLOTILLA_OK);
     CHECK(!flotilla_scan_next(scan, &row, &e));
     CHECK_EQ(e.code, FLOTILLA_FAILED_PRECONDITION); /* the page has not arrived yet */
-    while (!came)
+    while (!arrived)
         flotilla_wait(db, -1);
-    t->submitted++;
+    t->pages_submitted++;
 }
 
 /* Scans a random range and compares it with the model. Regions change meanwhile. */
@@ -283,7 +288,7 @@ static void scan_random_range(struct flotilla *db, struct fake_cluster *t, struc
     struct flotilla_scan *scan;
     struct flotilla_row row;
     unsigned from = (unsigned)prng_below(&t->prng, KEYS),
-             to = (unsigned)prng_range(&t->prng, from + 1, KEYS), at = from;
+             to = (unsigned)prng_range(&t->prng, from + 1, KEYS), expected_row = from;
     char start[8], end[8];
     snprintf(start, sizeof start, "k%02u", from);
     snprintf(end, sizeof end, "k%02u", to);
@@ -292,24 +297,27 @@ static void scan_random_range(struct flotilla *db, struct fake_cluster *t, struc
         range.end = FLOTILLA_NONE;
     CHECK_EQ(flotilla_scan(db, ns, &range, &scan, &e), FLOTILLA_OK);
     while (maybe_submit_page(db, t, scan), flotilla_scan_next(scan, &row, &e)) {
-        while (at < to && m->value[ns - 1][at][0] == '\0')
-            at++;
+        while (expected_row < to && m->value[ns - 1][expected_row][0] == '\0')
+            expected_row++; /* skips absent keys */
         char key[8];
-        snprintf(key, sizeof key, "k%02u", at);
+        snprintf(key, sizeof key, "k%02u", expected_row);
         CHECK_BYTES(bytes_from(row.key.data, row.key.len), BYTES(key));
-        CHECK_BYTES(bytes_from(row.value.data, row.value.len), BYTES(m->value[ns - 1][at]));
-        at++;
+        CHECK_BYTES(bytes_from(row.value.data, row.value.len),
+                    BYTES(m->value[ns - 1][expected_row]));
+        expected_row++;
         if (prng_chance(&t->prng, 1, 10))
             fake_cluster_change_something(t);
     }
     if (e.code != FLOTILLA_OK)
         fail_msg("scan: %s", e.message);
-    while (at < to && m->value[ns - 1][at][0] == '\0')
-        at++;
-    CHECK_EQ(at, to);
+    /* All remaining keys of the range must be absent. */
+    while (expected_row < to && m->value[ns - 1][expected_row][0] == '\0')
+        expected_row++;
+    CHECK_EQ(expected_row, to);
     flotilla_scan_close(scan);
 }
 
+/* Commits 1 to 40 random puts and deletes, and applies them to the model. `step` makes the values unique. */
 static void commit_random_batch(struct flotilla *db, struct fake_cluster *t, struct model *m,
                                 unsigned step)
 {
@@ -345,6 +353,7 @@ static void work_while_regions_change(uint64_t seed, bool forwards)
         fake_cluster_start(seed, forwards ? FOLLOWER_FORWARDS : FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
     struct model *m = calloc(1, sizeof *m);
+    /* With some seeds responses get lost. Then only exactly-once writes always end with OK. */
     t->loses_responses = seed % 7 == 0;
     flotilla_set_exactly_once(db, t->loses_responses);
     char key[16], value[16];
@@ -355,11 +364,11 @@ static void work_while_regions_change(uint64_t seed, bool forwards)
         switch (prng_below(&t->prng, 4)) {
         case 0:
             snprintf(value, sizeof value, "%u", i);
-            put_text(db, key, value);
+            put_key(db, key, value);
             snprintf(model_at(m, key), 16, "%s", value);
             break;
         case 1:
-            check_text(db, key, model_at(m, key));
+            check_value(db, key, model_at(m, key));
             break;
         case 2:
             commit_random_batch(db, t, m, i);
@@ -370,7 +379,7 @@ static void work_while_regions_change(uint64_t seed, bool forwards)
     }
     /* If these cases did not occur, the test would prove nothing. */
     CHECK(t->epoch_not_match > 10 && t->region_requests > 0 && t->batches > 100 &&
-          t->submitted > 10);
+          t->pages_submitted > 10);
     CHECK(forwards ? t->forwarded > 0 : t->not_leader > 10);
     CHECK(!t->loses_responses || t->lost > 10);
     free(m);
@@ -382,7 +391,7 @@ TEST(routing_is_right_while_regions_change)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         print_message("seed %u\n", (unsigned)seed);
-        work_while_regions_change(seed, seed % 2 == 0);
+        work_while_regions_change(seed, /* forwards */ seed % 2 == 0);
     }
 }
 
@@ -403,7 +412,7 @@ static void count_result(void *user, const struct flotilla_result *r)
 TEST(routing_many_in_flight_while_regions_change)
 {
     enum { N = 3000, BATCHES = 8 };
-    struct fake_cluster *t = fake_cluster_start(77, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 77, FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
     struct flotilla_error e;
     struct results results = { 0 };
@@ -444,7 +453,7 @@ TEST(routing_many_in_flight_while_regions_change)
 
 TEST(routing_close_ends_batch_parts_and_region_requests)
 {
-    struct fake_cluster *t = fake_cluster_start(5, FOLLOWER_REFUSES);
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 5, FOLLOWER_REFUSES);
     struct flotilla_error e;
     struct results results = { 0 };
     struct flotilla *db = fake_cluster_connect(t);

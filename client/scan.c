@@ -44,6 +44,7 @@ static bool keep_page(struct flotilla_scan *s, struct client_op *op,
         return true;
     if (buf_append(&s->response, reply->body) != ERR_OK)
         return false;
+    /* If the request was clipped to its region, the end key in its tail is that of the region. */
     struct bytes tail = bytes_from(client_op_tail(op), op->tail_len);
     struct pb_field end;
     return !op->clipped ||
@@ -57,8 +58,9 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     size_t size = pb_u64_size(2, s->ns) + pb_bytes_size(3, s->start.len) + pb_u64_size(6, limit) +
                   pb_u64_size(7, s->keys_only);
     /* The end key may be that of the scan or that of a region: reserve room for the longer one. */
-    size_t end = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
-    struct client_op *op = client_op_new(s->method, /* flags */ 0, size, pb_bytes_size(4, end));
+    size_t end_key_room = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
+    struct client_op *op =
+        client_op_new(s->method, /* flags */ 0, size, pb_bytes_size(4, end_key_room));
     if (op == NULL) {
         client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
         return NULL;
@@ -85,20 +87,20 @@ static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
     s->begun = true;
     s->at = buf_bytes(&s->response);
     s->more = client_message_u64(s->at, 3) != 0;
-    struct bytes next = client_message_bytes(s->at, 4);
+    struct bytes next_key = client_message_bytes(s->at, /* next_key */ 4);
     /* the region has no more rows: the next page begins where the region ends */
     if (!s->more && s->region_end.len > 0) {
         s->more = true;
-        next = buf_bytes(&s->region_end);
+        next_key = buf_bytes(&s->region_end);
     }
     if (!s->more)
         return FLOTILLA_OK;
     /* the next page must begin at a greater key, or the scan would never end */
-    if (bytes_compare(next, buf_bytes(&s->start)) <= 0)
+    if (bytes_compare(next_key, buf_bytes(&s->start)) <= 0)
         return client_error(error, FLOTILLA_INTERNAL,
                             "the server's page does not say where to go on");
     buf_clear(&s->start);
-    if (buf_append(&s->start, next) != ERR_OK)
+    if (buf_append(&s->start, next_key) != ERR_OK)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to go on with the scan");
     return FLOTILLA_OK;
 }
@@ -184,9 +186,9 @@ bool flotilla_scan_ready(const struct flotilla_scan *s)
     if (s->limited && s->left == 0)
         return true;
     while (pb_next(&at, &f))
-        if (f.number == 2 && f.type == PB_BYTES)
+        if (f.number == 2 && f.type == PB_BYTES) /* a row that was not read yet */
             return true;
-    return s->begun && !s->more;
+    return s->begun && !s->more; /* the last page was read */
 }
 
 /* ---- The iterator ---- */
@@ -248,16 +250,17 @@ bool flotilla_scan_next(struct flotilla_scan *s, struct flotilla_row *row,
     while (!s->limited || s->left > 0) {
         struct pb_field f;
         while (pb_next(&s->at, &f)) {
-            if (f.number != 2 || f.type != PB_BYTES)
+            if (f.number != 2 || f.type != PB_BYTES) /* not a row */
                 continue;
             if (!client_message_valid(f.bytes)) {
                 client_error(error, FLOTILLA_INTERNAL, "a row of the server's page cannot be read");
                 return false;
             }
             *row = row_of(f.bytes);
-            s->left -= s->limited;
+            s->left -= s->limited; /* counts down only if there is a limit */
             return true;
         }
+        /* The page has no more rows: the scan ends if it was the last page, or if the next one cannot be fetched. */
         if ((s->begun && !s->more) || fetch_page(s, error) != FLOTILLA_OK)
             return false;
     }

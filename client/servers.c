@@ -77,11 +77,11 @@ bool client_servers_split(struct bytes endpoint, struct bytes *host, struct byte
     *host = endpoint;
     *port = BYTES("7700");
     if (endpoint.len > 0 && from[0] == '[') {
-        const uint8_t *close = memchr(from, ']', endpoint.len);
-        if (close == NULL || (close + 1 < end && close[1] != ':'))
+        const uint8_t *bracket = memchr(from, ']', endpoint.len);
+        if (bracket == NULL || (bracket + 1 < end && bracket[1] != ':'))
             return false;
-        *host = bytes_from(from + 1, (size_t)(close - from) - 1);
-        colon = close + 1 < end ? close + 1 : NULL;
+        *host = bytes_from(from + 1, (size_t)(bracket - from) - 1);
+        colon = bracket + 1 < end ? bracket + 1 : NULL;
     } else if (colon != NULL && memchr(colon + 1, ':', (size_t)(end - colon) - 1) != NULL) {
         colon = NULL; /* an IPv6 address without brackets has no port */
     } else if (colon != NULL) {
@@ -114,17 +114,17 @@ static int check_endpoint(const char *text, size_t len, struct flotilla_error *e
     if (len == 0 || len > CLIENT_ENDPOINT_MAX)
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "an endpoint must have 1 to %d characters", (int)CLIENT_ENDPOINT_MAX);
-    bool local = len >= 5 && strncmp(text, "unix:", 5) == 0;
-    if (local && (len == 5 || len - 5 > path_max))
+    bool is_unix_socket = len >= 5 && strncmp(text, "unix:", 5) == 0;
+    if (is_unix_socket && (len == 5 || len - 5 > path_max))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "\"%.*s\": the path of a Unix socket has 1 to %zu bytes", (int)len,
                             text, path_max);
-    if (!local && !client_servers_split(bytes_from(text, len), &host, &port))
+    if (!is_unix_socket && !client_servers_split(bytes_from(text, len), &host, &port))
         return client_error(
             error, FLOTILLA_INVALID_ARGUMENT,
             "\"%.*s\" is not an endpoint: write \"host:port\", \"[::1]:port\" or \"unix:/path\"",
             (int)len, text);
-    if (!local && !is_valid_port(port))
+    if (!is_unix_socket && !is_valid_port(port))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "\"%.*s\" has no port from 1 to 65535; write for "
                             "example \"127.0.0.1:7700\"",
@@ -136,7 +136,7 @@ int client_servers_parse(struct flotilla *f, const char *text, struct flotilla_e
 {
     for (;;) {
         text += strspn(text, " ");
-        size_t whole = strcspn(text, ","), len = whole;
+        size_t len_with_spaces = strcspn(text, ","), len = len_with_spaces;
         while (len > 0 && text[len - 1] == ' ')
             len--;
         int rc = check_endpoint(text, len, error);
@@ -151,9 +151,9 @@ int client_servers_parse(struct flotilla *f, const char *text, struct flotilla_e
         c->seed = true;
         f->seed_count = f->conn_count;
         f->current = f->conns[0];
-        if (text[whole] == '\0')
+        if (text[len_with_spaces] == '\0')
             return FLOTILLA_OK;
-        text += whole + 1;
+        text += len_with_spaces + 1;
     }
 }
 
@@ -191,6 +191,7 @@ struct client_conn *client_servers_from_hint(struct flotilla *f, struct bytes ad
         return NULL;
     memcpy(text, address.data, address.len);
     text[address.len] = '\0';
+    /* the lengths differ if the address has a NUL byte */
     if (strlen(text) != address.len || !is_numeric(text))
         return NULL;
     return add_server(f, address);

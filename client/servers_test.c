@@ -43,6 +43,7 @@ TEST(servers_are_read_from_a_list)
         if (open_and_fail(wrong[i]) != FLOTILLA_INVALID_ARGUMENT)
             fail_msg("\"%s\" was taken", wrong[i]);
     flotilla_close(open_handle("h,::1,[::1],h:65535,h:http"));
+    /* One endpoint more than the limit is refused; without the last one the list is accepted. */
     char many[CLIENT_ENDPOINTS_MAX * 8 + 16], *at = many;
     for (int i = 0; i <= CLIENT_ENDPOINTS_MAX; i++)
         at += sprintf(at, "%sh:%d", i > 0 ? "," : "", i + 1);
@@ -111,7 +112,7 @@ TEST(servers_that_are_unused_make_room_for_others)
     CHECK(client_servers_from_hint(f, BYTES("127.0.0.1:2000")) == NULL);
     f->conns[9]->state = CLIENT_OFFLINE;
     CHECK(client_servers_from_hint(f, BYTES("127.0.0.1:2000")) == f->conns[9]);
-    for (size_t i = 2; i < f->conn_count; i++)
+    for (size_t i = 2; i < f->conn_count; i++) /* they were never really connected */
         f->conns[i]->state = CLIENT_OFFLINE;
     flotilla_close(f);
 }
@@ -120,17 +121,17 @@ TEST(servers_next_is_one_that_has_not_just_failed)
 {
     struct flotilla *f = open_handle("127.0.0.1:1,127.0.0.1:2,127.0.0.1:3");
     struct client_conn **c = f->conns;
-    CHECK(client_servers_next(f, c[0], 100) == c[1]);
-    CHECK(client_servers_next(f, c[2], 100) == c[0]);
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[1]);
+    CHECK(client_servers_next(f, c[2], /* now */ 100) == c[0]);
     c[1]->retry_at = 150;
-    CHECK(client_servers_next(f, c[0], 100) == c[2]);
-    CHECK(client_servers_next(f, c[0], 150) == c[1]);
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[2]);
+    CHECK(client_servers_next(f, c[0], /* now */ 150) == c[1]);
     c[2]->retry_at = 140;
     /* c[1] and c[2] have failed, and their pauses are not over */
-    CHECK(client_servers_next(f, c[0], 100) == c[0]);
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[0]);
     c[0]->retry_at = 160;
     /* all servers have failed: the pause of c[2] ends first */
-    CHECK(client_servers_next(f, c[0], 100) == c[2]);
+    CHECK(client_servers_next(f, c[0], /* now */ 100) == c[2]);
     flotilla_close(f);
 }
 

@@ -13,7 +13,7 @@ struct leader {
     struct fake *other; /* leads all other keys */
     uint64_t clock;
     /* number of requests still to be refused with HLC_REFUSED */
-    unsigned refuse;
+    unsigned refusals_left;
     uint64_t seen, stale_ms, at; /* from the context of the last request */
 };
 
@@ -48,11 +48,12 @@ static void serve(struct fake *s)
             fake_answer_not_leader(s, &f, l->other->endpoint);
             continue;
         }
-        if (l->refuse > 0) {
-            l->refuse--;
+        if (l->refusals_left > 0) {
+            l->refusals_left--;
             fake_answer_status(s, &f, ERR_HLC_REFUSED, "too far ahead", 0);
             continue;
         }
+        /* The field of the stamp has another number in each kind of response. */
         if (f.method == NET_RAW_PUT)
             pb_put_u64(&at, 2, l->clock = (l->seen > l->clock ? l->seen : l->clock) + 1);
         if (f.method == NET_RAW_GET)
@@ -63,7 +64,7 @@ static void serve(struct fake *s)
     }
 }
 
-static void done(void *user, const struct flotilla_result *r)
+static void store_stamp(void *user, const struct flotilla_result *r)
 {
     CHECK_EQ(r->code, FLOTILLA_OK);
     *(uint64_t *)user = r->hlc;
@@ -75,7 +76,7 @@ static uint64_t put(struct flotilla *db, const char *key)
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = FLOTILLA_TEXT(key) };
     struct flotilla_error e;
     uint64_t stamp = 0;
-    CHECK_EQ(flotilla_submit(db, &op, done, &stamp, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_submit(db, &op, store_stamp, &stamp, &e), FLOTILLA_OK);
     while (flotilla_pending(db) > 0)
         flotilla_wait(db, -1);
     return stamp;
@@ -133,15 +134,16 @@ TEST(a_write_has_a_greater_stamp_than_what_was_read_before_it)
     b.user = &leader_b;
     fake_start(&a);
     fake_start(&b);
-    for (int read = 0; read < 4; read++) {
+    /* each kind of read: a get, a CAS get, a scan, a CAS scan */
+    for (int read_kind = 0; read_kind < 4; read_kind++) {
         struct flotilla *db = fake_connect(&a, 5000);
         leader_b.clock = CLOCK - 400 * MS;
-        if (read == 0)
+        if (read_kind == 0)
             CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
-        if (read == 1)
+        if (read_kind == 1)
             CHECK_EQ(flotilla_cas_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
-        if (read >= 2)
-            scan(db, read == 3);
+        if (read_kind >= 2)
+            scan(db, /* versioned */ read_kind == 3);
         CHECK_EQ(flotilla_seen(db), CLOCK);
         CHECK(put(db, "b") > CLOCK);
         flotilla_close(db);
@@ -159,24 +161,25 @@ TEST(stamp_slightly_ahead_of_the_server_clock_is_retried)
     struct flotilla *db = fake_connect(&s, 5000);
     /* This handle has sent no stamp, so the refusal cannot come from clocks that differ a little, and the client does
      * not retry the request. */
-    leader.refuse = 1;
+    leader.refusals_left = 1;
     CHECK_EQ(flotilla_raw_put(db, 1, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("v"), &e),
              FLOTILLA_HLC_REFUSED);
+    /* After this write the handle has a stamp, so it retries refused requests. */
     uint64_t first = put(db, "a");
-    leader.refuse = 3;
+    leader.refusals_left = 3;
     CHECK(put(db, "a") > first);
-    CHECK_EQ(leader.refuse, 0);
+    CHECK_EQ(leader.refusals_left, 0);
     struct flotilla_bytes record = FLOTILLA_TEXT("a");
     struct flotilla_appended result;
-    leader.refuse = 3;
+    leader.refusals_left = 3;
     /* after three refusals the request is accepted, but this server's response has no results */
     CHECK_EQ(flotilla_assertion_append(db, 1, &record, 1, &result, &e), FLOTILLA_INTERNAL);
-    CHECK_EQ(leader.refuse, 0);
+    CHECK_EQ(leader.refusals_left, 0);
     /* like a server whose clock is wrong: the client gives up after some attempts */
-    leader.refuse = 1000;
+    leader.refusals_left = 1000;
     CHECK_EQ(flotilla_raw_put(db, 1, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("v"), &e),
              FLOTILLA_HLC_REFUSED);
-    CHECK(leader.refuse > 900);
+    CHECK(leader.refusals_left > 900);
     flotilla_close(db);
     fake_stop(&s);
 }
@@ -199,9 +202,10 @@ TEST(stamp_can_be_required_by_reads)
     CHECK_EQ(flotilla_cas_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
     CHECK(leader.stale_ms == 20 && leader.at == stamp);
     /* the leader's clock is slightly behind, so the read is retried like a write */
-    leader.refuse = 2;
+    leader.refusals_left = 2;
     CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
-    CHECK_EQ(leader.refuse, 0);
+    CHECK_EQ(leader.refusals_left, 0);
+    /* A write is sent with the seen stamp only. */
     put(db, "a");
     CHECK(leader.seen == stamp && leader.stale_ms == 0 && leader.at == 0);
     flotilla_close(db);

@@ -97,39 +97,39 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
     return NULL;
 }
 
-/* Returns true if a file has changed since it was read. Sets `now` to its current status. */
-static bool has_changed(const struct client_tls *t, enum client_tls_file file, struct stat *now)
+/* Returns true if a file has changed since it was read. Sets `status` to its current status. */
+static bool has_changed(const struct client_tls *t, enum client_tls_file file, struct stat *status)
 {
     const struct stat *old = &t->files[file].stat;
-    return t->files[file].path != NULL && stat(t->files[file].path, now) == 0 &&
-           (now->st_ino != old->st_ino || now->st_size != old->st_size ||
-            now->st_mtim.tv_sec != old->st_mtim.tv_sec ||
-            now->st_mtim.tv_nsec != old->st_mtim.tv_nsec);
+    return t->files[file].path != NULL && stat(t->files[file].path, status) == 0 &&
+           (status->st_ino != old->st_ino || status->st_size != old->st_size ||
+            status->st_mtim.tv_sec != old->st_mtim.tv_sec ||
+            status->st_mtim.tv_nsec != old->st_mtim.tv_nsec);
 }
 
 /* Reads the files again if they have changed: while a program runs, certificates expire and are revoked. If the new
  * files cannot be read, the old content stays in use, and the next connection tries again. */
 static void reload_changed_files(struct client_tls *t)
 {
-    struct stat now[TLS_FILES];
+    struct stat status[TLS_FILES];
     struct client_lists lists = { 0 };
     bool changed = false;
     for (unsigned i = 0; i < TLS_FILES; i++)
-        now[i] = t->files[i].stat;
+        status[i] = t->files[i].stat;
     for (unsigned i = TLS_CERTIFICATE; i <= TLS_AUTHORITY; i++)
-        changed = has_changed(t, i, &now[i]) || changed;
-    SSL_CTX *new = changed ? read_files(t, NULL) : NULL;
-    if (new != NULL) {
+        changed = has_changed(t, i, &status[i]) || changed;
+    SSL_CTX *context = changed ? read_files(t, NULL) : NULL;
+    if (context != NULL) {
         t->SSL_CTX_free(t->context); /* open connections hold a reference */
-        t->context = new;
+        t->context = context;
         for (unsigned i = TLS_CERTIFICATE; i <= TLS_AUTHORITY; i++)
-            t->files[i].stat = now[i];
+            t->files[i].stat = status[i];
     }
-    if (has_changed(t, TLS_REVOKED, &now[TLS_REVOKED]) &&
+    if (has_changed(t, TLS_REVOKED, &status[TLS_REVOKED]) &&
         client_lists_read(t, &lists, NULL) == FLOTILLA_OK) {
         client_lists_free(t, &t->revoked);
         t->revoked = lists;
-        t->files[TLS_REVOKED].stat = now[TLS_REVOKED];
+        t->files[TLS_REVOKED].stat = status[TLS_REVOKED];
     }
 }
 
@@ -139,8 +139,10 @@ int client_tls_open(struct flotilla *f, const struct flotilla_options *o,
     const char *const paths[TLS_FILES] = { o->cert_file, o->key_file, o->ca_file, o->crl_file };
     if (paths[0] == NULL && paths[1] == NULL && paths[2] == NULL && paths[3] == NULL)
         return FLOTILLA_OK;
-    bool logs_in = o->user != NULL && paths[0] == NULL && paths[1] == NULL;
-    if (!logs_in && (paths[0] == NULL || paths[1] == NULL || paths[2] == NULL))
+    /* A client that logs in with a password needs no certificate (paths[0]) and no key (paths[1]). Any other client
+     * needs both, and the certificate of the authority (paths[2]). */
+    bool password_only = o->user != NULL && paths[0] == NULL && paths[1] == NULL;
+    if (!password_only && (paths[0] == NULL || paths[1] == NULL || paths[2] == NULL))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
                             "TLS needs a certificate, its key and the authority's certificate: "
                             "%s is not set",
@@ -161,8 +163,8 @@ int client_tls_open(struct flotilla *f, const struct flotilla_options *o,
         if (t->files[i].path != NULL) /* a missing file is reported below */
             (void)stat(t->files[i].path, &t->files[i].stat);
     t->context = read_files(t, &why);
-    bool read = t->context != NULL && client_lists_read(t, &t->revoked, &why) == FLOTILLA_OK;
-    return read ? FLOTILLA_OK : client_error(error, why.code, "%s", why.message);
+    bool files_ok = t->context != NULL && client_lists_read(t, &t->revoked, &why) == FLOTILLA_OK;
+    return files_ok ? FLOTILLA_OK : client_error(error, why.code, "%s", why.message);
 }
 
 void client_tls_close(struct flotilla *f)
@@ -193,7 +195,7 @@ bool client_tls_start(struct client_conn *c)
     s->in = t->BIO_new(t->BIO_s_mem());
     s->out = t->BIO_new(t->BIO_s_mem());
     if (s->ssl == NULL || s->in == NULL || s->out == NULL)
-        return false; /* client_tls_end() frees what there is */
+        return false; /* client_tls_end() frees `s` and s->ssl */
     /* an empty buffer means that more bytes will come, not that the connection has ended */
     t->BIO_ctrl(s->in, BIO_C_SET_BUF_MEM_EOF_RETURN, -1, NULL);
     t->SSL_set_bio(s->ssl, s->in, s->out);
@@ -244,35 +246,35 @@ static ssize_t handle_error(struct client_conn *c, int rc)
     const struct client_tls *t = c->f->tls;
     struct client_tls_conn *s = c->tls;
     int error = t->SSL_get_error(s->ssl, rc);
-    unsigned long number = t->ERR_peek_last_error();
-    long verified = t->SSL_get_verify_result(s->ssl);
-    const char *reason = t->ERR_reason_error_string(number);
+    unsigned long last_error = t->ERR_peek_last_error();
+    long verify_result = t->SSL_get_verify_result(s->ssl);
+    const char *reason = t->ERR_reason_error_string(last_error);
     t->ERR_clear_error();
     errno = error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE ? EAGAIN : EPROTO;
     if (errno == EAGAIN)
         return -1;
     if (error == SSL_ERROR_ZERO_RETURN)
         return 0;
-    if (verified != X509_V_OK)
+    if (verify_result != X509_V_OK)
         snprintf(s->why, sizeof s->why, "the server's certificate is not accepted: %s%s",
-                 t->X509_verify_cert_error_string(verified),
-                 verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
-                         verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
+                 t->X509_verify_cert_error_string(verify_result),
+                 verify_result == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+                         verify_result == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
                      ? "; ca.crt is that of another cluster"
                      : "");
-    else if (ERR_GET_REASON(number) == SSL_R_WRONG_VERSION_NUMBER)
+    else if (ERR_GET_REASON(last_error) == SSL_R_WRONG_VERSION_NUMBER)
         snprintf(s->why, sizeof s->why, "the server does not encrypt; leave out the certificates");
-    else if (ERR_GET_REASON(number) == SSL_AD_REASON_OFFSET + SSL_AD_CERTIFICATE_REVOKED)
+    else if (ERR_GET_REASON(last_error) == SSL_AD_REASON_OFFSET + SSL_AD_CERTIFICATE_REVOKED)
         snprintf(s->why, sizeof s->why,
                  "the server does not accept our certificate, because it was revoked; get another "
                  "one, which flotilla cert user makes on a store");
-    else if (ERR_GET_REASON(number) >= SSL_AD_REASON_OFFSET + SSL_AD_BAD_CERTIFICATE &&
-             ERR_GET_REASON(number) <= SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA)
+    else if (ERR_GET_REASON(last_error) >= SSL_AD_REASON_OFFSET + SSL_AD_BAD_CERTIFICATE &&
+             ERR_GET_REASON(last_error) <= SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA)
         snprintf(s->why, sizeof s->why,
                  "the server does not accept our certificate (%s); make one with the cluster's "
                  "authority: flotilla cert user",
                  reason);
-    else if (ERR_GET_REASON(number) == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED)
+    else if (ERR_GET_REASON(last_error) == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED)
         snprintf(s->why, sizeof s->why,
                  "the server asks for a certificate: its version knows no passwords");
     else
@@ -367,7 +369,7 @@ ssize_t client_tls_send(struct client_conn *c, const struct iovec *iov, size_t n
             rc = c->f->tls->SSL_write(c->tls->ssl, record, (int)len);
             ret = rc <= 0 ? handle_error(c, rc) : 1;
         }
-        if (rc <= 0) {
+        if (rc <= 0) { /* the handshake is not finished, or SSL_write() has failed */
             int saved_errno = errno;
             (void)send_encrypted(c); /* the handshake may have produced bytes to send */
             errno = saved_errno;
@@ -396,13 +398,13 @@ ssize_t client_tls_receive(struct client_conn *c, void *to, size_t room)
             ret = handle_error(c, rc);
         }
         int saved_errno = errno;
-        /* SSL_read() and the handshake may have produced bytes to send. If they cannot be sent, that error is
-         * returned only if OpenSSL waits for more bytes. Else the result of OpenSSL is returned. */
+        /* SSL_read() and the handshake may have produced bytes to send. An error of sending them is returned only if
+         * OpenSSL has no result of its own, but waits for more bytes (EAGAIN). */
         if (!send_encrypted(c) && errno != EAGAIN && errno != EWOULDBLOCK && ret < 0 &&
             saved_errno == EAGAIN)
             return -1;
         errno = saved_errno;
-        if (ret == 0 || saved_errno != EAGAIN)
+        if (ret == 0 || saved_errno != EAGAIN) /* the connection has ended, or TLS has failed */
             return ret;
         ssize_t got = recv(c->fd, bytes, sizeof bytes, MSG_DONTWAIT);
         if (got == 0 && client_tls_is_in_handshake(c))

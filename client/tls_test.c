@@ -23,7 +23,7 @@ static void write_file(const char *dir, const char *name, const struct buf *text
 
 /* Makes an authority, which signs a certificate for a user and one for a node. Writes all three and their keys to a new
  * directory. Returns its path, which the caller frees. */
-static char *make_files(void)
+static char *make_certificate_files(void)
 {
     struct tls_pair authority, pair;
     struct err e = { 0 };
@@ -44,12 +44,12 @@ static char *make_files(void)
 }
 
 /* Writes ca.crl, the authority's revocation list. If `revoked` is set, the node's certificate is on the list. */
-static void write_list(const char *dir, bool revoked)
+static void write_revocation_list(const char *dir, bool revoked)
 {
     char path[300];
     struct buf text = { 0 };
     BIO *out = BIO_new(BIO_s_mem());
-    X509 *certificates[2];
+    X509 *certificates[2]; /* of the authority, and of the node */
     EVP_PKEY *key;
     char *pem;
     static const char *const names[] = { "ca.crt", "node.crt", "ca.key" };
@@ -116,7 +116,7 @@ static void ignore(void *user, const struct flotilla_result *result)
  * them for errors of its own connection and close it. */
 TEST(flotilla_tls_ignores_errors_of_the_program)
 {
-    char *dir = make_files(), cert[300], key[300], ca[300];
+    char *dir = make_certificate_files(), cert[300], key[300], ca[300];
     struct fake s = { .scripts = { encrypt_and_be_silent }, .user = dir };
     struct flotilla *db;
     struct flotilla_error e;
@@ -149,7 +149,8 @@ TEST(flotilla_tls_ignores_errors_of_the_program)
 }
 
 /* Tries to connect with the revocation list in the file `list`. This must fail. Returns the error message. */
-static const char *connect_with(const struct fake *s, const char *list, struct flotilla_error *e)
+static const char *connect_and_fail(const struct fake *s, const char *list,
+                                    struct flotilla_error *e)
 {
     const char *dir = s->user;
     char cert[300], key[300], ca[300], crl[300];
@@ -171,24 +172,26 @@ static const char *connect_with(const struct fake *s, const char *list, struct f
 
 TEST(flotilla_tls_refuses_a_revoked_server)
 {
-    char *dir = make_files();
+    char *dir = make_certificate_files();
     struct fake s = { .scripts = { encrypt_and_be_silent, encrypt_and_be_silent }, .user = dir };
     struct flotilla_error e;
     signal(SIGPIPE, SIG_IGN);
     fake_start(&s);
-    CHECK_CONTAINS(connect_with(&s, "ca.crl", &e), "ca.crl\": No such file");
+    /* a missing file, and a file that is no list */
+    CHECK_CONTAINS(connect_and_fail(&s, "ca.crl", &e), "ca.crl\": No such file");
     CHECK_EQ(e.code, FLOTILLA_INVALID_ARGUMENT);
-    CHECK_CONTAINS(connect_with(&s, "ca.crt", &e), "has no revocation list");
-    write_list(dir, /* revoked */ false);
+    CHECK_CONTAINS(connect_and_fail(&s, "ca.crt", &e), "has no revocation list");
+    write_revocation_list(dir, /* revoked */ false);
     /* not refused: the attempt ends because the server is silent */
-    CHECK(strstr(connect_with(&s, "ca.crl", &e), "revoked") == NULL);
-    write_list(dir, /* revoked */ true);
-    CHECK_CONTAINS(connect_with(&s, "ca.crl", &e), "because it was revoked");
-    char *other = make_files();
-    write_list(other, /* revoked */ false);
+    CHECK(strstr(connect_and_fail(&s, "ca.crl", &e), "revoked") == NULL);
+    write_revocation_list(dir, /* revoked */ true);
+    CHECK_CONTAINS(connect_and_fail(&s, "ca.crl", &e), "because it was revoked");
+    /* a list that another authority has signed */
+    char *other = make_certificate_files();
+    write_revocation_list(other, /* revoked */ false);
     char path[400];
     snprintf(path, sizeof path, "../%s/ca.crl", strrchr(other, '/') + 1);
-    CHECK_CONTAINS(connect_with(&s, path, &e), "the authority in ca_file has not signed");
+    CHECK_CONTAINS(connect_and_fail(&s, path, &e), "the authority in ca_file has not signed");
     fake_stop(&s);
     free(dir);
     free(other);

@@ -187,8 +187,8 @@ local function take_string(value)
 end
 
 -- The metatable of errors.
-local failure = { __tostring = function(e) return ('%s: %s'):format(e.code, e.message) end }
-failure.__index = failure
+local error_meta = { __tostring = function(e) return ('%s: %s'):format(e.code, e.message) end }
+error_meta.__index = error_meta
 
 local function new_error(code, message, backoff_ms)
   return setmetatable({
@@ -197,7 +197,7 @@ local function new_error(code, message, backoff_ms)
     class = CLASSES[lib.flotilla_error_class(code)],
     message = message,
     backoff_ms = backoff_ms,
-  }, failure)
+  }, error_meta)
 end
 
 local function error_from(e) return new_error(e.code, ffi.string(e.message), tonumber(e.backoff_ms)) end
@@ -235,6 +235,7 @@ local handle_meta = { __index = handle_index }
 -- `shared` has what they have in common.
 local function handle_of(shared, ns) return setmetatable({ shared = shared, ns = ns }, handle_meta) end
 
+-- Returns the C handle of a handle object. Raises an error if it is closed.
 local function c_handle(self)
   local db = self.shared.box[0]
   if db == nil then error('the handle is closed', 3) end
@@ -275,13 +276,13 @@ function flotilla.open(options)
     error = e,
     open = setmetatable({}, { __mode = 'k' }), -- scans and queues: closed with the handle
   }
-  return handle_of(shared, 1)
+  return handle_of(shared, 1) -- the id of the namespace "default"
 end
 
 function handle_index:close()
-  for thing in pairs(self.shared.open) do
-    thing.interrupted = true
-    thing:close()
+  for scan_or_queue in pairs(self.shared.open) do
+    scan_or_queue.interrupted = true -- scan:next() reports this as an error
+    scan_or_queue:close()
   end
   close_handle(self.shared.box)
 end
@@ -479,7 +480,7 @@ local SCAN_OPTIONS = { prefix = true, from = true, to = true, limit = true, page
 
 -- Returns the first key after all keys that begin with `prefix`; nil: there is none.
 local function key_after_prefix(prefix)
-  local head = prefix:gsub('\255+$', '')
+  local head = prefix:gsub('\255+$', '') -- the last byte will be increased, and 255 cannot be
   return head ~= '' and head:sub(1, -2) .. string.char(head:byte(-1) + 1) or nil
 end
 
@@ -488,9 +489,9 @@ end
 local function bounds_of(range)
   local from, to, prefix = range.from, range.to, range.prefix
   if prefix ~= nil then
-    local first, last = text('prefix', prefix, 5), key_after_prefix(prefix)
+    local first, after_prefix = text('prefix', prefix, 5), key_after_prefix(prefix)
     if not from or from < first then from = first end
-    if last and (not to or to > last) then to = last end
+    if after_prefix and (not to or to > after_prefix) then to = after_prefix end
     if to and from > to then from = to end -- no key lies between them: an empty range
   end
   return from, to
@@ -498,8 +499,8 @@ end
 
 local VERSIONED = true
 
--- Opens a scan. `start`: the C function, lib.flotilla_scan or, if `versioned` is set, lib.flotilla_cas_scan.
-local function begin_scan(self, start, range, versioned)
+-- Opens a scan. `c_scan`: the C function, lib.flotilla_scan or, if `versioned` is set, lib.flotilla_cas_scan.
+local function begin_scan(self, c_scan, range, versioned)
   local r, e, ret = ffi.new 'flotilla_range_t', self.shared.error, ffi.new 'flotilla_scan_t *[1]'
   range = options_of('scan', range, SCAN_OPTIONS, 4)
   local from, to = bounds_of(range)
@@ -510,7 +511,7 @@ local function begin_scan(self, start, range, versioned)
   r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, 4)
   r.page = u32('page', range.page, 4)
   r.keys_only = range.keys_only or false
-  local rc = start(c_handle(self), self.ns, r, ret, e)
+  local rc = c_scan(c_handle(self), self.ns, r, ret, e)
   keep_until_here(from, to)
   if rc ~= OK then return nil, error_from(e) end
   local shared = self.shared
@@ -691,6 +692,7 @@ function handle_index:queue()
     completion = ffi.new 'flotilla_completion_t',
   }, queue_meta)
   local batches = q.batches
+  -- Once the C queue is closed, its operations no longer use their batches.
   q.box, q.finalize = new_box('flotilla_queue_t *', ret[0], lib.flotilla_queue_close, shared.box, function()
     for tag, batch in pairs(batches) do
       batches[tag] = nil
@@ -716,6 +718,7 @@ local function submit(self, kind, tag, op, key, value, batch)
   op.ns = self.db.ns
   if key then op.key = bytes('key', key) end
   if value then op.value = bytes('value', value) end
+  -- Tags of the C queue are numbers. self.tags maps each to the caller's tag, which may have any type.
   self.next_tag = self.next_tag + 1
   local rc = lib.flotilla_queue_submit(self.box[0], op, self.next_tag, e)
   keep_until_here(key, value)

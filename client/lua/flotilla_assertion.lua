@@ -56,20 +56,20 @@ function key_index:sign(statement)
   for field in pairs(statement) do
     if not STATEMENT[field] then error(('a statement has no field %q'):format(tostring(field)), 2) end
   end
-  local since = statement.valid_from_ms
-  if type(since) == 'number' and not (since % 1 == 0 and math.abs(since) <= 2 ^ 53) then
+  local valid_from_ms = statement.valid_from_ms
+  if type(valid_from_ms) == 'number' and not (valid_from_ms % 1 == 0 and math.abs(valid_from_ms) <= 2 ^ 53) then
     error('valid_from_ms is a whole number, at most 2^53', 2)
   end
   for _, id in ipairs(statement.supersedes or {}) do
     if #id ~= 33 then error('an id has 33 bytes', 2) end
   end
-  local old = table.concat(statement.supersedes or {})
+  local superseded_ids = table.concat(statement.supersedes or {})
   s.subject, s.predicate = bytes_of(statement.subject), bytes_of(statement.predicate)
   s.object, s.payload = bytes_of(statement.object), bytes_of(statement.payload)
-  s.supersedes, s.supersedes_count = ffi.cast('const uint8_t *', old), #old / 33
-  s.has_valid_from, s.valid_from_ms = since ~= nil, since or 0
+  s.supersedes, s.supersedes_count = ffi.cast('const uint8_t *', superseded_ids), #superseded_ids / 33
+  s.has_valid_from, s.valid_from_ms = valid_from_ms ~= nil, valid_from_ms or 0
   local rc = lib.flotilla_assertion_sign(self.key, s, record, e)
-  keep_until_here(old, statement)
+  keep_until_here(superseded_ids, statement)
   if rc ~= 0 then return nil, ffi.string(e.message) end
   local ret = ffi.string(record.data, record.len)
   ffi.C.free(record.data)

@@ -13,8 +13,8 @@ struct flotilla_uv {
     uv_poll_t poll;
     uv_timer_t timer;
     struct flotilla *db;
-    bool awake;       /* the timer will fire in the next iteration of the loop */
-    unsigned closing; /* number of libuv handles (poll, timer) that are not closed yet */
+    bool timer_is_due; /* the timer will fire in the next iteration of the loop */
+    unsigned closing;  /* number of libuv handles (poll, timer) that are not closed yet */
     void (*stopped)(void *user);
     void *user;
 };
@@ -30,7 +30,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 static void on_timer(uv_timer_t *timer)
 {
     struct flotilla_uv *uv = timer->data;
-    uv->awake = false;
+    uv->timer_is_due = false;
     process_handle(uv);
 }
 
@@ -46,12 +46,12 @@ static void update_loop_ref(struct flotilla_uv *uv)
 /* Makes the loop process the handle again at its next deadline, or in the next iteration if there is work already. */
 static void set_timer(struct flotilla_uv *uv)
 {
-    int due = flotilla_timeout(uv->db);
-    uv->awake = due == 0;
-    if (due < 0)
+    int timeout_ms = flotilla_timeout(uv->db);
+    uv->timer_is_due = timeout_ms == 0;
+    if (timeout_ms < 0)
         uv_timer_stop(&uv->timer);
     else
-        uv_timer_start(&uv->timer, on_timer, (uint64_t)due, 0);
+        uv_timer_start(&uv->timer, on_timer, (uint64_t)timeout_ms, 0);
 }
 
 /* Sends and receives what is possible now, and sets the timer for the next time. */
@@ -91,6 +91,7 @@ int flotilla_uv_start(uv_loop_t *loop, struct flotilla *db, struct flotilla_uv *
     }
     uv_timer_init(loop, &uv->timer);
     uv->poll.data = uv->timer.data = uv;
+    /* only the poll handle keeps the loop alive: see update_loop_ref() */
     uv_unref((uv_handle_t *)&uv->timer);
     rc = uv_poll_start(&uv->poll, UV_READABLE, on_poll);
     if (rc != 0) {
@@ -106,9 +107,9 @@ int flotilla_uv_start(uv_loop_t *loop, struct flotilla *db, struct flotilla_uv *
 void flotilla_uv_wake(struct flotilla_uv *uv)
 {
     update_loop_ref(uv);
-    if (uv->awake)
+    if (uv->timer_is_due)
         return;
-    uv->awake = true;
+    uv->timer_is_due = true;
     uv_timer_start(&uv->timer, on_timer, 0, 0);
 }
 

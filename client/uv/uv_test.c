@@ -5,14 +5,14 @@
 
 #include "fake_server.inc"
 
-/* Answers each request with an empty status, which means OK. */
+/* Answers each request with OK. */
 static void serve(struct fake *s)
 {
     struct net_frame f;
     if (!fake_hello(s))
         return;
     while (fake_request(s, &f))
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+        fake_answer(s, &f, OK_RESPONSE);
 }
 
 /* Answers three requests, then closes the connection. */
@@ -22,7 +22,7 @@ static void serve_a_few(struct fake *s)
     if (!fake_hello(s))
         return;
     for (int i = 0; i < 3 && fake_request(s, &f); i++)
-        fake_answer(s, &f, bytes_from("\x0a\x00", 2));
+        fake_answer(s, &f, OK_RESPONSE);
 }
 
 static void never_answer(struct fake *s)
@@ -110,10 +110,10 @@ TEST(uv_loop_ends_when_nothing_is_pending)
     fake_start(&s);
     struct work *w = work_new(s.endpoint, 20000);
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0); /* returns at once */
-    submit(w, 50, 500);
+    submit(w, 50, /* more */ 500);
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0);
     CHECK_EQ(w->ok, 550);
-    submit(w, 1, 0); /* once more, on the same connection */
+    submit(w, 1, /* more */ 0); /* once more, on the same connection */
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0);
     CHECK_EQ(w->ok, 551);
     CHECK_EQ(atomic_load(&s.connections), 1);
@@ -126,10 +126,10 @@ TEST(uv_loop_sees_connections_come_and_go)
     struct fake s = { .scripts = { serve_a_few } };
     fake_start(&s);
     struct work *w = work_new(s.endpoint, 20000);
-    submit(w, 5, 25);
+    submit(w, 5, /* more */ 25);
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0);
     CHECK_EQ(w->ok, 30);
-    CHECK(atomic_load(&s.connections) >= 10);
+    CHECK(atomic_load(&s.connections) >= 10); /* each one answers three requests */
     work_free(w);
     fake_stop(&s);
 }
@@ -141,7 +141,7 @@ TEST(uv_loop_serves_several_servers)
     fake_start(&b);
     a.user = b.endpoint;
     struct work *w = work_new(a.endpoint, 20000);
-    submit(w, 20, 100);
+    submit(w, 20, /* more */ 100);
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0);
     CHECK_EQ(w->ok, 120);
     work_free(w);
@@ -153,8 +153,8 @@ TEST(uv_loop_ends_operations_at_their_deadline)
 {
     struct fake s = { .scripts = { never_answer } };
     fake_start(&s);
-    struct work *w = work_new(s.endpoint, 200);
-    submit(w, 3, 0);
+    struct work *w = work_new(s.endpoint, /* timeout_ms */ 200);
+    submit(w, 3, /* more */ 0);
     CHECK_EQ(uv_run(&w->loop, UV_RUN_DEFAULT), 0);
     CHECK_EQ(w->done, 3);
     CHECK_EQ(w->ok, 0);
@@ -167,7 +167,7 @@ TEST(uv_stop_leaves_operations_pending)
     struct fake s = { .scripts = { never_answer } };
     fake_start(&s);
     struct work *w = work_new(s.endpoint, 20000);
-    submit(w, 3, 0);
+    submit(w, 3, /* more */ 0);
     uv_run(&w->loop, UV_RUN_NOWAIT);
     CHECK_EQ(flotilla_pending(w->db), 3);
     work_free(w); /* work_free() calls flotilla_close(), which ends the operations */

@@ -11,7 +11,7 @@
 int main(int argc, char **argv)
 {
     struct flotilla_error error;
-    struct flotilla_assertion_page page = { 0 }, before = { 0 };
+    struct flotilla_assertion_page page = { 0 }, previous_page = { 0 };
     struct flotilla *db = NULL;
     unsigned good = 0, bad = 0;
     uint32_t ns;
@@ -30,19 +30,20 @@ int main(int argc, char **argv)
         rc = flotilla_assertion_query(db, ns, &query, &page, &error);
         for (size_t i = 0; i < page.count; i++) {
             struct flotilla_statement s;
-            bool sound = flotilla_assertion_read(page.items[i].record, &s, &error) == FLOTILLA_OK &&
-                         s.subject.len == query.subject.len &&
-                         memcmp(s.subject.data, query.subject.data, s.subject.len) == 0;
-            *(sound ? &good : &bad) += 1;
-            if (sound)
+            bool genuine =
+                flotilla_assertion_read(page.items[i].record, &s, &error) == FLOTILLA_OK &&
+                s.subject.len == query.subject.len &&
+                memcmp(s.subject.data, query.subject.data, s.subject.len) == 0;
+            *(genuine ? &good : &bad) += 1;
+            if (genuine)
                 printf("%02x%02x%02x%02x  %.*s: %.*s\n", s.author[0], s.author[1], s.author[2],
                        s.author[3], (int)s.predicate.len, (const char *)s.predicate.data,
                        (int)s.object.len, (const char *)s.object.data);
         }
         bad += (unsigned)page.missing_count;
-        flotilla_assertion_page_free(&before);
+        flotilla_assertion_page_free(&previous_page);
         /* query.after points into this page, so the page is freed after the next query */
-        before = page;
+        previous_page = page;
         query.after = page.next;
         if (!page.more)
             break;
@@ -51,7 +52,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "auditor: %s\n", error.message);
     else
         printf("%u signed by their authors, %u forged or missing\n", good, bad);
-    flotilla_assertion_page_free(&before);
+    flotilla_assertion_page_free(&previous_page);
     flotilla_close(db);
     return rc != FLOTILLA_OK || bad > 0;
 }

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { ROWS = 100, WINDOW = 8 };
+enum { BATCH_ROWS = 100, WINDOW = 8 };
 
 struct load;
 
@@ -25,7 +25,7 @@ struct slot { /* one batch: filled, sent, completed, filled again */
 struct load {
     struct flotilla *db;
     struct slot slots[WINDOW];
-    unsigned long next, total, done;
+    unsigned long next, total, done; /* rows: the next to send, all, acknowledged */
     char failure[600];
 };
 
@@ -48,7 +48,7 @@ static int fill(struct slot *slot)
     struct load *load = slot->load;
     char key[32], value[64];
     flotilla_batch_clear(slot->batch);
-    for (int i = 0; i < ROWS && load->next < load->total; i++, load->next++) {
+    for (int i = 0; i < BATCH_ROWS && load->next < load->total; i++, load->next++) {
         snprintf(key, sizeof key, "bulk/%010lu", load->next);
         snprintf(value, sizeof value, "row %lu of %lu", load->next, load->total);
         int code = flotilla_batch_put(slot->batch, FLOTILLA_NAMESPACE, FLOTILLA_TEXT(key),
@@ -104,13 +104,13 @@ int main(int argc, char **argv)
         fprintf(stderr, "bulk_load: %s\n", error.message);
         return 1;
     }
-    bool memory = true;
+    bool has_memory = true;
     for (int i = 0; i < WINDOW; i++) {
         load.slots[i] = (struct slot){ .load = &load, .batch = flotilla_batch_new() };
-        memory = memory && load.slots[i].batch != NULL;
+        has_memory = has_memory && load.slots[i].batch != NULL;
     }
     clock_gettime(CLOCK_MONOTONIC, &from);
-    int code = memory && load.total > 0 ? run(&load, &error) : FLOTILLA_OK;
+    int code = has_memory && load.total > 0 ? run(&load, &error) : FLOTILLA_OK;
     clock_gettime(CLOCK_MONOTONIC, &to);
     /* ends the requests in flight; only then may their batches be freed */
     flotilla_close(load.db);

@@ -34,6 +34,8 @@ static enum outcome swap(struct flotilla *db, struct flotilla_bytes key, uint64_
             return AGAIN;
         if (code != FLOTILLA_CONFLICT && code != FLOTILLA_UNDETERMINED)
             return FAILED;
+        /* The write may have been done, by this try or an earlier one: the value shows it. If the key is untouched,
+         * the loop sends the write again. */
         doubtful = true;
         if (flotilla_cas_get(db, FLOTILLA_NAMESPACE, key, &now, error) != FLOTILLA_OK)
             return FAILED;

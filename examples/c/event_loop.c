@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { WINDOW = 64 };
+enum { WINDOW = 64 }; /* writes in flight at a time */
 
 struct program {
     struct flotilla_uv *uv;
@@ -79,6 +79,7 @@ int main(int argc, char **argv)
 
     flotilla_uv_stop(p.uv, NULL, NULL);
     uv_close((uv_handle_t *)&p.timer, NULL);
+    /* libuv finishes closing its handles in the loop */
     uv_run(loop, UV_RUN_DEFAULT);
     uv_loop_close(loop);
     flotilla_close(db);
