@@ -5,7 +5,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
   SOURCES access.c audit.c users.c users_copy.c ballast.c assertions.c assertion_append.c assertion_write.c assertion_query.c assertion_read.c assertion_reindex.c cores.c fan_out.c eventual.c eventual_function.c eventual_join.c eventual_merge.c eventual_read.c eventual_send.c eventual_stamp.c eventual_write.c
           backup.c backup_begin.c backup_cut.c backup_read.c restore.c
           hashed.c hashed_page.c hashed_scan.c hashed_write.c local_read.c sharding.c calls.c backend.c kv.c kv_route.c forward.c kv_scan.c kv_batch.c namespaces.c tso.c admin.c script_api.c script_assertions.c node_info.c
-          pd_client.c cluster.c cluster_queries.c cluster_changes.c cluster_overview.c region_health.c readiness.c heat.c slow.c overview.c pd_service.c enroll.c login.c attempts.c init.c join.c key_commands.c run_operators.c routes.c reports.c recover_commands.c revoked.c store_check.c
+          pd_client.c stores_file.c cluster.c cluster_queries.c cluster_changes.c cluster_overview.c region_health.c readiness.c heat.c slow.c overview.c pd_service.c enroll.c login.c attempts.c init.c join.c key_commands.c run_operators.c routes.c reports.c recover_commands.c revoked.c store_check.c
           console.c metrics.c http.c http_assertions.c web.c web_alerts.c web_cluster.c web_decisions.c web_guard.c web_heat.c web_keys.c web_regions.c node.c main.c
   TEST_USES sim_world client
   TESTS access_test.c attempts_test.c assertion_read_test.c assertions_test.c ballast_test.c calls_test.c cluster_queries_test.c hashed_page_test.c join_test.c kv_test.c login_test.c namespaces_test.c

@@ -26,8 +26,7 @@
 #define SEARCH_NS    (3000 * MS)  /* pause between two searches with cluster.join */
 enum {
     REDIRECTS_MAX = 3,
-    UNKNOWN_MAX = 8,            /* unknown namespaces that are remembered */
-    STORES_FILE_MAX = 16 << 20, /* bytes */
+    UNKNOWN_MAX = 8, /* unknown namespaces that are remembered */
 };
 
 /* A namespace that a request has named and that this store does not know. */
@@ -75,14 +74,7 @@ struct node_pd_client {
     struct env_job version_job;
     err_t version_rc;      /* result of `version_job` */
     struct env_lane *lane; /* writes the files STORES and IDENT */
-    struct env_job stores_job;
-    /* Contents of the file STORES. `writing` is being written, and `newer` is written next; empty: nothing. */
-    struct buf writing, newer;
-    bool is_writing;
-    err_t write_rc; /* of the last write */
-    struct err write_error;
-    struct list save_waits; /* struct node_stores_wait */
-    char stores_path[CONFIG_PATH_MAX + 16];
+    struct stores_file stores_file;
 };
 
 uint32_t node_pd_client_version(const struct node_pd_client *a)
@@ -164,66 +156,9 @@ void node_pd_client_partition(struct node_pd_client *a, const uint64_t *stores, 
 
 /* ---- The file STORES ----------------------------------------------------------------------- */
 
-static void write_stores_file(struct env_job *job)
+void node_pd_client_wait_saved(struct node_pd_client *a, struct stores_file_wait *w)
 {
-    struct node_pd_client *a = container_of(job, struct node_pd_client, stores_job);
-    a->write_error = (struct err){ 0 };
-    a->write_rc =
-        env_write_file(a->node->env, a->stores_path, buf_bytes(&a->writing), &a->write_error);
-    if (a->write_rc != ERR_OK)
-        logger_warn(a->node->log,
-                    "the list of stores could not be saved: after a restart the addresses in the "
-                    "config must lead to the cluster",
-                    logger_err(&a->write_error));
-}
-
-static void save_stores(struct node_pd_client *a);
-
-/* Called when a write of the file STORES has ended. If there are newer contents, writes them; else calls back everybody
- * who waits until the list of stores is saved. */
-static void stores_write_ended(struct env_job *job)
-{
-    struct node_pd_client *a = container_of(job, struct node_pd_client, stores_job);
-    a->is_writing = false;
-    if (a->newer.len > 0) {
-        save_stores(a);
-        return;
-    }
-    while (!list_empty(&a->save_waits)) {
-        struct node_stores_wait *w =
-            container_of(list_pop_front(&a->save_waits), struct node_stores_wait, link);
-        w->done(w, a->write_rc, &a->write_error);
-    }
-}
-
-void node_pd_client_wait_saved(struct node_pd_client *a, struct node_stores_wait *w)
-{
-    list_init(&w->link);
-    if (a->is_writing)
-        list_push_back(&a->save_waits, &w->link);
-    else
-        w->done(w, a->write_rc, &a->write_error);
-}
-
-/* Begins to write `newer` to the file STORES. If a write is running, its end calls this function again. */
-static void save_stores(struct node_pd_client *a)
-{
-    if (a->is_writing)
-        return;
-    buf_free(&a->writing);
-    a->writing = buf_take(&a->newer);
-    a->is_writing = true;
-    a->stores_job = (struct env_job){ .run = write_stores_file, .done = stores_write_ended };
-    env_work(a->lane, &a->stores_job);
-}
-
-/* Appends the content of the file STORES. */
-static void put_stores_file(const struct node_pd_client *a, struct buf *out)
-{
-    pd_metadata_put_stores(&a->metadata, out);
-    pd_metadata_put_namespaces(&a->metadata, out);
-    pd_metadata_put_users(&a->metadata, out);
-    pd_metadata_put_revoked(&a->metadata, out);
+    stores_file_wait(&a->stores_file, w);
 }
 
 /* Called when the cached stores, namespaces, users or revoked certificates have changed. Connects to new addresses,
@@ -232,9 +167,7 @@ static void metadata_changed(struct node_pd_client *a)
 {
     connect_stores(a);
     node_revoked_apply(a->node);
-    buf_clear(&a->newer);
-    put_stores_file(a, &a->newer);
-    save_stores(a);
+    stores_file_save(&a->stores_file, &a->metadata);
 }
 
 void node_pd_client_store_lost(struct node_pd_client *a, uint64_t store)
@@ -250,11 +183,7 @@ void node_pd_client_store_lost(struct node_pd_client *a, uint64_t store)
 
 err_t node_pd_client_save_stores(struct node_pd_client *a, struct err *e)
 {
-    struct buf file = { 0 };
-    put_stores_file(a, &file);
-    err_t rc = env_write_file(a->node->env, a->stores_path, buf_bytes(&file), e);
-    buf_free(&file);
-    return rc;
+    return stores_file_save_now(&a->stores_file, &a->metadata, e);
 }
 
 /* Loads the file STORES, and adds the stores of the config file. If STORES cannot be read, the node finds the cluster
@@ -262,22 +191,8 @@ err_t node_pd_client_save_stores(struct node_pd_client *a, struct err *e)
 static void load_stores(struct node_pd_client *a)
 {
     const struct config *c = &a->node->config;
-    struct buf bytes = { 0 };
     struct err e = { 0 };
-    err_t rc = env_read_file(a->node->env, a->stores_path, STORES_FILE_MAX, &bytes, &e);
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_stores(&a->metadata, buf_bytes(&bytes), &e);
-    bool changed = false;
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_users(&a->metadata, buf_bytes(&bytes), &changed, &e);
-    if (rc == ERR_OK)
-        rc = pd_metadata_read_revoked(&a->metadata, buf_bytes(&bytes), &changed, &e);
-    if (rc == ERR_OK)
-        (void)pd_metadata_read_namespaces(&a->metadata, buf_bytes(&bytes));
-    else if (rc == ERR_NOT_FOUND)
-        rc = ERR_OK;
-    buf_free(&bytes);
-    if (rc != ERR_OK)
+    if (stores_file_load(&a->stores_file, &a->metadata, &e) != ERR_OK)
         logger_warn(a->node->log, "the list of stores could not be read", logger_err(&e));
     /* While a store has a min_version below PD_VERSION_USERS, the cluster can have no users. So the empty list of users
      * is valid. A gateway's min_version does not prevent users, so a gateway waits for the PD leader's list. */
@@ -860,13 +775,12 @@ err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct er
         abort(); /* no memory for a small struct */
     a->node = n;
     a->timer.fire = heartbeat_if_due;
-    list_init(&a->save_waits);
     a->min_version = storage_ident(n->store)->min_version;
     a->operators = (struct node_operators){ .regions = n->regions, .log = n->log };
-    snprintf(a->stores_path, sizeof a->stores_path, "%s/STORES", n->config.data_dir);
     node_reports_init(&a->reports, env_random_u64(n->env));
     *ret = a;
     err_t rc = env_lane_open(n->env, ENV_LANE_BULK, "node-files", &a->lane, e);
+    stores_file_init(&a->stores_file, n->env, n->log, a->lane, n->config.data_dir);
     if (rc == ERR_OK)
         rc = pd_metadata_open(&a->metadata, n->env, e);
     if (rc == ERR_OK)
@@ -901,7 +815,6 @@ void node_pd_client_close(struct node_pd_client *a)
     pd_metadata_close(&a->metadata);
     node_reports_free(&a->reports);
     buf_free(&a->heartbeat);
-    buf_free(&a->newer);
-    buf_free(&a->writing);
+    stores_file_free(&a->stores_file);
     free(a);
 }

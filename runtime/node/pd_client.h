@@ -14,6 +14,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "pd/metadata.h"
+#include "stores_file.h"
 
 struct node;
 struct node_pd_client;
@@ -41,14 +42,9 @@ void node_pd_client_store_moved(struct node_pd_client *a, uint64_t store,
 /* Marks a store as removed from the cluster, because it is lost for good (recover_commands.h). The PD leader need not
  * know that yet. */
 void node_pd_client_store_lost(struct node_pd_client *a, uint64_t store);
-/* A caller that waits until the current list of stores is saved in the file STORES. */
-struct node_stores_wait {
-    void (*done)(struct node_stores_wait *w, err_t rc, const struct err *e);
-    struct list link;
-};
 /* Calls w->done once, when the list of stores is saved in the file STORES, or could not be saved; perhaps before this
  * function returns. */
-void node_pd_client_wait_saved(struct node_pd_client *a, struct node_stores_wait *w);
+void node_pd_client_wait_saved(struct node_pd_client *a, struct stores_file_wait *w);
 /* Writes the file STORES now. Blocks: call it before the event loop runs. */
 MUST_USE err_t node_pd_client_save_stores(struct node_pd_client *a, struct err *e);
 

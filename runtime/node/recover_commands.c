@@ -287,11 +287,11 @@ static void mark_lost(void *user, struct line *l)
 
 /* A call of recover.plan that is answered when the list of stores is saved. */
 struct planning {
-    struct node_stores_wait wait;
+    struct stores_file_wait wait;
     struct script_call *call;
 };
 
-static void save_ended(struct node_stores_wait *w, err_t rc, const struct err *e)
+static void save_ended(struct stores_file_wait *w, err_t rc, const struct err *e)
 {
     struct planning *p = container_of(w, struct planning, wait);
     struct err why = *e;
