@@ -46,7 +46,8 @@ static bool find_ports(unsigned *ports, unsigned count)
         fds[n] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (fds[n] < 0 || bind(fds[n], (struct sockaddr *)&a, sizeof a) != 0 ||
             getsockname(fds[n], (struct sockaddr *)&a, &len) != 0) {
-            n += fds[n] >= 0; /* so that this socket is closed too */
+            if (fds[n] >= 0)
+                close(fds[n]);
             break;
         }
         ports[n] = ntohs(a.sin_port);

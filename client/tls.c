@@ -192,13 +192,15 @@ bool client_tls_start(struct client_conn *c)
         return false;
     reload_changed_files(t);
     s->ssl = t->SSL_new(t->context);
+    if (s->ssl == NULL)
+        return false; /* client_tls_end() frees `s` */
     s->in = t->BIO_new(t->BIO_s_mem());
     s->out = t->BIO_new(t->BIO_s_mem());
-    if (s->ssl == NULL || s->in == NULL || s->out == NULL)
-        return false; /* client_tls_end() frees `s` and s->ssl */
+    t->SSL_set_bio(s->ssl, s->in, s->out); /* from now on s->ssl owns both */
+    if (s->in == NULL || s->out == NULL)
+        return false;
     /* an empty buffer means that more bytes will come, not that the connection has ended */
     t->BIO_ctrl(s->in, BIO_C_SET_BUF_MEM_EOF_RETURN, -1, NULL);
-    t->SSL_set_bio(s->ssl, s->in, s->out);
     t->SSL_set_connect_state(s->ssl);
     return true;
 }

@@ -68,6 +68,9 @@ static int send_slot(struct slot *slot, struct flotilla_error *error)
     int code = slot->again ? FLOTILLA_OK : fill(slot);
     if (code == FLOTILLA_OK)
         code = flotilla_submit(slot->load->db, &op, batch_done, slot, error);
+    else
+        snprintf(error->message, sizeof error->message, "a batch could not be filled: %s",
+                 flotilla_code_name(code));
     slot->in_flight = code == FLOTILLA_OK;
     slot->again = false;
     return code;

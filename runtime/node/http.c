@@ -104,8 +104,10 @@ static struct http_conn *conn_of(struct MHD_Connection *c)
     return info != NULL ? info->socket_context : NULL;
 }
 
-static enum MHD_Result answer(struct MHD_Connection *c, unsigned code, const char *type,
-                              struct bytes text)
+/* Sends a response with a copy of `text`. `headers`: `count` further headers, each a name and a value. */
+static enum MHD_Result answer_with_headers(struct MHD_Connection *c, unsigned code,
+                                           const char *type, struct bytes text,
+                                           const char *const headers[][2], size_t count)
 {
     void *data; /* the library takes a pointer without const, but copies the bytes */
     memcpy(&data, &text.data, sizeof data);
@@ -117,9 +119,17 @@ static enum MHD_Result answer(struct MHD_Connection *c, unsigned code, const cha
         MHD_add_response_header(r, "Connection", "close");
     MHD_add_response_header(r, "Content-Type", type);
     MHD_add_response_header(r, "Cache-Control", "no-store");
+    for (size_t i = 0; i < count; i++)
+        MHD_add_response_header(r, headers[i][0], headers[i][1]);
     enum MHD_Result ok = MHD_queue_response(c, code, r);
     MHD_destroy_response(r);
     return ok;
+}
+
+static enum MHD_Result answer(struct MHD_Connection *c, unsigned code, const char *type,
+                              struct bytes text)
+{
+    return answer_with_headers(c, code, type, text, NULL, 0);
 }
 
 /* ---- Names -------------------------------------------------------------------------------- */
@@ -446,20 +456,10 @@ static enum MHD_Result answer_page(struct MHD_Connection *c, const struct web_re
         { "Cross-Origin-Opener-Policy", "same-origin" },
         { "Referrer-Policy", "no-referrer" },
         { "X-Content-Type-Options", "nosniff" },
-        { "Cache-Control", "no-store" },
-        { "Content-Type", page->type },
     };
     struct bytes text = page->json.len > 0 ? buf_bytes(&page->json) : page->body;
-    void *data; /* as in answer() */
-    memcpy(&data, &text.data, sizeof data);
-    struct MHD_Response *r = MHD_create_response_from_buffer(text.len, data, MHD_RESPMEM_MUST_COPY);
-    if (r == NULL)
-        return MHD_NO;
-    for (size_t i = 0; i < sizeof headers / sizeof *headers; i++)
-        MHD_add_response_header(r, headers[i][0], headers[i][1]);
-    enum MHD_Result ok = MHD_queue_response(c, page->code, r);
-    MHD_destroy_response(r);
-    return ok;
+    return answer_with_headers(c, page->code, page->type, text, headers,
+                               sizeof headers / sizeof *headers);
 }
 
 /* Returns why a request may not see the page; NULL: it may. */

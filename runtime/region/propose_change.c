@@ -69,7 +69,7 @@ err_t region_change_propose(struct region *r, enum command_kind kind, struct byt
 {
     uint64_t hlc;
     if (!region_clock_stamp(r->rs, &hlc))
-        return err_set(e, ERR_SERVER_IS_BUSY, "no stamp is left in this millisecond: try again");
+        return err_set(e, ERR_SERVER_IS_BUSY, "this store's clock gives no stamp now: try again");
     size_t len = STORAGE_ENTRY_HEADER + STORAGE_COMMAND_HEADER + body.len;
     struct region_entry *entry = region_entry_new((uint32_t)len);
     if (entry == NULL)

@@ -20,7 +20,8 @@
 struct storage_export;
 
 /* Begins an export of the rows as they are now, consistently over all families. Call it on the loop thread while no
- * apply runs; it does not read the disk. `range` is copied. The engine keeps old versions of rows until the close. */
+ * apply changes rows of the range; it does not read the disk. `range` is copied. The engine keeps old versions of rows
+ * until the close. */
 MUST_USE err_t storage_export_open(struct storage *store, const struct storage_range *range,
                                    struct storage_export **ret, struct err *e);
 /* Appends the next rows to `out`: at most max_bytes, but at least one row. `*end`: there are no

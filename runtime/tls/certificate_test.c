@@ -100,6 +100,7 @@ TEST(a_key_stays_with_its_owner)
     CHECK_OK(tls_fingerprint(buf_bytes(&node.certificate), other, &e), e);
     CHECK(memcmp(fingerprint, other, sizeof other) != 0);
     /* Changes each byte of the request in turn. The request is then refused, unless the byte has no meaning. */
+    size_t accepted = 0;
     for (size_t i = 0; i < request.certificate.len; i++) {
         struct buf refused = { 0 };
         uint8_t *byte = &request.certificate.data[i], was = *byte;
@@ -107,9 +108,11 @@ TEST(a_key_stays_with_its_owner)
         err_t rc = tls_sign_request(&authority, buf_bytes(&request.certificate), TLS_NODE, "x", NOW,
                                     CERTIFICATE_DAYS, &refused, &e);
         CHECK(rc == ERR_INVALID_ARGUMENT || rc == ERR_OK);
+        accepted += rc == ERR_OK;
         *byte = was;
         buf_free(&refused);
     }
+    CHECK(accepted < 20); /* the signature alone has more than 90 characters */
     CHECK_EQ(tls_fingerprint(BYTES("hello"), other, &e), ERR_INVALID_ARGUMENT);
     tls_pair_free(&authority);
     tls_pair_free(&request);
