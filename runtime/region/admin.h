@@ -38,8 +38,8 @@ struct region_admin {
 
 /* Returns true if the entry is an administrative one. */
 bool region_admin_is_entry(const struct raft_ent *ent);
-/* Returns true while an administrative entry that changes or ends this region is being applied. Meanwhile the region
- * can neither be removed nor replaced. */
+/* Returns true while an administrative entry that changes or ends this region is being applied, or a merge that
+ * ends it waits only for the engine. Meanwhile the region can neither be removed nor replaced. */
 bool region_admin_is_running(const struct region *r);
 /* Returns true if the administrative entry may be applied now. Call this when all entries before it are applied. The
  * entry waits until its commit index is durable, and a merge also until the right region has applied its fence. While

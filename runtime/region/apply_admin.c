@@ -74,10 +74,29 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     return false;
 }
 
+/* Returns true if a merge that ends this region is past region_admin_may_apply(), and waits for its engine batch. */
+static bool merge_is_queued(const struct region *right)
+{
+    list_for_each(node, &right->rs->applier.tasks) {
+        const struct region_apply_task *t = container_of(node, struct region_apply_task, node);
+        if (!t->admin)
+            continue;
+        struct raft_ent ent = region_entry_ent(t->entries[0]);
+        enum command_kind kind;
+        struct bytes body;
+        struct region_merge m;
+        if (decode_admin_command(&ent, &kind, &body) && kind == COMMAND_MERGE &&
+            region_merge_decode(body, &m) == ERR_OK && m.right == right->meta.id)
+            return true;
+    }
+    return false;
+}
+
 bool region_admin_is_running(const struct region *r)
 {
     const struct region_admin *admin = &r->rs->applier.batch.admin;
-    return admin->kind != REGION_ADMIN_NONE && (admin->region == r || admin->merged == r);
+    return (admin->kind != REGION_ADMIN_NONE && (admin->region == r || admin->merged == r)) ||
+           merge_is_queued(r);
 }
 
 bool region_admin_may_apply(struct region *r, const struct raft_ent *ent)

@@ -185,6 +185,48 @@ TEST(merge_without_its_right_region_waits_for_a_snapshot)
     CHECK(reached > 0);
 }
 
+/* Store `f` has the fence, but lacks later entries of the right region, which the leader's log has dropped. So `f` gets
+ * a snapshot of that region. The snapshot arrives while the merge waits for the engine batch of a third region. It must
+ * not replace the right region then: the merge would not find that region, and the store would fail. */
+TEST(merge_that_waits_for_the_engine_keeps_its_right_region)
+{
+    struct cluster *c = cluster_of(1800, MEMBERS, /* behind_max */ 2);
+    struct err e = { 0 };
+    put_many(leader(c), 10);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    run_for(c, 2 * SECOND);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1);
+    hand_over(c, 20, m);
+    merge_start(c, 1, 20);
+    for (int i = 0; i < 1000 && !info_of(f, 20).fenced; i++)
+        run_for(c, MS);
+    f->regions->config.apply_inline_bytes = 0; /* all entries are applied in the APPLY lane */
+    sim_world_stall_lane(f->world, ENV_LANE_APPLY, 5 * SECOND);
+    sim_world_stall_lane(f->world, ENV_LANE_BULK, 2 * SECOND);
+    CHECK_EQ(put_now(c, leader_of(c, 30), "k7", "v"), ERR_OK);
+    c->lost[m->id][f->id] = true;
+    for (int i = 0; i < 5; i++) { /* entries without an effect, like writes that follow a fence */
+        propose_fence(m, 1, 20);
+        run_for(c, 10 * MS);
+    }
+    CHECK_OK(storage_flush(m->store, &e), e);
+    CHECK_OK(storage_maintain(m->store, &e), e);
+    /* the leader proposes the merge, but cannot apply it yet */
+    sim_world_stall_lane(m->world, ENV_LANE_LOG, 5 * SECOND);
+    region_log_trim_tick(m->regions);
+    region_merge_tick(m->regions);
+    c->lost[m->id][f->id] = false;
+    for (int i = 0; i < 40000 && info_of(f, 20).id != 0; i++)
+        run_for(c, MS / 10);
+    CHECK(region_stats(m->regions)->snapshots_sent > 0 && !list_empty(&f->regions->applier.tasks));
+    sim_world_stall_lane(f->world, ENV_LANE_BULK, 10 * SECOND); /* delays an installation */
+    wait_until_removed(c, 20);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+}
+
 /* Tries to write k7 through store `f`. Before each attempt, store `g` transfers the leadership of regions 20 and 30 to
  * `f`, if `g` leads them. Returns true if the write was accepted. Neither store has applied the merge, and `g` applies
  * no entries at all. */
