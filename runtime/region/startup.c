@@ -9,6 +9,10 @@
 
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job)
 {
+    if (lane == NULL) {
+        assert(rs->closing);
+        return;
+    }
     if (!rs->recovery.running) {
         env_work(lane, job);
         return;

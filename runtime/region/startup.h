@@ -29,7 +29,8 @@ struct region_recovery {
 MUST_USE err_t region_recover(struct region_store *rs, struct err *e);
 /* Makes the region apply its log up to `index` before the store serves. Has no effect if the store serves already. */
 void region_recover_to(struct region *r, raft_index index);
-/* Gives a job to a lane. Before the store serves, region_recover() runs the job on this thread instead. */
+/* Gives a job to a lane. Before the store serves, region_recover() runs the job on this thread instead. If the
+ * store stops and has closed the lane (NULL), the job never runs: the next start does its work, as after a crash. */
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job);
 /* Called when a split creates the region `right`. Returns true if that region must not open, because this store already
  * has a later state of it: a snapshot that waits for its keys, or the tombstone of its peer. If so, takes over the

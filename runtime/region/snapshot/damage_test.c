@@ -217,6 +217,49 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
     cluster_free(c);
 }
 
+/* A store applies a split while it stops, when its BULK lane is closed. The right half must not open, because the store
+ * has its tombstone. In the second round the store has a later snapshot of the right half, which waits for the split as
+ * in the test above. The rows can be neither deleted nor written now: that is left to the next start. */
+TEST(snapshot_or_tombstone_of_a_right_half_does_not_prevent_a_stop)
+{
+    for (unsigned has_snapshot = 0; has_snapshot < 2; has_snapshot++) {
+        struct cluster *c = cluster_of(2150, MEMBERS, /* behind_max */ 10);
+        struct machine *late = follower(c, 1);
+        uint64_t peer = 200 + late->id - 1;
+        put_many(leader(c), 10);
+        run_for(c, SECOND);
+        late->isolated = true;
+        write_and_flush(c, 1, "k1", late);
+        late->isolated = false;
+        settle(c, 1, STORES_1_TO_3);
+        region_tombstone_add(late->regions, 20, (struct region_tombstone){ .peer = peer });
+        if (has_snapshot) {
+            split_at(c, 1, "k5", 20);
+            remove_peer(c, 20, peer);
+            change_one(c, 20, RAFT_CC_LEARNER, 300, late->id);
+            settle(c, 20, STORES_1_TO_3);
+            machine_crash(late, SIM_CRASH_LOSE);
+            machine_boot(late);
+            sim_disk_plan_fault(late->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
+            machine_open(late);
+        }
+        late->regions->config.apply_inline_bytes = 0; /* the split is applied in the APPLY lane */
+        sim_world_stall_lane(late->world, ENV_LANE_APPLY, 60 * SECOND);
+        if (!has_snapshot)
+            split_at(c, 1, "k5", 20);
+        run_for(c, 3 * SECOND);
+        CHECK_EQ(region_stats(late->regions)->splits, 0);
+        region_store_stop(late->regions, /* clean */ true);
+        CHECK_EQ(region_stats(late->regions)->splits, 1);
+        region_store_close(late->regions);
+        storage_close(late->store);
+        machine_open(late);
+        settle(c, 20, STORES_1_TO_3);
+        compare(c, 20);
+        cluster_free(c);
+    }
+}
+
 /* A store gets region 20 by a snapshot, and merges it into region 1. A crash undoes the snapshot and the merge in the
  * engine. After the restart, the first `failed_opens` attempts to open the snapshot's file fail, because there is no
  * descriptor. Region 1 must wait for the rows of region 20 before it applies the merge again. No other store can offer
