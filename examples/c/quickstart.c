@@ -40,13 +40,15 @@ int main(int argc, char **argv)
     struct flotilla_bytes seat = FLOTILLA_TEXT("seat/12A");
     uint64_t version = 0;
     must(flotilla_cas_get(db, NS, seat, &value, &error), "cas get");
-    uint64_t seen = value.found ? value.version : 0;
+    uint64_t version_read = value.found ? value.version : 0;
     flotilla_value_free(&value);
-    must(flotilla_cas_put(db, NS, seat, seen, FLOTILLA_TEXT("ada"), &version, NULL, &error), "cas");
+    must(flotilla_cas_put(db, NS, seat, version_read, FLOTILLA_TEXT("ada"), &version, NULL, &error),
+         "cas");
     printf("seat/12A is ada's at version %" PRIu64 "\n", version);
 
     struct flotilla_value current;
-    int code = flotilla_cas_put(db, NS, seat, seen, FLOTILLA_TEXT("bob"), NULL, &current, &error);
+    int code =
+        flotilla_cas_put(db, NS, seat, version_read, FLOTILLA_TEXT("bob"), NULL, &current, &error);
     if (code != FLOTILLA_CONFLICT) {
         fprintf(stderr, "bob got a seat that is taken: %s\n", flotilla_code_name(code));
         return 1;
@@ -74,7 +76,7 @@ int main(int argc, char **argv)
     flotilla_scan_close(scan);
 
     uint64_t first;
-    must(flotilla_get_tso(db, 2, &first, &error), "tso");
+    must(flotilla_get_tso(db, /* count */ 2, &first, &error), "tso");
     printf("timestamps %" PRIu64 " and %" PRIu64 "\n", first, first + 1);
 
     flotilla_close(db);

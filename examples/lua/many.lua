@@ -12,7 +12,7 @@ local sent, done, failed = 0, 0, 0
 while done < count do
   while sent < count and q:pending() < WINDOW do
     sent = sent + 1
-    assert(q:put(('many/%07d'):format(sent), 'value ' .. sent, sent))
+    assert(q:put(('many/%07d'):format(sent), 'value ' .. sent, sent)) -- key, value, tag
   end
   local outcome = q:next()
   done = done + 1

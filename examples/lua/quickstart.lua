@@ -9,7 +9,7 @@ assert(db:put('greeting', 'hello'))
 print('greeting = ' .. assert(db:get 'greeting'))
 
 -- Two people want the same seat: the version decides, and the second one gets an error with the name of the first.
-local version = assert(db:cas_put('seat', 0, 'ada'))
+local version = assert(db:cas_put('seat', 0, 'ada')) -- version 0: the key must not exist
 local _, err = db:cas_put('seat', 0, 'bob')
 if err and err.code == 'CONFLICT' then print(('bob is too late: %s has it'):format(err.value)) end
 assert(db:cas_delete('seat', version))
@@ -17,6 +17,7 @@ assert(db:cas_delete('seat', version))
 for i, fruit in ipairs { 'apple', 'banana', 'cherry' } do
   assert(db:put('fruit/' .. i, fruit))
 end
+-- All keys that begin with 'fruit/': '0' is the character after '/'.
 for _, row in ipairs(assert(db:scan { from = 'fruit/', to = 'fruit0' })) do
   print(row.key, row.value)
 end

@@ -30,6 +30,7 @@ local DAY = 86400
 
 -- Returns the number of days from 1970-01-01 to a date of the Gregorian calendar.
 local function days(year, month, day)
+  -- Counts years from March, so that a leap day is the last day of its year.
   if month <= 2 then year, month = year - 1, month + 12 end
   return 365 * year + math.floor(year / 4) - math.floor(year / 100) + math.floor(year / 400)
     + math.floor((153 * month - 457) / 5) + day - 719469
@@ -97,9 +98,9 @@ end
 -- the files shorten these words.
 local function add_rule(rules, line)
   local name, from, to, month, day, time, save = line:match '^R (%S+) (%S+) (%S+) %S+ (%S+) (%S+) (%S+) (%S+)'
-  local last = ('only'):sub(1, #to) == to and from or ('maximum'):sub(1, #to) == to and 2037 or to
+  local last_year = ('only'):sub(1, #to) == to and from or ('maximum'):sub(1, #to) == to and 2037 or to
   rules[name] = rules[name] or {}
-  for year = tonumber(from), tonumber(last) do
+  for year = tonumber(from), tonumber(last_year) do
     local change = moment(year, month, day, time)
     change.save = read_time(save)
     table.insert(rules[name], change)
@@ -125,6 +126,7 @@ local function read_offsets(path)
     end
   end
   for _, changes in pairs(rules) do table.sort(changes, function(a, b) return a.at < b.at end) end
+  -- Each line of a zone is an era. Keeps only the eras that change the offset, and computes when they begin in UTC.
   for name, eras in pairs(zones) do
     local offsets, since = {}, nil
     for _, era in ipairs(eras) do
@@ -173,6 +175,7 @@ function M.read(folder)
     local since_1900, seconds = line:match '^(%d+)%s+(%d+)'
     add('UTC', 'seconds behind TAI', seconds, tonumber(since_1900) + days(1900, 1, 1) * DAY)
   end
+  -- table.sort() is not stable: `place` keeps statements with the same date in the order in which they were added.
   table.sort(list, function(a, b)
     local x, y = a.valid_from_ms or -math.huge, b.valid_from_ms or -math.huge
     return x < y or x == y and a.place < b.place

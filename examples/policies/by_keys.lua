@@ -24,9 +24,9 @@ function by_keys.plan(view, params, state)
   round:repairs()
   round:hand_over()
   for region in view:regions { moving = false } do
-    local cut = region.middle_key
-    if region.keys > params.max_keys and cut then
-      round:take(region, { kind = 'split', key = cut,
+    local split_key = region.middle_key
+    if region.keys > params.max_keys and split_key then
+      round:take(region, { kind = 'split', key = split_key,
         reason = ('%.0f keys, over max_keys %.0f'):format(region.keys, params.max_keys) })
     end
   end

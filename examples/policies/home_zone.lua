@@ -25,8 +25,9 @@ local function next_leader(region, stores, zone)
   local best
   for _, peer in ipairs(region.peers) do
     local store = stores.by_id[peer.store]
-    local can = peer.alive and not peer.learner and store and store.online and not store.lost and store.labels.zone == zone
-    if can and (not best or store.lead < best.lead) then best = store end
+    local can_lead = peer.alive and not peer.learner and store and store.online and not store.lost
+      and store.labels.zone == zone
+    if can_lead and (not best or store.lead < best.lead) then best = store end
   end
   return best
 end

@@ -17,15 +17,17 @@ local patient = {
 
 -- Splits regions that were too large in `patience` plans in a row. round.state.seen counts these plans for each region.
 local function patient_splits(round, params)
-  local limits, seen, before = values_of(split.params), {}, round.state.seen
+  local limits, seen, seen_before = values_of(split.params), {}, round.state.seen
   for region in round.view:regions { larger = limits.max_bytes, moving = false } do
     local id = tostring(region.id)
-    local cut, why = split.decide(region, limits)
-    if cut then
-      seen[id] = (before[id] or 0) + 1
-      if seen[id] < params.patience then cut, why = nil, ('%s, for %d of %d plans'):format(why, seen[id], params.patience) end
+    local split_key, why = split.decide(region, limits)
+    if split_key then
+      seen[id] = (seen_before[id] or 0) + 1
+      if seen[id] < params.patience then
+        split_key, why = nil, ('%s, for %d of %d plans'):format(why, seen[id], params.patience)
+      end
     end
-    round:take(region, cut and { kind = 'split', key = cut, reason = why }, why)
+    round:take(region, split_key and { kind = 'split', key = split_key, reason = why }, why)
   end
   round.state.seen = seen -- a region that was small enough in between starts from zero
 end

@@ -90,6 +90,7 @@ static enum assertion_fault check_fields(const struct assertion *a)
 
 static size_t content_size(const struct assertion *a)
 {
+    /* 8: valid from; 4 * 4: the lengths of subject, predicate, object and payload; 2: the number of superseded ids */
     return ASSERTION_PREFIX_SIZE + sizeof a->author + 8 + 4 * 4 + 2 + a->subject.len +
            a->predicate.len + a->object.len + a->supersedes.len + a->payload.len;
 }
@@ -127,15 +128,15 @@ enum assertion_fault assertion_sign(const struct assertion *a, const struct sign
 {
     struct assertion copy = *a;
     uint8_t signature[SIGN_SIZE];
-    size_t before = ret->len;
+    size_t start = ret->len;
     memcpy(copy.author, key->public, sizeof copy.author);
     enum assertion_fault fault = assertion_encode(&copy, ret);
     if (fault != ASSERTION_NONE)
         return fault;
-    sign_make(key, bytes_from(ret->data + before, ret->len - before), signature);
+    sign_make(key, bytes_from(ret->data + start, ret->len - start), signature);
     if (buf_append(ret, bytes_from(signature, sizeof signature)) == ERR_OK)
         return ASSERTION_NONE;
-    ret->len = before;
+    ret->len = start;
     return ASSERTION_NO_MEMORY;
 }
 
@@ -246,11 +247,12 @@ void assertion_id_print(const struct assertion_id *id, char out[ASSERTION_ID_TEX
 bool assertion_id_parse(struct bytes text, struct assertion_id *ret)
 {
     struct buf raw = { 0 };
-    bool lower = text.len == 2 * ASSERTION_ID_SIZE;
-    for (size_t i = 0; lower && i < text.len; i++)
-        lower = text.data[i] < 'A' || text.data[i] > 'F';
+    bool well_formed = text.len == 2 * ASSERTION_ID_SIZE;
+    /* an id has only one text, so upper-case digits are refused */
+    for (size_t i = 0; well_formed && i < text.len; i++)
+        well_formed = text.data[i] < 'A' || text.data[i] > 'F';
     bool good =
-        lower && hex_decode(text, &raw) == ERR_OK && assertion_id_read(buf_bytes(&raw), ret);
+        well_formed && hex_decode(text, &raw) == ERR_OK && assertion_id_read(buf_bytes(&raw), ret);
     buf_free(&raw);
     return good;
 }

@@ -17,7 +17,7 @@ static enum assertion_fault fail(struct err *e, enum assertion_fault fault, cons
 static const struct member {
     const char *name;
     enum value_kind kind; /* VALUE_NIL: any kind */
-    bool needed;
+    bool required;
 } members[] = {
     { "subject", VALUE_BYTES, true },
     { "predicate", VALUE_BYTES, true },
@@ -35,6 +35,8 @@ static const struct member {
 };
 enum { MEMBERS = sizeof members / sizeof *members };
 
+/* Checks that `object` is a map, that each of its members is in `members` and has the right kind, and that no required
+ * one is missing. */
 static enum assertion_fault check_members(const struct value *object, struct err *e)
 {
     if (object->kind != VALUE_MAP) {
@@ -58,7 +60,7 @@ static enum assertion_fault check_members(const struct value *object, struct err
             return fail(e, ASSERTION_JSON_WRONG_TYPE, m->name);
     }
     for (const struct member *m = members; m < members + MEMBERS; m++)
-        if (m->needed && value_get(object, m->name) == NULL)
+        if (m->required && value_get(object, m->name) == NULL)
             return fail(e, ASSERTION_JSON_MISSING_MEMBER, m->name);
     return ASSERTION_NONE;
 }
@@ -127,7 +129,7 @@ enum assertion_fault assertion_json_read(const struct value *object, struct buf 
     struct assertion a = { 0 };
     struct assertion_id ids[ASSERTION_SUPERSEDES_MAX];
     uint8_t signature[SIGN_SIZE];
-    size_t before = ret->len;
+    size_t start = ret->len;
     struct bytes none = bytes_from("", 0);
     enum assertion_fault fault = check_members(object, e);
     if (fault != ASSERTION_NONE)
@@ -152,9 +154,9 @@ enum assertion_fault assertion_json_read(const struct value *object, struct buf 
     if (fault != ASSERTION_NONE)
         err_set(e, assertion_fault_code(fault), "%s", assertion_fault_text(fault));
     else
-        fault = check_id(object, bytes_from(ret->data + before, ret->len - before - SIGN_SIZE), e);
+        fault = check_id(object, bytes_from(ret->data + start, ret->len - start - SIGN_SIZE), e);
     if (fault != ASSERTION_NONE)
-        ret->len = before;
+        ret->len = start;
     return fault;
 }
 
@@ -175,6 +177,7 @@ enum assertion_fault assertion_json_parse(struct bytes text, struct value **ret,
 
 /* ---- Writing ------------------------------------------------------------------------------ */
 
+/* Sets `v` to the hexadecimal digits of `in`, which has at most SIGN_SIZE bytes. */
 static void put_hex(struct value *v, struct bytes in)
 {
     char text[2 * SIGN_SIZE + 1];

@@ -19,7 +19,7 @@ static struct buf sign_as_json(struct buf *record)
     CHECK_EQ(assertion_sign(&a, &key, record), ASSERTION_NONE);
     CHECK_EQ(assertion_decode(buf_bytes(record), &a), ASSERTION_NONE);
     assertion_json_write(&a, map);
-    CHECK_EQ(value_to_json(map, false, &text), ERR_OK);
+    CHECK_EQ(value_to_json(map, /* pretty */ false, &text), ERR_OK);
     value_free(map);
     return text;
 }
@@ -58,6 +58,7 @@ static struct buf replace_text(const struct buf *text, const char *from, const c
     return out;
 }
 
+/* Each row replaces `from` by `to` in the JSON text of a valid assertion. */
 TEST(assertion_json_has_a_fault_for_each_mistake)
 {
     static const struct {

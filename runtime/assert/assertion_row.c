@@ -72,6 +72,7 @@ void assertion_row_prefix(enum assertion_index index, uint16_t bucket, struct by
 void assertion_row_seek(uint64_t stamp, struct assertion_row_key *prefix)
 {
     uint8_t *at = prefix->data + prefix->len;
+    /* inverted, so that higher stamps sort first */
     put_u64_be(&at, ~stamp);
     end_key(prefix, at);
 }
@@ -91,10 +92,11 @@ void assertion_row_index(enum assertion_index index, uint16_t bucket, const stru
 bool assertion_row_take(enum assertion_index index, struct bytes key, uint64_t *stamp,
                         struct assertion_id *id)
 {
-    enum { END = 1 + 8 + ASSERTION_ID_SIZE }; /* bytes of the 0, the stamp and the id */
-    if (key.len < 3 + END || key.data[2] != kinds[index])
+    enum { TAIL = 1 + 8 + ASSERTION_ID_SIZE }; /* bytes of the 0, the stamp and the id */
+    /* the key begins with two bytes for the bucket, and one for the kind */
+    if (key.len < 3 + TAIL || key.data[2] != kinds[index])
         return false;
-    struct bytes tail = bytes_from(key.data + key.len - END, END);
+    struct bytes tail = bytes_from(key.data + key.len - TAIL, TAIL);
     if (tail.data[0] != 0 || !assertion_id_read(bytes_from(tail.data + 9, ASSERTION_ID_SIZE), id))
         return false;
     *stamp = ~load_u64_be(tail.data + 1);

@@ -14,7 +14,7 @@ TEST(assertion_row_modes)
     static const char *const others[] = { "strong",      "assertion",       "assertion:",
                                           "assertion:0", "assertion:65536", "assertion:6x" };
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
-        CHECK(!assertion_row_mode(others[i], &n) && n == 65535);
+        CHECK(!assertion_row_mode(others[i], &n) && n == 65535); /* `n` is unchanged */
 }
 
 /* Stored data depends on these numbers, so they must never change. They were computed with Python's hashlib and the
@@ -67,12 +67,13 @@ TEST(assertion_row_index_sorts_by_time)
     uint64_t stamp;
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
         enum assertion_index index = (enum assertion_index)i;
-        assertion_row_index(index, 3, &a, 100, &id, &early);
-        assertion_row_index(index, 3, &a, 101, &other, &late);
+        assertion_row_index(index, /* bucket */ 3, &a, /* stamp */ 100, &id, &early);
+        assertion_row_index(index, /* bucket */ 3, &a, /* stamp */ 101, &other, &late);
         CHECK(bytes_compare(key_bytes(&late), key_bytes(&early)) < 0);
         CHECK(assertion_row_take(index, key_bytes(&early), &stamp, &got));
         CHECK_EQ(stamp, 100);
         CHECK(memcmp(&got, &id, sizeof id) == 0);
+        /* a scan from stamp 100 skips `late`, and finds `early` */
         assertion_row_prefix(index, 3, BYTES(index == ASSERTION_BY_PREDICATE ? "p" : "s"), &from);
         CHECK(bytes_starts_with(key_bytes(&early), key_bytes(&from)));
         assertion_row_seek(100, &from);
@@ -115,7 +116,7 @@ TEST(d71_assertion_subjects_are_not_prefixes_of_others)
     struct assertion longer = { .subject = BYTES("a:b"), .predicate = BYTES("p") };
     struct assertion_id id = { { 1 } };
     struct assertion_row_key key, prefix;
-    assertion_row_index(ASSERTION_BY_SUBJECT, 0, &longer, 5, &id, &key);
+    assertion_row_index(ASSERTION_BY_SUBJECT, /* bucket */ 0, &longer, /* stamp */ 5, &id, &key);
     assertion_row_prefix(ASSERTION_BY_SUBJECT, 0, BYTES("a"), &prefix);
     CHECK(!bytes_starts_with(key_bytes(&key), key_bytes(&prefix)));
 }
@@ -126,7 +127,8 @@ TEST(assertion_row_refuses_other_keys)
     struct assertion_id id = { { 1 } };
     struct assertion_row_key key;
     uint64_t stamp;
-    assertion_row_index(ASSERTION_BY_SUBJECT, 0, &a, 5, &id, &key);
+    assertion_row_index(ASSERTION_BY_SUBJECT, /* bucket */ 0, &a, /* stamp */ 5, &id, &key);
+    /* a key of the other index, keys that are cut off, and the key of a versioned row */
     CHECK(!assertion_row_take(ASSERTION_BY_PREDICATE, key_bytes(&key), &stamp, &id));
     for (size_t len = 0; len < key.len; len++)
         CHECK(!assertion_row_take(ASSERTION_BY_SUBJECT, bytes_from(key.data, len), &stamp, &id));

@@ -27,6 +27,7 @@ static struct buf full_record(void)
     struct sign_key key = key_of(1);
     struct assertion a = statement("sensor:7/a", "temperature", "21.5");
     struct buf record = { 0 };
+    /* two superseded ids, which ascend in their last byte */
     memset(ids, 5, sizeof ids);
     ids[0] = ids[ASSERTION_ID_SIZE] = ASSERTION_ID_BLAKE2B;
     ids[sizeof ids - 1] = 6;
@@ -48,11 +49,11 @@ TEST(assertion_has_the_bytes_and_the_id_of_the_format)
         test_hex("666c6f74696c6c612d617373657274696f6e2d31"                         /* prefix */
                  "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29" /* author */
                  "0000000000000080"                                                 /* any time */
-                 "0100000061"
-                 "0100000062"
-                 "0100000063"
-                 "0000"
-                 "00000000");
+                 "0100000061"                                                       /* subject */
+                 "0100000062"                                                       /* predicate */
+                 "0100000063"                                                       /* object */
+                 "0000"                                                             /* supersedes */
+                 "00000000");                                                       /* payload */
     CHECK_BYTES(bytes_from(record.data, record.len - SIGN_SIZE), buf_bytes(&want));
     CHECK_EQ(assertion_decode(buf_bytes(&record), &got), ASSERTION_NONE);
     CHECK_EQ(assertion_verify(&got), ASSERTION_NONE);
@@ -86,10 +87,10 @@ TEST(d68_assertion_id_depends_on_the_content_alone)
     struct assertion a;
     CHECK_EQ(assertion_decode(buf_bytes(&record), &a), ASSERTION_NONE);
     struct assertion_id before = assertion_id_of(a.content);
-    record.data[record.len - 1] ^= 1;
+    record.data[record.len - 1] ^= 1; /* in the signature */
     struct assertion_id after = assertion_id_of(a.content);
     CHECK(memcmp(&before, &after, sizeof before) == 0);
-    record.data[ASSERTION_PREFIX_SIZE] ^= 1;
+    record.data[ASSERTION_PREFIX_SIZE] ^= 1; /* in the author */
     after = assertion_id_of(a.content);
     CHECK(memcmp(&before, &after, sizeof before) != 0);
     buf_free(&record);
@@ -163,6 +164,7 @@ TEST(assertion_fields_have_limits_and_faults_of_their_own)
         ids[i * ASSERTION_ID_SIZE] = ASSERTION_ID_BLAKE2B;
         ids[i * ASSERTION_ID_SIZE + 1] = (uint8_t)i;
     }
+    /* Each row replaces one field of `good`. A row without `want` must be accepted. */
     const struct assertion good = statement("s", "p", "o");
     const struct {
         struct bytes subject, predicate, object, payload, supersedes;
@@ -218,7 +220,7 @@ TEST(assertion_superseded_ids_must_ascend)
     CHECK_EQ(assertion_id_sort(ids, 3), 2);
     CHECK_EQ(ids[0].bytes[1], 2);
     CHECK_EQ(assertion_encode(&a, &out), ASSERTION_NONE);
-    ids[0] = ids[1];
+    ids[0] = ids[1]; /* a repeated id */
     CHECK_EQ(assertion_encode(&a, &out), ASSERTION_SUPERSEDED_ORDER);
     buf_free(&out);
 }

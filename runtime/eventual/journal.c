@@ -29,8 +29,8 @@ struct eventual_journal {
     /* `file_id`: number of the newest file. In the current file, `offset` is where the next batch begins, and `size` is
      * the file's length with the zeros at the end. `salt`: from the head of this file. */
     uint64_t file_id, offset, size, salt;
-    uint64_t number; /* of the next batch */
-    bool has_dir;    /* the folder exists, and this run has synced its name */
+    uint64_t next_batch; /* number of the next batch */
+    bool has_dir;        /* the folder exists, and this run has synced its name */
 };
 
 static void path_of(const struct eventual_journal *j, uint64_t file, char out[PATH_LEN])
@@ -91,22 +91,22 @@ struct reading {
     size_t end;    /* offset in `file` at which its last batch ends */
 };
 
-/* Returns true if a valid batch follows an invalid one, whose number is `after`. `in`: the bytes to search. To save
- * time, computes a checksum only where the number is plausible (NUMBERS_AHEAD). */
-static bool has_valid_batch(struct bytes in, uint64_t salt, uint64_t after)
+/* Returns true if a valid batch follows the invalid batch with the number `invalid_number`. `in`: the bytes to search.
+ * To save time, computes a checksum only where the number is plausible (NUMBERS_AHEAD). */
+static bool has_valid_batch(struct bytes in, uint64_t salt, uint64_t invalid_number)
 {
     uint64_t number;
     struct bytes writes;
     for (; in.len >= BATCH_HEAD; in = bytes_from(in.data + ALIGNMENT, in.len - ALIGNMENT)) {
         number = load_u64(in.data + 8);
-        if (number > after && number - after < NUMBERS_AHEAD &&
+        if (number > invalid_number && number - invalid_number < NUMBERS_AHEAD &&
             batch_read(in, salt, &number, &writes))
             return true;
     }
     return false;
 }
 
-static err_t damaged(const struct reading *r, const char *path, size_t offset)
+static err_t report_damage(const struct reading *r, const char *path, size_t offset)
 {
     return err_set(
         r->e, ERR_DATA_LOSS,
@@ -124,13 +124,13 @@ static err_t check_file_before(const struct reading *r, uint64_t file, uint64_t 
     if (r->file == 0 || file != r->file + 1 || first == r->next)
         return ERR_OK;
     path_of(r->journal, r->file, path);
-    return damaged(r, path, r->end);
+    return report_damage(r, path, r->end);
 }
 
 /* Calls each() for every write of the file, up to the first invalid batch. If a valid batch follows that one, the file
- * is damaged. `all` is the content of the file. Sets `*any` to true if the file has a valid batch. */
+ * is damaged. `all` is the content of the file. Sets `*has_batch` if the file has a valid batch. */
 static err_t read_batches(struct reading *r, uint64_t file, const char *path, struct bytes all,
-                          bool *any)
+                          bool *has_batch)
 {
     struct bytes in = bytes_from(all.data + HEAD, all.len - HEAD), writes, body;
     uint64_t salt = load_u64(all.data + 8), next = load_u64(all.data + 16), number;
@@ -138,23 +138,24 @@ static err_t read_batches(struct reading *r, uint64_t file, const char *path, st
         size_t len = BATCH_HEAD + writes.len + padding(writes.len);
         while (writes.len > 0) {
             if (!eventual_journal_take(&writes, &body))
-                return damaged(r, path, (size_t)(in.data - all.data));
+                return report_damage(r, path, (size_t)(in.data - all.data));
             err_t rc = r->each(r->user, file, body);
             if (rc != ERR_OK)
                 return err_wrap(r->e, rc, "could not read \"%s\"", path);
         }
-        *any = true;
+        *has_batch = true;
         next = number + 1;
         in = len < in.len ? bytes_from(in.data + len, in.len - len) : (struct bytes){ 0 };
     }
-    if (next > r->journal->number)
-        r->journal->number = next;
+    if (next > r->journal->next_batch)
+        r->journal->next_batch = next;
     r->file = file;
     r->next = next;
     r->end = all.len - in.len;
-    bool found = in.len > ALIGNMENT &&
-                 has_valid_batch(bytes_from(in.data + ALIGNMENT, in.len - ALIGNMENT), salt, next);
-    return found ? damaged(r, path, (size_t)(in.data - all.data)) : ERR_OK;
+    bool valid_follows =
+        in.len > ALIGNMENT &&
+        has_valid_batch(bytes_from(in.data + ALIGNMENT, in.len - ALIGNMENT), salt, next);
+    return valid_follows ? report_damage(r, path, (size_t)(in.data - all.data)) : ERR_OK;
 }
 
 /* Reads a file, and removes it if it has no batch. A file that is longer than its head must have a valid head, because
@@ -164,18 +165,19 @@ static err_t read_file(struct reading *r, uint64_t file)
     struct eventual_journal *j = r->journal;
     char path[PATH_LEN];
     struct buf all = { 0 };
-    bool any = false;
+    bool has_batch = false;
     path_of(j, file, path);
     err_t rc = env_read_file(j->env, path, FILE_MAX, &all, r->e);
     if (rc == ERR_OK && all.len > HEAD) {
-        bool sound = memcmp(all.data, magic, 8) == 0 &&
-                     crc32c(0, bytes_from(all.data, 24)) == load_u32(all.data + 24);
-        rc = sound ? check_file_before(r, file, load_u64(all.data + 16)) : damaged(r, path, 0);
+        bool head_is_valid = memcmp(all.data, magic, 8) == 0 &&
+                             crc32c(0, bytes_from(all.data, 24)) == load_u32(all.data + 24);
+        rc = head_is_valid ? check_file_before(r, file, load_u64(all.data + 16))
+                           : report_damage(r, path, 0);
         if (rc == ERR_OK)
-            rc = read_batches(r, file, path, buf_bytes(&all), &any);
+            rc = read_batches(r, file, path, buf_bytes(&all), &has_batch);
     }
     buf_free(&all);
-    if (rc == ERR_OK && !any)
+    if (rc == ERR_OK && !has_batch)
         rc = env_remove(j->env, path, r->e);
     return rc;
 }
@@ -197,7 +199,7 @@ static err_t read_name(void *user, const char *name, bool is_dir)
  * last run was killed before its sync, or the sync has failed. After a failed sync the kernel regards the pages as
  * written, so another sync alone would not write them. If a power cut lost this batch after the next file has begun, a
  * start would report damage (check_file_before()). */
-static err_t save_last_file(const struct reading *r)
+static err_t rewrite_last_file(const struct reading *r)
 {
     struct env *env = r->journal->env;
     struct env_file *file;
@@ -238,13 +240,13 @@ err_t eventual_journal_open(struct env *env, const char *data_dir,
     memcpy(j->dir, data_dir, len);
     memcpy(j->dir + len, name, sizeof name);
     j->env = env;
-    j->number = 1;
+    j->next_batch = 1;
     struct reading r = { .journal = j, .each = each, .user = user, .e = e };
     err_t rc = env_stat(env, j->dir, &is_dir, &size, e);
     if (rc == ERR_OK)
         rc = env_dir_list(env, j->dir, read_name, &r, e);
     if (rc == ERR_OK)
-        rc = save_last_file(&r);
+        rc = rewrite_last_file(&r);
     else if (rc == ERR_NOT_FOUND)
         rc = ERR_OK; /* the first batch will create the folder */
     if (rc != ERR_OK) {
@@ -286,7 +288,7 @@ static err_t write_head(struct eventual_journal *j, struct err *e)
     struct bytes bytes = bytes_from(head, sizeof head);
     memcpy(head, magic, 8);
     store_u64(head + 8, j->salt);
-    store_u64(head + 16, j->number);
+    store_u64(head + 16, j->next_batch);
     store_u32(head + 24, crc32c(0, bytes_from(head, 24)));
     err_t rc = env_file_write(j->file, 0, &bytes, 1, e);
     if (rc == ERR_OK)
@@ -340,7 +342,7 @@ static err_t check_partial_write(const struct eventual_journal *j, struct bytes 
     if (rc != ERR_OK)
         rc = ERR_IO; /* also after a shortage: nobody knows whether the batch is complete */
     else if (!batch_read(bytes_from(batch.data, got), j->salt, &number, &found) ||
-             number != j->number)
+             number != j->next_batch)
         rc = err_set(e, ERR_DISK_FULL, "no room for a batch");
     buf_free(&batch);
     return rc;
@@ -355,8 +357,8 @@ static err_t write_batch(struct eventual_journal *j, struct bytes writes, struct
     uint64_t end = j->offset + sizeof head + writes.len + padding(writes.len);
     bool extend = end > j->size;
     store_u32(head, (uint32_t)writes.len);
-    store_u32(head + 4, batch_crc(j->salt, j->number, writes));
-    store_u64(head + 8, j->number);
+    store_u32(head + 4, batch_crc(j->salt, j->next_batch, writes));
+    store_u64(head + 8, j->next_batch);
     struct bytes iov[] = { bytes_from(head, sizeof head), writes,
                            bytes_from(zeros, padding(writes.len) +
                                                  (extend ? SPARE_BYTES - ALIGNMENT : 0)) };
@@ -371,7 +373,7 @@ static err_t write_batch(struct eventual_journal *j, struct bytes writes, struct
     if (extend)
         j->size = partial ? end : end + SPARE_BYTES - ALIGNMENT;
     j->offset = end;
-    j->number++;
+    j->next_batch++;
     return ERR_OK;
 }
 

@@ -56,7 +56,8 @@ static void prepare(struct machine *m, uint64_t seed)
     CHECK_OK(env_dir_sync(m->env, "/", &e), e);
 }
 
-/* Writes a batch of two writes of `size` bytes. Their numbers are `first` and `first` + 1. */
+/* Writes a batch of two writes of `size` bytes. Their numbers are `first` and `first` + 1. `*file` gets the number
+ * of the journal file. */
 static err_t write_two(struct machine *m, unsigned first, size_t size, uint64_t *file)
 {
     static uint8_t body[3 << 20];
@@ -74,7 +75,7 @@ static err_t write_two(struct machine *m, unsigned first, size_t size, uint64_t 
 TEST(eventual_journal_has_all_synced_writes_after_any_crash)
 {
     /* each round stops the disk one effect later; the last round writes all batches */
-    for (uint64_t effect = 1, ended = 0; !ended; effect++) {
+    for (uint64_t effect = 1, wrote_all = 0; !wrote_all; effect++) {
         struct machine m = { 0 };
         struct err e = { 0 };
         unsigned written = 0;
@@ -83,11 +84,12 @@ TEST(eventual_journal_has_all_synced_writes_after_any_crash)
         sim_disk_stop_at(m.disk, sim_disk_effects(m.disk) + effect);
         while (written < 2 * BATCHES && write_two(&m, written, 5 + written, &file) == ERR_OK)
             written += 2;
-        ended = written == 2 * BATCHES;
+        wrote_all = written == 2 * BATCHES;
         crash(&m, SIM_CRASH_RANDOM);
         CHECK_OK(boot(&m, effect + 1000, &e), e);
         /* the batch whose write was stopped may be complete */
         CHECK(m.count == written || m.count == written + 2);
+        /* the journal accepts further writes, which survive a power cut */
         written = m.count;
         CHECK_EQ(write_two(&m, written, 9, &file), ERR_OK);
         crash(&m, SIM_CRASH_LOSE);
@@ -135,7 +137,7 @@ TEST(eventual_journal_begins_and_removes_files)
     prepare(&m, 1);
     CHECK_EQ(write_two(&m, 0, 3 << 20, &first), ERR_OK);
     CHECK_EQ(write_two(&m, 2, 100, &file), ERR_OK);
-    CHECK(file > first);
+    CHECK(file > first); /* the first batch has filled its file */
     crash(&m, SIM_CRASH_LOSE);
     CHECK_OK(boot(&m, 2, &e), e);
     CHECK_EQ(m.count, 4);
@@ -146,23 +148,24 @@ TEST(eventual_journal_begins_and_removes_files)
     sim_disk_free(m.disk);
 }
 
+/* Each round changes one byte of a journal file with three batches, and opens the journal again. */
 TEST(d34_eventual_journal_tells_damage_from_a_torn_end)
 {
     static const char path[] = "/store/eventual/0000000000000001.log";
     enum { BATCHES_END = 32 + 3 * 48 }; /* a head and three batches; zeros follow */
-    struct buf whole = { 0 };
+    struct buf intact_file = { 0 };
     struct err e = { 0 };
     unsigned losses = 0;
     for (size_t at = 0; at < BATCHES_END; at += 3) {
         struct machine m = { 0 };
         struct env_file *file;
-        uint64_t id;
+        uint64_t file_id;
         prepare(&m, 1);
         for (unsigned i = 0; i < 3; i++)
-            CHECK_EQ(write_two(&m, 2 * i, 9, &id), ERR_OK);
+            CHECK_EQ(write_two(&m, 2 * i, 9, &file_id), ERR_OK);
         if (at == 0)
-            CHECK_OK(env_read_file(m.env, path, 1 << 20, &whole, &e), e);
-        uint8_t byte = whole.data[at] ^ 0x10;
+            CHECK_OK(env_read_file(m.env, path, 1 << 20, &intact_file, &e), e);
+        uint8_t byte = intact_file.data[at] ^ 0x10;
         struct bytes one = bytes_from(&byte, 1);
         CHECK_OK(env_file_open(m.env, path, ENV_OPEN_WRITE, &file, &e), e);
         CHECK_OK(env_file_write(file, at, &one, 1, &e), e);
@@ -179,7 +182,7 @@ TEST(d34_eventual_journal_tells_damage_from_a_torn_end)
         sim_disk_free(m.disk);
     }
     CHECK(losses > 20);
-    buf_free(&whole);
+    buf_free(&intact_file);
 }
 
 /* The last batch of a file is synced before the journal begins the next file. So if this batch is damaged, the disk has
@@ -191,11 +194,12 @@ TEST(eventual_journal_finds_damage_at_the_end_of_a_full_file)
         struct machine m = { 0 };
         struct err e = { 0 };
         struct env_file *file;
-        uint64_t id = 0;
+        uint64_t file_id = 0;
         unsigned written = 0;
         prepare(&m, 1);
-        for (; id < 2; written += 2)
-            CHECK_EQ(write_two(&m, written, 1 << 20, &id), ERR_OK);
+        /* writes until the journal has begun its second file */
+        for (; file_id < 2; written += 2)
+            CHECK_EQ(write_two(&m, written, 1 << 20, &file_id), ERR_OK);
         struct bytes one = BYTES("x");
         CHECK_OK(env_file_open(m.env, path, ENV_OPEN_WRITE, &file, &e), e);
         if (!intact) /* damages the second of the file's two batches of 2 MiB */
@@ -215,17 +219,17 @@ TEST(eventual_journal_finds_damage_at_the_end_of_a_full_file)
 
 /* A run has written a batch, and was killed before the sync. The next run reads this batch, and begins another file. If
  * a power cut then lost the batch, the journal would look damaged. */
-TEST(eventual_journal_takes_no_power_cut_for_damage)
+TEST(eventual_journal_does_not_mistake_a_power_cut_for_damage)
 {
     enum { FULL = 3 << 20 };
-    for (uint64_t effect = 1, ended = 0; !ended; effect++) {
+    for (uint64_t effect = 1, wrote_all = 0; !wrote_all; effect++) {
         struct machine m = { 0 };
         struct err e = { 0 };
         uint64_t file;
         prepare(&m, effect);
         CHECK_EQ(write_two(&m, 0, 9, &file), ERR_OK);
         sim_disk_stop_at(m.disk, sim_disk_effects(m.disk) + effect);
-        ended = write_two(&m, 2, FULL, &file) == ERR_OK;
+        wrote_all = write_two(&m, 2, FULL, &file) == ERR_OK;
         crash(&m, SIM_CRASH_KILL);
         CHECK_OK(boot(&m, effect + 1000, &e), e);
         unsigned count = m.count;
@@ -241,14 +245,14 @@ TEST(eventual_journal_takes_no_power_cut_for_damage)
 /* After a failed sync a batch is only in the page cache. Another sync does not write it, because the kernel regards its
  * pages as written. The next run reads this batch, and begins another file. If a power cut then lost the batch, the
  * journal would look damaged. */
-TEST(eventual_journal_takes_no_failed_sync_for_damage)
+TEST(eventual_journal_does_not_mistake_a_failed_sync_for_damage)
 {
     struct machine m = { 0 };
     struct err e = { 0 };
     uint64_t file;
     prepare(&m, 9);
     CHECK_EQ(write_two(&m, 0, 9, &file), ERR_OK);
-    sim_disk_plan_fault(m.disk, SIM_FAULT_SYNC, "eventual", 1);
+    sim_disk_plan_fault(m.disk, SIM_FAULT_SYNC, "eventual", /* nth */ 1);
     CHECK_EQ(write_two(&m, 2, 9, &file), ERR_IO);
     crash(&m, SIM_CRASH_KILL);
     CHECK_OK(boot(&m, 10, &e), e);
@@ -268,7 +272,7 @@ TEST(eventual_journal_goes_on_after_a_full_disk)
     uint64_t file;
     prepare(&m, 1);
     for (unsigned i = 0; i < BATCHES; i++) {
-        sim_disk_plan_fault(m.disk, SIM_FAULT_FULL, "", 1);
+        sim_disk_plan_fault(m.disk, SIM_FAULT_FULL, /* any path */ "", /* nth */ 1);
         err_t rc = write_two(&m, 2 * i, 500 - 20 * i, &file);
         CHECK(rc == ERR_DISK_FULL || rc == ERR_OK); /* OK: only zeros after the batch are missing */
         if (rc != ERR_OK)
@@ -291,7 +295,7 @@ TEST(eventual_journal_has_no_refused_batch_after_a_kill)
         uint64_t file;
         prepare(&m, seed);
         CHECK_EQ(write_two(&m, 0, 300 << 10, &file), ERR_OK);
-        sim_disk_plan_fault(m.disk, SIM_FAULT_FULL, "", 1);
+        sim_disk_plan_fault(m.disk, SIM_FAULT_FULL, /* any path */ "", /* nth */ 1);
         err_t rc = write_two(&m, 2, 300 << 10, &file);
         CHECK(rc == ERR_OK || rc == ERR_DISK_FULL);
         crash(&m, SIM_CRASH_KILL);

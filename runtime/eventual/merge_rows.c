@@ -9,8 +9,8 @@ enum { RECENT_HEAD = 8 + 8 + 1, RECENTS_MAX = EVENTUAL_RECENT_MAX / RECENT_HEAD 
 /* The puts of a row that are newer than the last delete. `value`, `merged_to` and `recent` are as in struct
  * eventual_row, but a single put is in `recent`, too. */
 struct live_puts {
-    struct bytes value; /* a view of `bytes` or of the row */
-    struct buf bytes;
+    struct bytes value;  /* a view of `remerged` or of the row */
+    struct buf remerged; /* the result of merge_recent() */
     uint64_t merged_to;
     struct eventual_recent recent[RECENTS_MAX]; /* sorted by stamp and node */
     unsigned count;
@@ -25,22 +25,22 @@ static int compare_recent(const struct eventual_recent *a, const struct eventual
 
 /* ---- Deletes ------------------------------------------------------------------------------ */
 
-/* Sets `r->value` to the merge of the puts in `r->recent`. */
-static err_t merge_recent(struct live_puts *r, const struct eventual_merge *merge, struct err *e)
+/* Sets `live->value` to the merge of the puts in `live->recent`. */
+static err_t merge_recent(struct live_puts *live, const struct eventual_merge *merge, struct err *e)
 {
-    r->value = r->recent[0].value;
-    for (unsigned i = 1; i < r->count; i++) {
+    live->value = live->recent[0].value;
+    for (unsigned i = 1; i < live->count; i++) {
         struct buf merged = { 0 };
-        if (bytes_equal(r->value, r->recent[i].value))
+        if (bytes_equal(live->value, live->recent[i].value))
             continue;
-        err_t rc = merge->merge(merge->user, r->value, r->recent[i].value, &merged, e);
+        err_t rc = merge->merge(merge->user, live->value, live->recent[i].value, &merged, e);
         if (rc != ERR_OK) {
             buf_free(&merged);
             return rc;
         }
-        buf_free(&r->bytes);
-        r->bytes = merged;
-        r->value = buf_bytes(&r->bytes);
+        buf_free(&live->remerged);
+        live->remerged = merged;
+        live->value = buf_bytes(&live->remerged);
     }
     return ERR_OK;
 }
@@ -53,14 +53,14 @@ static err_t take_live_puts(const struct eventual_row *row, uint64_t deleted_at,
 {
     struct bytes recent = row->recent;
     struct eventual_recent next;
-    unsigned deleted = 0;
+    unsigned deleted_count = 0;
     ret->value = row->value;
     ret->merged_to = row->merged_to;
     while (ret->count < RECENTS_MAX && eventual_recent_take(&recent, &next)) {
         if (next.stamp > deleted_at)
             ret->recent[ret->count++] = next;
         else
-            deleted++;
+            deleted_count++;
     }
     if (row->recent.len == 0 && row->merged_to == 0) { /* a single put */
         ret->recent[ret->count++] = (struct eventual_recent){ row->stamp, row->node, row->value };
@@ -70,7 +70,7 @@ static err_t take_live_puts(const struct eventual_row *row, uint64_t deleted_at,
         return ERR_OK; /* the value stays: it may have puts newer than the delete that are not in `recent` */
     /* `recent` has all puts after the delete. If the value has older ones too, it is merged again without them. */
     ret->merged_to = 0;
-    return deleted > 0 || row->merged_to > 0 ? merge_recent(ret, merge, e) : ERR_OK;
+    return deleted_count > 0 || row->merged_to > 0 ? merge_recent(ret, merge, e) : ERR_OK;
 }
 
 /* ---- Recent puts -------------------------------------------------------------------------- */
@@ -96,33 +96,33 @@ static unsigned unite_recent(const struct live_puts *a, const struct live_puts *
 static void append_recent(struct buf *bytes, struct eventual_row *row,
                           const struct eventual_recent *recent, unsigned count)
 {
-    unsigned from = count;
+    unsigned first_kept = count;
     size_t size = 0;
-    while (from > 0 && recent[from - 1].stamp > row->merged_to &&
-           size + RECENT_HEAD + recent[from - 1].value.len <= EVENTUAL_RECENT_MAX)
-        size += RECENT_HEAD + recent[--from].value.len;
-    if (from > 0 && recent[from - 1].stamp > row->merged_to)
-        row->merged_to = recent[from - 1].stamp;
+    while (first_kept > 0 && recent[first_kept - 1].stamp > row->merged_to &&
+           size + RECENT_HEAD + recent[first_kept - 1].value.len <= EVENTUAL_RECENT_MAX)
+        size += RECENT_HEAD + recent[--first_kept].value.len;
+    if (first_kept > 0 && recent[first_kept - 1].stamp > row->merged_to)
+        row->merged_to = recent[first_kept - 1].stamp;
     /* row->recent has only stamps above `merged_to`, so puts of other stores with the stamp `merged_to` are left out */
-    while (from < count && recent[from].stamp <= row->merged_to)
-        from++;
-    for (; from < count; from++) {
-        uint8_t *at = buf_reserve(bytes, RECENT_HEAD + recent[from].value.len);
+    while (first_kept < count && recent[first_kept].stamp <= row->merged_to)
+        first_kept++;
+    for (; first_kept < count; first_kept++) {
+        uint8_t *at = buf_reserve(bytes, RECENT_HEAD + recent[first_kept].value.len);
         if (at == NULL)
             abort(); /* no memory for at most EVENTUAL_RECENT_MAX bytes */
-        put_u64_be(&at, recent[from].stamp);
-        put_u64_be(&at, recent[from].node);
-        put_u8(&at, (uint8_t)recent[from].value.len);
-        put_bytes(&at, recent[from].value);
-        bytes->len += RECENT_HEAD + recent[from].value.len;
+        put_u64_be(&at, recent[first_kept].stamp);
+        put_u64_be(&at, recent[first_kept].node);
+        put_u8(&at, (uint8_t)recent[first_kept].value.len);
+        put_bytes(&at, recent[first_kept].value);
+        bytes->len += RECENT_HEAD + recent[first_kept].value.len;
     }
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */
 
-static bool has_puts(const struct live_puts *r)
+static bool has_puts(const struct live_puts *live)
 {
-    return r->count > 0 || r->merged_to > 0;
+    return live->count > 0 || live->merged_to > 0;
 }
 
 /* Sets the value of `row` to the merge of the values of `a` and `b`, and its recent puts to the newest of both. If only
@@ -134,9 +134,10 @@ static err_t join_live_puts(const struct live_puts *a, const struct live_puts *b
     struct eventual_recent recent[2 * RECENTS_MAX];
     unsigned count = unite_recent(a, b, recent);
     row->merged_to = a->merged_to > b->merged_to ? a->merged_to : b->merged_to;
+    /* a row with a single put has no `recent` (row.h) */
     if (count > 1 || row->merged_to > 0)
         append_recent(bytes, row, recent, count);
-    size_t len = bytes->len;
+    size_t recent_len = bytes->len;
     err_t rc = ERR_OK;
     if (!has_puts(a) || bytes_equal(a->value, b->value))
         rc = buf_append(bytes, b->value);
@@ -146,8 +147,8 @@ static err_t join_live_puts(const struct live_puts *a, const struct live_puts *b
         rc = merge->merge(merge->user, a->value, b->value, bytes, e);
     if (rc != ERR_OK)
         return rc;
-    row->recent = bytes_from(bytes->data, len);
-    row->value = bytes_from(bytes->data + len, bytes->len - len);
+    row->recent = bytes_from(bytes->data, recent_len);
+    row->value = bytes_from(bytes->data + recent_len, bytes->len - recent_len);
     return ERR_OK;
 }
 
@@ -180,8 +181,8 @@ err_t eventual_join(const struct eventual_row *a, const struct eventual_row *b,
             rc = take_live_puts(rows[i], deleted_at, merge, &live[i], e);
     if (rc == ERR_OK && !row.deleted)
         rc = join_live_puts(&live[0], &live[1], merge, bytes, &row, e);
-    buf_free(&live[0].bytes);
-    buf_free(&live[1].bytes);
+    buf_free(&live[0].remerged);
+    buf_free(&live[1].remerged);
     if (rc == ERR_OK)
         *ret = row;
     return rc;

@@ -45,8 +45,8 @@ static struct eventual_row delete (uint64_t stamp)
 
 /* Joins two rows in both orders, and returns the joined row. Checks that both results are encoded to the same bytes,
  * and have this `stamp`, `deleted_at` and `value`. `value` NULL: the result must be a delete. */
-static struct eventual_row join(struct eventual_row a, struct eventual_row b, uint64_t stamp,
-                                uint64_t deleted_at, const char *value)
+static struct eventual_row check_join(struct eventual_row a, struct eventual_row b, uint64_t stamp,
+                                      uint64_t deleted_at, const char *value)
 {
     static struct buf bytes[2];
     struct eventual_row ret = { 0 };
@@ -78,35 +78,36 @@ static struct eventual_row join(struct eventual_row a, struct eventual_row b, ui
 
 TEST(eventual_join_merges_values)
 {
-    struct eventual_row all = join(put(5, "a"), put(9, "b"), 9, 0, "ab");
-    join(all, put(5, "a"), 9, 0, "ab");
-    join(all, put(7, "c"), 9, 0, "abc");
+    struct eventual_row all =
+        check_join(put(5, "a"), put(9, "b"), /* stamp */ 9, /* deleted_at */ 0, "ab");
+    check_join(all, put(5, "a"), 9, 0, "ab");
+    check_join(all, put(7, "c"), 9, 0, "abc");
     calls = 0;
-    join(all, all, 9, 0, "ab");
+    check_join(all, all, 9, 0, "ab");
     CHECK_EQ(calls, 0); /* equal rows are joined without the merge function */
 }
 
 TEST(eventual_join_deletes_what_is_older)
 {
-    join(put(5, "a"), delete (7), 7, 7, NULL);
-    join(delete (5), delete (7), 7, 7, NULL);
-    join(delete (7), put(7, "a"), 7, 7, NULL);
-    struct eventual_row later = join(delete (7), put(9, "b"), 9, 7, "b");
-    join(later, put(5, "a"), 9, 7, "b"); /* a put from before the delete arrives late */
-    join(later, delete (8), 9, 8, "b");
-    join(later, delete (10), 10, 10, NULL);
+    check_join(put(5, "a"), delete (7), /* stamp */ 7, /* deleted_at */ 7, /* value */ NULL);
+    check_join(delete (5), delete (7), 7, 7, NULL);
+    check_join(delete (7), put(7, "a"), 7, 7, NULL);
+    struct eventual_row later = check_join(delete (7), put(9, "b"), 9, 7, "b");
+    check_join(later, put(5, "a"), 9, 7, "b"); /* a put from before the delete arrives late */
+    check_join(later, delete (8), 9, 8, "b");
+    check_join(later, delete (10), 10, 10, NULL);
 }
 
 /* A delete arrives when puts from before and after it are already merged. The older puts must be taken out of the
  * value. */
 TEST(eventual_join_takes_out_what_a_late_delete_removes)
 {
-    struct eventual_row all = join(put(5, "a"), put(9, "b"), 9, 0, "ab");
-    all = join(all, put(11, "c"), 11, 0, "abc");
-    join(all, delete (7), 11, 7, "bc");
-    join(all, delete (9), 11, 9, "c");
-    join(join(all, delete (7), 11, 7, "bc"), put(6, "d"), 11, 7, "bc");
-    join(all, delete (11), 11, 11, NULL);
+    struct eventual_row all = check_join(put(5, "a"), put(9, "b"), 9, 0, "ab");
+    all = check_join(all, put(11, "c"), 11, 0, "abc");
+    check_join(all, delete (7), /* stamp */ 11, /* deleted_at */ 7, "bc");
+    check_join(all, delete (9), 11, 9, "c");
+    check_join(check_join(all, delete (7), 11, 7, "bc"), put(6, "d"), 11, 7, "bc");
+    check_join(all, delete (11), 11, 11, NULL);
 }
 
 /* `recent` has only the newest puts of a row. The older ones are only in the merged value. If one of these is newer
@@ -115,14 +116,15 @@ TEST(eventual_join_keeps_a_merged_value_if_later_puts_are_not_known)
 {
     struct eventual_row all = put(1, "a");
     char item[2] = "a", set[27] = "a";
+    /* puts the letters a to z, with the stamps 1 to 26 */
     for (unsigned i = 1; i < 26; i++) {
         item[0] = (char)('a' + i);
         set[i] = item[0];
-        all = join(all, put(i + 1, item), i + 1, 0, set);
+        all = check_join(all, put(i + 1, item), i + 1, 0, set);
     }
-    CHECK(all.merged_to > 10 && all.merged_to < 20);
-    join(all, delete (5), 26, 5, set);
-    join(all, delete (23), 26, 23, "xyz");
+    CHECK(all.merged_to > 10 && all.merged_to < 20); /* between the two deletes below */
+    check_join(all, delete (5), 26, 5, set);
+    check_join(all, delete (23), 26, 23, "xyz");
 }
 
 /* ---- Orders ------------------------------------------------------------------------------- */

@@ -63,18 +63,18 @@ size_t eventual_pending_bytes(const struct eventual_pending *p)
 
 static struct file *find_or_add_file(struct eventual_pending *p, uint64_t id)
 {
-    struct list *before = p->files.prev;
-    while (before != &p->files && container_of(before, struct file, link)->id > id)
-        before = before->prev;
-    if (before != &p->files && container_of(before, struct file, link)->id == id)
-        return container_of(before, struct file, link);
+    struct list *previous = p->files.prev;
+    while (previous != &p->files && container_of(previous, struct file, link)->id > id)
+        previous = previous->prev;
+    if (previous != &p->files && container_of(previous, struct file, link)->id == id)
+        return container_of(previous, struct file, link);
     struct file *f = calloc(1, sizeof *f);
     if (f == NULL)
         abort(); /* no memory for a small struct */
     f->id = id;
     list_init(&f->link);
     list_init(&f->writes);
-    list_push_front(before, &f->link);
+    list_push_front(previous, &f->link); /* inserts `f` after `previous` */
     p->file_count++;
     return f;
 }
@@ -129,16 +129,16 @@ static size_t size_of(const struct eventual_write *w)
     return sizeof *w + w->height * sizeof w->next[0] + w->key.len + w->body.len;
 }
 
-/* Finds the place of `key` in each list of the skip list. `to[h]` is the address of the pointer to the first write of
- * list `h` that has this key or a greater one. */
+/* Finds the place of `key` in each list of the skip list. `places[h]` is the address of the pointer to the first write
+ * of list `h` that has this key or a greater one. */
 static void find_places(struct eventual_pending *p, struct bytes key,
-                        struct eventual_write **to[HEIGHT_MAX])
+                        struct eventual_write **places[HEIGHT_MAX])
 {
     struct eventual_write **next = p->first;
     for (unsigned h = HEIGHT_MAX; h-- > 0;) {
         while (next[h] != NULL && bytes_compare(next[h]->key, key) < 0)
             next = next[h]->next;
-        to[h] = &next[h];
+        places[h] = &next[h];
     }
 }
 
@@ -166,13 +166,13 @@ void eventual_pending_release(struct eventual_write *w)
 
 void eventual_pending_remove(struct eventual_pending *p, struct eventual_write *w)
 {
-    struct eventual_write **to[HEIGHT_MAX];
+    struct eventual_write **places[HEIGHT_MAX];
     if (!w->current)
         return;
-    find_places(p, w->key, to);
+    find_places(p, w->key, places);
     for (unsigned h = 0; h < w->height; h++) {
-        assert(*to[h] == w);
-        *to[h] = w->next[h];
+        assert(*places[h] == w);
+        *places[h] = w->next[h];
     }
     p->count--;
     p->bytes -= size_of(w);
@@ -211,6 +211,7 @@ static struct eventual_write *write_new(struct eventual_pending *p, struct bytes
     unsigned height = 1;
     while (height < HEIGHT_MAX && prng_u64(&p->prng) % 4 == 0)
         height++;
+    /* one allocation: the struct with `next`, the namespace (4 bytes) and the user key, then the body */
     size_t head = sizeof(struct eventual_write) + height * sizeof(struct eventual_write *);
     struct eventual_write *w = malloc(head + 4 + parts->key.len + body.len);
     if (w == NULL)
@@ -223,10 +224,10 @@ static struct eventual_write *write_new(struct eventual_pending *p, struct bytes
                                   .body = bytes_from(copy, body.len),
                                   .current = true,
                                   .height = height };
-    bool sound = eventual_row_take(bytes_from(copy + (parts->row.data - body.data), parts->row.len),
-                                   &w->row);
-    assert(sound); /* eventual_pending_add() has checked the body */
-    (void)sound;
+    bool decoded = eventual_row_take(
+        bytes_from(copy + (parts->row.data - body.data), parts->row.len), &w->row);
+    assert(decoded); /* eventual_pending_add() has checked the body */
+    (void)decoded;
     list_init(&w->link);
     list_init(&w->in_file);
     return w;
@@ -241,26 +242,26 @@ err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64
     if (!take_parts(body, &parts) || !eventual_row_take(parts.row, &row))
         return ERR_CORRUPTION;
     struct file *file = find_or_add_file(p, file_id);
-    struct eventual_write *w = write_new(p, body, &parts), **to[HEIGHT_MAX];
-    find_places(p, w->key, to);
-    struct eventual_write *have = *to[0];
-    if (have != NULL && bytes_equal(have->key, w->key)) {
-        int order = eventual_row_compare(&have->row, &row);
-        if (order == 0 && have->file < file_id) { /* the same write is in a later file, too */
-            list_remove(&have->in_file);
-            list_push_back(&file->writes, &have->in_file);
-            have->file = file_id;
+    struct eventual_write *w = write_new(p, body, &parts), **places[HEIGHT_MAX];
+    find_places(p, w->key, places);
+    struct eventual_write *existing = *places[0];
+    if (existing != NULL && bytes_equal(existing->key, w->key)) {
+        int order = eventual_row_compare(&existing->row, &row);
+        if (order == 0 && existing->file < file_id) { /* the same write is in a later file, too */
+            list_remove(&existing->in_file);
+            list_push_back(&file->writes, &existing->in_file);
+            existing->file = file_id;
         }
-        if (order >= 0) {
+        if (order >= 0) { /* the existing write wins, or is the same */
             free(w);
             return ERR_OK;
         }
-        eventual_pending_remove(p, have);
-        find_places(p, w->key, to);
+        eventual_pending_remove(p, existing);
+        find_places(p, w->key, places);
     }
     for (unsigned h = 0; h < w->height; h++) {
-        w->next[h] = *to[h];
-        *to[h] = w;
+        w->next[h] = *places[h];
+        *places[h] = w;
     }
     w->file = file_id;
     list_push_back(&file->writes, &w->in_file);

@@ -4,6 +4,8 @@
 #include "base/pb.h"
 #include "base/test.h"
 
+enum { NAMESPACE = 5 };
+
 /* Makes the body of a write: of a put, or of a delete if `value` is NULL. */
 static struct buf make_body(const char *key, uint64_t stamp, const char *value)
 {
@@ -12,13 +14,14 @@ static struct buf make_body(const char *key, uint64_t stamp, const char *value)
                                 .node = 1,
                                 .deleted = value == NULL,
                                 .value = BYTES(value != NULL ? value : "") };
-    pb_append_u64(&body, 2, 5);
+    pb_append_u64(&body, 2, NAMESPACE);
     pb_append_bytes(&body, 3, BYTES(key));
     pb_append_head(&body, 4, EVENTUAL_ROW_HEAD + row.value.len);
     CHECK_EQ(eventual_row_put(&body, &row), ERR_OK);
     return body;
 }
 
+/* Adds a write that is in the journal file `file`. Returns NULL if the key's pending write wins, or is the same. */
 static struct eventual_write *add(struct eventual_pending *p, const char *key, uint64_t stamp,
                                   const char *value, uint64_t file)
 {
@@ -31,7 +34,7 @@ static struct eventual_write *add(struct eventual_pending *p, const char *key, u
 
 static struct bytes encode_key(const char *key, uint8_t out[64])
 {
-    store_u32_be(out, 5);
+    store_u32_be(out, NAMESPACE);
     memcpy(out + 4, key, strlen(key));
     return bytes_from(out, 4 + strlen(key));
 }
@@ -40,7 +43,7 @@ TEST(eventual_pending_keeps_the_winner_of_each_key)
 {
     struct eventual_pending *p = eventual_pending_new(1);
     uint8_t key[64];
-    CHECK(add(p, "b", 5, "old", 1) != NULL);
+    CHECK(add(p, "b", /* stamp */ 5, "old", /* file */ 1) != NULL);
     CHECK(add(p, "a", 7, "x", 1) != NULL);
     struct eventual_write *held =
         eventual_pending_hold(eventual_pending_seek(p, encode_key("b", key)));
@@ -65,7 +68,8 @@ TEST(eventual_pending_keeps_the_winner_of_each_key)
 TEST(eventual_pending_names_files_without_writes)
 {
     struct eventual_pending *p = eventual_pending_new(1);
-    struct eventual_write *a = add(p, "a", 1, "", 7), *b = add(p, "b", 1, "", 8);
+    struct eventual_write *a = add(p, "a", /* stamp */ 1, "", /* file */ 7),
+                          *b = add(p, "b", 1, "", 8);
     CHECK(add(p, "a", 1, "", 7) == NULL); /* the same write again */
     CHECK_EQ(eventual_pending_take_unused_file(p, 9), 0);
     CHECK(add(p, "a", 1, "", 9) == NULL); /* the same write, now in file 9 */
@@ -87,6 +91,7 @@ TEST(eventual_pending_is_sorted)
     uint8_t key[64];
     char text[16];
     unsigned count = 0;
+    /* adds the numbers below KEYS in a mixed order (7919 is a prime), then removes the even ones */
     for (unsigned i = 0; i < KEYS; i++) {
         snprintf(text, sizeof text, "%u", i * 7919 % KEYS);
         CHECK(add(p, text, 1, "", 1) != NULL);

@@ -55,18 +55,19 @@ TEST(eventual_row_order_is_total)
     struct eventual_row rows[] = { put(1, 9, "z"), put(2, 1, "z"), delete (2, 2), put(2, 3, "a"),
                                    put(2, 3, "b"), delete (2, 3),  put(3, 0, "") };
     enum { COUNT = sizeof rows / sizeof *rows };
-    unsigned beaten[COUNT] = { 0 }, seen = 0;
+    unsigned wins[COUNT] = { 0 }, win_counts_seen = 0;
     for (unsigned i = 0; i < COUNT; i++)
         for (unsigned j = 0; j < COUNT; j++) {
             int forth = eventual_row_compare(&rows[i], &rows[j]);
             int back = eventual_row_compare(&rows[j], &rows[i]);
             CHECK(i == j ? forth == 0 && back == 0 : (forth < 0) == (back > 0) && forth != 0);
-            beaten[i] += forth > 0;
+            wins[i] += forth > 0;
         }
     for (unsigned i = 0; i < COUNT; i++)
-        seen |= 1u << beaten[i];
-    CHECK_EQ(seen, (1u << COUNT) - 1); /* each row wins against a different number of rows */
-    CHECK(beaten[0] == 0 && beaten[1] == 1 && beaten[2] == 2 && beaten[COUNT - 1] == COUNT - 1);
+        win_counts_seen |= 1u << wins[i];
+    CHECK_EQ(win_counts_seen,
+             (1u << COUNT) - 1); /* each row wins against a different number of rows */
+    CHECK(wins[0] == 0 && wins[1] == 1 && wins[2] == 2 && wins[COUNT - 1] == COUNT - 1);
 }
 
 TEST_MAIN()

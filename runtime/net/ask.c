@@ -22,7 +22,7 @@ struct ask_request {
     struct env_write write;
     struct buf out, in;
     bool connecting;
-    struct err refused; /* why env_connect() has refused the address */
+    struct err connect_error; /* why env_connect() has refused the address */
 };
 
 static void free_if_done(struct ask_request *q)
@@ -71,13 +71,13 @@ static void fail(struct ask_request *q, err_t rc, const char *why)
 
 /* Timer callback: ends a request that the server has not answered in time. Also reports an address that env_connect()
  * has refused: for this, net_ask() starts the timer without delay. */
-static void end_unanswered(struct env_timer *timer)
+static void end_by_timer(struct env_timer *timer)
 {
     struct ask_request *q = container_of(timer, struct ask_request, timer);
-    if (q->connecting || q->stream != NULL)
+    if (q->connecting || q->stream != NULL) /* env_connect() has accepted the address */
         fail(q, ERR_DEADLINE_EXCEEDED, "it does not answer in time");
-    else if (q->refused.code != ERR_INVALID_ARGUMENT)
-        fail(q, q->refused.code, q->refused.msg);
+    else if (q->connect_error.code != ERR_INVALID_ARGUMENT)
+        fail(q, q->connect_error.code, q->connect_error.msg);
     else
         fail(q, ERR_INVALID_ARGUMENT, "that is no address: write an ip or a name, and a port");
     free_if_done(q);
@@ -106,8 +106,8 @@ static void send_request(struct ask_request *q, uint16_t method, uint64_t id, st
 static void send_hello(struct ask_request *q)
 {
     struct buf body = { 0 };
-    pb_append_u64(&body, 1, PROTOCOL);
-    pb_append_u64(&body, 2, PROTOCOL);
+    pb_append_u64(&body, 1, PROTOCOL); /* protocol_min */
+    pb_append_u64(&body, 2, PROTOCOL); /* protocol_max */
     send_request(q, NET_HELLO, HELLO_ID, buf_bytes(&body));
     buf_free(&body);
 }
@@ -117,10 +117,10 @@ static void fail_with_status(struct ask_request *q, struct bytes status)
 {
     struct net_status s;
     char text[200];
-    bool known = net_status_read(status, &s) == ERR_OK;
-    snprintf(text, sizeof text, "it refuses: %.*s", known ? (int)s.message.len : 0,
-             known ? (const char *)s.message.data : "");
-    fail(q, known && s.code != ERR_OK ? s.code : ERR_UNAVAILABLE, text);
+    bool decoded = net_status_read(status, &s) == ERR_OK;
+    snprintf(text, sizeof text, "it refuses: %.*s", decoded ? (int)s.message.len : 0,
+             decoded ? (const char *)s.message.data : "");
+    fail(q, decoded && s.code != ERR_OK ? s.code : ERR_UNAVAILABLE, text);
 }
 
 /* Returns field 1 of a response message: its encoded Status. Empty: there is none. */
@@ -227,9 +227,9 @@ void net_ask(struct env *env, struct net_ask *ask)
     ask->net = q;
     q->ask = ask;
     q->env = env;
-    q->timer.fire = end_unanswered;
+    q->timer.fire = end_by_timer;
     q->connect.done = connected;
-    q->connecting = env_connect(env, ask->address, &q->connect, &q->refused) == ERR_OK;
+    q->connecting = env_connect(env, ask->address, &q->connect, &q->connect_error) == ERR_OK;
     /* The timer reports a refused address, because `done` must not be called before this function returns. */
     if (!q->connecting)
         ask->timeout_ns = 0;

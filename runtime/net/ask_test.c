@@ -87,18 +87,18 @@ static struct env_room some_room(void *user, size_t suggested)
     (void)user, (void)suggested;
     return (struct env_room){ room, sizeof room };
 }
-static void ignore(void *user, size_t len, err_t rc)
+static void ignore_read(void *user, size_t len, err_t rc)
 {
     (void)user, (void)len, (void)rc;
 }
-static void forget(void *user)
+static void ignore_closed(void *user)
 {
     (void)user;
 }
 
 TEST(ask_ends_once_with_any_peer)
 {
-    static const struct env_stream_ops deaf = { some_room, ignore, forget };
+    static const struct env_stream_ops deaf = { some_room, ignore_read, ignore_closed };
     struct sim_world *here = sim_world_new(1, NULL), *there = sim_world_add(here, NULL);
     struct net_server *server = serve(sim_world_env(there));
     struct env_listener *listener;
@@ -107,6 +107,7 @@ TEST(ask_ends_once_with_any_peer)
     CHECK_EQ(ask(here, net_server_address(server), "hello?"), ERR_OK);
     CHECK_EQ(ask(here, "127.0.0.1:9999", "nobody answers"), ERR_UNAVAILABLE);
     CHECK_EQ(ask(here, "no address", "that is no address"), ERR_INVALID_ARGUMENT);
+    /* a server that accepts the connection, and never answers */
     CHECK_OK(
         env_listen(sim_world_env(there), "127.0.0.1:7002", accept_silently, &stream, &listener, &e),
         e);

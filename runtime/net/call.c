@@ -57,6 +57,7 @@ static void respond(struct net_conn *c, uint16_t method, uint64_t id, struct buf
     c->server->stats.replies++;
 }
 
+/* Sends a response with only a Status. `backoff_ms`: how long the client should wait before it tries again. */
 static void respond_status(struct net_conn *c, uint16_t method, uint64_t id, err_t rc,
                            const char *message, uint32_t backoff_ms)
 {
@@ -71,12 +72,12 @@ static void respond_status(struct net_conn *c, uint16_t method, uint64_t id, err
     respond(c, method, id, &body);
 }
 
-size_t net_call_expected(const struct net_server *s, const struct net_handler *h)
+size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h)
 {
     if (h == NULL)
         return 0;
-    const struct net_response_sizes *a = &s->response_sizes[h - s->handlers];
-    return a->max != 0 ? a->max : a->mean;
+    const struct net_response_sizes *sizes = &s->response_sizes[h - s->handlers];
+    return sizes->max != 0 ? sizes->max : sizes->mean;
 }
 
 /* True if a request must be refused, because it would exceed a limit for memory. Internal requests, such as heartbeats,
@@ -88,7 +89,7 @@ static bool exceeds_memory_limit(const struct net_conn *c, const struct net_fram
                                  const struct net_handler *h)
 {
     const struct net_server *s = c->server;
-    uint64_t response = net_call_expected(s, h);
+    uint64_t response = net_call_expected_size(s, h);
     uint64_t others = c->unsent + c->expected; /* bytes of this connection's other responses */
     if (h->internal)
         return false;
@@ -191,6 +192,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
 /* Overwrites the body of a request, because it has a password or a token. `slab` is where the body is stored. */
 static void wipe(struct slab *slab, struct bytes body)
 {
+    /* `body.data` is const, so the address is computed from the slab */
     if (body.len > 0)
         explicit_bzero(slab->data + (body.data - slab->data), body.len);
 }
@@ -219,7 +221,7 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
                                .id = f->request_id,
                                .deadline = deadline,
                                .mean = &s->response_sizes[h - s->handlers].mean,
-                               .expected = net_call_expected(s, h),
+                               .expected = net_call_expected_size(s, h),
                                .method = f->method,
                                .secret = h->secret };
     list_push_back(&c->calls, &call->link);
@@ -376,10 +378,10 @@ uint64_t net_call_connection(const struct net_call *call)
 bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
 {
     struct net_conn *c = call->conn;
-    if (c->inflight > 1)
+    if (c->inflight > 1) /* other requests than this login are running */
         return false;
     struct env_peer *peer = &c->peer;
-    (void)peer_of(c);
+    (void)peer_of(c); /* fills c->peer now, so that no later call overwrites the name */
     snprintf(peer->name, sizeof peer->name, "%s", name);
     peer->has_certificate = true; /* a password counts as much as a certificate with this name */
     peer->is_node = peer->is_gateway = peer->is_stranger = false;

@@ -48,28 +48,28 @@ static void drop_input(struct net_conn *c)
 
 /* Moves the received bytes to a slab that only this connection uses, with room for more bytes of an incomplete frame.
  * False: there is no memory for such a slab, or clients already use too much. */
-static bool move_input(struct net_conn *c)
+static bool move_input_to_own_slab(struct net_conn *c)
 {
-    struct bytes have = bytes_from(c->in->data + c->begin, c->end - c->begin);
-    size_t frame, want = 4 * have.len;
-    if (net_frame_size(have, receive_max(c), &frame) == ERR_OK && want > frame)
-        want = frame;
-    if (want < have.len)
-        want = have.len; /* there are several frames, which wait because of a limit */
+    struct bytes received = bytes_from(c->in->data + c->begin, c->end - c->begin);
+    size_t frame_size, capacity = 4 * received.len;
+    if (net_frame_size(received, receive_max(c), &frame_size) == ERR_OK && capacity > frame_size)
+        capacity = frame_size;
+    if (capacity < received.len)
+        capacity = received.len; /* there are several frames, which wait because of a limit */
     struct net_server *s = c->server;
-    if (c->store == 0 && want > NET_READ_SLAB &&
-        slab_pool_live(s->slabs) + want > 2 * s->limits.inflight_bytes_max)
+    if (c->store == 0 && capacity > NET_READ_SLAB &&
+        slab_pool_live(s->slabs) + capacity > 2 * s->limits.inflight_bytes_max)
         return false; /* the incomplete frames of all clients together are limited too */
-    struct slab *own = slab_get(s->slabs, want);
+    struct slab *own = slab_get(s->slabs, capacity);
     if (own == NULL)
         return false;
-    memcpy(own->data, have.data, have.len);
+    memcpy(own->data, received.data, received.len);
     /* A short input may be part of a login: no copy of a password may stay in the old slab. */
-    if (have.len <= NET_FRAME_MAX_UNKNOWN)
-        explicit_bzero(c->in->data + c->begin, have.len);
+    if (received.len <= NET_FRAME_MAX_UNKNOWN)
+        explicit_bzero(c->in->data + c->begin, received.len);
     drop_input(c);
     c->in = own;
-    c->end = have.len;
+    c->end = received.len;
     return true;
 }
 
@@ -81,7 +81,7 @@ static struct env_room conn_room(void *user, size_t suggested)
     struct net_conn *c = user;
     struct net_server *s = c->server;
     /* a full slab is replaced by a larger one */
-    bool has_room = c->in == NULL || c->end < c->in->cap || move_input(c);
+    bool has_room = c->in == NULL || c->end < c->in->cap || move_input_to_own_slab(c);
     if (c->in == NULL) {
         c->in = s->shared != NULL ? s->shared : slab_get(s->slabs, NET_READ_SLAB);
         c->begin = c->end = s->shared != NULL ? s->shared_used : 0;
@@ -101,7 +101,7 @@ static bool return_shared_slab(struct net_conn *c)
     struct net_server *s = c->server;
     struct slab *slab = slab_ref(c->in);
     size_t used = c->end;
-    bool moved = c->begin == c->end || move_input(c);
+    bool moved = c->begin == c->end || move_input_to_own_slab(c);
     if (c->begin == c->end)
         drop_input(c);
     if (atomic_load_explicit(&slab->refs, memory_order_acquire) == 1)
@@ -140,14 +140,14 @@ static void settle_input(struct net_conn *c)
 {
     if (c->in == NULL)
         return;
-    bool fine = true;
+    bool has_memory = true;
     if (c->in_shared)
-        fine = return_shared_slab(c);
+        has_memory = return_shared_slab(c);
     else if (c->begin == c->end)
         drop_input(c);
     else if (c->end == c->in->cap)
-        fine = move_input(c);
-    if (!fine)
+        has_memory = move_input_to_own_slab(c);
+    if (!has_memory)
         close_out_of_memory(c);
 }
 
@@ -211,7 +211,7 @@ static void handle_push(struct net_conn *c, const struct net_frame *f)
 /* Handles a frame that arrives after hello. */
 static void handle_frame(struct net_conn *c, const struct net_frame *f)
 {
-    if (c->silent_store)
+    if (c->must_replace_older)
         net_hello_replace_older(c);
     switch (f->kind) {
     case NET_FRAME_REQUEST:
@@ -227,7 +227,7 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
         }
         break; /* without such a call: the request was already answered */
     case NET_FRAME_PING:
-        if (f->method == 0)
+        if (f->method == 0) /* 0: a ping; 1: the answer to one */
             net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_PING,
                                                   .method = 1,
                                                   .request_id = f->request_id });
@@ -269,7 +269,7 @@ static bool must_wait_for_memory(struct net_conn *c, const struct net_frame *f)
 {
     if (c->state != NET_CONN_OPEN || c->store != 0 || f->kind != NET_FRAME_REQUEST)
         return false;
-    c->need = net_call_expected(c->server, net_server_handler(c->server, f->method));
+    c->need = net_call_expected_size(c->server, net_server_handler(c->server, f->method));
     return !net_server_has_room(c->server, c->need);
 }
 
@@ -357,6 +357,7 @@ static void conn_read(void *user, size_t len, err_t rc)
             logger_debug(s->log, "a connection broke", logger_u64("connection", c->id),
                          logger_text("error", err_name(rc)));
         c->peer_ended = true;
+        /* if bytes are still unsent, written() in out.c closes the connection after them */
         net_conn_linger(c);
         if (c->unsent == 0)
             net_conn_close(c);
@@ -369,7 +370,8 @@ static void conn_read(void *user, size_t len, err_t rc)
     s->stats.bytes_in += len;
     c->end += len;
     assert(c->in != NULL && c->end <= c->in->cap);
-    c->read_at = c->last = env_now(s->env);
+    c->read_at = c->last_traffic = env_now(s->env);
+    /* keeps `conns` ordered by last input */
     list_remove(&c->link);
     list_push_back(&s->conns, &c->link);
     net_conn_resume(c, c->read_at);
@@ -411,7 +413,7 @@ void net_conn_linger(struct net_conn *c)
     env_stream_end(c->stream);
     c->linger_until = env_now(s->env) + NET_LINGER_MS * ms;
     net_wheel_put(&s->wheel, &c->wheel, c->linger_until);
-    if (c->reading_off) {
+    if (c->reading_off) { /* only a read shows that the peer has ended its side */
         c->reading_off = false;
         env_stream_resume(c->stream);
     }
@@ -465,7 +467,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
     const struct net_limits *l = &c->server->limits;
     struct net_stats *stats = &c->server->stats;
     uint64_t due = UINT64_MAX;
-    uint64_t *closed_count = &stats->idle_closed;
+    uint64_t *closed_count = &stats->idle_closed; /* the counter for the reason of `due` */
     if (c->state == NET_CONN_LINGER)
         due = c->linger_until;
     else if (c->state == NET_CONN_HELLO)
@@ -473,7 +475,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         due = c->opened + l->hello_ms * ms;
     else if (c->inflight == 0 || c->unsent > 0)
         /* there is no timeout while the client only waits for the responses to running requests */
-        due = c->last + (c->stranger ? l->hello_ms : l->idle_ms) * ms;
+        due = c->last_traffic + (c->stranger ? l->hello_ms : l->idle_ms) * ms;
     if (c->partial_since != 0 && !c->paused)
         due = earlier(due, c->partial_since + l->idle_ms * ms);
     if (c->slow_since != 0 && c->slow_since + l->slow_ms * ms < due) {
@@ -484,6 +486,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         return due;
     if (c->state != NET_CONN_LINGER)
         ++*closed_count;
+    /* only an idle peer is told why; one that does not read would not get the error frame */
     if (c->state == NET_CONN_OPEN && c->inflight == 0 && closed_count == &stats->idle_closed)
         close_with_reason(
             c, "this connection was idle for too long; what it has not answered was not done");
@@ -503,7 +506,7 @@ struct net_conn *net_conn_new(struct net_server *s, struct env_stream *stream)
     c->server = s;
     c->stream = stream;
     c->id = ++s->next_id;
-    c->last = c->opened = env_now(s->env);
+    c->last_traffic = c->opened = env_now(s->env);
     list_init(&c->wheel);
     list_init(&c->dirty);
     list_init(&c->ready);
@@ -513,7 +516,7 @@ struct net_conn *net_conn_new(struct net_server *s, struct env_stream *stream)
     list_push_back(&s->before_hello, &c->before_hello);
     s->before_hello_count++;
     s->clients++;
-    net_wheel_put(&s->wheel, &c->wheel, c->last + s->limits.hello_ms * ms);
+    net_wheel_put(&s->wheel, &c->wheel, c->last_traffic + s->limits.hello_ms * ms);
     env_stream_start(stream, &ops, c);
     return c;
 }

@@ -39,19 +39,20 @@ err_t net_frame_size(struct bytes in, uint32_t max, size_t *ret)
 
 err_t net_frame_decode(struct bytes in, uint32_t max, struct net_frame *ret, size_t *size)
 {
-    size_t whole;
-    err_t rc = net_frame_size(in, max, &whole);
+    size_t frame_size;
+    err_t rc = net_frame_size(in, max, &frame_size);
     if (rc != ERR_OK)
         return rc;
-    if (in.len < whole)
+    if (in.len < frame_size)
         return ERR_SHORT;
-    struct bytes at = bytes_from(in.data + OFFSET_VERSION + 1, whole - OFFSET_VERSION - 1);
+    struct bytes at = bytes_from(in.data + OFFSET_VERSION + 1, frame_size - OFFSET_VERSION - 1);
     struct net_frame f;
     uint8_t kind;
     uint32_t body_len, crc;
-    bool there = take_u8(&at, &kind) && take_u16(&at, &f.method) && take_u32(&at, &f.deadline_ms) &&
-                 take_u64(&at, &f.request_id) && take_u32(&at, &body_len) && take_u32(&at, &crc);
-    assert(there); /* net_frame_size() has checked that the header is complete */
+    bool complete = take_u8(&at, &kind) && take_u16(&at, &f.method) &&
+                    take_u32(&at, &f.deadline_ms) && take_u64(&at, &f.request_id) &&
+                    take_u32(&at, &body_len) && take_u32(&at, &crc);
+    assert(complete); /* net_frame_size() has checked that the header is complete */
     if (kind < NET_FRAME_REQUEST || kind > NET_FRAME_PING || !take_bytes(&at, body_len, &f.body))
         return ERR_CORRUPTION;
     f.kind = kind;
@@ -59,7 +60,7 @@ err_t net_frame_decode(struct bytes in, uint32_t max, struct net_frame *ret, siz
     if (checksum(in.data, f.body, f.raw) != crc)
         return ERR_CORRUPTION;
     *ret = f;
-    *size = whole;
+    *size = frame_size;
     return ERR_OK;
 }
 

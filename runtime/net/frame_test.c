@@ -78,14 +78,14 @@ TEST(net_frame_decodes_what_it_encoded)
 TEST(net_frame_leaves_the_next_frame_alone)
 {
     struct buf wire = sample_wire();
-    size_t one = wire.len, size = 0;
+    size_t first_size = wire.len, size = 0;
     struct net_frame f = { .kind = NET_FRAME_PING, .request_id = 7 };
     CHECK_EQ(net_frame_append(&wire, &f), ERR_OK);
     CHECK_EQ(net_frame_decode(buf_bytes(&wire), NET_FRAME_MAX, &f, &size), ERR_OK);
-    CHECK_EQ(size, one);
-    CHECK_EQ(
-        net_frame_decode(bytes_from(wire.data + one, wire.len - one), NET_FRAME_MAX, &f, &size),
-        ERR_OK);
+    CHECK_EQ(size, first_size);
+    CHECK_EQ(net_frame_decode(bytes_from(wire.data + first_size, wire.len - first_size),
+                              NET_FRAME_MAX, &f, &size),
+             ERR_OK);
     CHECK_EQ(size, NET_FRAME_HEADER);
     CHECK_EQ(f.kind, NET_FRAME_PING);
     buf_free(&wire);
@@ -126,6 +126,8 @@ TEST(net_frame_notices_every_flipped_bit)
     buf_free(&wire);
 }
 
+/* The length does not count its own 4 bytes: 24 is a frame with only a header, 4,092 one of NET_FRAME_MAX_UNKNOWN
+ * bytes. */
 TEST(net_frame_refuses_a_length_before_its_bytes_are_there)
 {
     uint8_t head[5] = { 0, 0, 0, 0, NET_FRAME_VERSION };

@@ -149,6 +149,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
         return;
     }
     uint8_t *at = body.data + body.len;
+    /* the fields of a HelloResponse (proto/adminpb.proto) */
     pb_put_u64(&at, 2, PROTOCOL_MAX);
     pb_put_bytes(&at, 3, buf_bytes(&s->cluster_id));
     pb_put_u64(&at, 4, s->node_id);
@@ -172,7 +173,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
 void net_hello_replace_older(struct net_conn *c)
 {
     struct net_conn *older;
-    c->silent_store = false;
+    c->must_replace_older = false;
     do {
         older = NULL;
         list_for_each(node, &c->server->conns) {
@@ -200,7 +201,7 @@ static void mark_as_store(struct net_conn *c, const struct hello *h)
     c->incarnation = h->incarnation;
     c->caller.store = h->node_id;
     c->caller.checks_users = (h->features & NET_FEATURE_USERS) != 0;
-    c->silent_store = true;
+    c->must_replace_older = true;
 }
 
 /* Refuses a connection with an error frame, because the node has reached connections_max. */
@@ -244,7 +245,7 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
     answer_hello(c, f->request_id, rc, why, h.node_id != 0);
     if (rc == ERR_OK) {
         net_conn_hello_ended(c);
-        if (c->state == NET_CONN_HELLO)
+        if (c->state == NET_CONN_HELLO) /* answer_hello() may have closed the connection */
             c->state = NET_CONN_OPEN;
         if (h.node_id != 0)
             mark_as_store(c, &h);

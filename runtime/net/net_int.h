@@ -70,7 +70,8 @@ struct net_conn {
     bool have_peer;     /* `peer` is set */
     uint32_t inflight;
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
-    bool silent_store;           /* `store` is set, and the peer has sent nothing since its hello */
+    /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
+    bool must_replace_older;
     /* The peer encrypts, but has neither shown a certificate nor logged in: it may only call server->stranger_methods.
      * False for a peer that does not encrypt. */
     bool stranger;
@@ -97,7 +98,7 @@ struct net_conn {
     size_t checked_backlog;
     uint64_t backlog_same_since; /* env_now() when `checked_backlog` last changed */
     /* env_now() when the connection was accepted, and at its last traffic in either direction */
-    uint64_t opened, last;
+    uint64_t opened, last_traffic;
     /* In this order, env_now() when an incomplete frame began, when the unsent bytes exceeded backlog_max, and when a
      * lingering connection will be closed. 0: does not apply. */
     uint64_t partial_since, slow_since, linger_until;
@@ -187,7 +188,7 @@ struct net_server {
 
 /* Returns the handler of `method`; NULL: there is none. */
 const struct net_handler *net_server_handler(const struct net_server *s, uint16_t method);
-/* Frees a connection. Also frees the server if that was closed and has no other connection. */
+/* Frees a connection. Also frees the server if net_server_close() was called and this was the last connection. */
 void net_server_remove_conn(struct net_conn *c);
 /* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
  * a connection without a hello. Returns false if no client is idle. */
@@ -242,7 +243,7 @@ void net_hello_refuse(struct net_conn *c, err_t rc, const char *message);
 
 /* Returns the expected size of a response: the size that net_server_expect() has declared, or else the mean of the
  * method's latest responses. */
-size_t net_call_expected(const struct net_server *s, const struct net_handler *h);
+size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
 /* Passes a request to its handler, or refuses it. */
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f);
 /* Tells the handler that the client no longer waits for the response. */

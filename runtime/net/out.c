@@ -139,7 +139,7 @@ static void written(struct env_write *write, err_t rc)
         net_server_memory_freed(s);
         return;
     }
-    c->last = env_now(s->env);
+    c->last_traffic = env_now(s->env);
     if (c->unsent <= s->limits.backlog_max)
         c->slow_since = 0;
     if (c->peer_ended && c->unsent == 0)
@@ -169,6 +169,8 @@ static void watch_backlog(struct net_conn *c)
 void net_out_flush(struct net_conn *c)
 {
     list_remove(&c->dirty);
+    /* Each round is one write, with as many pieces as fit into `iov`; a piece needs up to two elements. The pieces are
+     * cut off from c->out, and written() frees them. */
     while (c->out != NULL) {
         struct bytes iov[IOV_MAX_OURS];
         unsigned n = 0;

@@ -31,8 +31,8 @@ struct net_peers_frame *net_peers_frame_new(struct net_peers *p, enum net_frame_
     } else if ((f = calloc(1, sizeof *f)) == NULL) {
         abort(); /* the allocation is too small to fail in practice; messages_max and calls_max limit the number */
     }
-    struct buf room = buf_take(&f->body);
-    *f = (struct net_peers_frame){ .kind = kind, .method = method, .id = id, .body = room };
+    struct buf kept_buffer = buf_take(&f->body);
+    *f = (struct net_peers_frame){ .kind = kind, .method = method, .id = id, .body = kept_buffer };
     buf_clear(&f->body);
     list_init(&f->link);
     return f;
@@ -148,6 +148,7 @@ static void forget_call(struct net_peer_call *call)
 /* Returns true if the request was written to a stream, so that the other store may receive it. */
 static bool may_have_been_sent(const struct net_peer_call *call)
 {
+    /* no frame: the kernel has accepted it; a frame with a connection: it is being written */
     return call->frame == NULL || call->frame->conn != NULL;
 }
 
@@ -170,7 +171,7 @@ static void call_timed_out(struct env_timer *timer)
     call->done(call, sent ? ERR_UNDETERMINED : ERR_DEADLINE_EXCEEDED, (struct bytes){ 0 });
 }
 
-bool net_peers_answer(struct net_peers_store *s, const struct net_frame *f)
+bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame *f)
 {
     struct net_peer_call *call = map_get_u64(&s->peers->calls, f->request_id);
     if (call == NULL)
@@ -250,7 +251,7 @@ void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent)
     /* If several attempts in a row fail for the same reason, only the first one is logged. */
     if (strcmp(s->logged_error, s->why) != 0)
         logger_warn(p->log, "a store cannot be reached", logger_each(logger_u64("store", s->id)),
-                    logger_text("address", s->trying), logger_text("reason", s->why));
+                    logger_text("address", s->current_address), logger_text("reason", s->why));
     memcpy(s->logged_error, s->why, sizeof s->logged_error);
     s->lost++;
     s->failures++;
@@ -276,7 +277,7 @@ static void store_timer(struct env_timer *timer)
     case NET_PEER_READY:
         peers_conn_check_alive(s->conn);
         break;
-    default:
+    default: /* NET_PEER_PAUSED */
         s->state = NET_PEER_IDLE;
         if (s->wanted)
             peers_conn_start(s);
@@ -297,7 +298,7 @@ static struct net_peers_store *store_new(struct net_peers *p, uint64_t id)
         abort(); /* the allocation is too small to fail in practice */
     s->peers = p;
     s->id = id;
-    s->trying = s->address;
+    s->current_address = s->address;
     s->timer.fire = store_timer;
     list_init(&s->queue);
     list_init(&s->calls);
@@ -315,16 +316,17 @@ void net_peers_set_address(struct net_peers *p, uint64_t store, const char *addr
     if (strcmp(s->address, address) == 0)
         return;
     /* the connection already uses this address */
-    if (s->state == NET_PEER_READY && strcmp(s->trying, address) == 0) {
+    if (s->state == NET_PEER_READY && strcmp(s->current_address, address) == 0) {
         snprintf(s->address, sizeof s->address, "%s", address);
-        s->trying = s->address;
-        s->other[0] = '\0';
+        s->current_address = s->address;
+        s->second_address[0] = '\0';
         return;
     }
+    /* Starts anew with this address. Connects at once if there was a connection, an attempt, or something to send. */
     bool wanted = s->wanted || (s->state != NET_PEER_IDLE && s->state != NET_PEER_PAUSED);
     end_all(s, ERR_UNDETERMINED);
     snprintf(s->address, sizeof s->address, "%s", address);
-    s->other[0] = s->reached[0] = '\0';
+    s->second_address[0] = s->reached[0] = '\0';
     s->why[0] = '\0';
     s->failures = 0;
     s->logged_error[0] = '\0';
@@ -345,7 +347,8 @@ void net_peers_set_second_address(struct net_peers *p, uint64_t store, const cha
 {
     struct net_peers_store *s = find(p, store);
     assert(s != NULL && strlen(address) < PEERS_ADDRESS_MAX);
-    snprintf(s->other, sizeof s->other, "%s", strcmp(s->address, address) != 0 ? address : "");
+    snprintf(s->second_address, sizeof s->second_address, "%s",
+             strcmp(s->address, address) != 0 ? address : "");
 }
 
 static void store_free(struct net_peers_store *s)
@@ -411,7 +414,8 @@ void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct
 }
 
 /* Returns the code with which a call must end at once; ERR_OK: it can start. */
-static err_t refusal(struct net_peers *p, struct net_peers_store *s, const struct net_peer_call *c)
+static err_t check_call(struct net_peers *p, struct net_peers_store *s,
+                        const struct net_peer_call *c)
 {
     const struct net_peers_limits *l = &p->limits;
     if (c->body.len > NET_FRAME_MAX - NET_FRAME_HEADER)
@@ -439,7 +443,7 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
     call->timer = (struct env_timer){ .fire = call_timed_out };
     call->id = ++p->next_id;
     list_init(&call->link);
-    err_t rc = refusal(p, s, call);
+    err_t rc = check_call(p, s, call);
     if (rc == ERR_OK && map_put_u64(&p->calls, call->id, call, NULL) != ERR_OK)
         rc = ERR_SERVER_IS_BUSY;
     if (rc != ERR_OK) {
@@ -484,7 +488,7 @@ bool net_peers_cancel(struct net_peer_call *call)
 /* Replaces the limits that are 0 by their defaults. */
 static void fill_limits(struct net_peers_limits *l)
 {
-    static const struct net_peers_limits usual = {
+    static const struct net_peers_limits defaults = {
         .messages_max = 4096,
         .message_bytes_max = 64u << 20,
         .calls_max = 1024,
@@ -495,17 +499,17 @@ static void fill_limits(struct net_peers_limits *l)
         .ping_ms = 2000,
         .silent_ms = 10000,
     };
-#define USUAL(field) l->field = l->field != 0 ? l->field : usual.field
-    USUAL(messages_max);
-    USUAL(message_bytes_max);
-    USUAL(calls_max);
-    USUAL(call_bytes_max);
-    USUAL(connect_ms);
-    USUAL(pause_least_ms);
-    USUAL(pause_most_ms);
-    USUAL(ping_ms);
-    USUAL(silent_ms);
-#undef USUAL
+#define DEFAULT(field) l->field = l->field != 0 ? l->field : defaults.field
+    DEFAULT(messages_max);
+    DEFAULT(message_bytes_max);
+    DEFAULT(calls_max);
+    DEFAULT(call_bytes_max);
+    DEFAULT(connect_ms);
+    DEFAULT(pause_least_ms);
+    DEFAULT(pause_most_ms);
+    DEFAULT(ping_ms);
+    DEFAULT(silent_ms);
+#undef DEFAULT
 }
 
 err_t net_peers_open(struct env *env, struct logger *log, const struct net_peers_config *config,
@@ -571,6 +575,7 @@ void net_peers_close(struct net_peers *p)
     p->closing = true;
     env_timer_stop(p->env, &p->callback_timer);
     size_t cursor = 0;
+    /* store_free() changes the map, so each round starts at its beginning */
     for (struct map_entry *at; (at = map_next(&p->stores, &cursor)) != NULL; cursor = 0)
         store_free(at->value);
     finish_ended_calls(p);
@@ -598,7 +603,7 @@ bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer
         return false;
     *ret = (struct net_peer_status){
         .state = s->state,
-        .address = s->trying,
+        .address = s->current_address,
         .reached = s->reached,
         .messages = s->messages,
         .calls = s->call_count,

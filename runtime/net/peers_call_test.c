@@ -8,10 +8,10 @@ TEST(peers_calls_are_answered_in_any_order)
     static struct ask asks[CALLS];
     struct prng p;
     prng_seed(&p, 70);
-    begin(70, 2);
+    begin(70, /* nodes */ 2);
     add_store(a, b);
     for (uint64_t i = 0; i < CALLS; i++)
-        ask(&asks[i], a, 2, LATER, bytes_from(&i, 8), UINT64_MAX);
+        ask(&asks[i], a, 2, LATER, bytes_from(&i, 8), NO_DEADLINE);
     WAIT(b->held_count == CALLS);
     CHECK_EQ(status_of(a, 2).calls, CALLS);
     while (b->held_count > 0) {
@@ -31,34 +31,36 @@ TEST(peers_calls_are_answered_in_any_order)
 
 TEST(peers_large_calls_and_answers)
 {
-    struct ask up, down;
-    begin(71, 2);
+    struct ask large_request, large_response;
+    begin(71, /* nodes */ 2);
     add_store(a, b);
-    uint8_t *much = malloc(5 << 20), four[4];
-    memset(much, 'u', 5 << 20);
-    store_u32(four, 7 << 20);
-    ask(&up, a, 2, ECHO, bytes_from(much, 5 << 20), UINT64_MAX);
-    memset(much, 'x', 5 << 20); /* the request has a copy */
-    ask(&down, a, 2, BIG, bytes_from(four, 4), UINT64_MAX);
-    WAIT(up.done && down.done);
-    CHECK(up.rc == ERR_OK && down.rc == ERR_OK);
-    CHECK(up.body.len == 5 << 20 && up.body.data[0] == 'u' && up.body.data[up.body.len - 1] == 'u');
-    CHECK(down.body.len == 7 << 20 && down.body.data[0] == 'b');
-    free(much);
-    buf_free(&up.body);
-    buf_free(&down.body);
+    uint8_t *body = malloc(5 << 20), response_size[4];
+    memset(body, 'u', 5 << 20);
+    store_u32(response_size, 7 << 20);
+    ask(&large_request, a, 2, ECHO, bytes_from(body, 5 << 20), NO_DEADLINE);
+    memset(body, 'x', 5 << 20); /* the request has a copy */
+    ask(&large_response, a, 2, BIG, bytes_from(response_size, 4), NO_DEADLINE);
+    WAIT(large_request.done && large_response.done);
+    CHECK(large_request.rc == ERR_OK && large_response.rc == ERR_OK);
+    CHECK(large_request.body.len == 5 << 20 && large_request.body.data[0] == 'u' &&
+          large_request.body.data[large_request.body.len - 1] == 'u');
+    CHECK(large_response.body.len == 7 << 20 && large_response.body.data[0] == 'b');
+    free(body);
+    buf_free(&large_request.body);
+    buf_free(&large_response.body);
     finish();
 }
 
 TEST(peers_deadlines)
 {
-    struct ask sent, unsent, over, past, fine;
-    begin(72, 2);
+    struct ask sent, unsent, due_now, overdue, in_time;
+    begin(72, /* nodes */ 2);
     add_store(a, b);
-    ask(&fine, a, 2, ECHO, BYTES("x"), second);
-    WAIT(fine.done);
-    CHECK_EQ(fine.rc, ERR_OK);
-    buf_free(&fine.body);
+    ask(&in_time, a, 2, ECHO, BYTES("x"), second);
+    WAIT(in_time.done);
+    CHECK_EQ(in_time.rc, ERR_OK);
+    buf_free(&in_time.body);
+    /* A request that was sent, and is not answered in time, ends with UNDETERMINED. */
     ask(&sent, a, 2, LATER, BYTES("x"), 50 * ms);
     WAIT(b->held_count == 1);
     /* The other store gets the remaining time. */
@@ -72,18 +74,19 @@ TEST(peers_deadlines)
     answer_held(b); /* the response comes too late and is ignored */
     run(ms);
     CHECK(is_ready(a, 2));
+    /* Requests that were not sent in time end with DEADLINE_EXCEEDED. */
     sim_world_cut_link(worlds[1], worlds[2], /* cut */ true);
     for (unsigned i = 0; i < 20; i++)
         send_to(a, 2, 100000); /* more than PEERS_WINDOW, so the next request waits in the queue */
     ask(&unsent, a, 2, ECHO, BYTES("x"), 50 * ms);
-    ask(&over, a, 2, ECHO, BYTES("x"), 0);
-    ask(&past, a, 2, ECHO, BYTES("x"), 0 - second);
+    ask(&due_now, a, 2, ECHO, BYTES("x"), 0);
+    ask(&overdue, a, 2, ECHO, BYTES("x"), 0 - second);
     run(ms);
-    CHECK(over.done && past.done);
-    CHECK_EQ(over.rc, ERR_DEADLINE_EXCEEDED);
-    CHECK_EQ(past.rc, ERR_DEADLINE_EXCEEDED);
+    CHECK(due_now.done && overdue.done);
+    CHECK_EQ(due_now.rc, ERR_DEADLINE_EXCEEDED);
+    CHECK_EQ(overdue.rc, ERR_DEADLINE_EXCEEDED);
     run(60 * ms);
-    CHECK(unsent.done && over.done);
+    CHECK(unsent.done && due_now.done);
     CHECK_EQ(unsent.rc, ERR_DEADLINE_EXCEEDED);
     sim_world_cut_link(worlds[1], worlds[2], /* cut */ false);
     WAIT(status_of(a, 2).messages == 0);
@@ -95,8 +98,8 @@ TEST(peers_deadlines)
 
 TEST(peers_cancel)
 {
-    struct ask sent, unsent, over;
-    begin(73, 2);
+    struct ask sent, unsent, refused;
+    begin(73, /* nodes */ 2);
     add_store(a, b);
     ask(&unsent, a, 2, ECHO, BYTES("x"), second);
     CHECK(!net_peers_cancel(&unsent.call)); /* it is waiting for a connection */
@@ -105,10 +108,11 @@ TEST(peers_cancel)
     CHECK(net_peers_cancel(&sent.call));
     WAIT(b->cancelled == 1); /* the other store gets a cancel frame */
     answer_held(b);
-    ask(&over, a, 3, ECHO, BYTES("x"), second); /* refused, but `done` was not called yet */
-    CHECK(!net_peers_cancel(&over.call));
+    ask(&refused, a, 3, ECHO, BYTES("x"),
+        second); /* store 3 is unknown; `done` is not called yet */
+    CHECK(!net_peers_cancel(&refused.call));
     run(2 * second);
-    CHECK(!sent.done && !unsent.done && !over.done);
+    CHECK(!sent.done && !unsent.done && !refused.done);
     CHECK_EQ(b->handled, 1);
     CHECK_EQ(status_of(a, 2).calls, 0);
     finish();
@@ -117,24 +121,26 @@ TEST(peers_cancel)
 TEST(peers_calls_have_limits)
 {
     struct ask asks[6], large, too_large, heartbeat;
-    begin(74, 2);
+    begin(74, /* nodes */ 2);
     reopen_with_limits((struct net_peers_limits){ .calls_max = 4, .call_bytes_max = 1000 });
     uint8_t body[1001] = { 0xff, 0xff }; /* a number that count_request() accepts more than once */
-    ask(&large, a, 2, ECHO, bytes_from(body, 1001), UINT64_MAX);
-    ask(&asks[0], a, 2, LATER, bytes_from(body, 999), UINT64_MAX);
+    ask(&large, a, 2, ECHO, bytes_from(body, 1001), NO_DEADLINE);
+    ask(&asks[0], a, 2, LATER, bytes_from(body, 999), NO_DEADLINE);
     /* asks[0] was not sent yet, and together with it this request exceeds call_bytes_max */
-    ask(&asks[1], a, 2, LATER, bytes_from(body, 2), UINT64_MAX);
+    ask(&asks[1], a, 2, LATER, bytes_from(body, 2), NO_DEADLINE);
     run(second);
     CHECK(large.done && asks[1].done && !asks[0].done);
     CHECK(large.rc == ERR_SERVER_IS_BUSY && asks[1].rc == ERR_SERVER_IS_BUSY);
+    /* asks[0] is still running, so asks[5] exceeds calls_max */
     for (unsigned i = 2; i < 6; i++)
-        ask(&asks[i], a, 2, LATER, BYTES("x"), UINT64_MAX);
+        ask(&asks[i], a, 2, LATER, BYTES("x"), NO_DEADLINE);
     run(second);
     CHECK(asks[5].done && !asks[4].done);
     CHECK_EQ(asks[5].rc, ERR_SERVER_IS_BUSY);
+    /* an urgent call is sent above both limits */
     heartbeat = (struct ask){ .call = { .method = ECHO,
                                         .body = bytes_from(body, 1001),
-                                        .deadline = UINT64_MAX,
+                                        .deadline = NO_DEADLINE,
                                         .urgent = true,
                                         .done = ask_done } };
     net_peers_call(a->peers, 2, &heartbeat.call);
@@ -147,8 +153,10 @@ TEST(peers_calls_have_limits)
     CHECK(asks[0].done && asks[2].done && asks[3].done && asks[4].done);
     for (unsigned i = 0; i < 6; i++)
         buf_free(&asks[i].body);
+    /* one byte more than fits into a frame */
     uint8_t *huge = calloc(1, NET_FRAME_MAX);
-    ask(&too_large, a, 2, ECHO, bytes_from(huge, NET_FRAME_MAX - NET_FRAME_HEADER + 1), UINT64_MAX);
+    ask(&too_large, a, 2, ECHO, bytes_from(huge, NET_FRAME_MAX - NET_FRAME_HEADER + 1),
+        NO_DEADLINE);
     run(ms);
     CHECK_EQ(too_large.rc, ERR_TOO_LARGE);
     free(huge);
@@ -164,9 +172,9 @@ static void ignore_drained(void *user)
 TEST(peers_end_calls_that_a_stopping_store_will_not_do)
 {
     struct ask early, late;
-    begin(75, 2);
+    begin(75, /* nodes */ 2);
     add_store(a, b);
-    ask(&early, a, 2, LATER, BYTES("x"), UINT64_MAX);
+    ask(&early, a, 2, LATER, BYTES("x"), NO_DEADLINE);
     WAIT(b->held_count == 1);
     net_server_drain(b->server, ignore_drained, NULL);
     answer_held(b);
@@ -175,7 +183,7 @@ TEST(peers_end_calls_that_a_stopping_store_will_not_do)
     buf_free(&early.body);
     sim_world_cut_link(worlds[1], worlds[2], /* cut */ true);
     /* this request is still on its way when the node closes its connections */
-    ask(&late, a, 2, ECHO, BYTES("x"), UINT64_MAX);
+    ask(&late, a, 2, ECHO, BYTES("x"), NO_DEADLINE);
     run(ms);
     net_server_disconnect_all(b->server);
     run(10 * ms);
@@ -187,7 +195,7 @@ TEST(peers_end_calls_that_a_stopping_store_will_not_do)
 }
 
 /* A call whose `done` starts it again until `left` is 0, and then may remove the store. */
-struct again {
+struct repeated_call {
     struct net_peer_call call;
     unsigned left; /* how often `done` will still be called */
     bool removes;
@@ -195,31 +203,33 @@ struct again {
 
 static void ask_again(struct net_peer_call *call, err_t rc, struct bytes body)
 {
-    struct again *g = container_of(call, struct again, call);
+    struct repeated_call *repeated = container_of(call, struct repeated_call, call);
     (void)rc, (void)body;
-    if (g->left-- > 1) {
+    if (repeated->left-- > 1) {
         call->body = BYTES("again");
         net_peers_call(a->peers, 2, call);
-    } else if (g->removes) {
+    } else if (repeated->removes) {
         net_peers_remove(a->peers, 2);
     }
 }
 
-TEST(peers_done_may_do_anything)
+TEST(peers_done_may_call_again_and_remove_the_store)
 {
-    struct again g[3] = { { .left = 5 }, { .left = 3, .removes = true }, { .left = 100 } };
-    begin(76, 2);
+    struct repeated_call calls[3] = { { .left = 5 },
+                                      { .left = 3, .removes = true },
+                                      { .left = 100 } };
+    begin(76, /* nodes */ 2);
     add_store(a, b);
     for (unsigned i = 0; i < 3; i++) {
-        g[i].call.method = ECHO;
-        g[i].call.body = BYTES("first");
-        g[i].call.deadline = UINT64_MAX;
-        g[i].call.done = ask_again;
-        net_peers_call(a->peers, 2, &g[i].call);
+        calls[i].call.method = ECHO;
+        calls[i].call.body = BYTES("first");
+        calls[i].call.deadline = NO_DEADLINE;
+        calls[i].call.done = ask_again;
+        net_peers_call(a->peers, 2, &calls[i].call);
     }
     run(second);
     for (unsigned i = 0; i < 3; i++)
-        CHECK_EQ(g[i].left, 0);
+        CHECK_EQ(calls[i].left, 0);
     finish();
 }
 

@@ -76,6 +76,8 @@ static void written(struct env_write *write, err_t rc)
 /* Passes a frame to the stream. The frame stays in c->given until written() is called. */
 static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
 {
+    /* The other store gets the time until the call's deadline, rounded up. It is at least 1, because 0 means no
+     * deadline. */
     uint32_t left_ms = 0;
     if (f->call != NULL && f->call->deadline != UINT64_MAX) {
         uint64_t now = env_now(c->peers->env), due = f->call->deadline;
@@ -193,14 +195,14 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
     struct net_peers_store *s = c->store;
     struct net_peers *p = c->peers;
     char text[SHOWN_MAX];
-    bool ours = bytes_equal(h->cluster_id, buf_bytes(&p->cluster_id));
+    bool same_cluster = bytes_equal(h->cluster_id, buf_bytes(&p->cluster_id));
     if (h->status.code != ERR_OK) {
         snprintf(s->why, sizeof s->why, "it refuses us: %s", printable(h->status.message, text));
-        if (p->refused != NULL && ours && h->node_id == s->id)
+        if (p->refused != NULL && same_cluster && h->node_id == s->id)
             p->refused(p->user, s->id, h->status.code, h->status.message);
         return false;
     }
-    if (!ours) {
+    if (!same_cluster) {
         snprintf(s->why, sizeof s->why, "a node of another cluster answers there");
         return false;
     }
@@ -254,7 +256,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     env_stream_peer(c->stream, &peer);
     snprintf(s->reached, sizeof s->reached, "%s", peer.address);
     logger_info(p->log, "connected to a store", logger_each(logger_u64("store", s->id)),
-                logger_text("address", s->trying));
+                logger_text("address", s->current_address));
     env_timer_start(p->env, &s->timer, s->ping_ns);
     peers_conn_write_queue(c);
 }
@@ -281,7 +283,7 @@ static void handle_frame(struct peers_conn *c, const struct net_frame *f)
         handle_error(c, f);
     else if (c->store->state == NET_PEER_HELLO)
         handle_hello(c, f);
-    else if (f->kind == NET_FRAME_RESPONSE && !net_peers_answer(c->store, f))
+    else if (f->kind == NET_FRAME_RESPONSE && !net_peers_handle_response(c->store, f))
         fail(c, "it answers what was not asked");
     else if (f->kind != NET_FRAME_RESPONSE && f->kind != NET_FRAME_PING)
         fail(c, "it sends what only a client sends");
@@ -416,10 +418,12 @@ void peers_conn_start(struct net_peers_store *s)
     s->conn = c;
     s->state = NET_PEER_CONNECTING;
     s->wanted = false;
-    s->trying = s->other[0] != '\0' && s->failures % 2 == 1 ? s->other : s->address;
-    uint64_t lookup_ms = env_address_has_name(s->trying) ? PEERS_LOOKUP_MS : 0;
+    /* while attempts fail, the two addresses take turns */
+    s->current_address =
+        s->second_address[0] != '\0' && s->failures % 2 == 1 ? s->second_address : s->address;
+    uint64_t lookup_ms = env_address_has_name(s->current_address) ? PEERS_LOOKUP_MS : 0;
     env_timer_start(p->env, &s->timer, (p->limits.connect_ms + lookup_ms) * ms);
-    err_t rc = env_connect(p->env, s->trying, &c->connect, &e);
+    err_t rc = env_connect(p->env, s->current_address, &c->connect, &e);
     if (rc == ERR_OK)
         return;
     snprintf(s->why, sizeof s->why, "%s", e.msg);
@@ -437,6 +441,6 @@ void peers_conn_detach(struct peers_conn *c)
     }
     if (c->stream != NULL)
         env_stream_close(c->stream);
-    else if (c->connect.world != NULL)
+    else if (c->connect.world != NULL) /* the attempt to connect is still running */
         env_connect_cancel(c->peers->env, &c->connect);
 }

@@ -13,7 +13,7 @@
 #include "net/peers.h"
 #include "net/rpc.h"
 
-/* ECHO, LATER and BIG are methods, handled by echo(), hold_call() and big(). */
+/* ECHO, LATER and BIG are methods, handled by echo(), hold_call() and reply_big(). */
 enum { ECHO = 0x7001, LATER = 0x7002, BIG = 0x7003, NODES = 17, HELD_MAX = 4096 };
 
 static void turn(void);
@@ -110,7 +110,7 @@ static void hold_call(void *user, struct net_call *call)
 }
 
 /* Answers with as many bytes as the request says (u32). */
-static void big(void *user, struct net_call *call)
+static void reply_big(void *user, struct net_call *call)
 {
     (void)user;
     size_t size = load_u32(net_call_body(call).data);
@@ -147,7 +147,7 @@ static void serve(struct node *n, struct net_limits limits, const char *address,
     h[1] = (struct net_handler){
         .method = LATER, .name = "Later", .handle = hold_call, .user = n, .internal = true
     };
-    h[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = big, .user = n };
+    h[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = n };
     struct net_server_config config = {
         .address = address != NULL ? address : "127.0.0.1:0",
         .limits = limits,
@@ -239,6 +239,9 @@ __attribute__((unused)) static bool is_ready(const struct node *a, uint64_t stor
 
 /* ---- Calls -------------------------------------------------------------------------------------------------- */
 
+#define NO_DEADLINE UINT64_MAX
+
+/* A call, and its result. */
 struct ask {
     struct net_peer_call call;
     bool done;
@@ -256,14 +259,15 @@ static void ask_done(struct net_peer_call *call, err_t rc, struct bytes body)
     CHECK_EQ(buf_append(&a->body, body), ERR_OK);
 }
 
-/* Sends a request to the store, and stores the result in `a`. The caller frees a->body. */
+/* Sends a request to the store, and stores the result in `a`. `within_ns`: the time until its deadline; NO_DEADLINE:
+ * it has none. The caller frees a->body. */
 static void ask(struct ask *a, struct node *n, uint64_t store, uint16_t method, struct bytes body,
                 uint64_t within_ns)
 {
     *a = (struct ask){ 0 };
     a->call.method = method;
     a->call.body = body;
-    a->call.deadline = within_ns == UINT64_MAX ? UINT64_MAX : env_now(n->env) + within_ns;
+    a->call.deadline = within_ns == NO_DEADLINE ? UINT64_MAX : env_now(n->env) + within_ns;
     a->call.done = ask_done;
     net_peers_call(n->peers, store, &a->call);
     CHECK(!a->done); /* `done` is never called inside net_peers_call() */

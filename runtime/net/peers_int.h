@@ -65,9 +65,9 @@ struct net_peers_store {
     struct net_peers *peers;
     uint64_t id;
     char address[PEERS_ADDRESS_MAX];
-    char other[PEERS_ADDRESS_MAX];   /* the second address; "": none */
-    const char *trying;              /* the address of the current attempt or connection */
-    char reached[PEERS_ADDRESS_MAX]; /* numeric address of the last connection; "": none */
+    char second_address[PEERS_ADDRESS_MAX]; /* "": none */
+    const char *current_address;            /* the address of the current attempt or connection */
+    char reached[PEERS_ADDRESS_MAX];        /* numeric address of the last connection; "": none */
     enum net_peer_state state;
     struct peers_conn *conn;
     /* CONNECTING, HELLO: timeout. PAUSED: end of the pause. READY: liveness check. */
@@ -130,7 +130,7 @@ void net_peers_count_sent(struct net_peers_store *s, const struct net_peers_fram
 void net_peers_refuse_too_large(struct net_peers_store *s, struct net_peers_frame *f);
 /* Ends the call to which a response belongs. Ignores the response if the call was cancelled or has timed out. Returns
  * false if the other store breaks the protocol, because the response does not match a request that it has got. */
-bool net_peers_answer(struct net_peers_store *s, const struct net_frame *f);
+bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame *f);
 /* Ends the connection, or the attempt to connect, and all calls. Then the pause begins. The caller has set s->why.
  * `rc_if_sent`: the code for calls whose request may have been received. */
 void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent);

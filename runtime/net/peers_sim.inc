@@ -5,7 +5,7 @@
 static const uint64_t ms = 1000000, second = 1000000000;
 static struct sim_world *worlds[NODES + 1];
 static struct node nodes[NODES + 1], *const a = &nodes[1], *const b = &nodes[2];
-static unsigned count;
+static unsigned node_count;
 
 static void turn(void)
 {
@@ -25,7 +25,7 @@ static void run(uint64_t ns)
 /* Starts `n` machines with a node on each. The nodes do not know each other's addresses yet. */
 static void begin(uint64_t seed, unsigned n)
 {
-    count = n;
+    node_count = n;
     for (unsigned i = 1; i <= n; i++) {
         worlds[i] = i == 1 ? sim_world_new(seed, NULL) : sim_world_add(worlds[1], NULL);
         node_open(&nodes[i], sim_world_env(worlds[i]), i);
@@ -34,9 +34,9 @@ static void begin(uint64_t seed, unsigned n)
 
 static void finish(void)
 {
-    for (unsigned i = 1; i <= count; i++)
+    for (unsigned i = 1; i <= node_count; i++)
         node_close(&nodes[i]);
-    for (unsigned i = count; i >= 1; i--)
+    for (unsigned i = node_count; i >= 1; i--)
         sim_world_close(worlds[i]);
 }
 

@@ -11,7 +11,7 @@ TEST(peers_messages_arrive_in_order_with_their_sender)
     for (uint64_t seed = 1; seed <= 10; seed++) {
         struct prng p;
         prng_seed(&p, seed);
-        begin(seed, 2);
+        begin(seed, /* nodes */ 2);
         add_store(a, b);
         add_store(b, a);
         for (unsigned i = 0; i < 300; i++) {
@@ -35,7 +35,7 @@ TEST(peers_messages_arrive_in_order_with_their_sender)
 
 TEST(peers_connect_only_on_demand)
 {
-    begin(11, 2);
+    begin(11, /* nodes */ 2);
     add_store(a, b);
     uint64_t events = sim_world_events(worlds[1]);
     run(20 * second);
@@ -51,7 +51,7 @@ TEST(peers_connect_only_on_demand)
  * soon after it has started. */
 TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
 {
-    begin(12, 2);
+    begin(12, /* nodes */ 2);
     stop_serving(b);
     add_store(a, b);
     for (unsigned i = 0; i < 400; i++) {
@@ -63,6 +63,7 @@ TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
     CHECK(s.lost >= 12 && s.lost <= 40); /* failed attempts in 40 s, with pauses of up to 3 s */
     CHECK_EQ(s.dropped, 400);
     CHECK_CONTAINS(s.why, "could not connect");
+    /* the store starts, and gets messages */
     serve(b, usual_limits(), b->address, 2, cluster_ours);
     while (!is_ready(a, 2)) {
         send_to(a, 2, 10);
@@ -71,6 +72,7 @@ TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
     send_to(a, 2, 10);
     WAIT(b->got[1].last == a->sent[2]);
     CHECK_EQ(a->unreachable[2], 1);
+    /* the store stops again */
     stop_serving(b);
     run(second);
     CHECK_EQ(a->unreachable[2], 2); /* reported again: messages may be lost with the connection */
@@ -84,7 +86,7 @@ TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
 /* If a connection that was in use breaks, it is opened again without a new message. */
 TEST(peers_reconnect_without_a_new_message)
 {
-    begin(13, 2);
+    begin(13, /* nodes */ 2);
     add_store(a, b);
     send_to(a, 2, 10);
     WAIT(is_ready(a, 2));
@@ -101,12 +103,12 @@ TEST(peers_reconnect_without_a_new_message)
 TEST(peers_survive_resets_at_any_time)
 {
     enum { CALLS = 150 };
-    unsigned broken = 0, undetermined = 0, unavailable = 0, fine = 0;
+    unsigned reconnected = 0, undetermined = 0, unavailable = 0, answered = 0;
     for (uint64_t seed = 100; seed < 130; seed++) {
         static struct ask asks[CALLS];
         struct prng p;
         prng_seed(&p, seed);
-        begin(seed, 2);
+        begin(seed, /* nodes */ 2);
         struct sim_net net = sim_world_net_default();
         net.reset_per_million = 3000;
         sim_world_set_net(worlds[1], &net);
@@ -117,7 +119,7 @@ TEST(peers_survive_resets_at_any_time)
             store_u64(body, i);
             ask(&asks[i], a, 2, prng_chance(&p, 1, 2) ? ECHO : LATER,
                 bytes_from(body, 8 + prng_below(&p, prng_chance(&p, 1, 4) ? 2990 : 10)),
-                UINT64_MAX);
+                NO_DEADLINE);
             send_to(a, 2, prng_below(&p, 20000));
             send_to(b, 1, prng_below(&p, 500));
             if (prng_chance(&p, 1, 3))
@@ -135,20 +137,21 @@ TEST(peers_survive_resets_at_any_time)
                   asks[i].rc == ERR_UNAVAILABLE);
             CHECK(asks[i].rc != ERR_OK || (seen && load_u64(asks[i].body.data) == i));
             CHECK(asks[i].rc != ERR_UNAVAILABLE || !seen);
-            fine += asks[i].rc == ERR_OK;
+            answered += asks[i].rc == ERR_OK;
             undetermined += asks[i].rc == ERR_UNDETERMINED;
             unavailable += asks[i].rc == ERR_UNAVAILABLE;
             buf_free(&asks[i].body);
         }
         struct net_peer_status s = status_of(a, 2);
-        broken += s.connected > 1;
+        reconnected += s.connected > 1;
         CHECK(s.sent + s.dropped == CALLS || s.messages > 0);
         CHECK(b->got[1].count <= CALLS);
         /* `<=` means "implies": if messages were lost, `unreachable` was called */
         CHECK((b->got[1].count < CALLS) <= (a->unreachable[2] > 0));
         finish();
     }
-    CHECK(broken > 20 && undetermined > 20 && unavailable > 20 && fine > 1000);
+    /* the seeds have covered every case */
+    CHECK(reconnected > 20 && undetermined > 20 && unavailable > 20 && answered > 1000);
 }
 
 /* ---- Limits ---- */
@@ -162,7 +165,7 @@ TEST(peers_messages_have_limits_by_count_and_bytes)
         { .message_bytes_max = 200000, .silent_ms = 1000000 },
     };
     for (size_t i = 0; i < 2; i++) {
-        begin(20 + i, 2);
+        begin(20 + i, /* nodes */ 2);
         reopen_with_limits(rows[i]);
         send_to(a, 2, 10);
         WAIT(b->got[1].count == 1);
@@ -177,6 +180,7 @@ TEST(peers_messages_have_limits_by_count_and_bytes)
         CHECK_EQ(s.sent + s.dropped + s.messages, 501);
         CHECK(s.dropped > 400);
         CHECK_EQ(a->unreachable[2], 1);
+        /* when the link works again, all messages that were not dropped arrive on the same connection */
         sim_world_cut_link(worlds[1], worlds[2], /* cut */ false);
         WAIT(status_of(a, 2).messages == 0);
         send_to(a, 2, 10);
@@ -197,7 +201,7 @@ TEST(peers_messages_have_limits_by_count_and_bytes)
 /* While node `a` connects, messages wait, within the same limits. */
 TEST(peers_messages_wait_for_a_connection)
 {
-    begin(22, 2);
+    begin(22, /* nodes */ 2);
     reopen_with_limits((struct net_peers_limits){ .messages_max = 20 });
     for (unsigned k = 0; k < 25; k++)
         send_to(a, 2, 100);
@@ -233,7 +237,7 @@ static void check_refused(uint64_t id, const uint8_t cluster[16], const char *wh
         .level = LOGGER_INFO, .wall = no_time, .write = keep_line, .user = &lines
     };
     struct logger *log = logger_new(&config);
-    begin(30 + id, 2);
+    begin(30 + id, /* nodes */ 2);
     stop_serving(b);
     serve(b, usual_limits(), NULL, id, cluster);
     net_peers_close(a->peers);
@@ -269,7 +273,7 @@ static void peer_is_gateway(struct env_stream *stream, struct env_peer *ret)
 /* A gateway may have the address that a store had before. It must not get messages for the store. */
 TEST(peers_refuse_a_gateway_that_answers_as_a_store)
 {
-    begin(35, 2);
+    begin(35, /* nodes */ 2);
     plain_ops = a->env->ops;
     struct env_ops ops = *plain_ops;
     ops.stream_peer = peer_is_gateway;
@@ -301,7 +305,7 @@ TEST(peers_refuse_a_node_that_is_not_a_store)
 /* ---- Peers that do not read, or do not answer ---- */
 
 static uint8_t mute_room[65536];
-static unsigned reads;
+static unsigned mute_reads;
 static struct env_stream *mute_streams[64];
 static unsigned mute_count;
 
@@ -314,7 +318,7 @@ static struct env_room mute_read_room(void *user, size_t suggested)
 static void mute_read(void *user, size_t len, err_t rc)
 {
     (void)user, (void)rc;
-    reads += len > 0;
+    mute_reads += len > 0;
 }
 
 static void mute_closed(void *user)
@@ -347,7 +351,7 @@ static void mute_accept(void *user, struct env_stream *stream)
     struct env_write *write = calloc(1, sizeof *write);
     CHECK_EQ(buf_append(&body, bytes_from(d->head, d->head_len)), ERR_OK);
     CHECK_EQ(buf_append(&body, bytes_from(d->cluster, 16)), ERR_OK);
-    pb_append_u64(&body, 4, 2);
+    pb_append_u64(&body, 4, 2); /* node_id */
     pb_append_u64(&body, 7, d->frame_max);
     buf_free(&d->wire);
     CHECK_EQ(net_frame_append(&d->wire, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
@@ -380,7 +384,7 @@ static struct env_listener *mute_listen(struct mute *d)
 {
     struct env_listener *listener;
     struct err e = { 0 };
-    mute_count = reads = 0;
+    mute_count = mute_reads = 0;
     CHECK_OK(env_listen(b->env, "127.0.0.1:0", mute_accept, d, &listener, &e), e);
     net_peers_set_address(a->peers, 2, env_listener_address(listener));
     return listener;
@@ -415,7 +419,7 @@ TEST(peers_refuse_malformed_hello_responses)
         { "\x0a\0\x10\x01\x1a\x70", 6, cluster_ours, "something else" },
     };
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-        begin(36, 2);
+        begin(36, /* nodes */ 2);
         struct mute d = mute_peer(/* reading */ true);
         d.head = rows[i].head;
         d.head_len = rows[i].len;
@@ -433,15 +437,17 @@ TEST(peers_refuse_malformed_hello_responses)
 TEST(peers_frames_above_the_limit_of_the_other_store_are_dropped)
 {
     struct ask q;
-    begin(23, 2);
+    begin(23, /* nodes */ 2);
     struct mute d = mute_peer(/* reading */ true);
     d.frame_max = 8192;
     struct env_listener *listener = mute_listen(&d);
+    /* With the 8 bytes of its number, the first message just fits. The second one and the call are one byte too
+     * large. */
     send_to(a, 2, 8192 - NET_FRAME_HEADER - 8);
     send_to(a, 2, 8192 - NET_FRAME_HEADER - 7);
     send_to(a, 2, 5);
     uint8_t body[8192] = { 0xff, 0xff };
-    ask(&q, a, 2, ECHO, bytes_from(body, sizeof body - NET_FRAME_HEADER + 1), UINT64_MAX);
+    ask(&q, a, 2, ECHO, bytes_from(body, sizeof body - NET_FRAME_HEADER + 1), NO_DEADLINE);
     WAIT(q.done);
     CHECK_EQ(q.rc, ERR_TOO_LARGE);
     WAIT(status_of(a, 2).sent == 2);
@@ -463,8 +469,8 @@ static void send_until_ready(void)
  * those in the configuration are right. */
 TEST(peers_try_both_addresses_alternately)
 {
-    begin(24, 2);
-    net_peers_set_address(a->peers, 2, "127.0.0.1:9");
+    begin(24, /* nodes */ 2);
+    net_peers_set_address(a->peers, 2, "127.0.0.1:9"); /* nobody listens there */
     net_peers_set_second_address(a->peers, 2, b->address);
     send_until_ready();
     CHECK_EQ(status_of(a, 2).lost, 1);
@@ -485,18 +491,18 @@ TEST(peers_try_both_addresses_alternately)
 static void check_silent(bool reading)
 {
     struct ask q;
-    begin(40 + reading, 2);
+    begin(40 + reading, /* nodes */ 2);
     struct mute d = mute_peer(reading);
     struct env_listener *listener = mute_listen(&d);
-    ask(&q, a, 2, ECHO, BYTES("anybody?"), UINT64_MAX);
+    ask(&q, a, 2, ECHO, BYTES("anybody?"), NO_DEADLINE);
     WAIT(is_ready(a, 2));
-    for (unsigned i = 0; i < 95; i++) {
+    for (unsigned i = 0; i < 95; i++) { /* 9.5 s; silent_ms is 10 s */
         send_to(a, 2, 100000);
         run(100 * ms);
         CHECK(is_ready(a, 2) && !q.done);
     }
     CHECK_EQ(a->unreachable[2], 0); /* no message was dropped: all of them fit into the queue */
-    CHECK(reading == (reads > 0));
+    CHECK(reading == (mute_reads > 0));
     WAIT(!is_ready(a, 2));
     run(0);
     CHECK(q.done);
@@ -522,7 +528,7 @@ TEST(peers_disconnect_a_store_that_does_not_answer)
 TEST(peers_keep_an_idle_connection)
 {
     struct net_limits limits = usual_limits();
-    begin(42, 2);
+    begin(42, /* nodes */ 2);
     stop_serving(b);
     limits.idle_ms = 3000;
     serve(b, limits, NULL, 2, cluster_ours);
@@ -538,7 +544,7 @@ TEST(peers_keep_an_idle_connection)
 TEST(peers_notice_a_cut_link)
 {
     for (unsigned way = 0; way < 2; way++) {
-        begin(43 + way, 2);
+        begin(43 + way, /* nodes */ 2);
         add_store(a, b);
         send_to(a, 2, 10);
         WAIT(b->got[1].count == 1);
@@ -563,50 +569,50 @@ TEST(peers_notice_a_cut_link)
 
 TEST(peers_follow_a_store_to_another_address)
 {
-    begin(50, 3);
+    begin(50, /* nodes */ 3);
     struct node *c = &nodes[3];
-    struct ask q, waits;
+    struct ask to_old, to_new;
     stop_serving(c);
     serve(c, usual_limits(), NULL, 2, cluster_ours); /* `c` says that it is store 2, as `b` does */
     add_store(a, b);
     send_to(a, 2, 10);
     WAIT(b->got[1].count == 1);
-    ask(&q, a, 2, LATER, BYTES("x"), UINT64_MAX);
+    ask(&to_old, a, 2, LATER, BYTES("x"), NO_DEADLINE);
     WAIT(b->held_count == 1);
     net_peers_set_address(a->peers, 2, b->address); /* the same address has no effect */
     CHECK(is_ready(a, 2));
     net_peers_set_address(a->peers, 2, c->address);
     CHECK_EQ(status_of(a, 2).state, NET_PEER_CONNECTING); /* tries the new address at once */
-    ask(&waits, a, 2, ECHO, BYTES("y"), UINT64_MAX);
+    ask(&to_new, a, 2, ECHO, BYTES("y"), NO_DEADLINE);
     send_to(a, 2, 10);
-    WAIT(c->got[1].count == 1 && waits.done && q.done);
-    CHECK_EQ(q.rc, ERR_UNDETERMINED);
-    CHECK_EQ(waits.rc, ERR_OK);
+    WAIT(c->got[1].count == 1 && to_new.done && to_old.done);
+    CHECK_EQ(to_old.rc, ERR_UNDETERMINED);
+    CHECK_EQ(to_new.rc, ERR_OK);
     CHECK_EQ(b->got[1].count, 1);
-    buf_free(&waits.body);
+    buf_free(&to_new.body);
     finish();
 }
 
 TEST(peers_forget_a_store)
 {
     struct net_peer_status s;
-    struct ask given, waits;
-    begin(51, 3);
+    struct ask sent, unsent;
+    begin(51, /* nodes */ 3);
     add_store(a, b);
-    ask(&given, a, 2, LATER, BYTES("x"), UINT64_MAX);
+    ask(&sent, a, 2, LATER, BYTES("x"), NO_DEADLINE);
     WAIT(b->held_count == 1);
     net_peers_set_address(a->peers, 3, nodes[3].address);
-    ask(&waits, a, 3, ECHO, BYTES("y"), UINT64_MAX);
+    ask(&unsent, a, 3, ECHO, BYTES("y"), NO_DEADLINE);
     send_to(a, 3, 10);
     net_peers_remove(a->peers, 2);
     net_peers_remove(a->peers, 3);
-    net_peers_remove(a->peers, 3);
+    net_peers_remove(a->peers, 3); /* no effect */
     CHECK(!net_peers_status(a->peers, 2, &s));
-    CHECK(!given.done && !waits.done);
+    CHECK(!sent.done && !unsent.done);
     run(second);
-    CHECK(given.done && waits.done);
-    CHECK_EQ(given.rc, ERR_UNDETERMINED);
-    CHECK_EQ(waits.rc, ERR_UNAVAILABLE);
+    CHECK(sent.done && unsent.done);
+    CHECK_EQ(sent.rc, ERR_UNDETERMINED);
+    CHECK_EQ(unsent.rc, ERR_UNAVAILABLE);
     CHECK_EQ(a->unreachable[3], 0); /* `unreachable` is not called for a store that was removed */
     send_to(a, 3, 10);
     run(second);
@@ -617,33 +623,34 @@ TEST(peers_forget_a_store)
 
 TEST(peers_pauses_grow_and_are_random)
 {
-    uint64_t at[2][6]; /* [run][attempt]: time from the beginning until the attempt has failed */
+    uint64_t
+        failed_at[2][6]; /* [run][attempt]: time from the beginning until the attempt has failed */
     for (unsigned k = 0; k < 2; k++) {
-        begin(60 + k, 1);
-        net_peers_set_address(a->peers, 2, "127.0.0.1:9");
+        begin(60 + k, /* nodes */ 1);
+        net_peers_set_address(a->peers, 2, "127.0.0.1:9"); /* nobody listens there */
         uint64_t began = env_now(a->env);
         for (unsigned n = 0; n < 6; n++) {
             while (status_of(a, 2).lost == n) {
                 send_to(a, 2, 1);
                 run(ms);
             }
-            at[k][n] = env_now(a->env) - began;
+            failed_at[k][n] = env_now(a->env) - began;
         }
-        uint64_t least = 25 * ms;
-        for (unsigned n = 1; n < 6; n++, least *= 2)
-            CHECK(at[k][n] - at[k][n - 1] >= least &&
-                  at[k][n] - at[k][n - 1] <= 2 * least + 3 * ms);
+        uint64_t pause_min = 25 * ms; /* half of the default pause_least_ms */
+        for (unsigned n = 1; n < 6; n++, pause_min *= 2)
+            CHECK(failed_at[k][n] - failed_at[k][n - 1] >= pause_min &&
+                  failed_at[k][n] - failed_at[k][n - 1] <= 2 * pause_min + 3 * ms);
         finish();
     }
-    CHECK(at[0][5] / ms != at[1][5] / ms);
+    CHECK(failed_at[0][5] / ms != failed_at[1][5] / ms); /* the two seeds give different pauses */
 }
 
 TEST(peers_report_an_invalid_address_later)
 {
     struct ask q;
-    begin(62, 1);
+    begin(62, /* nodes */ 1);
     net_peers_set_address(a->peers, 2, "nowhere");
-    ask(&q, a, 2, ECHO, BYTES("x"), UINT64_MAX);
+    ask(&q, a, 2, ECHO, BYTES("x"), NO_DEADLINE);
     send_to(a, 2, 10);
     CHECK(!q.done && a->unreachable[2] == 0); /* no callback runs inside these functions */
     run(ms);
@@ -684,12 +691,12 @@ TEST(peers_seventeen_stores_all_to_all)
 /* In every state, net_peers_close() ends all calls before it returns, and no callback runs afterwards. */
 TEST(peers_stop_at_any_moment)
 {
-    unsigned states[5] = { 0 };
+    unsigned states[5] = { 0 }; /* for each net_peer_state: how many seeds have closed in it */
     for (uint64_t seed = 200; seed < 400; seed++) {
         struct prng p;
         struct ask asks[3];
         prng_seed(&p, seed);
-        begin(seed, 2);
+        begin(seed, /* nodes */ 2);
         if (seed % 4 == 0)
             stop_serving(b);
         add_store(a, b);
@@ -700,7 +707,7 @@ TEST(peers_stop_at_any_moment)
         }
         run(prng_below(&p, 2 * ms));
         states[status_of(a, 2).state]++;
-        unsigned told = a->unreachable[2];
+        unsigned unreachable_before = a->unreachable[2];
         net_peers_close(a->peers);
         if (seed % 5 != 0) {
             for (unsigned i = 0; i < 3; i++) {
@@ -709,7 +716,8 @@ TEST(peers_stop_at_any_moment)
             }
         }
         run(prng_below(&p, 5 * second));
-        CHECK_EQ(a->unreachable[2], told);
+        CHECK_EQ(a->unreachable[2], unreachable_before);
+        /* opens again what finish() closes */
         open_peers(a, NULL, (struct net_peers_limits){ 0 });
         if (b->server == NULL)
             serve(b, usual_limits(), NULL, 2, cluster_ours);
@@ -725,7 +733,7 @@ TEST(peers_survive_the_death_of_a_machine)
     for (uint64_t seed = 500; seed < 540; seed++) {
         struct prng p;
         prng_seed(&p, seed);
-        begin(seed, 2);
+        begin(seed, /* nodes */ 2);
         add_store(a, b);
         send_to(a, 2, 100);
         run(prng_below(&p, 2 * ms));

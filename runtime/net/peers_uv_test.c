@@ -46,7 +46,7 @@ TEST(peers_over_tcp_in_order_whatever_the_size)
     static struct ask asks[100];
     struct prng p;
     prng_seed(&p, 1);
-    begin(2);
+    begin(/* nodes */ 2);
     add_store(a, b);
     add_store(b, a);
     uint8_t *body = calloc(1, 1 << 20);
@@ -58,7 +58,7 @@ TEST(peers_over_tcp_in_order_whatever_the_size)
         send_to(b, 1, prng_below(&p, 300));
         if (i % 30 == 0)
             ask(&asks[i / 30], a, 2, ECHO, bytes_from(body, 8 + prng_below(&p, 1 << 19)),
-                UINT64_MAX);
+                NO_DEADLINE);
         if (prng_chance(&p, 1, 10))
             turn();
     }
@@ -78,7 +78,7 @@ TEST(peers_over_tcp_in_order_whatever_the_size)
 TEST(peers_find_a_server_that_comes_back)
 {
     struct ask q;
-    begin(2);
+    begin(/* nodes */ 2);
     stop_serving(b);
     add_store(a, b);
     send_to(a, 2, 10);
@@ -90,7 +90,7 @@ TEST(peers_find_a_server_that_comes_back)
             send_to(a, 2, 10);
         turn();
     }
-    ask(&q, a, 2, LATER, BYTES("x"), UINT64_MAX);
+    ask(&q, a, 2, LATER, BYTES("x"), NO_DEADLINE);
     WAIT(b->held_count == 1);
     stop_serving(b);
     WAIT(q.done);
@@ -123,11 +123,11 @@ TEST(peers_over_tcp_stop_at_any_moment)
 {
     for (unsigned turns = 0; turns < 12; turns++) {
         struct ask q;
-        begin(2);
+        begin(/* nodes */ 2);
         add_store(a, b);
         if (turns % 3 == 2)
             stop_serving(b); /* its port refuses connections now */
-        ask(&q, a, 2, LATER, BYTES("x"), UINT64_MAX);
+        ask(&q, a, 2, LATER, BYTES("x"), NO_DEADLINE);
         send_to(a, 2, 3 << 20);
         for (unsigned i = 0; i < turns; i++)
             turn();

@@ -31,13 +31,14 @@ static void finish(void)
     buf_free(&f->pushed);
 }
 
-static void seconds(uint64_t n)
+static void run_seconds(uint64_t n)
 {
     sim_world_run_for(world, n * 1000000000u);
 }
 
 static uint64_t features; /* HelloRequest.features of the stores in the test */
 
+/* Sends a HelloRequest (proto/adminpb.proto) for protocol 1. */
 static void send_store_hello(struct peer *p, struct bytes cluster, uint64_t store,
                              uint64_t incarnation)
 {
@@ -169,16 +170,17 @@ TEST(net_server_overwrites_requests_with_secrets)
     peer_request(&p, LATER, 1, BYTES("first"));
     WAIT(f->held_count == 1);
     /* The held request keeps its slab, and the server receives the next request behind it in the same slab. */
-    const uint8_t *next = net_call_body(f->held[0]).data + 5;
+    const uint8_t *first_copy = net_call_body(f->held[0]).data + 5;
     CHECK_EQ(net_frame_append(&wire, &request), ERR_OK);
     peer_send(&p, bytes_from(wire.data, wire.len - 2));
-    seconds(1);
+    run_seconds(1);
     peer_send(&p, bytes_from(wire.data + wire.len - 2, 2));
     peer_request(&p, LATER, 3, BYTES("last"));
     WAIT(f->held_count == 3);
     const uint8_t *body = net_call_body(f->held[1]).data;
     CHECK_EQ(memcmp(body, "password", 8), 0);
-    CHECK(!is_in_memory(next, 200, BYTES("passwo")));
+    CHECK(!is_in_memory(first_copy, 200, BYTES("passwo")));
+    /* the second copy is overwritten after the response */
     net_call_reply_bytes(f->held[1], BYTES("ok"));
     f->held[1] = f->held[--f->held_count];
     CHECK(is_in_memory(body, 8, bytes_from("\0\0\0\0\0\0\0\0", 8)));
@@ -187,7 +189,7 @@ TEST(net_server_overwrites_requests_with_secrets)
     finish();
 }
 
-TEST(net_server_disconnects_a_store_after_an_unknown_push)
+TEST(net_server_disconnects_a_store_after_a_push_that_its_handler_refuses)
 {
     begin(3, usual_limits());
     struct peer p;
@@ -246,7 +248,7 @@ TEST(net_server_keeps_only_the_last_connection_of_a_store)
     push(&other, NET_RAFT, BYTES("other"));
     WAIT(old.ended);
     WAIT(f->pushes == 2);
-    seconds(1);
+    run_seconds(1);
     CHECK_EQ(f->pushes, 2);
     CHECK_EQ(f->cancelled, 1);
     CHECK(!other.ended && !new.ended);
@@ -268,7 +270,7 @@ TEST(net_server_keeps_the_connection_of_a_store_that_looks_for_another_one)
     greet_as_store(&first, 9);
     greet_as_store(&mistaken, 9);
     peer_end(&mistaken);
-    seconds(1);
+    run_seconds(1);
     push(&first, NET_RAFT, BYTES("x"));
     WAIT(f->pushes == 1);
     CHECK(!first.ended);
@@ -343,6 +345,7 @@ TEST(net_server_reads_pushes_above_inflight_max)
     WAIT(peer_frame(&p, &frame));
     CHECK_EQ(frame.request_id, 12);
     CHECK_EQ(frame.body.len, 1);
+    /* when the held requests are answered, other methods are served again */
     answer_held(f);
     for (uint64_t id = 1; id <= 8; id++)
         WAIT(peer_frame(&p, &frame));
@@ -351,7 +354,7 @@ TEST(net_server_reads_pushes_above_inflight_max)
     CHECK_EQ(frame.request_id, 11);
     CHECK_EQ(frame.body.len, 1);
     peer_end(&p);
-    seconds(1);
+    run_seconds(1);
     CHECK_EQ(stats_of(f).connections, 0);
     finish();
 }
@@ -370,7 +373,7 @@ TEST(net_server_reads_from_stores_that_wait_for_long_responses)
         peer_request(&p, LATER, id, BYTES("x"));
     push(&p, NET_RAFT, BYTES("heartbeat"));
     WAIT(f->pushes == 1);
-    CHECK_EQ(f->held_count, 2);
+    CHECK_EQ(f->held_count, 2); /* a third response of 400,000 bytes would exceed backlog_max */
     for (uint64_t id = 3; id <= 4; id++) {
         WAIT(peer_frame(&p, &frame));
         CHECK_EQ(frame.request_id, id);
@@ -394,8 +397,9 @@ TEST(net_server_accepts_full_size_frames_from_stores)
     CHECK(buf_reserve(&body, size) != NULL);
     memset(body.data, 'x', size);
     body.len = size;
+    /* the hello response tells a store the full size (field 7: frame_max), and such a frame is accepted */
     peer_connect(&store, f);
-    send_store_hello(&store, bytes_from(cluster_ours, 16), 9, 1);
+    send_store_hello(&store, bytes_from(cluster_ours, 16), /* store */ 9, /* incarnation */ 1);
     WAIT(peer_frame(&store, &frame));
     struct pb_field field;
     uint64_t frame_max = 0;
@@ -405,6 +409,7 @@ TEST(net_server_accepts_full_size_frames_from_stores)
     push(&store, NET_RAFT, buf_bytes(&body));
     WAIT(f->pushes == 1);
     CHECK_EQ(f->pushed.len, size);
+    /* the same body is too large for a client */
     peer_greet(&client, f);
     peer_request(&client, ECHO, 2, buf_bytes(&body));
     CHECK_EQ(wait_refused(&client).code, ERR_TOO_LARGE);
@@ -438,7 +443,7 @@ TEST(net_server_always_handles_internal_methods)
     finish();
 }
 
-TEST(net_server_asks_who_may_send_a_request)
+TEST(net_server_refuses_requests_that_authorize_rejects)
 {
     begin(10, usual_limits());
     struct peer client, old, store;
@@ -459,6 +464,7 @@ TEST(net_server_asks_who_may_send_a_request)
         WAIT(peer_frame(refused[i], &frame));
         CHECK_BYTES(frame.body, BYTES("x"));
     }
+    /* the fixture's authorize() allows everything to a store that checks the rights of its clients */
     peer_request(&store, LATER, 2, BYTES("x"));
     WAIT(f->held_count == 1);
     CHECK_EQ(stats_of(f).denied, 2);
@@ -490,10 +496,10 @@ TEST(net_server_lets_stores_connect_while_it_refuses_clients)
     for (int i = 0; i < REFUSED; i++)
         peer_connect(&more[i], f);
     for (int i = 0; i < REFUSED; i++) {
-        peer_send_hello(&more[i], 1, bytes_from(cluster_ours, 16));
+        peer_send_hello(&more[i], /* protocol */ 1, bytes_from(cluster_ours, 16));
         CHECK_EQ(wait_refused(&more[i]).code, ERR_RESOURCE_EXHAUSTED);
     }
-    send_store_hello(&store, bytes_from(cluster_ours, 16), 9, 1);
+    send_store_hello(&store, bytes_from(cluster_ours, 16), /* store */ 9, /* incarnation */ 1);
     WAIT(peer_frame(&store, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_RESPONSE);
     CHECK_EQ(status_of(&frame).code, ERR_OK);

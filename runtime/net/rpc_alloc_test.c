@@ -88,6 +88,7 @@ TEST(net_server_allocates_nothing_on_the_hot_path)
     CHECK_OK(world_open(NULL, &world, &e), e);
     fixture_open(f, usual_limits());
     int fd = dial();
+    /* the body of the hello: protocol_min 1, protocol_max 1 */
     CHECK_EQ(
         net_frame_append(&hello, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                                       .method = NET_HELLO,

@@ -8,7 +8,9 @@
 #include "net/rpc.h"
 #include "net/status.h"
 
-/* Methods of the server, and the limit of calls in fixture.held. */
+/* Methods of the server, and the limit of calls in fixture.held. ECHO answers with the request's body. LATER does the
+ * same, but only in answer_held(). BIG answers with as many bytes as requested. INSIDE is ECHO as an internal method.
+ * SECRET is LATER for a request with a password. */
 enum {
     ECHO = 0x7001,
     LATER = 0x7002,
@@ -17,6 +19,7 @@ enum {
     SECRET = 0x7005,
     HELD_MAX = 4096
 };
+enum { NO_STATUS = 99 }; /* see status_of() */
 
 static void turn(void);
 static struct env *the_env(void);
@@ -90,7 +93,7 @@ static void hold_call(void *user, struct net_call *call)
 }
 
 /* The body of the request is a u32: the size of the response. */
-static void big(void *user, struct net_call *call)
+static void reply_big(void *user, struct net_call *call)
 {
     struct fixture *f = user;
     f->handled++;
@@ -115,7 +118,7 @@ static err_t on_push(void *user, uint64_t store, uint64_t incarnation, uint16_t 
     return f->push_rc;
 }
 
-static void on_ended(void *user, uint64_t connection)
+static void on_disconnect(void *user, uint64_t connection)
 {
     struct fixture *f = user;
     f->disconnects++;
@@ -152,7 +155,7 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     handlers[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = f };
     handlers[1] =
         (struct net_handler){ .method = LATER, .name = "Later", .handle = hold_call, .user = f };
-    handlers[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = big, .user = f };
+    handlers[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = f };
     handlers[3] = (struct net_handler){
         .method = INSIDE, .name = "Inside", .handle = echo, .user = f, .internal = true
     };
@@ -175,7 +178,7 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     };
     struct err e = { 0 };
     CHECK_OK(net_server_open(the_env(), NULL, &config, &f->server, &e), e);
-    net_server_on_disconnect(f->server, on_ended, f);
+    net_server_on_disconnect(f->server, on_disconnect, f);
 }
 
 __attribute__((unused)) static void fixture_open(struct fixture *f, struct net_limits limits)
@@ -333,10 +336,10 @@ static void peer_send_hello(struct peer *p, uint32_t protocol, struct bytes clus
     peer_request(p, NET_HELLO, 1, bytes_from(body, (size_t)(at - body)));
 }
 
-/* Returns the Status of a response or of an error frame. Code 99: the response has no Status. */
+/* Returns the Status of a response or of an error frame. Code NO_STATUS: the response has no Status. */
 __attribute__((unused)) static struct net_status status_of(const struct net_frame *f)
 {
-    struct net_status s = { .code = 99 };
+    struct net_status s = { .code = (err_t)NO_STATUS };
     struct pb_field field;
     struct bytes in = f->body;
     if (f->kind == NET_FRAME_ERROR)
@@ -353,12 +356,13 @@ __attribute__((unused)) static void peer_greet(struct peer *p, const struct fixt
 {
     struct net_frame frame;
     peer_connect(p, f);
-    peer_send_hello(p, 1, bytes_from(cluster_ours, 16));
+    peer_send_hello(p, /* protocol */ 1, bytes_from(cluster_ours, 16));
     WAIT(peer_frame(p, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_RESPONSE);
     CHECK_EQ(status_of(&frame).code, ERR_OK);
 }
 
+/* Closes the peer's connection, and frees what it has received. */
 __attribute__((unused)) static void peer_end(struct peer *p)
 {
     if (p->stream != NULL) {

@@ -30,7 +30,7 @@ static void finish(void)
     sim_world_close(world);
 }
 
-static void seconds(uint64_t n)
+static void run_seconds(uint64_t n)
 {
     sim_world_run_for(world, n * 1000000000u);
 }
@@ -70,7 +70,7 @@ TEST(net_server_hello_response_identifies_the_node)
     struct bytes cluster = { 0 };
     peer_connect(&p, f);
     /* a client that knows only an address sends no cluster id */
-    peer_send_hello(&p, 1, (struct bytes){ 0 });
+    peer_send_hello(&p, /* protocol */ 1, (struct bytes){ 0 });
     WAIT(peer_frame(&p, &frame));
     while (pb_next(&frame.body, &field)) {
         protocol = field.number == 2 ? field.value : protocol;
@@ -88,7 +88,7 @@ TEST(net_server_hello_response_identifies_the_node)
     finish();
 }
 
-TEST(net_server_takes_bytes_one_by_one_and_all_at_once)
+TEST(net_server_handles_requests_that_arrive_byte_by_byte)
 {
     begin(3, usual_limits());
     one_byte_segments();
@@ -165,7 +165,7 @@ TEST(net_server_replies_in_any_order_and_keeps_bodies)
     finish();
 }
 
-TEST(net_server_refuses_unknown_methods)
+TEST(net_server_refuses_unknown_methods_and_bytes_after_the_body)
 {
     begin(6, usual_limits());
     struct peer p;
@@ -205,7 +205,8 @@ TEST(net_server_refuses_requests_after_their_deadline)
                 .kind = NET_FRAME_REQUEST, .method = ECHO, .deadline_ms = 60000, .request_id = 3 });
     WAIT(f->held_count == 1);
     CHECK_EQ(net_call_deadline(f->held[0]), UINT64_MAX);
-    seconds(1);
+    /* requests 2 and 3 wait behind the held one; meanwhile the deadline of request 2 passes */
+    run_seconds(1);
     answer_held(f);
     WAIT(peer_frame(&p, &frame) && frame.request_id == 1);
     WAIT(peer_frame(&p, &frame));
@@ -269,7 +270,7 @@ TEST(net_server_cancels_calls_of_a_lost_connection)
 
 TEST(net_server_answers_other_protocols_with_text)
 {
-    static const char *const strangers[] = {
+    static const char *const openings[] = {
         "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
         "hello?\n",
         "\x16\x03\x01\x02\x00\x01\x00",
@@ -277,11 +278,11 @@ TEST(net_server_answers_other_protocols_with_text)
         "*1\r\n$4\r\nPING\r\n",
     };
     begin(10, usual_limits());
-    for (size_t i = 0; i < sizeof strangers / sizeof *strangers; i++) {
+    for (size_t i = 0; i < sizeof openings / sizeof *openings; i++) {
         struct peer p;
         peer_connect(&p, f);
-        /* strangers[2] begins a TLS handshake: 7 bytes, some of them 0 */
-        peer_send(&p, i == 2 ? bytes_from(strangers[i], 7) : BYTES(strangers[i]));
+        /* openings[2] begins a TLS handshake: 7 bytes, some of them 0 */
+        peer_send(&p, i == 2 ? bytes_from(openings[i], 7) : BYTES(openings[i]));
         WAIT(p.ended);
         CHECK(message_has(buf_bytes(&p.in), "this port speaks Flotilla's binary protocol"));
         CHECK_EQ(p.in.data[p.in.len - 1], '\n');
@@ -311,7 +312,7 @@ static void check_refused(struct bytes wire, err_t want, const char *part)
 TEST(net_server_refuses_hellos_of_other_clusters_and_versions)
 {
     begin(11, usual_limits());
-    static const uint8_t theirs[16] = { 0xbb, 9 };
+    static const uint8_t cluster_other[16] = { 0xbb, 9 };
     static const struct {
         uint32_t protocol;
         const uint8_t *cluster;
@@ -319,8 +320,8 @@ TEST(net_server_refuses_hellos_of_other_clusters_and_versions)
         const char *part;
     } cases[] = {
         { 2, cluster_ours, ERR_UPGRADE_REQUIRED, "protocols 2 to 2" },
-        { 1, theirs, ERR_FAILED_PRECONDITION, "bb090000000000000000000000000000" },
-        { 1, theirs, ERR_FAILED_PRECONDITION, "aa010203000000000000000000000000" },
+        { 1, cluster_other, ERR_FAILED_PRECONDITION, "bb090000000000000000000000000000" },
+        { 1, cluster_other, ERR_FAILED_PRECONDITION, "aa010203000000000000000000000000" },
     };
     for (size_t i = 0; i < 3; i++) {
         struct peer p;
@@ -359,6 +360,7 @@ TEST(net_server_refuses_damaged_and_oversized_frames)
     CHECK_EQ(f->handled, 0);
     buf_free(&wire);
 
+    /* the frames above came before hello; after it the limit is frame_max */
     struct peer p;
     struct net_frame frame;
     peer_greet(&p, f);
@@ -373,11 +375,12 @@ TEST(net_server_refuses_damaged_and_oversized_frames)
     finish();
 }
 
+/* Each peer sends the first `n` bytes of a hello and a request, then ends its side of the connection. */
 TEST(net_server_survives_a_cut_at_every_byte)
 {
     begin(13, usual_limits());
     struct buf wire = { 0 };
-    uint8_t body[] = { 0x08, 1, 0x10, 1 };
+    uint8_t body[] = { 0x08, 1, 0x10, 1 }; /* protocol_min 1, protocol_max 1 */
     CHECK_EQ(net_frame_append(&wire, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                                           .method = NET_HELLO,
                                                           .request_id = 1,
@@ -418,13 +421,13 @@ TEST(net_server_survives_resets_at_any_time)
             WAIT(p[i].connect_ended);
             if (p[i].stream == NULL)
                 continue;
-            peer_send_hello(&p[i], 1, bytes_from(cluster_ours, 16));
+            peer_send_hello(&p[i], /* protocol */ 1, bytes_from(cluster_ours, 16));
             for (uint64_t id = 2; id < 40; id++)
                 peer_request(&p[i], id % 3 == 0 ? LATER : ECHO, id, BYTES("some body or other"));
         }
-        seconds(1);
+        run_seconds(1);
         answer_held(f);
-        seconds(1);
+        run_seconds(1);
         for (size_t i = 0; i < 4; i++)
             peer_end(&p[i]);
         WAIT(stats_of(f).connections == 0);
@@ -547,7 +550,7 @@ TEST(net_server_stops_reading_at_inflight_max)
         peer_request(&p, LATER, id, BYTES("x"));
     size_t answered = 0;
     while (answered < 100) {
-        seconds(1);
+        run_seconds(1);
         CHECK(f->held_count > 0 && f->held_count <= 8); /* up to inflight_max */
         answered += f->held_count;
         answer_held(f);
@@ -581,7 +584,7 @@ TEST(net_server_is_busy_above_inflight_bytes_max)
     answer_held(f);
     WAIT(peer_frame(&p, &frame));
     WAIT(peer_frame(&p, &frame)); /* both responses were sent */
-    seconds(1);
+    run_seconds(1);
     peer_request(&p, LATER, 4, bytes_from(body, sizeof body));
     WAIT(f->held_count == 1);
     peer_end(&p);
@@ -595,7 +598,7 @@ TEST(net_server_disconnects_peers_without_a_hello_in_time)
     peer_connect(&silent, f);
     peer_connect(&slow, f);
     struct buf wire = { 0 };
-    uint8_t body[] = { 0x08, 1, 0x10, 1 };
+    uint8_t body[] = { 0x08, 1, 0x10, 1 }; /* protocol_min 1, protocol_max 1 */
     CHECK_EQ(net_frame_append(&wire, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                                           .method = NET_HELLO,
                                                           .request_id = 1,
@@ -604,8 +607,8 @@ TEST(net_server_disconnects_peers_without_a_hello_in_time)
     /* a byte each second does not extend the deadline */
     for (size_t n = 0; n < 7 && !slow.ended; n++) {
         peer_send(&slow, bytes_from(wire.data + n, 1));
-        seconds(1);
-        if (n == 3)
+        run_seconds(1);
+        if (n == 3) /* after 4 s; hello_ms is 5 s */
             CHECK(!silent.ended && !slow.ended);
     }
     CHECK(silent.ended && slow.ended);
@@ -619,23 +622,23 @@ TEST(net_server_disconnects_peers_without_a_hello_in_time)
 TEST(net_server_disconnects_idle_clients_that_neither_ping_nor_wait)
 {
     begin(17, usual_limits());
-    struct peer idle, pings, waits, half;
+    struct peer idle, pings, waits, half_frame;
     struct net_frame frame;
     peer_greet(&idle, f);
     peer_greet(&pings, f);
     peer_greet(&waits, f);
-    peer_greet(&half, f);
+    peer_greet(&half_frame, f);
     peer_request(&waits, LATER, 1, BYTES("patient"));
     uint8_t head[] = { 100, 0, 0, 0, NET_FRAME_VERSION };
-    peer_send(&half, bytes_from(head, 5));
-    for (int i = 0; i < 7; i++) {
+    peer_send(&half_frame, bytes_from(head, 5));
+    for (int i = 0; i < 7; i++) { /* 70 s; idle_ms is 60 s */
         peer_send_frame(&pings, (struct net_frame){ .kind = NET_FRAME_PING, .request_id = 1 });
         if (i < 5 && i > 0)
-            peer_send(&half, bytes_from("x", 1)); /* an incomplete frame that never ends */
-        seconds(10);
+            peer_send(&half_frame, bytes_from("x", 1)); /* an incomplete frame that never ends */
+        run_seconds(10);
     }
     CHECK(idle.ended);
-    CHECK(half.ended);
+    CHECK(half_frame.ended);
     /* UNAVAILABLE: a request that the client has just sent will not be done */
     CHECK(peer_frame(&idle, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_ERROR);
@@ -646,7 +649,7 @@ TEST(net_server_disconnects_idle_clients_that_neither_ping_nor_wait)
     peer_end(&idle);
     peer_end(&pings);
     peer_end(&waits);
-    peer_end(&half);
+    peer_end(&half_frame);
     finish();
 }
 
@@ -656,14 +659,14 @@ TEST(net_server_disconnects_clients_that_do_not_read)
     struct peer p = { .deaf = true };
     peer_start(&p, f);
     WAIT(p.connect_ended);
-    peer_send_hello(&p, 1, bytes_from(cluster_ours, 16));
+    peer_send_hello(&p, /* protocol */ 1, bytes_from(cluster_ours, 16));
     for (uint64_t id = 1; id <= 60; id++)
         peer_request_big(&p, id, 256 * 1024);
-    seconds(1);
+    run_seconds(1);
     size_t handled = f->handled;
     /* each response has 256 KiB: the server holds 1 MiB (backlog_max), and the simulated network some more */
     CHECK(handled >= 4 && handled < 12);
-    seconds(4);
+    run_seconds(4); /* longer than slow_ms */
     CHECK_EQ(f->handled, handled);
     CHECK_EQ(stats_of(f).slow_closed, 1);
     peer_end(&p);
@@ -678,10 +681,10 @@ TEST(net_server_continues_with_a_client_that_reads_again)
     struct net_frame frame;
     peer_start(&p, f);
     WAIT(p.connect_ended);
-    peer_send_hello(&p, 1, bytes_from(cluster_ours, 16));
+    peer_send_hello(&p, /* protocol */ 1, bytes_from(cluster_ours, 16));
     for (uint64_t id = 1; id <= 40; id++)
         peer_request_big(&p, id, 256 * 1024);
-    seconds(1);
+    run_seconds(1);
     CHECK(f->handled < 40);
     env_stream_resume(p.stream);
     WAIT(peer_frame(&p, &frame)); /* hello */
@@ -708,7 +711,7 @@ TEST(net_server_has_a_limit_of_connections)
     peer_request(&b, LATER, 2, BYTES("busy"));
     WAIT(f->held_count == 2);
     peer_connect(&c, f);
-    peer_send_hello(&c, 1, bytes_from(cluster_ours, 16));
+    peer_send_hello(&c, /* protocol */ 1, bytes_from(cluster_ours, 16));
     WAIT(peer_frame(&c, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_ERROR);
     CHECK_EQ(status_of(&frame).code, ERR_RESOURCE_EXHAUSTED);
@@ -757,7 +760,7 @@ TEST(net_server_drains)
     WAIT(peer_frame(&p, &frame));
     CHECK_EQ(frame.request_id, 2);
     CHECK_EQ(status_of(&frame).code, ERR_UNAVAILABLE);
-    seconds(1);
+    run_seconds(1);
     CHECK(!f->drained);
     answer_held(f);
     WAIT(f->drained);
@@ -781,7 +784,7 @@ TEST(net_server_close_keeps_unanswered_calls)
     peer_request(&p, LATER, 1, BYTES("the handler is slow"));
     WAIT(f->held_count == 1);
     net_server_close(f->server);
-    seconds(1);
+    run_seconds(1);
     CHECK_EQ(f->cancelled, 1);
     CHECK(p.ended);
     CHECK_BYTES(net_call_body(f->held[0]), BYTES("the handler is slow"));
@@ -790,7 +793,7 @@ TEST(net_server_close_keeps_unanswered_calls)
     sim_world_close(world);
 }
 
-TEST(net_server_refuses_a_config_without_limits)
+TEST(net_server_refuses_a_config_with_invalid_limits)
 {
     world = sim_world_new(24, NULL);
     struct net_server *s;

@@ -96,7 +96,7 @@ TEST(net_server_gets_credentials_over_a_unix_socket)
     CHECK_EQ(net_call_peer(f->held[0])->uid, getuid());
     CHECK_EQ(net_call_peer(f->held[0])->pid, getpid());
     answer_held(f);
-    admitted_uid = getuid() + 1;
+    admitted_uid = getuid() + 1; /* from now on the user of this process is refused */
     struct peer other;
     peer_connect(&other, f);
     WAIT(peer_frame(&other, &frame));
@@ -140,7 +140,7 @@ TEST(net_server_keeps_thousands_of_idle_connections_without_buffers)
 {
     size_t n = possible_connections(5000);
     begin(usual_limits());
-    struct peer *peers = calloc(n, sizeof *peers), live;
+    struct peer *peers = calloc(n, sizeof *peers), active;
     struct net_frame frame;
     CHECK(peers != NULL);
     for (size_t i = 0; i < n; i++)
@@ -154,12 +154,12 @@ TEST(net_server_keeps_thousands_of_idle_connections_without_buffers)
     for (size_t i = 0; i < n; i++)
         peer_send(&peers[i], bytes_from(head, sizeof head));
     uint64_t bytes_in = stats_of(f).bytes_in;
-    peer_greet(&live, f);
+    peer_greet(&active, f);
     WAIT(stats_of(f).bytes_in >= bytes_in + n * sizeof head);
     CHECK(slab_pool_live(f->server->slabs) <= n * SLAB_MIN + 2 * NET_READ_SLAB);
-    peer_request(&live, ECHO, 1, BYTES("still quick"));
-    WAIT(peer_frame(&live, &frame));
-    peer_end(&live);
+    peer_request(&active, ECHO, 1, BYTES("still quick"));
+    WAIT(peer_frame(&active, &frame));
+    peer_end(&active);
     for (size_t i = 0; i < n; i++)
         env_stream_close(peers[i].stream);
     for (size_t i = 0; i < n; i++)
@@ -170,32 +170,34 @@ TEST(net_server_keeps_thousands_of_idle_connections_without_buffers)
     finish();
 }
 
+/* Peers send random bytes or a damaged frame, half of them after a valid hello, and then disconnect. */
 TEST(net_server_frees_all_memory_of_misbehaving_peers)
 {
     begin(usual_limits());
     size_t n = 200;
     struct peer *peers = calloc(n, sizeof *peers);
-    struct buf good = { 0 };
+    struct buf damaged = { 0 };
     uint8_t noise[3000];
-    uint32_t x = 12345;
+    uint32_t random_state = 12345;
     for (unsigned round = 0; round < 3; round++) {
         for (size_t i = 0; i < n; i++) {
             peer_connect(&peers[i], f);
             if (i % 2 == 0)
-                peer_send_hello(&peers[i], 1, bytes_from(cluster_ours, 16));
+                peer_send_hello(&peers[i], /* protocol */ 1, bytes_from(cluster_ours, 16));
             for (size_t k = 0; k < sizeof noise; k++)
-                noise[k] = (uint8_t)((x = x * 1664525 + 1013904223) >> 24);
+                noise[k] = (uint8_t)((random_state = random_state * 1664525 + 1013904223) >> 24);
             if (i % 4 == 0) { /* a frame whose body was damaged */
-                buf_clear(&good);
-                CHECK_EQ(net_frame_append(
-                             &good, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
-                                                         .method = LATER,
-                                                         .body = bytes_from(noise, sizeof noise) }),
-                         ERR_OK);
-                good.data[100] ^= 1;
-                peer_send(&peers[i], buf_bytes(&good));
+                buf_clear(&damaged);
+                CHECK_EQ(
+                    net_frame_append(
+                        &damaged, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
+                                                       .method = LATER,
+                                                       .body = bytes_from(noise, sizeof noise) }),
+                    ERR_OK);
+                damaged.data[100] ^= 1;
+                peer_send(&peers[i], buf_bytes(&damaged));
             } else {
-                peer_send(&peers[i], bytes_from(noise, (x >> 8) % sizeof noise + 1));
+                peer_send(&peers[i], bytes_from(noise, (random_state >> 8) % sizeof noise + 1));
             }
         }
         for (size_t i = 0; i < n; i++)
@@ -205,7 +207,7 @@ TEST(net_server_frees_all_memory_of_misbehaving_peers)
         CHECK(slab_pool_live(f->server->slabs) <= NET_READ_SLAB);
     }
     CHECK_EQ(f->handled, 0);
-    buf_free(&good);
+    buf_free(&damaged);
     free(peers);
     finish();
 }

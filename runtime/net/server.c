@@ -145,6 +145,7 @@ static void turn_end(struct env_turn *turn)
 static void resume_ready(struct env_timer *timer)
 {
     struct net_server *s = container_of(timer, struct net_server, resume_timer);
+    /* a list of its own, so that connections that become ready meanwhile wait for the next turn */
     struct list ready;
     list_init(&ready);
     list_splice(&ready, &s->ready);
@@ -181,9 +182,10 @@ static void tick(struct env_timer *timer)
  * count: otherwise anybody could keep all places, without a certificate or a password. */
 static bool is_idle(const struct net_conn *c, uint64_t now)
 {
-    bool receives = c->in != NULL && now - c->last < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
+    bool is_receiving =
+        c->in != NULL && now - c->last_traffic < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
     return c->state == NET_CONN_OPEN && c->store == 0 && c->inflight == 0 &&
-           (c->stranger || (c->unsent == 0 && !c->paused && !receives));
+           (c->stranger || (c->unsent == 0 && !c->paused && !is_receiving));
 }
 
 static void evict(struct net_conn *c)
@@ -237,6 +239,7 @@ static void accepted(void *user, struct env_stream *stream)
         env_stream_peer(stream, &peer);
         admitted = s->admit(s->admit_user, &peer);
     }
+    /* the tick runs only while there are connections */
     if (list_empty(&s->conns)) {
         net_wheel_init(&s->wheel, s->wheel.tick_ns, env_now(s->env));
         env_timer_start(s->env, &s->tick, s->wheel.tick_ns);

@@ -30,7 +30,7 @@ static void finish(void)
     buf_free(&f->pushed);
 }
 
-static void seconds(uint64_t n)
+static void run_seconds(uint64_t n)
 {
     sim_world_run_for(world, n * 1000000000u);
 }
@@ -40,22 +40,23 @@ TEST(net_server_replaces_idle_clients_by_new_ones)
     struct net_limits limits = usual_limits();
     limits.connections_max = 3;
     begin(22, limits);
-    struct peer idle, busy, used, more[3];
+    struct peer idle, busy, recently_used, more[3];
     struct net_frame frame;
-    peer_greet(&used, f);
+    peer_greet(&recently_used, f);
     peer_greet(&busy, f);
     peer_greet(&idle, f);
     peer_request(&busy, LATER, 2, BYTES("under way"));
-    peer_request(&used, ECHO, 2, BYTES("just now"));
-    WAIT(peer_frame(&used, &frame));
+    peer_request(&recently_used, ECHO, 2, BYTES("just now"));
+    WAIT(peer_frame(&recently_used, &frame));
     peer_greet(&more[0], f);
     /* the client that was idle for the longest time is closed */
     WAIT(peer_frame(&idle, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_ERROR);
     CHECK_EQ(status_of(&frame).code, ERR_UNAVAILABLE);
     WAIT(idle.ended);
+    /* each further client replaces the next idle one, but never `busy` */
     peer_greet(&more[1], f);
-    WAIT(used.ended);
+    WAIT(recently_used.ended);
     peer_greet(&more[2], f);
     WAIT(more[0].ended);
     CHECK(!busy.ended);
@@ -65,7 +66,7 @@ TEST(net_server_replaces_idle_clients_by_new_ones)
     CHECK_EQ(stats_of(f).refused, 0);
     peer_end(&idle);
     peer_end(&busy);
-    peer_end(&used);
+    peer_end(&recently_used);
     for (int i = 0; i < 3; i++)
         peer_end(&more[i]);
     finish();
@@ -82,8 +83,9 @@ TEST(net_server_logs_in_a_connection_without_other_requests)
     peer_request(&p, LATER, 3, BYTES("another request"));
     WAIT(f->held_count == 2);
     CHECK_EQ(f->lookups, 1);
-    CHECK(!net_call_log_in(f->held[0], "anna", 7));
+    CHECK(!net_call_log_in(f->held[0], "anna", /* login */ 7));
     CHECK_STR(net_call_peer(f->held[0])->name, "");
+    /* when the other request is answered, the login succeeds */
     net_call_reply_bytes(f->held[1], BYTES("done"));
     f->held_count = 1;
     CHECK(net_call_log_in(f->held[0], "anna", 7));
@@ -140,7 +142,7 @@ TEST(net_server_tells_every_client_that_it_stops)
     for (int i = 0; i < MANY; i++)
         peer_greet(&p[i], f);
     net_server_drain(f->server, ignore_drained, NULL);
-    seconds(1);
+    run_seconds(1);
     net_server_disconnect_all(f->server);
     for (int i = 0; i < MANY; i++) {
         WAIT(peer_frame(&p[i], &frame));
@@ -162,7 +164,7 @@ TEST(net_server_limits_lingering_connections)
     static struct peer silent[MANY];
     for (int i = 0; i < MANY; i++)
         peer_connect(&silent[i], f);
-    seconds(0);
+    run_seconds(0);
     /* 64 that may still say hello, 64 that were refused and still linger, and the newest one */
     CHECK(stats_of(f).connections <= 64 + 64 + 1);
     struct peer other;
@@ -185,13 +187,14 @@ TEST(net_server_reports_that_it_has_no_memory_for_a_frame)
     struct peer p[CLIENTS];
     struct net_frame frame;
     unsigned refused = 0;
+    /* each client announces a frame of the largest size, and sends only its first 2 MiB */
     store_u32(part, NET_FRAME_MAX - 4);
     part[4] = NET_FRAME_VERSION;
     for (int i = 0; i < CLIENTS; i++) {
         peer_greet(&p[i], f);
         peer_send(&p[i], bytes_from(part, sizeof part));
     }
-    seconds(5);
+    run_seconds(5);
     for (int i = 0; i < CLIENTS; i++) {
         if (p[i].ended) {
             CHECK(peer_frame(&p[i], &frame));
@@ -211,7 +214,7 @@ static void start_deaf_peer(struct peer *p, uint64_t requests, uint32_t size)
     *p = (struct peer){ .deaf = true };
     peer_start(p, f);
     WAIT(p->connect_ended);
-    peer_send_hello(p, 1, bytes_from(cluster_ours, 16));
+    peer_send_hello(p, /* protocol */ 1, bytes_from(cluster_ours, 16));
     for (uint64_t id = 2; id < 2 + requests; id++)
         peer_request_big(p, id, size);
 }
@@ -222,15 +225,16 @@ TEST(net_server_serves_others_while_some_do_not_read)
     struct net_limits limits = usual_limits();
     limits.inflight_bytes_max = 20u << 20;
     limits.backlog_max = 64u << 20;
+    /* no timeout may disconnect the clients that do not read */
     limits.slow_ms = 1000000;
     limits.idle_ms = 1000000;
     begin(24, limits);
     struct peer deaf[DEAF], other;
     struct net_frame frame;
     for (int i = 0; i < DEAF; i++)
-        start_deaf_peer(&deaf[i], 60, 1u << 20);
+        start_deaf_peer(&deaf[i], /* requests */ 60, /* size */ 1u << 20);
     peer_greet(&other, f);
-    seconds(1);
+    run_seconds(1);
     /* each response has 1 MiB; all connections together may hold 20 MiB of them, and the network some more */
     CHECK(f->handled < 40);
     for (uint64_t id = 2; id < 20; id++) {
@@ -269,14 +273,14 @@ TEST(net_server_starts_requests_with_room_for_their_responses)
     }
     size_t answered = 0;
     while (answered < CLIENTS) { /* the other clients wait; none is refused */
-        seconds(1);
-        CHECK(f->held_count > 0 && f->held_count <= 4);
+        run_seconds(1);
+        CHECK(f->held_count > 0 && f->held_count <= 4); /* 4 responses of 8 MiB fill the memory */
         answered += f->held_count;
         answer_held(f);
     }
     for (int i = 0; i < CLIENTS; i++) {
         WAIT(peer_frame(&p[i], &frame));
-        CHECK_EQ(status_of(&frame).code, 99); /* 99: the body is an echo, not a Status */
+        CHECK_EQ(status_of(&frame).code, NO_STATUS); /* the body is an echo */
         peer_end(&p[i]);
     }
     finish();

@@ -46,6 +46,7 @@ err_t net_status_read(struct bytes in, struct net_status *ret)
     struct pb_field f;
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_VARINT) {
+            /* an unknown code, such as one of a later version, is read as INTERNAL */
             bool known = f.value < ERR_SHORT && err_is_wire((unsigned)f.value);
             s.number = f.value;
             s.code = known ? (err_t)f.value : ERR_INTERNAL;
