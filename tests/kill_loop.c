@@ -119,7 +119,8 @@ static enum outcome classify_result(struct writer *w, int code, const struct flo
     return NOT_DONE;
 }
 
-/* Updates the state of a key after a write of value `number`. Returns false if the writer must end. */
+/* Updates the state of a key after a write of value `number`. Returns false if the writer must end, because the write
+ * was not acknowledged. */
 static bool update_state(struct writer *w, struct state *s, uint64_t number, int code,
                          const struct flotilla_error *e)
 {
@@ -219,7 +220,7 @@ static bool write_raw(struct writer *w, struct flotilla *db)
     struct flotilla_error e;
     unsigned i = (unsigned)prng_below(&w->prng, KEYS);
     struct flotilla_bytes k = key_make(key, "raw", w->id, i);
-    uint64_t number = prng_chance(&w->prng, 1, 5) ? 0 : ++w->last_number;
+    uint64_t number = prng_chance(&w->prng, 1, 5) ? 0 : ++w->last_number; /* 0: a delete */
     int code;
     if (number == 0)
         code = flotilla_delete(db, FLOTILLA_NAMESPACE, k, &e);
@@ -238,6 +239,7 @@ static bool write_cas(struct writer *w, struct flotilla *db)
     unsigned i = (unsigned)prng_below(&w->prng, KEYS);
     struct state *s = &w->cas[i];
     struct flotilla_bytes k = key_make(key, "cas", w->id, i);
+    /* `number` 0: a delete, which is only chosen if the key has a value */
     uint64_t number = s->number != 0 && prng_chance(&w->prng, 1, 5) ? 0 : ++w->last_number,
              version = 0;
     size_t len = value_make(value, w->id, FIRST_CAS_KEY + i, number);
@@ -355,6 +357,7 @@ static int check_counter(void)
     unsigned long long have = v.found ? strtoull(v.data, NULL, 10) : 0,
                        min = atomic_load(&counter_acknowledged),
                        max = min + atomic_load(&counter_interrupted);
+    /* each increment has raised the value and the version by 1 */
     bool ok = have >= min && have <= max && have == v.version;
     if (!ok)
         fprintf(stderr, "counter: %llu at version %llu, expected %llu to %llu\n", have,
@@ -366,28 +369,28 @@ static int check_counter(void)
 
 /* Starts the node, lets the writers check their keys and write, and kills the node. With `verify_only` they only check,
  * and the node is stopped by SIGTERM. Returns 0 if all checks passed. */
-static int run_round(struct process *node, const char *dir, struct writer *writers, unsigned count,
-                     struct prng *prng)
+static int run_round(struct process *node, const char *dir, struct writer *writers,
+                     unsigned writer_count, struct prng *prng)
 {
     process_start(node, dir, NULL);
     snprintf(endpoint, sizeof endpoint, "%s", node->endpoint);
     atomic_store(&stopping, false);
     if (check_counter() != 0)
         return 1;
-    uint64_t before = 0, after = 0;
+    uint64_t acknowledged_before = 0, acknowledged_after = 0;
     bool failed = false;
-    for (unsigned i = 0; i < count; i++) {
-        before += writers[i].acknowledged;
+    for (unsigned i = 0; i < writer_count; i++) {
+        acknowledged_before += writers[i].acknowledged;
         pthread_create(&writers[i].thread, NULL, writer_run, &writers[i]);
     }
-    uint64_t until = now_ms() + prng_range(prng, 50, 600) * (process_sanitized() ? 2 : 1);
-    while (!verify_only && now_ms() < until && !atomic_load(&stopping))
+    uint64_t kill_at_ms = now_ms() + prng_range(prng, 50, 600) * (process_sanitized() ? 2 : 1);
+    while (!verify_only && now_ms() < kill_at_ms && !atomic_load(&stopping))
         sleep_ms(1);
     if (!verify_only)
         kill(node->pid, SIGKILL); /* while the writers run */
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < writer_count; i++) {
         pthread_join(writers[i].thread, NULL);
-        after += writers[i].acknowledged;
+        acknowledged_after += writers[i].acknowledged;
         if (writers[i].failure[0] != 0)
             fprintf(stderr, "writer %u: %s\n", i, writers[i].failure);
         failed |= writers[i].failure[0] != 0;
@@ -397,11 +400,11 @@ static int run_round(struct process *node, const char *dir, struct writer *write
     if (verify_only)
         return process_end(node, SIGTERM) == 0 ? 0 : 1;
     int code = process_wait(node, UINT64_MAX);
-    if (code != 1000 + SIGKILL) {
+    if (code != 1000 + SIGKILL) { /* 1000 + N: signal N has ended it */
         fprintf(stderr, "the node ended with %d before it was killed\n", code);
         return 1;
     }
-    if (after == before) {
+    if (acknowledged_after == acknowledged_before) {
         fprintf(stderr, "void: no write was acknowledged\n");
         return 1;
     }
@@ -415,9 +418,9 @@ int main(int argc, char **argv)
         return code;
     setvbuf(stdout, NULL, _IONBF, 0);
     unsigned rounds = argc > 1 ? (unsigned)atoi(argv[1]) : 5;
-    unsigned count = argc > 2 ? (unsigned)atoi(argv[2]) : 8;
+    unsigned writer_count = argc > 2 ? (unsigned)atoi(argv[2]) : 8;
     uint64_t seed = argc > 3 ? strtoull(argv[3], NULL, 0) : 1;
-    printf("kill_loop: %u rounds, %u writers, seed %llu\n", rounds, count,
+    printf("kill_loop: %u rounds, %u writers, seed %llu\n", rounds, writer_count,
            (unsigned long long)seed);
     char base[] = "/tmp/flotilla-kill-XXXXXX", dir[64], command[128];
     if (mkdtemp(base) == NULL)
@@ -425,8 +428,8 @@ int main(int argc, char **argv)
     snprintf(dir, sizeof dir, "%s/store", base);
     struct prng prng;
     prng_seed(&prng, seed);
-    struct writer *writers = calloc(count, sizeof *writers);
-    for (unsigned i = 0; i < count; i++) {
+    struct writer *writers = calloc(writer_count, sizeof *writers);
+    for (unsigned i = 0; i < writer_count; i++) {
         writers[i].id = i;
         writers[i].prng = prng_fork(&prng, i);
     }
@@ -434,13 +437,13 @@ int main(int argc, char **argv)
     struct process node = { 0 };
     int failed = 0;
     for (unsigned i = 0; i <= rounds && failed == 0; i++) {
-        verify_only = i == rounds;
-        failed = run_round(&node, dir, writers, count, &prng);
+        verify_only = i == rounds; /* an extra round checks the keys after the last kill */
+        failed = run_round(&node, dir, writers, writer_count, &prng);
         if (i % 10 == 9)
             printf("%u rounds\n", i + 1);
     }
     uint64_t acknowledged = 0, interrupted = 0;
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < writer_count; i++) {
         acknowledged += writers[i].acknowledged;
         interrupted += writers[i].interrupted;
     }

@@ -53,22 +53,23 @@ static void raise_file_limit(void)
     }
 }
 
-static void set_option(struct config *c, const char *word)
+/* Applies one of the `options` of process_start(). Knows only those that tests need. */
+static void set_option(struct config *c, const char *option)
 {
     unsigned long long n = 0;
-    const char *equals = strchr(word, '=');
+    const char *equals = strchr(option, '=');
     if (equals != NULL)
         n = strtoull(equals + 1, NULL, 10);
-    if (strncmp(word, "limits.connections_max=", 23) == 0)
+    if (strncmp(option, "limits.connections_max=", 23) == 0)
         c->limits.connections_max = (uint32_t)n;
-    else if (strncmp(word, "policy.interval_ms=", 19) == 0)
+    else if (strncmp(option, "policy.interval_ms=", 19) == 0)
         c->policy.interval_ms = (uint32_t)n;
-    else if (strncmp(word, "address=", 8) == 0)
-        snprintf(c->address, sizeof c->address, "%s", word + 8);
-    else if (strcmp(word, "http=on") == 0)
+    else if (strncmp(option, "address=", 8) == 0)
+        snprintf(c->address, sizeof c->address, "%s", option + 8);
+    else if (strcmp(option, "http=on") == 0)
         snprintf(c->http.address, sizeof c->http.address, "127.0.0.1:0");
     else
-        DIE("unknown option %s", word);
+        DIE("unknown option %s", option);
 }
 
 bool process_serve(int argc, char **argv, int *code)
@@ -110,7 +111,7 @@ static pid_t spawn(const char *verb, const char *dir, const char *const *options
         DIE("pipe: %s", strerror(errno));
     pid_t pid = fork();
     if (pid == 0) {
-        char *copy[32];
+        char *copy[32]; /* execv() takes pointers without const */
         memcpy(copy, argv, sizeof copy);
         dup2(ends[1], STDOUT_FILENO);
         close(ends[0]);

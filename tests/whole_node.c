@@ -60,7 +60,7 @@ struct requester {
     unsigned count, sent, received;
     uint64_t *stamps;
     struct slot {
-        struct requester *h;
+        struct requester *requester;
         uint64_t floor; /* `newest` when the request was made */
         bool used;
     } slots[WINDOW];
@@ -72,41 +72,42 @@ struct requester {
 static void timestamp_received(void *user, const struct flotilla_result *result)
 {
     struct slot *s = user;
-    struct requester *h = s->h;
+    struct requester *r = s->requester;
     s->used = false;
     if (result->code != FLOTILLA_OK) {
-        snprintf(h->failure, sizeof h->failure, "%s", result->message);
+        snprintf(r->failure, sizeof r->failure, "%s", result->message);
         return;
     }
-    h->bad += result->first <= s->floor;
-    h->stamps[h->received++] = result->first;
+    r->bad += result->first <= s->floor;
+    r->stamps[r->received++] = result->first;
+    /* raises `newest` to this timestamp */
     unsigned long long have = atomic_load(&newest);
     while (have < result->first && !atomic_compare_exchange_weak(&newest, &have, result->first))
         continue;
 }
 
-/* The thread of a requester: requests timestamps until it has received h->count of them. */
+/* The thread of a requester: requests timestamps until it has received r->count of them. */
 static void *requester_run(void *arg)
 {
-    struct requester *h = arg;
+    struct requester *r = arg;
     struct flotilla_error e;
-    struct flotilla *db = open_client(h->endpoint);
+    struct flotilla *db = open_client(r->endpoint);
     if (db == NULL) {
-        snprintf(h->failure, sizeof h->failure, "could not connect");
+        snprintf(r->failure, sizeof r->failure, "could not connect");
         return NULL;
     }
-    while (h->received < h->count && h->failure[0] == 0) {
-        for (unsigned i = 0; i < WINDOW && h->sent < h->count; i++) {
-            struct slot *s = &h->slots[i];
+    while (r->received < r->count && r->failure[0] == 0) {
+        for (unsigned i = 0; i < WINDOW && r->sent < r->count; i++) {
+            struct slot *s = &r->slots[i];
             if (s->used)
                 continue;
-            *s = (struct slot){ h, atomic_load(&newest), true };
+            *s = (struct slot){ r, /* floor */ atomic_load(&newest), /* used */ true };
             struct flotilla_op op = { .kind = FLOTILLA_OP_GET_TSO, .count = 1 };
             if (flotilla_submit(db, &op, timestamp_received, s, &e) != FLOTILLA_OK) {
-                snprintf(h->failure, sizeof h->failure, "%s", e.message);
+                snprintf(r->failure, sizeof r->failure, "%s", e.message);
                 break;
             }
-            h->sent++;
+            r->sent++;
         }
         flotilla_wait(db, -1);
     }
@@ -120,45 +121,45 @@ static int compare_u64(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Starts THREADS requesters, and each requests `each` timestamps. All timestamps must be distinct and greater than
- * `floor`, and those of a requester must increase. Returns the greatest. */
-static uint64_t request_timestamps(const char *endpoint, unsigned each, uint64_t floor)
+/* Starts THREADS requesters, and each requests `per_thread` timestamps. All timestamps must be distinct and greater
+ * than `floor`, and those of a requester must increase. Returns the greatest. */
+static uint64_t request_timestamps(const char *endpoint, unsigned per_thread, uint64_t floor)
 {
-    struct requester *h = calloc(THREADS, sizeof *h);
-    uint64_t *all = calloc((size_t)THREADS * each, sizeof *all), start_ms = now_ms();
+    struct requester *requesters = calloc(THREADS, sizeof *requesters);
+    uint64_t *all = calloc((size_t)THREADS * per_thread, sizeof *all), start_ms = now_ms();
     atomic_store(&newest, floor);
     for (unsigned i = 0; i < THREADS; i++) {
-        h[i].endpoint = endpoint;
-        h[i].count = each;
-        h[i].stamps = &all[(size_t)i * each];
-        CHECK_EQ(pthread_create(&h[i].thread, NULL, requester_run, &h[i]), 0);
+        requesters[i].endpoint = endpoint;
+        requesters[i].count = per_thread;
+        requesters[i].stamps = &all[(size_t)i * per_thread];
+        CHECK_EQ(pthread_create(&requesters[i].thread, NULL, requester_run, &requesters[i]), 0);
     }
     for (unsigned i = 0; i < THREADS; i++) {
-        pthread_join(h[i].thread, NULL);
-        CHECK_STR(h[i].failure, "");
-        CHECK_EQ(h[i].received, each);
-        CHECK_EQ(h[i].bad, 0);
+        pthread_join(requesters[i].thread, NULL);
+        CHECK_STR(requesters[i].failure, "");
+        CHECK_EQ(requesters[i].received, per_thread);
+        CHECK_EQ(requesters[i].bad, 0);
         /* the oracle serves the requests of a connection in order */
-        for (unsigned j = 1; j < each; j++)
-            CHECK(h[i].stamps[j] > h[i].stamps[j - 1]);
+        for (unsigned j = 1; j < per_thread; j++)
+            CHECK(requesters[i].stamps[j] > requesters[i].stamps[j - 1]);
     }
-    size_t n = (size_t)THREADS * each;
+    size_t n = (size_t)THREADS * per_thread;
     qsort(all, n, sizeof *all, compare_u64);
     for (size_t i = 1; i < n; i++)
         CHECK(all[i] > all[i - 1]);
     CHECK(all[0] > floor);
-    uint64_t last = all[n - 1];
+    uint64_t greatest = all[n - 1];
     print_message("%zu timestamps, all distinct and ordered, in %llu ms\n", n,
                   (unsigned long long)(now_ms() - start_ms));
     free(all);
-    free(h);
-    return last;
+    free(requesters);
+    return greatest;
 }
 
 TEST(timestamps_of_16_threads_are_unique_and_ordered_across_restarts)
 {
     struct fixture r = fixture_new(NULL);
-    uint64_t last = request_timestamps(r.node.endpoint, 100000, 0);
+    uint64_t last = request_timestamps(r.node.endpoint, 100000, /* floor */ 0);
     CHECK_EQ(process_end(&r.node, SIGKILL), 1000 + SIGKILL);
     process_start(&r.node, r.dir, NULL);
     last = request_timestamps(r.node.endpoint, 1000, last);
@@ -182,36 +183,37 @@ struct writer {
 
 static void write_done(void *user, const struct flotilla_result *result)
 {
-    struct writer *s = user;
-    s->done = true;
-    s->code = result->code;
-    s->hlc = result->hlc;
+    struct writer *w = user;
+    w->done = true;
+    w->code = result->code;
+    w->hlc = result->hlc;
 }
 
 /* The thread of a writer. The stamp of each write must be greater than all stamps that any thread had received before
  * the write began. */
 static void *writer_run(void *arg)
 {
-    struct writer *s = arg;
+    struct writer *w = arg;
     struct flotilla_error e;
-    struct flotilla *db = open_client(s->endpoint);
+    struct flotilla *db = open_client(w->endpoint);
     char key[32];
-    for (unsigned i = 0; db != NULL && i < s->writes; i++) {
+    for (unsigned i = 0; db != NULL && i < w->writes; i++) {
         unsigned long long before = atomic_load(&newest);
-        snprintf(key, sizeof key, "%u/%u", s->id, i % 10);
+        snprintf(key, sizeof key, "%u/%u", w->id, i % 10);
         struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT,
                                   .ns = FLOTILLA_NAMESPACE,
                                   .key = FLOTILLA_TEXT(key),
                                   .value = FLOTILLA_TEXT("v") };
-        s->done = false;
-        if (flotilla_submit(db, &op, write_done, s, &e) != FLOTILLA_OK)
+        w->done = false;
+        if (flotilla_submit(db, &op, write_done, w, &e) != FLOTILLA_OK)
             break;
-        while (!s->done)
+        while (!w->done)
             flotilla_wait(db, -1);
-        if (s->code != FLOTILLA_OK)
+        if (w->code != FLOTILLA_OK)
             break;
-        s->bad += s->hlc <= before;
-        while (before < s->hlc && !atomic_compare_exchange_weak(&newest, &before, s->hlc))
+        w->bad += w->hlc <= before;
+        /* raises `newest` to this stamp */
+        while (before < w->hlc && !atomic_compare_exchange_weak(&newest, &before, w->hlc))
             continue;
     }
     flotilla_close(db);
@@ -221,17 +223,17 @@ static void *writer_run(void *arg)
 TEST(hlc_grows_under_concurrent_writes)
 {
     struct fixture r = fixture_new(NULL);
-    struct writer s[8] = { 0 };
+    struct writer writers[8] = { 0 };
     atomic_store(&newest, 0);
     for (unsigned i = 0; i < 8; i++) {
-        s[i] = (struct writer){ .endpoint = r.node.endpoint, .id = i, .writes = 500 };
-        CHECK_EQ(pthread_create(&s[i].thread, NULL, writer_run, &s[i]), 0);
+        writers[i] = (struct writer){ .endpoint = r.node.endpoint, .id = i, .writes = 500 };
+        CHECK_EQ(pthread_create(&writers[i].thread, NULL, writer_run, &writers[i]), 0);
     }
     for (unsigned i = 0; i < 8; i++) {
-        pthread_join(s[i].thread, NULL);
-        CHECK_EQ(s[i].code, FLOTILLA_OK);
-        CHECK_EQ(s[i].bad, 0);
-        CHECK(s[i].hlc != 0);
+        pthread_join(writers[i].thread, NULL);
+        CHECK_EQ(writers[i].code, FLOTILLA_OK);
+        CHECK_EQ(writers[i].bad, 0);
+        CHECK(writers[i].hlc != 0);
     }
     fixture_free(&r);
 }
@@ -252,27 +254,29 @@ TEST(five_thousand_idle_connections_use_little_memory)
     struct flotilla_error e;
     struct flotilla *db = open_client(r.node.endpoint);
     CHECK(db != NULL);
-    CHECK_EQ(flotilla_raw_put(db, 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &e), FLOTILLA_OK);
-    uint64_t before = process_memory(&r.node);
+    CHECK_EQ(flotilla_raw_put(db, /* ns */ 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &e),
+             FLOTILLA_OK);
+    uint64_t memory_before = process_memory(&r.node);
     for (unsigned i = 0; i < IDLE; i++) {
         idle[i] = open_client(r.node.endpoint);
         CHECK(idle[i] != NULL);
     }
-    uint64_t after = process_memory(&r.node);
+    uint64_t memory_after = process_memory(&r.node);
+    /* the node still serves */
     for (unsigned i = 0; i < 100; i++) {
         struct flotilla_value v = { 0 };
-        CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("k"), &v, &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_get(db, /* ns */ 1, FLOTILLA_TEXT("k"), &v, &e), FLOTILLA_OK);
         CHECK(v.found);
         flotilla_value_free(&v);
     }
     /* Some of the idle connections send a write. */
     for (unsigned i = 0; i < IDLE; i += 500)
-        CHECK_EQ(flotilla_raw_put(idle[i], 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("w"), &e),
+        CHECK_EQ(flotilla_raw_put(idle[i], /* ns */ 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("w"), &e),
                  FLOTILLA_OK);
     print_message("%d idle connections: %llu bytes each\n", IDLE,
-                  (unsigned long long)((after - before) / IDLE));
+                  (unsigned long long)((memory_after - memory_before) / IDLE));
     if (!process_sanitized())
-        CHECK((after - before) / IDLE <= 8192);
+        CHECK((memory_after - memory_before) / IDLE <= 8192);
     for (unsigned i = 0; i < IDLE; i++)
         flotilla_close(idle[i]);
     free(idle);
@@ -302,7 +306,7 @@ static void *loader_run(void *arg)
     flotilla_set_timeout(db, 2000);
     for (;;) {
         snprintf(key, sizeof key, "%u/%llu", l->id, (unsigned long long)l->acknowledged);
-        int code = flotilla_raw_put(db, 1, FLOTILLA_TEXT(key), FLOTILLA_TEXT("v"), &e);
+        int code = flotilla_raw_put(db, /* ns */ 1, FLOTILLA_TEXT(key), FLOTILLA_TEXT("v"), &e);
         if (code != FLOTILLA_OK) {
             l->undetermined += flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED;
             break;
@@ -316,10 +320,10 @@ static void *loader_run(void *arg)
 TEST(sigterm_under_load_loses_no_write_and_exits_with_0)
 {
     struct fixture r = fixture_new(NULL);
-    struct loader l[8] = { 0 };
+    struct loader loaders[8] = { 0 };
     for (unsigned i = 0; i < 8; i++) {
-        l[i] = (struct loader){ .endpoint = r.node.endpoint, .id = i };
-        CHECK_EQ(pthread_create(&l[i].thread, NULL, loader_run, &l[i]), 0);
+        loaders[i] = (struct loader){ .endpoint = r.node.endpoint, .id = i };
+        CHECK_EQ(pthread_create(&loaders[i].thread, NULL, loader_run, &loaders[i]), 0);
     }
     sleep_ms(300);
     uint64_t start_ms = now_ms();
@@ -329,9 +333,9 @@ TEST(sigterm_under_load_loses_no_write_and_exits_with_0)
     CHECK_EQ(code, 0);
     uint64_t acknowledged = 0, undetermined = 0;
     for (unsigned i = 0; i < 8; i++) {
-        pthread_join(l[i].thread, NULL);
-        acknowledged += l[i].acknowledged;
-        undetermined += l[i].undetermined;
+        pthread_join(loaders[i].thread, NULL);
+        acknowledged += loaders[i].acknowledged;
+        undetermined += loaders[i].undetermined;
     }
     print_message("stopped in %llu ms, %llu writes acknowledged before\n",
                   (unsigned long long)elapsed_ms, (unsigned long long)acknowledged);
@@ -339,16 +343,17 @@ TEST(sigterm_under_load_loses_no_write_and_exits_with_0)
     CHECK_EQ(undetermined, 0);
     CHECK(acknowledged > 0);
     CHECK(elapsed_ms < (process_sanitized() ? 20000 : 5000));
+    /* after a restart, every acknowledged write must be there */
     process_start(&r.node, r.dir, NULL);
     struct flotilla *db = open_client(r.node.endpoint);
     CHECK(db != NULL);
     struct flotilla_error e;
     char key[32];
     for (unsigned i = 0; i < 8; i++) {
-        for (uint64_t j = 0; j < l[i].acknowledged; j++) {
+        for (uint64_t j = 0; j < loaders[i].acknowledged; j++) {
             struct flotilla_value v = { 0 };
             snprintf(key, sizeof key, "%u/%llu", i, (unsigned long long)j);
-            CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT(key), &v, &e), FLOTILLA_OK);
+            CHECK_EQ(flotilla_get(db, /* ns */ 1, FLOTILLA_TEXT(key), &v, &e), FLOTILLA_OK);
             CHECK(v.found);
             flotilla_value_free(&v);
         }
@@ -380,7 +385,7 @@ static void check_metrics(char *text)
 {
     char family[128] = "", *save = NULL;
     unsigned samples = 0;
-    double bucket = 0;
+    double previous_bucket = 0;
     for (char *line = strtok_r(strstr(text, "# HELP"), "\n", &save); line != NULL;
          line = strtok_r(NULL, "\n", &save)) {
         if (strncmp(line, "# TYPE ", 7) == 0) {
@@ -392,12 +397,12 @@ static void check_metrics(char *text)
         CHECK_EQ(strncmp(line, family, strlen(family)), 0);
         char *end, *value = strrchr(line, ' ');
         CHECK(value != NULL);
-        double x = strtod(value + 1, &end);
+        double sample = strtod(value + 1, &end);
         CHECK(*end == 0 || *end == '\r');
         if (strstr(line, "_bucket{") != NULL) {
-            bool first = strstr(line, "le=\"0.000001\"") != NULL;
-            CHECK(first || x >= bucket);
-            bucket = x;
+            bool is_first_bucket = strstr(line, "le=\"0.000001\"") != NULL;
+            CHECK(is_first_bucket || sample >= previous_bucket);
+            previous_bucket = sample;
         }
         samples++;
     }
@@ -412,7 +417,8 @@ TEST(metrics_and_health_are_served_over_http)
     struct flotilla *db = open_client(r.node.endpoint);
     CHECK(db != NULL);
     for (int i = 0; i < 7; i++)
-        CHECK_EQ(flotilla_raw_put(db, 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &e), FLOTILLA_OK);
+        CHECK_EQ(flotilla_raw_put(db, /* ns */ 1, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &e),
+                 FLOTILLA_OK);
     char *text = NULL;
     for (int i = 0; i < 200; i++) { /* the metrics are updated every second */
         free(text);
@@ -464,19 +470,22 @@ TEST(failed_starts_name_the_port_or_store_and_have_their_own_exit_codes)
     int code;
     char option[100], other[320];
     struct fixture r = fixture_new(NULL);
+    /* another store on the same port */
     snprintf(other, sizeof other, "%s/other", r.base);
     process_init(other);
     snprintf(option, sizeof option, "address=%s", r.node.endpoint);
     const char *text = failed_start(other, option, &code);
-    CHECK_EQ(code, 4);
+    CHECK_EQ(code, 4); /* NODE_EXIT_ADDRESS */
     CHECK_CONTAINS(text, r.node.endpoint);
     CHECK_CONTAINS(text, "in use");
+    /* the store of the running node */
     text = failed_start(r.dir, "", &code);
-    CHECK_EQ(code, 3);
+    CHECK_EQ(code, 3); /* NODE_EXIT_STORE */
     CHECK_CONTAINS(text, "another process");
+    /* a directory without a store */
     snprintf(other, sizeof other, "%s/nothing", r.base);
     text = failed_start(other, "", &code);
-    CHECK_EQ(code, 3);
+    CHECK_EQ(code, 3); /* NODE_EXIT_STORE */
     CHECK_CONTAINS(text, "init");
     fixture_free(&r);
 }
@@ -486,18 +495,18 @@ TEST(failed_starts_name_the_port_or_store_and_have_their_own_exit_codes)
 /* `systemctl restart` waits for this message. So an upgrade continues with the next node only when this one serves. */
 TEST(systemd_is_told_when_the_node_serves)
 {
-    struct sockaddr_un at = { .sun_family = AF_UNIX };
-    const struct timeval patience = { .tv_sec = 60 };
-    char *dir = test_dir(), said[32] = "";
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    const struct timeval timeout = { .tv_sec = 60 };
+    char *dir = test_dir(), message[32] = "";
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    snprintf(at.sun_path, sizeof at.sun_path, "%s/notify", dir);
-    CHECK_EQ(bind(fd, (const struct sockaddr *)&at, sizeof at), 0);
-    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
-    setenv("NOTIFY_SOCKET", at.sun_path, /* overwrite */ 1);
+    snprintf(address.sun_path, sizeof address.sun_path, "%s/notify", dir);
+    CHECK_EQ(bind(fd, (const struct sockaddr *)&address, sizeof address), 0);
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+    setenv("NOTIFY_SOCKET", address.sun_path, /* overwrite */ 1);
     struct fixture r = fixture_new(NULL);
     unsetenv("NOTIFY_SOCKET");
-    CHECK_EQ(recv(fd, said, sizeof said - 1, 0), 7);
-    CHECK_STR(said, "READY=1");
+    CHECK_EQ(recv(fd, message, sizeof message - 1, 0), 7);
+    CHECK_STR(message, "READY=1");
     close(fd);
     fixture_free(&r);
     free(dir);

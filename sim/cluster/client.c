@@ -53,9 +53,11 @@ struct sim_client {
     struct list waiting; /* operations that are not sent yet */
     bool stopped;
     uint64_t next_id;
-    uint64_t stamp; /* newest stamp that an operation has returned; sent with later writes */
-    /* for numbered writes: client id, last number, and newest stamp in any response, also to HELLO */
-    uint64_t number_id, seq, last_stamp;
+    uint64_t stamp;     /* newest stamp that an operation has returned; sent with later writes */
+    uint64_t client_id; /* for numbered writes; 0: writes are not numbered */
+    uint64_t last_seq;  /* last number that a write has got */
+    /* the newest stamp in any response, also to HELLO; new numbers must be greater */
+    uint64_t seq_above;
     struct list numbered; /* operations in the order of their numbers */
     struct sim_client_counts counts;
 };
@@ -125,7 +127,7 @@ static void op_retry(struct sim_client_op *op, uint64_t min_ns, uint64_t max_ns)
  * and numbered writes; ends other writes as undetermined. */
 static void op_retry_if_safe(struct sim_client_op *op)
 {
-    op->maybe_done = op->seq != 0;
+    op->maybe_done = op->seq != 0; /* it is a numbered write */
     if (op->maybe_done || !sim_client_kind_writes(op->kind))
         op_retry(op, 1 * MS, 20 * MS);
     else
@@ -151,7 +153,7 @@ static void try_next_leader(struct sim_client *c, const struct conn *from)
 
 /* Ends or retries the operations sent on this connection. `not_done`: the server has reported that it has not done
  * them. */
-static void conn_ops_end(struct conn *conn, bool not_done)
+static void conn_end_or_retry_ops(struct conn *conn, bool not_done)
 {
     while (!list_empty(&conn->sent)) {
         struct sim_client_op *op = container_of(conn->sent.next, struct sim_client_op, link);
@@ -184,7 +186,7 @@ static void conn_drop(struct conn *conn, bool not_done)
     env_timer_stop(c->env, &conn->timer);
     env_stream_close(conn->stream);
     try_next_leader(c, conn);
-    conn_ops_end(conn, not_done);
+    conn_end_or_retry_ops(conn, not_done);
     send_waiting(c);
 }
 
@@ -229,10 +231,10 @@ static void conn_send(struct conn *conn, const struct net_frame *f)
  * earlier numbers of the client and than the newest stamp received. A batch takes one number for each command. */
 static void assign_number(struct sim_client *c, struct sim_client_op *op)
 {
-    if (c->number_id == 0 || op->seq != 0 || !sim_client_kind_writes(op->kind))
+    if (c->client_id == 0 || op->seq != 0 || !sim_client_kind_writes(op->kind))
         return;
-    op->seq = (c->seq > c->last_stamp ? c->seq : c->last_stamp) + 1;
-    c->seq = op->seq + (op->kind == SIM_CLIENT_BATCH ? op->count - 1 : 0);
+    op->seq = (c->last_seq > c->seq_above ? c->last_seq : c->seq_above) + 1;
+    c->last_seq = op->seq + (op->kind == SIM_CLIENT_BATCH ? op->count - 1 : 0);
     list_push_back(&c->numbered, &op->numbered);
 }
 
@@ -244,10 +246,11 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
     assign_number(c, op);
     struct message_context context = {
         .stamp = sim_client_kind_writes(op->kind) ? c->stamp : 0,
-        .client_id = c->number_id,
+        .client_id = c->client_id,
         .seq = op->seq,
     };
-    if (op->seq != 0) /* all writes with lower numbers have ended */
+    /* sends the lowest number that is still in use: all writes with lower numbers have ended */
+    if (op->seq != 0)
         context.answered = container_of(c->numbered.next, struct sim_client_op, numbered)->seq;
     message_encode(op, &context, &body);
     op->id = ++c->next_id;
@@ -258,10 +261,10 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
     c->counts.requests++;
     list_remove(&op->link);
     list_push_back(&conn->sent, &op->link);
-    uint64_t left = op->deadline_ns > now ? (op->deadline_ns - now) / MS : 0;
+    uint64_t left_ms = op->deadline_ns > now ? (op->deadline_ns - now) / MS : 0;
     conn_send(conn, &(struct net_frame){ .kind = NET_FRAME_REQUEST,
                                          .method = message_method(op->kind),
-                                         .deadline_ms = left > 0 ? (uint32_t)left : 1,
+                                         .deadline_ms = left_ms > 0 ? (uint32_t)left_ms : 1,
                                          .request_id = op->id,
                                          .body = buf_bytes(&body) });
     buf_free(&body);
@@ -274,7 +277,7 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
 static void update_stamps(struct sim_client *c, const struct sim_client_op *op)
 {
     c->stamp = op->hlc > c->stamp ? op->hlc : c->stamp;
-    c->last_stamp = op->hlc > c->last_stamp ? op->hlc : c->last_stamp;
+    c->seq_above = op->hlc > c->seq_above ? op->hlc : c->seq_above;
 }
 
 /* Called when the server does not lead. Retries the operation on the leader that the response names, or on the next
@@ -383,7 +386,7 @@ static void handle_response(struct conn *conn, const struct net_frame *frame)
     op->results = 0;
     bool is_valid = true, has_status = false;
     while (is_valid && pb_next(&in, &f)) {
-        if (f.number == 1) {
+        if (f.number == 1) { /* `status` */
             has_status = true;
             is_valid = message_decode_status(f.bytes, &s);
         } else {
@@ -405,15 +408,15 @@ static bool handle_frame(struct conn *conn, const struct net_frame *f)
     /* UNAVAILABLE: the server shuts down, and the unanswered requests were not done */
     if (f->kind == NET_FRAME_ERROR) {
         bool is_valid = message_decode_status(f->body, &s);
-        conn_drop(conn, is_valid && s.code == ERR_UNAVAILABLE);
+        conn_drop(conn, /* not_done */ is_valid && s.code == ERR_UNAVAILABLE);
     } else if (f->kind == NET_FRAME_RESPONSE && f->method == NET_HELLO) {
         struct bytes in = f->body;
         struct pb_field field;
         bool ok = pb_next(&in, &field) && field.number == 1 &&
                   message_decode_status(field.bytes, &s) && s.code == ERR_OK;
         while (pb_next(&in, &field))
-            if (field.number == 10 && field.value > conn->client->last_stamp)
-                conn->client->last_stamp = field.value; /* the server's clock */
+            if (field.number == 10 && field.value > conn->client->seq_above)
+                conn->client->seq_above = field.value; /* the server's clock */
         if (!ok) {
             conn_drop(conn, /* not_done */ true);
         } else if (conn->state == CONN_HELLO) {
@@ -449,23 +452,24 @@ static void conn_read(void *user, size_t len, err_t rc)
     }
     conn->last_received = env_now(conn->client->env);
     conn->in.len += len;
-    size_t at = 0, size;
+    size_t consumed = 0, frame_size;
     struct net_frame f;
     err_t rc_decode = ERR_OK;
-    bool open = true;
-    while (open && (rc_decode = net_frame_decode(bytes_from(conn->in.data + at, conn->in.len - at),
-                                                 NET_FRAME_MAX, &f, &size)) == ERR_OK) {
-        at += size;
-        open = handle_frame(conn, &f);
+    bool is_open = true;
+    while (is_open && (rc_decode = net_frame_decode(
+                           bytes_from(conn->in.data + consumed, conn->in.len - consumed),
+                           NET_FRAME_MAX, &f, &frame_size)) == ERR_OK) {
+        consumed += frame_size;
+        is_open = handle_frame(conn, &f);
     }
-    if (!open)
+    if (!is_open)
         return;
     if (rc_decode != ERR_SHORT) { /* invalid frame */
         conn_drop(conn, /* not_done */ false);
         return;
     }
-    memmove(conn->in.data, conn->in.data + at, conn->in.len - at);
-    conn->in.len -= at;
+    memmove(conn->in.data, conn->in.data + consumed, conn->in.len - consumed);
+    conn->in.len -= consumed;
 }
 
 static void conn_closed(void *user)
@@ -537,13 +541,13 @@ static void op_deadline(struct env_timer *timer)
 {
     struct sim_client_op *op = container_of(timer, struct sim_client_op, deadline);
     struct conn *conn = &op->client->conns[op->endpoint];
-    bool no_data = op->sent && conn->state == CONN_READY && conn->last_received <= op->sent_at;
+    bool is_silent = op->sent && conn->state == CONN_READY && conn->last_received <= op->sent_at;
     if (op->sent)
         op_end_undetermined(op);
     else
         op_end(op, SIM_CLIENT_NOT_DONE);
     /* nothing was received since the request: the server may be down */
-    if (no_data && conn->state == CONN_READY)
+    if (is_silent && conn->state == CONN_READY)
         conn_drop(conn, /* not_done */ false);
 }
 
@@ -595,7 +599,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
 void sim_client_number_writes(struct sim_client *c, uint64_t id)
 {
     assert(id != 0);
-    c->number_id = id;
+    c->client_id = id;
 }
 
 void sim_client_stop(struct sim_client *c)

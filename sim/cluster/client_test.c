@@ -23,13 +23,13 @@ struct fake {
     unsigned requests, held_call_count;
 };
 
-/* Appends the Status that the test has chosen. */
+/* Appends the Status that the test has chosen. The Status OK is empty. */
 static void fake_status(struct fake *f, struct buf *out)
 {
     struct buf hint = { 0 };
     if (f->hint != NULL) {
         pb_append_u64(out, 1, ERR_NOT_LEADER);
-        pb_append_u64(&hint, 2, 2);
+        pb_append_u64(&hint, 2, 2); /* `leader_store`; field 3 is `leader_address` */
         pb_append_bytes(&hint, 3, BYTES(f->hint));
         if (f->hint[0] != '\0')
             pb_append_item(out, 6, buf_bytes(&hint));
@@ -51,6 +51,7 @@ static void fake_handle(void *user, struct net_call *call)
     }
     fake_status(f, &status);
     pb_append_item(&body, 1, buf_bytes(&status));
+    /* a get with the status OK also has `found` and `value` */
     if (net_call_method(call) == NET_RAW_GET && status.len == 0) {
         pb_append_u64(&body, 2, 1);
         pb_append_bytes(&body, 3, BYTES("here"));
@@ -138,15 +139,15 @@ static void fixture_free(struct fixture *s)
     sim_world_close(s->base_world);
 }
 
-static void fixture_send(struct fixture *s, struct request *a, enum sim_client_kind kind,
+static void fixture_send(struct fixture *s, struct request *request, enum sim_client_kind kind,
                          uint64_t timeout_ns)
 {
-    *a = (struct request){ .op = { .kind = kind,
-                                   .key = BYTES("k"),
-                                   .value = BYTES("v"),
-                                   .timeout_ns = timeout_ns,
-                                   .done = request_done } };
-    sim_client_send(s->client, &a->op);
+    *request = (struct request){ .op = { .kind = kind,
+                                         .key = BYTES("k"),
+                                         .value = BYTES("v"),
+                                         .timeout_ns = timeout_ns,
+                                         .done = request_done } };
+    sim_client_send(s->client, &request->op);
 }
 
 static void fixture_run(struct fixture *s, uint64_t ns)
@@ -212,24 +213,25 @@ TEST(sim_client_tries_the_next_server_when_a_connection_is_refused)
  * after a timeout, and is retried after a broken connection. */
 TEST(sim_client_reports_unanswered_writes_as_undetermined)
 {
-    for (int breaks = 0; breaks < 2; breaks++) {
+    for (int connection_breaks = 0; connection_breaks < 2; connection_breaks++) {
         struct fixture s = fixture_new(5);
-        struct request put, get, late;
+        struct request put, get, later_put;
         s.a->silent = true;
         fixture_send(&s, &put, SIM_CLIENT_PUT, SECOND);
         fixture_send(&s, &get, SIM_CLIENT_GET, SECOND);
         fixture_run(&s, 20 * MS);
         CHECK(!put.done && !get.done && s.a->requests == 2);
-        if (breaks)
+        if (connection_breaks)
             sim_world_reset_streams(s.a->world);
-        fixture_run(&s, breaks ? 900 * MS : 2 * SECOND);
+        fixture_run(&s, connection_breaks ? 900 * MS : 2 * SECOND);
         CHECK(put.done && put.op.outcome == SIM_CLIENT_UNDETERMINED);
         CHECK_EQ(put.op.attempts, 1); /* never retried */
-        CHECK(get.done && get.op.outcome == (breaks ? SIM_CLIENT_DONE : SIM_CLIENT_NOT_DONE));
+        CHECK(get.done &&
+              get.op.outcome == (connection_breaks ? SIM_CLIENT_DONE : SIM_CLIENT_NOT_DONE));
         CHECK_EQ(sim_client_leader(s.client), 1); /* later requests go to the other server */
-        fixture_send(&s, &late, SIM_CLIENT_PUT, SECOND);
+        fixture_send(&s, &later_put, SIM_CLIENT_PUT, SECOND);
         fixture_run(&s, 500 * MS);
-        CHECK(late.done && late.op.outcome == SIM_CLIENT_DONE);
+        CHECK(later_put.done && later_put.op.outcome == SIM_CLIENT_DONE);
         buf_free(&get.op.have);
         fixture_free(&s);
     }
@@ -239,20 +241,20 @@ TEST(sim_client_reports_unanswered_writes_as_undetermined)
  * have been done. */
 TEST(sim_client_retries_an_undetermined_numbered_write)
 {
-    for (int refuses = 0; refuses < 2; refuses++) {
+    for (int retry_refused = 0; retry_refused < 2; retry_refused++) {
         struct fixture s = fixture_new(9);
         struct request put;
         s.a->silent = true;
-        s.b->refuse = refuses ? ERR_INVALID_ARGUMENT : ERR_OK;
-        sim_client_number_writes(s.client, 7);
+        s.b->refuse = retry_refused ? ERR_INVALID_ARGUMENT : ERR_OK;
+        sim_client_number_writes(s.client, /* id */ 7);
         fixture_send(&s, &put, SIM_CLIENT_PUT, SECOND);
         fixture_run(&s, 20 * MS);
         CHECK(!put.done && s.a->requests == 1);
         sim_world_reset_streams(s.a->world);
         fixture_run(&s, 900 * MS);
         CHECK(put.done && s.b->requests == 1);
-        CHECK_EQ(put.op.outcome, refuses ? SIM_CLIENT_UNDETERMINED : SIM_CLIENT_DONE);
-        CHECK_EQ(sim_client_counts(s.client)->settled, !refuses);
+        CHECK_EQ(put.op.outcome, retry_refused ? SIM_CLIENT_UNDETERMINED : SIM_CLIENT_DONE);
+        CHECK_EQ(sim_client_counts(s.client)->settled, !retry_refused);
         fixture_free(&s);
     }
 }
@@ -310,6 +312,7 @@ TEST(sim_client_retries_after_the_server_shuts_down)
 {
     struct fixture s = fixture_new(8);
     struct request first, put;
+    /* opens the connection to the first server */
     fixture_send(&s, &first, SIM_CLIENT_PUT, SECOND);
     fixture_run(&s, 20 * MS);
     CHECK_EQ(s.a->requests, 1);

@@ -237,12 +237,13 @@ static void apply_machine_faults(struct machine *m)
 {
     struct sim_cluster *c = m->cluster;
     for (unsigned i = 0; i < c->config.nodes + c->config.clients; i++) {
-        struct sim_world *w = i < c->config.nodes ? c->machines[i].world
-                                                  : c->client_machines[i - c->config.nodes].world;
-        if (w != NULL && c->cut[m->index][i])
-            sim_world_cut_link(m->world, w, /* cut */ true);
-        if (w != NULL && c->cut[i][m->index])
-            sim_world_cut_link(w, m->world, /* cut */ true);
+        struct sim_world *other = i < c->config.nodes
+                                      ? c->machines[i].world
+                                      : c->client_machines[i - c->config.nodes].world;
+        if (other != NULL && c->cut[m->index][i])
+            sim_world_cut_link(m->world, other, /* cut */ true);
+        if (other != NULL && c->cut[i][m->index])
+            sim_world_cut_link(other, m->world, /* cut */ true);
     }
     if (m->wall_offset != 0)
         sim_world_step_wall(m->world, m->wall_offset);
@@ -283,6 +284,7 @@ err_t sim_cluster_write(struct sim_cluster *c, unsigned node, const char *path, 
 {
     struct machine *m = &c->machines[node];
     free_crashed(m);
+    /* a node that is down has no sim_world, so a temporary one writes to its disk */
     struct sim_world *world = m->world != NULL ? m->world : sim_world_add(c->base_world, m->disk);
     err_t rc = write_with_folders(sim_world_env(world), path, text, e);
     if (world != m->world)
@@ -363,7 +365,7 @@ err_t sim_cluster_start(struct sim_cluster *c, unsigned node, struct err *e)
     m->stopped = false;
     apply_machine_faults(m);
     m->options = make_node_options(m);
-    if (!m->initialised && m->config.cluster.join[0] != '\0') {
+    if (!m->initialised && m->config.cluster.join[0] != '\0') { /* a joiner without a store */
         m->join_ended = false;
         m->state = MACHINE_JOINING;
         m->join = (struct node_join_init){ .options = m->options, .done = join_done };
@@ -485,6 +487,7 @@ void sim_cluster_run(struct sim_cluster *c, uint64_t ns)
 
 /* ---- Machines ----------------------------------------------------------------------------------------------- */
 
+/* Returns the sim_world of machine `i`: first come the nodes, then the clients. NULL: the node is down. */
 static struct sim_world *machine_world(struct sim_cluster *c, unsigned i)
 {
     return i < c->config.nodes ? c->machines[i].world
@@ -549,32 +552,33 @@ struct env *sim_cluster_client_env(struct sim_cluster *c, unsigned client)
 static void set_config(struct machine *m)
 {
     const struct sim_cluster *c = m->cluster;
-    struct config *o = &m->config;
-    config_defaults(o);
-    strcpy(o->data_dir, "/store");
-    o->allow_remote = true;
-    o->http.address[0] = '\0';
-    strcpy(o->console.address, "off");
-    o->storage.segment_bytes = SEGMENT_BYTES;
-    o->region.behind_max = LAG_MAX;
-    o->storage.spare_segments = SPARE_SEGMENTS;
-    o->storage.ballast_bytes = BALLAST_BYTES;
-    o->init.store_id = m->index + 1;
-    snprintf(o->init.cluster_id, sizeof o->init.cluster_id, "%032" PRIx64, c->config.seed);
-    snprintf(o->address, sizeof o->address, "10.0.0.%u:7700", m->index + 1);
+    struct config *config = &m->config;
+    config_defaults(config);
+    strcpy(config->data_dir, "/store");
+    config->allow_remote = true;
+    config->http.address[0] = '\0';
+    strcpy(config->console.address, "off");
+    config->storage.segment_bytes = SEGMENT_BYTES;
+    config->region.behind_max = LAG_MAX;
+    config->storage.spare_segments = SPARE_SEGMENTS;
+    config->storage.ballast_bytes = BALLAST_BYTES;
+    config->init.store_id = m->index + 1;
+    snprintf(config->init.cluster_id, sizeof config->init.cluster_id, "%032" PRIx64,
+             c->config.seed);
+    snprintf(config->address, sizeof config->address, "10.0.0.%u:7700", m->index + 1);
     unsigned first_members = c->config.nodes - c->config.joiners;
     for (unsigned i = 0; i < first_members; i++) {
-        struct config_store *s = &o->cluster.stores[i];
+        struct config_store *s = &config->cluster.stores[i];
         s->id = i + 1;
         snprintf(s->address, sizeof s->address, "10.0.0.%u:7700", i + 1);
-        if (m->index >= first_members)
-            snprintf(o->cluster.join + strlen(o->cluster.join),
-                     sizeof o->cluster.join - strlen(o->cluster.join), "%s%s", i > 0 ? "," : "",
-                     s->address);
+        if (m->index >= first_members) /* a joiner: lists the addresses in `join`, with commas */
+            snprintf(config->cluster.join + strlen(config->cluster.join),
+                     sizeof config->cluster.join - strlen(config->cluster.join), "%s%s",
+                     i > 0 ? "," : "", s->address);
     }
     /* neither a joiner nor a node that founds a cluster alone has a list of members */
-    o->cluster.count = first_members == 1 || m->index >= first_members ? 0 : first_members;
-    o->policy.params.items[o->policy.params.count++] = (struct config_param){
+    config->cluster.count = first_members == 1 || m->index >= first_members ? 0 : first_members;
+    config->policy.params.items[config->policy.params.count++] = (struct config_param){
         .script = "placement", .name = "max_down_ms", .kind = CONFIG_PARAM_NUMBER, .number = DOWN_MS
     };
 }
@@ -582,18 +586,18 @@ static void set_config(struct machine *m)
 /* Gives a node random limits: the nodes of a cluster may be configured differently. */
 static void randomize_limits(struct machine *m)
 {
-    struct config *o = &m->config;
+    struct config *config = &m->config;
     /* a generator of its own, so that the other random choices are the same without random limits */
     struct prng p = prng_fork(&m->cluster->prng, m->index);
     limits_draw(&p, &m->limits);
     m->memtable_bytes = limits_random(&p, 1 << 10, 64 << 10);
-    o->storage.segment_bytes = SEGMENT_BYTES << prng_range(&p, 0, 2);
-    o->region.behind_max = (uint32_t)limits_random(&p, 2, LAG_MAX);
-    o->region.reads_max = (uint32_t)limits_random(&p, 2, 1000);
-    o->region.uncommitted_max = (uint32_t)limits_random(&p, 10, 10000);
-    o->region.apply_inline_bytes =
+    config->storage.segment_bytes = SEGMENT_BYTES << prng_range(&p, 0, 2);
+    config->region.behind_max = (uint32_t)limits_random(&p, 2, LAG_MAX);
+    config->region.reads_max = (uint32_t)limits_random(&p, 2, 1000);
+    config->region.uncommitted_max = (uint32_t)limits_random(&p, 10, 10000);
+    config->region.apply_inline_bytes =
         prng_chance(&p, 1, 2) ? 0 : (uint32_t)limits_random(&p, 64, 64 << 10);
-    o->region.copy_bytes_per_s = limits_random(&p, 16 << 10, 64 << 20);
+    config->region.copy_bytes_per_s = limits_random(&p, 16 << 10, 64 << 20);
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)

@@ -34,8 +34,9 @@ TEST(eventual_stamps_of_a_clock_that_was_ahead_do_not_exclude_the_store)
     CHECK_EQ(put(c, 2, "x", "ahead"), ERR_OK);
     /* any replica may answer this read, if it has all writes up to the stamp `at` */
     calls[2].op.at = region_hlc(node_regions(sim_cluster_node(c, 2)));
+    /* the strong namespace has no quorum, so all three requests fail */
     for (unsigned i = 0; i < 3; i++) {
-        calls[i].op.ns = 1;
+        calls[i].op.ns = 1; /* "default", which is strong */
         calls[i].op.key = BYTES("k");
         calls[i].op.timeout_ns = 2 * SECOND;
         calls[i].op.done = call_done;
@@ -45,6 +46,7 @@ TEST(eventual_stamps_of_a_clock_that_was_ahead_do_not_exclude_the_store)
             sim_cluster_run(c, MS);
         CHECK_EQ(calls[i].op.outcome, SIM_CLIENT_NOT_DONE);
     }
+    /* with the right clock, the store must be able to pass its write on */
     sim_cluster_set_wall_offset(c, 2, 0);
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 20 * SECOND);
@@ -87,6 +89,7 @@ TEST(eventual_stamps_at_the_limit_do_not_raise_the_clock)
         accepted = i >= 50 && calls[i - 50].done && calls[i - 50].op.outcome == SIM_CLIENT_DONE;
     }
     CHECK(accepted);
+    /* with the right clock, the store must be able to pass its writes on */
     sim_cluster_set_wall_offset(c, 2, 0);
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 20 * SECOND);
@@ -106,27 +109,29 @@ static void ignore_answer(struct net_ask *ask, err_t rc, struct bytes body)
  * this client, and the writes of its other clients must reach the leader as fast as usual. */
 TEST(eventual_client_with_wrong_stamps_does_not_delay_others)
 {
-    enum { TIME_MS = 1000, WRITES = 10 /* in each ms */, AHEAD_MS = 450 };
+    enum { DURATION_MS = 1000, WRITES = 10 /* in each ms */, AHEAD_MS = 450 };
     struct sim_cluster *c = start(21);
     unsigned store = (wait_for_leader(c) + 1) % NODES;
-    struct net_ask *wrong = calloc(TIME_MS, sizeof *wrong);
-    struct buf *bodies = calloc(TIME_MS, sizeof *bodies);
-    struct call *calls = calloc((size_t)TIME_MS * WRITES, sizeof *calls);
-    char(*keys)[8] = calloc((size_t)TIME_MS * WRITES, sizeof *keys);
+    struct net_ask *wrong_puts = calloc(DURATION_MS, sizeof *wrong_puts);
+    struct buf *bodies = calloc(DURATION_MS, sizeof *bodies);
+    struct call *calls = calloc((size_t)DURATION_MS * WRITES, sizeof *calls);
+    char(*keys)[8] = calloc((size_t)DURATION_MS * WRITES, sizeof *keys);
     struct env *env = sim_world_env(sim_cluster_world(c, store));
-    CHECK(wrong != NULL && bodies != NULL && calls != NULL && keys != NULL);
-    for (unsigned i = 0; i < TIME_MS; i++) {
-        uint64_t ahead = hlc_pack(env_wall(env) / MS + AHEAD_MS, 0);
-        pb_append_head(&bodies[i], 1, pb_u64_size(5, ahead));
-        pb_append_u64(&bodies[i], 5, ahead);
+    CHECK(wrong_puts != NULL && bodies != NULL && calls != NULL && keys != NULL);
+    for (unsigned i = 0; i < DURATION_MS; i++) {
+        uint64_t wrong_stamp = hlc_pack(env_wall(env) / MS + AHEAD_MS, 0);
+        /* a RawPutRequest: a context with the stamp, the namespace, and the key */
+        pb_append_head(&bodies[i], 1, pb_u64_size(5, wrong_stamp));
+        pb_append_u64(&bodies[i], 5, wrong_stamp);
         pb_append_u64(&bodies[i], 2, NS);
         pb_append_bytes(&bodies[i], 3, BYTES("k"));
-        wrong[i] = (struct net_ask){ .address = sim_cluster_address(c, store),
-                                     .method = NET_RAW_PUT,
-                                     .body = buf_bytes(&bodies[i]),
-                                     .timeout_ns = SECOND,
-                                     .done = ignore_answer };
-        net_ask(sim_cluster_client_env(c, 0), &wrong[i]);
+        wrong_puts[i] = (struct net_ask){ .address = sim_cluster_address(c, store),
+                                          .method = NET_RAW_PUT,
+                                          .body = buf_bytes(&bodies[i]),
+                                          .timeout_ns = SECOND,
+                                          .done = ignore_answer };
+        net_ask(sim_cluster_client_env(c, 0), &wrong_puts[i]);
+        /* the writes of another client, whose stamps are right */
         for (unsigned k = i * WRITES; k < (i + 1) * WRITES; k++) {
             snprintf(keys[k], sizeof keys[k], "%u", k);
             calls[k].op = (struct sim_client_op){ .kind = SIM_CLIENT_PUT,
@@ -139,17 +144,18 @@ TEST(eventual_client_with_wrong_stamps_does_not_delay_others)
             sim_client_send(sim_cluster_client(c, store), &calls[k].op);
         }
         sim_cluster_run(c, MS);
+        /* fewer writes are pending than arrive in 100 ms */
         CHECK(node_pending_writes(sim_cluster_node(c, store)) < 100 * WRITES);
     }
     sim_cluster_run(c, 10 * SECOND);
-    for (unsigned i = 0; i < TIME_MS * WRITES; i++)
+    for (unsigned i = 0; i < DURATION_MS * WRITES; i++)
         CHECK_EQ(calls[i].op.outcome, SIM_CLIENT_DONE);
     check_nothing_pending(c);
     sim_cluster_free(c);
-    for (unsigned i = 0; i < TIME_MS; i++)
+    for (unsigned i = 0; i < DURATION_MS; i++)
         buf_free(&bodies[i]);
     free(bodies);
-    free(wrong);
+    free(wrong_puts);
     free(calls);
     free(keys);
 }
@@ -177,6 +183,7 @@ static void use_a_store_that_starts_ahead(enum sim_client_kind kind)
     ask(c, 2, &first);
     CHECK_EQ(first.op.outcome, SIM_CLIENT_DONE);
     buf_free(&first.op.have);
+    /* the same client writes to node 0, whose clock is right */
     sim_client_set_leader(sim_cluster_client(c, 2), 0);
     sim_client_send(sim_cluster_client(c, 2), &later.op);
     while (!later.done)
@@ -221,16 +228,20 @@ TEST(eventual_last_write_wins_after_a_crash_while_stamps_are_replaced)
 {
     struct sim_cluster *c = start(24);
     separate(c);
+    /* the first file of the journal gets "kept", and two minutes later "k" */
     restart_with_clock(c, 2, 120 * (int64_t)SECOND);
     CHECK_EQ(put(c, 2, "kept", "v"), ERR_OK);
     sim_cluster_run(c, 120 * SECOND);
     CHECK_EQ(put(c, 2, "k", "first"), ERR_OK);
+    /* after a restart the journal begins its second file */
     restart_with_clock(c, 2, 120 * (int64_t)SECOND);
     CHECK_EQ(put(c, 2, "k", "last"), ERR_OK);
+    /* With the right clock the store replaces the stamps. Its journal is slow. The store is killed as soon as the
+     * second file is gone. */
     restart_with_clock(c, 2, 0);
     sim_world_set_lane_time(sim_cluster_world(c, 2), ENV_LANE_LOG, 20 * MS, 20 * MS);
     sim_cluster_restore_links(c);
-    for (unsigned ms = 0; has_journal_file(c, 2, 2); ms++) {
+    for (unsigned ms = 0; has_journal_file(c, 2, /* number */ 2); ms++) {
         CHECK(ms < 30000);
         sim_cluster_run(c, MS);
     }
@@ -295,32 +306,31 @@ static void write_some(struct load *l)
     }
 }
 
-/* Separates the node `ahead`, and kills it. After its restart its clock is up to 5 s ahead, or an hour and up to
- * 5 s. */
-static void set_ahead(struct load *l, unsigned ahead)
+/* Separates a node, and kills it. After its restart its clock is up to 5 s ahead, or an hour and up to 5 s. */
+static void restart_alone_with_clock_ahead(struct load *l, unsigned node)
 {
-    int64_t ms =
+    int64_t ahead_ms =
         (int64_t)prng_below(&l->prng, 2) * 3600 * 1000 + (int64_t)prng_below(&l->prng, 5000);
     for (unsigned i = 0; i < NODES; i++)
-        if (i != ahead) {
-            sim_cluster_cut_link(l->c, ahead, i);
-            sim_cluster_cut_link(l->c, i, ahead);
+        if (i != node) {
+            sim_cluster_cut_link(l->c, node, i);
+            sim_cluster_cut_link(l->c, i, node);
         }
-    sim_cluster_crash(l->c, ahead, SIM_CRASH_KILL, SECOND);
-    sim_cluster_set_wall_offset(l->c, ahead, ms * (int64_t)MS);
+    sim_cluster_crash(l->c, node, SIM_CRASH_KILL, SECOND);
+    sim_cluster_set_wall_offset(l->c, node, ahead_ms * (int64_t)MS);
 }
 
-/* Causes a random fault or change of a region, ends faults, or does nothing. `ahead`: the node whose clock may be set
- * ahead. */
-static void disturb(struct load *l, unsigned ahead)
+/* Causes a random fault or change of a region, ends faults, or does nothing. `clock_node`: the node whose clock may be
+ * set ahead. */
+static void disturb(struct load *l, unsigned clock_node)
 {
     switch (prng_below(&l->prng, 12)) {
     case 0:
-        set_ahead(l, ahead);
+        restart_alone_with_clock_ahead(l, clock_node);
         break;
     case 1:
         if (prng_chance(&l->prng, 1, 2))
-            sim_cluster_set_wall_offset(l->c, ahead, 0);
+            sim_cluster_set_wall_offset(l->c, clock_node, 0);
         sim_cluster_restore_links(l->c);
         break;
     case 2:
@@ -338,7 +348,7 @@ static void disturb(struct load *l, unsigned ahead)
 }
 
 /* Writes all keys at `node`. `client` must not have seen stamps of the wrong clock. */
-static void write_late(struct load *l, unsigned client, unsigned node)
+static void overwrite_all_keys(struct load *l, unsigned client, unsigned node)
 {
     for (unsigned key = 0; key < KEYS; key++) {
         struct call call = { .op = { .outcome = SIM_CLIENT_UNDETERMINED } };
@@ -371,22 +381,25 @@ static void write_while_a_clock_is_ahead(uint64_t seed)
     for (unsigned i = 0; i < KEYS; i++)
         snprintf(l->names[i], sizeof l->names[i], "%u", 100 + i);
     for (unsigned round = 0; round < ROUNDS; round++) {
-        unsigned ahead = (unsigned)prng_below(&l->prng, NODES), other = (ahead + 1) % NODES;
+        unsigned clock_node = (unsigned)prng_below(&l->prng, NODES),
+                 other = (clock_node + 1) % NODES;
         for (unsigned i = 0; i < STEPS; i++) {
-            disturb(l, ahead);
+            disturb(l, clock_node);
             write_some(l);
             sim_cluster_run(l->c, prng_below(&l->prng, 500) * MS);
         }
-        sim_cluster_set_wall_offset(l->c, ahead, 0);
+        /* all faults end */
+        sim_cluster_set_wall_offset(l->c, clock_node, 0);
         sim_cluster_restore_links(l->c);
         sim_cluster_restart_soon(l->c);
         sim_cluster_run(l->c, 60 * SECOND);
         wait_until_equal(l->c);
         check_nothing_pending(l->c);
-        write_late(l, NODES + round, other);
+        /* each round has a spare client for this, which has seen no stamps yet */
+        overwrite_all_keys(l, NODES + round, other);
         sim_cluster_run(l->c, 3 * SECOND);
         /* after the restart, the node's journal must not bring back stamps of the wrong clock */
-        sim_cluster_crash(l->c, ahead, SIM_CRASH_LOSE, SECOND);
+        sim_cluster_crash(l->c, clock_node, SIM_CRASH_LOSE, SECOND);
         sim_cluster_restart_soon(l->c);
         sim_cluster_run(l->c, 20 * SECOND);
         wait_until_equal(l->c);

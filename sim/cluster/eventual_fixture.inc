@@ -19,14 +19,16 @@ static inline struct sim_cluster *start_mode(uint64_t seed, unsigned nodes, uint
     return c;
 }
 
+/* Like start_mode(), with an eventual namespace. */
 static inline struct sim_cluster *start_with(uint64_t seed, unsigned nodes, uint64_t pending_max)
 {
     return start_mode(seed, nodes, pending_max, "eventual");
 }
 
+/* Starts NODES nodes with an eventual namespace and the default limits. */
 static inline struct sim_cluster *start(uint64_t seed)
 {
-    return start_with(seed, NODES, 0);
+    return start_with(seed, NODES, /* pending_max */ 0);
 }
 
 /* Splits a region of namespace NS at a key: at "12" if `key` is 12. Returns false if that is not possible now. */

@@ -94,12 +94,12 @@ static bool is_in_row(const struct write *w, const struct eventual_row *row)
 static const struct write *find_winner(const struct load *l, unsigned key,
                                        const struct eventual_row *row)
 {
-    const struct write *best = NULL;
+    const struct write *winner = NULL;
     for (const struct write *w = l->last[key]; w != NULL; w = w->before)
-        if (w->acknowledged && (best == NULL || w->op.hlc > best->op.hlc ||
-                                (w->op.hlc == best->op.hlc && is_in_row(w, row))))
-            best = w;
-    return best;
+        if (w->acknowledged && (winner == NULL || w->op.hlc > winner->op.hlc ||
+                                (w->op.hlc == winner->op.hlc && is_in_row(w, row))))
+            winner = w;
+    return winner;
 }
 
 /* Returns true if the row may be the result of a write that was not acknowledged. */
@@ -115,13 +115,13 @@ static bool is_unacknowledged(const struct load *l, unsigned key, const struct e
  * any row if no write of the key was acknowledged. */
 static void check_row(const struct load *l, unsigned key, const struct eventual_row *row)
 {
-    const struct write *best = find_winner(l, key, row);
-    if (best == NULL || (row->stamp > best->op.hlc && is_unacknowledged(l, key, row)))
+    const struct write *winner = find_winner(l, key, row);
+    if (winner == NULL || (row->stamp > winner->op.hlc && is_unacknowledged(l, key, row)))
         return;
-    CHECK_EQ(row->stamp, best->op.hlc);
-    CHECK_EQ(row->deleted, best->deleted);
+    CHECK_EQ(row->stamp, winner->op.hlc);
+    CHECK_EQ(row->deleted, winner->deleted);
     if (!row->deleted)
-        CHECK_BYTES(row->value, BYTES(best->value));
+        CHECK_BYTES(row->value, BYTES(winner->value));
 }
 
 /* Checks the rows of all keys whose regions have a replica on the node. Returns the number of these keys. */
@@ -155,7 +155,7 @@ static unsigned check_rows(struct load *l, unsigned node)
 
 static struct load load_new(uint64_t seed, unsigned nodes)
 {
-    struct load l = { .c = start_with(seed, nodes, 0),
+    struct load l = { .c = start_with(seed, nodes, /* pending_max */ 0),
                       .nodes = nodes,
                       .writes = calloc(WRITES, sizeof *l.writes) };
     CHECK(l.writes != NULL);
@@ -164,7 +164,7 @@ static struct load load_new(uint64_t seed, unsigned nodes)
 }
 
 /* Ends all faults, waits until the replicas are equal, checks every key on every node, and frees the load. */
-static void load_end(struct load *l)
+static void check_and_free_load(struct load *l)
 {
     sim_cluster_restore_links(l->c);
     sim_cluster_restart_soon(l->c);
@@ -189,7 +189,7 @@ TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
     while (l.ended < l.sent)
         sim_cluster_run(l.c, 10 * MS);
     CHECK_EQ(l.acknowledged, WRITES);
-    load_end(&l);
+    check_and_free_load(&l);
 }
 
 /* Makes a random change of a random region: a split, merge, move or transfer of its leader. */
@@ -233,11 +233,12 @@ static bool find_node_without_region_1(struct load *l, unsigned *node, char key[
  * restart, when it reaches no other store. */
 TEST(eventual_store_without_region_1_accepts_writes_after_a_restart_alone)
 {
-    struct load l = load_new(18, 4);
+    struct load l = load_new(18, /* nodes */ 4);
     struct call call = { .op = { .kind = SIM_CLIENT_PUT, .value = BYTES("v") } };
     unsigned node;
     char key[8];
     write_many(&l, 500);
+    /* changes regions at random until there is such a store */
     for (int tries = 0; !find_node_without_region_1(&l, &node, key); tries++) {
         CHECK(tries < 1000);
         change_a_region(&l);
@@ -245,6 +246,7 @@ TEST(eventual_store_without_region_1_accepts_writes_after_a_restart_alone)
     }
     while (l.ended < l.sent)
         sim_cluster_run(l.c, 10 * MS);
+    /* the store restarts alone, and must accept the write itself */
     separate(l.c);
     sim_cluster_crash(l.c, node, SIM_CRASH_KILL, SECOND);
     sim_cluster_restart_soon(l.c);
@@ -262,7 +264,7 @@ TEST(eventual_store_without_region_1_accepts_writes_after_a_restart_alone)
  * power. With a fourth node, replicas are moved too. */
 static void write_under_faults(uint64_t seed)
 {
-    struct load l = load_new(seed, 3 + seed % 2);
+    struct load l = load_new(seed, /* nodes */ 3 + seed % 2);
     while (l.sent < WRITES) {
         unsigned node = (unsigned)prng_below(&l.prng, l.nodes), other = (node + 1) % l.nodes;
         switch (prng_below(&l.prng, 9)) {
@@ -295,7 +297,7 @@ static void write_under_faults(uint64_t seed)
     }
     CHECK(l.acknowledged > WRITES / 2);
     CHECK(l.splits > 0 && (l.moves > 0 || l.nodes == 3));
-    load_end(&l);
+    check_and_free_load(&l);
 }
 
 TEST(eventual_writes_survive_splits_moves_and_kills)
@@ -303,7 +305,8 @@ TEST(eventual_writes_survive_splits_moves_and_kills)
     run_seeds(write_under_faults);
 }
 
-/* Sets ret[i] to whether node i has a replica of the key's region. Returns true if exactly three nodes have one. */
+/* Sets ret[i] to whether node i has a replica of the key's region. The key has one character. Returns true if exactly
+ * three nodes have a replica. */
 static bool find_replicas(struct sim_cluster *c, const char *key, bool ret[4])
 {
     uint8_t encoded[5] = { 0, 0, 0, NS, (uint8_t)*key };
@@ -333,30 +336,33 @@ static unsigned node_with(const bool a[4], const bool b[4], bool has_a, bool has
 TEST(eventual_region_without_a_quorum_does_not_delay_others)
 {
     enum { COUNT = 40000 };
-    struct load l = load_new(77, 4);
+    struct load l = load_new(77, /* nodes */ 4);
     struct sim_cluster *c = l.c;
     struct call *calls = calloc(COUNT, sizeof *calls);
-    char(*keys)[8] = calloc(COUNT, sizeof *keys), late[] = "9";
-    bool a[4], b[4];
-    unsigned ms = 0;
+    char(*keys)[8] = calloc(COUNT, sizeof *keys), key_9[] = "9";
+    bool has_1[4], has_9[4]; /* for each node: it has a replica of the region of "1", of "9" */
+    unsigned waited_ms = 0;
     CHECK(calls != NULL && keys != NULL && split_at_key(c, 5));
-    for (int tries = 0;
-         !find_replicas(c, "1", a) || !find_replicas(c, late, b) || memcmp(a, b, sizeof a) == 0;
+    /* moves replicas until the two regions are not on the same three nodes */
+    for (int tries = 0; !find_replicas(c, "1", has_1) || !find_replicas(c, key_9, has_9) ||
+                        memcmp(has_1, has_9, sizeof has_1) == 0;
          tries++) {
         CHECK(tries < 1000);
         (void)change_any_region(c, replicas_move, &l.prng);
         sim_cluster_run(c, 2 * SECOND);
     }
     /* `node` has replicas of both regions, `other` only of that of "9"; the remaining two nodes go down */
-    unsigned other = node_with(a, b, false, true), down[2] = { node_with(a, b, true, false) };
-    unsigned node = node_with(a, b, true, true);
-    for (down[1] = node + 1; !a[down[1]] || !b[down[1]];)
+    unsigned other = node_with(has_1, has_9, false, true),
+             down[2] = { node_with(has_1, has_9, true, false) };
+    unsigned node = node_with(has_1, has_9, true, true);
+    for (down[1] = node + 1; !has_1[down[1]] || !has_9[down[1]];) /* the second node with both */
         down[1]++;
     for (unsigned i = 0; i < 2; i++) {
         sim_cluster_keep_down(c, down[i]);
         sim_cluster_crash(c, down[i], SIM_CRASH_KILL, SECOND);
     }
     sim_cluster_run(c, 15 * SECOND);
+    /* these writes stay pending */
     for (unsigned i = 0; i < COUNT; i++) {
         snprintf(keys[i], sizeof keys[i], "1%05u", i);
         calls[i].op = (struct sim_client_op){ .kind = SIM_CLIENT_PUT,
@@ -372,14 +378,15 @@ TEST(eventual_region_without_a_quorum_does_not_delay_others)
     }
     sim_cluster_run(c, 5 * SECOND);
     CHECK_EQ(node_pending_writes(sim_cluster_node(c, node)), COUNT);
-    CHECK_EQ(put(c, node, late, "v"), ERR_OK);
-    for (err_t rc = ERR_NOT_FOUND; rc != ERR_OK; ms += 10) {
+    /* this write must reach `other` within a second */
+    CHECK_EQ(put(c, node, key_9, "v"), ERR_OK);
+    for (err_t rc = ERR_NOT_FOUND; rc != ERR_OK; waited_ms += 10) {
         struct buf value = { 0 };
         sim_cluster_run(c, 10 * MS);
-        rc = storage_get_cas(node_storage(sim_cluster_node(c, other)), NS, BYTES(late), NULL,
+        rc = storage_get_cas(node_storage(sim_cluster_node(c, other)), NS, BYTES(key_9), NULL,
                              &value, NULL);
         buf_free(&value);
-        CHECK(ms < 1000);
+        CHECK(waited_ms < 1000);
     }
     sim_cluster_free(c);
     free(l.writes);

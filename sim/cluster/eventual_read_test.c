@@ -66,11 +66,13 @@ static void request_ended(struct sim_client_op *op)
 {
     struct key *k = (struct key *)(void *)op;
     bool is_done = op->outcome == SIM_CLIENT_DONE;
-    bool is_own = op->endpoint == k->node && op->attempts == 1 && k->had_replica && has_replica(k);
+    /* the key's node has answered the first attempt, and has not passed the request on */
+    bool served_by_own_node =
+        op->endpoint == k->node && op->attempts == 1 && k->had_replica && has_replica(k);
     k->busy = false;
     if (op->kind == SIM_CLIENT_PUT && is_done) {
-        k->accepted = is_own ? (unsigned)atoi(k->value) : 0;
-    } else if (op->kind != SIM_CLIENT_PUT && is_done && is_own) {
+        k->accepted = served_by_own_node ? (unsigned)atoi(k->value) : 0;
+    } else if (op->kind != SIM_CLIENT_PUT && is_done && served_by_own_node) {
         if (value_read(op) < k->accepted)
             fail_msg("node %u has accepted %u for key %s, and shows %u", k->node, k->accepted,
                      k->name, value_read(op));
@@ -138,7 +140,7 @@ static void read_under_faults(uint64_t seed)
     struct load *l = calloc(1, sizeof *l);
     CHECK(l != NULL);
     l->nodes = 3 + seed % 2;
-    l->c = start_with(seed, l->nodes, 0);
+    l->c = start_with(seed, l->nodes, /* pending_max */ 0);
     prng_seed(&l->prng, seed);
     for (unsigned i = 0; i < l->nodes; i++)
         for (unsigned j = 0; j < KEYS; j++) {

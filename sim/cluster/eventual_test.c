@@ -55,8 +55,8 @@ TEST(eventual_namespace_is_written_and_read_at_any_node)
     for (const char *key = "e\0d\0c\0b\0a\0"; *key != 0; key += 2)
         CHECK_EQ(put(c, 0, key, "v"), ERR_OK);
     CHECK_EQ(put(c, 0, "c", NULL), ERR_OK);
-    check_page(c, 0, "a", "f", 100, "abde", NULL);
-    check_page(c, 0, "b", "e", 100, "bd", NULL);
+    check_page(c, 0, "a", "f", /* limit */ 100, "abde", NULL);
+    check_page(c, 0, "b", "e", /* limit */ 100, "bd", NULL);
     sim_cluster_free(c);
 }
 
@@ -84,6 +84,7 @@ TEST(eventual_scan_skips_deleted_keys)
 {
     struct sim_cluster *c = start(10);
     char key[8];
+    /* only d099, d199 and d299 get values; the other keys are deleted */
     for (unsigned i = 0; i < 300; i++) {
         snprintf(key, sizeof key, "d%03u", i);
         CHECK_EQ(put(c, 0, key, i % 100 == 99 ? "v" : NULL), ERR_OK);
@@ -122,7 +123,7 @@ TEST(d65_eventual_namespace_refuses_versions)
     }
     check_value(c, 0, "a", NULL);
     /* from now on the client sends exactly-once writes */
-    sim_client_number_writes(sim_cluster_client(c, 0), 7);
+    sim_client_number_writes(sim_cluster_client(c, 0), /* id */ 7);
     CHECK_EQ(put(c, 0, "a", "v"), ERR_MODE_MISMATCH);
     sim_cluster_free(c);
 }
@@ -130,31 +131,33 @@ TEST(d65_eventual_namespace_refuses_versions)
 TEST(eventual_writes_are_accepted_and_read_without_a_quorum)
 {
     struct sim_cluster *c = start(3);
-    static const char *const own[NODES] = { "a", "b", "c" }, *const values[NODES] = { "0", "1",
-                                                                                      "2" };
+    static const char *const own_keys[NODES] = { "a", "b", "c" }, *const values[NODES] = { "0", "1",
+                                                                                           "2" };
     for (const char *key = "x\0y\0"; *key != 0; key += 2)
         CHECK_EQ(put(c, 0, key, "old"), ERR_OK);
     sim_cluster_run(c, 2 * SECOND);
+    /* each node writes a key of its own, overwrites "x" and deletes "y" */
     separate(c);
     for (unsigned i = 0; i < NODES; i++) {
-        CHECK_EQ(put(c, i, own[i], values[i]), ERR_OK);
+        CHECK_EQ(put(c, i, own_keys[i], values[i]), ERR_OK);
         CHECK_EQ(put(c, i, "x", values[i]), ERR_OK);
         CHECK_EQ(put(c, i, "y", NULL), ERR_OK);
     }
+    /* each node shows its own writes, and none of the others */
     for (unsigned i = 0; i < NODES; i++) {
-        char keys[] = { own[i][0], 'x', 0 }, next[] = { 'x', 0 };
-        check_value(c, i, own[i], values[i]);
-        check_value(c, i, own[(i + 1) % NODES], NULL);
+        char keys[] = { own_keys[i][0], 'x', 0 }, next[] = { 'x', 0 };
+        check_value(c, i, own_keys[i], values[i]);
+        check_value(c, i, own_keys[(i + 1) % NODES], NULL);
         check_value(c, i, "x", values[i]);
         check_value(c, i, "y", NULL);
-        check_page(c, i, "a", "z", 100, keys, NULL);
-        keys[1] = 0;
-        check_page(c, i, "a", "z", 1, keys, next);
+        check_page(c, i, "a", "z", /* limit */ 100, keys, NULL);
+        keys[1] = 0; /* a page of one row ends before "x" */
+        check_page(c, i, "a", "z", /* limit */ 1, keys, next);
     }
     sim_cluster_restore_links(c);
     wait_until_equal(c);
     for (unsigned i = 0; i < NODES; i++) {
-        check_page(c, i, "a", "z", 100, "abcx", NULL);
+        check_page(c, i, "a", "z", /* limit */ 100, "abcx", NULL);
         check_value(c, i, "x", "2"); /* the last write */
     }
     sim_cluster_free(c);
@@ -183,33 +186,33 @@ TEST(eventual_store_that_starts_alone_has_the_last_writes_of_an_idle_region)
 TEST(eventual_batches_reach_the_last_replica_through_another_store)
 {
     static const uint8_t key[] = { 0, 0, 0, NS };
-    struct sim_cluster *c = start_with(6, 4, 0);
+    struct sim_cluster *c = start_with(6, /* nodes */ 4, /* pending_max */ 0);
     struct sim_client_command commands[] = {
         { .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES("a"), .value = BYTES("1") },
         { .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES("b"), .value = BYTES("2") },
     };
     struct call call = { .op = { .kind = SIM_CLIENT_BATCH, .count = 2, .commands = commands } };
     struct region_info info;
-    unsigned away = 0; /* the store without a replica */
-    /* id of the last store with a replica: the loop stops the other two */
-    unsigned last = 0;
-    while (region_info_at(node_regions(sim_cluster_node(c, away)), bytes_from(key, sizeof key),
-                          &info) == ERR_OK)
-        away++;
+    unsigned without_replica = 0;
+    /* id of the last store with a replica, which is its node + 1; the second loop stops the other two */
+    unsigned survivor_id = 0;
+    while (region_info_at(node_regions(sim_cluster_node(c, without_replica)),
+                          bytes_from(key, sizeof key), &info) == ERR_OK)
+        without_replica++;
     for (unsigned i = 0; i < 4; i++) {
-        if (i == away)
+        if (i == without_replica)
             continue;
-        if (last != 0) {
-            sim_cluster_keep_down(c, last - 1);
-            sim_cluster_crash(c, last - 1, SIM_CRASH_KILL, SECOND);
+        if (survivor_id != 0) {
+            sim_cluster_keep_down(c, survivor_id - 1);
+            sim_cluster_crash(c, survivor_id - 1, SIM_CRASH_KILL, SECOND);
         }
-        last = i + 1;
+        survivor_id = i + 1;
     }
     sim_cluster_run(c, 5 * SECOND);
-    ask(c, away, &call);
+    ask(c, without_replica, &call);
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
-    CHECK_EQ(call.op.endpoint, away);
-    check_value(c, last - 1, "b", "2");
+    CHECK_EQ(call.op.endpoint, without_replica);
+    check_value(c, survivor_id - 1, "b", "2");
     for (unsigned i = 0; i < 4; i++)
         sim_cluster_allow_restart(c, i);
     sim_cluster_free(c);
@@ -221,7 +224,7 @@ TEST(d66_eventual_writes_are_refused_when_too_many_are_pending)
 {
     /* the store must accept FITS values of SIZE bytes; NEVER_FIT of them exceed the limit of 4 MiB */
     enum { SIZE = 100000, FITS = 30, NEVER_FIT = 45 };
-    struct sim_cluster *c = start_with(4, NODES, 4 << 20);
+    struct sim_cluster *c = start_with(4, NODES, /* pending_max */ 4 << 20);
     char *large = malloc(SIZE), key[8];
     unsigned accepted = 0, code = ERR_OK;
     memset(large, 'v', SIZE - 1);
@@ -327,6 +330,7 @@ TEST(eventual_writes_get_new_stamps_only_once)
         passed_on = bytes_equal(buf_bytes(&call.op.have), BYTES("ahead"));
         buf_free(&call.op.have);
     }
+    /* a later write, which must survive the restart of node 2 */
     CHECK_EQ(put(c, 0, "x", "new"), ERR_OK);
     sim_cluster_crash(c, 2, SIM_CRASH_KILL, SECOND);
     sim_cluster_restart_soon(c);
@@ -389,6 +393,7 @@ TEST(eventual_deletes_do_not_wait_for_puts_that_a_full_disk_refuses)
     sim_cluster_run(c, 10 * SECOND);
     check_value(c, leader, "a", NULL);
     CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), PUTS);
+    /* when the leader has room again, the puts follow */
     sim_disk_set_capacity(sim_cluster_disk(c, leader), capacity);
     sim_cluster_run(c, 20 * SECOND);
     wait_until_equal(c);
@@ -402,7 +407,7 @@ TEST(eventual_deletes_do_not_wait_for_puts_that_a_full_disk_refuses)
 TEST(eventual_deletes_are_accepted_when_too_many_puts_are_pending)
 {
     enum { SIZE = 100000, NEVER_FIT = 45 };
-    struct sim_cluster *c = start_with(23, NODES, 4 << 20);
+    struct sim_cluster *c = start_with(23, NODES, /* pending_max */ 4 << 20);
     unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES, accepted = 0;
     char *large = malloc(SIZE), key[8];
     memset(large, 'v', SIZE - 1);
@@ -452,6 +457,7 @@ TEST(eventual_region_that_refuses_writes_does_not_delay_others)
     struct call *calls = calloc(COUNT, sizeof *calls);
     char(*keys)[8] = calloc(COUNT, sizeof *keys), key[8];
     CHECK(calls != NULL && keys != NULL);
+    /* Node 0, whose disk is full, leads the keys "1...". Node 1 leads the keys "7...". Node 2 gets all writes. */
     CHECK(split_at_key(c, 5));
     sim_cluster_run(c, 2 * SECOND);
     move_leader(c, '1', 0);
@@ -488,6 +494,7 @@ TEST(eventual_age_of_a_refused_write_grows)
 {
     struct sim_cluster *c = start(23);
     char key[8];
+    /* Node 0, whose disk is full, leads the key "1". Node 1 leads the keys "7...". Node 2 gets all writes. */
     CHECK(split_at_key(c, 5));
     sim_cluster_run(c, 2 * SECOND);
     move_leader(c, '1', 0);
@@ -495,17 +502,18 @@ TEST(eventual_age_of_a_refused_write_grows)
     fill_disk(c, 0);
     sim_cluster_run(c, 3 * SECOND);
     CHECK_EQ(put(c, 2, "1", "v"), ERR_OK);
-    uint64_t accepted = sim_cluster_now(c);
+    uint64_t accepted_at = sim_cluster_now(c);
     for (unsigned i = 0; i < 300; i++) {
         snprintf(key, sizeof key, "7%u", i);
         CHECK_EQ(put(c, 2, key, "v"), ERR_OK);
-        CHECK(node_pending_age_ms(sim_cluster_node(c, 2)) >= (sim_cluster_now(c) - accepted) / MS);
+        CHECK(node_pending_age_ms(sim_cluster_node(c, 2)) >=
+              (sim_cluster_now(c) - accepted_at) / MS);
     }
     sim_cluster_free(c);
 }
 
 /* Called for each entry of a folder: counts the files of the journal. */
-static err_t count_file(void *user, const char *name, bool is_dir)
+static err_t count_journal_file(void *user, const char *name, bool is_dir)
 {
     *(unsigned *)user += !is_dir && strstr(name, ".log") != NULL;
     return ERR_OK;
@@ -517,17 +525,18 @@ TEST(eventual_journal_files_are_removed_when_the_disk_is_full)
 {
     enum {
         SIZE = 150000,
-        FULL = (4 << 20) / SIZE + 1 /* number of values that fill a file of the journal */
+        VALUES_PER_FILE = (4 << 20) / SIZE + 1 /* so many fill a file of the journal */
     };
     struct sim_cluster *c = start(13);
-    struct call last = { .op = { .kind = SIM_CLIENT_PUT, .key = BYTES("last") } }, next = last;
-    struct call *calls[] = { &last, &next };
+    struct call begins_file = { .op = { .kind = SIM_CLIENT_PUT, .key = BYTES("last") } },
+                finds_disk_full = begins_file;
+    struct call *calls[] = { &begins_file, &finds_disk_full };
     struct err e = { 0 };
     char *large = malloc(SIZE), key[8];
     unsigned files = 0;
     memset(large, 'v', SIZE - 1);
     large[SIZE - 1] = 0;
-    for (unsigned i = 0; i < FULL; i++) {
+    for (unsigned i = 0; i < VALUES_PER_FILE; i++) {
         snprintf(key, sizeof key, "%u", i);
         CHECK_EQ(put(c, 1, key, large), ERR_OK);
     }
@@ -545,9 +554,9 @@ TEST(eventual_journal_files_are_removed_when_the_disk_is_full)
     }
     sim_disk_plan_fault(sim_cluster_disk(c, 1), SIM_FAULT_FULL, "/eventual/", 1);
     sim_cluster_run(c, 10 * SECOND);
-    CHECK(last.done && next.done);
-    CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, 1)), "/store/eventual", count_file,
-                          &files, &e),
+    CHECK(begins_file.done && finds_disk_full.done);
+    CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, 1)), "/store/eventual",
+                          count_journal_file, &files, &e),
              e);
     CHECK_EQ(files, 1);
     free(large);
@@ -576,6 +585,7 @@ TEST(eventual_journal_stays_short_under_load)
         snprintf(keys[round], sizeof keys[round], "%u", round);
         for (unsigned i = 0; i <= LARGE; i++) {
             struct call *call = &calls[round % SETS][i];
+            /* the earlier write that used this `call` must have succeeded */
             CHECK(round < SETS || (call->done && call->op.outcome == SIM_CLIENT_DONE));
             *call = (struct call){ .op = { .kind = SIM_CLIENT_PUT,
                                            .ns = NS,
@@ -589,8 +599,8 @@ TEST(eventual_journal_stays_short_under_load)
         sim_cluster_run(c, 101 * MS);
     }
     sim_cluster_run(c, SECOND);
-    CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, 1)), "/store/eventual", count_file,
-                          &files, &e),
+    CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, 1)), "/store/eventual",
+                          count_journal_file, &files, &e),
              e);
     CHECK(files < FILES_MAX);
     free(large);
@@ -624,10 +634,11 @@ TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
         sim_cluster_run(c, 10 * MS);
     }
     CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 1);
-    size_t with_store = heap_bytes();
+    /* the memory of the store is what its crash frees: less than half of all written values */
+    size_t heap_with_store = heap_bytes();
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     CHECK_OK(sim_cluster_write(c, store, "/file", BYTES(""), &e), e); /* frees the crashed node */
-    CHECK(with_store < heap_bytes() + WRITES * SIZE / 2);
+    CHECK(heap_with_store < heap_bytes() + WRITES * SIZE / 2);
     free(large);
     sim_cluster_free(c);
 }
@@ -641,20 +652,23 @@ TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)
     struct err e = { 0 };
     CHECK_EQ(put(c, leader, "k", "old"), ERR_OK);
     sim_cluster_run(c, 5 * SECOND);
+    /* the write is still pending at the first restart */
     separate(c);
     CHECK_EQ(put(c, store, "k", "new"), ERR_OK);
     sim_cluster_crash(c, store, SIM_CRASH_LOSE, SECOND);
     sim_cluster_restart_soon(c);
     sim_cluster_run(c, 10 * SECOND);
+    /* the store passes it on; waits until the journal has no files */
     sim_cluster_restore_links(c);
     for (unsigned ms = 0; files > 0; ms++) {
         CHECK(ms < 30000);
         sim_cluster_run(c, MS);
         files = 0;
         CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, store)), "/store/eventual",
-                              count_file, &files, &e),
+                              count_journal_file, &files, &e),
                  e);
     }
+    /* the second restart, without the others */
     separate(c);
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     sim_cluster_restart_soon(c);
@@ -701,7 +715,7 @@ TEST(eventual_keys_are_readable_while_a_merge_waits_for_a_quorum)
     CHECK(is_fenced(c, 0, '7') && is_fenced(c, 1, '7'));
     for (unsigned i = 0; i < 2; i++) {
         check_value(c, i, "7", "old");
-        check_page(c, i, "6", "8", 9, "7", NULL);
+        check_page(c, i, "6", "8", /* limit */ 9, "7", NULL);
         CHECK_EQ(put(c, i, "7", "new"), ERR_OK);
         check_value(c, i, "7", "new");
     }
@@ -735,23 +749,20 @@ static unsigned find_follower(struct sim_cluster *c, struct bytes key, uint64_t 
  * these writes may be lost. */
 TEST(eventual_writes_survive_the_removal_of_their_store)
 {
-    enum {
-        MAX = 6000,
-        AFTER = 600 /* writes after the removal */,
-        PAUSE = 400 /* writes from one hang to the next */
-    };
-    struct sim_cluster *c = start_with(5, 4, 0);
-    struct call *calls = calloc(MAX, sizeof *calls);
-    char(*keys)[8] = calloc(MAX, sizeof *keys);
-    unsigned sent = 0, end = MAX;
-    uint64_t id = 0;
+    enum { WRITES_MAX = 6000, WRITES_AFTER_REMOVAL = 600, WRITES_PER_HANG = 400 };
+    struct sim_cluster *c = start_with(5, /* nodes */ 4, /* pending_max */ 0);
+    struct call *calls = calloc(WRITES_MAX, sizeof *calls);
+    char(*keys)[8] = calloc(WRITES_MAX, sizeof *keys);
+    unsigned sent = 0, total = WRITES_MAX; /* `total` is lowered when the store is removed */
+    uint64_t store_id = 0;
     struct err e = { 0 };
     CHECK(calls != NULL && keys != NULL);
-    unsigned store = find_follower(c, bytes_from("\0\0\0\2k", 5), &id);
-    CHECK_OK(pd_set_desired_state(node_pd(sim_cluster_node(c, wait_for_leader(c))), id,
+    /* key "k" of namespace NS */
+    unsigned store = find_follower(c, bytes_from("\0\0\0\2k", 5), &store_id);
+    CHECK_OK(pd_set_desired_state(node_pd(sim_cluster_node(c, wait_for_leader(c))), store_id,
                                   PD_STORE_DRAINING, &e),
              e);
-    for (; sent < end; sent++) {
+    for (; sent < total; sent++) {
         snprintf(keys[sent], sizeof keys[sent], "%u", sent);
         calls[sent].op = (struct sim_client_op){ .kind = SIM_CLIENT_PUT,
                                                  .ns = NS,
@@ -762,17 +773,17 @@ TEST(eventual_writes_survive_the_removal_of_their_store)
         sim_client_set_leader(sim_cluster_client(c, store), store);
         sim_client_send(sim_cluster_client(c, store), &calls[sent].op);
         sim_cluster_run(c, 5 * MS);
-        if (end < MAX)
+        if (total < WRITES_MAX) /* already removed */
             continue;
-        if (sent % PAUSE == 5)
+        if (sent % WRITES_PER_HANG == 5)
             sim_world_freeze(sim_cluster_world(c, store), 1900 * MS);
-        if (pd_set_desired_state(node_pd(sim_cluster_node(c, wait_for_leader(c))), id,
+        if (pd_set_desired_state(node_pd(sim_cluster_node(c, wait_for_leader(c))), store_id,
                                  PD_STORE_REMOVED, &e) == ERR_OK) {
-            end = sent + AFTER;
+            total = sent + WRITES_AFTER_REMOVAL;
             sim_cluster_keep_down(c, store);
         }
     }
-    CHECK(end < MAX);
+    CHECK(total < WRITES_MAX);
     sim_cluster_run(c, 20 * SECOND);
     for (unsigned i = 0; i < sent; i++)
         if (calls[i].op.outcome == SIM_CLIENT_DONE)

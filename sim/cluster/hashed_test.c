@@ -63,6 +63,7 @@ static struct call request(struct sim_cluster *c, unsigned node, enum sim_client
     return call;
 }
 
+/* Checks that a get at `node` returns this value; NULL: that the key is absent. */
 static void check_value(struct sim_cluster *c, unsigned node, const char *key, const char *value)
 {
     struct call call = request(c, node, SIM_CLIENT_GET, key, "", 0);
@@ -78,7 +79,7 @@ static unsigned scan(struct sim_cluster *c, unsigned node, enum sim_client_kind 
                      unsigned limit, void (*each)(void *user, struct sim_client_row *row),
                      void *user)
 {
-    struct buf from = { 0 }, last = { 0 };
+    struct buf from = { 0 }, last_key = { 0 };
     unsigned rows = 0;
     bool more = true;
     CHECK_EQ(buf_append(&from, BYTES(" ")), ERR_OK); /* before all keys of these tests */
@@ -91,22 +92,22 @@ static unsigned scan(struct sim_cluster *c, unsigned node, enum sim_client_kind 
         CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
         more = call.op.more;
         for (struct bytes in = buf_bytes(&call.op.have); sim_client_row(&in, &row); rows++) {
-            CHECK(bytes_compare(row.key, buf_bytes(&last)) > 0);
-            buf_clear(&last);
-            CHECK_EQ(buf_append(&last, row.key), ERR_OK);
+            CHECK(bytes_compare(row.key, buf_bytes(&last_key)) > 0);
+            buf_clear(&last_key);
+            CHECK_EQ(buf_append(&last_key, row.key), ERR_OK);
             each(user, &row);
         }
-        CHECK(!more || bytes_compare(buf_bytes(&call.op.next), buf_bytes(&last)) > 0);
+        CHECK(!more || bytes_compare(buf_bytes(&call.op.next), buf_bytes(&last_key)) > 0);
         buf_free(&from);
         from = call.op.next;
         buf_free(&call.op.have);
     }
     buf_free(&from);
-    buf_free(&last);
+    buf_free(&last_key);
     return rows;
 }
 
-static void ignore(void *user, struct sim_client_row *row)
+static void ignore_row(void *user, struct sim_client_row *row)
 {
     (void)user, (void)row;
 }
@@ -123,6 +124,7 @@ TEST(hash_namespace_is_written_and_read_at_any_node)
         check_value(c, (i + 1) % NODES, "k", "v");
         request(c, i, SIM_CLIENT_DELETE, "k", "", 0);
         check_value(c, (i + 1) % NODES, "k", NULL);
+        /* a versioned key: it is created, changed, not changed with an old version, and deleted */
         struct call first = request(c, i, SIM_CLIENT_CAS, "versioned", "1", 0);
         struct call second =
             request(c, (i + 1) % NODES, SIM_CLIENT_CAS, "versioned", "2", first.op.version);
@@ -165,8 +167,8 @@ TEST(hash_namespace_takes_batches_over_all_buckets)
         for (unsigned i = 0; i < ROWS; i++)
             CHECK_EQ(commands[i].code, i % 2 == 0 || node == 0 ? ERR_OK : ERR_CONFLICT);
         /* one of the raw keys is in the other namespace */
-        CHECK_EQ(scan(c, node, SIM_CLIENT_SCAN, 7, ignore, NULL), ROWS / 2 - 1);
-        CHECK_EQ(scan(c, node, SIM_CLIENT_CAS_SCAN, 1000, ignore, NULL), ROWS / 2);
+        CHECK_EQ(scan(c, node, SIM_CLIENT_SCAN, /* limit */ 7, ignore_row, NULL), ROWS / 2 - 1);
+        CHECK_EQ(scan(c, node, SIM_CLIENT_CAS_SCAN, /* limit */ 1000, ignore_row, NULL), ROWS / 2);
     }
     sim_cluster_free(c);
 }
@@ -188,7 +190,7 @@ TEST(hash_namespace_scans_keys_that_are_all_in_one_bucket)
     }
     for (unsigned node = 0; node < NODES; node++)
         for (unsigned limit = 1; limit < 100; limit += 30)
-            CHECK_EQ(scan(c, node, SIM_CLIENT_SCAN, limit, ignore, NULL), ROWS);
+            CHECK_EQ(scan(c, node, SIM_CLIENT_SCAN, limit, ignore_row, NULL), ROWS);
     sim_cluster_free(c);
 }
 
@@ -198,8 +200,8 @@ TEST(hash_namespace_does_no_numbered_write_twice)
 {
     struct sim_cluster *c = start(4);
     struct region_info info;
-    uint8_t row[6] = { 0, 0, 0, NS };
-    unsigned leader = leader_of(c, bytes_from(row, sizeof row), &info),
+    uint8_t bucket_0[6] = { 0, 0, 0, NS };
+    unsigned leader = leader_of(c, bytes_from(bucket_0, sizeof bucket_0), &info),
              other = (leader + 1) % NODES;
     struct call write = { .op = { .kind = SIM_CLIENT_CAS,
                                   .ns = NS,
@@ -213,8 +215,8 @@ TEST(hash_namespace_does_no_numbered_write_twice)
     /* Two clients use the same client id. The client of `other` sends the write. A later write of the client of
      * `leader` says that all writes with lower numbers were answered, so the region deletes the result of the first
      * write. */
-    sim_client_number_writes(sim_cluster_client(c, leader), 7);
-    sim_client_number_writes(sim_cluster_client(c, other), 7);
+    sim_client_number_writes(sim_cluster_client(c, leader), /* id */ 7);
+    sim_client_number_writes(sim_cluster_client(c, other), /* id */ 7);
     sim_cluster_cut_link(c, leader, other); /* the request arrives, its answer does not */
     sim_client_send(sim_cluster_client(c, other), &write.op);
     sim_cluster_run(c, SECOND);
@@ -241,11 +243,11 @@ TEST(hash_namespace_does_a_late_numbered_write_behind_many_others)
     struct sim_client_command *commands = calloc(ROWS, sizeof *commands);
     static char keys[ROWS][8];
     struct region_info info;
-    uint8_t row[6] = { 0, 0, 0, NS };
+    uint8_t late_bucket[6] = { 0, 0, 0, NS };
     CHECK(commands != NULL && split_at_bucket(c, 8));
     sim_cluster_run(c, 3 * SECOND);
-    store_u16_be(row + 4, assertion_row_bucket(BYTES("late"), BUCKETS));
-    unsigned leader = leader_of(c, bytes_from(row, sizeof row), &info),
+    store_u16_be(late_bucket + 4, assertion_row_bucket(BYTES("late"), BUCKETS));
+    unsigned leader = leader_of(c, bytes_from(late_bucket, sizeof late_bucket), &info),
              other = (leader + 1) % NODES;
     struct sim_client *client = sim_cluster_client(c, other);
     struct call late = { .op = { .kind = SIM_CLIENT_PUT,
@@ -256,25 +258,27 @@ TEST(hash_namespace_does_a_late_numbered_write_behind_many_others)
                                  .done = call_done } };
     CHECK(leader != NO_NODE);
     check_value(c, other, "late", NULL);
-    sim_client_number_writes(client, 7);
+    sim_client_number_writes(client, /* id */ 7);
+    /* `other` cannot forward the late write to the leader */
     sim_cluster_cut_link(c, other, leader);
     sim_client_send(client, &late.op);
     sim_cluster_run(c, SECOND);
+    /* the later writes are one batch, which the client sends to the leader itself */
     for (unsigned i = 0; i < ROWS; i++) {
         snprintf(keys[i], sizeof keys[i], "%04u", i);
         commands[i] = (struct sim_client_command){
             .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES(keys[i]), .value = BYTES("v")
         };
     }
-    struct call many = { .op = { .kind = SIM_CLIENT_BATCH, .count = ROWS, .commands = commands } };
-    many.op.ns = NS;
-    many.op.timeout_ns = 60 * SECOND;
-    many.op.done = call_done;
+    struct call batch = { .op = { .kind = SIM_CLIENT_BATCH, .count = ROWS, .commands = commands } };
+    batch.op.ns = NS;
+    batch.op.timeout_ns = 60 * SECOND;
+    batch.op.done = call_done;
     sim_client_set_leader(client, leader);
-    sim_client_send(client, &many.op);
-    while (!many.done)
+    sim_client_send(client, &batch.op);
+    while (!batch.done)
         sim_cluster_run(c, MS);
-    CHECK_EQ(many.op.outcome, SIM_CLIENT_DONE);
+    CHECK_EQ(batch.op.outcome, SIM_CLIENT_DONE);
     /* the node gives up its first attempt, and cannot know whether the leader has got it */
     sim_cluster_run(c, 4 * SECOND);
     CHECK(!late.done);
@@ -314,7 +318,8 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
     static const int64_t offsets[] = { 0, -3600 * (int64_t)SECOND, 3600 * (int64_t)SECOND };
     struct sim_cluster *c = start_with_gateway(8, NODES, "hash:16");
     const char *address = sim_cluster_address(c, GATEWAY);
-    struct sim_client *client = sim_client_new(sim_cluster_client_env(c, 0), 1, &address, 1);
+    struct sim_client *client =
+        sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
     (void)ask_with(c, client, SIM_CLIENT_PUT, "a");
     for (unsigned i = 0; i < sizeof offsets / sizeof *offsets; i++) {
         sim_cluster_set_wall_offset(c, GATEWAY, offsets[i]);
@@ -334,17 +339,19 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
 TEST(hash_namespace_accepts_numbered_writes_through_nodes_whose_clocks_are_wrong)
 {
     enum { GATEWAY = NODES };
-    static const int64_t seconds[] = { 2, 3600, -3600 };
+    static const int64_t offsets_s[] = { 2, 3600, -3600 };
     struct sim_cluster *c = start_with_gateway(11, NODES, "hash:16");
     struct sim_client *clients[6];
+    /* each offset is tried on the gateway and on a store (node 2), each time with a new client */
     for (unsigned i = 0; i < 6; i++) {
         unsigned node = i % 2 == 0 ? GATEWAY : 2;
         const char *address = sim_cluster_address(c, node);
         sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
-        sim_cluster_set_wall_offset(c, node, seconds[i / 2] * (int64_t)SECOND);
+        sim_cluster_set_wall_offset(c, node, offsets_s[i / 2] * (int64_t)SECOND);
         sim_cluster_restart_soon(c);
         sim_cluster_run(c, 15 * SECOND);
-        clients[i] = sim_client_new(sim_cluster_client_env(c, 0), 1, &address, 1);
+        clients[i] =
+            sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
         sim_client_number_writes(clients[i], i + 1);
         (void)ask_with(c, clients[i], SIM_CLIENT_PUT, "a");
     }
@@ -367,7 +374,8 @@ TEST(hash_namespace_is_scanned_through_a_store_whose_clock_is_wrong)
         sim_cluster_set_wall_offset(c, 2, hours[i] * 3600 * (int64_t)SECOND);
         sim_cluster_restart_soon(c);
         sim_cluster_run(c, 10 * SECOND);
-        CHECK_EQ(scan(c, 2, SIM_CLIENT_SCAN, 10, ignore, NULL), 1);
+        CHECK_EQ(scan(c, 2, SIM_CLIENT_SCAN, /* limit */ 10, ignore_row, NULL), 1);
+        /* the client that has scanned writes to node 0, whose clock is right */
         struct call call = { .op = { .kind = SIM_CLIENT_PUT,
                                      .ns = NS,
                                      .key = BYTES("b"),
@@ -387,11 +395,12 @@ TEST(hash_namespace_is_scanned_through_a_store_whose_clock_is_wrong)
 static void change_peer(struct sim_cluster *c, enum raft_cc_kind kind, uint64_t store)
 {
     struct region_info info = { 0 };
-    uint8_t row[6] = { 0, 0, 0, NS, 0, 8 };
+    uint8_t bucket_8[6] = { 0, 0, 0, NS, 0, 8 };
     for (unsigned tries = 0; tries < 100; tries++) {
         struct region_peer_change change = { .kind = kind };
-        unsigned leader = leader_of(c, bytes_from(row, sizeof row), &info);
+        unsigned leader = leader_of(c, bytes_from(bucket_8, sizeof bucket_8), &info);
         bool done = leader != NO_NODE;
+        /* not done yet: the peer still exists (RAFT_CC_REMOVE), or is still a voter (RAFT_CC_LEARNER) */
         for (unsigned i = 0; leader != NO_NODE && i < info.peer_count; i++)
             if (info.peers[i].store == store &&
                 (kind == RAFT_CC_REMOVE || !info.peers[i].learner)) {
@@ -424,38 +433,41 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
     enum { ROWS = 40 };
     struct sim_cluster *c = start(5);
     struct region_info info;
-    uint8_t row[6] = { 0, 0, 0, NS }, last[6] = { 0, 0, 0, NS, 0, 8 };
-    struct bytes first_row = bytes_from(row, sizeof row), last_row = bytes_from(last, sizeof last);
-    unsigned pd = 0;       /* node of the PD leader */
+    uint8_t bucket_0[6] = { 0, 0, 0, NS }, bucket_8[6] = { 0, 0, 0, NS, 0, 8 };
+    struct bytes old_region_key = bytes_from(bucket_0, sizeof bucket_0),
+                 new_region_key = bytes_from(bucket_8, sizeof bucket_8);
+    unsigned pd_node = 0;  /* node of the PD leader */
     unsigned node = NODES; /* leads the region, and later loses the rows of some buckets */
     CHECK(split_at_bucket(c, 0));
     sim_cluster_run(c, 3 * SECOND);
-    while (!pd_is_leader(node_pd(sim_cluster_node(c, pd))))
-        pd++;
-    unsigned leader = leader_of(c, first_row, &info);
+    /* makes a node that is not the PD leader lead the region */
+    while (!pd_is_leader(node_pd(sim_cluster_node(c, pd_node))))
+        pd_node++;
+    unsigned leader = leader_of(c, old_region_key, &info);
     CHECK(leader != NO_NODE);
     for (unsigned i = 0; i < info.peer_count; i++)
-        if (info.peers[i].store != pd + 1)
+        if (info.peers[i].store != pd_node + 1)
             node = (unsigned)info.peers[i].store - 1;
     if (leader != node)
         CHECK_EQ(
             region_transfer(node_regions(sim_cluster_node(c, leader)), info.id, node + 1, NULL),
             ERR_OK);
     sim_cluster_run(c, 3 * SECOND);
-    CHECK_EQ(leader_of(c, first_row, &info), node);
-    /* Only messages from `pd` to `node` are lost. The other way stays open, so a replica on `pd` still gets the log
-     * from `node`. */
-    sim_cluster_cut_link(c, pd, node);
+    CHECK_EQ(leader_of(c, old_region_key, &info), node);
+    /* Only messages from `pd_node` to `node` are lost. The other way stays open, so a replica on `pd_node` still gets
+     * the log from `node`. */
+    sim_cluster_cut_link(c, pd_node, node);
     CHECK(split_at_bucket(c, 8));
     sim_cluster_run(c, SECOND);
-    for (unsigned i = 0; i < 20 && leader_of(c, last_row, &info) == node; i++) {
+    /* a third node must lead the new region, so that `node` can lose its replica */
+    for (unsigned i = 0; i < 20 && leader_of(c, new_region_key, &info) == node; i++) {
         for (unsigned k = 0; k < info.peer_count; k++)
-            if (info.peers[k].store != pd + 1 && info.peers[k].store != node + 1)
+            if (info.peers[k].store != pd_node + 1 && info.peers[k].store != node + 1)
                 (void)!region_transfer(node_regions(sim_cluster_node(c, node)), info.id,
                                        info.peers[k].store, NULL);
         sim_cluster_run(c, 500 * MS);
     }
-    leader = leader_of(c, last_row, &info);
+    leader = leader_of(c, new_region_key, &info);
     CHECK(leader != NO_NODE && leader != node);
     /* The writes come first: a leader refuses to change peers until it knows that a majority has caught up. */
     for (unsigned i = 0; i < ROWS; i++)
@@ -463,18 +475,19 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
     change_peer(c, RAFT_CC_LEARNER, node + 1);
     change_peer(c, RAFT_CC_REMOVE, node + 1);
     for (unsigned i = 0; i < 100 && region_info_at(node_regions(sim_cluster_node(c, node)),
-                                                   last_row, &info) == ERR_OK;
+                                                   new_region_key, &info) == ERR_OK;
          i++)
         sim_cluster_run(c, 100 * MS);
-    CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, node)), last_row, &info),
+    CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, node)), new_region_key, &info),
              ERR_REGION_NOT_FOUND);
     sim_cluster_run(c, SECOND);
-    CHECK_EQ(leader_of(c, first_row, &info), node);
+    CHECK_EQ(leader_of(c, old_region_key, &info), node);
+    /* `node` still leads the old region, and gets the scan while its route is stale */
     struct call call = {
         .op = { .kind = SIM_CLIENT_SCAN, .key = BYTES(" "), .end = BYTES("~"), .count = 1000 }
     };
     unsigned rows = 0;
-    struct sim_client_row each;
+    struct sim_client_row row;
     call.op.ns = NS;
     call.op.timeout_ns = 5 * SECOND;
     call.op.done = call_done;
@@ -484,7 +497,7 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
     sim_cluster_restore_links(c);
     while (!call.done)
         sim_cluster_run(c, MS);
-    for (struct bytes in = buf_bytes(&call.op.have); sim_client_row(&in, &each);)
+    for (struct bytes in = buf_bytes(&call.op.have); sim_client_row(&in, &row);)
         rows++;
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
     CHECK(rows == ROWS || call.op.more);
@@ -500,11 +513,11 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
     enum { ROWS = 40, STORES = 3 };
     struct sim_cluster *c = start_cluster(7, STORES, STORES, "hash:16");
     struct region_info info;
-    uint8_t row[6] = { 0, 0, 0, NS, 0, 8 };
-    struct bytes key = bytes_from(row, sizeof row);
+    uint8_t bucket_8[6] = { 0, 0, 0, NS, 0, 8 };
+    struct bytes key = bytes_from(bucket_8, sizeof bucket_8);
     struct call pages[2] = { 0 };
     unsigned rows = 0;
-    struct sim_client_row each;
+    struct sim_client_row row;
     CHECK(split_at_bucket(c, 0));
     sim_cluster_run(c, 3 * SECOND);
     for (unsigned i = 0; i < ROWS; i++)
@@ -527,6 +540,7 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
     }
     /* the second page is read when the replica has left, and its job ends a minute later, when the replica is back */
     sim_world_stall_lane(sim_cluster_world(c, node), ENV_LANE_READ, 60 * SECOND);
+    /* moves the leadership to `other`, and then removes the replica of `node` */
     while (leader_of(c, key, &info) != other) {
         if (leader_of(c, key, &info) == node)
             (void)!region_transfer(node_regions(sim_cluster_node(c, node)), info.id, other + 1,
@@ -546,8 +560,9 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
     while (!pages[1].done)
         sim_cluster_run(c, 10 * MS);
     CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, node)), key, &info), ERR_OK);
-    for (struct bytes in = buf_bytes(&pages[1].op.have); sim_client_row(&in, &each);)
+    for (struct bytes in = buf_bytes(&pages[1].op.have); sim_client_row(&in, &row);)
         rows++;
+    /* the scan may fail or have a next page; but a page that claims to be the last one must have all rows */
     if (pages[1].op.outcome == SIM_CLIENT_DONE && !pages[1].op.more)
         CHECK_EQ(rows, ROWS);
     while (!pages[0].done)
@@ -655,11 +670,11 @@ static void write_under_changes(uint64_t seed)
     for (unsigned i = 0; i < NODES; i++)
         sim_client_number_writes(sim_cluster_client(l.c, i), i + 1);
     while (l.sent < KEYS) {
-        unsigned node = (unsigned)prng_below(&l.prng, NODES), more = l.sent + 50;
+        unsigned node = (unsigned)prng_below(&l.prng, NODES), until = l.sent + 50;
         change_a_region(&l);
         if (prng_chance(&l.prng, 1, 10))
             sim_cluster_crash(l.c, node, SIM_CRASH_KILL, SECOND);
-        send_writes(&l, more < KEYS ? more : KEYS);
+        send_writes(&l, until < KEYS ? until : KEYS);
         sim_cluster_run(l.c, 200 * MS);
         if (prng_chance(&l.prng, 1, 8))
             check_scan(&l, (node + 1) % NODES, (unsigned)prng_range(&l.prng, 20, 1000));

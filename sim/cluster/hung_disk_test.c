@@ -51,23 +51,23 @@ static enum sim_client_outcome put(struct sim_cluster *c, const char *key)
  * sending Raft messages, and then the others elect a new leader. */
 TEST(hung_disk_loses_the_leadership_of_idle_regions)
 {
-    struct sim_cluster *c = start_cluster(5, NODES, 1, "strong");
-    static const uint8_t second[] = { 0, 0, 0, NS, 'm' };
+    struct sim_cluster *c = start_cluster(5, NODES, /* clients */ 1, "strong");
+    static const uint8_t key_m[] = { 0, 0, 0, NS, 'm' }; /* its first 4 bytes are the start of NS */
     struct region_info info;
     /* numbers the writes, so that the client can send them again */
-    sim_client_number_writes(sim_cluster_client(c, 0), 7);
+    sim_client_number_writes(sim_cluster_client(c, 0), /* id */ 7);
     /* splits where the namespace begins, and at "m" */
-    for (size_t len = 4; len <= sizeof second; len++)
-        while (!replicas_split_at(c, bytes_from(second, len)))
+    for (size_t len = 4; len <= sizeof key_m; len++)
+        while (!replicas_split_at(c, bytes_from(key_m, len)))
             sim_cluster_run(c, 100 * MS);
     sim_cluster_run(c, SECOND); /* the store that has split the regions still leads them */
-    unsigned hung = leader_of(c, bytes_from(second, 4), &info);
+    unsigned hung = leader_of(c, bytes_from(key_m, 4), &info);
     CHECK(hung != NO_NODE);
-    CHECK_EQ(leader_of(c, bytes_from(second, 5), &info), hung);
+    CHECK_EQ(leader_of(c, bytes_from(key_m, 5), &info), hung);
     sim_world_stall_lane(sim_cluster_world(c, hung), ENV_LANE_LOG, 300 * SECOND);
     CHECK_EQ(put(c, "a"), SIM_CLIENT_DONE);
     CHECK_EQ(put(c, "m"), SIM_CLIENT_DONE);
-    CHECK(leader_of(c, bytes_from(second, 5), &info) != hung);
+    CHECK(leader_of(c, bytes_from(key_m, 5), &info) != hung);
     sim_cluster_run(c, 300 * SECOND);
     wait_until_equal(c); /* the store catches up when its disk works again */
     sim_cluster_free(c);
@@ -78,17 +78,17 @@ TEST(hung_disk_loses_the_leadership_of_idle_regions)
 TEST(hung_engine_loses_its_leaderships)
 {
     static uint8_t large[100 << 10]; /* too much to be applied on the loop thread */
-    struct sim_cluster *c = start_cluster(6, NODES, 1, "strong");
-    static const uint8_t first[] = { 0, 0, 0, NS };
+    struct sim_cluster *c = start_cluster(6, NODES, /* clients */ 1, "strong");
+    static const uint8_t ns_start[] = { 0, 0, 0, NS };
     struct region_info info;
-    sim_client_number_writes(sim_cluster_client(c, 0), 7);
+    sim_client_number_writes(sim_cluster_client(c, 0), /* id */ 7);
     CHECK_EQ(put(c, "a"), SIM_CLIENT_DONE);
-    unsigned hung = leader_of(c, bytes_from(first, 4), &info);
+    unsigned hung = leader_of(c, bytes_from(ns_start, 4), &info);
     CHECK(hung != NO_NODE);
     sim_world_stall_lane(sim_cluster_world(c, hung), ENV_LANE_APPLY, 300 * SECOND);
     CHECK_EQ(put_value(c, "b", bytes_from(large, sizeof large)), SIM_CLIENT_DONE);
     CHECK_EQ(put(c, "c"), SIM_CLIENT_DONE);
-    CHECK(leader_of(c, bytes_from(first, 4), &info) != hung);
+    CHECK(leader_of(c, bytes_from(ns_start, 4), &info) != hung);
     sim_cluster_run(c, 300 * SECOND);
     wait_until_equal(c); /* the store catches up when its engine works again */
     sim_cluster_free(c);

@@ -18,13 +18,14 @@
 
 /* Starts a cluster, and creates namespace NS with a merge function. `function`: the name of a built-in one, or the text
  * of a function. */
-static struct sim_cluster *start_merge(uint64_t seed, unsigned nodes, const char *function)
+static struct sim_cluster *start_with_merge_function(uint64_t seed, unsigned nodes,
+                                                     const char *function)
 {
     struct bytes text = BYTES(function);
     char mode[4096];
     (void)script_merge_find(function, &text);
     snprintf(mode, sizeof mode, "eventual+merge\n%.*s", (int)text.len, (const char *)text.data);
-    return start_mode(seed, nodes, 0, mode);
+    return start_mode(seed, nodes, /* pending_max */ 0, mode);
 }
 
 /* Connects the nodes, and waits until pending writes are applied everywhere. */
@@ -43,9 +44,10 @@ static void check_everywhere(struct sim_cluster *c, const char *key, const char 
 
 TEST(merge_joins_values_that_separated_nodes_have_written)
 {
-    struct sim_cluster *c = start_merge(1, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(1, NODES, "union");
     static const char *const items[NODES][2] = { { "a", "d" }, { "b", "b,e" }, { "c,a", "f" } };
-    static const char *const own[NODES] = { "0,a,d", "0,b,e", "0,a,c,f" };
+    /* what each node shows while it is separated */
+    static const char *const local_sets[NODES] = { "0,a,d", "0,b,e", "0,a,c,f" };
     CHECK_EQ(put(c, 0, "set", "0"), ERR_OK);
     sim_cluster_run(c, 2 * SECOND);
     separate(c);
@@ -55,8 +57,8 @@ TEST(merge_joins_values_that_separated_nodes_have_written)
             CHECK_EQ(put(c, i, "new", items[i][k]), ERR_OK);
         }
     for (unsigned i = 0; i < NODES; i++) {
-        check_value(c, i, "set", own[i]);
-        check_value(c, i, "new", own[i] + 2); /* skips "0,", which only "set" has */
+        check_value(c, i, "set", local_sets[i]);
+        check_value(c, i, "new", local_sets[i] + 2); /* skips "0,", which only "set" has */
     }
     heal(c);
     check_everywhere(c, "set", "0,a,b,c,d,e,f");
@@ -67,7 +69,7 @@ TEST(merge_joins_values_that_separated_nodes_have_written)
 /* A node restarts without a quorum. Gets and scans still merge its pending values with the stored ones. */
 TEST(merge_joins_pending_writes_after_a_restart)
 {
-    struct sim_cluster *c = start_merge(2, NODES, "max");
+    struct sim_cluster *c = start_with_merge_function(2, NODES, "max");
     struct call page = {
         .op = { .kind = SIM_CLIENT_SCAN, .key = BYTES("a"), .end = BYTES("z"), .count = 9 }
     };
@@ -99,7 +101,7 @@ TEST(merge_joins_pending_writes_after_a_restart)
 
 TEST(merge_refuses_values_that_the_function_refuses)
 {
-    struct sim_cluster *c = start_merge(3, NODES, "max");
+    struct sim_cluster *c = start_with_merge_function(3, NODES, "max");
     CHECK_EQ(put(c, 0, "k", "apples"), ERR_INVALID_ARGUMENT);
     check_value(c, 0, "k", NULL);
     CHECK_EQ(put(c, 0, "k", "007"), ERR_OK);
@@ -115,17 +117,19 @@ TEST(merge_refuses_values_that_the_function_refuses)
  * stay. */
 TEST(merge_deletes_older_values)
 {
-    struct sim_cluster *c = start_merge(4, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(4, NODES, "union");
     CHECK_EQ(put(c, 0, "set", "old"), ERR_OK);
     CHECK_EQ(put(c, 0, "gone", "old"), ERR_OK);
     sim_cluster_run(c, 2 * SECOND);
     separate(c);
+    /* before the deletes, which node 1 does not see */
     CHECK_EQ(put(c, 1, "gone", "older"), ERR_OK);
     sim_cluster_run(c, SECOND);
     CHECK_EQ(put(c, 0, "set", NULL), ERR_OK);
     CHECK_EQ(put(c, 0, "gone", NULL), ERR_OK);
     check_value(c, 0, "set", NULL);
     sim_cluster_run(c, SECOND);
+    /* after the deletes; node 1 still has the old value */
     CHECK_EQ(put(c, 0, "set", "a"), ERR_OK);
     check_value(c, 0, "set", "a");
     CHECK_EQ(put(c, 1, "set", "b"), ERR_OK);
@@ -140,7 +144,7 @@ TEST(merge_deletes_older_values)
  * were deleted meanwhile. A new value must not be merged with these old ones. */
 TEST(merge_restores_nothing_that_was_deleted_before_a_restart)
 {
-    struct sim_cluster *c = start_merge(6, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(6, NODES, "union");
     /* This value is too large for the field `recent` of a row (runtime/eventual/merge_rows.h). If it were merged with
      * the old value, a delete could not take the old value out again. */
     char large[EVENTUAL_RECENT_MAX + 100];
@@ -176,7 +180,7 @@ TEST(merge_restores_nothing_that_was_deleted_before_a_restart)
  * of other keys, and later writes of this key, must still be done. */
 TEST(merge_function_that_fails_stops_nothing)
 {
-    struct sim_cluster *c = start_merge(5, NODES, FAILS_FOR_X_AND_Y);
+    struct sim_cluster *c = start_with_merge_function(5, NODES, FAILS_FOR_X_AND_Y);
     separate(c);
     CHECK_EQ(put(c, 0, "k", "x"), ERR_OK);
     CHECK_EQ(put(c, 0, "k", "y"), ERR_INVALID_ARGUMENT);
@@ -200,7 +204,7 @@ TEST(merge_function_that_fails_stops_nothing)
  * of tomorrow that it gave to this write: otherwise it would accept no writes after its clock is set right. */
 TEST(merge_refused_value_of_a_clock_that_was_ahead_does_no_harm)
 {
-    struct sim_cluster *c = start_merge(11, NODES, "max");
+    struct sim_cluster *c = start_with_merge_function(11, NODES, "max");
     struct call call = {
         .op = { .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES("k"), .value = BYTES("8") }
     };
@@ -232,7 +236,7 @@ TEST(merge_refused_value_of_a_clock_that_was_ahead_does_no_harm)
 TEST(merge_fits_the_journal_with_writes_of_other_namespaces)
 {
     enum { KEYS = 80, SIZE = 150000, OTHER = NS + 1 };
-    struct sim_cluster *c = start_merge(8, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(8, NODES, "union");
     struct call *calls = calloc(2 * KEYS, sizeof *calls);
     char *large = malloc(SIZE), keys[KEYS][8];
     memset(large, 'x', SIZE - 1);
@@ -240,10 +244,12 @@ TEST(merge_fits_the_journal_with_writes_of_other_namespaces)
     create_namespace(c, OTHER, "other", "eventual");
     sim_cluster_run(c, 2 * SECOND);
     separate(c);
+    /* the large values with which the small ones will be merged */
     for (unsigned i = 0; i < KEYS; i++) {
         snprintf(keys[i], sizeof keys[i], "%u", i);
         CHECK_EQ(put(c, 1, keys[i], large), ERR_OK);
     }
+    /* while the journal hangs, the following writes collect for one batch */
     sim_world_stall_lane(sim_cluster_world(c, 1), ENV_LANE_LOG, SECOND);
     for (unsigned i = 0; i < 2 * KEYS; i++) {
         bool merges = i < KEYS;
@@ -271,7 +277,7 @@ TEST(merge_fits_the_journal_with_writes_of_other_namespaces)
 TEST(merge_refuses_values_that_are_too_large_for_the_log)
 {
     enum { SIZE = 150000 }; /* one such value fits into a log entry, two do not */
-    struct sim_cluster *c = start_merge(9, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(9, NODES, "union");
     char *large = malloc(SIZE);
     memset(large, 'x', SIZE - 1);
     large[SIZE - 1] = 0;
@@ -291,7 +297,7 @@ TEST(merge_refuses_values_that_are_too_large_for_the_log)
  * merge function: a store with a slow function can then catch up. */
 TEST(merge_skips_writes_after_their_deadline)
 {
-    struct sim_cluster *c = start_merge(10, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(10, NODES, "union");
     struct call first = {
         .op = { .kind = SIM_CLIENT_PUT, .key = BYTES("first"), .value = BYTES("a") }
     };
@@ -299,6 +305,7 @@ TEST(merge_skips_writes_after_their_deadline)
         .op = { .kind = SIM_CLIENT_PUT, .key = BYTES("second"), .value = BYTES("a") }
     };
     struct call *calls[] = { &first, &second };
+    /* each write to the journal takes 1.5 s, and the second request waits for the first */
     sim_world_set_lane_time(sim_cluster_world(c, 1), ENV_LANE_LOG, 1500 * MS, 1500 * MS);
     for (unsigned i = 0; i < 2; i++) {
         calls[i]->op.ns = NS;
@@ -322,7 +329,7 @@ TEST(merge_skips_writes_after_their_deadline)
  * store would miss the value. */
 TEST(merge_write_that_is_sent_twice_stays_readable)
 {
-    struct sim_cluster *c = start_merge(12, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(12, NODES, "union");
     unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES,
              other = (leader + 2) % NODES;
     CHECK_EQ(put(c, leader, "k", "a"), ERR_OK);
@@ -354,7 +361,7 @@ TEST(merge_write_that_is_sent_twice_stays_readable)
  * have the stamp of such an entry: the write would stay pending for ever. */
 TEST(merge_write_does_not_stay_pending_when_its_region_is_split)
 {
-    struct sim_cluster *c = start_merge(21, NODES, "union");
+    struct sim_cluster *c = start_with_merge_function(21, NODES, "union");
     unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES;
     struct call later = { .op = { .kind = SIM_CLIENT_PUT,
                                   .ns = 1,
@@ -375,6 +382,7 @@ TEST(merge_write_does_not_stay_pending_when_its_region_is_split)
     sim_cluster_run(c, 1500 * MS);
     CHECK(split_at_key(c, 5));
     sim_cluster_run(c, 100 * MS);
+    /* a further entry for the left part: namespace 1 comes before the split key */
     sim_client_set_leader(sim_cluster_client(c, leader), leader);
     sim_client_send(sim_cluster_client(c, leader), &later.op);
     sim_cluster_run(c, 20 * SECOND);
@@ -444,6 +452,7 @@ static void send_write(struct load *l, unsigned client)
     w->load = l;
     w->client = client;
     w->key = (unsigned)prng_below(&l->prng, KEYS);
+    /* only every fourth set is ever deleted */
     w->deletes = w->key % 4 == 0 && prng_chance(&l->prng, 1, 8);
     snprintf(w->name, sizeof w->name, "%u", w->key);
     snprintf(w->value, sizeof w->value, "%u", l->sent++);
@@ -548,7 +557,7 @@ static void disturb(struct load *l)
 static void write_under_faults(uint64_t seed)
 {
     unsigned nodes = 3 + seed % 2, acknowledged = 0;
-    struct load l = { .c = start_merge(seed, nodes, "union"),
+    struct load l = { .c = start_with_merge_function(seed, nodes, "union"),
                       .nodes = nodes,
                       .writes = calloc(WRITES, sizeof *l.writes) };
     CHECK(l.writes != NULL);

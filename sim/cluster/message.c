@@ -26,7 +26,7 @@ static void encode_context(const struct message_context *c, uint64_t stale_ms, u
 {
     size_t size = pb_u64_size(5, c->stamp) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at);
     if (c->seq != 0)
-        size += 3 * pb_fixed64_size(8, 1);
+        size += 3 * pb_fixed64_size(8, 1); /* fields 8 to 10, which have the same size */
     if (size == 0)
         return;
     pb_append_head(body, 1, size);
@@ -62,6 +62,7 @@ static void encode_command(const struct sim_client_command *c, struct buf *body)
 static void encode_batch(const struct sim_client_op *op, const struct message_context *context,
                          struct buf *body)
 {
+    /* for each kind, its field number in the message of a command */
     static const uint32_t command_fields[] = { [SIM_CLIENT_PUT] = 1,
                                                [SIM_CLIENT_DELETE] = 2,
                                                [SIM_CLIENT_CAS] = 3,
@@ -74,7 +75,7 @@ static void encode_batch(const struct sim_client_op *op, const struct message_co
         buf_clear(&request);
         buf_clear(&command);
         encode_context(&each, /* stale_ms */ 0, /* at */ 0, &request);
-        each.seq += each.seq != 0;
+        each.seq += each.seq != 0; /* in a numbered batch, each command has the next number */
         encode_command(&op->commands[i], &request);
         pb_append_item(&command, command_fields[op->commands[i].kind], buf_bytes(&request));
         pb_append_item(body, 2, buf_bytes(&command));
@@ -153,9 +154,9 @@ static bool decode_result(struct sim_client_op *op, struct bytes in)
         return false;
     struct sim_client_command *c = &op->commands[op->results++];
     while (pb_next(&in, &f)) {
-        if (f.number == 1)
+        if (f.number == 1) /* `status` */
             has_status = message_decode_status(f.bytes, &s);
-        if (f.number == 2)
+        if (f.number == 2) /* `version` */
             version = f.value;
     }
     c->code = s.code;
@@ -180,23 +181,23 @@ static void decode_page(struct sim_client_op *op, const struct pb_field *f)
 
 bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
 {
-    bool raw = op->kind == SIM_CLIENT_PUT || op->kind == SIM_CLIENT_DELETE;
-    if (sim_client_kind_writes(op->kind) && f->number == (raw ? 2 : 3)) { /* `hlc` */
+    bool is_raw_write = op->kind == SIM_CLIENT_PUT || op->kind == SIM_CLIENT_DELETE;
+    if (sim_client_kind_writes(op->kind) && f->number == (is_raw_write ? 2 : 3)) { /* `hlc` */
         op->hlc = f->value;
         return true;
     }
     switch (op->kind) {
     case SIM_CLIENT_GET:
     case SIM_CLIENT_CAS_GET: {
-        /* the number of the field `value`; `hlc` follows it, and in a CasGetResponse `version` precedes it */
-        unsigned value = op->kind == SIM_CLIENT_GET ? 3 : 4;
+        /* `hlc` follows the field `value`, and in a CasGetResponse `version` precedes `value` */
+        unsigned value_field = op->kind == SIM_CLIENT_GET ? 3 : 4;
         if (f->number == 2)
             op->found = f->value != 0;
-        else if (f->number == value)
+        else if (f->number == value_field)
             append(&op->have, f->bytes);
         else if (f->number == 3)
             op->version = f->value;
-        if (f->number == value + 1)
+        if (f->number == value_field + 1)
             op->hlc = f->value;
         return true;
     }

@@ -18,7 +18,7 @@ static inline unsigned leader_of(struct sim_cluster *c, struct bytes key, struct
     return NO_NODE;
 }
 
-/* Waits until a node leads region 1, and returns its number. */
+/* Waits until a node leads region 1, and returns that node. */
 static inline unsigned wait_for_leader(struct sim_cluster *c)
 {
     for (int tries = 0; tries < 300; tries++, sim_cluster_run(c, 100 * MS))

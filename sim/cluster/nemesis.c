@@ -125,11 +125,11 @@ static bool begin_absent(struct nemesis *n, struct attack *a)
 {
     bool up = sim_cluster_is_up(n->c, a->node);
     enum sim_crash how = random_power_cut(a);
-    uint64_t max = random_between(a, 60 * SECOND, 300 * SECOND);
-    sim_cluster_crash(n->c, a->node, how, max);
+    uint64_t max_down_ns = random_between(a, 60 * SECOND, 300 * SECOND);
+    sim_cluster_crash(n->c, a->node, how, max_down_ns);
     /* No other attack of this kind begins before this time: if two of three nodes were absent, there would be no
      * quorum. */
-    a->ends_at = sim_cluster_now(n->c) + max;
+    a->ends_at = sim_cluster_now(n->c) + max_down_ns;
     return up;
 }
 
@@ -142,9 +142,9 @@ static void end_absent(struct nemesis *n, struct attack *a)
 /* All nodes crash at the same moment. */
 static bool begin_blackout(struct nemesis *n, struct attack *a)
 {
-    uint64_t max = random_between(a, 10 * MS, 10 * SECOND);
+    uint64_t max_down_ns = random_between(a, 10 * MS, 10 * SECOND);
     for (unsigned i = 0; i < node_count(n); i++)
-        sim_cluster_crash(n->c, i, random_power_cut(a), max);
+        sim_cluster_crash(n->c, i, random_power_cut(a), max_down_ns);
     return true;
 }
 
@@ -206,7 +206,8 @@ DISK_ATTACK(read, SIM_FAULT_READ)
 /* Every sync reports success and saves nothing. The data is lost at the next power cut. */
 static bool begin_lie(struct nemesis *n, struct attack *a)
 {
-    sim_disk_set_fault_rate(sim_cluster_disk(n->c, a->node), SIM_FAULT_LIE, 1000000);
+    sim_disk_set_fault_rate(sim_cluster_disk(n->c, a->node), SIM_FAULT_LIE,
+                            /* per_million */ 1000000);
     return false;
 }
 
@@ -251,6 +252,7 @@ static bool begin_space(struct nemesis *n, struct attack *a)
         env_disk_free(sim_world_env(w), "/", &available, &total, &e) != ERR_OK)
         return false;
     uint64_t used = total - available;
+    /* leaves 2 % of the used space and 1 MiB free */
     sim_disk_set_capacity(sim_cluster_disk(n->c, a->node), used + used / 50 + (1 << 20));
     return true;
 }
@@ -291,7 +293,7 @@ static bool begin_late(struct nemesis *n, struct attack *a)
 
 static void end_late(struct nemesis *n, struct attack *a)
 {
-    set_lane_delay(n, a, 0, 0);
+    set_lane_delay(n, a, /* per_million */ 0, /* max_ns */ 0);
 }
 
 static bool begin_freeze(struct nemesis *n, struct attack *a)
@@ -338,6 +340,7 @@ static bool begin_oneway(struct nemesis *n, struct attack *a)
 /* One node receives nothing from the others, or sends nothing to them, or both. Clients still reach it. */
 static bool begin_isolate(struct nemesis *n, struct attack *a)
 {
+    /* 1: the node sends nothing; 2: it receives nothing; 0 and 3: both */
     uint64_t how = random_between(a, 0, 3);
     for (unsigned i = 0; i < node_count(n); i++) {
         if (how != 1)
@@ -403,6 +406,7 @@ static void apply_net(struct nemesis *n)
     sim_world_set_net(sim_cluster_base_world(n->c), &net);
 }
 
+/* Begins FLAKY, SLOW or CHOP. apply_net() finds the attack in n->active_set. */
 static bool begin_net(struct nemesis *n, struct attack *a)
 {
     (void)a;
@@ -421,10 +425,10 @@ static void end_net(struct nemesis *n, struct attack *a)
 /* Sets a wall clock back by up to an hour, or ahead by so little that other stores still accept its stamps. */
 static bool begin_wall(struct nemesis *n, struct attack *a)
 {
-    static const uint64_t back[] = { 50 * MS, 400 * MS, 10 * SECOND, 3600 * SECOND };
-    uint64_t max = back[random_between(a, 0, 3)];
+    static const uint64_t max_back_choices[] = { 50 * MS, 400 * MS, 10 * SECOND, 3600 * SECOND };
+    uint64_t max_back_ns = max_back_choices[random_between(a, 0, 3)];
     int64_t ahead = (int64_t)random_between(a, 1, 400 * MS),
-            behind = -(int64_t)random_between(a, 1, max);
+            behind = -(int64_t)random_between(a, 1, max_back_ns);
     sim_cluster_set_wall_offset(n->c, a->node, random_between(a, 0, 1) == 0 ? ahead : behind);
     return true;
 }
@@ -454,10 +458,10 @@ static void end_rate(struct nemesis *n, struct attack *a)
 {
     (void)a;
     for (unsigned i = 0; i < node_count(n); i++) {
-        sim_cluster_set_clock_rate(n->c, i, 1000000);
-        bool set = (n->active_set >> CLOCK & 1) && n->active[CLOCK].node == i;
-        /* removes the drift, as NTP would in the end, unless another attack has set this clock */
-        if (!set)
+        sim_cluster_set_clock_rate(n->c, i, /* the right speed */ 1000000);
+        bool has_clock_attack = (n->active_set >> CLOCK & 1) && n->active[CLOCK].node == i;
+        /* removes the drift, as NTP would in the end, unless an attack of the kind CLOCK has set this clock */
+        if (!has_clock_attack)
             sim_cluster_set_wall_offset(n->c, i, 0);
     }
 }
@@ -655,7 +659,7 @@ static void begin_attack(struct nemesis *n)
     bool allowed = (n->plan.allowed >> kind & 1) && !skipped;
     if (!allowed || (n->active_set >> kind & 1))
         return;
-    if (kinds[kind].end != NULL)
+    if (kinds[kind].end != NULL) /* the attack lasts */
         n->active_set |= UINT64_C(1) << kind;
     n->active[kind] = a;
     trace_attack(n, &a, kinds[kind].name);
@@ -665,6 +669,7 @@ static void begin_attack(struct nemesis *n)
 /* Begins a storm, or ends it and begins a calm phase. */
 static void toggle_storm(struct nemesis *n)
 {
+    /* the lower fork numbers belong to the attacks */
     struct prng p = prng_fork(&n->prng, NEMESIS_ATTACKS_MAX + n->phases++);
     n->storm = !n->storm;
     n->phase_ends_at = sim_cluster_now(n->c) + (n->storm ? prng_range(&p, 10 * SECOND, 60 * SECOND)
@@ -730,8 +735,8 @@ struct nemesis *nemesis_new(struct sim_cluster *c, uint64_t seed, const struct n
     for (unsigned i = 0; i < NEMESIS_SWARM; i++)
         if (prng_chance(&p, 1, 3))
             n->swarm |= UINT64_C(1) << i;
-    n->swarm |= plan->allowed & ~NEMESIS_ALL;
-    n->phase_ends_at = sim_cluster_now(c) + 5 * SECOND;
+    n->swarm |= plan->allowed & ~NEMESIS_ALL;           /* the on-demand kinds */
+    n->phase_ends_at = sim_cluster_now(c) + 5 * SECOND; /* a run begins with a calm */
     return n;
 }
 

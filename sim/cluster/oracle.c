@@ -75,12 +75,12 @@ static bool check_order(const struct oracle *o, struct buf *why)
         returned[i] = &o->all[i];
     qsort(returned, o->count, sizeof *returned, by_returned);
     bool ok = true;
-    size_t at = 0;
+    size_t earlier = 0;    /* number of calls that had returned before call i was made */
     uint64_t min_next = 0; /* the lowest timestamp that call i may get */
     for (size_t i = 0; ok && i < o->count; i++) {
-        for (; at < o->count && returned[at]->returned < o->all[i].called; at++)
-            if (returned[at]->first + returned[at]->count > min_next)
-                min_next = returned[at]->first + returned[at]->count;
+        for (; earlier < o->count && returned[earlier]->returned < o->all[i].called; earlier++)
+            if (returned[earlier]->first + returned[earlier]->count > min_next)
+                min_next = returned[earlier]->first + returned[earlier]->count;
         ok = o->all[i].first >= min_next;
         if (!ok)
             (void)!buf_printf(why, "timestamp %" PRIu64 " was returned after %" PRIu64 "\n",

@@ -33,28 +33,29 @@ static void request_done(struct sim_client_op *op)
 static struct request try_request(struct sim_cluster *c, enum sim_client_kind kind, const char *key,
                                   const char *value, unsigned endpoint, uint64_t timeout_ns)
 {
-    static struct request a; /* static, because the client uses it until the request has ended */
-    a = (struct request){ .op = { .kind = kind,
-                                  .key = BYTES(key),
-                                  .value = BYTES(value),
-                                  .count = 1,
-                                  .timeout_ns = timeout_ns,
-                                  .done = request_done } };
+    /* static, because the client uses it until the request has ended */
+    static struct request result;
+    result = (struct request){ .op = { .kind = kind,
+                                       .key = BYTES(key),
+                                       .value = BYTES(value),
+                                       .count = 1,
+                                       .timeout_ns = timeout_ns,
+                                       .done = request_done } };
     sim_client_set_leader(sim_cluster_client(c, 0), endpoint);
-    sim_client_send(sim_cluster_client(c, 0), &a.op);
-    for (int i = 0; i < 600 && !a.done; i++)
+    sim_client_send(sim_cluster_client(c, 0), &result.op);
+    for (int i = 0; i < 600 && !result.done; i++)
         sim_cluster_run(c, SECOND / 10);
-    CHECK(a.done);
-    return a;
+    CHECK(result.done);
+    return result;
 }
 
 /* Like try_request(), but the request must succeed. */
 static struct request request(struct sim_cluster *c, enum sim_client_kind kind, const char *key,
                               const char *value, unsigned endpoint)
 {
-    struct request a = try_request(c, kind, key, value, endpoint, 60 * SECOND);
-    CHECK_EQ(a.op.outcome, SIM_CLIENT_DONE);
-    return a;
+    struct request result = try_request(c, kind, key, value, endpoint, 60 * SECOND);
+    CHECK_EQ(result.op.outcome, SIM_CLIENT_DONE);
+    return result;
 }
 
 static void write_all(struct sim_cluster *c, const char *value, unsigned endpoint)
@@ -73,10 +74,10 @@ static void read_all(struct sim_cluster *c, const char *value)
     for (unsigned node = 0; node < sim_cluster_config(c)->nodes; node++)
         for (int i = 0; i < KEYS && sim_cluster_is_up(c, node); i++) {
             snprintf(key, sizeof key, "k%02d", i);
-            struct request a = request(c, SIM_CLIENT_GET, key, "", node);
-            CHECK(a.op.found);
-            CHECK_BYTES(buf_bytes(&a.op.have), BYTES(value));
-            buf_free(&a.op.have);
+            struct request result = request(c, SIM_CLIENT_GET, key, "", node);
+            CHECK(result.op.found);
+            CHECK_BYTES(buf_bytes(&result.op.have), BYTES(value));
+            buf_free(&result.op.have);
         }
 }
 
@@ -113,6 +114,8 @@ static size_t replicas_on(struct sim_cluster *c, uint64_t store)
     return count;
 }
 
+/* Waits until a store has no replicas, and no region is being changed. `store` is a store id: for an initial member,
+ * its node + 1. */
 static void wait_until_empty(struct sim_cluster *c, uint64_t store)
 {
     int s = 0;
@@ -196,16 +199,16 @@ static bool leads_region_1(struct sim_cluster *c, unsigned node)
 
 TEST(placement_cluster_moves_to_other_machines_without_data_loss)
 {
-    struct sim_cluster *c = start(1, 6, 3);
+    struct sim_cluster *c = start(1, /* nodes */ 6, /* joiners */ 3);
     struct err e = { 0 };
-    write_all(c, "first", 0);
+    write_all(c, "first", /* endpoint */ 0);
     wait_until_up(c, 5);
     split_at(c, "k04");
     split_at(c, "k08");
     read_all(c, "first");
     /* Store 1 is drained and removed. */
     CHECK_OK(pd_set_desired_state(pd_leader(c), 1, PD_STORE_DRAINING, &e), e);
-    wait_until_empty(c, 1);
+    wait_until_empty(c, /* store */ 1);
     CHECK_OK(pd_set_desired_state(pd_leader(c), 1, PD_STORE_REMOVED, &e), e);
     sim_cluster_keep_down(c, 0);
     sim_cluster_run(c, 10 * SECOND);
@@ -216,8 +219,8 @@ TEST(placement_cluster_moves_to_other_machines_without_data_loss)
     sim_cluster_crash(c, 1, SIM_CRASH_LOSE, SECOND);
     /* wait until other stores lead its regions: before that, writes would end as undetermined */
     sim_cluster_run(c, 5 * SECOND);
-    write_all(c, "second", 2);
-    wait_until_empty(c, 2);
+    write_all(c, "second", /* endpoint */ 2);
+    wait_until_empty(c, /* store */ 2);
     read_all(c, "second");
     sim_cluster_free(c);
 }
@@ -226,17 +229,18 @@ TEST(placement_cluster_moves_to_other_machines_without_data_loss)
  * the first one is lost. */
 TEST(placement_single_node_grows_to_a_cluster_that_survives_its_loss)
 {
-    struct sim_cluster *c = start(2, 4, 3);
-    write_all(c, "alone", 0);
+    struct sim_cluster *c = start(2, /* nodes */ 4, /* joiners */ 3);
+    write_all(c, "alone", /* endpoint */ 0);
     wait_until_up(c, 3);
-    for (int s = 0; s < WAIT_S && replicas_on(c, 1) == SIZE_MAX; s++)
+    /* waits until region 1 has three replicas */
+    for (int s = 0; s < WAIT_S && replicas_on(c, /* store */ 1) == SIZE_MAX; s++)
         sim_cluster_run(c, SECOND);
-    CHECK_EQ(replicas_on(c, 1), 1);
+    CHECK_EQ(replicas_on(c, /* store */ 1), 1);
     sim_cluster_keep_down(c, 0);
     sim_cluster_crash(c, 0, SIM_CRASH_LOSE, SECOND);
     sim_cluster_run(c, 5 * SECOND);
     read_all(c, "alone");
-    write_all(c, "without the first", 1);
+    write_all(c, "without the first", /* endpoint */ 1);
     read_all(c, "without the first");
     CHECK(request(c, SIM_CLIENT_TSO, "", "", 2).op.first > 0);
     sim_cluster_free(c);
@@ -247,7 +251,7 @@ TEST(placement_single_node_grows_to_a_cluster_that_survives_its_loss)
 TEST(placement_store_ids_are_unique)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
-        struct sim_cluster *c = start(seed, 4, 3);
+        struct sim_cluster *c = start(seed, /* nodes */ 4, /* joiners */ 3);
         uint64_t ids[4];
         wait_until_up(c, 1);
         wait_until_up(c, 2);
@@ -265,11 +269,12 @@ TEST(placement_store_ids_are_unique)
  * leader must contact this node. */
 TEST(placement_store_without_addresses_is_contacted_by_the_pd_leader)
 {
-    struct sim_cluster *c = start(4, 4, 3);
+    struct sim_cluster *c = start(4, /* nodes */ 4, /* joiners */ 3);
     struct err e = { 0 };
-    write_all(c, "first", 0);
+    write_all(c, "first", /* endpoint */ 0);
     wait_until_up(c, 3);
-    for (int s = 0; s < WAIT_S && replicas_on(c, 1) == SIZE_MAX; s++)
+    /* waits until region 1 has three replicas */
+    for (int s = 0; s < WAIT_S && replicas_on(c, /* store */ 1) == SIZE_MAX; s++)
         sim_cluster_run(c, SECOND);
     sim_cluster_keep_down(c, 0);
     sim_cluster_crash(c, 0, SIM_CRASH_KILL, SECOND);
@@ -289,10 +294,10 @@ TEST(placement_store_without_addresses_is_contacted_by_the_pd_leader)
 /* Raft gives up a leader transfer after an election timeout. The region must not stay busy for longer than that. */
 TEST(placement_failed_leader_transfer_releases_its_region)
 {
-    struct sim_cluster *c = start(5, 3, 0);
+    struct sim_cluster *c = start(5, /* nodes */ 3, /* joiners */ 0);
     struct pd_region_view r;
     struct err e = { 0 };
-    write_all(c, "first", 0);
+    write_all(c, "first", /* endpoint */ 0);
     sim_cluster_run(c, 5 * SECOND);
     CHECK(pd_find_region(pd_leader(c), 1, &r));
     uint64_t leader = r.leader_store, target = leader % 3 + 1;
@@ -302,6 +307,7 @@ TEST(placement_failed_leader_transfer_releases_its_region)
                              .conf_ver = r.conf_ver,
                              .version = r.version,
                              .reason = "test" };
+    /* the transfer cannot succeed, because the leader does not reach the target */
     sim_cluster_cut_link(c, (unsigned)leader - 1, (unsigned)target - 1);
     CHECK_OK(pd_propose(pd_leader(c), &p, "test", &e), e);
     sim_cluster_run(c, SECOND);
@@ -318,10 +324,11 @@ TEST(placement_failed_leader_transfer_releases_its_region)
  * part again with the same store id. */
 TEST(placement_wiped_store_is_refused_and_replaced)
 {
-    struct sim_cluster *c = start(3, 4, 1);
-    write_all(c, "first", 0);
+    struct sim_cluster *c = start(3, /* nodes */ 4, /* joiners */ 1);
+    write_all(c, "first", /* endpoint */ 0);
     wait_until_up(c, 3);
     sim_cluster_run(c, 3 * SECOND);
+    /* node 2 restarts with an empty disk, and must exit */
     sim_cluster_keep_down(c, 2);
     sim_cluster_crash(c, 2, SIM_CRASH_LOSE, SECOND);
     sim_cluster_replace_disk(c, 2);
@@ -329,8 +336,9 @@ TEST(placement_wiped_store_is_refused_and_replaced)
     sim_cluster_run(c, 20 * SECOND);
     CHECK_EQ(sim_cluster_exit_code(c, 2), NODE_EXIT_STORE);
     CHECK(sim_cluster_counts(c)->exits_failed > 0);
+    /* it stays down, so its replicas go to the fourth store */
     sim_cluster_keep_down(c, 2);
-    wait_until_empty(c, 3);
+    wait_until_empty(c, /* store */ 3);
     read_all(c, "first");
     sim_cluster_free(c);
 }
@@ -341,9 +349,9 @@ TEST(placement_d24_older_copy_of_a_store_is_refused)
 {
     for (uint64_t seed = 1; seed <= 9; seed++) {
         bool node_restarts = seed > 3, others_restart = seed > 6;
-        struct sim_cluster *c = start(seed, 3, 0);
+        struct sim_cluster *c = start(seed, /* nodes */ 3, /* joiners */ 0);
         unsigned node = (unsigned)(seed % 3);
-        write_all(c, "first", 0);
+        write_all(c, "first", /* endpoint */ 0);
         sim_cluster_run(c, 3 * SECOND);
         sim_cluster_save_disk(c, node);
         /* a restart makes the node's start counter greater than the one in the copy */
@@ -351,7 +359,7 @@ TEST(placement_d24_older_copy_of_a_store_is_refused)
             sim_cluster_stop_gracefully(c, node);
             sim_cluster_run(c, 8 * SECOND);
         }
-        write_all(c, "second", 0);
+        write_all(c, "second", /* endpoint */ 0);
         /* The other nodes restart, and so forget the heartbeats of `node`. They still have its start counter, which is
          * persisted. */
         for (unsigned i = 0; i < 3 && others_restart; i++)
@@ -374,16 +382,16 @@ TEST(placement_d24_older_copy_of_a_store_is_refused)
 /* A store with a wrong clock gives up its leaderships. The PD must mark it as suspect, and so give it no new ones. */
 TEST(placement_store_with_a_wrong_clock_is_suspect)
 {
-    struct sim_cluster *c = start(5, 3, 0);
-    write_all(c, "first", 0);
-    for (int right = 0; right <= 1; right++) {
+    struct sim_cluster *c = start(5, /* nodes */ 3, /* joiners */ 0);
+    write_all(c, "first", /* endpoint */ 0);
+    for (int clock_is_right = 0; clock_is_right <= 1; clock_is_right++) {
         struct pd_view view;
         struct err e = { 0 };
-        sim_cluster_set_wall_offset(c, 1, right ? 0 : 10 * (int64_t)SECOND);
+        sim_cluster_set_wall_offset(c, 1, clock_is_right ? 0 : 10 * (int64_t)SECOND);
         sim_cluster_run(c, 5 * SECOND);
         CHECK_OK(pd_get_view(pd_leader(c), &view, &e), e);
         CHECK_EQ(view.stores[1].id, 2);
-        CHECK_STR(view.stores[1].state, right ? "up" : "suspect");
+        CHECK_STR(view.stores[1].state, clock_is_right ? "up" : "suspect");
         CHECK_STR(view.stores[0].state, "up");
     }
     read_all(c, "first");
@@ -396,7 +404,7 @@ TEST(placement_store_that_starts_with_a_wrong_clock_is_suspect)
 {
     static const int64_t hours[] = { 1, -1 };
     for (unsigned i = 0; i < 2; i++) {
-        struct sim_cluster *c = start(6 + i, 3, 0);
+        struct sim_cluster *c = start(6 + i, /* nodes */ 3, /* joiners */ 0);
         struct pd_view view;
         struct err e = { 0 };
         sim_cluster_crash(c, 1, SIM_CRASH_KILL, SECOND);
@@ -454,17 +462,20 @@ TEST(d13_emptied_regions_are_merged_once_and_not_split_again)
     }
     start_all(c);
     memset(value, 'v', sizeof value - 1);
-    write_all(c, value, 0);
+    write_all(c, value, /* endpoint */ 0);
     for (int s = 0; s < WAIT_S && count_regions(c) < 4; s++)
         sim_cluster_run(c, SECOND);
     size_t count_after_splits = count_regions(c);
     CHECK(count_after_splits >= 4);
-    write_all(c, "v", 0);
+    /* the values become small; during the cooldown nothing is merged */
+    write_all(c, "v", /* endpoint */ 0);
     sim_cluster_run(c, COOLDOWN_S / 2 * SECOND);
     CHECK_EQ(count_regions(c), count_after_splits);
+    /* after the cooldown, only region 1 and one other region remain */
     for (int s = 0; s < WAIT_S && count_regions(c) > 2; s++)
         sim_cluster_run(c, SECOND);
     CHECK_EQ(count_regions(c), 2);
+    /* from now on nothing is split or merged */
     uint64_t before = split_and_merge_count(c);
     sim_cluster_run(c, 5 * COOLDOWN_S * SECOND);
     CHECK_EQ(split_and_merge_count(c), before);
@@ -474,23 +485,23 @@ TEST(d13_emptied_regions_are_merged_once_and_not_split_again)
 
 /* Writes all keys, then crashes stores while regions split and merge. A restarted store may have missed a merge or a
  * part of it. Its log and rows must still be consistent, and so must the snapshots that it gets. */
-static void write_and_crash(struct sim_cluster *c, struct prng *r, const char *value)
+static void write_and_crash(struct sim_cluster *c, struct prng *prng, const char *value)
 {
     unsigned nodes = sim_cluster_config(c)->nodes;
     char key[8];
     for (int i = 0; i < KEYS; i++) {
         snprintf(key, sizeof key, "k%02d", i);
-        struct request a;
+        struct request result;
         do /* a crashed node does not respond */
-            a = try_request(c, SIM_CLIENT_PUT, key, value, (unsigned)prng_below(r, nodes),
-                            5 * SECOND);
-        while (a.op.outcome != SIM_CLIENT_DONE);
+            result = try_request(c, SIM_CLIENT_PUT, key, value, (unsigned)prng_below(prng, nodes),
+                                 5 * SECOND);
+        while (result.op.outcome != SIM_CLIENT_DONE);
     }
     for (int i = 0; i < 12; i++) {
-        enum sim_crash how = prng_below(r, 2) == 0 ? SIM_CRASH_KILL : SIM_CRASH_RANDOM;
-        if (prng_below(r, 3) == 0)
-            sim_cluster_crash(c, (unsigned)prng_below(r, nodes), how, 3 * SECOND);
-        sim_cluster_run(c, prng_below(r, 3 * SECOND));
+        enum sim_crash how = prng_below(prng, 2) == 0 ? SIM_CRASH_KILL : SIM_CRASH_RANDOM;
+        if (prng_below(prng, 3) == 0)
+            sim_cluster_crash(c, (unsigned)prng_below(prng, nodes), how, 3 * SECOND);
+        sim_cluster_run(c, prng_below(prng, 3 * SECOND));
     }
 }
 
@@ -500,8 +511,8 @@ TEST(placement_regions_split_and_merge_while_stores_crash)
     static char value[SIZE];
     memset(value, 'v', sizeof value - 1);
     for (uint64_t seed = 20; seed <= 22; seed++) {
-        struct prng r;
-        prng_seed(&r, seed);
+        struct prng prng;
+        prng_seed(&prng, seed);
         struct sim_cluster *c = new_cluster(
             (struct sim_cluster_config){ .seed = seed, .nodes = 5, .clients = 1, .scripts = true });
         for (unsigned i = 0; i < 5; i++) {
@@ -511,8 +522,9 @@ TEST(placement_regions_split_and_merge_while_stores_crash)
             sim_cluster_node_config(c, i)->policy.interval_ms = 500;
         }
         start_all(c);
+        /* large values make the regions split, small ones make them merge */
         for (int round = 0; round < 4; round++)
-            write_and_crash(c, &r, round % 2 == 0 ? value : "v");
+            write_and_crash(c, &prng, round % 2 == 0 ? value : "v");
         for (unsigned i = 0; i < 5; i++)
             wait_until_up(c, i);
         read_all(c, "v");
@@ -528,15 +540,15 @@ TEST(placement_regions_split_and_merge_while_stores_crash)
 static struct request *send_large_write(struct sim_cluster *c, unsigned node)
 {
     static uint8_t value[200 << 10];
-    static struct request a;
-    a = (struct request){ .op = { .kind = SIM_CLIENT_PUT,
-                                  .key = BYTES("k"),
-                                  .value = bytes_from(value, sizeof value),
-                                  .timeout_ns = 20 * SECOND,
-                                  .done = request_done } };
+    static struct request sent;
+    sent = (struct request){ .op = { .kind = SIM_CLIENT_PUT,
+                                     .key = BYTES("k"),
+                                     .value = bytes_from(value, sizeof value),
+                                     .timeout_ns = 20 * SECOND,
+                                     .done = request_done } };
     sim_client_set_leader(sim_cluster_client(c, 0), node);
-    sim_client_send(sim_cluster_client(c, 0), &a.op);
-    return &a;
+    sim_client_send(sim_cluster_client(c, 0), &sent.op);
+    return &sent;
 }
 
 struct waiter {
@@ -558,11 +570,11 @@ static bool is_removed(struct sim_cluster *c, uint64_t store)
 }
 
 /* A large write keeps the apply lane of the PD leader busy for seven seconds, so the removal of a store ends as
- * undetermined: it may take effect or not. After a change of the PD leader, the store must have the same state as
- * before. */
+ * undetermined: it may take effect or not. Whichever state the store has a minute later, the next PD leader must
+ * report the same one. */
 TEST(placement_undetermined_removal_does_not_take_effect_later)
 {
-    struct sim_cluster *c = start(1, 4, 1);
+    struct sim_cluster *c = start(1, /* nodes */ 4, /* joiners */ 1);
     struct waiter removal = { .wait.done = wait_done };
     struct err e = { 0 };
     unsigned leader = 0;
@@ -583,13 +595,14 @@ TEST(placement_undetermined_removal_does_not_take_effect_later)
     CHECK(removal.done);
     CHECK_EQ(removal.wait.rc, ERR_UNDETERMINED);
     sim_cluster_run(c, 60 * SECOND);
-    bool removed = is_removed(c, empty_store);
+    bool was_removed = is_removed(c, empty_store);
+    /* kills the PD leader, so that another store takes over */
     for (leader = 0; !leads_region_1(c, leader);)
         leader++;
     sim_cluster_keep_down(c, leader);
     sim_cluster_crash(c, leader, SIM_CRASH_KILL, SECOND);
     sim_cluster_run(c, 10 * SECOND);
-    CHECK_EQ(is_removed(c, empty_store), removed);
+    CHECK_EQ(is_removed(c, empty_store), was_removed);
     sim_cluster_free(c);
 }
 
@@ -614,6 +627,7 @@ static void move_all(struct sim_cluster *c, uint64_t region)
             rc = pd_propose(pd_leader(c), &p, "test", NULL);
         }
         CHECK_EQ(rc, ERR_OK);
+        /* waits until the move is done: the region is not busy and has no directive */
         int s = 0;
         while ((!pd_find_region(pd_leader(c), region, &r) || r.busy || r.from != 0) && s++ < WAIT_S)
             sim_cluster_run(c, SECOND);
@@ -635,7 +649,7 @@ static void count_refusals(struct sim_client_op *op)
  * that clients can split the batch. */
 TEST(placement_batch_over_regions_without_a_common_store_is_refused)
 {
-    struct sim_cluster *c = start(1, 6, 3);
+    struct sim_cluster *c = start(1, /* nodes */ 6, /* joiners */ 3);
     struct pd_region_view r = { 0 };
     static const uint8_t split_key[] = { 0, 0, 0, 1, 'm', '0', '0' };
     struct sim_client_command commands[] = {
@@ -670,9 +684,9 @@ struct command_result {
 
 static void command_done(void *user, err_t rc, const char *error, struct value *result)
 {
-    struct command_result *a = user;
-    *a = (struct command_result){ .done = true, .rc = rc };
-    snprintf(a->error, sizeof a->error, "%s", error);
+    struct command_result *command = user;
+    *command = (struct command_result){ .done = true, .rc = rc };
+    snprintf(command->error, sizeof command->error, "%s", error);
     value_free(result);
 }
 
@@ -682,11 +696,11 @@ TEST(placement_forwarded_command_is_undetermined_when_its_node_stops)
 {
     struct sim_cluster *c = new_cluster(
         (struct sim_cluster_config){ .seed = 1, .nodes = 3, .clients = 1, .scripts = true });
-    struct command_result a = { 0 };
+    struct command_result command = { 0 };
     unsigned leader = 0;
     start_all(c);
     sim_cluster_run(c, 10 * SECOND);
-    (void)pd_leader(c);
+    (void)pd_leader(c); /* waits until there is one */
     while (!leads_region_1(c, leader))
         leader++;
     unsigned forwarder = (leader + 1) % 3;
@@ -694,17 +708,17 @@ TEST(placement_forwarded_command_is_undetermined_when_its_node_stops)
     value_put_text(value_set(arguments, "key"), "m");
     value_put_text(value_set(arguments, "namespace"), "default");
     script_call_node(node_scripts(sim_cluster_node(c, forwarder)), "test", "region.split",
-                     arguments, command_done, &a);
+                     arguments, command_done, &command);
     sim_cluster_run(c, SECOND / 200); /* the command is in flight */
     sim_cluster_cut_link(c, leader, forwarder);
-    CHECK(!a.done);
+    CHECK(!command.done);
     sim_cluster_keep_down(c, forwarder);
     sim_cluster_stop_gracefully(c, forwarder);
-    for (int i = 0; i < 100 && !a.done; i++)
+    for (int i = 0; i < 100 && !command.done; i++)
         sim_cluster_run(c, SECOND / 10);
-    CHECK(a.done);
-    if (a.rc != ERR_UNDETERMINED)
-        fail_msg("%s: %s", err_name(a.rc), a.error);
+    CHECK(command.done);
+    if (command.rc != ERR_UNDETERMINED)
+        fail_msg("%s: %s", err_name(command.rc), command.error);
     sim_cluster_free(c);
 }
 
@@ -750,33 +764,35 @@ static err_t wait_for_code(struct sim_cluster *c, struct direct_request *q)
 TEST(placement_deposed_leader_does_not_report_a_new_namespace_as_missing)
 {
     enum { GETS = 8 };
+    /* encoded requests; a tag is the field number << 3, with | 2 for bytes */
     static const uint8_t create[] = { 1 << 3 | 2, 1, 'n' }; /* a namespace with the name n */
     static const uint8_t get[] = { 2 << 3, 2, 3 << 3 | 2, 1, 'k' }; /* key k of namespace 2 */
-    struct sim_cluster *c = start(1, 3, 0);
+    struct sim_cluster *c = start(1, /* nodes */ 3, /* joiners */ 0);
     struct direct_request q, gets[GETS];
-    unsigned old = 0;
+    unsigned old_leader = 0;
     sim_cluster_run(c, 10 * SECOND);
-    while (!leads_region_1(c, old))
-        old++;
+    while (!leads_region_1(c, old_leader))
+        old_leader++;
     for (unsigned i = 0; i < 3; i++)
-        if (i != old) {
-            sim_cluster_cut_link(c, i, old);
-            sim_cluster_cut_link(c, old, i);
+        if (i != old_leader) {
+            sim_cluster_cut_link(c, i, old_leader);
+            sim_cluster_cut_link(c, old_leader, i);
         }
-    sim_world_freeze(sim_cluster_world(c, old), 8 * SECOND);
+    sim_world_freeze(sim_cluster_world(c, old_leader), 8 * SECOND);
     sim_cluster_run(c, 4 * SECOND);
-    unsigned new = old == 0 ? 1 : 0;
-    if (!leads_region_1(c, new))
-        new = 3 - old - new;
-    send_direct_request(c, &q, new, NET_CREATE_NAMESPACE, bytes_from(create, sizeof create));
+    unsigned new_leader = old_leader == 0 ? 1 : 0;
+    if (!leads_region_1(c, new_leader))
+        new_leader = 3 - old_leader - new_leader; /* the third node */
+    send_direct_request(c, &q, new_leader, NET_CREATE_NAMESPACE, bytes_from(create, sizeof create));
     CHECK_EQ(wait_for_code(c, &q), ERR_OK);
     for (unsigned i = 0; i < GETS; i++)
-        send_direct_request(c, &gets[i], old, NET_RAW_GET, bytes_from(get, sizeof get));
+        send_direct_request(c, &gets[i], old_leader, NET_RAW_GET, bytes_from(get, sizeof get));
     for (unsigned i = 0; i < GETS; i++)
         CHECK(wait_for_code(c, &gets[i]) != ERR_NOT_FOUND);
+    /* when it is connected again, the old leader finds the namespace */
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 10 * SECOND);
-    send_direct_request(c, &q, old, NET_RAW_GET, bytes_from(get, sizeof get));
+    send_direct_request(c, &q, old_leader, NET_RAW_GET, bytes_from(get, sizeof get));
     CHECK_EQ(wait_for_code(c, &q), ERR_OK);
     sim_cluster_free(c);
 }

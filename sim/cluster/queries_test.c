@@ -33,7 +33,7 @@ struct call {
     struct call *next;    /* next one in run.appends */
     struct call *earlier; /* next one in run.calls */
     unsigned from;        /* for a request in run.appends: number of its first assertion */
-    uint64_t since;       /* when it was sent */
+    uint64_t sent_at;     /* when it was sent */
     bool done;
     struct buf reply;
 };
@@ -79,6 +79,7 @@ static void add_record(struct buf *message, unsigned number)
     char subject[16], object[16];
     subject_of(number, subject);
     snprintf(object, sizeof object, "%u", number);
+    /* the object is the number, by which check_found() recognises the assertion */
     struct assertion a = { .valid_from_ms = ASSERTION_ANYTIME,
                            .subject = BYTES(subject),
                            .predicate = BYTES("is"),
@@ -104,7 +105,7 @@ static struct call *ask(struct run *r, unsigned node, uint16_t method, struct bu
 {
     struct call *call = calloc(1, sizeof *call);
     CHECK(call != NULL);
-    call->since = sim_cluster_now(r->c);
+    call->sent_at = sim_cluster_now(r->c);
     call->earlier = r->calls;
     r->calls = call;
     if (sim_cluster_is_up(r->c, node))
@@ -135,6 +136,7 @@ static void record_result(struct run *r, unsigned number, struct bytes in)
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field f;
     uint64_t stamp = 0, shard = 0;
+    /* fields of an AssertionResult: status 1, hlc 3, shard 4 */
     while (pb_next(&in, &f)) {
         if (f.number == 1)
             CHECK_EQ(net_status_read(f.bytes, &status), ERR_OK);
@@ -159,7 +161,7 @@ static unsigned handle_responses(struct run *r)
         struct pb_field f;
         unsigned number = call->from;
         bool incomplete = false; /* some of its assertions are not acknowledged */
-        if (!call->done && sim_cluster_now(r->c) - call->since < 12 * SECOND) {
+        if (!call->done && sim_cluster_now(r->c) - call->sent_at < 12 * SECOND) {
             at = &call->next;
             unanswered++;
             continue;
@@ -181,7 +183,7 @@ static unsigned handle_responses(struct run *r)
 /* ---- Queries -------------------------------------------------------------------------------- */
 
 /* What the pages of a query have returned so far. */
-struct page {
+struct query_progress {
     struct buf after;      /* where the next page begins */
     bool missing[BUCKETS]; /* shards that the responses named as missing */
     bool more;             /* there is a next page */
@@ -190,50 +192,55 @@ struct page {
 
 /* Checks an assertion that a query has returned: its stamp must be right, and the query must not have returned it
  * before. `oldest_first`: stamps ascend in this query; otherwise they descend. */
-static void check_found(struct run *r, struct page *page, bool oldest_first, struct bytes in)
+static void check_found(struct run *r, struct query_progress *progress, bool oldest_first,
+                        struct bytes in)
 {
     struct assertion a = { 0 };
     struct pb_field f;
     uint64_t stamp = 0;
+    /* fields of a StoredAssertion: record 1, hlc 2 */
     while (pb_next(&in, &f)) {
         if (f.number == 1)
             CHECK_EQ(assertion_decode(f.bytes, &a), ASSERTION_NONE);
         stamp = f.number == 2 ? f.value : stamp;
     }
-    char text[16] = "";
+    char text[16] = ""; /* the object, which is the number of the assertion */
     memcpy(text, a.object.data, a.object.len);
     struct submission *s = &r->submissions[strtoul(text, NULL, 10)];
     CHECK_EQ(s->seen, 0); /* each is found once */
     CHECK(s->stamp == 0 || s->stamp == stamp);
-    CHECK(page->stamp == 0 || (oldest_first ? stamp >= page->stamp : stamp <= page->stamp));
-    s->seen = page->stamp = stamp;
+    CHECK(progress->stamp == 0 ||
+          (oldest_first ? stamp >= progress->stamp : stamp <= progress->stamp));
+    s->seen = progress->stamp = stamp;
 }
 
 /* Reads the response to a query: checks its assertions, and records where the next page begins and which shards are
  * missing. */
-static void read_page(struct run *r, struct page *page, bool oldest_first, struct bytes in)
+static void read_page(struct run *r, struct query_progress *progress, bool oldest_first,
+                      struct bytes in)
 {
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field f;
     uint64_t shard;
-    page->more = false;
+    progress->more = false;
+    /* fields of a QueryAssertionsResponse: status 1, assertions 2, more 3, next 4, missing 6 */
     while (pb_next(&in, &f)) {
         if (f.number == 1)
             CHECK_EQ(net_status_read(f.bytes, &status), ERR_OK);
         else if (f.number == 2)
-            check_found(r, page, oldest_first, f.bytes);
+            check_found(r, progress, oldest_first, f.bytes);
         else if (f.number == 3)
-            page->more = f.value != 0;
+            progress->more = f.value != 0;
         else if (f.number == 4) {
-            buf_clear(&page->after);
-            CHECK_EQ(buf_append(&page->after, f.bytes), ERR_OK);
+            buf_clear(&progress->after);
+            CHECK_EQ(buf_append(&progress->after, f.bytes), ERR_OK);
         } else if (f.number == 6)
             while (take_varint(&f.bytes, &shard))
-                page->missing[shard] = true;
+                progress->missing[shard] = true;
     }
     if (status.code != ERR_OK) { /* no shard has answered */
-        memset(page->missing, true, sizeof page->missing);
-        page->more = false;
+        memset(progress->missing, true, sizeof progress->missing);
+        progress->more = false;
     }
 }
 
@@ -242,41 +249,41 @@ static void read_page(struct run *r, struct page *page, bool oldest_first, struc
 static void check_query(struct run *r, unsigned node, unsigned subject, bool oldest_first,
                         unsigned limit)
 {
-    struct page page = { .more = true };
-    char text[16] = "";
+    struct query_progress progress = { .more = true };
+    char subject_text[16] = "";
     bool complete = true;
     if (subject < SUBJECTS)
-        subject_of(subject, text);
+        subject_of(subject, subject_text);
     for (unsigned i = 0; i < r->sent; i++) {
         r->submissions[i].expected =
             r->submissions[i].stamp != 0 && (subject == SUBJECTS || i % SUBJECTS == subject);
         r->submissions[i].seen = 0;
     }
-    while (page.more) {
+    while (progress.more) {
         struct buf message = { 0 };
         pb_append_u64(&message, 2, NS);
-        pb_append_bytes(&message, 4, BYTES(text));
+        pb_append_bytes(&message, 4, BYTES(subject_text));
         pb_append_bytes(&message, 5, BYTES("is"));
         pb_append_u64(&message, 6, oldest_first);
         pb_append_u64(&message, 7, limit);
-        pb_append_bytes(&message, 9, buf_bytes(&page.after));
+        pb_append_bytes(&message, 9, buf_bytes(&progress.after));
         struct call *call = ask(r, node, NET_QUERY_ASSERTIONS, &message);
-        while (!call->done && sim_cluster_now(r->c) - call->since < 12 * SECOND)
+        while (!call->done && sim_cluster_now(r->c) - call->sent_at < 12 * SECOND)
             sim_cluster_run(r->c, MS);
         if (!call->done) { /* the node has failed */
-            buf_free(&page.after);
+            buf_free(&progress.after);
             return;
         }
-        read_page(r, &page, oldest_first, buf_bytes(&call->reply));
+        read_page(r, &progress, oldest_first, buf_bytes(&call->reply));
     }
     for (unsigned i = 0; i < BUCKETS; i++)
-        complete = complete && !page.missing[i];
+        complete = complete && !progress.missing[i];
     for (unsigned i = 0; i < r->sent; i++)
         CHECK(!r->submissions[i].expected || r->submissions[i].seen != 0 ||
-              page.missing[r->submissions[i].bucket]);
+              progress.missing[r->submissions[i].bucket]);
     r->queries += complete;
     r->incomplete += !complete;
-    buf_free(&page.after);
+    buf_free(&progress.after);
 }
 
 /* ---- Under faults --------------------------------------------------------------------------- */
@@ -286,7 +293,7 @@ static void query_under_changes(uint64_t seed)
 {
     struct run *r = calloc(1, sizeof *r);
     CHECK(r != NULL);
-    r->c = start_cluster(seed, NODES, 1, "assertion:16");
+    r->c = start_cluster(seed, NODES, /* clients */ 1, "assertion:16");
     prng_seed(&r->prng, seed);
     while (r->sent < ASSERTIONS) {
         unsigned node = (unsigned)prng_below(&r->prng, NODES);
@@ -299,6 +306,7 @@ static void query_under_changes(uint64_t seed)
             sim_cluster_run(r->c, 10 * MS);
             (void)handle_responses(r);
         }
+        /* SUBJECTS: a query over all subjects */
         unsigned subject =
             prng_chance(&r->prng, 1, 2) ? SUBJECTS : (unsigned)prng_below(&r->prng, SUBJECTS);
         check_query(r, (node + 1) % NODES, subject, prng_chance(&r->prng, 1, 2),
@@ -308,11 +316,11 @@ static void query_under_changes(uint64_t seed)
     while (handle_responses(r) > 0)
         sim_cluster_run(r->c, 10 * MS);
     /* without crashes and changes, no query may miss a shard */
-    unsigned before = r->incomplete;
+    unsigned incomplete_before = r->incomplete;
     sim_cluster_run(r->c, 20 * SECOND);
     for (unsigned i = 0; i < NODES; i++)
-        check_query(r, i, SUBJECTS, /* oldest_first */ false, 300);
-    CHECK_EQ(r->incomplete, before);
+        check_query(r, i, SUBJECTS, /* oldest_first */ false, /* limit */ 300);
+    CHECK_EQ(r->incomplete, incomplete_before);
     CHECK(r->splits > 3 && r->moves > 0 && r->queries > 10);
     sim_cluster_free(r->c);
     while (r->calls != NULL) {

@@ -12,28 +12,28 @@
 /* ---- Values ------------------------------------------------------------------------------------------------- */
 
 /* Returns the length of the padding in the value of write `number`. */
-static size_t filler_length(const struct workload *w, uint64_t number)
+static size_t padding_length(const struct workload *w, uint64_t number)
 {
     uint64_t h = number * UINT64_C(0x9e3779b97f4a7c15);
     return w->plan.value_max == 0 ? 0 : (size_t)((h >> 33) % w->plan.value_max);
 }
 
-static uint8_t filler_byte(uint64_t number, size_t i)
+static uint8_t padding_byte(uint64_t number, size_t i)
 {
     return (uint8_t)((number * 131 + i * 29) >> (i & 3));
 }
 
 void record_make_value(const struct workload *w, uint64_t number, struct buf *out)
 {
-    size_t more = filler_length(w, number);
+    size_t padding = padding_length(w, number);
     buf_clear(out);
-    uint8_t *to = buf_reserve(out, NUMBER_BYTES + more);
+    uint8_t *to = buf_reserve(out, NUMBER_BYTES + padding);
     if (to == NULL)
         abort();
     memcpy(to, &number, NUMBER_BYTES);
-    for (size_t i = 0; i < more; i++)
-        to[NUMBER_BYTES + i] = filler_byte(number, i);
-    out->len = NUMBER_BYTES + more;
+    for (size_t i = 0; i < padding; i++)
+        to[NUMBER_BYTES + i] = padding_byte(number, i);
+    out->len = NUMBER_BYTES + padding;
 }
 
 static void report_error(struct workload *w, const struct slot *s, const char *what)
@@ -48,14 +48,14 @@ static uint64_t value_number(struct workload *w, const struct slot *s, struct by
 {
     uint64_t number = 0;
     char text[80];
-    bool whole = value.len >= NUMBER_BYTES;
-    if (whole)
+    bool is_intact = value.len >= NUMBER_BYTES;
+    if (is_intact)
         memcpy(&number, value.data, NUMBER_BYTES);
-    whole = whole && number >= 1 && number <= writes_count(w->writes) &&
-            value.len == NUMBER_BYTES + filler_length(w, number);
-    for (size_t i = 0; whole && i + NUMBER_BYTES < value.len; i++)
-        whole = value.data[NUMBER_BYTES + i] == filler_byte(number, i);
-    if (whole)
+    is_intact = is_intact && number >= 1 && number <= writes_count(w->writes) &&
+                value.len == NUMBER_BYTES + padding_length(w, number);
+    for (size_t i = 0; is_intact && i + NUMBER_BYTES < value.len; i++)
+        is_intact = value.data[NUMBER_BYTES + i] == padding_byte(number, i);
+    if (is_intact)
         return number;
     snprintf(text, sizeof text, "a value of %zu bytes that no client wrote (number %" PRIu64 ")",
              value.len, number);
@@ -87,8 +87,8 @@ static uint64_t stale_read_limit(const struct slot *s)
     uint64_t now_ms = env_wall(sim_cluster_client_env(s->w->cluster, s->client)) / MS;
     if (op->stale_ms == 0)
         return op->at;
-    uint64_t ms = now_ms - op->stale_ms - s->w->clock_error_ms - MARGIN_MS;
-    uint64_t by_age = hlc_pack(ms, 0);
+    uint64_t oldest_ms = now_ms - op->stale_ms - s->w->clock_error_ms - MARGIN_MS;
+    uint64_t by_age = hlc_pack(oldest_ms, 0);
     return by_age > op->at ? by_age : op->at;
 }
 
@@ -121,6 +121,7 @@ void record_call(struct slot *s)
     update_clock_error(w);
     s->stale_stamp = stale_read_limit(s);
     s->stale_called = writes_now(w->writes);
+    /* stale reads are not linearizable, so they stay out of the history */
     for (unsigned i = 0; i < s->key_op_count && s->stale_stamp == 0; i++)
         begin_key_op(s, &s->key_ops[i]);
 }
@@ -141,15 +142,15 @@ struct key_result {
 static struct key_result result_of_single(struct slot *s)
 {
     const struct sim_client_op *op = &s->op;
-    struct key_result a = { .outcome = op->outcome,
-                            .code = op->code,
-                            .found = op->found,
-                            .absent = op->absent,
-                            .has_version = true,
-                            .version = op->version };
+    struct key_result result = { .outcome = op->outcome,
+                                 .code = op->code,
+                                 .found = op->found,
+                                 .absent = op->absent,
+                                 .has_version = true,
+                                 .version = op->version };
     if (op->outcome == SIM_CLIENT_DONE && op->found)
-        a.number = value_number(s->w, s, buf_bytes(&op->have));
-    return a;
+        result.number = value_number(s->w, s, buf_bytes(&op->have));
+    return result;
 }
 
 /* Returns the result of write `i` of a batch. */
@@ -158,6 +159,7 @@ static struct key_result result_of_command(const struct slot *s, unsigned i)
     const struct sim_client_command *c = &s->commands[i];
     if (s->op.outcome != SIM_CLIENT_DONE)
         return (struct key_result){ .outcome = s->op.outcome };
+    /* `outcome` stays 0, which is SIM_CLIENT_DONE */
     return (struct key_result){
         .code = c->code, .absent = c->absent, .has_version = true, .version = c->version
     };
@@ -167,19 +169,19 @@ static struct key_result result_of_command(const struct slot *s, unsigned i)
 static struct key_result result_of_row(struct slot *s, const struct key_op *p)
 {
     const struct sim_client_op *op = &s->op;
-    struct key_result a = { .outcome = op->outcome, .code = op->code };
+    struct key_result result = { .outcome = op->outcome, .code = op->code };
     struct bytes rows = buf_bytes(&op->have), key = BYTES(p->text);
     struct sim_client_row row;
     if (op->outcome == SIM_CLIENT_DONE && op->more && bytes_compare(key, buf_bytes(&op->next)) >= 0)
-        a.outcome = SIM_CLIENT_NOT_DONE;
-    while (a.outcome == SIM_CLIENT_DONE && !a.found && sim_client_row(&rows, &row))
+        result.outcome = SIM_CLIENT_NOT_DONE;
+    while (result.outcome == SIM_CLIENT_DONE && !result.found && sim_client_row(&rows, &row))
         if (bytes_equal(row.key, key)) {
-            a.found = true;
-            a.has_version = key_op_is_versioned(p);
-            a.version = row.version;
-            a.number = value_number(s->w, s, row.value);
+            result.found = true;
+            result.has_version = key_op_is_versioned(p);
+            result.version = row.version;
+            result.number = value_number(s->w, s, row.value);
         }
-    return a;
+    return result;
 }
 
 /* Returns the result for key `i` of any operation. */
@@ -193,64 +195,68 @@ static struct key_result result_of(struct slot *s, unsigned i)
 }
 
 /* Returns the outcome that the history records. */
-static enum history_outcome outcome_of(const struct key_op *p, const struct key_result *a)
+static enum history_outcome outcome_of(const struct key_op *p, const struct key_result *result)
 {
-    if (a->outcome == SIM_CLIENT_UNDETERMINED)
+    if (result->outcome == SIM_CLIENT_UNDETERMINED)
         return HISTORY_UNDETERMINED;
-    if (a->outcome == SIM_CLIENT_NOT_DONE)
+    if (result->outcome == SIM_CLIENT_NOT_DONE)
         return HISTORY_FAILED;
-    if (a->code == ERR_CONFLICT)
+    if (result->code == ERR_CONFLICT)
         return HISTORY_CONFLICT;
-    return a->code == ERR_NOT_FOUND || (!key_op_writes(p) && !a->found) ? HISTORY_NOT_FOUND
-                                                                        : HISTORY_OK;
+    return result->code == ERR_NOT_FOUND || (!key_op_writes(p) && !result->found)
+               ? HISTORY_NOT_FOUND
+               : HISTORY_OK;
 }
 
 /* Adds the result of an operation on one key to the history. Remembers the version of the key, which the client expects
  * in later writes. */
-static void end_history_op(struct slot *s, const struct key_op *p, const struct key_result *a)
+static void end_history_op(struct slot *s, const struct key_op *p, const struct key_result *result)
 {
     struct workload *w = s->w;
-    struct history_answer h = { .at = sim_cluster_now(w->cluster), .outcome = outcome_of(p, a) };
-    if (a->number != 0) {
-        h.has_value = true;
-        h.value = bytes_from(&a->number, NUMBER_BYTES);
+    struct history_answer answer = { .at = sim_cluster_now(w->cluster),
+                                     .outcome = outcome_of(p, result) };
+    if (result->number != 0) {
+        answer.has_value = true;
+        answer.value = bytes_from(&result->number, NUMBER_BYTES);
     }
     /* The response NOT_FOUND to a cas_delete has no version, although there may be a tombstone. */
-    if (key_op_is_versioned(p) && a->has_version && a->outcome == SIM_CLIENT_DONE &&
-        a->code != ERR_NOT_FOUND) {
-        h.has_version = true;
-        h.version = a->version;
-        h.absent = h.outcome == HISTORY_CONFLICT && (a->absent || a->version == 0);
-        bool deleted = p->kind == SIM_CLIENT_CAS_DELETE && h.outcome == HISTORY_OK;
-        bool absent = a->absent || deleted || h.outcome == HISTORY_NOT_FOUND;
-        w->known_versions[s->client][p->key] = absent ? 0 : a->version;
+    if (key_op_is_versioned(p) && result->has_version && result->outcome == SIM_CLIENT_DONE &&
+        result->code != ERR_NOT_FOUND) {
+        answer.has_version = true;
+        answer.version = result->version;
+        answer.absent =
+            answer.outcome == HISTORY_CONFLICT && (result->absent || result->version == 0);
+        bool deleted = p->kind == SIM_CLIENT_CAS_DELETE && answer.outcome == HISTORY_OK;
+        bool has_no_value_now = result->absent || deleted || answer.outcome == HISTORY_NOT_FOUND;
+        w->known_versions[s->client][p->key] = has_no_value_now ? 0 : result->version;
     }
-    history_end_call(w->history, p->in_history, &h);
+    history_end_call(w->history, p->in_history, &answer);
 }
 
 /* Passes the outcome and the stamp of a write to the checks of stamps (sim_check/writes.h). If an earlier attempt may
  * have done the write, its stamp is uncertain, so it counts as undetermined. */
-static void end_write(struct slot *s, const struct key_op *p, const struct key_result *a)
+static void end_write(struct slot *s, const struct key_op *p, const struct key_result *result)
 {
     char why[200];
-    bool done = a->outcome == SIM_CLIENT_DONE;
-    bool effect = done && a->code != ERR_CONFLICT && a->code != ERR_NOT_FOUND;
-    enum writes_outcome outcome = a->outcome == SIM_CLIENT_UNDETERMINED ? WRITES_UNDETERMINED
-                                  : !effect                             ? WRITES_NOT_DONE
-                                  : s->op.maybe_done                    ? WRITES_UNDETERMINED
-                                                                        : WRITES_DONE;
+    bool done = result->outcome == SIM_CLIENT_DONE;
+    bool took_effect = done && result->code != ERR_CONFLICT && result->code != ERR_NOT_FOUND;
+    enum writes_outcome outcome = result->outcome == SIM_CLIENT_UNDETERMINED ? WRITES_UNDETERMINED
+                                  : !took_effect                             ? WRITES_NOT_DONE
+                                  : s->op.maybe_done                         ? WRITES_UNDETERMINED
+                                                                             : WRITES_DONE;
     if (!writes_end(s->w->writes, p->number, outcome, done ? s->op.hlc : 0, why))
         report_error(s->w, s, why);
 }
 
 /* Checks that a stale read has returned a state that is recent enough. Skips a damaged value, which value_number() has
  * reported. */
-static void check_stale_read(struct slot *s, const struct key_op *p, const struct key_result *a)
+static void check_stale_read(struct slot *s, const struct key_op *p,
+                             const struct key_result *result)
 {
     char why[200];
     struct writes_key key = { s->client, p->key, key_op_is_versioned(p) };
-    if (a->outcome == SIM_CLIENT_DONE && a->found == (a->number != 0) &&
-        !writes_check_stale_read(s->w->writes, key, s->stale_stamp, s->stale_called, a->number,
+    if (result->outcome == SIM_CLIENT_DONE && result->found == (result->number != 0) &&
+        !writes_check_stale_read(s->w->writes, key, s->stale_stamp, s->stale_called, result->number,
                                  why))
         report_error(s->w, s, why);
 }
@@ -280,14 +286,14 @@ void record_result(struct slot *s)
     }
     for (unsigned i = 0; i < s->key_op_count; i++) {
         const struct key_op *p = &s->key_ops[i];
-        struct key_result a = result_of(s, i);
-        numbers[i] = a.number;
+        struct key_result result = result_of(s, i);
+        numbers[i] = result.number;
         if (key_op_writes(p))
-            end_write(s, p, &a);
+            end_write(s, p, &result);
         if (s->stale_stamp != 0)
-            check_stale_read(s, p, &a);
+            check_stale_read(s, p, &result);
         else
-            end_history_op(s, p, &a);
+            end_history_op(s, p, &result);
     }
     if (s->op.kind == SIM_CLIENT_SCAN || s->op.kind == SIM_CLIENT_CAS_SCAN)
         check_page(s, numbers);

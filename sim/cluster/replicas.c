@@ -23,7 +23,7 @@ struct first_replica {
 struct comparison {
     struct sim_cluster *c;
     struct node *node;
-    unsigned at;    /* index of `node` */
+    unsigned node_index;
     unsigned count; /* of `regions` */
     struct first_replica regions[REGIONS_MAX];
     char *why;
@@ -31,106 +31,109 @@ struct comparison {
     bool agree;
 };
 
-static void report_difference(struct comparison *l, const struct region_info *info,
+static void report_difference(struct comparison *cmp, const struct region_info *info,
                               const struct first_replica *first, const char *what)
 {
-    if (l->agree)
-        snprintf(l->why, l->len,
+    if (cmp->agree)
+        snprintf(cmp->why, cmp->len,
                  "region %" PRIu64 ": n%u (applied %" PRIu64 ", epoch {%" PRIu64 ",%" PRIu64
                  "}) and n%u (%" PRIu64 ", {%" PRIu64 ",%" PRIu64 "}) %s",
-                 info->id, l->at + 1, info->applied, info->conf_ver, info->version, first->node + 1,
-                 first->info.applied, first->info.conf_ver, first->info.version, what);
-    l->agree = false;
+                 info->id, cmp->node_index + 1, info->applied, info->conf_ver, info->version,
+                 first->node + 1, first->info.applied, first->info.conf_ver, first->info.version,
+                 what);
+    cmp->agree = false;
 }
 
 /* Compares a replica with the first one of its region. If it is the first one itself, remembers it. */
 static void compare_region(void *user, const struct region_info *info)
 {
-    struct comparison *l = user;
+    struct comparison *cmp = user;
     struct storage_range range = { info->start, info->end, info->end_unbounded, info->id };
     struct err e = { 0 };
     struct digest digest;
-    struct first_replica *first = l->regions;
-    while (first < l->regions + l->count && first->info.id != info->id)
+    struct first_replica *first = cmp->regions;
+    while (first < cmp->regions + cmp->count && first->info.id != info->id)
         first++;
-    if (storage_digest_range(node_storage(l->node), &range, &digest, &e) != ERR_OK ||
-        first == l->regions + REGIONS_MAX) {
-        l->agree = false;
-        snprintf(l->why, l->len, "region %" PRIu64 " of n%u cannot be read: %s", info->id,
-                 l->at + 1, e.msg);
+    /* a full table of regions counts as an error too */
+    if (storage_digest_range(node_storage(cmp->node), &range, &digest, &e) != ERR_OK ||
+        first == cmp->regions + REGIONS_MAX) {
+        cmp->agree = false;
+        snprintf(cmp->why, cmp->len, "region %" PRIu64 " of n%u cannot be read: %s", info->id,
+                 cmp->node_index + 1, e.msg);
         return;
     }
-    if (first == l->regions + l->count) {
-        *first = (struct first_replica){ *info, digest, l->at };
-        l->count++;
+    if (first == cmp->regions + cmp->count) { /* the first replica of this region */
+        *first = (struct first_replica){ *info, digest, cmp->node_index };
+        cmp->count++;
     } else if (first->info.applied != info->applied || first->info.conf_ver != info->conf_ver) {
-        report_difference(l, info, first,
+        report_difference(cmp, info, first,
                           "have applied different entries although no client writes");
     } else if (!digest_equal(&first->digest, &digest)) {
-        report_difference(l, info, first, "have different rows");
+        report_difference(cmp, info, first, "have different rows");
     }
 }
 
-static const struct first_replica *find_region_starting_at(const struct comparison *l,
+static const struct first_replica *find_region_starting_at(const struct comparison *cmp,
                                                            struct bytes start)
 {
-    for (unsigned i = 0; i < l->count; i++)
-        if (bytes_equal(l->regions[i].info.start, start))
-            return &l->regions[i];
+    for (unsigned i = 0; i < cmp->count; i++)
+        if (bytes_equal(cmp->regions[i].info.start, start))
+            return &cmp->regions[i];
     return NULL;
 }
 
 /* Every region must have enough replicas, and all of them must be voters. */
-static void check_voters(struct comparison *l)
+static void check_voters(struct comparison *cmp)
 {
-    unsigned nodes = sim_cluster_config(l->c)->nodes, wanted = nodes < 3 ? 1 : 3;
-    for (unsigned i = 0; l->agree && i < l->count; i++) {
-        const struct region_info *info = &l->regions[i].info;
+    unsigned nodes = sim_cluster_config(cmp->c)->nodes, wanted = nodes < 3 ? 1 : 3;
+    for (unsigned i = 0; cmp->agree && i < cmp->count; i++) {
+        const struct region_info *info = &cmp->regions[i].info;
         unsigned voters = 0;
         for (size_t k = 0; k < info->peer_count; k++)
             voters += info->peers[k].voter;
         if (voters >= wanted && voters == info->peer_count)
             continue;
-        l->agree = false;
-        snprintf(l->why, l->len,
+        cmp->agree = false;
+        snprintf(cmp->why, cmp->len,
                  "region %" PRIu64
                  " has %zu replicas and %u voters: all must be voters, and at least %u",
                  info->id, info->peer_count, voters, wanted);
     }
 }
 
-/* The regions must cover all keys without a gap. */
-static void check_gaps(struct comparison *l)
+/* The regions must cover all keys without a gap. Follows them from the empty key, each from the end key of the previous
+ * one, until one is unbounded. */
+static void check_gaps(struct comparison *cmp)
 {
-    struct bytes at = { 0 };
-    for (unsigned steps = 0; l->agree && steps <= l->count; steps++) {
-        const struct first_replica *s = find_region_starting_at(l, at);
-        if (s != NULL && s->info.end_unbounded)
+    struct bytes next_start = { 0 };
+    for (unsigned steps = 0; cmp->agree && steps <= cmp->count; steps++) {
+        const struct first_replica *region = find_region_starting_at(cmp, next_start);
+        if (region != NULL && region->info.end_unbounded)
             return;
-        if (s == NULL)
+        if (region == NULL)
             break;
-        at = s->info.end;
+        next_start = region->info.end;
     }
-    if (l->agree)
-        snprintf(l->why, l->len, "no region starts at the end key of another one (%zu bytes)",
-                 at.len);
-    l->agree = false;
+    if (cmp->agree)
+        snprintf(cmp->why, cmp->len, "no region starts at the end key of another one (%zu bytes)",
+                 next_start.len);
+    cmp->agree = false;
 }
 
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len)
 {
-    struct comparison l = { .c = c, .why = why, .len = len, .agree = true };
-    for (; l.at < sim_cluster_config(c)->nodes && l.agree; l.at++) {
-        l.node = sim_cluster_node(c, l.at);
-        if (l.node == NULL) {
-            snprintf(why, len, "n%u is not up", l.at + 1);
+    struct comparison cmp = { .c = c, .why = why, .len = len, .agree = true };
+    for (; cmp.node_index < sim_cluster_config(c)->nodes && cmp.agree; cmp.node_index++) {
+        cmp.node = sim_cluster_node(c, cmp.node_index);
+        if (cmp.node == NULL) {
+            snprintf(why, len, "n%u is not up", cmp.node_index + 1);
             return false;
         }
-        region_each(node_regions(l.node), compare_region, &l);
+        region_each(node_regions(cmp.node), compare_region, &cmp);
     }
-    check_gaps(&l);
-    check_voters(&l);
-    return l.agree;
+    check_gaps(&cmp);
+    check_voters(&cmp);
+    return cmp.agree;
 }
 
 /* ---- Changes ------------------------------------------------------------------------------------------------- */
@@ -187,33 +190,33 @@ static bool allocate_ids(struct sim_cluster *c, unsigned n, uint64_t *ret)
 bool replicas_split(struct sim_cluster *c, unsigned node, struct prng *prng)
 {
     struct region_info info;
-    uint64_t new_ids[RAFT_MAX_PEERS + 1];
+    uint64_t new_ids[RAFT_MAX_PEERS + 1]; /* of the new region, then of its peers */
     unsigned key = (unsigned)prng_below(prng, KEYS);
-    char text[16];
+    char encoded_key[16];
     if (!random_led_region(c, node, prng, &info))
         return false;
     if (!allocate_ids(c, (unsigned)info.peer_count + 1, new_ids))
         return false;
-    store_u32_be((uint8_t *)text, 1); /* namespace of the workload's keys */
-    int len = snprintf(text + 4, sizeof text - 4, "k%02u", key);
+    store_u32_be((uint8_t *)encoded_key, 1); /* namespace of the workload's keys */
+    int len = snprintf(encoded_key + 4, sizeof encoded_key - 4, "k%02u", key);
     return region_split(node_regions(sim_cluster_node(c, node)), info.id, epoch_of(&info),
-                        bytes_from(text, 4 + (size_t)len), new_ids[0], new_ids + 1,
+                        bytes_from(encoded_key, 4 + (size_t)len), new_ids[0], new_ids + 1,
                         (unsigned)info.peer_count, NULL) == ERR_OK;
 }
 
 bool replicas_split_at(struct sim_cluster *c, struct bytes key)
 {
     struct region_info info = { 0 };
-    uint64_t new_ids[RAFT_MAX_PEERS + 1];
-    unsigned at = 0, nodes = sim_cluster_config(c)->nodes;
-    while (at < nodes &&
-           (!sim_cluster_is_up(c, at) ||
-            region_info_at(node_regions(sim_cluster_node(c, at)), key, &info) != ERR_OK ||
+    uint64_t new_ids[RAFT_MAX_PEERS + 1]; /* of the new region, then of its peers */
+    unsigned leader = 0, nodes = sim_cluster_config(c)->nodes;
+    while (leader < nodes &&
+           (!sim_cluster_is_up(c, leader) ||
+            region_info_at(node_regions(sim_cluster_node(c, leader)), key, &info) != ERR_OK ||
             !info.leads))
-        at++;
-    return at < nodes && !bytes_equal(info.start, key) &&
+        leader++;
+    return leader < nodes && !bytes_equal(info.start, key) &&
            allocate_ids(c, (unsigned)info.peer_count + 1, new_ids) &&
-           region_split(node_regions(sim_cluster_node(c, at)), info.id, epoch_of(&info), key,
+           region_split(node_regions(sim_cluster_node(c, leader)), info.id, epoch_of(&info), key,
                         new_ids[0], new_ids + 1, (unsigned)info.peer_count, NULL) == ERR_OK;
 }
 
@@ -235,18 +238,20 @@ static uint64_t store_without_replica(const struct sim_cluster *c, const struct 
 bool replicas_move(struct sim_cluster *c, unsigned node, struct prng *prng)
 {
     struct region_info info;
-    bool keep = prng_chance(prng, 2, 3);
+    bool promote = prng_chance(prng, 2, 3);
     uint64_t random_bits = prng_u64(prng);
-    uint64_t number;
-    if (!random_led_region(c, node, prng, &info) || !allocate_ids(c, 1, &number))
+    uint64_t new_peer_id;
+    if (!random_led_region(c, node, prng, &info) || !allocate_ids(c, 1, &new_peer_id))
         return false;
-    struct region_peer_change change = { RAFT_CC_LEARNER, number, store_without_replica(c, &info) };
-    const struct region_peer_info *any = &info.peers[random_bits % info.peer_count];
-    if (change.store == 0 && any->id != info.peer_id)
-        change = (struct region_peer_change){ RAFT_CC_LEARNER, any->id, 0 };
+    struct region_peer_change change = { RAFT_CC_LEARNER, new_peer_id,
+                                         store_without_replica(c, &info) };
+    const struct region_peer_info *random_peer = &info.peers[random_bits % info.peer_count];
+    /* every store has a replica: demotes a random peer, unless it is the leader */
+    if (change.store == 0 && random_peer->id != info.peer_id)
+        change = (struct region_peer_change){ RAFT_CC_LEARNER, random_peer->id, 0 };
     for (unsigned i = 0; i < info.peer_count; i++)
         if (info.peers[i].learner)
-            change = (struct region_peer_change){ keep ? RAFT_CC_VOTER : RAFT_CC_REMOVE,
+            change = (struct region_peer_change){ promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE,
                                                   info.peers[i].id, 0 };
     return region_change_peers(node_regions(sim_cluster_node(c, node)), info.id, epoch_of(&info),
                                &change, 1, NULL) == ERR_OK;
@@ -275,7 +280,7 @@ bool replicas_merge(struct sim_cluster *c, unsigned node, struct prng *prng)
         return false;
     region_each(node_regions(sim_cluster_node(c, node)), find_right, &n);
     uint64_t leader = n.right.leader_store, own_store = node + 1;
-    if (n.right.id == 0 || leader == 0)
+    if (n.right.id == 0 || leader == 0) /* no neighbour on this node, or its leader is unknown */
         return false;
     if (leader == own_store)
         return region_merge(node_regions(sim_cluster_node(c, node)), left.id, epoch_of(&left),

@@ -14,10 +14,10 @@
 static const uint64_t step_ns = 20 * MS;
 /* How long the stages after the last fault may take. Election timeouts are 1 to 2 s, so there is time for many
  * elections. */
-static const uint64_t start_ns = 60 * SECOND;   /* until all nodes are up */
-static const uint64_t settle_ns = 20 * SECOND;  /* always this long: load without faults */
-static const uint64_t request_ns = 40 * SECOND; /* until no operation is in flight */
-static const uint64_t compare_ns = 90 * SECOND; /* until the replicas are equal */
+static const uint64_t all_up_timeout_ns = 60 * SECOND;  /* until all nodes are up */
+static const uint64_t settle_ns = 20 * SECOND;          /* always this long: load without faults */
+static const uint64_t idle_timeout_ns = 40 * SECOND;    /* until no operation is in flight */
+static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas are equal */
 
 enum { CLIENTS = 3 };
 
@@ -46,9 +46,9 @@ static void fail(struct run *r, const char *fmt, ...)
 /* Returns true if the run has failed. An error that the workload has found makes it fail. */
 static bool failed(struct run *r)
 {
-    const char *fault = workload_error(r->load);
-    if (fault != NULL)
-        fail(r, "%s", fault);
+    const char *error = workload_error(r->load);
+    if (error != NULL)
+        fail(r, "%s", error);
     return r->ret->verdict == RUN_FAILED;
 }
 
@@ -101,19 +101,19 @@ static unsigned first_down(const struct run *r)
     return i;
 }
 
-/* Runs until all nodes are up. Returns false after start_ns. */
+/* Runs until all nodes are up. Returns false after all_up_timeout_ns. */
 static bool wait_until_up(struct run *r)
 {
-    uint64_t end = sim_cluster_now(r->cluster) + start_ns;
+    uint64_t end = sim_cluster_now(r->cluster) + all_up_timeout_ns;
     while (first_down(r) < r->plan->nodes && sim_cluster_now(r->cluster) < end)
         sim_cluster_run(r->cluster, step_ns);
     return first_down(r) == r->plan->nodes;
 }
 
-/* Runs until no operation is in flight. Returns false after request_ns. */
+/* Runs until no operation is in flight. Returns false after idle_timeout_ns. */
 static bool wait_until_idle(struct run *r)
 {
-    uint64_t end = sim_cluster_now(r->cluster) + request_ns;
+    uint64_t end = sim_cluster_now(r->cluster) + idle_timeout_ns;
     while (workload_in_flight(r->load) > 0 && sim_cluster_now(r->cluster) < end)
         sim_cluster_run(r->cluster, step_ns);
     return workload_in_flight(r->load) == 0;
@@ -130,10 +130,10 @@ static void check_endpoint(struct run *r, unsigned endpoint)
              workload_probe_failures(r->load));
 }
 
-/* Checks that all replicas become equal within compare_ns. No client writes any more. */
+/* Checks that all replicas become equal within compare_timeout_ns. No client writes any more. */
 static void compare_replicas(struct run *r)
 {
-    uint64_t end = sim_cluster_now(r->cluster) + compare_ns;
+    uint64_t end = sim_cluster_now(r->cluster) + compare_timeout_ns;
     char why[256];
     while (!replicas_agree(r->cluster, why, sizeof why)) {
         if (sim_cluster_now(r->cluster) >= end) {
@@ -145,7 +145,7 @@ static void compare_replicas(struct run *r)
 }
 
 /* After all faults have ended, all nodes must start and serve, and their replicas must become equal. */
-static void heal(struct run *r)
+static void check_after_faults(struct run *r)
 {
     if (!wait_until_up(r)) {
         unsigned i = first_down(r);
@@ -193,7 +193,7 @@ static void check_void(struct run *r)
         snprintf(ret->why, sizeof ret->why,
                  "%" PRIu64 " operations were acknowledged, fewer than %" PRIu64,
                  ret->ops.acknowledged, required);
-    else if (faults == 0 && (r->plan->faults.allowed & ret->swarm) != 0)
+    else if (faults == 0 && (r->plan->faults.allowed & ret->swarm) != 0) /* faults were planned */
         snprintf(ret->why, sizeof ret->why, "no fault took effect");
     else
         return;
@@ -230,7 +230,7 @@ void run_one(const struct run_plan *plan, const struct run_output *output, struc
     set_up(&r);
     run_load(&r);
     if (!failed(&r))
-        heal(&r);
+        check_after_faults(&r);
     collect(&r);
     if (!failed(&r))
         check_history(&r);

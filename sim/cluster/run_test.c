@@ -20,14 +20,14 @@ TEST(run_hash_depends_only_on_the_seed)
 {
     uint64_t hashes[6];
     for (uint64_t i = 0; i < 6; i++) {
-        struct run_plan plan = make_plan(1 + i / 2, 1, 60, "all");
+        struct run_plan plan = make_plan(1 + i / 2, /* nodes */ 1, /* seconds */ 60, "all");
         struct run_result r;
         run_one(&plan, &silent, &r);
         if (r.verdict != RUN_PASSED)
             fail_msg("flotilla sim --seed %lu --nodes 1 --minutes 1: %s", (unsigned long)plan.seed,
                      r.why);
         hashes[i] = r.hash;
-        if (i % 2 == 1)
+        if (i % 2 == 1) /* the second run of a seed */
             CHECK(hashes[i] == hashes[i - 1]);
         else if (i > 0)
             CHECK(hashes[i] != hashes[i - 1]);
@@ -38,7 +38,7 @@ TEST(run_hash_depends_only_on_the_seed)
 TEST(run_with_three_nodes_passes_and_repeats)
 {
     for (uint64_t seed = 1; seed <= 3; seed++) {
-        struct run_plan plan = make_plan(seed, 3, 60, "all");
+        struct run_plan plan = make_plan(seed, /* nodes */ 3, /* seconds */ 60, "all");
         struct run_result a, b;
         run_one(&plan, &silent, &a);
         if (a.verdict != RUN_PASSED)
@@ -51,7 +51,7 @@ TEST(run_with_three_nodes_passes_and_repeats)
 /* Tracing and logging do not change a run. */
 TEST(run_is_unchanged_by_tracing)
 {
-    struct run_plan plan = make_plan(4, 1, 30, "all");
+    struct run_plan plan = make_plan(4, /* nodes */ 1, /* seconds */ 30, "all");
     struct run_result a, b;
     char *text = NULL, *events = NULL;
     size_t len = 0, events_len = 0;
@@ -72,7 +72,7 @@ TEST(run_is_unchanged_by_tracing)
 
 TEST(run_without_faults_passes_and_is_not_void)
 {
-    struct run_plan plan = make_plan(5, 1, 60, "none");
+    struct run_plan plan = make_plan(5, /* nodes */ 1, /* seconds */ 60, "none");
     struct run_result r;
     run_one(&plan, &silent, &r);
     CHECK_EQ(r.verdict, RUN_PASSED);
@@ -86,7 +86,8 @@ TEST(run_detects_lost_acknowledged_writes)
 {
     unsigned failed = 0;
     for (uint64_t seed = 1; seed <= 6; seed++) {
-        struct run_plan plan = make_plan(seed, 1, 600, "power,blackout,effect,lie");
+        struct run_plan plan =
+            make_plan(seed, /* nodes */ 1, /* seconds */ 600, "power,blackout,effect,lie");
         struct run_result r;
         run_one(&plan, &silent, &r);
         failed += r.verdict == RUN_FAILED;
@@ -99,7 +100,7 @@ TEST(run_with_a_skipped_attack_keeps_the_others)
 {
     char *text[2] = { NULL, NULL };
     for (unsigned i = 0; i < 2; i++) {
-        struct run_plan plan = make_plan(6, 1, 120, "all");
+        struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "all");
         size_t len = 0;
         struct run_output out = { .trace = open_memstream(&text[i], &len), .log = LOGGER_ERROR };
         struct run_result r;
@@ -108,6 +109,7 @@ TEST(run_with_a_skipped_attack_keeps_the_others)
         run_one(&plan, &out, &r);
         fclose(out.trace);
     }
+    /* compares the lines with which the two traces announce each attack */
     unsigned compared = 0;
     for (unsigned attack = 0; attack < 30; attack++) {
         char prefix[12], *at[2], line[2][100];

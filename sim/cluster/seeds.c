@@ -82,17 +82,18 @@ static bool find_fault(const char *name, size_t len, unsigned *ret)
 
 bool seeds_parse_faults(const char *list, uint64_t *ret, char bad[32])
 {
+    /* a list that begins with an exclusion starts from all kinds */
     uint64_t set = list[0] == '-' ? NEMESIS_ALL : 0;
     for (const char *at = list; *at != '\0';) {
         size_t len = strcspn(at, ",");
-        bool off = at[0] == '-';
+        bool excluded = at[0] == '-';
         unsigned kind;
         if (len == 3 && memcmp(at, "all", 3) == 0) {
             set = NEMESIS_ALL;
         } else if (len == 4 && memcmp(at, "none", 4) == 0) {
             set = 0;
-        } else if (find_fault(at + off, len - off, &kind)) {
-            set = off ? set & ~(UINT64_C(1) << kind) : set | UINT64_C(1) << kind;
+        } else if (find_fault(at + excluded, len - excluded, &kind)) {
+            set = excluded ? set & ~(UINT64_C(1) << kind) : set | UINT64_C(1) << kind;
         } else {
             snprintf(bad, 32, "%.*s", (int)len, at);
             return false;
@@ -146,11 +147,11 @@ static void print_skipped(const struct nemesis_plan *p, FILE *out)
 static void print_allowed(uint64_t allowed, FILE *out)
 {
     const char *separator = " --faults ";
-    if (allowed == NEMESIS_ALL)
+    if (allowed == NEMESIS_ALL) /* the default */
         return;
     if (allowed == 0)
         fprintf(out, "%snone", separator);
-    if ((allowed & NEMESIS_ALL) == NEMESIS_ALL) {
+    if ((allowed & NEMESIS_ALL) == NEMESIS_ALL) { /* all, and some on-demand kinds */
         fprintf(out, "%sall", separator);
         allowed &= ~NEMESIS_ALL;
         separator = ",";
@@ -308,6 +309,7 @@ static void shrink_time(struct shrinker *s)
 /* Leaves out the kinds of attack that the seed does not use. Then tries to leave out each of the others. */
 static void shrink_kinds(struct shrinker *s)
 {
+    /* the swarm is unknown, and 0, if the run's process ended without a result */
     s->plan.faults.allowed &= s->result.swarm != 0 ? s->result.swarm : NEMESIS_ALL;
     for (unsigned i = 0; i < NEMESIS_KINDS; i++) {
         struct run_plan smaller = s->plan;
@@ -414,6 +416,7 @@ int seeds_run(const struct seeds_plan *plan, FILE *out)
             plan->first.seed);
     print_command(&plan->first, out);
     fputc('\n', out);
+    /* `children` is a ring of the running processes; they are awaited in the order of their seeds */
     while (ended < plan->count && sum.failed < FAILURES_MAX) {
         for (; started < plan->count && started < ended + jobs; started++) {
             struct run_plan p = plan->first;

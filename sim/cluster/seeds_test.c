@@ -11,7 +11,7 @@ TEST(seeds_parse_lists_of_faults)
     CHECK(seeds_parse_faults("none", &set, bad));
     CHECK_EQ(set, 0);
     CHECK(seeds_parse_faults("kill,power", &set, bad));
-    CHECK_EQ(set, 3);
+    CHECK_EQ(set, 3); /* these are the kinds 0 and 1 */
     CHECK(seeds_parse_faults("-kill,-power", &set, bad));
     CHECK_EQ(set, NEMESIS_ALL & ~UINT64_C(3));
     CHECK(seeds_parse_faults("all,lie", &set, bad));
@@ -24,11 +24,11 @@ TEST(seeds_parse_lists_of_attacks)
 {
     struct nemesis_plan plan = { 0 };
     CHECK(seeds_parse_skip("0,5,62-65", &plan));
-    CHECK_EQ(plan.skipped[0], UINT64_C(3) << 62 | 33);
-    CHECK_EQ(plan.skipped[1], 3);
+    CHECK_EQ(plan.skipped[0], UINT64_C(3) << 62 | 33); /* bits 62 and 63; 33 has the bits 0 and 5 */
+    CHECK_EQ(plan.skipped[1], 3);                      /* attacks 64 and 65 */
     CHECK(!seeds_parse_skip("x", &plan));
     CHECK(!seeds_parse_skip("5-3", &plan));
-    CHECK(!seeds_parse_skip("1024", &plan));
+    CHECK(!seeds_parse_skip("1024", &plan)); /* NEMESIS_ATTACKS_MAX */
     CHECK(!seeds_parse_skip("1;2", &plan));
 }
 
@@ -73,6 +73,7 @@ TEST(seeds_shrink_a_failure_to_one_command)
     CHECK(smaller != NULL);
     char line[500];
     snprintf(line, sizeof line, "%.*s", (int)strcspn(smaller, "\n"), smaller);
+    /* the lying disk causes the failure, so it stays; kinds that play no part in it are gone */
     CHECK_CONTAINS(line, "lie");
     CHECK(strstr(line, "chop") == NULL && strstr(line, "clock") == NULL);
     free(text);

@@ -20,28 +20,28 @@ static void request_done(struct sim_client_op *op)
     container_of(op, struct request, op)->done = true;
 }
 
-/* Sends an operation of a client, first to the node `endpoint`. `a` must exist until the operation has ended. */
-static void send(struct sim_cluster *c, unsigned client, struct request *a,
+/* Sends an operation of a client, first to the node `endpoint`. `request` must exist until the operation has ended. */
+static void send(struct sim_cluster *c, unsigned client, struct request *request,
                  enum sim_client_kind kind, struct bytes value, unsigned endpoint)
 {
-    *a = (struct request){ .op = { .kind = kind,
-                                   .key = BYTES("k"),
-                                   .value = value,
-                                   .count = 1,
-                                   .timeout_ns = 60 * SECOND,
-                                   .done = request_done } };
+    *request = (struct request){ .op = { .kind = kind,
+                                         .key = BYTES("k"),
+                                         .value = value,
+                                         .count = 1,
+                                         .timeout_ns = 60 * SECOND,
+                                         .done = request_done } };
     sim_client_set_leader(sim_cluster_client(c, client), endpoint);
-    sim_client_send(sim_cluster_client(c, client), &a->op);
+    sim_client_send(sim_cluster_client(c, client), &request->op);
 }
 
 static uint64_t get_timestamp(struct sim_cluster *c, unsigned client, unsigned endpoint)
 {
-    struct request a;
-    send(c, client, &a, SIM_CLIENT_TSO, (struct bytes){ 0 }, endpoint);
-    for (int i = 0; i < 60000 && !a.done; i++)
+    struct request request;
+    send(c, client, &request, SIM_CLIENT_TSO, (struct bytes){ 0 }, endpoint);
+    for (int i = 0; i < 60000 && !request.done; i++)
         sim_cluster_run(c, MS);
-    CHECK(a.done && a.op.outcome == SIM_CLIENT_DONE);
-    return a.op.first;
+    CHECK(request.done && request.op.outcome == SIM_CLIENT_DONE);
+    return request.op.first;
 }
 
 static struct sim_cluster *start(uint64_t seed)
@@ -55,7 +55,7 @@ static struct sim_cluster *start(uint64_t seed)
     return c;
 }
 
-static bool leads(struct sim_cluster *c, unsigned node)
+static bool leads_region_1(struct sim_cluster *c, unsigned node)
 {
     return region_leads(node_regions(sim_cluster_node(c, node)), REGION_SYSTEM, NULL);
 }
@@ -63,7 +63,7 @@ static bool leads(struct sim_cluster *c, unsigned node)
 static unsigned find_leader(struct sim_cluster *c)
 {
     unsigned i = 0;
-    while (i < 3 && !leads(c, i))
+    while (i < 3 && !leads_region_1(c, i))
         i++;
     CHECK(i < 3);
     return i;
@@ -96,21 +96,21 @@ static void change_leader_twice(uint64_t seed, uint64_t delay_ms)
     unsigned a = find_leader(c), b = (a + 1) % 3;
     sim_cluster_set_wall_offset(c, a, -(int64_t)(150 * MS));
     sim_cluster_run(c, 5 * SECOND);
-    CHECK(leads(c, a));
-    uint64_t last = get_timestamp(c, 1, a), next;
+    CHECK(leads_region_1(c, a));
+    uint64_t last = get_timestamp(c, /* client */ 1, a), next;
     sim_cluster_run(c, 2 * SECOND);
     sim_world_stall_lane(sim_cluster_world(c, a), ENV_LANE_APPLY, SECOND);
-    send(c, 0, &large_write, SIM_CLIENT_PUT, bytes_from(value, sizeof value), a);
+    send(c, /* client */ 0, &large_write, SIM_CLIENT_PUT, bytes_from(value, sizeof value), a);
     sim_cluster_run(c, 30 * MS);
-    send(c, 1, &waiting, SIM_CLIENT_TSO, (struct bytes){ 0 }, a);
+    send(c, /* client */ 1, &waiting, SIM_CLIENT_TSO, (struct bytes){ 0 }, a);
     sim_cluster_run(c, 20 * MS);
     transfer_leadership(c, a, b);
     sim_cluster_run(c, delay_ms * MS);
     for (int i = 0; i < 100; i++, last = next, sim_cluster_run(c, 2 * MS))
-        CHECK((next = get_timestamp(c, 2, b)) > last);
+        CHECK((next = get_timestamp(c, /* client */ 2, b)) > last);
     transfer_leadership(c, b, a);
     for (int i = 0; i < 20; i++, last = next)
-        CHECK((next = get_timestamp(c, 2, a)) > last);
+        CHECK((next = get_timestamp(c, /* client */ 2, a)) > last);
     for (int i = 0; i < 30 && !(large_write.done && waiting.done); i++)
         sim_cluster_run(c, SECOND);
     CHECK(large_write.done && waiting.done);
@@ -128,24 +128,24 @@ TEST(d45_tso_timestamps_grow_across_changes_of_leader)
 /* Gets a timestamp, and returns by how many milliseconds it is ahead of the clients' clocks, which are right. */
 static int64_t ahead_ms(struct sim_cluster *c, unsigned endpoint)
 {
-    uint64_t first = get_timestamp(c, 0, endpoint);
+    uint64_t first = get_timestamp(c, /* client */ 0, endpoint);
     return (int64_t)tso_physical(first) - (int64_t)(env_wall(sim_cluster_client_env(c, 0)) / MS);
 }
 
-/* Moves the clock of the leader by `by` ns. Timestamps must stay close to the right time. */
-static void check_with_wrong_clock(int64_t by)
+/* Moves the clock of the leader by `offset_ns`. Timestamps must stay close to the right time. */
+static void check_with_wrong_clock(int64_t offset_ns)
 {
     struct sim_cluster *c = start(1);
-    unsigned a = find_leader(c);
-    CHECK(llabs(ahead_ms(c, a)) < 1000);
-    sim_cluster_set_wall_offset(c, a, by);
+    unsigned leader = find_leader(c);
+    CHECK(llabs(ahead_ms(c, leader)) < 1000);
+    sim_cluster_set_wall_offset(c, leader, offset_ns);
     /* at once, before the other stores have noticed the wrong clock */
-    CHECK(llabs(ahead_ms(c, a)) < 1000);
+    CHECK(llabs(ahead_ms(c, leader)) < 1000);
     for (int i = 0; i < 10; i++, sim_cluster_run(c, SECOND))
-        CHECK(llabs(ahead_ms(c, a)) < 1500);
-    sim_cluster_set_wall_offset(c, a, 0);
+        CHECK(llabs(ahead_ms(c, leader)) < 1500);
+    sim_cluster_set_wall_offset(c, leader, 0);
     sim_cluster_run(c, 60 * SECOND);
-    CHECK(llabs(ahead_ms(c, a)) < 1000);
+    CHECK(llabs(ahead_ms(c, leader)) < 1000);
     sim_cluster_free(c);
 }
 

@@ -185,6 +185,7 @@ static void make_scan(struct slot *s, enum sim_client_kind kind, unsigned key)
     while (++key < end);
     snprintf(s->end, sizeof s->end, "k%02u", key);
     s->op.end = BYTES(s->end);
+    /* with a limit of 2 rows, the page may end before the end key */
     s->op.count = prng_chance(&s->w->prng, 1, 4) ? 2 : 100;
 }
 
@@ -249,12 +250,13 @@ static void choose_staleness(struct slot *s, enum sim_client_kind kind)
         s->op.at = writes_recent_stamp(s->w->writes, prng_below(prng, STAMPS_BACK_MAX));
 }
 
+/* Returns a random kind of operation, with the weights of the plan. */
 static enum sim_client_kind choose_kind(struct workload *w)
 {
-    unsigned all = 0, kind = 0;
+    unsigned total_weight = 0, kind = 0;
     for (unsigned i = 0; i < SIM_CLIENT_KINDS; i++)
-        all += w->plan.weight[i];
-    for (uint64_t at = prng_below(&w->prng, all); at >= w->plan.weight[kind]; kind++)
+        total_weight += w->plan.weight[i];
+    for (uint64_t at = prng_below(&w->prng, total_weight); at >= w->plan.weight[kind]; kind++)
         at -= w->plan.weight[kind];
     return (enum sim_client_kind)kind;
 }
@@ -289,15 +291,16 @@ static void probe_next(struct workload *w)
     struct slot *s = &w->probe;
     if (w->probe_step == w->probe_end)
         return;
-    unsigned at = w->probe_step++;
+    unsigned step = w->probe_step++;
     s->op.expected = 0;
     s->op.conditional = false;
     s->op.count = 1;
     s->op.timeout_ns = 5 * SECOND;
-    if (at < 3)
-        start_op(s, first_requests[at], w->plan.keys); /* a key that only the probe uses */
+    /* after the first requests, each key takes two steps */
+    if (step < 3)
+        start_op(s, first_requests[step], w->plan.keys); /* a key that only the probe uses */
     else
-        start_op(s, at % 2 == 1 ? SIM_CLIENT_GET : SIM_CLIENT_CAS_GET, (at - 3) / 2);
+        start_op(s, step % 2 == 1 ? SIM_CLIENT_GET : SIM_CLIENT_CAS_GET, (step - 3) / 2);
 }
 
 /* A request of the probe has ended: sends the next one, or a failed one again until w->probe_until. The first request
@@ -318,6 +321,7 @@ void workload_probe(struct workload *w, unsigned endpoint, bool all_keys)
     w->probe_until = sim_cluster_now(w->cluster) + PROBE_NS;
     sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), endpoint);
     w->probe_step = w->probe_failures = 0;
+    /* three first requests; with `all_keys` also two reads of each key, the probe's own included */
     w->probe_end = all_keys ? 3 + 2 * (w->plan.keys + 1) : 3;
     probe_next(w);
 }
@@ -343,18 +347,19 @@ enum linear_verdict workload_check(struct workload *w, struct buf *why)
     struct linear_report report;
     enum linear_verdict verdict =
         linear_check(w->history, &(struct linear_options){ .explanations = 1 }, &report);
-    size_t bad = 0;
+    size_t failed_keys = 0;
+    /* explains only the first key that has not passed, and counts the others */
     for (size_t i = 0; i < report.count; i++) {
         const struct linear_register *r = &report.registers[i];
-        if (r->verdict == LINEAR_YES || bad++ > 0)
+        if (r->verdict == LINEAR_YES || failed_keys++ > 0)
             continue;
         (void)!buf_printf(why, "%s %.*s: %s (%zu operations; times in ns)\n%.*s",
                           r->versioned ? "versioned key" : "key", (int)r->key.len,
                           (const char *)r->key.data, linear_verdict_name(r->verdict), r->operations,
                           (int)r->why.len, r->why.len > 0 ? (const char *)r->why.data : "");
     }
-    if (bad > 1)
-        (void)!buf_printf(why, "and %zu more registers\n", bad - 1);
+    if (failed_keys > 1)
+        (void)!buf_printf(why, "and %zu more registers\n", failed_keys - 1);
     linear_report_free(&report);
     return verdict;
 }
@@ -385,12 +390,12 @@ unsigned workload_in_flight(const struct workload *w)
 
 void workload_plan_random(struct workload_plan *p, struct prng *prng)
 {
-    static const unsigned values[] = { 0, 40, 40, 300, 300, 3000 };
+    static const unsigned value_max_choices[] = { 0, 40, 40, 300, 300, 3000 };
     memset(p, 0, sizeof *p);
     p->slots = (unsigned)prng_range(prng, 1, 4);
     p->keys = (unsigned)prng_range(prng, 2, 16);
     p->hot = prng_chance(prng, 1, 3) ? 70 : 0;
-    p->value_max = values[prng_below(prng, 6)];
+    p->value_max = value_max_choices[prng_below(prng, 6)];
     for (unsigned i = 0; i < SIM_CLIENT_KINDS; i++)
         p->weight[i] = (unsigned)prng_range(prng, 1, 10);
     /* About ten operations a second over all clients: thousands in ten minutes. */
@@ -424,7 +429,7 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
                         prng_below(&w->prng, 2 * plan->think_ns));
     }
     for (unsigned i = 0; i < clients && i < plan->numbered; i++)
-        sim_client_number_writes(sim_cluster_client(c, i), seed / 2 + i + 1);
+        sim_client_number_writes(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
     slot_init(w, &w->probe, 0, w->slot_count);
     w->probe.is_probe = true;
     return w;

@@ -77,12 +77,12 @@ static struct bytes value_of(char out[2048], uint32_t writer, uint64_t op)
 {
     int len = snprintf(out, 2048, "%u.%" PRIu64 ".", writer, op);
     uint64_t random = op * 0x9e3779b97f4a7c15u + writer;
-    size_t more = (size_t)(random >> 33) % 1500;
-    for (size_t i = 0; i < more; i++) {
+    size_t random_len = (size_t)(random >> 33) % 1500;
+    for (size_t i = 0; i < random_len; i++) {
         random = random * 6364136223846793005u + 1442695040888963407u;
         out[(size_t)len + i] = (char)(random >> 56);
     }
-    return bytes_from(out, (size_t)len + more);
+    return bytes_from(out, (size_t)len + random_len);
 }
 
 /* Does operation number `op` of a writer, and waits until it is durable. */
@@ -99,7 +99,8 @@ static err_t run_operation(struct storage *store, uint32_t round, uint32_t write
         return storage_put_raw(store, NAMESPACE, slot_key(key, round, writer, cycle), bytes, e);
     case SWAP_COUNTER: {
         struct storage_result result = { 0 };
-        err_t rc = storage_cas(store, NAMESPACE, counter_key(key, round, writer), cycle, bytes,
+        err_t rc = storage_cas(store, NAMESPACE, counter_key(key, round, writer),
+                               /* expected */ cycle, bytes,
                                /* want_current */ false, &result, e);
         storage_result_free(&result);
         return rc;
@@ -126,19 +127,20 @@ static uint64_t count_deleted(uint64_t done)
 
 /* ---- Writing ----------------------------------------------------------------------------------------------------- */
 
-/* `first`: what should fail first when the disk is full. "log": a new log segment, because the engine keeps its data in
- * memory for long. "flush": a flush of the engine, because enough log segments exist already. NULL: either. */
-static struct storage_config config_of(const char *dir, const char *first)
+/* Returns the config of the store. `fails_first`: what should fail first when the disk is full. "log": a new log
+ * segment, because the engine keeps its data in memory for long. "flush": a flush of the engine, because enough log
+ * segments exist already. NULL: either. */
+static struct storage_config config_of(const char *dir, const char *fails_first)
 {
-    bool log = first != NULL && strcmp(first, "log") == 0;
-    bool flush = first != NULL && strcmp(first, "flush") == 0;
+    bool log_fails = fails_first != NULL && strcmp(fails_first, "log") == 0;
+    bool flush_fails = fails_first != NULL && strcmp(fails_first, "flush") == 0;
     return (struct storage_config){
         .path = dir,
         .engine = &engine_rocks,
-        .engine_config = { .memtable_bytes = log ? 64 << 20 : 1 << 20,
+        .engine_config = { .memtable_bytes = log_fails ? 64 << 20 : 1 << 20,
                            .block_cache_bytes = 8 << 20 },
         .segment_bytes = 1 << 20,
-        .spare_segments = flush ? 8 : 1,
+        .spare_segments = flush_fails ? 8 : 1,
         .without_raft = true,
     };
 }
@@ -220,8 +222,8 @@ static void report_error(struct check *check, struct bytes key, const char *what
 
 /* Returns true if a raw key is as expected. If `exists`, it must have the value of operation `op`, otherwise it must be
  * absent. */
-static bool check_raw(struct check *check, struct bytes key, uint32_t writer, uint64_t op,
-                      bool exists)
+static bool raw_key_matches(struct check *check, struct bytes key, uint32_t writer, uint64_t op,
+                            bool exists)
 {
     char want[2048];
     struct buf have = { 0 };
@@ -237,34 +239,37 @@ static bool check_raw(struct check *check, struct bytes key, uint32_t writer, ui
 
 /* Returns true if all keys of a writer have the state after its first `done` operations. With `report` it prints the
  * first difference. */
-static bool check_state(struct check *check, uint32_t round, uint32_t writer, uint64_t done,
-                        bool report)
+static bool state_matches(struct check *check, uint32_t round, uint32_t writer, uint64_t done,
+                          bool report)
 {
     char name[48], want[2048];
-    uint64_t fresh = count_step(done, PUT_NEW), slots = count_step(done, OVERWRITE),
+    uint64_t new_puts = count_step(done, PUT_NEW), overwrites = count_step(done, OVERWRITE),
              version = count_step(done, SWAP_COUNTER), deleted = count_deleted(done);
-    for (uint64_t cycle = 0; cycle < fresh + 2; cycle++) {
+    /* the new keys, and the next two, which must not exist yet */
+    for (uint64_t cycle = 0; cycle < new_puts + 2; cycle++) {
         struct bytes key = fresh_key(name, round, writer, cycle);
-        bool exists = cycle >= deleted && cycle < fresh;
-        if (!check_raw(check, key, writer, cycle * STEPS + PUT_NEW, exists)) {
+        bool exists = cycle >= deleted && cycle < new_puts;
+        if (!raw_key_matches(check, key, writer, cycle * STEPS + PUT_NEW, exists)) {
             if (report)
                 report_error(check, key,
-                             cycle < deleted ? "deleted, but present"
-                             : cycle < fresh ? "lost"
-                                             : "never written, but present");
+                             cycle < deleted    ? "deleted, but present"
+                             : cycle < new_puts ? "lost"
+                                                : "never written, but present");
             return false;
         }
     }
+    /* each overwritten key must have the value of the last cycle that wrote it */
     for (uint64_t slot = 0; slot < SLOTS; slot++) {
         struct bytes key = slot_key(name, round, writer, slot);
-        uint64_t times = slots > slot ? (slots - slot + SLOTS - 1) / SLOTS : 0;
-        uint64_t cycle = times > 0 ? (times - 1) * SLOTS + slot : 0;
-        if (!check_raw(check, key, writer, cycle * STEPS + OVERWRITE, times > 0)) {
+        uint64_t slot_writes = overwrites > slot ? (overwrites - slot + SLOTS - 1) / SLOTS : 0;
+        uint64_t cycle = slot_writes > 0 ? (slot_writes - 1) * SLOTS + slot : 0;
+        if (!raw_key_matches(check, key, writer, cycle * STEPS + OVERWRITE, slot_writes > 0)) {
             if (report)
                 report_error(check, key, "not the last value written");
             return false;
         }
     }
+    /* the counter */
     struct buf have = { 0 };
     uint64_t have_version = 0;
     struct bytes key = counter_key(name, round, writer);
@@ -286,12 +291,12 @@ static void check_round(struct check *check, uint32_t round, const uint64_t done
 {
     for (uint32_t writer = 0; writer < WRITERS; writer++) {
         check->acked += done[writer];
-        if (check_state(check, round, writer, done[writer], /* report */ false))
+        if (state_matches(check, round, writer, done[writer], /* report */ false))
             continue;
-        if (check_state(check, round, writer, done[writer] + 1, /* report */ false))
+        if (state_matches(check, round, writer, done[writer] + 1, /* report */ false))
             check->in_flight++;
         else
-            (void)check_state(check, round, writer, done[writer], /* report */ true);
+            (void)state_matches(check, round, writer, done[writer], /* report */ true);
     }
 }
 
@@ -304,7 +309,7 @@ static err_t count_key(void *user, struct bytes key, uint64_t version, struct by
 }
 
 /* Counts all raw keys in the store. */
-static err_t scan_all(struct check *check, struct err *e)
+static err_t count_raw_keys(struct check *check, struct err *e)
 {
     struct buf from = { 0 };
     bool more = true;
@@ -350,32 +355,34 @@ static int read_acks(const char *path, uint32_t round, uint64_t done[WRITERS])
 
 /* Checks that the store has all acknowledged operations. `paths`: the acknowledgements of each round. Returns the exit
  * code. */
-static int run_check(struct storage *store, char **paths, int count)
+static int run_check(struct storage *store, char **paths, int rounds)
 {
     static uint64_t done[ROUNDS_MAX][WRITERS];
     struct check check = { .store = store };
     struct storage_stats stats;
     struct err e = { 0 };
     uint64_t min_keys = 0, max_keys = 0;
-    for (int round = 0; round < count; round++) {
+    for (int round = 0; round < rounds; round++) {
         int code = read_acks(paths[round], (uint32_t)round, done[round]);
         if (code != 0)
             return code;
         check_round(&check, (uint32_t)round, done[round]);
+        /* the raw keys that must exist: without the operation in flight (`min_keys`), and with it (`max_keys`) */
         for (uint32_t writer = 0; writer < WRITERS; writer++)
-            for (uint64_t more = 0; more < 2; more++) {
-                uint64_t ops = done[round][writer] + more, slots = count_step(ops, OVERWRITE);
-                uint64_t keys =
-                    count_step(ops, PUT_NEW) - count_deleted(ops) + (slots < SLOTS ? slots : SLOTS);
-                *(more == 0 ? &min_keys : &max_keys) += keys;
+            for (uint64_t in_flight = 0; in_flight < 2; in_flight++) {
+                uint64_t ops = done[round][writer] + in_flight,
+                         overwrites = count_step(ops, OVERWRITE);
+                uint64_t keys = count_step(ops, PUT_NEW) - count_deleted(ops) +
+                                (overwrites < SLOTS ? overwrites : SLOTS);
+                *(in_flight == 0 ? &min_keys : &max_keys) += keys;
             }
     }
-    if (scan_all(&check, &e) != ERR_OK) {
+    if (count_raw_keys(&check, &e) != ERR_OK) {
         fprintf(stderr, "power_store: scan: %s\n", e.msg);
         check.errors++;
     }
     /* For each writer, the operation in flight may have added or deleted a key. */
-    uint64_t slack = (uint64_t)count * WRITERS;
+    uint64_t slack = (uint64_t)rounds * WRITERS;
     if (check.keys + slack < min_keys || check.keys > max_keys + slack) {
         fprintf(stderr, "power_store: %" PRIu64 " keys in a scan, about %" PRIu64 " written\n",
                 check.keys, min_keys);
@@ -409,7 +416,7 @@ static int run_init(struct env *env, const char *dir)
     struct storage_ident ident = { .store_id = 1 };
     struct err e = { 0 };
     env_random(env, ident.cluster_id, sizeof ident.cluster_id);
-    ident.incarnation = env_random_u64(env) | 1;
+    ident.incarnation = env_random_u64(env) | 1; /* never 0 */
     if (storage_init(env, &config, &ident, NULL, &e) == ERR_OK)
         return 0;
     fprintf(stderr, "power_store: %s\n", e.msg);

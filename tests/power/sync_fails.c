@@ -15,17 +15,18 @@
 /* Returns true for the one sync that is to fail. */
 static bool is_to_fail(int fd)
 {
-    static atomic_long seen;
-    const char *part = getenv("SYNC_FAILS_PATH"), *at = getenv("SYNC_FAILS_AT");
+    static atomic_long counted_syncs;
+    const char *path_part = getenv("SYNC_FAILS_PATH"), *fail_at = getenv("SYNC_FAILS_AT");
     char link[64], path[PATH_MAX];
-    if (part == NULL || at == NULL)
+    if (path_part == NULL || fail_at == NULL)
         return false;
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t len = readlink(link, path, sizeof path - 1);
     if (len < 0)
         return false;
     path[len] = '\0';
-    return strstr(path, part) != NULL && atomic_fetch_add(&seen, 1) + 1 == atol(at);
+    return strstr(path, path_part) != NULL &&
+           atomic_fetch_add(&counted_syncs, 1) + 1 == atol(fail_at);
 }
 
 __attribute__((visibility("default"))) int fdatasync(int fd)
