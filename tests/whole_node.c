@@ -205,9 +205,8 @@ static void *writer_run(void *arg)
                                   .key = FLOTILLA_TEXT(key),
                                   .value = FLOTILLA_TEXT("v") };
         w->done = false;
-        if (flotilla_submit(db, &op, write_done, w, &e) != FLOTILLA_OK)
-            break;
-        while (!w->done)
+        w->code = flotilla_submit(db, &op, write_done, w, &e);
+        while (w->code == FLOTILLA_OK && !w->done)
             flotilla_wait(db, -1);
         if (w->code != FLOTILLA_OK)
             break;

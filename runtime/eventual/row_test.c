@@ -43,7 +43,8 @@ TEST(eventual_row_refuses_other_bytes)
     bytes.data[EVENTUAL_ROW_HEAD - 1] = 1; /* a delete with a value */
     CHECK_EQ(buf_append(&bytes, BYTES("x")), ERR_OK);
     CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
-    memset(bytes.data, 0, 8); /* no stamp */
+    bytes.data[EVENTUAL_ROW_HEAD - 1] = 0; /* a put again, but without a stamp */
+    memset(bytes.data, 0, 8);
     CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
     CHECK_EQ(back.stamp, 9);
     buf_free(&bytes);

@@ -204,14 +204,14 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
     const struct net_handler *h = net_server_handler(s, f->method);
     uint64_t deadline =
         f->deadline_ms == 0 ? UINT64_MAX : c->read_at + (uint64_t)f->deadline_ms * 1000000u;
-    if (refuse_early(c, f, h, deadline)) {
+    bool refused = refuse_early(c, f, h, deadline);
+    struct net_call *call = refused ? NULL : call_new(s);
+    if (call == NULL) {
+        if (!refused)
+            respond_status(c, f->method, f->request_id, ERR_NOMEM, "no memory; nothing was done",
+                           0);
         if (h != NULL && h->secret && c->in != NULL)
             wipe(c->in, f->body);
-        return;
-    }
-    struct net_call *call = call_new(s);
-    if (call == NULL) {
-        respond_status(c, f->method, f->request_id, ERR_NOMEM, "no memory; nothing was done", 0);
         return;
     }
     *call = (struct net_call){ .conn = c,
