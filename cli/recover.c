@@ -1,6 +1,6 @@
 /* flotilla recover: brings back regions whose majority is lost for good.
  *
- *                                                             commands to the nodes (node/recover_commands.h)
+ *                                                             commands to the nodes (node/commands/recover_commands.h)
  *   1. ask each store that is left for its replicas           recover.inspect
  *   2. make a plan (recover_plan.h), and ask the user to confirm it
  *   3. have the chosen replicas apply their whole logs        recover.commit
@@ -459,7 +459,7 @@ static void add_key(struct buf *out, struct bytes hex)
         abort();
 }
 
-/* Appends the line of a plan with which a node recovers a region (node/recover_commands.h). */
+/* Appends the line of a plan with which a node recovers a region (node/commands/recover_commands.h). */
 static void add_region(struct buf *out, const struct recover_plan *plan,
                        const struct recover_region *x)
 {

@@ -24,8 +24,8 @@ int flotilla_console_eval(struct flotilla *db, const char *text, const char *for
                           uint32_t budget_ms, volatile sig_atomic_t *cancel,
                           struct flotilla_output *ret, struct flotilla_error *error);
 
-/* Makes a join token that is valid for `ttl_s` seconds (runtime/node/enroll.h). `gateway`: only a gateway can join with
- * it. The caller frees `*token` with flotilla_free(). */
+/* Makes a join token that is valid for `ttl_s` seconds (runtime/node/access/enroll.h). `gateway`: only a gateway can
+ * join with it. The caller frees `*token` with flotilla_free(). */
 int flotilla_console_token(struct flotilla *db, uint64_t ttl_s, bool gateway, char **token,
                            struct flotilla_error *error);
 

@@ -1,3 +1,13 @@
+# Sets `ret` to the name of a test within its layer: kv/kv_test.c is kv_test, and hashed/page_test.c is hashed_page_test.
+function(test_name source ret)
+  get_filename_component(folder ${source} DIRECTORY)
+  get_filename_component(name ${source} NAME_WE)
+  if(folder AND NOT name MATCHES "^${folder}_")
+    set(name ${folder}_${name})
+  endif()
+  set(${ret} ${name} PARENT_SCOPE)
+endfunction()
+
 # A layer is one static library that sees the face headers of the layers it names in USES and nothing else.
 # A header is included as "layer/face.h": a symbolic link farm per layer in the build tree makes that the only way.
 #
@@ -35,8 +45,7 @@ function(add_layer name)
     return()
   endif()
   foreach(test IN LISTS L_TESTS)
-    string(REGEX REPLACE "\\.c$" "" t ${test})
-    string(REPLACE "/" "_" t ${t})
+    test_name(${test} t)
     add_executable(${name}_${t} ${test})
     target_include_directories(${name}_${t} PRIVATE ${sees} ${CMAKE_CURRENT_SOURCE_DIR})
     target_link_libraries(${name}_${t} PRIVATE ${me} layer_test ${L_TEST_LINKS} Threads::Threads)

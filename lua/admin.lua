@@ -1,7 +1,7 @@
 -- Admin verbs: one registry for the command line, the console, its completion and its help.
 --
 -- A verb is { name, alias, role, args, doc, example, run }. `alias` is an older name, which still works. `role` is only
--- shown by help: runtime/node/access.c decides who may run a verb. run(arguments, host) is called after the arguments
+-- shown by help: runtime/node/access/access.c decides who may run a verb. run(arguments, host) is called after the arguments
 -- are checked against `args` (lib/args.lua). host.call(name, arguments) sends a request to the node and returns the
 -- result. A new verb needs no other change if the node already knows its requests.
 

@@ -78,7 +78,7 @@ case $out in *Access-Control*) failed 'another site may read it' ;; esac
 case_of 'metrics of the alerts and the dashboard'
 http 1 /metrics >"$tmp/metrics"
 # exported only while a client's certificate expires soon
-grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
+grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/monitoring/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
 names=$(grep -ohE '\b(flotilla|raft|assertions)_[a-z_]+' config/monitoring/* | sort -u)
 for name in $names; do
     checks=$((checks + 1))

@@ -91,8 +91,8 @@ local function check_header(file)
   if not file.text:match('#pragma once') then bad(file.path, 1, 'a header begins with #pragma once') end
 end
 
--- Functions declared in runtime/<layer>/<file>.h must begin with the name of the file or the layer. A few headers may
--- also use these prefixes:
+-- Functions declared in runtime/<layer>/<file>.h must begin with the name of the file, its folder or the layer. A few
+-- headers may also use these prefixes:
 local other_prefixes = {
   ['runtime/config/schema_check.h'] = { 'config' },
   ['runtime/base/codec.h'] = { 'load', 'put', 'store', 'take', 'varint' },
@@ -100,9 +100,11 @@ local other_prefixes = {
   ['runtime/storage/command.h'] = { 'storage' }, ['runtime/uv/world.h'] = { 'world' },
 }
 local function check_names(file)
-  local layer, stem = file.path:match('^runtime/([%w_]+)/([%w_]+)%.h$')
-  if not layer or stem:match('_fixture$') then return end -- test fixtures have prefixes of their own
+  local layer, folder, stem = file.path:match('^runtime/([%w_]+)/([%w_/]-)([%w_]+)%.h$')
+  -- test fixtures, and the interpreter of Raft's test scripts, have prefixes of their own
+  if not layer or stem:match('_fixture$') or file.path:match('^runtime/raft/script/') then return end
   local prefixes = { layer, (stem:gsub('_int$', '')) }
+  if folder ~= '' then prefixes[#prefixes + 1] = folder:sub(1, -2) end
   for _, more in ipairs(other_prefixes[file.path] or {}) do prefixes[#prefixes + 1] = more end
   for n, line in lines(file.text) do
     -- A declaration at the start of a line: type words, perhaps stars, a name, an opening parenthesis.

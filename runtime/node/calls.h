@@ -8,7 +8,7 @@
 #include "env/env.h"
 #include "net/rpc.h"
 #include "region/region.h"
-#include "slow.h"
+#include "monitoring/slow.h"
 
 enum { NODE_METHODS_MAX = 64, NODE_CODES = 64 };
 enum { NODE_LOST_MS = 50 }; /* suggested pause before a retry while the leader is not known */

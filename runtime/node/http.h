@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "env/env.h"
-#include "web.h"
+#include "web/web.h"
 
 struct node_http;
 

@@ -144,7 +144,7 @@ static bool has_known_arguments(const struct http_request *r)
     return true;
 }
 
-/* Makes a QueryAssertionsRequest (assertion_query.c has its fields). Returns 0, or the HTTP status of the error in
+/* Makes a QueryAssertionsRequest (assertions/query.c has its fields). Returns 0, or the HTTP status of the error in
  * `out`. */
 static unsigned make_query(const struct http_request *r, struct buf *out)
 {
@@ -292,7 +292,7 @@ void http_assertions_put_found(struct bytes in, struct value *map)
     value_put_u64(value_set(map, "shard"), shard);
 }
 
-/* Converts a QueryAssertionsResponse (assertion_query.c has its fields) to JSON, and returns the HTTP status. */
+/* Converts a QueryAssertionsResponse (assertions/query.c has its fields) to JSON, and returns the HTTP status. */
 static unsigned answer_query(const struct http_request *r, struct bytes in, struct buf *out)
 {
     struct value *page = value_new(VALUE_MAP), *list = value_new(VALUE_LIST),

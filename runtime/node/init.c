@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/container.h"
-#include "join.h"
+#include "cluster/join.h"
 #include "node_int.h"
 #include "pd/version.h"
 #include "region/meta.h"

@@ -7,7 +7,7 @@
 #include "assert/assertion_row.h"
 #include "base/container.h"
 #include "base/pb.h"
-#include "hashed.h"
+#include "hashed/hashed.h"
 #include "pd/version.h"
 #include "region/lost_majority.h"
 

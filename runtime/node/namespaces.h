@@ -36,7 +36,7 @@ struct node_namespace_create {
     /* borrowed until `done`; mode: "strong" (also if empty), "eventual", "hash:64" or "assertion:64" */
     struct bytes name, mode;
     /* Lua text, which the caller has checked; empty: none. With mode "eventual" it is the merge function
-     * (eventual_function.c), with "hash" and "assertion" the shard function (sharding.h) */
+     * (eventual/function.c), with "hash" and "assertion" the shard function (sharding.h) */
     struct bytes function;
     /* The namespace is for a restore. Backups leave it out until RestoreEnd has given it its final name. */
     bool restoring;

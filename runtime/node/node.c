@@ -1,17 +1,17 @@
 #include "node_int.h"
-#include "recover_commands.h"
+#include "commands/recover_commands.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "pd_client.h"
-#include "backend.h"
+#include "cluster/pd_client.h"
+#include "kv/backend.h"
 #include "ballast.h"
 #include "base/codec.h"
 #include "base/container.h"
 #include "config/load.h"
-#include "store_check.h"
+#include "cluster/store_check.h"
 #include "tls/tls.h"
 
 #define MS                UINT64_C(1000000)

@@ -22,7 +22,7 @@
 #include "base/pb.h"
 #include "node_int.h"
 #include "pd/version.h"
-#include "run_operators.h"
+#include "cluster/run_operators.h"
 
 #define SECOND UINT64_C(1000000000)
 enum { STAMPS = 3 }; /* timestamps that an OP_TSO requests */

@@ -1,9 +1,9 @@
 /* Users and what they may do.
  *
- *   row !pd|users in the system region --heartbeat responses--> every node, which checks its clients (node/access.h)
+ *   row !pd|users in the system region --heartbeat responses--> every node, which checks its clients (node/access/access.h)
  *
- * A user is recognised by the common name of a certificate, or by a password (node/login.h). All users are in one row,
- * so a node always receives all of them together. While there are no users, no rights are checked. */
+ * A user is recognised by the common name of a certificate, or by a password (node/access/login.h). All users are in
+ * one row, so a node always receives all of them together. While there are no users, no rights are checked. */
 #pragma once
 
 #include "base/arena.h"

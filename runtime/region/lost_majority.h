@@ -11,7 +11,7 @@
  * 2. After a crash the store has either the old meta or the new one. With the old one the region still has no leader:
  *    repeat the recovery.
  * 3. If a lost store came back, its replica and other old ones could elect a second leader. So the nodes refuse this
- *    store (node/recover_commands.h). */
+ *    store (node/commands/recover_commands.h). */
 #pragma once
 
 #include "region/region.h"

@@ -13,7 +13,7 @@
 #define REFRESH_NS UINT64_C(30000000000)
 #define DAY_NS     (UINT64_C(24) * 3600 * 1000000000)
 /* So many days before a certificate expires, the log warns. They are the same as for the alerts of the web page
- * (node/web_alerts.c). */
+ * (node/web/alerts.c). */
 enum { CERTIFICATE_DAYS = 7, AUTHORITY_DAYS = 60, CLIENT_DAYS = 31 };
 
 static bool is_unix(const char *address)

@@ -1,0 +1,373 @@
+#include "revoked.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "access.h"
+#include "base/units.h"
+#include "commands/cluster_commands.h"
+#include "pd/check_proposal.h"
+#include "node_int.h"
+#include "tls/own_certificate.h"
+#include "tls/tls.h"
+
+/* After this time without a heartbeat a gateway counts as stopped. */
+#define GATEWAY_NS (10 * UINT64_C(1000000000))
+
+/* A store or gateway. `peer`: address and certificate with which it has sent its last heartbeat. */
+struct member {
+    uint64_t store;
+    uint64_t last_heartbeat; /* env_now() */
+    struct env_peer peer;
+};
+struct node_revoked {
+    struct node *node;
+    struct member *members;
+    size_t count;
+};
+
+struct node_revoked *node_revoked_new(struct node *n)
+{
+    struct node_revoked *r = calloc(1, sizeof *r);
+    if (r == NULL)
+        abort(); /* not even memory for a small struct */
+    r->node = n;
+    return r;
+}
+
+void node_revoked_free(struct node_revoked *r)
+{
+    if (r != NULL)
+        free(r->members);
+    free(r);
+}
+
+static struct tls_revocation to_tls_revocation(const struct pd_revocation *one)
+{
+    struct tls_revocation r = { .until = (int64_t)(one->time_ms / 1000) };
+    snprintf(r.name, sizeof r.name, "%s", one->name);
+    snprintf(r.serial, sizeof r.serial, "%s", one->serial);
+    return r;
+}
+
+void node_revoked_apply(const struct node *n)
+{
+    const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
+    if (n->options.tls == NULL)
+        return;
+    struct tls_revocation *items = calloc(all->count + 1, sizeof *items);
+    if (items == NULL)
+        abort(); /* no memory for at most PD_REVOKED_MAX items */
+    for (size_t i = 0; i < all->count; i++)
+        items[i] = to_tls_revocation(&all->items[i]);
+    tls_revoke(n->options.tls, items, all->count);
+    free(items);
+}
+
+/* ---- Who uses a certificate ----------------------------------------------------------------- */
+
+/* Returns false for a removed store, and for a gateway that has stopped. */
+static bool is_member(const struct node_revoked *r, const struct member *m)
+{
+    const struct pd_store *s =
+        pd_metadata_find_store(node_pd_client_metadata(r->node->pd_client), m->store);
+    return s != NULL ? s->desired_state != PD_STORE_REMOVED
+                     : env_now(r->node->env) - m->last_heartbeat < GATEWAY_NS;
+}
+
+void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_peer *peer)
+{
+    size_t at = 0, kept = 0;
+    if (!peer->is_node)
+        return;
+    while (at < r->count && r->members[at].store != store)
+        at++;
+    if (at == r->count) { /* a new member; former members are removed first */
+        for (size_t i = 0; i < r->count; i++)
+            if (is_member(r, &r->members[i]))
+                r->members[kept++] = r->members[i];
+        struct member *more = realloc(r->members, (kept + 1) * sizeof *more);
+        if (more == NULL)
+            abort(); /* no memory for a small struct */
+        r->members = more;
+        r->count = kept + 1;
+        at = kept;
+    }
+    r->members[at] = (struct member){ store, env_now(r->node->env), *peer };
+}
+
+/* Returns true if the certificate of a node with this address has this name. The name is the address, cut after
+ * PD_REVOKED_NAME bytes, the limit of X.509. */
+static bool is_name_of(const char *name, const char *address)
+{
+    return strncmp(address, name, PD_REVOKED_NAME) == 0;
+}
+
+/* Returns true if `one` revokes the certificate of the peer. */
+static bool revokes_peer(const struct node *n, const struct pd_revocation *one,
+                         const struct env_peer *peer)
+{
+    return one->serial[0] != '\0' ? tls_peer_has_shown(n->options.tls, peer->address, one->serial)
+                                  : strcmp(one->name, peer->name) == 0;
+}
+
+/* Returns true if an administrator has removed the store. The placement driver knows it at once, the metadata of this
+ * node only after its next heartbeat. */
+static bool is_removed(const struct node *n, uint64_t store)
+{
+    struct pd_view view;
+    struct err e = { 0 };
+    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+        return false;
+    const struct pd_store_view *s = pd_check_find_store(&view, store);
+    return s != NULL && strcmp(s->state, "removed") == 0;
+}
+
+/* Returns a store that uses a certificate revoked by `one`, or a store whose address is the revoked name; 0: there is
+ * none. A gateway with a gateway's certificate does not count: no data depends on it, and otherwise nobody could revoke
+ * a stolen certificate while the thief uses it. */
+static uint64_t find_store_that_uses(const struct node_revoked *revoked,
+                                     const struct pd_revocation *one)
+{
+    const struct node *n = revoked->node;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct tls_revocation revocation = to_tls_revocation(one);
+    if (tls_revokes_own(n->options.tls, &revocation))
+        return n->node_id;
+    for (size_t i = 0; i < revoked->count; i++)
+        if (!revoked->members[i].peer.is_gateway &&
+            revokes_peer(n, one, &revoked->members[i].peer) &&
+            is_member(revoked, &revoked->members[i]) && !is_removed(n, revoked->members[i].store))
+            return revoked->members[i].store;
+    /* Only for a revocation by name: also stores that have sent no heartbeat to this node. */
+    for (size_t i = 0; i < m->store_count && one->serial[0] == '\0'; i++)
+        if (m->stores[i].desired_state != PD_STORE_REMOVED &&
+            is_name_of(one->name, m->stores[i].address) && !is_removed(n, m->stores[i].id))
+            return m->stores[i].id;
+    return 0;
+}
+
+/* ---- Commands ------------------------------------------------------------------------------- */
+
+/* Refuses the command if the cluster does not make its certificates itself. */
+static err_t check_authority(const struct node *n, struct err *e)
+{
+    struct tls_directory d;
+    tls_directory_paths(n->config.data_dir, &d);
+    if (n->options.tls != NULL && strcmp(n->config.tls.ca_file, d.authority) == 0)
+        return ERR_OK;
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   config_has_tls(&n->config)
+                       ? "this cluster does not make its certificates: revoke them with your own "
+                         "authority, and name its revocation list in tls.crl_file of every node"
+                       : "this cluster does not encrypt, so it has no certificates");
+}
+
+/* Reads a serial number in any form that programs print: "0a:1b" or "0A1B". Returns false if it is malformed. */
+static bool read_serial(struct bytes in, char ret[PD_REVOKED_SERIAL + 1])
+{
+    char digits[PD_REVOKED_SERIAL + 1];
+    size_t len = 0, odd;
+    for (size_t i = 0; i < in.len; i++) {
+        if (in.data[i] == ':' || (len == 0 && in.data[i] == '0'))
+            continue; /* a separator, or a leading zero */
+        if (!isxdigit(in.data[i]) || len == PD_REVOKED_SERIAL)
+            return false;
+        digits[len++] = (char)toupper(in.data[i]);
+    }
+    /* An odd number of digits gets a leading zero, because OpenSSL prints serial numbers in whole bytes. */
+    odd = len % 2;
+    if (len == 0)
+        return false;
+    snprintf(ret, PD_REVOKED_SERIAL + 1, "%s%.*s", odd ? "0" : "", (int)len, digits);
+    return true;
+}
+
+/* Reads the argument `name` or `serial`; exactly one of them must be given. The revocation gets the present time. */
+static err_t read_revocation(const struct node *n, const struct value *arguments,
+                             struct pd_revocation *ret, struct err *e)
+{
+    const struct bytes none = BYTES("");
+    struct bytes name = value_get_bytes(arguments, "name", none),
+                 serial = value_get_bytes(arguments, "serial", none);
+    *ret = (struct pd_revocation){ .time_ms = node_wall_ms(n) };
+    if ((name.len > 0) == (serial.len > 0))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "name the certificates: either by their name, or one by its serial number");
+    if (serial.len > 0)
+        return read_serial(serial, ret->serial)
+                   ? ERR_OK
+                   : err_set(e, ERR_INVALID_ARGUMENT,
+                             "a serial number has 1 to %d hexadecimal digits, as openssl x509 "
+                             "-noout -serial -in FILE prints them",
+                             PD_REVOKED_SERIAL);
+    if (memchr(name.data, 0, name.len) != NULL)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a certificate has no zero bytes");
+    /* a longer name is cut, like a long address in a node's certificate: see is_name_of() */
+    snprintf(ret->name, sizeof ret->name, "%.*s", (int)name.len, (const char *)name.data);
+    return ERR_OK;
+}
+
+static err_t refuse_own_certificate(struct err *e)
+{
+    return err_set(e, ERR_FAILED_PRECONDITION,
+                   "that is your own certificate, and you would lose access at once: revoke it on "
+                   "the machine of a store, where you can make another one with flotilla cert "
+                   "user");
+}
+
+err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments, struct err *e)
+{
+    char serial[PD_REVOKED_SERIAL + 1], address[sizeof(struct env_peer){ 0 }.address];
+    struct node_sender sender = node_access_sender(arguments);
+    if (n->options.tls == NULL || sender.kind != NODE_SENDER_USER ||
+        !read_serial(value_get_bytes(arguments, "serial", BYTES("")), serial))
+        return ERR_OK;
+    snprintf(address, sizeof address, "%.*s", (int)sender.address.len,
+             (const char *)sender.address.data);
+    return tls_peer_has_shown(n->options.tls, address, serial) ? refuse_own_certificate(e) : ERR_OK;
+}
+
+/* Refuses to revoke a certificate that a store uses, or the sender's own name. */
+static err_t check_not_in_use(const struct node *n, const struct value *arguments,
+                              const struct pd_revocation *one, struct err *e)
+{
+    struct node_sender sender = node_access_sender(arguments);
+    uint64_t store = find_store_that_uses(n->revoked, one);
+    if (store != 0)
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "store %llu of this cluster uses that certificate. If the store is lost or "
+                       "stolen, remove it first: flotilla store remove %llu. If it stays: note the "
+                       "serial number of tls/node.pem in its data directory, remove that file, "
+                       "restart the store, and revoke the number",
+                       (unsigned long long)store, (unsigned long long)store);
+    if (sender.kind == NODE_SENDER_USER && one->name[0] != '\0' &&
+        bytes_equal(sender.name, BYTES(one->name)))
+        return refuse_own_certificate(e);
+    return ERR_OK;
+}
+
+static void put_revocation(const struct pd_revocation *one, struct value *ret)
+{
+    char time[UNITS_TEXT_MAX];
+    bool by_number = one->serial[0] != '\0';
+    units_print_time((int64_t)one->time_ms, time);
+    value_put_map(ret);
+    value_put_text(value_set(ret, "certificates"), by_number ? one->serial : one->name);
+    value_put_text(value_set(ret, "by"), by_number ? "serial number" : "name");
+    value_put_text(value_set(ret, "made_until"), time);
+}
+
+/* Looks for a gateway at `address` whose certificate has another name: a gateway that has moved keeps the certificate
+ * with its old address. Returns that name; NULL: there is no such gateway. */
+static const char *find_moved_gateway_name(const struct node *n, const char *address)
+{
+    const struct node_revoked *revoked = n->revoked;
+    struct pd_view view;
+    struct err e = { 0 };
+    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+        return NULL;
+    for (size_t i = 0; i < view.store_count; i++)
+        for (size_t k = 0; is_name_of(address, view.stores[i].address) && k < revoked->count; k++)
+            if (revoked->members[k].store == view.stores[i].id &&
+                revoked->members[k].peer.is_gateway &&
+                strcmp(revoked->members[k].peer.name, address) != 0)
+                return revoked->members[k].peer.name;
+    return NULL;
+}
+
+/* Returns a note for the sender, who may have overlooked something; NULL: there is nothing to note. `text`: memory for
+ * the note. Sets `*known` to false if the name is probably wrong.
+ *
+ * The cluster does not know all certificates: `flotilla cert user` makes some without the cluster, and gateways that
+ * have stopped are forgotten. So the cluster revokes any name, and only notes that it does not know the name. While the
+ * list of users is empty, any name that is not an address may be that of a user, and gets no note. */
+static const char *find_note(const struct node *n, const struct pd_revocation *one, char *text,
+                             size_t size, bool *known)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    const char *moved_name = one->serial[0] == '\0' ? find_moved_gateway_name(n, one->name) : NULL;
+    if (one->serial[0] != '\0')
+        return NULL; /* only revocations by name get notes */
+    if (moved_name != NULL) {
+        *known = false;
+        snprintf(
+            text, size,
+            "the gateway there has moved, and its certificate has the name \"%s\": revoke that "
+            "to cut it off",
+            moved_name);
+        return text;
+    }
+    for (size_t i = 0; i < n->revoked->count; i++)
+        if (n->revoked->members[i].peer.is_gateway &&
+            strcmp(n->revoked->members[i].peer.name, one->name) == 0)
+            return NULL; /* the name of a gateway */
+    for (size_t i = 0; i < m->store_count; i++)
+        if (is_name_of(one->name, m->stores[i].address))
+            return "a store also has the authority's key: if its disk is in wrong hands, replace "
+                   "the authority";
+    if (m->users.count > 0 ? pd_users_find(&m->users, BYTES(one->name)) != NULL
+                           : strchr(one->name, ':') == NULL)
+        return NULL; /* the name of a user, or possibly so */
+    *known = false;
+    snprintf(text, size,
+             "no store, gateway or user of this cluster has the name \"%s\". A certificate with it "
+             "may exist all the same, so the name is revoked now. If it is wrong, run: flotilla "
+             "cert unrevoke %s",
+             one->name, one->name);
+    return text;
+}
+
+NODE_CLUSTER_COMMAND(cert_revoke)
+{
+    struct pd_revocation one;
+    err_t rc = check_authority(n, e);
+    if (rc == ERR_OK)
+        rc = read_revocation(n, arguments, &one, e);
+    if (rc == ERR_OK)
+        rc = check_not_in_use(n, arguments, &one, e);
+    if (rc == ERR_OK)
+        rc = pd_revoke(n->pd, &one, e);
+    if (rc != ERR_OK)
+        return rc;
+    put_revocation(&one, ret);
+    char text[240 + 2 * PD_REVOKED_NAME];
+    bool known = true;
+    const char *note = find_note(n, &one, text, sizeof text, &known);
+    if (!known)
+        value_put_bool(value_set(ret, "known"), false);
+    if (note != NULL)
+        value_put_text(value_set(ret, "note"), note);
+    *durable = true;
+    node_pd_service_wake_all(n); /* so that all stores receive the change at once */
+    return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(cert_unrevoke)
+{
+    struct pd_revocation one;
+    err_t rc = read_revocation(n, arguments, &one, e);
+    if (rc == ERR_OK)
+        rc = pd_unrevoke(n->pd, &one, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_map(ret);
+    value_put_text(value_set(ret, "accepted"), one.serial[0] != '\0' ? one.serial : one.name);
+    *durable = true;
+    node_pd_service_wake_all(n);
+    return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(cert_revoked)
+{
+    const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
+    (void)arguments, (void)durable;
+    err_t rc = check_authority(n, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_list(ret);
+    for (size_t i = 0; i < all->count; i++)
+        put_revocation(&all->items[i], value_add(ret));
+    return ERR_OK;
+}

@@ -1,0 +1,370 @@
+#include "users.h"
+
+#include <stdlib.h>
+
+#include "access.h"
+#include "assert/assertion_row.h"
+#include "audit.h"
+#include "base/container.h"
+#include "base/hex.h"
+#include "base/units.h"
+#include "commands/cluster_commands.h"
+#include "node_int.h"
+#include "pd/users.h"
+#include "pd/version.h"
+#include "users_copy.h"
+
+struct node_users {
+    struct node *node;
+    /* separate from that of the placement driver, because a pd_system runs only one write at a time */
+    struct pd_system system;
+    struct pd_user_writer *writer;
+};
+
+struct change_op {
+    struct pd_change change;
+    struct node *node;
+    struct node_cluster_request *request;
+    struct buf what;     /* the command as text, for the audit record */
+    struct buf imported; /* for user.import: the users of the backup, as a pd.Users */
+};
+
+/* ---- Users as text ------------------------------------------------------------------------ */
+
+/* Returns the name of a namespace; "*" for id 0, which stands for all; "?" if this node does not know it. */
+static const char *namespace_name(const struct node *n, uint32_t id)
+{
+    const struct storage_namespace *ns =
+        id != 0 ? node_pd_client_namespace_by_id(n->pd_client, id) : NULL;
+    return ns != NULL ? ns->name : id == 0 ? "*" : "?";
+}
+
+static void append(struct buf *out, struct bytes text)
+{
+    if (buf_append(out, text) != ERR_OK)
+        abort(); /* no memory for a line */
+}
+
+/* Writes { name, rights = "operate, write default, read orders a*", password = "yes" }. The password's hash is never
+ * shown. */
+static void describe_user(const struct node *n, const struct pd_user *user, struct value *ret)
+{
+    struct buf text = { 0 };
+    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1)
+        if ((user->rights & right) != 0) {
+            append(&text, BYTES(text.len > 0 ? ", " : ""));
+            append(&text, BYTES(pd_right_name(right)));
+        }
+    for (const struct pd_grant *g = user->grants; g < user->grants + user->grant_count; g++) {
+        append(&text, BYTES(text.len > 0 ? ", " : ""));
+        append(&text, BYTES(g->write ? "write " : "read "));
+        append(&text, BYTES(namespace_name(n, g->ns)));
+        if (g->prefix.len > 0) {
+            append(&text, BYTES(" "));
+            append(&text, g->prefix);
+            append(&text, BYTES("*"));
+        }
+    }
+    value_put_map(ret);
+    value_put_bytes(value_set(ret, "name"), user->name);
+    value_put_bytes(value_set(ret, "rights"), text.len > 0 ? buf_bytes(&text) : BYTES("none"));
+    value_put_text(value_set(ret, "password"), user->password.len > 0 ? "yes" : "no");
+    buf_free(&text);
+}
+
+/* ---- Changes ------------------------------------------------------------------------------ */
+
+/* Ends the request. After an error, frees request->result. */
+static void end_request(struct node_cluster_request *request, err_t rc)
+{
+    request->rc = rc;
+    if (rc != ERR_OK) {
+        value_free(request->result);
+        request->result = NULL;
+    }
+    request->done(request);
+}
+
+/* Called when a change was written or refused: ends the request. audit.add (PD_CHANGE_NONE) has no result. */
+static void change_ended(struct pd_change *c)
+{
+    struct change_op *op = container_of(c, struct change_op, change);
+    struct node *n = op->node;
+    struct node_cluster_request *request = op->request;
+    if (c->rc == ERR_OK && c->kind == PD_CHANGE_REMOVE) {
+        value_put_map(request->result);
+        value_put_bytes(value_set(request->result, "removed"), c->name);
+        value_put_text(
+            value_set(request->result, "checks"),
+            c->users->count > 0 ? "on" : "off: without users every certificate may do everything");
+    } else if (c->rc == ERR_OK && c->kind == PD_CHANGE_IMPORT) {
+        value_put_map(request->result);
+        value_put_u64(value_set(request->result, "users"), c->users->count);
+    } else if (c->rc == ERR_OK && c->kind != PD_CHANGE_NONE) {
+        describe_user(n, pd_users_find(c->users, c->name), request->result);
+    }
+    if (c->rc == ERR_OK && c->kind != PD_CHANGE_NONE)
+        node_pd_service_wake_all(n); /* so that all nodes receive the change at once */
+    if (c->rc == ERR_NOT_LEADER)
+        request->leader = node_pd_client_leader(n->pd_client);
+    request->error = c->error;
+    buf_free(&op->what);
+    buf_free(&op->imported);
+    err_t rc = c->rc;
+    free(op);
+    end_request(request, rc);
+}
+
+/* Reads the arguments `right`, `namespace` and `prefix` into `c`. Only the rights to keys, read and write, have a
+ * namespace and a prefix. */
+static err_t read_right(const struct node *n, const struct value *arguments, struct pd_change *c,
+                        struct err *e)
+{
+    const struct bytes none = { 0 };
+    struct bytes right = value_get_bytes(arguments, "right", none),
+                 ns_name = value_get_bytes(arguments, "namespace", none);
+    struct storage_namespace ns;
+    uint32_t buckets;
+    c->right = pd_right_of(right);
+    c->grant.write = bytes_equal(right, BYTES("write"));
+    c->grant.prefix = value_get_bytes(arguments, "prefix", BYTES(""));
+    if (c->right != 0 && (ns_name.len > 0 || c->grant.prefix.len > 0))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "\"%s\" is a right over the whole cluster: leave out namespace and prefix",
+                       pd_right_name(c->right));
+    if (c->right != 0)
+        return ERR_OK; /* a right over the whole cluster */
+    if (!c->grant.write && !bytes_equal(right, BYTES("read")))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "a right is read, write, policy, operate, audit or admin");
+    if (ns_name.len == 0)
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the rights read and write need a namespace: -n NAME, or -n '*' for all");
+    if (bytes_equal(ns_name, BYTES("*")))
+        return ERR_OK; /* c->grant.ns stays 0: all namespaces */
+    if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
+        return err_set(e, ERR_NOT_FOUND, "there is no namespace \"%.*s\"",
+                       (int)(ns_name.len < 80 ? ns_name.len : 80), (const char *)ns_name.data);
+    if (assertion_row_mode(ns.mode, &buckets) && c->grant.prefix.len > 0)
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "namespace \"%s\" is for assertions, which have no keys: leave out the prefix",
+            ns.name);
+    c->grant.ns = ns.id;
+    return ERR_OK;
+}
+
+/* Fills the audit record that is written together with the change. */
+static void fill_record(struct change_op *op, struct bytes command, const struct value *arguments)
+{
+    struct pd_audit_record *r = &op->change.record;
+    const struct bytes none = BYTES("");
+    if (op->change.kind == PD_CHANGE_NONE) { /* audit.add: the record is in the arguments */
+        *r = (struct pd_audit_record){ .time_ms = value_get_u64(arguments, "time_ms", 0),
+                                       .node = value_get_u64(arguments, "node", 0),
+                                       .who = value_get_bytes(arguments, "by", none),
+                                       .from = value_get_bytes(arguments, "from", none),
+                                       .what = value_get_bytes(arguments, "what", none),
+                                       .result = value_get_bytes(arguments, "result", none) };
+        return;
+    }
+    struct node_sender sender = node_access_sender(arguments);
+    node_audit_print(command, arguments, &op->what);
+    *r = (struct pd_audit_record){ .time_ms = node_wall_ms(op->node),
+                                   .node = op->node->node_id,
+                                   .who = sender.name,
+                                   .from = sender.address,
+                                   .what = buf_bytes(&op->what),
+                                   .result = BYTES("OK") };
+}
+
+/* Checks that no node runs a version without users: such a node would accept every client. */
+static err_t check_node_versions(struct node *n, struct err *e)
+{
+    struct pd_view view;
+    err_t rc = pd_check_version(n->pd, PD_VERSION_USERS, e);
+    if (rc == ERR_OK)
+        rc = pd_get_view(n->pd, &view, e);
+    for (size_t i = 0; rc == ERR_OK && i < view.store_count; i++) {
+        const struct pd_store_view *s = &view.stores[i];
+        if (strcmp(s->state, "gateway") == 0 && s->version < PD_VERSION_USERS)
+            rc =
+                err_set(e, ERR_UPGRADE_REQUIRED,
+                        "gateway %llu runs an earlier version, which does not check users: upgrade "
+                        "it first",
+                        (unsigned long long)s->id);
+    }
+    return rc;
+}
+
+/* For user.import: checks the versions of all nodes, and reads the users of the backup. */
+static err_t read_import(struct change_op *op, const struct value *arguments, struct err *e)
+{
+    struct node *n = op->node;
+    err_t rc = check_node_versions(n, e);
+    if (rc == ERR_OK)
+        rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, e);
+    if (rc == ERR_OK)
+        rc = node_users_parse(n, value_get_bytes(arguments, NODE_AUDIT_SECRETS, BYTES("")),
+                              &op->imported, e);
+    op->change.imported = buf_bytes(&op->imported);
+    return rc;
+}
+
+void node_users_change(struct node *n, struct bytes command, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    struct node_sender sender = node_access_sender(arguments);
+    struct change_op *op = calloc(1, sizeof *op);
+    if (op == NULL)
+        abort(); /* no memory for a small struct */
+    op->node = n;
+    op->request = request;
+    op->change =
+        (struct pd_change){ .kind = bytes_equal(command, BYTES("user.create"))   ? PD_CHANGE_CREATE
+                                    : bytes_equal(command, BYTES("user.remove")) ? PD_CHANGE_REMOVE
+                                    : bytes_equal(command, BYTES("user.grant"))  ? PD_CHANGE_GRANT
+                                    : bytes_equal(command, BYTES("user.revoke")) ? PD_CHANGE_REVOKE
+                                    : bytes_equal(command, BYTES("user.password"))
+                                        ? PD_CHANGE_PASSWORD
+                                    : bytes_equal(command, BYTES("user.import")) ? PD_CHANGE_IMPORT
+                                                                                 : PD_CHANGE_NONE,
+                            .name = value_get_bytes(arguments, "name", BYTES("")),
+                            .password = value_get_bytes(arguments, NODE_AUDIT_SECRET, BYTES("")),
+                            .by = sender.name,
+                            .is_trusted = sender.kind == NODE_SENDER_TRUSTED,
+                            .done = change_ended };
+    struct pd_change *c = &op->change;
+    err_t rc = ERR_OK;
+    if (c->kind == PD_CHANGE_CREATE)
+        rc = check_node_versions(n, &request->error);
+    else if (c->kind == PD_CHANGE_IMPORT)
+        rc = read_import(op, arguments, &request->error);
+    else if (c->kind == PD_CHANGE_PASSWORD)
+        rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, &request->error);
+    else if (c->kind == PD_CHANGE_GRANT || c->kind == PD_CHANGE_REVOKE)
+        rc = read_right(n, arguments, c, &request->error);
+    if (rc != ERR_OK) {
+        buf_free(&op->imported);
+        free(op);
+        end_request(request, rc);
+        return;
+    }
+    fill_record(op, command, arguments);
+    pd_users_change(n->users->writer, c);
+}
+
+/* ---- Reading ------------------------------------------------------------------------------ */
+
+/* The command user.list: returns all users, or only the one with the argument `name`. */
+NODE_CLUSTER_COMMAND(users)
+{
+    struct pd_users users;
+    (void)durable;
+    struct bytes name = value_get_bytes(arguments, "name", (struct bytes){ 0 });
+    err_t rc = pd_users_load(storage_system(n->store), &users, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_list(ret);
+    for (size_t i = 0; i < users.count; i++)
+        if (name.len == 0 || bytes_equal(name, users.items[i].name))
+            describe_user(n, &users.items[i], value_add(ret));
+    if (name.len > 0 && ret->count == 0)
+        rc = err_set(e, ERR_NOT_FOUND, "there is no user \"%.*s\": see flotilla user list",
+                     (int)(name.len < 80 ? name.len : 80), (const char *)name.data);
+    pd_users_free(&users);
+    return rc;
+}
+
+static void put_hash(struct value *v, const struct digest *hash)
+{
+    struct buf text = { 0 };
+    if (hex_encode(bytes_from(hash->bytes, sizeof hash->bytes), &text) != ERR_OK)
+        abort(); /* no memory for 64 characters */
+    value_put_bytes(v, buf_bytes(&text));
+    buf_free(&text);
+}
+
+/* Callback of pd_audit_each(): adds a record to the list `user`. */
+static void list_record(void *user, const struct pd_audit_record *r, const struct digest *hash)
+{
+    char time[UNITS_TEXT_MAX];
+    struct value *row = value_add(user);
+    units_print_time((int64_t)r->time_ms, time);
+    value_put_map(row);
+    value_put_u64(value_set(row, "number"), r->number);
+    value_put_text(value_set(row, "time"), time);
+    value_put_bytes(value_set(row, "who"), r->who);
+    value_put_bytes(value_set(row, "from"), r->from);
+    value_put_u64(value_set(row, "node"), r->node);
+    value_put_bytes(value_set(row, "what"), r->what);
+    value_put_bytes(value_set(row, "result"), r->result);
+    put_hash(value_set(row, "hash"), hash);
+}
+
+/* The command audit.list: returns the newest `limit` records. With the argument `before`, only records with lower
+ * numbers. */
+NODE_CLUSTER_COMMAND(audit)
+{
+    double limit = value_get_number(arguments, "limit", 20);
+    (void)durable;
+    value_put_list(ret);
+    return pd_audit_each(storage_system(n->store), value_get_u64(arguments, "before", 0),
+                         limit >= 1 ? (uint64_t)limit : 1, list_record, ret, e);
+}
+
+/* The command audit.verify: checks the hashes of all records. In the result, `broken` is the first wrong record. */
+NODE_CLUSTER_COMMAND(audit_verify)
+{
+    struct pd_audit_check c;
+    (void)arguments, (void)durable;
+    err_t rc = pd_audit_verify(storage_system(n->store), &c, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_map(ret);
+    value_put_bool(value_set(ret, "ok"), c.broken == 0);
+    value_put_u64(value_set(ret, "records"), c.next - c.first);
+    value_put_u64(value_set(ret, "first"), c.first);
+    value_put_u64(value_set(ret, "last"), c.next - 1);
+    if (c.broken != 0)
+        value_put_u64(value_set(ret, "broken"), c.broken);
+    put_hash(value_set(ret, "hash"), &c.hash);
+    return ERR_OK;
+}
+
+/* ---- Opening and closing ------------------------------------------------------------------ */
+
+struct node_users *node_users_new(struct node *n)
+{
+    struct node_users *u = calloc(1, sizeof *u);
+    if (u == NULL)
+        abort(); /* not even memory for a small struct */
+    u->node = n;
+    n->audit = node_audit_new(n);
+    n->calls.record = node_audit_call;
+    if (n->config.allow_remote && node_pd_client_metadata(n->pd_client)->users.count > 0)
+        logger_warn(n->log,
+                    "allow_remote lets everybody act as a node, whatever the rights of users "
+                    "are: remove it from the config");
+    u->system = pd_system_new(n->env, n->regions, n->store);
+    u->writer = pd_user_writer_new(n->env, &u->system);
+    return u;
+}
+
+void node_users_stop(struct node_users *u)
+{
+    if (u == NULL)
+        return;
+    node_audit_stop(u->node->audit);
+    pd_user_writer_stop(u->writer);
+}
+
+void node_users_free(struct node_users *u)
+{
+    if (u == NULL)
+        return;
+    node_audit_free(u->node->audit);
+    pd_user_writer_free(u->writer);
+    pd_system_free(&u->system);
+    free(u);
+}

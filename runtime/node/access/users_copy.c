@@ -1,0 +1,158 @@
+/* The commands user.export and user.import copy all users into a backup and back. Each user is
+ *
+ *   { name, rights, keys = { { namespace, write, prefix } }, password_hash }
+ *
+ * Namespaces are copied by name, because their ids differ in another cluster. */
+#include "users_copy.h"
+
+#include "commands/cluster_commands.h"
+#include "node_int.h"
+#include "cluster/pd_client.h"
+
+#define ALL "*" /* stands for all namespaces */
+
+/* ---- Writing ---- */
+
+/* Appends { namespace, write, prefix } to the list `keys` of a user. ERR_UNAVAILABLE: this node does not know the
+ * namespace yet, because it was created a moment ago. */
+static err_t put_grant(const struct node *n, const struct pd_grant *g, struct value *keys,
+                       struct err *e)
+{
+    const struct storage_namespace *ns =
+        g->ns != 0 ? node_pd_client_namespace_by_id(n->pd_client, g->ns) : NULL;
+    if (g->ns != 0 && ns == NULL)
+        return err_set(e, ERR_UNAVAILABLE, "namespace %u is not known yet: try again", g->ns);
+    struct value *one = value_add(keys);
+    value_put_map(one);
+    value_put_text(value_set(one, "namespace"), ns != NULL ? ns->name : ALL);
+    value_put_bool(value_set(one, "write"), g->write);
+    value_put_bytes(value_set(one, "prefix"), g->prefix);
+    return ERR_OK;
+}
+
+static err_t put_user(const struct node *n, const struct pd_user *user, struct value *ret,
+                      struct err *e)
+{
+    err_t rc = ERR_OK;
+    value_put_map(ret);
+    value_put_bytes(value_set(ret, "name"), user->name);
+    struct value *rights = value_set(ret, "rights");
+    value_put_list(rights);
+    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1)
+        if ((user->rights & right) != 0)
+            value_put_text(value_add(rights), pd_right_name(right));
+    struct value *keys = value_set(ret, "keys");
+    value_put_list(keys);
+    for (size_t i = 0; i < user->grant_count && rc == ERR_OK; i++)
+        rc = put_grant(n, &user->grants[i], keys, e);
+    value_put_bytes(value_set(ret, "password_hash"), user->password);
+    return rc;
+}
+
+NODE_CLUSTER_COMMAND(user_export)
+{
+    struct pd_users users;
+    (void)arguments, (void)durable;
+    err_t rc = pd_users_load(storage_system(n->store), &users, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_list(ret);
+    for (size_t i = 0; i < users.count && rc == ERR_OK; i++)
+        rc = put_user(n, &users.items[i], value_add(ret), e);
+    pd_users_free(&users);
+    return rc;
+}
+
+/* ---- Reading ---- */
+
+/* Returns the list in the field `key`; an empty value if the field is missing or no list. */
+static const struct value *list_of(const struct value *map, const char *key)
+{
+    static const struct value none;
+    const struct value *v = value_get(map, key);
+    return v != NULL && v->kind == VALUE_LIST ? v : &none;
+}
+
+static bool is_admin(const struct value *user)
+{
+    const struct value *rights = list_of(user, "rights");
+    for (size_t i = 0; i < rights->count; i++)
+        if (rights->items[i].kind == VALUE_BYTES &&
+            bytes_equal(buf_bytes(&rights->items[i].bytes), BYTES(pd_right_name(PD_RIGHT_ADMIN))))
+            return true;
+    return false;
+}
+
+static err_t add_grant(const struct node *n, struct pd_users *users, struct bytes user_name,
+                       const struct value *grant, struct err *e)
+{
+    struct bytes ns_name = value_get_bytes(grant, "namespace", BYTES(""));
+    struct pd_grant g = { .write = value_get_bool(grant, "write", false),
+                          .prefix = value_get_bytes(grant, "prefix", BYTES("")) };
+    struct storage_namespace ns;
+    if (!bytes_equal(ns_name, BYTES(ALL))) {
+        if (!node_pd_client_namespace_by_name(n->pd_client, ns_name, &ns))
+            return err_set(e, ERR_NOT_FOUND,
+                           "user \"%.*s\" has a right to namespace \"%.*s\", which does not exist: "
+                           "restore all namespaces first",
+                           (int)user_name.len, (const char *)user_name.data,
+                           (int)(ns_name.len < 80 ? ns_name.len : 80), (const char *)ns_name.data);
+        g.ns = ns.id;
+    }
+    return pd_users_grant(users, user_name, /* right */ 0, &g, e);
+}
+
+/* Sets the rights and the password of a user whom add_users() has added. */
+static err_t add_rights(const struct node *n, struct pd_users *users, const struct value *user,
+                        struct err *e)
+{
+    struct bytes name = value_get_bytes(user, "name", BYTES("")),
+                 password = value_get_bytes(user, "password_hash", BYTES(""));
+    const struct value *rights = list_of(user, "rights"), *keys = list_of(user, "keys");
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < rights->count && rc == ERR_OK; i++) {
+        const struct value *v = &rights->items[i];
+        uint32_t right = v->kind == VALUE_BYTES ? pd_right_of(buf_bytes(&v->bytes)) : 0;
+        rc = right != 0 ? pd_users_grant(users, name, right, /* grant */ NULL, e)
+                        : err_set(e, ERR_INVALID_ARGUMENT, "user \"%.*s\" has an unknown right",
+                                  (int)name.len, (const char *)name.data);
+    }
+    for (size_t i = 0; i < keys->count && rc == ERR_OK; i++)
+        rc = add_grant(n, users, name, &keys->items[i], e);
+    return rc == ERR_OK && password.len > 0 ? pd_users_set_password(users, name, password, e) : rc;
+}
+
+/* Adds users without their rights. `admins` true: only the administrators; false: only the other users. */
+static err_t add_users(struct pd_users *users, const struct value *list, bool admins, struct err *e)
+{
+    err_t rc = ERR_OK;
+    for (size_t i = 0; i < list->count && rc == ERR_OK; i++)
+        if (is_admin(&list->items[i]) == admins)
+            rc = pd_users_create(users, value_get_bytes(&list->items[i], "name", BYTES("")), e);
+    return rc;
+}
+
+err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret, struct err *e)
+{
+    struct value *list;
+    struct pd_users users = { 0 };
+    err_t rc = value_from_json(text, &list, e);
+    if (rc != ERR_OK)
+        return rc;
+    if (list->kind != VALUE_LIST)
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "this is no list of users");
+    else
+        /* administrators first, because pd_users_create() makes the first user an administrator */
+        rc = add_users(&users, list, /* admins */ true, e);
+    if (rc == ERR_OK && users.count == 0)
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "there is no administrator among the users");
+    if (rc == ERR_OK)
+        rc = add_users(&users, list, /* admins */ false, e);
+    for (size_t i = 0; rc == ERR_OK && i < list->count; i++)
+        rc = add_rights(n, &users, &list->items[i], e);
+    if (rc == ERR_OK)
+        pd_users_put(ret, &users);
+    value_free(list);
+    pd_users_free(&users);
+    return rc;
+}

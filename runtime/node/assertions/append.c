@@ -1,0 +1,419 @@
+/* Appends assertions: checks the records of a request, and sends the new ones to the leaders of their shards.
+ *
+ * Field numbers. AppendAssertionRequest: context 1, namespace_id 2, records 3. AppendAssertionResponse: status 1,
+ * results 2 { status 1, id 2, hlc 3, shard 4, duplicate 5, fault 6 }. */
+#include "assertions_int.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "base/container.h"
+#include "base/pb.h"
+#include "net/status.h"
+#include "node_int.h"
+
+enum {
+    RECORDS_MAX = 4096,  /* records in one request */
+    BYTES_MAX = 4 << 20, /* bytes of one request */
+    JOB_RECORDS_MIN = 8, /* fewest records of a job, except for the last job: 0.5 ms of work */
+    JOBS_PER_CORE = 2,   /* more than one, so that all cores end at about the same time */
+    MEAN_RECORDS = 1000, /* `check_ns` is the mean of about this many checks */
+};
+/* A request is refused if the check of all waiting records would take longer than QUEUE_NS. For a request of another
+ * node the limit is higher, QUEUE_FORWARDED_NS, because that node has already checked the records. It cannot be much
+ * higher: that node waits for only three seconds (fan_out.c). */
+#define QUEUE_NS           UINT64_C(1000000000)
+#define QUEUE_FORWARDED_NS UINT64_C(2000000000)
+
+struct check_job {
+    struct env_job job;
+    struct append *op;
+    uint32_t from, to; /* it checks the records [from, to) */
+    bool is_late;      /* the request's deadline passed before all these records were checked */
+};
+
+/* One append request, from its handler to its response. */
+struct append {
+    struct assertions_op base;
+    struct append_item *items;
+    struct check_job *jobs;
+    uint32_t running_jobs; /* number of `jobs` that have not ended */
+    bool is_late;          /* one of the jobs is late */
+    uint64_t queued;       /* env_now() when the jobs were started */
+    uint64_t hlc;          /* the client's stamp: the newest that it has seen; 0: none */
+};
+
+static struct append *append_of(struct fan_out *s)
+{
+    return container_of(s, struct append, base.fan_out);
+}
+
+/* ---- The request -------------------------------------------------------------------------- */
+
+static void append_free(struct append *op)
+{
+    assertions_op_end(&op->base);
+    free(op->items);
+    free(op->jobs);
+    free(op);
+}
+
+static void fail(struct append *op, err_t rc, const char *why)
+{
+    assertions_fail(&op->base, rc, why);
+    append_free(op);
+}
+
+/* Decodes the request: sets the client's stamp, the namespace, and an item for each record. */
+static err_t read_request(struct append *op, struct bytes body, struct err *e)
+{
+    struct fan_out *s = &op->base.fan_out;
+    struct bytes in = body;
+    struct pb_field f;
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            rc = assertions_read_context(f.bytes, &op->hlc, e);
+        else if (f.number == 2 && f.type == PB_VARINT)
+            s->ns = (uint32_t)f.value;
+        else if (f.number == 3 && f.type == PB_BYTES)
+            s->count++;
+    }
+    if (rc != ERR_OK)
+        return rc;
+    if (in.len != 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the request is malformed");
+    if (s->count == 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the request has no assertions: send at least one");
+    if (s->count > RECORDS_MAX || body.len > BYTES_MAX)
+        return err_set(
+            e, ERR_TOO_LARGE,
+            "%u assertions of %zu bytes: a request can have at most %d, of %d bytes; send several "
+            "requests",
+            s->count, body.len, RECORDS_MAX, BYTES_MAX);
+    op->items = calloc(s->count, sizeof *op->items);
+    if (op->items == NULL)
+        return err_set(e, ERR_RESOURCE_EXHAUSTED, "no memory for %u assertions", s->count);
+    uint32_t i = 0;
+    for (in = body; pb_next(&in, &f);)
+        if (f.number == 3 && f.type == PB_BYTES)
+            op->items[i++].record = f.bytes;
+    return ERR_OK;
+}
+
+/* ---- The response ------------------------------------------------------------------------- */
+
+static const char *error_text(err_t rc)
+{
+    switch (rc) {
+    case ERR_FAILED_PRECONDITION:
+        return "two regions have parts of the assertion's shard: merge them (flotilla region "
+               "merge)";
+    case ERR_UPGRADE_REQUIRED:
+        return "the store that leads the assertion's shard is of an earlier version: upgrade it";
+    case ERR_HLC_REFUSED:
+        return "the request's stamp is too far ahead of the clock of the store that leads the "
+               "assertion's shard: check the clocks";
+    case ERR_UNAVAILABLE:
+    case ERR_NOT_LEADER:
+        return "the assertion's shard has no leader, or it cannot be reached: submit the "
+               "assertion again";
+    case ERR_UNDETERMINED:
+        return "the assertion was written or forwarded, and not acknowledged: it may be stored; "
+               "submit it again";
+    default:
+        return "the assertion was not stored: submit it again";
+    }
+}
+
+/* Appends the AssertionResult of one record to the response. `scratch`: a buffer, passed in so that not every call
+ * allocates one. */
+static void put_result(struct buf *out, const struct append_item *item, err_t rc,
+                       struct buf *scratch)
+{
+    const char *text =
+        item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(rc);
+    buf_clear(scratch);
+    node_put_status(scratch, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text), 0);
+    if (item->has_id)
+        pb_append_bytes(scratch, 2, bytes_from(item->id.bytes, sizeof item->id.bytes));
+    pb_append_u64(scratch, 3, item->stamp);
+    pb_append_u64(scratch, 4, item->has_id ? item->bucket : 0);
+    pb_append_u64(scratch, 5, item->duplicate);
+    pb_append_u64(scratch, 6, item->fault);
+    pb_append_item(out, 2, buf_bytes(scratch));
+}
+
+/* Returns the result of a record. UNDETERMINED: an attempt had no answer and may still store the assertion, even if the
+ * last attempt was refused. Any other error means that nothing was stored. */
+static err_t result_of(const struct fan_out *s, uint32_t item)
+{
+    err_t rc = fan_out_outcome(s, item);
+    return rc != ERR_OK && fan_out_is_doubtful(s, item) ? ERR_UNDETERMINED : rc;
+}
+
+/* Called when every record is stored or refused. */
+static void send_response(struct fan_out *s)
+{
+    struct append *op = append_of(s);
+    struct buf reply = { 0 }, scratch = { 0 };
+    node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    for (uint32_t i = 0; i < s->count; i++)
+        put_result(&reply, &op->items[i], result_of(s, i), &scratch);
+    assertions_reply(&op->base, ERR_OK, &reply);
+    buf_free(&reply);
+    buf_free(&scratch);
+    append_free(op);
+}
+
+/* ---- Calls to other stores ---------------------------------------------------------------- */
+
+static uint16_t bucket_of(struct fan_out *s, uint32_t item)
+{
+    return append_of(s)->items[item].bucket;
+}
+
+static size_t weight_of(struct fan_out *s, uint32_t item)
+{
+    return append_of(s)->items[item].record.len;
+}
+
+static void write_here(struct fan_out_part *part)
+{
+    struct append *op = append_of(part->owner);
+    struct region_store *regions = op->base.owner->node->regions;
+    /* The new stamps must be above the client's stamp. assertions_append() has raised the clock to it only if other
+     * stores have confirmed this clock. */
+    if (op->hlc != 0 && region_leads(regions, part->region, NULL))
+        (void)!region_hlc_observe(regions, op->hlc, NULL);
+    assertions_write(op->base.owner, part, op->items);
+}
+
+static void encode_request(const struct fan_out_part *part, struct buf *body)
+{
+    struct append *op = append_of(part->owner);
+    const struct node *n = op->base.owner->node;
+    /* The leader's new stamps will be above `seen`: the time of this store, or the client's stamp if that is later. A
+     * gateway sends only the client's stamp, because no store checks the clock of a gateway. */
+    uint64_t now = config_is_gateway(&n->config) ? 0 : region_hlc_certain(n->regions);
+    uint64_t seen = op->hlc > now ? op->hlc : now;
+    /* a Context with only the stamp, its field 5 */
+    pb_append_head(body, 1, pb_u64_size(5, seen));
+    pb_append_u64(body, 5, seen);
+    pb_append_u64(body, 2, part->owner->ns);
+    for (uint32_t i = 0; i < part->count; i++)
+        pb_append_item(body, 3, op->items[part->items[i]].record);
+}
+
+/* Reads the leader's result for one record into `item`. Returns the code of its status; ERR_INTERNAL: the result is
+ * malformed. */
+static err_t read_result(struct bytes in, struct append_item *item)
+{
+    struct net_status status = { .code = ERR_INTERNAL };
+    struct pb_field f;
+    uint64_t stamp = 0, fault = 0;
+    bool duplicate = false;
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
+            return ERR_INTERNAL;
+        if (f.number == 3 && f.type == PB_VARINT)
+            stamp = f.value;
+        if (f.number == 5 && f.type == PB_VARINT)
+            duplicate = f.value != 0;
+        if (f.number == 6 && f.type == PB_VARINT)
+            fault = f.value;
+    }
+    if (in.len != 0 || (status.code == ERR_OK && stamp == 0))
+        return ERR_INTERNAL;
+    if (status.code == ERR_OK) {
+        item->stamp = stamp;
+        item->duplicate = duplicate;
+    }
+    item->fault = (uint32_t)fault;
+    return status.code;
+}
+
+/* The response has the results in the order of the part's items. */
+static void decode_response(const struct fan_out_part *part, struct bytes body)
+{
+    struct append *op = append_of(part->owner);
+    struct pb_field f;
+    uint32_t i = 0;
+    while (pb_next(&body, &f)) {
+        if (f.number != 2 || f.type != PB_BYTES || i == part->count)
+            continue;
+        uint32_t item = part->items[i++];
+        err_t rc = read_result(f.bytes, &op->items[item]);
+        if (rc == ERR_OK)
+            fan_out_settle(part->owner, item);
+        else
+            fan_out_refuse(part->owner, item, rc);
+    }
+    for (; i < part->count; i++) /* items for which the response has no result */
+        fan_out_refuse(part->owner, part->items[i], ERR_INTERNAL);
+}
+
+static const struct fan_out_ops append_ops = { .method = NET_APPEND_ASSERTION,
+                                               .bucket = bucket_of,
+                                               .weight = weight_of,
+                                               .run_here = write_here,
+                                               .encode_request = encode_request,
+                                               .decode_response = decode_response,
+                                               .ended = send_response };
+
+/* ---- Checking ----------------------------------------------------------------------------- */
+
+/* Returns true if this store already has the assertion. Also sets `duplicate` of `item`, and for a duplicate its stamp.
+ * Duplicates need no log entry. */
+static bool find_duplicate(const struct append *op, struct append_item *item)
+{
+    struct assertion_row_key key;
+    struct buf value = { 0 };
+    struct bytes record;
+    uint64_t version;
+    assertion_row_key(item->bucket, &item->id, &key);
+    err_t rc = storage_read(op->base.owner->node->store, /* cas */ true, op->base.fan_out.ns,
+                            bytes_from(key.data, key.len), /* cached_only */ false, &version,
+                            &value, NULL);
+    item->duplicate =
+        rc == ERR_OK && assertion_row_take_value(buf_bytes(&value), &item->stamp, &record);
+    buf_free(&value);
+    return item->duplicate;
+}
+
+/* Decodes and checks the records of a job, on another thread. Usually all records of a request are new, or all are
+ * duplicates. So the search for duplicates ends at the first new record. Duplicates after it are found when they are
+ * written (write.c).
+ *
+ * Stops at the deadline, when the client gives up. Without this an overloaded node would check only records whose
+ * clients have given up, and store nothing. */
+static void check_records_of_job(struct env_job *job)
+{
+    struct check_job *j = container_of(job, struct check_job, job);
+    struct append *op = j->op;
+    bool only_duplicates = true; /* so far */
+    for (uint32_t i = j->from; i < j->to; i++) {
+        struct append_item *item = &op->items[i];
+        j->is_late = env_now(op->base.owner->node->env) >= op->base.fan_out.deadline;
+        if (j->is_late)
+            return;
+        item->fault = assertion_decode(item->record, &item->assertion);
+        if (item->fault != ASSERTION_NONE)
+            continue;
+        item->id = assertion_id_of(item->assertion.content);
+        item->has_id = true;
+        item->fault = assertion_verify(&item->assertion);
+        if (item->fault == ASSERTION_NONE &&
+            node_sharding_bucket(op->base.function, item->assertion.subject,
+                                 item->assertion.predicate, op->base.fan_out.buckets, &item->bucket,
+                                 NULL) != ERR_OK)
+            item->fault = ASSERTION_NO_SHARD;
+        if (item->fault == ASSERTION_NONE && only_duplicates)
+            only_duplicates = find_duplicate(op, item);
+    }
+}
+
+/* Called when all records are checked. Sends the valid ones that are no duplicates to the leaders of their shards. */
+static void send_to_leaders(struct append *op)
+{
+    struct fan_out *s = &op->base.fan_out;
+    fan_out_init(s);
+    for (uint32_t i = 0; i < s->count; i++)
+        if (op->items[i].fault != ASSERTION_NONE)
+            fan_out_refuse(s, i, assertion_fault_code(op->items[i].fault));
+        else if (op->items[i].duplicate)
+            fan_out_settle(s, i);
+    s->stopped = op->base.owner->stopped;
+    fan_out_begin(s);
+}
+
+/* Called when a job has ended. Updates the mean time between the ends of two checks, and the number of unchecked
+ * records. */
+static void update_check_stats(struct node_assertions *a, const struct check_job *j)
+{
+    uint64_t now = env_now(a->node->env), queued = j->op->queued;
+    uint64_t busy_since = queued > a->last_check ? queued : a->last_check;
+    uint32_t records = j->to - j->from;
+    if (!j->is_late)
+        a->check_ns = (a->check_ns * MEAN_RECORDS + now - busy_since) / (MEAN_RECORDS + records);
+    a->last_check = now;
+    a->unchecked -= records;
+}
+
+/* Returns true if so many records wait for their check that this request is refused. */
+static bool has_long_queue(const struct assertions_op *op)
+{
+    const struct node_assertions *a = op->owner;
+    return a->unchecked * a->check_ns > (op->fan_out.local_only ? QUEUE_FORWARDED_NS : QUEUE_NS);
+}
+
+static void check_job_done(struct env_job *job)
+{
+    struct check_job *j = container_of(job, struct check_job, job);
+    struct append *op = j->op;
+    update_check_stats(op->base.owner, j);
+    op->is_late = op->is_late || j->is_late;
+    if (--op->running_jobs > 0)
+        return;
+    if (op->is_late)
+        fail(op, ERR_DEADLINE_EXCEEDED,
+             "the deadline passed before all signatures were checked: nothing was done");
+    else
+        send_to_leaders(op);
+}
+
+/* Divides the records among jobs, which check them on all cores. */
+static void check_records(struct append *op)
+{
+    uint32_t count = op->base.fan_out.count,
+             job_records = count / (op->base.owner->cores.want * JOBS_PER_CORE) + 1;
+    job_records = job_records > JOB_RECORDS_MIN ? job_records : JOB_RECORDS_MIN;
+    uint32_t jobs = (count + job_records - 1) / job_records;
+    op->jobs = calloc(jobs, sizeof *op->jobs);
+    if (op->jobs == NULL)
+        abort(); /* no memory for a small array */
+    op->running_jobs = jobs;
+    op->queued = env_now(op->base.owner->node->env);
+    op->base.owner->unchecked += count;
+    for (uint32_t i = 0; i < jobs; i++) {
+        uint32_t from = i * job_records, to = from + job_records;
+        op->jobs[i] =
+            (struct check_job){ .job = { .run = check_records_of_job, .done = check_job_done },
+                                .op = op,
+                                .from = from,
+                                .to = to < count ? to : count };
+        cores_work(&op->base.owner->cores, &op->jobs[i].job);
+    }
+}
+
+struct assertions_op *assertions_append_new(void)
+{
+    struct append *op = calloc(1, sizeof *op);
+    if (op == NULL)
+        abort(); /* no memory for a small struct */
+    return &op->base;
+}
+
+void assertions_append(struct assertions_op *base)
+{
+    struct append *op = container_of(base, struct append, base);
+    struct err e = { 0 };
+    base->fan_out.ops = &append_ops;
+    err_t rc = read_request(op, base->body, &e);
+    if (rc == ERR_OK)
+        rc = assertions_find_namespace(base, &e);
+    /* Refuses a client's stamp that is too far ahead of the clock. A gateway, and a store whose clock may be wrong,
+     * leave this check to the leaders of the shards. */
+    const struct node *n = base->owner->node;
+    if (rc == ERR_OK && op->hlc != 0 && !config_is_gateway(&n->config) &&
+        !region_stats(n->regions)->clock_suspect)
+        rc = region_hlc_check(n->regions, op->hlc, &e);
+    if (rc == ERR_OK && has_long_queue(base))
+        rc = err_set(&e, ERR_SERVER_IS_BUSY,
+                     "too many assertions wait here for the check of their signatures: try again "
+                     "soon");
+    if (rc == ERR_OK)
+        check_records(op);
+    else
+        fail(op, rc, e.msg);
+}

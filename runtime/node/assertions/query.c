@@ -1,0 +1,478 @@
+/* Answers queries for assertions, one page at a time.
+ *
+ *   shards of the query --fan_out.h--> the leader of each region reads a page --> one sorted page
+ *
+ * A region may have more results than fit into its page. The client's page ends at the first position
+ * where such a page ends, because later results may be missing. The response names the shards that did not answer in
+ * time; their assertions are missing too.
+ *
+ * Field numbers. QueryAssertionsRequest: context 1, namespace_id 2, ids 3, subject 4, predicate 5, oldest_first 6,
+ * limit 7, from 8, after 9, first_shard 10, end_shard 11. QueryAssertionsResponse: status 1,
+ * assertions 2 { record 1, hlc 2, shard 3 }, more 3, next 4, shards 5, missing 6, hlc 7. */
+#include <assert.h>
+#include <stdlib.h>
+
+#include "assertions_int.h"
+#include "base/codec.h"
+#include "base/container.h"
+#include "base/pb.h"
+#include "buckets/local_read.h"
+#include "node_int.h"
+
+enum {
+    IDS_MAX = 256,      /* ids in a query */
+    LIMIT_MAX = 1000,   /* assertions in a page */
+    LIMIT_DEFAULT = 100 /* assertions in a page if the query has no limit */
+};
+enum { CURSOR = 8 + ASSERTION_ID_SIZE }; /* bytes of a cursor: a stamp and an id */
+
+struct query {
+    struct assertions_op base;
+    struct reading reading; /* what to read from all shards; its texts point into the request */
+    struct assertion_id *ids;
+    uint64_t hlc;           /* the client's stamp; not used */
+    struct found_page page; /* what was found so far */
+};
+
+static struct query *query_of(struct fan_out *s)
+{
+    return container_of(s, struct query, base.fan_out);
+}
+
+static void query_free(struct query *q)
+{
+    assertions_op_end(&q->base);
+    assertions_found_free(&q->page);
+    free(q->ids);
+    free(q);
+}
+
+/* ---- The request -------------------------------------------------------------------------- */
+
+static err_t read_cursor(struct bytes in, struct found_at *ret, struct err *e)
+{
+    if (in.len != CURSOR ||
+        !assertion_id_read(bytes_from(in.data + 8, ASSERTION_ID_SIZE), &ret->id))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "`after` is not the `next` of an earlier page of this query");
+    ret->stamp = load_u64_be(in.data);
+    return ERR_OK;
+}
+
+/* Reads a field of the request. The first comment of this file has the numbers. */
+static err_t read_field(struct query *q, const struct pb_field *f, struct err *e)
+{
+    struct reading *r = &q->reading;
+    if (f->number == 1 && f->type == PB_BYTES)
+        return assertions_read_context(f->bytes, &q->hlc, e);
+    if (f->number == 3 && f->type == PB_BYTES) {
+        if (r->id_count == IDS_MAX || !assertion_id_read(f->bytes, &q->ids[r->id_count++]))
+            return err_set(e, ERR_INVALID_ARGUMENT,
+                           "ids have 33 bytes and begin with 01, and a query can have at most %d",
+                           IDS_MAX);
+        r->ids = q->ids;
+    }
+    if (f->number == 4 && f->type == PB_BYTES)
+        r->text = f->bytes;
+    if (f->number == 5 && f->type == PB_BYTES)
+        r->predicate = f->bytes;
+    if (f->number == 6)
+        r->oldest_first = f->value != 0;
+    if (f->number == 7)
+        r->limit = f->value < LIMIT_MAX ? (uint32_t)f->value : LIMIT_MAX;
+    if (f->number == 8)
+        r->from = f->value;
+    if (f->number == 9 && f->type == PB_BYTES) {
+        r->has_after = true;
+        return read_cursor(f->bytes, &r->after, e);
+    }
+    if (f->number == 10)
+        r->first = (uint32_t)f->value;
+    if (f->number == 11)
+        r->end = (uint32_t)f->value;
+    return ERR_OK;
+}
+
+static err_t read_request(struct query *q, struct err *e)
+{
+    struct bytes in = q->base.body;
+    struct pb_field f;
+    err_t rc = ERR_OK;
+    q->ids = calloc(IDS_MAX, sizeof *q->ids);
+    if (q->ids == NULL)
+        abort(); /* no memory for some kilobytes */
+    while (rc == ERR_OK && pb_next(&in, &f)) {
+        if (f.number == 2 && f.type == PB_VARINT)
+            q->base.fan_out.ns = q->reading.ns = (uint32_t)f.value;
+        else
+            rc = read_field(q, &f, e);
+    }
+    if (rc == ERR_OK && in.len != 0)
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "the request is malformed");
+    return rc;
+}
+
+/* Chooses the index to search, and the shards that may have results. All assertions about a subject are in one shard,
+ * unless the namespace has a shard function. */
+static err_t choose_index_and_shards(struct query *q, struct err *e)
+{
+    struct reading *r = &q->reading;
+    struct fan_out *s = &q->base.fan_out;
+    if (r->text.len > ASSERTION_SUBJECT_MAX || r->predicate.len > ASSERTION_PREDICATE_MAX)
+        return err_set(e, ERR_TOO_LARGE, "a subject has at most %d bytes, a predicate at most %d",
+                       ASSERTION_SUBJECT_MAX, ASSERTION_PREDICATE_MAX);
+    if (r->ids == NULL && r->text.len == 0 && r->predicate.len == 0)
+        return err_set(e, ERR_INVALID_ARGUMENT, "the query needs ids, a subject or a predicate");
+    if (r->limit == 0)
+        r->limit = LIMIT_DEFAULT;
+    if (r->end == 0 || r->end > s->buckets)
+        r->end = s->buckets;
+    if (r->ids == NULL && r->text.len > 0 && q->base.function == NULL) {
+        /* by subject: only its shard */
+        r->first = assertion_row_bucket(r->text, s->buckets);
+        r->end = r->first + 1;
+    } else if (r->text.len == 0 && r->ids == NULL) {
+        /* only by predicate: the other index */
+        r->index = ASSERTION_BY_PREDICATE;
+        r->text = r->predicate;
+        r->predicate = (struct bytes){ 0 };
+    }
+    if (r->first >= r->end)
+        return err_set(e, ERR_INVALID_ARGUMENT, "there are no such shards");
+    s->count = r->end - r->first;
+    r->bytes_max = q->base.owner->node->config.region.scan_bytes_max;
+    return ERR_OK;
+}
+
+/* ---- The response ------------------------------------------------------------------------- */
+
+/* Appends the position after which the next page begins, as the field `next` of the response. */
+static void put_cursor(struct buf *out, const struct found_at *at)
+{
+    uint8_t cursor[CURSOR];
+    store_u64_be(cursor, at->stamp);
+    memcpy(cursor + 8, at->id.bytes, ASSERTION_ID_SIZE);
+    pb_append_bytes(out, 4, bytes_from(cursor, sizeof cursor));
+}
+
+/* Appends the numbers of the shards that have not answered. */
+static void put_missing(struct buf *out, struct query *q, struct buf *scratch)
+{
+    struct fan_out *s = &q->base.fan_out;
+    for (uint32_t i = 0; i < s->count; i++) {
+        uint8_t number[VARINT_MAX], *at = number;
+        if (fan_out_outcome(s, i) == ERR_OK)
+            continue;
+        put_varint(&at, q->reading.first + i);
+        if (buf_append(scratch, bytes_from(number, (size_t)(at - number))) != ERR_OK)
+            abort(); /* no memory for some bytes for each shard */
+    }
+    pb_append_bytes(out, 6, buf_bytes(scratch));
+}
+
+/* Sorts the page, and appends its first assertions, as many as the response may have. If there are more, also appends
+ * the position after which the next page begins, except for a query by ids. */
+static void put_rows(struct buf *out, struct query *q)
+{
+    const struct reading *r = &q->reading;
+    struct found_page *page = &q->page;
+    bool oldest_first = r->oldest_first, more = page->more;
+    struct found_at next = page->last;
+    uint64_t newest_stamp = 0;
+    uint32_t appended = 0;
+    assertions_found_sort(page, oldest_first);
+    for (uint32_t i = 0; i < page->count; i++) {
+        const struct found *row = &page->rows[i];
+        struct bytes record = bytes_from(page->bytes.data + row->from, row->len);
+        if (i > 0 && memcmp(&row->at.id, &page->rows[i - 1].at.id, sizeof row->at.id) == 0)
+            continue; /* a duplicate: its region was read twice */
+        if (r->ids == NULL && page->more &&
+            assertions_found_compare(oldest_first, &row->at, &page->last) > 0)
+            break; /* another shard may have assertions that belong before this one */
+        if ((r->ids == NULL && appended == r->limit) ||
+            (appended > 0 && out->len >= r->bytes_max)) {
+            more = true;
+            break;
+        }
+        pb_append_head(out, 2,
+                       pb_item_size(1, record.len) + pb_u64_size(2, row->at.stamp) +
+                           pb_u64_size(3, row->bucket));
+        pb_append_item(out, 1, record);
+        pb_append_u64(out, 2, row->at.stamp);
+        pb_append_u64(out, 3, row->bucket);
+        newest_stamp = row->at.stamp > newest_stamp ? row->at.stamp : newest_stamp;
+        appended++;
+        /* the response is full: the next page begins after this row */
+        if (appended == r->limit || out->len >= r->bytes_max)
+            next = row->at;
+    }
+    pb_append_u64(out, 3, more);
+    if (more && r->ids == NULL)
+        put_cursor(out, &next);
+    pb_append_u64(out, 7, newest_stamp);
+}
+
+/* Called when all shards have answered or failed. */
+static void send_response(struct fan_out *s)
+{
+    struct query *q = query_of(s);
+    struct buf reply = { 0 }, scratch = { 0 };
+    err_t error = ERR_OK; /* of a shard that has failed */
+    uint32_t answered = 0;
+    for (uint32_t i = 0; i < s->count; i++) {
+        answered += fan_out_outcome(s, i) == ERR_OK;
+        error = fan_out_outcome(s, i) != ERR_OK ? fan_out_outcome(s, i) : error;
+    }
+    /* A client gets a page if at least one shard has answered. Another store gets an error if any shard has failed, and
+     * repeats the request. */
+    if (error != ERR_OK && (answered == 0 || s->local_only)) {
+        /* Not UNDETERMINED, with which a lost call ends: it would tell the client that something may have been
+         * written. */
+        assertions_fail(&q->base, fan_out_may_repeat(error) ? ERR_UNAVAILABLE : error,
+                        "none of the leaders of the queried shards has answered");
+    } else {
+        node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
+        put_rows(&reply, q);
+        pb_append_u64(&reply, 5, s->count);
+        put_missing(&reply, q, &scratch);
+        assertions_reply(&q->base, ERR_OK, &reply);
+    }
+    buf_free(&reply);
+    buf_free(&scratch);
+    query_free(q);
+}
+
+/* ---- Calls to other stores ---------------------------------------------------------------- */
+
+static uint16_t bucket_of(struct fan_out *s, uint32_t item)
+{
+    return (uint16_t)(query_of(s)->reading.first + item);
+}
+
+/* Returns 0, because a part's request has the same size for any number of shards. */
+static size_t weight_of(struct fan_out *s, uint32_t item)
+{
+    (void)s, (void)item;
+    return 0;
+}
+
+/* Returns what to read for a part: from its first to its last shard. */
+static struct reading reading_of(const struct fan_out_part *part)
+{
+    struct reading r = query_of(part->owner)->reading;
+    uint32_t first = r.first;
+    r.first = first + part->items[0];
+    r.end = first + part->items[part->count - 1] + 1;
+    return r;
+}
+
+/* Copies the client's request without its context (field 1), and adds the range of shards of this part (10 and 11). */
+static void encode_request(const struct fan_out_part *part, struct buf *body)
+{
+    struct query *q = query_of(part->owner);
+    struct reading r = reading_of(part);
+    struct pb_field f;
+    for (struct bytes in = q->base.body; pb_next(&in, &f);) {
+        if (f.number >= 10 || f.number == 1)
+            continue;
+        if (f.type == PB_BYTES)
+            pb_append_item(body, f.number, f.bytes);
+        else
+            pb_append_u64(body, f.number, f.value);
+    }
+    pb_append_u64(body, 10, r.first);
+    pb_append_u64(body, 11, r.end);
+}
+
+/* Called when a part has more assertions than it has returned. `last` is the position where its search has ended. The
+ * page ends at the first such position of all parts, because assertions after it may be missing. */
+static void lower_page_end(struct query *q, const struct found_at *last)
+{
+    bool oldest_first = q->reading.oldest_first;
+    if (!q->page.more || assertions_found_compare(oldest_first, last, &q->page.last) < 0)
+        q->page.last = *last;
+    q->page.more = true;
+}
+
+/* Saves memory while regions answer: if the page is much larger than a response, drops the last rows, for which the
+ * response has no room. */
+static void cut_page(struct query *q)
+{
+    /* the page is cut when its records have this many times the bytes that a response may have */
+    enum { CUT_FACTOR = 4 };
+    const struct reading *r = &q->reading;
+    if (r->ids == NULL && q->page.bytes.len / CUT_FACTOR > r->bytes_max)
+        assertions_found_cut(&q->page, r->oldest_first, r->limit, r->bytes_max);
+}
+
+static void settle_part(const struct fan_out_part *part)
+{
+    for (uint32_t i = 0; i < part->count; i++)
+        fan_out_settle(part->owner, part->items[i]);
+}
+
+static void refuse_part(const struct fan_out_part *part, err_t rc)
+{
+    for (uint32_t i = 0; i < part->count; i++)
+        fan_out_refuse(part->owner, part->items[i], rc);
+}
+
+/* Adds an assertion of another store's response to the page. False: it cannot be decoded. */
+static bool add_received_row(struct query *q, struct bytes in)
+{
+    struct found_at at = { 0 };
+    struct bytes record = { 0 };
+    struct assertion a;
+    struct pb_field f;
+    uint64_t bucket = 0;
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            record = f.bytes;
+        if (f.number == 2)
+            at.stamp = f.value;
+        if (f.number == 3)
+            bucket = f.value;
+    }
+    if (assertion_decode(record, &a) != ASSERTION_NONE)
+        return false;
+    at.id = assertion_id_of(a.content);
+    assertions_found_add(&q->page, &at, (uint16_t)bucket, record);
+    return true;
+}
+
+/* Adds the assertions in another store's response to the page. If the response is malformed, the part counts as failed,
+ * but the assertions that were decoded stay in the page. */
+static void decode_response(const struct fan_out_part *part, struct bytes body)
+{
+    struct query *q = query_of(part->owner);
+    struct pb_field f;
+    struct found_at last = { 0 };
+    bool more = false, is_valid = true;
+    while (is_valid && pb_next(&body, &f)) {
+        if (f.number == 2 && f.type == PB_BYTES)
+            is_valid = add_received_row(q, f.bytes);
+        else if (f.number == 3)
+            more = f.value != 0;
+        else if (f.number == 4 && f.type == PB_BYTES)
+            is_valid = read_cursor(f.bytes, &last, NULL) == ERR_OK;
+    }
+    if (more)
+        lower_page_end(q, &last);
+    cut_page(q);
+    if (is_valid && body.len == 0)
+        settle_part(part);
+    else
+        refuse_part(part, ERR_INTERNAL);
+}
+
+/* ---- Reading on this store ---------------------------------------------------------------- */
+
+/* A part whose region this store leads, and its rows. */
+struct part_read {
+    struct local_read local;
+    struct fan_out_part *part;
+    struct reading reading;
+    struct found_page page;
+};
+
+static err_t read_rows(struct local_read *local)
+{
+    struct part_read *here = container_of(local, struct part_read, local);
+    struct err e = { 0 };
+    return assertions_read(query_of(here->part->owner)->base.owner->node->store, &here->reading,
+                           &here->page, &e);
+}
+
+/* Adds the rows that read_rows() has found to the page of the query, and ends the part. */
+static void read_done(struct local_read *local, err_t rc)
+{
+    struct part_read *here = container_of(local, struct part_read, local);
+    struct fan_out_part *part = here->part;
+    struct query *q = query_of(part->owner);
+    for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
+        const struct found *row = &here->page.rows[i];
+        assertions_found_add(&q->page, &row->at, row->bucket,
+                             bytes_from(here->page.bytes.data + row->from, row->len));
+    }
+    if (rc == ERR_OK && here->page.more)
+        lower_page_end(q, &here->page.last);
+    cut_page(q);
+    if (rc == ERR_OK)
+        settle_part(part);
+    else
+        refuse_part(part, rc);
+    assertions_found_free(&here->page);
+    free(here);
+    fan_out_part_end(part);
+}
+
+/* Reads a part whose region this store leads. */
+static void read_here(struct fan_out_part *part)
+{
+    struct node_assertions *a = query_of(part->owner)->base.owner;
+    struct part_read *here = calloc(1, sizeof *here);
+    if (here == NULL)
+        abort(); /* no memory for a small struct */
+    here->part = part;
+    here->reading = reading_of(part);
+    here->local = (struct local_read){ .regions = a->node->regions,
+                                       .cores = &a->cores,
+                                       .stopped = &a->stopped,
+                                       .region = part->region,
+                                       .deadline = part->owner->deadline,
+                                       .read = read_rows,
+                                       .done = read_done };
+    local_read_begin(&here->local);
+}
+
+/* Returns true if the query is for ids, and all of them were found. Then it does not matter which shards fail. */
+static bool has_all_ids(struct fan_out *s)
+{
+    const struct query *q = query_of(s);
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < q->reading.id_count; i++)
+        for (uint32_t k = 0; k < q->page.count; k++)
+            if (memcmp(&q->page.rows[k].at.id, &q->ids[i], sizeof q->ids[i]) == 0) {
+                found++;
+                break;
+            }
+    return q->reading.ids != NULL && found == q->reading.id_count;
+}
+
+static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
+                                              .bucket = bucket_of,
+                                              .weight = weight_of,
+                                              .run_here = read_here,
+                                              .encode_request = encode_request,
+                                              .decode_response = decode_response,
+                                              .suffices = has_all_ids,
+                                              .ended = send_response };
+
+/* ---- The operation ------------------------------------------------------------------------ */
+
+struct assertions_op *assertions_query_new(void)
+{
+    struct query *q = calloc(1, sizeof *q);
+    if (q == NULL)
+        abort(); /* no memory for a small struct */
+    return &q->base;
+}
+
+void assertions_query(struct assertions_op *base)
+{
+    struct query *q = container_of(base, struct query, base);
+    struct err e = { 0 };
+    base->fan_out.ops = &query_ops;
+    err_t rc = read_request(q, &e);
+    if (rc == ERR_OK)
+        rc = assertions_find_namespace(base, &e);
+    if (rc == ERR_OK)
+        rc = choose_index_and_shards(q, &e);
+    if (rc != ERR_OK) {
+        assertions_fail(base, rc, e.msg);
+        query_free(q);
+        return;
+    }
+    fan_out_init(&base->fan_out);
+    fan_out_begin(&base->fan_out);
+}

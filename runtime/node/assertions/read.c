@@ -1,0 +1,319 @@
+/* Reads assertions from the applied rows of this store.
+ *
+ *   by id      looks for each id in one bucket after the other; a bucket without the id costs little
+ *   by index   reads the first index keys of each bucket, sorts them, and reads the records of the first `limit`
+ *
+ * An index row is skipped if its stamp is not that of the assertion (assertion_row.h). */
+#include <stdlib.h>
+
+#include "assertions_int.h"
+#include "node_int.h"
+
+enum {
+    SEARCHES_MAX = 16,    /* searches of the index for one page */
+    SEARCH_ROWS_MIN = 64, /* the second and later searches read at least this many index rows */
+};
+/* the page is cut when it has this many times the requested rows */
+enum { CUT_FACTOR = 4 };
+
+/* ---- Pages -------------------------------------------------------------------------------- */
+
+/* Adds a row without a record, and returns it. The result is valid until the next call. */
+static struct found *page_add(struct found_page *page, const struct found_at *at, uint16_t bucket)
+{
+    if (page->count == page->cap) {
+        page->cap = page->cap == 0 ? 64 : 2 * page->cap;
+        page->rows = realloc(page->rows, page->cap * sizeof *page->rows);
+        if (page->rows == NULL)
+            abort(); /* no memory for the rows of a page */
+    }
+    struct found *row = &page->rows[page->count++];
+    *row = (struct found){ .at = *at, .bucket = bucket };
+    return row;
+}
+
+static void set_record(struct found_page *page, struct found *row, struct bytes record)
+{
+    row->from = page->bytes.len;
+    row->len = record.len;
+    if (buf_append(&page->bytes, record) != ERR_OK)
+        abort(); /* no memory for the records of a page, whose size `bytes_max` limits */
+}
+
+void assertions_found_add(struct found_page *page, const struct found_at *at, uint16_t bucket,
+                          struct bytes record)
+{
+    set_record(page, page_add(page, at, bucket), record);
+}
+
+int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b)
+{
+    if (oldest_first)
+        return assertions_found_compare(/* oldest_first */ false, b, a);
+    if (a->stamp != b->stamp)
+        return a->stamp > b->stamp ? -1 : 1;
+    return memcmp(&a->id, &b->id, sizeof a->id);
+}
+
+static int compare_newest(const void *a, const void *b)
+{
+    return assertions_found_compare(/* oldest_first */ false, &((const struct found *)a)->at,
+                                    &((const struct found *)b)->at);
+}
+
+static int compare_oldest(const void *a, const void *b)
+{
+    return assertions_found_compare(/* oldest_first */ true, &((const struct found *)a)->at,
+                                    &((const struct found *)b)->at);
+}
+
+void assertions_found_sort(struct found_page *page, bool oldest_first)
+{
+    if (page->count > 1)
+        qsort(page->rows, page->count, sizeof *page->rows,
+              oldest_first ? compare_oldest : compare_newest);
+}
+
+void assertions_found_cut(struct found_page *page, bool oldest_first, uint32_t rows, size_t bytes)
+{
+    struct buf kept = { 0 };
+    uint32_t count = 0;
+    assertions_found_sort(page, oldest_first);
+    for (; count < page->count && count < rows && (count == 0 || kept.len < bytes); count++) {
+        struct found *row = &page->rows[count];
+        size_t from = kept.len;
+        if (row->len > 0 &&
+            buf_append(&kept, bytes_from(page->bytes.data + row->from, row->len)) != ERR_OK)
+            abort(); /* no memory for a page, whose size `bytes` limits */
+        row->from = from;
+    }
+    if (count < page->count) {
+        const struct found_at *last = &page->rows[count - 1].at;
+        if (!page->more || assertions_found_compare(oldest_first, last, &page->last) < 0)
+            page->last = *last;
+        page->more = true;
+        page->count = count;
+    }
+    buf_free(&page->bytes);
+    page->bytes = kept;
+}
+
+void assertions_found_free(struct found_page *page)
+{
+    free(page->rows);
+    buf_free(&page->bytes);
+    *page = (struct found_page){ 0 };
+}
+
+/* ---- Records ------------------------------------------------------------------------------ */
+
+/* Reads an assertion's row into `value`; `record` then points into it. ERR_NOT_FOUND: the assertion is not in this
+ * bucket. */
+static err_t read_record(struct storage *store, uint32_t ns, uint16_t bucket,
+                         const struct assertion_id *id, struct buf *value, uint64_t *stamp,
+                         struct bytes *record, struct err *e)
+{
+    struct assertion_row_key key;
+    uint64_t version;
+    assertion_row_key(bucket, id, &key);
+    buf_clear(value);
+    err_t rc = storage_read(store, /* cas */ true, ns, bytes_from(key.data, key.len),
+                            /* cached_only */ false, &version, value, e);
+    if (rc == ERR_OK && !assertion_row_take_value(buf_bytes(value), stamp, record))
+        rc = err_set(e, ERR_CORRUPTION, "the stored record of an assertion is too short");
+    return rc;
+}
+
+/* Adds the assertions with the requested ids to the page. Ids that are not stored here are left out. */
+static err_t read_ids(struct storage *store, const struct reading *r, struct found_page *page,
+                      struct err *e)
+{
+    struct buf value = { 0 };
+    struct bytes record;
+    err_t rc = ERR_NOT_FOUND;
+    for (uint32_t i = 0; i < r->id_count && (rc == ERR_OK || rc == ERR_NOT_FOUND); i++) {
+        struct found_at at = { .id = r->ids[i] };
+        if (page->bytes.len >= r->bytes_max) {
+            page->more = true; /* the client has to request the remaining ids in another query */
+            break;
+        }
+        rc = ERR_NOT_FOUND;
+        for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_NOT_FOUND; bucket++) {
+            rc = read_record(store, r->ns, (uint16_t)bucket, &at.id, &value, &at.stamp, &record, e);
+            if (rc == ERR_OK)
+                assertions_found_add(page, &at, (uint16_t)bucket, record);
+        }
+    }
+    buf_free(&value);
+    return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
+/* ---- The index ---------------------------------------------------------------------------- */
+
+struct index_scan {
+    struct found_page *page;
+    enum assertion_index index;
+    uint16_t bucket;
+};
+
+static err_t add_index_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    const struct index_scan *c = user;
+    struct found_at at;
+    (void)version, (void)value;
+    if (assertion_row_take(c->index, key, &at.stamp, &at.id))
+        page_add(c->page, &at, c->bucket);
+    return ERR_OK;
+}
+
+/* Appends a position to the prefix of a subject or predicate (assertion_row_prefix()). The result is the key of the
+ * index row at this position. */
+static void add_position(struct assertion_row_key *prefix, const struct found_at *at)
+{
+    assertion_row_seek(at->stamp, prefix);
+    memcpy(prefix->data + prefix->len, at->id.bytes, ASSERTION_ID_SIZE);
+    prefix->len += ASSERTION_ID_SIZE;
+}
+
+/* Sets `start` and `end` to the range of index keys to search in a bucket. `until`: where the search ends; NULL: with
+ * the last row. */
+static void index_range(const struct reading *r, uint16_t bucket, const struct found_at *until,
+                        struct assertion_row_key *start, struct assertion_row_key *end)
+{
+    /* The keys where the search begins and ends. The index has the newest first, so a search for the oldest begins at
+     * `end`. */
+    struct assertion_row_key *first = r->oldest_first ? end : start,
+                             *last = r->oldest_first ? start : end;
+    assertion_row_prefix(r->index, bucket, r->text, start);
+    size_t prefix_len = start->len;
+    *end = *start;
+    if (r->has_after)
+        add_position(first, &r->after);
+    else if (r->from != 0)
+        assertion_row_seek(r->oldest_first ? r->from - 1 : r->from, first);
+    if (until != NULL)
+        add_position(last, until);
+    /* In index keys a 0 byte follows the text. So the range ends where this byte is 1. */
+    if (end->len == prefix_len) /* nothing was appended to `end` */
+        end->data[prefix_len - 1] = 1;
+}
+
+/* Adds the first index rows of one bucket to the page, without their records. `until`: as for index_range(). */
+static err_t scan_bucket(struct storage *store, const struct reading *r, uint16_t bucket,
+                         const struct found_at *until, struct found_page *page, struct err *e)
+{
+    struct assertion_row_key start, end;
+    struct index_scan c = { page, r->index, bucket };
+    struct buf next = { 0 };
+    bool more = false;
+    index_range(r, bucket, until, &start, &end);
+    struct storage_scan scan = { .ns = r->ns,
+                                 .start = bytes_from(start.data, start.len),
+                                 .end = bytes_from(end.data, end.len),
+                                 /* + 1: the first row may be that of `after`, which is dropped */
+                                 .limit = r->limit + 1,
+                                 .limit_bytes = SIZE_MAX,
+                                 .keys_only = true,
+                                 .down = r->oldest_first };
+    err_t rc = storage_scan(store, &scan, add_index_row, &c, &more, &next, e);
+    page->more = page->more || more;
+    buf_free(&next);
+    return rc;
+}
+
+static bool has_wanted_predicate(const struct reading *r, struct bytes record)
+{
+    struct assertion a;
+    return r->predicate.len == 0 || (assertion_decode(record, &a) == ASSERTION_NONE &&
+                                     bytes_equal(a.predicate, r->predicate));
+}
+
+/* Reads the records of the index rows in the page, until they have `bytes_max` bytes. Drops rows with another
+ * predicate, and orphans, whose stamp is not that of the assertion (write.c). */
+static err_t read_rows(struct storage *store, const struct reading *r, struct found_page *page,
+                       struct err *e)
+{
+    struct buf value = { 0 };
+    struct bytes record;
+    uint64_t stamp;
+    uint32_t kept = 0;
+    err_t rc = ERR_OK;
+    for (uint32_t i = 0; i < page->count; i++) {
+        struct found row = page->rows[i];
+        if (page->bytes.len >= r->bytes_max) {
+            page->more = true;
+            break;
+        }
+        page->last = row.at;
+        rc = read_record(store, r->ns, row.bucket, &row.at.id, &value, &stamp, &record, e);
+        if (rc != ERR_OK && rc != ERR_NOT_FOUND)
+            break;
+        if (rc == ERR_NOT_FOUND || stamp != row.at.stamp || !has_wanted_predicate(r, record))
+            continue;
+        set_record(page, &row, record);
+        page->rows[kept++] = row;
+    }
+    page->count = kept;
+    buf_free(&value);
+    return rc == ERR_NOT_FOUND ? ERR_OK : rc;
+}
+
+/* Searches the index once, and fills the empty `page` with the first `limit` assertions; fewer if read_rows() drops
+ * some. */
+static err_t read_index(struct storage *store, const struct reading *r, struct found_page *page,
+                        struct err *e)
+{
+    bool oldest_first = r->oldest_first, is_cut = false;
+    struct found_at last; /* the last row of the page when it was cut: no row after it is needed */
+    err_t rc = ERR_OK;
+    for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_OK; bucket++) {
+        rc = scan_bucket(store, r, (uint16_t)bucket, is_cut ? &last : NULL, page, e);
+        if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row of `after` is dropped */
+            continue;
+        /* also sets page->more if it drops rows */
+        assertions_found_cut(page, oldest_first, r->limit + 1, SIZE_MAX);
+        last = page->rows[page->count - 1].at;
+        is_cut = true;
+    }
+    if (rc != ERR_OK)
+        return rc;
+    assertions_found_sort(page, oldest_first);
+    /* the previous page has ended with the row of `after` */
+    if (r->has_after && page->count > 0 &&
+        assertions_found_compare(oldest_first, &page->rows[0].at, &r->after) == 0)
+        memmove(page->rows, page->rows + 1, --page->count * sizeof *page->rows);
+    if (page->count > r->limit) {
+        page->count = r->limit;
+        page->more = true;
+    }
+    return read_rows(store, r, page, e);
+}
+
+/* A search can find too few assertions, because read_rows() drops some. Then another search continues where the last
+ * one has ended. After SEARCHES_MAX searches the page is returned as it is, with `more` set. */
+err_t assertions_read(struct storage *store, const struct reading *r, struct found_page *page,
+                      struct err *e)
+{
+    struct reading next = *r; /* what the next search looks for */
+    err_t rc = ERR_OK;
+    bool needs_more = true;
+    if (r->ids != NULL)
+        return read_ids(store, r, page, e);
+    for (unsigned search = 0; search < SEARCHES_MAX && needs_more && rc == ERR_OK; search++) {
+        struct found_page found = { 0 };
+        rc = read_index(store, &next, &found, e);
+        for (uint32_t i = 0; i < found.count; i++)
+            assertions_found_add(
+                page, &found.rows[i].at, found.rows[i].bucket,
+                bytes_from(found.bytes.data + found.rows[i].from, found.rows[i].len));
+        page->more = found.more;
+        page->last = found.last;
+        assertions_found_free(&found);
+        needs_more = page->more && page->count < r->limit && page->bytes.len < r->bytes_max;
+        next.has_after = true;
+        next.after = page->last;
+        next.limit =
+            r->limit - page->count > SEARCH_ROWS_MIN ? r->limit - page->count : SEARCH_ROWS_MIN;
+    }
+    return rc;
+}

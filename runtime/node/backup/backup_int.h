@@ -1,0 +1,95 @@
+/* Shared by the source files for backups. */
+#pragma once
+
+#include "backup.h"
+#include "calls.h"
+#include "node_int.h"
+#include "restore.h"
+#include "storage/backup.h"
+
+enum { BACKUP_HANDLERS = NODE_BACKUP_HANDLERS - NODE_RESTORE_HANDLERS };
+#define BACKUP_NS_PER_MS UINT64_C(1000000) /* a millisecond, in ns */
+
+/* indexes of node_backups.counts and .handlers */
+enum { BACKUP_METHOD_BEGIN, BACKUP_METHOD_READ, BACKUP_METHOD_END, BACKUP_METHOD_STEP };
+
+/* backup.h says what a store does in each step. */
+enum backup_step_kind {
+    BACKUP_PREPARE = 1,
+    BACKUP_HOLD = 2,
+    BACKUP_PAUSE = 3,
+    BACKUP_RESUME = 4,
+    BACKUP_END = 5,
+};
+
+/* One step of a backup, which a store carries out. Owned by the caller. */
+struct backup_step {
+    uint64_t id; /* of the backup */
+    enum backup_step_kind kind;
+    uint64_t stamp; /* of the backup; only for RESUME */
+    /* Called exactly once, possibly before the function that began the step returns. `answer` is a BackupStepResponse
+     * with the status `rc`; the callback may take it. */
+    void (*done)(struct backup_step *step, err_t rc, struct buf *answer);
+};
+
+/* A backup in which this store takes part, with the rows that the store keeps for it. */
+struct backup_cut {
+    struct list link;
+    struct node_backups *owner;
+    uint64_t id;
+    enum {
+        CUT_OPEN,   /* no writes wait */
+        CUT_HELD,   /* writes to eventual namespaces wait */
+        CUT_PAUSED, /* all writes wait */
+        CUT_KEPT,   /* writes continue, and `rows` has the rows of the pause */
+    } state;
+    uint64_t until; /* env_now() when the store forgets the backup, and waiting writes continue */
+    struct backup_step *waiting; /* answered when this store has completed it; NULL: none */
+    struct storage_backup *rows; /* NULL: not kept yet */
+    bool had_room; /* the disk has had room for writes at least once in the state CUT_KEPT */
+    /* The regions that this store led at PREPARE; once `rows` is set: at PAUSE. `last`: the last index of the region's
+     * log at that moment. */
+    struct backup_region {
+        uint64_t id, term, last;
+        struct buf start, end;
+        bool end_unbounded;
+    } * regions;
+    uint32_t region_count;
+    unsigned uses; /* reads and proofs of leadership that have not ended */
+    bool over;     /* the backup has ended; it is freed when `uses` is 0 */
+};
+
+struct node_backups {
+    struct node *node;
+    struct node_method *counts[BACKUP_HANDLERS];
+    struct net_handler handlers[BACKUP_HANDLERS];
+    struct node_restores *restores;
+    struct list cuts;          /* struct backup_cut */
+    struct list begins;        /* requests that this node coordinates (begin.c) */
+    struct backup_cut *holder; /* the backup for which this store's writes wait; NULL: none */
+    struct env_timer timer;
+    struct env_lane *lane; /* reads rows; NULL: not open */
+    bool stopped;
+};
+
+/* ---- cut.c ---- */
+
+/* Does a step on this store. */
+void backup_step_run(struct node_backups *b, struct backup_step *step);
+/* Returns the backup with this id. NULL: there is none, or its rows may not be read yet. */
+struct backup_cut *backup_cut_find(struct node_backups *b, uint64_t id);
+/* Keeps the rows for another two minutes, because the backup is still in use. */
+void backup_cut_touch(struct backup_cut *cut);
+void backup_cut_release(struct backup_cut *cut); /* one use has ended; may free `cut` */
+void backup_cut_stop(struct node_backups *b); /* ends all backups on this store: the node stops */
+
+/* ---- begin.c ---- */
+
+void backup_handle_begin(void *user, struct net_call *net);
+void backup_handle_end(void *user, struct net_call *net);
+/* Ends all requests of backup_handle_begin() with an error, because the node stops. */
+void backup_begin_stop(struct node_backups *b);
+
+/* ---- read.c ---- */
+
+void backup_handle_read(void *user, struct net_call *net);

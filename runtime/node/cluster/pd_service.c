@@ -1,0 +1,355 @@
+#include "pd_service.h"
+
+#include <assert.h>
+#include <stdlib.h>
+
+#include "pd_client.h"
+#include "assert/assertion_row.h"
+#include "base/codec.h"
+#include "base/pb.h"
+#include "commands/cluster.h"
+#include "commands/cluster_commands.h"
+#include "node_int.h"
+#include "pd/version.h"
+
+/* Defaults of parameters, as in lua/placement.lua: how long a store may be down before its replicas are replaced, and
+ * the share of its disk that must stay free. */
+enum { DOWN_MS = 300000 };
+static const double FREE_MIN = 0.1;
+
+enum handler { HEARTBEAT, JOIN, COMMAND };
+
+struct node_pd_service {
+    struct node *node;
+    struct node_method *counts[NODE_PD_SERVICE_HANDLERS]; /* statistics, by enum handler */
+    struct net_handler handlers[NODE_PD_SERVICE_HANDLERS];
+    unsigned commands; /* number of forwarded commands that have no response yet */
+};
+
+void node_pd_reply(struct node_call *call, const struct buf *fields)
+{
+    struct buf body = { 0 };
+    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    if (buf_append(&body, buf_bytes(fields)) != ERR_OK)
+        abort(); /* no memory for a small response */
+    node_call_reply(call, ERR_OK, &body);
+    buf_free(&body);
+}
+
+void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, const char *why)
+{
+    struct region_hint hint = { REGION_SYSTEM, node_pd_client_leader(n->pd_client) };
+    node_call_refuse(call, rc, why, /* backoff_ms */ rc == ERR_SERVER_IS_BUSY ? 100 : 0, &hint);
+}
+
+/* ---- Heartbeats --------------------------------------------------------------------------- */
+
+/* Refuses a heartbeat that a gateway sends for another node, or as a store. Accepts all heartbeats of stores. */
+static err_t check_gateway_heartbeat(const struct net_call *net, struct err *e)
+{
+    struct pd_heartbeat heartbeat;
+    if (!net_call_peer(net)->is_gateway)
+        return ERR_OK;
+    err_t rc = pd_heartbeat_read(net_call_body(net), &heartbeat, e);
+    if (rc != ERR_OK || (heartbeat.store.gateway && heartbeat.store.id == net_call_store(net)))
+        return rc;
+    return err_set(e, ERR_PERMISSION_DENIED,
+                   "node %llu acts as store %llu, and its certificate is that of a gateway",
+                   (unsigned long long)net_call_store(net), (unsigned long long)heartbeat.store.id);
+}
+
+static void handle_heartbeat(void *user, struct net_call *net)
+{
+    struct node_pd_service *d = user;
+    struct node_call call;
+    struct buf answer = { 0 };
+    struct err e = { 0 };
+    node_call_begin(&call, &d->node->calls, d->counts[HEARTBEAT], net);
+    err_t rc = check_gateway_heartbeat(net, &e);
+    if (rc == ERR_OK)
+        rc = pd_handle_heartbeat(d->node->pd, net_call_body(net), &answer, &e);
+    if (rc == ERR_OK) {
+        node_revoked_seen(d->node->revoked, net_call_store(net), net_call_peer(net));
+        node_pd_reply(&call, &answer);
+    } else {
+        node_pd_refuse(d->node, &call, rc, e.msg);
+    }
+    buf_free(&answer);
+}
+
+/* Requests a heartbeat from a store at once. The message has the address of this store, the PD leader. */
+static void request_heartbeat(void *user, uint64_t store)
+{
+    struct node *n = user;
+    struct pd_store self = { .id = n->node_id,
+                             .incarnation = storage_ident(n->store)->incarnation };
+    struct buf body = { 0 };
+    if (store == n->node_id) {
+        node_pd_client_heartbeat_now(n->pd_client);
+        return;
+    }
+    snprintf(self.address, sizeof self.address, "%s", node_advertised(n));
+    self.starts = storage_starts(n->store)->count;
+    self.start_id = storage_starts(n->store)->last[0].id;
+    pd_store_put(&body, &self);
+    net_peers_send(n->peers, store, NET_WAKE, &body);
+}
+
+void node_pd_service_wake_all(struct node *n)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    for (size_t i = 0; i < m->store_count; i++)
+        if (m->stores[i].desired_state != PD_STORE_REMOVED)
+            request_heartbeat(n, m->stores[i].id);
+}
+
+/* ---- Joining ------------------------------------------------------------------------------ */
+
+void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
+{
+    pb_append_u64(out, 2, store);
+    pb_append_bytes(out, 3, bytes_from(n->cluster_id, sizeof n->cluster_id));
+    /* The new data directory begins with the min_version of this store (pd/version.h), not with the cluster's version.
+     * The cluster's version is PD_VERSION_FIRST until every store of a new cluster has started, and a directory that
+     * began with it would keep the cluster at that version. */
+    pb_append_u64(out, 4, node_pd_client_min_version(n->pd_client));
+    pd_metadata_put_stores(node_pd_client_metadata(n->pd_client), out);
+}
+
+/* Gives a new store its id, and sends the list of stores. Field numbers of JoinRequest: store_id 1 (0: a new store),
+ * version 2. node_pd_service_put_join() describes the response. */
+static void handle_join(void *user, struct net_call *net)
+{
+    struct node_pd_service *d = user;
+    struct node *n = d->node;
+    struct node_call call;
+    struct buf answer = { 0 };
+    struct err e = { 0 };
+    struct bytes in = net_call_body(net);
+    struct pb_field f;
+    uint64_t id = 0;
+    uint32_t version = PD_VERSION_FIRST;
+    node_call_begin(&call, &n->calls, d->counts[JOIN], net);
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_VARINT)
+            id = f.value;
+        else if (f.number == 2 && f.type == PB_VARINT)
+            version = (uint32_t)f.value;
+    }
+    err_t rc = in.len != 0 ? err_set(&e, ERR_INVALID_ARGUMENT, "the request is malformed")
+                           : node_check_peer(n, net_call_peer(net), /* is_node */ true, &e);
+    /* A store that already has an id requests only the list of stores, which any store can send. */
+    if (rc == ERR_OK && id == 0)
+        rc = pd_allocate_store_id(n->pd, version, &id, &e);
+    if (rc == ERR_OK) {
+        node_pd_service_put_join(n, id, &answer);
+        node_pd_reply(&call, &answer);
+    } else {
+        node_pd_refuse(n, &call, rc, e.msg);
+    }
+    buf_free(&answer);
+}
+
+/* ---- Forwarded commands ------------------------------------------------------------------- */
+
+struct received_command {
+    struct node_cluster_request request;
+    struct node_pd_service *service;
+    struct node_call call;
+    struct value *arguments;
+};
+
+/* A forwarded command has ended on this store: sends its result to the node that has forwarded it. */
+static void command_done(struct node_cluster_request *request)
+{
+    struct received_command *q = container_of(request, struct received_command, request);
+    struct buf answer = { 0 }, packed = { 0 };
+    if (request->rc == ERR_OK && value_pack(request->result, &packed) == ERR_OK) {
+        pb_append_item(&answer, 2, buf_bytes(&packed));
+        node_pd_reply(&q->call, &answer);
+    } else {
+        node_call_refuse(&q->call, request->rc != ERR_OK ? request->rc : ERR_RESOURCE_EXHAUSTED,
+                         request->error.msg, 0, &(struct region_hint){ 0, request->leader });
+    }
+    value_free(request->result);
+    value_free(q->arguments);
+    buf_free(&answer);
+    buf_free(&packed);
+    q->service->commands--;
+    free(q);
+}
+
+/* Refuses a command that a gateway must not send. Accepts all commands of stores. In the arguments of `audit.add`, sets
+ * `node` to the gateway's id, so that a gateway cannot write audit records for another node. */
+static err_t check_gateway_command(const struct net_call *net, struct bytes name,
+                                   struct value *arguments, struct err *e)
+{
+    char command[40];
+    if (!net_call_peer(net)->is_gateway)
+        return ERR_OK;
+    /* a name that is too long becomes "", and is not cut to the name of another command */
+    snprintf(command, sizeof command, "%.*s", (int)(name.len < sizeof command ? name.len : 0),
+             (const char *)name.data);
+    if (arguments->kind == VALUE_MAP && strcmp(command, "audit.add") == 0)
+        value_set_u64(arguments, "node", net_call_store(net));
+    return node_access_check_gateway(command, e);
+}
+
+/* Runs a command that another node has forwarded. Field numbers of DriverAskRequest: name 1, arguments 2 (packed
+ * values). */
+static void handle_command(void *user, struct net_call *net)
+{
+    struct node_pd_service *d = user;
+    struct bytes in = net_call_body(net), name = { 0 }, arguments = { 0 };
+    struct pb_field f;
+    struct err e = { 0 };
+    struct received_command *q = calloc(1, sizeof *q);
+    if (q == NULL)
+        abort(); /* no memory for a small struct */
+    q->service = d;
+    node_call_begin(&q->call, &d->node->calls, d->counts[COMMAND], net);
+    while (pb_next(&in, &f)) {
+        if (f.number == 1)
+            name = f.bytes;
+        else if (f.number == 2)
+            arguments = f.bytes;
+    }
+    err_t rc = value_unpack(arguments, &q->arguments, &e);
+    if (rc == ERR_OK)
+        rc = check_gateway_command(net, name, q->arguments, &e);
+    if (rc != ERR_OK) {
+        node_call_fail(&q->call, rc, e.msg, 0);
+        value_free(q->arguments);
+        free(q);
+        return;
+    }
+    if (q->arguments->kind == VALUE_MAP)
+        value_put_bool(value_set(q->arguments, NODE_CLUSTER_FORWARDED), true);
+    d->commands++;
+    q->request.done = command_done;
+    node_cluster_answer(d->node, name, q->arguments, &q->request);
+}
+
+/* ---- Opening and closing ------------------------------------------------------------------ */
+
+/* Called before a namespace is created. Returns an error while the cluster does not have `version`: a store with an
+ * older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because the
+ * write of the namespace is then refused anyway, and that response names the leader. */
+static err_t check_version(void *user, uint32_t version, struct err *e)
+{
+    struct node *n = user;
+    struct region_info system;
+    err_t rc = pd_check_version(n->pd, version, e);
+    if (rc != ERR_NOT_LEADER)
+        return rc;
+    if (region_info(n->regions, REGION_SYSTEM, &system) != ERR_OK || !system.leads)
+        return ERR_OK;
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "this store has just become the PD leader, and does not know the versions of "
+                   "the others yet: try again soon");
+}
+
+/* In a hash namespace or one for assertions, moves a split key to the start of a bucket. The rows of an assertion are
+ * written together, and a scan of a hash namespace reads each bucket from a single region, so a bucket must stay in one
+ * region. */
+static void align_split(void *user, struct bytes region_start, struct buf *key)
+{
+    enum { BUCKET_PREFIX = 4 + 2 }; /* namespace, bucket */
+    struct node *n = user;
+    uint32_t buckets;
+    const struct storage_namespace *ns =
+        key->len > BUCKET_PREFIX ? storage_namespace_by_id(n->store, load_u32_be(key->data)) : NULL;
+    if (ns == NULL ||
+        (!assertion_row_mode(ns->mode, &buckets) && !node_hashed_mode(ns->mode, &buckets)))
+        return;
+    key->len = BUCKET_PREFIX; /* now it is the first key of its bucket */
+    uint16_t bucket = load_u16_be(key->data + 4);
+    if (bytes_compare(buf_bytes(key), region_start) <= 0 && bucket + 1u < buckets)
+        /* the region begins in this bucket, so it can be split only behind this bucket */
+        store_u16_be(key->data + 4, bucket + 1);
+}
+
+/* Calls `add` for each store that was removed from the cluster, as far as this node knows. */
+static void add_removed_stores(void *user, void (*add)(struct pd *pd, const struct pd_store *store),
+                               struct pd *pd)
+{
+    const struct pd_metadata *m = node_pd_client_metadata(((struct node *)user)->pd_client);
+    for (size_t i = 0; i < m->store_count; i++)
+        if (m->stores[i].desired_state == PD_STORE_REMOVED)
+            add(pd, &m->stores[i]);
+}
+
+struct pd_repair_config node_pd_repair_config(const struct config *c)
+{
+    return (struct pd_repair_config){
+        .replicas = config_replicas(c),
+        .down_ms = (uint64_t)config_param_number(c, "placement", "max_down_ms", DOWN_MS),
+        .free_min = config_param_number(c, "placement", "free_min", FREE_MIN),
+    };
+}
+
+/* Creates the placement driver, with the stores and the parameters of the config. */
+static struct pd *new_pd(struct node *n)
+{
+    struct pd_store known[CONFIG_STORES_MAX] = { 0 };
+    const struct config *c = &n->config;
+    uint32_t count = c->cluster.count;
+    for (uint32_t i = 0; i < c->cluster.count; i++) {
+        known[i].id = c->cluster.stores[i].id;
+        snprintf(known[i].address, sizeof known[i].address, "%s", c->cluster.stores[i].address);
+    }
+    /* Reserves the id of this store, in case another store joins before the first heartbeat. */
+    if (count == 0)
+        known[count++] = (struct pd_store){ .id = n->node_id,
+                                            .incarnation = storage_ident(n->store)->incarnation };
+    struct pd_config config = {
+        .interval_ms = c->policy.interval_ms,
+        .stores = known,
+        .store_count = count,
+        .repair = node_pd_repair_config(c),
+        .align_split = align_split,
+        .removed_stores = add_removed_stores,
+        .wake = request_heartbeat,
+        .user = n,
+    };
+    return pd_new(n->env, n->log, &n->system, /* policy */ NULL, &config);
+}
+
+struct node_pd_service *node_pd_service_new(struct node *n)
+{
+    static const struct {
+        uint16_t number;
+        const char *name;
+        void (*handle)(void *user, struct net_call *net);
+        bool internal;
+    } methods[NODE_PD_SERVICE_HANDLERS] = {
+        [HEARTBEAT] = { NET_STORE_HEARTBEAT, "StoreHeartbeat", handle_heartbeat, .internal = true },
+        [JOIN] = { NET_JOIN, "Join", handle_join, .internal = false },
+        [COMMAND] = { NET_DRIVER_ASK, "DriverAsk", handle_command, .internal = true },
+    };
+    struct node_pd_service *d = calloc(1, sizeof *d);
+    if (d == NULL)
+        abort(); /* no memory for a small struct */
+    d->node = n;
+    for (unsigned i = 0; i < NODE_PD_SERVICE_HANDLERS; i++) {
+        d->counts[i] = node_calls_add(&n->calls, methods[i].name);
+        d->handlers[i] =
+            (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle, d,
+                                  .internal = methods[i].internal };
+    }
+    n->system = pd_system_new(n->env, n->regions, n->store);
+    n->pd = new_pd(n);
+    node_namespaces_guard(n->namespaces, check_version, n);
+    return d;
+}
+
+void node_pd_service_free(struct node_pd_service *d)
+{
+    assert(d == NULL || d->commands == 0);
+    free(d);
+}
+
+const struct net_handler *node_pd_service_handlers(const struct node_pd_service *d)
+{
+    return d->handlers;
+}

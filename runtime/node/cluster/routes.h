@@ -1,0 +1,18 @@
+/* Finds the route of a key: from this store's own regions, else from the cached cluster metadata. Used for GetRegion,
+ * and for refusals that name the right store or region (kv/route.c). */
+#pragma once
+
+#include "calls.h"
+#include "kv/kv.h"
+
+struct node;
+struct node_routes;
+
+struct node_routes *node_routes_new(struct node *n);
+void node_routes_free(struct node_routes *p); /* NULL is allowed */
+struct net_handler node_routes_handler(struct node_routes *p);
+/* Implements kv_backend.find_route: finds the region of a key, if this node knows it. */
+bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *ret);
+/* Implements kv_backend.narrow_route: changes the route's range to the one that clients of namespace `ns` see. A hash
+ * namespace is a single range for them, and other ranges end where a hash namespace begins. */
+void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *route);

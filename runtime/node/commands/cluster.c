@@ -1,0 +1,561 @@
+#include "cluster.h"
+
+#include <stdlib.h>
+
+#include "cluster/pd_client.h"
+#include "base/pb.h"
+#include "cluster_commands.h"
+#include "key_commands.h"
+#include "net/status.h"
+#include "node_int.h"
+#include "pd/check_proposal.h"
+#include "access/users.h"
+
+#define MS         UINT64_C(1000000)
+#define TIMEOUT_NS (5000 * MS) /* for a response of another store */
+/* The longest time for which a command waits for its change of a region. It is shorter than TIMEOUT_NS, so that a store
+ * that has forwarded the command still gets the result. */
+#define WAIT_NS  (4000 * MS)
+#define POLL_NS  (20 * MS)  /* interval of the checks whether a change is done */
+#define RETRY_NS (100 * MS) /* pause before another attempt */
+enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pause */
+
+static const struct {
+    const char *name;
+    /* Runs the command; a STEP is only started. Sets `*durable` if the response must wait until the PD's change is
+     * durable. NULL for USERS. */
+    err_t (*answer)(struct node *n, const struct value *arguments, struct value *result,
+                    bool *durable, struct err *e);
+    enum {
+        READS,   /* may be repeated after a lost response */
+        CHANGES, /* may not be repeated: it would change something twice */
+        STEP,    /* changes a region; the response is sent when that is done, or after `wait_ms` */
+        USERS,   /* runs in node_users_change() */
+    } kind;
+} commands[] = {
+    { "cluster.overview", node_cluster_overview, READS },
+    { "cluster.heat", node_cluster_heat, READS },
+    { "namespace.list", node_cluster_namespaces, READS },
+    { "namespace.alter", node_cluster_alter_namespace, CHANGES },
+    { "store.list", node_cluster_stores, READS },
+    { "store.drain", node_cluster_drain, CHANGES },
+    { "store.serve", node_cluster_serve, CHANGES },
+    { "store.remove", node_cluster_remove, CHANGES },
+    { "cluster.finalize", node_cluster_finalize,
+      READS }, /* it changes something, but may be repeated */
+    { "region.list", node_cluster_regions, READS },
+    { "region.show", node_cluster_region, READS },
+    { "region.at", node_cluster_at, READS },
+    { "region.split", node_cluster_split, STEP },
+    { "region.move", node_cluster_move, CHANGES },
+    { "region.merge", node_cluster_merge, STEP },
+    { "region.cancel", node_cluster_cancel, CHANGES },
+    { "region.transfer", node_cluster_transfer, STEP },
+    { "region.check", node_cluster_check, READS },
+    { "catalog.show", node_cluster_catalog, READS },
+    { "policy.decisions", node_cluster_decisions, READS },
+    { "plan.last", node_cluster_plan, READS },
+    { "cert.revoke", node_cluster_cert_revoke, CHANGES },
+    { "cert.unrevoke", node_cluster_cert_unrevoke, CHANGES },
+    { "cert.revoked", node_cluster_cert_revoked, READS },
+    { "user.list", node_cluster_users, READS },
+    { "user.export", node_cluster_user_export, READS },
+    { "user.import", NULL, USERS },
+    { "user.create", NULL, USERS },
+    { "user.remove", NULL, USERS },
+    { "user.grant", NULL, USERS },
+    { "user.revoke", NULL, USERS },
+    { "user.password", NULL, USERS },
+    { "audit.list", node_cluster_audit, READS },
+    { "audit.verify", node_cluster_audit_verify, READS },
+    { "audit.add", NULL, USERS },
+};
+enum { COMMANDS = sizeof commands / sizeof *commands };
+
+/* Runs a command that needs the leader of a region instead of the PD leader (key_commands.h). */
+typedef void region_command(struct node *n, const struct value *arguments,
+                            struct node_cluster_request *request);
+
+/* Returns the function of a command that needs the leader of a region. NULL: `name` is another command, or none. */
+static region_command *find_region_command(struct bytes name)
+{
+    static const struct {
+        const char *name;
+        region_command *request;
+    } run_on_leader[] = {
+        { "kv.get", node_keys_get },
+        { "kv.scan", node_keys_scan },
+        { "cas.get", node_keys_cas_get },
+        { "cas.scan", node_keys_cas_scan },
+        { "tso", node_keys_tso },
+        { "namespace.create", node_keys_create },
+        { "assertion.reindex", node_keys_reindex },
+    };
+    for (size_t i = 0; i < sizeof run_on_leader / sizeof *run_on_leader; i++)
+        if (bytes_equal(BYTES(run_on_leader[i].name), name))
+            return run_on_leader[i].request;
+    return NULL;
+}
+
+/* Returns the index of a command in `commands`; COMMANDS: it is not there. */
+static size_t command_index(struct bytes name)
+{
+    size_t i = 0;
+    while (i < COMMANDS && !bytes_equal(BYTES(commands[i].name), name))
+        i++;
+    return i;
+}
+
+/* Returns true if the command must not run twice: it would change something again. */
+static bool must_not_run_twice(struct bytes name)
+{
+    size_t i = command_index(name);
+    return i < COMMANDS ? commands[i].kind != READS : find_region_command(name) == node_keys_create;
+}
+
+bool node_cluster_has_command(const char *name)
+{
+    return command_index(BYTES(name)) < COMMANDS || find_region_command(BYTES(name)) != NULL;
+}
+
+static void end_request(struct node_cluster_request *request, err_t rc)
+{
+    request->rc = rc;
+    if (rc != ERR_OK) {
+        value_free(request->result);
+        request->result = NULL;
+    }
+    request->done(request);
+}
+
+/* ---- Changes of a region -------------------------------------------------------------------- */
+
+/* A split, merge or leader transfer takes up to two heartbeats of the region's leader: one fetches the operator, the
+ * next one reports the result. A command first waits until no other change of the region runs. Then it starts its own
+ * change, and waits for the result. */
+
+/* Finds the proposal of a command by the id of its decision. NULL: the PD no longer has the decision. */
+static const struct pd_proposal_record *proposal_of(const struct pd *pd, uint64_t decision)
+{
+    const struct pd_decision *d;
+    for (unsigned back = 0; (d = pd_decision(pd, back)) != NULL; back++)
+        if (d->id == decision)
+            return &d->proposals[0];
+    return NULL;
+}
+
+/* After a split, adds the id of the new region to the command's result. Returns false while the new region has no
+ * leader: the sender of the command could not use it yet. */
+static bool put_new_region_id(struct node *n, const struct pd_proposal_record *proposal,
+                              struct value *ret)
+{
+    struct pd_region_view left, right;
+    if (proposal->kind != PD_SPLIT)
+        return true;
+    if (!pd_find_region(n->pd, proposal->region_id, &left) || left.end_unbounded ||
+        !pd_find_region_by_key(n->pd, left.end_key, &right) || right.leader_store == 0)
+        return false;
+    value_put_u64(value_set(ret, "new_region"), right.id);
+    return true;
+}
+
+static void end_step(struct node_cluster_request *request, err_t rc)
+{
+    env_timer_stop(request->node->env, &request->timer);
+    list_remove(&request->link);
+    end_request(request, rc);
+}
+
+static void step_succeeded(struct node_cluster_request *request)
+{
+    value_put_text(value_set(request->result, "outcome"), "done");
+    end_step(request, ERR_OK);
+}
+
+/* Called when this store has lost the PD leadership: ends the command with an error. Only a command that transfers the
+ * leadership of region 1 goes on: it succeeds when its target leads, and waits while region 1 has no leader. */
+static void handle_lost_pd_leadership(struct node_cluster_request *request,
+                                      const struct pd_proposal_record *proposal)
+{
+    struct node *n = request->node;
+    struct region_info info = { 0 };
+    /* decision 0: the change was not started, so the new PD leader can run the command */
+    if (request->decision == 0) {
+        request->leader = node_pd_client_leader(n->pd_client);
+        end_step(request,
+                 err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
+        return;
+    }
+    bool transfers_pd_leadership = proposal != NULL && proposal->kind == PD_TRANSFER_LEADER &&
+                                   proposal->region_id == REGION_SYSTEM;
+    if (transfers_pd_leadership && region_info(n->regions, REGION_SYSTEM, &info) == ERR_OK &&
+        info.leader_store == proposal->to_store)
+        step_succeeded(request);
+    else if (transfers_pd_leadership && info.leader_store == 0 && env_now(n->env) < request->until)
+        env_timer_start(n->env, &request->timer, POLL_NS);
+    else
+        end_step(request,
+                 err_set(&request->error, ERR_UNDETERMINED,
+                         "another store has become the PD leader: check whether it was done"));
+}
+
+/* Returns true if a leader transfer that was reported as failed has succeeded later: the new store leads the region
+ * now. */
+static bool took_effect_late(struct node_cluster_request *request)
+{
+    struct pd_region_view r;
+    return request->has_failed_before &&
+           commands[request->command].answer == node_cluster_transfer &&
+           pd_find_region(request->node->pd, value_get_u64(request->arguments, "id", 0), &r) &&
+           r.leader_store == value_get_u64(request->arguments, "store", 0);
+}
+
+/* Starts the change. Returns false if it was not started: then the command has ended, or a timer tries again. The timer
+ * is used while another change of the region runs, and while the region's leader is not known (a new PD leader learns
+ * the leaders from the first heartbeats). */
+static bool begin_step(struct node_cluster_request *request)
+{
+    struct node *n = request->node;
+    bool durable;
+    value_put_nil(request->result);
+    request->error = (struct err){ 0 };
+    err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
+                                                 &request->error);
+    if (rc == ERR_OK)
+        request->decision = pd_decision(n->pd, 0)->id; /* the newest one: of this command */
+    else if (took_effect_late(request)) {
+        value_put_bool(value_set(request->result, "accepted"), true);
+        step_succeeded(request);
+    } else if ((rc == ERR_SERVER_IS_BUSY || rc == ERR_UNAVAILABLE) &&
+               env_now(n->env) < request->until)
+        env_timer_start(n->env, &request->timer, RETRY_NS);
+    else
+        end_step(request, rc);
+    return rc == ERR_OK;
+}
+
+/* Starts the change, unless it was started before. Ends the command when the change is done. Until then `timer` calls
+ * this function again. */
+static void poll_step(struct env_timer *timer)
+{
+    struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
+    struct node *n = request->node;
+    const struct pd_proposal_record *proposal = proposal_of(n->pd, request->decision);
+    if (!pd_is_leader(n->pd) || (proposal != NULL && proposal->abandoned)) {
+        handle_lost_pd_leadership(request, proposal);
+        return;
+    }
+    if (request->decision == 0 && !begin_step(request))
+        return;
+    proposal = proposal_of(n->pd, request->decision);
+    bool has_result = proposal != NULL && proposal->result[0] != '\0';
+    if (has_result && !proposal->done && env_now(n->env) < request->until) {
+        /* Usually a change fails because the region or its leader had just changed. So the command tries again until
+         * its time is over. */
+        request->decision = 0;
+        request->has_failed_before = true;
+        env_timer_start(n->env, &request->timer, RETRY_NS);
+    } else if (has_result && !proposal->done) {
+        end_step(request, err_set(&request->error, ERR_FAILED_PRECONDITION,
+                                  "the change was accepted, and has failed: %s", proposal->result));
+    } else if (has_result && put_new_region_id(n, proposal, request->result)) {
+        step_succeeded(request);
+    } else if (proposal == NULL || env_now(n->env) >= request->until) {
+        /* the PD no longer has the decision, or the time to wait is over */
+        value_put_text(value_set(request->result, "outcome"),
+                       "not done yet, but still running: see policy decisions");
+        end_step(request, ERR_OK);
+    } else {
+        env_timer_start(n->env, &request->timer, POLL_NS);
+    }
+}
+
+/* Runs a command of the kind STEP. It waits at most as long as the argument `wait_ms` says, and never longer than
+ * WAIT_NS. */
+static void run_step(struct node *n, size_t command, const struct value *arguments,
+                     struct node_cluster_request *request)
+{
+    double wait_ms = value_get_number(arguments, "wait_ms", -1);
+    request->node = n;
+    request->command = command;
+    request->arguments = arguments;
+    request->decision = 0;
+    request->has_failed_before = false;
+    request->until =
+        env_now(n->env) + (wait_ms >= 0 && wait_ms < 4000 ? (uint64_t)wait_ms * MS : WAIT_NS);
+    request->timer = (struct env_timer){ .fire = poll_step };
+    list_init(&request->link);
+    list_push_back(&n->waiting_steps, &request->link);
+    poll_step(&request->timer);
+}
+
+/* ---- Running a command on this store ------------------------------------------------------ */
+
+/* Ends a command when its change is durable, or when this store has ceased to be the PD leader. */
+static void durable_wait_done(struct pd_wait *w)
+{
+    struct node_cluster_request *request = container_of(w, struct node_cluster_request, wait);
+    if (w->rc != ERR_OK)
+        err_set(&request->error, ERR_UNDETERMINED,
+                "the PD leader has changed before this was durable: check whether it was done");
+    end_request(request, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
+}
+
+void node_cluster_answer(struct node *n, struct bytes name, const struct value *arguments,
+                         struct node_cluster_request *request)
+{
+    size_t i = command_index(name);
+    bool durable = false;
+    request->error = (struct err){ 0 };
+    request->leader = 0;
+    region_command *run_on_leader = find_region_command(name);
+    if (run_on_leader != NULL) {
+        run_on_leader(n, arguments, request);
+        return;
+    }
+    request->result = value_new(VALUE_NIL);
+    if (i == COMMANDS) {
+        end_request(request, err_set(&request->error, ERR_UNIMPLEMENTED,
+                                     "there is no command of that name"));
+        return;
+    }
+    if (!pd_is_leader(n->pd)) {
+        request->leader = node_pd_client_leader(n->pd_client);
+        end_request(request,
+                    err_set(&request->error, ERR_NOT_LEADER, "another store is the PD leader"));
+        return;
+    }
+    if (commands[i].kind == STEP) {
+        run_step(n, i, arguments, request);
+        return;
+    }
+    if (commands[i].kind == USERS) {
+        node_users_change(n, name, arguments, request);
+        return;
+    }
+    err_t rc = commands[i].answer(n, arguments, request->result, &durable, &request->error);
+    if (rc != ERR_OK || !durable) {
+        end_request(request, rc);
+        return;
+    }
+    request->wait.done = durable_wait_done;
+    pd_wait(n->pd, &request->wait);
+}
+
+/* ---- Forwarding a command ----------------------------------------------------------------- */
+
+/* A command that this store forwards if it cannot run the command itself. */
+struct forwarded_request {
+    /* in node.requests, except while this store runs the command */
+    struct list link;
+    struct node *node;
+    struct node_cluster_request *request;
+    /* for a command that needs the leader of a region: the attempt to run it on this store */
+    struct node_cluster_request here;
+    /* function of a command that needs the leader of a region; NULL: the command needs the PD leader */
+    region_command *run_on_leader;
+    uint64_t leader;         /* the region's leader; 0: not known */
+    struct value *arguments; /* kept for another attempt on this store while no leader is known */
+    bool only_once;          /* must_not_run_twice() */
+    struct env_timer retry;
+    struct net_peer_call call;
+    struct buf body;
+    uint64_t deadline;
+    uint64_t to;    /* the store to which the command was sent last */
+    unsigned tries; /* to how many stores it was sent since the last pause */
+};
+
+static void forward_to_leader(struct forwarded_request *p);
+
+static void end_forwarded(struct forwarded_request *p, err_t rc)
+{
+    struct node_cluster_request *request = p->request;
+    env_timer_stop(p->node->env, &p->retry);
+    list_remove(&p->link);
+    value_free(p->arguments);
+    buf_free(&p->body);
+    free(p);
+    end_request(request, rc);
+}
+
+/* Called when no store could run the command. A region without a leader soon gets one, so a command for a region's
+ * leader is tried again until the deadline. Other commands fail. */
+static void retry_or_fail(struct forwarded_request *p)
+{
+    struct node *n = p->node;
+    if (p->run_on_leader == NULL || n->requests_stopped ||
+        env_now(n->env) + RETRY_NS >= p->deadline) {
+        end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
+                                 "the %s is not known: try again soon",
+                                 p->run_on_leader != NULL ? "leader of the region" : "PD leader"));
+        return;
+    }
+    if (!list_linked(&p->link))
+        list_push_back(&n->requests, &p->link);
+    env_timer_start(n->env, &p->retry, RETRY_NS);
+}
+
+static void retry_fired(struct env_timer *timer)
+{
+    struct forwarded_request *p = container_of(timer, struct forwarded_request, retry);
+    /* node.requests has no commands that run on this store: if the node stops, the region layer ends them. */
+    list_remove(&p->link);
+    p->tries = 0;
+    p->here.error = (struct err){ 0 };
+    p->here.leader = 0;
+    p->run_on_leader(p->node, p->arguments, &p->here);
+}
+
+/* Decodes the response of another store: `status` is field 1, the result field 2. Returns the error in the status,
+ * if there is one. */
+static err_t read_response(struct bytes in, struct net_status *status, struct value **ret,
+                           struct err *e)
+{
+    struct pb_field f;
+    err_t rc = ERR_CORRUPTION;
+    struct bytes result = { 0 };
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            rc = net_status_read(f.bytes, status);
+        else if (f.number == 2 && f.type == PB_BYTES)
+            result = f.bytes;
+    }
+    if (rc != ERR_OK || status->code != ERR_OK)
+        return err_set(e, rc != ERR_OK ? rc : status->code, "%.*s", (int)status->message.len,
+                       (const char *)status->message.data);
+    return value_unpack(result, ret, e);
+}
+
+/* Called when the store to which the command was sent has answered, or cannot be reached. */
+static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body)
+{
+    struct forwarded_request *p = container_of(call, struct forwarded_request, call);
+    struct net_status status = { 0 };
+    if (rc != ERR_OK && p->run_on_leader != NULL && p->run_on_leader != node_keys_create) {
+        /* The response may be lost. Of the commands for leaders of regions only node_keys_create() must not run
+         * twice. All others are sent again. */
+        retry_or_fail(p);
+        return;
+    }
+    if (rc != ERR_OK) {
+        /* a command that may run twice can simply be repeated by its sender */
+        if (rc == ERR_UNDETERMINED && !p->only_once)
+            rc = ERR_UNAVAILABLE;
+        end_forwarded(p, err_set(&p->request->error, rc,
+                                 "store %llu, which runs this command, has not answered",
+                                 (unsigned long long)p->to));
+        return;
+    }
+    rc = read_response(body, &status, &p->request->result, &p->request->error);
+    p->leader = status.leader_store;
+    if (rc == ERR_UNIMPLEMENTED)
+        err_set(&p->request->error, rc,
+                "store %llu, which runs this command, is of an earlier version: upgrade it first",
+                (unsigned long long)p->to);
+    if (rc == ERR_NOT_LEADER && p->tries < TRIES_MAX)
+        forward_to_leader(p);
+    else if (rc == ERR_NOT_LEADER)
+        retry_or_fail(p);
+    else
+        end_forwarded(p, rc);
+}
+
+/* Sends the command to the region's leader, or to the PD leader. Calls retry_or_fail() if no other store is known to
+ * lead. */
+static void forward_to_leader(struct forwarded_request *p)
+{
+    struct node *n = p->node;
+    p->to = p->run_on_leader != NULL ? p->leader : node_pd_client_leader(n->pd_client);
+    p->tries++;
+    if (p->to == 0 || p->to == n->node_id) {
+        retry_or_fail(p);
+        return;
+    }
+    p->call = (struct net_peer_call){ .method = NET_DRIVER_ASK,
+                                      .body = buf_bytes(&p->body),
+                                      .deadline = p->deadline,
+                                      .done = forward_done };
+    net_peers_call(n->peers, p->to, &p->call);
+}
+
+/* Called when the attempt on this store has ended. If another store leads the region, the command goes there. */
+static void local_done(struct node_cluster_request *here)
+{
+    struct forwarded_request *p = container_of(here, struct forwarded_request, here);
+    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->requests_stopped) {
+        p->leader = here->leader;
+        list_push_back(&p->node->requests, &p->link);
+        forward_to_leader(p);
+        return;
+    }
+    if (here->rc == ERR_NOT_LEADER) {
+        retry_or_fail(p);
+        return;
+    }
+    p->request->error = here->error;
+    p->request->result = here->result;
+    end_forwarded(p, here->rc);
+}
+
+void node_cluster_request(struct node *n, const char *name, const struct value *arguments,
+                          struct node_cluster_request *request)
+{
+    struct buf packed = { 0 };
+    region_command *run_on_leader = find_region_command(BYTES(name));
+    if (run_on_leader == NULL && pd_is_leader(n->pd)) {
+        node_cluster_answer(n, BYTES(name), arguments, request);
+        return;
+    }
+    request->error = (struct err){ 0 };
+    request->result = NULL;
+    struct forwarded_request *p = calloc(1, sizeof *p);
+    struct value nothing = { .kind = VALUE_NIL };
+    if (p == NULL || value_pack(arguments != NULL ? arguments : &nothing, &packed) != ERR_OK)
+        abort(); /* no memory for a copy of the arguments, whose size is limited */
+    p->node = n;
+    p->request = request;
+    p->run_on_leader = run_on_leader;
+    p->only_once = must_not_run_twice(BYTES(name));
+    p->retry.fire = retry_fired;
+    list_init(&p->link);
+    p->deadline = env_now(n->env) + TIMEOUT_NS;
+    pb_append_bytes(&p->body, 1, BYTES(name));
+    pb_append_bytes(&p->body, 2, buf_bytes(&packed));
+    buf_free(&packed);
+    if (run_on_leader != NULL) {
+        p->here.done = local_done;
+        p->arguments = value_new(VALUE_NIL);
+        value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
+        run_on_leader(n, p->arguments, &p->here);
+    } else {
+        list_push_back(&n->requests, &p->link);
+        forward_to_leader(p);
+    }
+}
+
+void node_cluster_stop(struct node *n)
+{
+    n->requests_stopped = true;
+    while (!list_empty(&n->waiting_steps)) {
+        struct node_cluster_request *request =
+            container_of(n->waiting_steps.next, struct node_cluster_request, link);
+        end_step(request,
+                 request->decision == 0
+                     ? err_set(&request->error, ERR_UNAVAILABLE, "the node is stopping")
+                     : err_set(&request->error, ERR_UNDETERMINED,
+                               "the node is stopping, and the command may still be done: check "
+                               "before you try again"));
+    }
+    while (!list_empty(&n->requests)) {
+        struct forwarded_request *p =
+            container_of(n->requests.next, struct forwarded_request, link);
+        bool sent = !env_timer_active(&p->retry) && net_peers_cancel(&p->call);
+        end_forwarded(p,
+                      sent && p->only_once
+                          ? err_set(&p->request->error, ERR_UNDETERMINED,
+                                    "the node is stopping, and store %llu may still do it: check "
+                                    "before you try again",
+                                    (unsigned long long)p->to)
+                          : err_set(&p->request->error, ERR_UNAVAILABLE, "the node is stopping"));
+    }
+}

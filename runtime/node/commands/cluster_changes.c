@@ -1,0 +1,205 @@
+/* Commands that change namespaces, stores and regions. The PD checks them like the proposals of policies.
+ *
+ * `drain`, `serve` and `remove` only record the desired state of a store. The repair policy then moves the replicas:
+ * lua/repair.lua, or the built-in pd/repair.c. */
+#include "cluster_commands.h"
+
+#include <stdio.h>
+
+#include "monitoring/region_health.h"
+#include "node_int.h"
+#include "pd/check_proposal.h"
+#include "pd/version.h"
+
+/* ---- Namespaces --------------------------------------------------------------------------- */
+
+unsigned node_cluster_replicas(struct node *n, uint32_t namespace_id)
+{
+    unsigned of_namespace = pd_get_replicas(n->pd, namespace_id);
+    return of_namespace != 0 ? of_namespace : config_replicas(&n->config);
+}
+
+/* Returns the number of stores that can have replicas. */
+static unsigned count_usable_stores(struct node *n)
+{
+    struct pd_view view = { 0 };
+    struct err e = { 0 };
+    if (pd_get_view(n->pd, &view, &e) != ERR_OK)
+        return 0;
+    return region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config))
+        .usable;
+}
+
+void node_cluster_put_replicas(struct node *n, uint32_t namespace_id, struct value *ret)
+{
+    unsigned replicas = node_cluster_replicas(n, namespace_id), stores = count_usable_stores(n);
+    char note[160] = "";
+    value_put_number(value_set(ret, "replicas"), replicas);
+    if (stores < replicas)
+        snprintf(note, sizeof note,
+                 "there are only %u stores: further replicas follow when stores join", stores);
+    else if (replicas == 1)
+        snprintf(note, sizeof note, "without a second replica the keys are lost with their store");
+    else if (replicas % 2 == 0)
+        snprintf(note, sizeof note, "an even number: %u replicas tolerate no more failures than %u",
+                 replicas, replicas - 1);
+    if (note[0] != '\0')
+        value_put_text(value_set(ret, "note"), note);
+}
+
+/* Sets how many replicas a namespace has. 0: as many as repair.replicas says. */
+NODE_CLUSTER_COMMAND(alter_namespace)
+{
+    struct storage_namespace ns;
+    struct bytes name = value_get_bytes(arguments, "name", BYTES(""));
+    double replicas = value_get_number(arguments, "replicas", -1);
+    if (storage_namespace_find(n->store, name, &ns) != ERR_OK)
+        return err_set(e, ERR_NOT_FOUND, "there is no namespace \"%.*s\"",
+                       (int)(name.len < 64 ? name.len : 64), (const char *)name.data);
+    if (!(replicas >= 0 && replicas <= UINT32_MAX))
+        return err_set(e, ERR_INVALID_ARGUMENT, "the number of replicas is missing");
+    err_t rc = pd_set_replicas(n->pd, ns.id, (uint32_t)replicas, e);
+    if (rc != ERR_OK)
+        return rc;
+    *durable = true;
+    value_put_map(ret);
+    value_put_text(value_set(ret, "name"), ns.name);
+    node_cluster_put_replicas(n, ns.id, ret);
+    return ERR_OK;
+}
+
+/* ---- Stores ------------------------------------------------------------------------------- */
+
+static err_t set_desired_state(struct node *n, const struct value *arguments,
+                               enum pd_desired_state wanted, struct value *ret, bool *durable,
+                               struct err *e)
+{
+    uint64_t id = value_get_u64(arguments, "id", 0);
+    err_t rc = pd_set_desired_state(n->pd, id, wanted, e);
+    *durable = true;
+    value_put_map(ret);
+    value_put_u64(value_set(ret, "id"), id);
+    value_put_text(value_set(ret, "wish"), pd_desired_state_name(wanted));
+    return rc;
+}
+
+NODE_CLUSTER_COMMAND(drain)
+{
+    return set_desired_state(n, arguments, PD_STORE_DRAINING, ret, durable, e);
+}
+
+NODE_CLUSTER_COMMAND(serve)
+{
+    return set_desired_state(n, arguments, PD_STORE_SERVING, ret, durable, e);
+}
+
+/* Removes a store for good. Without `force`, refuses if a region would lose its live majority. */
+NODE_CLUSTER_COMMAND(remove)
+{
+    err_t rc = value_get_bool(arguments, "force", false)
+                   ? ERR_OK
+                   : pd_check_removal(n->pd, value_get_u64(arguments, "id", 0), e);
+    return rc == ERR_OK ? set_desired_state(n, arguments, PD_STORE_REMOVED, ret, durable, e) : rc;
+}
+
+/* Begins to finalize an upgrade, unless that has begun already, and returns the progress. */
+NODE_CLUSTER_COMMAND(finalize)
+{
+    struct pd_finalization f;
+    (void)arguments, (void)durable;
+    err_t rc = pd_finalize(n->pd, &f, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_map(ret);
+    value_put_u64(value_set(ret, "version"), f.version);
+    value_put_u64(value_set(ret, "target"), f.target);
+    value_put_bool(value_set(ret, "done"), f.version == f.target);
+    if (f.waits_for != 0)
+        value_put_u64(value_set(ret, "waits_for"), f.waits_for);
+    return ERR_OK;
+}
+
+/* ---- Regions ------------------------------------------------------------------------------ */
+
+/* Proposes a change of a region to the PD, in the name of the command's sender. */
+static err_t propose(struct node *n, const struct value *arguments, struct pd_proposal *p,
+                     struct value *ret, bool *durable, struct err *e)
+{
+    struct pd_region_view r;
+    char by[48];
+    struct bytes who = value_get_bytes(arguments, "who", BYTES("somebody"));
+    if (!pd_find_region(n->pd, p->region_id, &r))
+        return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu",
+                       (unsigned long long)p->region_id);
+    /* pd_propose() would refuse the change too, but records a decision each time. A caller that tries again every
+     * moment would fill the list of decisions. */
+    if (r.busy && p->kind != PD_CANCEL)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "another change of region %llu is running: try again later",
+                       (unsigned long long)p->region_id);
+    bool has_known_leader = r.leader_store != 0 && r.reported_ms <= PD_REPORT_AGE_MAX_MS;
+    if (!has_known_leader && p->kind != PD_CANCEL)
+        return err_set(e, ERR_UNAVAILABLE, "the leader of region %llu is not known",
+                       (unsigned long long)p->region_id);
+    p->conf_ver = r.conf_ver;
+    p->version = r.version;
+    snprintf(by, sizeof by, "%.*s", (int)(who.len < 47 ? who.len : 47), (const char *)who.data);
+    snprintf(p->reason, sizeof p->reason, "a person asked for it%s",
+             p->forced ? ", with force: fewer replicas than are configured are accepted" : "");
+    err_t rc = pd_propose(n->pd, p, by, e);
+    /* The response to a move, which takes long, or to a cancellation is sent when the PD's decision is durable. Each
+     * other change is a single operator: cluster.c waits for its result. */
+    *durable = p->kind == PD_MOVE || p->kind == PD_CANCEL;
+    value_put_map(ret);
+    value_put_u64(value_set(ret, "region"), p->region_id);
+    value_put_bool(value_set(ret, "accepted"), rc == ERR_OK);
+    return rc;
+}
+
+/* Splits the region `id` at a key. Without `id`, splits the region that has the key. */
+NODE_CLUSTER_COMMAND(split)
+{
+    struct pd_region_view r;
+    struct pd_proposal p = { .kind = PD_SPLIT, .region_id = value_get_u64(arguments, "id", 0) };
+    err_t rc = node_cluster_key(n, arguments, &p.split_key, e);
+    if (rc == ERR_OK && p.region_id == 0)
+        rc = node_cluster_find(n, buf_bytes(&p.split_key), &r, e);
+    if (rc == ERR_OK && p.region_id == 0)
+        p.region_id = r.id;
+    if (rc == ERR_OK)
+        rc = propose(n, arguments, &p, ret, durable, e);
+    buf_free(&p.split_key);
+    return rc;
+}
+
+NODE_CLUSTER_COMMAND(move)
+{
+    struct pd_proposal p = { .kind = PD_MOVE,
+                             .region_id = value_get_u64(arguments, "id", 0),
+                             .from_store = value_get_u64(arguments, "from", 0),
+                             .to_store = value_get_u64(arguments, "to", 0),
+                             .forced = value_get_bool(arguments, "force", false) };
+    return propose(n, arguments, &p, ret, durable, e);
+}
+
+/* Merges a region with its right neighbour, whose keys it takes over. */
+NODE_CLUSTER_COMMAND(merge)
+{
+    struct pd_proposal p = { .kind = PD_MERGE, .region_id = value_get_u64(arguments, "id", 0) };
+    return propose(n, arguments, &p, ret, durable, e);
+}
+
+/* Gives up the move of a region. */
+NODE_CLUSTER_COMMAND(cancel)
+{
+    struct pd_proposal p = { .kind = PD_CANCEL, .region_id = value_get_u64(arguments, "id", 0) };
+    return propose(n, arguments, &p, ret, durable, e);
+}
+
+NODE_CLUSTER_COMMAND(transfer)
+{
+    struct pd_proposal p = { .kind = PD_TRANSFER_LEADER,
+                             .region_id = value_get_u64(arguments, "id", 0),
+                             .to_store = value_get_u64(arguments, "store", 0) };
+    return propose(n, arguments, &p, ret, durable, e);
+}

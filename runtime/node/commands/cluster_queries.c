@@ -1,0 +1,466 @@
+/* Commands that only read: they return stores, regions, the catalog or decisions. */
+#include "cluster_commands.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "assert/assertion_row.h"
+#include "base/codec.h"
+#include "catalog/catalog.h"
+#include "monitoring/region_health.h"
+#include "node_int.h"
+#include "pd/check_proposal.h"
+
+/* Scripts of the first release request up to ROWS_MAX regions at once, and no second page. With three peers each, that
+ * many regions fit into a script's memory. */
+enum { ROWS_DEFAULT = 1000, ROWS_MAX = 10000, PROBLEMS_MAX = 100 };
+enum { PAGE_BYTES = 2 << 20 }; /* limit of the keys in a page */
+/* Upper bounds for the number of values in a row. Its maps and lists count as values too. A page for another node can
+ * have VALUE_ITEMS_MAX values in all. */
+enum {
+    REGION_VALUES = 20,
+    PEER_VALUES = 6, /* for each peer of the region */
+    ROUTE_VALUES = 6,
+    ROW_VALUES_MAX = REGION_VALUES + PEER_VALUES * RAFT_MAX_PEERS,
+};
+
+static void set_number(struct value *map, const char *key, double x)
+{
+    value_put_number(value_set(map, key), x);
+}
+
+static void set_u64(struct value *map, const char *key, uint64_t x)
+{
+    value_put_u64(value_set(map, key), x);
+}
+
+static void set_text(struct value *map, const char *key, const char *x)
+{
+    value_put_text(value_set(map, key), x);
+}
+
+/* Returns the argument `limit`, kept within 1 and ROWS_MAX. */
+static size_t limit_of(const struct value *arguments)
+{
+    double limit = value_get_number(arguments, "limit", ROWS_DEFAULT);
+    return limit >= 1 ? limit < ROWS_MAX ? (size_t)limit : ROWS_MAX : 1;
+}
+
+/* Where a page of rows begins, and how much room it still has. The rows are in the order of their keys. */
+struct page {
+    /* start key of the previous page's last row; NULL: this is the first page */
+    const struct value *after;
+    size_t rows, bytes, values; /* how much room the page still has */
+};
+
+static struct page page_of(const struct value *arguments)
+{
+    const struct value *after = value_get(arguments, "after");
+    bool is_for_other_node = value_get_bool(arguments, NODE_CLUSTER_FORWARDED, false);
+    return (struct page){ .after = after != NULL && after->kind == VALUE_BYTES ? after : NULL,
+                          .rows = limit_of(arguments),
+                          .bytes = PAGE_BYTES,
+                          .values = is_for_other_node ? VALUE_ITEMS_MAX : SIZE_MAX };
+}
+
+/* Returns true if an earlier page had the row with this start key. */
+static bool was_in_earlier_page(const struct page *p, struct bytes start)
+{
+    return p->after != NULL && bytes_compare(start, buf_bytes(&p->after->bytes)) <= 0;
+}
+
+/* Subtracts a row with these keys and this number of values from the room in the page. Sets `p->rows` to 0 if another
+ * row might not fit. */
+static void take_room(struct page *p, struct bytes start, struct bytes end, size_t values)
+{
+    size_t bytes = start.len + end.len;
+    p->values -= values;
+    p->rows = bytes < p->bytes && p->values > 2 * ROW_VALUES_MAX ? p->rows - 1 : 0;
+    p->bytes -= bytes < p->bytes ? bytes : p->bytes;
+}
+
+/* ---- Stores ------------------------------------------------------------------------------- */
+
+/* Returns how many regions have a replica on the store. For a live store that is being drained, replicas that it has
+ * not deleted yet count too: the store can be removed when none is left. */
+static uint64_t count_regions(const struct pd_store_view *s)
+{
+    bool is_live_and_draining =
+        strcmp(s->state, "draining") == 0 && s->last_heartbeat_ms < PD_DOWN_MS;
+    return is_live_and_draining && s->replica_count > s->region_count ? s->replica_count
+                                                                      : s->region_count;
+}
+
+static void put_store(struct value *v, const struct pd_store_view *s)
+{
+    value_put_map(v);
+    set_u64(v, "id", s->id);
+    set_text(v, "address", s->address);
+    set_text(v, "state", s->state);
+    set_number(v, "heard_ms", (double)s->last_heartbeat_ms);
+    set_number(v, "regions", (double)count_regions(s));
+    set_number(v, "leaders", (double)s->leader_count);
+    set_number(v, "held", (double)s->replica_count);
+    set_number(v, "starts", (double)s->starts);
+    set_number(v, "coming", s->incoming);
+    set_number(v, "going", s->outgoing);
+    set_number(v, "capacity_bytes", (double)s->capacity_bytes);
+    set_number(v, "available_bytes", (double)s->available_bytes);
+    set_number(v, "reads_per_s", s->reads_per_s);
+    set_number(v, "writes_per_s", s->writes_per_s);
+    if (s->version != 0)
+        set_number(v, "version", s->version);
+    struct value *labels = value_set(v, "labels");
+    value_put_map(labels);
+    for (size_t i = 0; i < s->label_count; i++)
+        set_text(labels, s->labels[i].key, s->labels[i].value);
+}
+
+NODE_CLUSTER_COMMAND(stores)
+{
+    struct pd_view view;
+    (void)arguments, (void)durable;
+    err_t rc = pd_get_view(n->pd, &view, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_list(ret);
+    for (size_t i = 0; i < view.store_count; i++)
+        put_store(value_add(ret), &view.stores[i]);
+    return ERR_OK;
+}
+
+/* ---- Namespaces ------------------------------------------------------------------------------ */
+
+struct namespace_list {
+    struct node *node;
+    struct value *rows;
+};
+
+static void list_namespace(void *user, const struct storage_namespace *ns)
+{
+    const struct namespace_list *list = user;
+    struct value *v = value_add(list->rows);
+    value_put_map(v);
+    set_number(v, "id", ns->id);
+    set_text(v, "name", ns->name);
+    set_text(v, "mode", ns->mode);
+    set_number(v, "replicas", node_cluster_replicas(list->node, ns->id));
+    if (ns->restoring)
+        value_put_bool(value_set(v, "restoring"), true);
+    if (ns->function.len > 0)
+        value_put_bytes(value_set(v, strcmp(ns->mode, "eventual+merge") == 0 ? "merge" : "shard"),
+                        ns->function);
+}
+
+NODE_CLUSTER_COMMAND(namespaces)
+{
+    (void)arguments, (void)durable, (void)e;
+    value_put_list(ret);
+    storage_namespaces(n->store, list_namespace, &(struct namespace_list){ n, ret });
+    return ERR_OK;
+}
+
+/* ---- Regions ------------------------------------------------------------------------------ */
+
+static void put_peers(struct value *v, const struct pd_region_view *r)
+{
+    struct value *list = value_set(v, "peers");
+    value_put_list(list);
+    for (size_t i = 0; i < r->peer_count; i++) {
+        const struct pd_peer_view *p = &r->peers[i];
+        struct value *peer = value_add(list);
+        value_put_map(peer);
+        set_u64(peer, "id", p->id);
+        set_u64(peer, "store", p->store);
+        set_text(peer, "role", p->learner ? "learner" : "voter");
+        value_put_bool(value_set(peer, "alive"), p->alive || p->leader);
+        set_number(peer, "behind", (double)p->behind);
+    }
+}
+
+static void put_region(struct value *v, const struct pd_region_view *r)
+{
+    value_put_map(v);
+    set_u64(v, "id", r->id);
+    set_u64(v, "conf_ver", r->conf_ver);
+    set_u64(v, "version", r->version);
+    value_put_bytes(value_set(v, "start_key"), r->start_key);
+    if (!r->end_unbounded) /* end_key stays nil if the region has no end */
+        value_put_bytes(value_set(v, "end_key"), r->end_key);
+    set_u64(v, "leader", r->leader_store);
+    set_number(v, "replicas", r->replicas);
+    put_peers(v, r);
+    set_number(v, "bytes", (double)r->approx_bytes);
+    set_number(v, "keys", (double)r->approx_keys);
+    value_put_bool(value_set(v, "measured"), r->measured); /* false: bytes and keys are estimates */
+    set_number(v, "reads", (double)r->reads);
+    set_number(v, "writes", (double)r->writes);
+    set_number(v, "reads_per_s", r->reads_per_s);
+    set_number(v, "writes_per_s", r->writes_per_s);
+    set_number(v, "reported_ms", (double)r->reported_ms);
+    value_put_bool(value_set(v, "busy"), r->busy);
+    if (r->from != 0)
+        set_u64(v, "from", r->from);
+    if (r->to != 0)
+        set_u64(v, "to", r->to);
+}
+
+NODE_CLUSTER_COMMAND(regions)
+{
+    struct pd_view view;
+    struct page page = page_of(arguments);
+    (void)durable;
+    err_t rc = pd_get_view(n->pd, &view, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_list(ret);
+    for (size_t i = 0; i < view.region_count && page.rows > 0; i++) {
+        const struct pd_region_view *r = &view.regions[i];
+        if (was_in_earlier_page(&page, r->start_key))
+            continue;
+        put_region(value_add(ret), r);
+        take_room(&page, r->start_key, r->end_key, REGION_VALUES + PEER_VALUES * r->peer_count);
+    }
+    return ERR_OK;
+}
+
+NODE_CLUSTER_COMMAND(region)
+{
+    struct pd_region_view r;
+    uint64_t id = value_get_u64(arguments, "id", REGION_SYSTEM);
+    (void)durable;
+    if (!pd_find_region(n->pd, id, &r))
+        return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu", (unsigned long long)id);
+    put_region(ret, &r);
+    return ERR_OK;
+}
+
+err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf *ret,
+                       struct err *e)
+{
+    struct bytes name = value_get_bytes(arguments, "namespace", BYTES("default"));
+    struct bytes key = value_get_bytes(arguments, "key", (struct bytes){ 0 });
+    struct storage_namespace ns;
+    uint8_t head[4], row[REGION_KEY_MAX];
+    uint32_t buckets;
+    if (storage_namespace_find(n->store, name, &ns) != ERR_OK)
+        return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name");
+    if (key.len > COMMAND_KEY_MAX)
+        return err_set(e, ERR_TOO_LARGE, "a key has at most %d bytes", COMMAND_KEY_MAX);
+    /* a hash namespace without a shard function: the bucket is computed from the key */
+    if (key.len > 0 && ns.function.len == 0 && node_hashed_mode(ns.mode, &buckets))
+        return buf_append(ret, node_hashed_encode(ns.id, buckets, key, row));
+    /* in the other namespaces with buckets, `key` must begin with a valid bucket */
+    bool bucketed = node_hashed_mode(ns.mode, &buckets) || assertion_row_mode(ns.mode, &buckets);
+    if (bucketed && key.len > 0 && (key.len < 2 || load_u16_be(key.data) >= buckets))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "regions of this namespace are found by the two bytes of a bucket or shard, "
+                       "not by a key: for number 4 use flotilla admin region.at namespace=%s "
+                       "'key={\"base64\":\"AAQ=\"}', or region.split",
+                       ns.name);
+    store_u32_be(head, ns.id);
+    err_t rc = buf_append(ret, bytes_from(head, sizeof head));
+    return rc == ERR_OK ? buf_append(ret, key) : rc;
+}
+
+err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view *ret, struct err *e)
+{
+    if (pd_find_region_by_key(n->pd, key, ret))
+        return ERR_OK;
+    return err_set(e, ERR_UNAVAILABLE, "the region of that key is not known yet: try again soon");
+}
+
+/* Returns the region that has a key. */
+NODE_CLUSTER_COMMAND(at)
+{
+    struct pd_region_view r;
+    struct buf key = { 0 };
+    (void)durable;
+    err_t rc = node_cluster_key(n, arguments, &key, e);
+    if (rc == ERR_OK)
+        rc = node_cluster_find(n, buf_bytes(&key), &r, e);
+    if (rc == ERR_OK)
+        put_region(ret, &r);
+    buf_free(&key);
+    return rc;
+}
+
+/* ---- Checking the cluster ----------------------------------------------------------------- */
+
+struct problems {
+    struct value *list; /* the first PROBLEMS_MAX */
+    uint64_t count;     /* of all problems */
+};
+
+static void add_problem(struct problems *p, uint64_t region, const char *text)
+{
+    if (p->count++ >= PROBLEMS_MAX)
+        return;
+    struct value *v = value_add(p->list);
+    value_put_map(v);
+    if (region != 0)
+        set_u64(v, "region", region);
+    set_text(v, "problem", text);
+}
+
+static void check_replicas(struct problems *p, const struct pd_region_view *r,
+                           const struct region_health_cluster *cluster)
+{
+    struct region_health h = region_health_of(r, cluster);
+    char text[160];
+    if (h.no_leader) {
+        add_problem(p, r->id, "no leader is known");
+    } else if (h.degraded) {
+        snprintf(text, sizeof text,
+                 "%u replicas are voters, %u of them are alive and caught up; %u are configured",
+                 h.voters, h.caught_up, r->replicas);
+        add_problem(p, r->id, text);
+    }
+    if (h.differs) {
+        snprintf(text, sizeof text,
+                 "%llu of its replicas have other data than the leader: back it up, then replace "
+                 "them (docs/operations.md)",
+                 (unsigned long long)r->differing);
+        add_problem(p, r->id, text);
+    }
+}
+
+/* Checks that every key has one region, and that every region has a leader, and enough replicas with the same data. */
+NODE_CLUSTER_COMMAND(check)
+{
+    struct pd_view view;
+    (void)arguments, (void)durable;
+    err_t rc = pd_get_view(n->pd, &view, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_map(ret);
+    set_number(ret, "regions", (double)view.region_count);
+    struct value *list = value_new(VALUE_LIST);
+    struct problems p = { list, 0 };
+    struct region_health_cluster cluster =
+        region_health_cluster_of(view.stores, view.store_count, config_replicas(&n->config));
+    struct bytes covered_to = bytes_from("", 0); /* end key of the previous region */
+    for (size_t i = 0; i < view.region_count; i++) {
+        const struct pd_region_view *r = &view.regions[i];
+        int order = bytes_compare(r->start_key, covered_to);
+        if (order != 0)
+            add_problem(&p, r->id,
+                        order > 0 ? "the keys before it belong to no region"
+                                  : "it begins within the region before it");
+        check_replicas(&p, r, &cluster);
+        covered_to = r->end_key;
+    }
+    if (view.region_count == 0 || !view.regions[view.region_count - 1].end_unbounded)
+        add_problem(&p, /* no region */ 0, "the last keys belong to no region");
+    value_put_bool(value_set(ret, "ok"), p.count == 0);
+    set_number(ret, "problem_count", (double)p.count);
+    value_put_copy(value_set(ret, "problems"), list);
+    value_free(list);
+    return ERR_OK;
+}
+
+/* ---- The catalog -------------------------------------------------------------------------- */
+
+/* Lists the routes in the catalog's newest version, or in the one that the argument `version` names. */
+NODE_CLUSTER_COMMAND(catalog)
+{
+    struct catalog c = { .store = n->system.rows };
+    struct catalog_snapshot s;
+    uint64_t version = value_get_u64(arguments, "version", 0), ts = 0;
+    struct page page = page_of(arguments);
+    (void)durable;
+    err_t rc = version != 0 ? catalog_ts_of(&c, version, &ts, e) : ERR_OK;
+    if (rc == ERR_OK)
+        rc = version != 0 ? catalog_snapshot_at(&c, ts, &s, e) : catalog_snapshot(&c, &s, e);
+    if (rc != ERR_OK)
+        return rc;
+    value_put_map(ret);
+    set_u64(ret, "version", s.identity.version);
+    set_number(ret, "route_count", (double)s.routes.count);
+    struct value *list = value_set(ret, "routes");
+    value_put_list(list);
+    for (size_t i = 0; i < s.routes.count && page.rows > 0; i++) {
+        const struct route *r = &s.routes.items[i];
+        if (was_in_earlier_page(&page, r->start))
+            continue;
+        take_room(&page, r->start, r->end, ROUTE_VALUES);
+        struct value *v = value_add(list);
+        value_put_map(v);
+        set_u64(v, "id", r->id);
+        set_u64(v, "region", r->group_id);
+        set_text(v, "state", route_state_name(r->state));
+        value_put_bytes(value_set(v, "start_key"), r->start);
+        if (!r->end_unbounded)
+            value_put_bytes(value_set(v, "end_key"), r->end);
+    }
+    catalog_snapshot_free(&s);
+    return ERR_OK;
+}
+
+/* ---- Decisions ---------------------------------------------------------------------------- */
+
+static void put_proposal(struct value *v, const struct pd_proposal_record *proposal)
+{
+    value_put_map(v);
+    set_text(v, "kind", pd_kind_name(proposal->kind));
+    set_u64(v, "region", proposal->region_id);
+    if (proposal->kind == PD_SPLIT)
+        value_put_bytes(value_set(v, "key"),
+                        bytes_from(proposal->split_key, proposal->split_key_len));
+    if (proposal->from_store != 0)
+        set_u64(v, "from", proposal->from_store);
+    if (proposal->to_store != 0)
+        set_u64(v, "to", proposal->to_store);
+    set_text(v, "reason", proposal->reason);
+    value_put_bool(value_set(v, "accepted"), proposal->rc == ERR_OK);
+    set_text(v, "code", err_name(proposal->rc));
+    set_text(v, "verdict", proposal->verdict);
+    set_text(v, "outcome", proposal->result);
+}
+
+static void put_decision(struct value *v, const struct pd_decision *d)
+{
+    value_put_map(v);
+    set_number(v, "at_ms", (double)d->at_ms);
+    set_u64(v, "id", d->id);
+    set_text(v, "by", d->by);
+    value_put_bool(value_set(v, "ok"), d->rc == ERR_OK);
+    set_text(v, "code", err_name(d->rc));
+    set_text(v, "error", d->error);
+    set_text(v, "notes", d->notes);
+    set_number(v, "instructions", (double)d->instructions);
+    set_number(v, "elapsed_us", (double)d->elapsed_ns / 1000);
+    if (d->left_out > 0)
+        set_number(v, "left_out", d->left_out);
+    struct value *list = value_set(v, "proposals");
+    value_put_list(list);
+    for (unsigned i = 0; i < d->count; i++)
+        put_proposal(value_add(list), &d->proposals[i]);
+}
+
+/* Lists decisions, the newest first. */
+NODE_CLUSTER_COMMAND(decisions)
+{
+    size_t limit = limit_of(arguments);
+    (void)durable, (void)e;
+    value_put_list(ret);
+    for (unsigned back = 0; back < limit && pd_decision(n->pd, back) != NULL; back++)
+        put_decision(value_add(ret), pd_decision(n->pd, back));
+    return ERR_OK;
+}
+
+/* Returns the newest decision. */
+NODE_CLUSTER_COMMAND(plan)
+{
+    const struct pd_decision *d = pd_decision(n->pd, 0);
+    (void)arguments, (void)durable, (void)e;
+    if (d != NULL) {
+        put_decision(ret, d);
+        return ERR_OK;
+    }
+    value_put_map(ret);
+    value_put_bool(value_set(ret, "ok"), false);
+    set_text(ret, "notes", "the policies have not been asked yet");
+    value_put_list(value_set(ret, "proposals"));
+    return ERR_OK;
+}

@@ -1,0 +1,461 @@
+#include "key_commands.h"
+
+#include <stdlib.h>
+
+#include "cluster/pd_client.h"
+#include "assert/assertion_row.h"
+#include "assertions/reindex.h"
+#include "base/codec.h"
+#include "base/container.h"
+#include "cluster_commands.h"
+#include "buckets/fan_out.h"
+#include "node_int.h"
+
+enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
+#define TIMEOUT_NS UINT64_C(4000000000) /* a node that has forwarded the command waits longer */
+
+/* One command, from its arguments to its result. */
+struct keys_op {
+    struct node *node;
+    struct node_cluster_request *request;
+    bool cas; /* only for reads: the keys are versioned */
+    union {
+        struct region_read read;
+        struct region_scan scan;
+        struct node_reindex reindex;
+        struct pd_tso_request tso;
+        struct node_namespace_create create;
+    };
+    /* check the merge or shard function before the namespace is created */
+    struct node_eventual_check merge_check;
+    struct node_sharding_check shard_check;
+    struct buf key;                  /* the key to read, or the start of a scan */
+    struct buf end;                  /* of a scan */
+    struct buf value;                /* that was read */
+    struct value *rows;              /* of a scan */
+    struct buf name, mode, function; /* of a new namespace; `function`: Lua text */
+    uint32_t replicas;               /* of a new namespace; 0: as many as are configured */
+    struct pd_wait wait;             /* until `replicas` is durable */
+};
+
+/* Ends a request, and takes ownership of `result`. NULL: the result is nil. */
+static void answer(struct node_cluster_request *request, err_t rc, const char *why,
+                   struct value *result)
+{
+    request->rc = rc;
+    request->result = result;
+    if (rc != ERR_OK)
+        err_set(&request->error, rc, "%s", why);
+    else if (result == NULL)
+        request->result = value_new(VALUE_NIL);
+    request->done(request);
+}
+
+static void fail(struct node_cluster_request *request, err_t rc, const char *why)
+{
+    answer(request, rc, why, NULL);
+}
+
+static struct keys_op *op_new(struct node *n, struct node_cluster_request *request)
+{
+    struct keys_op *op = calloc(1, sizeof *op);
+    if (op == NULL)
+        abort(); /* no memory for a small struct */
+    op->node = n;
+    op->request = request;
+    return op;
+}
+
+/* Answers the command, and frees the operation. */
+static void op_end(struct keys_op *op, err_t rc, const char *why, struct value *result)
+{
+    /* answers first and frees afterwards, because `why` may point into the operation */
+    answer(op->request, rc, why, result);
+    buf_free(&op->key);
+    buf_free(&op->end);
+    buf_free(&op->value);
+    buf_free(&op->name);
+    buf_free(&op->mode);
+    buf_free(&op->function);
+    free(op);
+}
+
+/* Ends an operation with an error. Replaces REGION_NOT_FOUND by NOT_LEADER. With NOT_LEADER, sets `request->leader` to
+ * the store that `hint` names, or else to `fallback_leader`, but never to this store. */
+static void op_refuse(struct keys_op *op, err_t rc, const char *why, const struct region_hint *hint,
+                      uint64_t fallback_leader)
+{
+    uint64_t leader = hint->leader_store != 0 ? hint->leader_store : fallback_leader;
+    if (rc == ERR_REGION_NOT_FOUND)
+        rc = ERR_NOT_LEADER;
+    if (rc == ERR_NOT_LEADER && leader != op->node->node_id)
+        op->request->leader = leader;
+    op_end(op, rc, why, NULL);
+}
+
+static void copy_bytes(struct buf *to, struct bytes from)
+{
+    if (buf_append(to, from) != ERR_OK)
+        abort(); /* no memory for a key */
+}
+
+enum contents { FOR_KEYS, FOR_ASSERTIONS };
+
+/* Finds the id of the namespace that the arguments name. If it does not exist, or is for other contents than `wanted`,
+ * ends the request with an error and returns false. */
+static bool find_namespace(struct node *n, const struct value *arguments, enum contents wanted,
+                           uint32_t *ret, struct node_cluster_request *request)
+{
+    struct storage_namespace ns;
+    struct bytes name = value_get_bytes(arguments, "namespace", BYTES("default"));
+    if (!node_pd_client_namespace_by_name(n->pd_client, name, &ns)) {
+        fail(request, ERR_NOT_FOUND, "there is no namespace of that name");
+        return false;
+    }
+    uint32_t buckets;
+    enum contents contents = assertion_row_mode(ns.mode, &buckets) ? FOR_ASSERTIONS : FOR_KEYS;
+    if (contents != wanted) {
+        fail(request, ERR_MODE_MISMATCH,
+             contents == FOR_KEYS ? "the namespace is for keys and values, not for assertions"
+                                  : "the namespace is for signed assertions, not for keys and "
+                                    "values: assertions.find reads them");
+        return false;
+    }
+    *ret = ns.id;
+    return true;
+}
+
+/* Returns the store that leads the region of a key, as far as this node knows; 0: not known. */
+static uint64_t cached_leader(struct node *n, uint32_t ns, struct bytes key)
+{
+    struct kv_route route;
+    return n->backend.find_route(n, ns, key, &route) ? route.leader_store : 0;
+}
+
+/* ---- Reads -------------------------------------------------------------------------------- */
+
+static void get_done(struct region_read *q)
+{
+    struct keys_op *op = container_of(q, struct keys_op, read);
+    struct value *result = NULL;
+    if (q->rc != ERR_OK && q->rc != ERR_NOT_FOUND) {
+        op_refuse(op, q->rc, q->error.msg, &q->hint, cached_leader(op->node, q->ns, q->key));
+        return;
+    }
+    if (q->rc == ERR_OK && op->cas) {
+        result = value_new(VALUE_MAP);
+        value_put_bytes(value_set(result, "value"), buf_bytes(&op->value));
+        value_put_u64(value_set(result, "version"), q->version);
+    } else if (q->rc == ERR_OK) {
+        result = value_new(VALUE_NIL);
+        value_put_bytes(result, buf_bytes(&op->value));
+    }
+    op_end(op, ERR_OK, NULL, result);
+}
+
+/* Begins to read a key. `cas`: a versioned key. */
+static void start_get(struct node *n, const struct value *arguments,
+                      struct node_cluster_request *request, bool cas)
+{
+    uint32_t ns;
+    struct bytes key = value_get_bytes(arguments, "key", (struct bytes){ 0 });
+    if (key.len == 0 || key.len > COMMAND_KEY_MAX) {
+        fail(request, ERR_INVALID_ARGUMENT, "a key has 1 to 4096 bytes");
+        return;
+    }
+    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
+        return;
+    struct keys_op *op = op_new(n, request);
+    copy_bytes(&op->key, key);
+    op->cas = cas;
+    op->read = (struct region_read){ .cas = cas,
+                                     .ns = ns,
+                                     .key = buf_bytes(&op->key),
+                                     .value = &op->value,
+                                     .deadline = env_now(n->env) + TIMEOUT_NS,
+                                     .done = get_done };
+    n->backend.get(n, &op->read);
+}
+
+void node_keys_get(struct node *n, const struct value *arguments,
+                   struct node_cluster_request *request)
+{
+    start_get(n, arguments, request, /* cas */ false);
+}
+
+void node_keys_cas_get(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    start_get(n, arguments, request, /* cas */ true);
+}
+
+/* ---- Scans -------------------------------------------------------------------------------- */
+
+static err_t scan_row(void *user, struct bytes key, uint64_t version, struct bytes value)
+{
+    struct keys_op *op = user;
+    struct value *row = value_add(op->rows);
+    value_put_map(row);
+    value_put_bytes(value_set(row, "key"), key);
+    value_put_bytes(value_set(row, "value"), value);
+    if (op->cas)
+        value_put_u64(value_set(row, "version"), version);
+    return ERR_OK;
+}
+
+static void scan_done(struct region_scan *s)
+{
+    struct keys_op *op = container_of(s, struct keys_op, scan);
+    struct value *result = NULL;
+    if (s->rc == ERR_OK) {
+        result = value_new(VALUE_MAP);
+        value_put_copy(value_set(result, "rows"), op->rows);
+        if (s->more)
+            value_put_bytes(value_set(result, "next"), buf_bytes(&s->next));
+    }
+    buf_free(&s->next);
+    value_free(op->rows);
+    if (s->rc == ERR_OK)
+        op_end(op, ERR_OK, NULL, result);
+    else
+        op_refuse(op, s->rc, s->error.msg, &s->hint,
+                  cached_leader(op->node, s->args.ns, buf_bytes(&op->key)));
+}
+
+/* Runs the command kv.scan; if `cas` is set, cas.scan, which reads versioned keys. */
+static void start_scan(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request, bool cas)
+{
+    uint32_t ns;
+    struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
+    struct bytes to = value_get_bytes(arguments, "to", (struct bytes){ 0 });
+    double limit = value_get_number(arguments, "limit", ROWS_DEFAULT);
+    if (from.len > COMMAND_KEY_MAX || to.len > COMMAND_KEY_MAX || !(limit >= 1)) {
+        fail(request, ERR_INVALID_ARGUMENT,
+             "a bound must be a key of at most 4096 bytes, and the limit at least 1");
+        return;
+    }
+    if (!find_namespace(n, arguments, FOR_KEYS, &ns, request))
+        return;
+    struct keys_op *op = op_new(n, request);
+    copy_bytes(&op->key, from);
+    copy_bytes(&op->end, to);
+    op->cas = cas;
+    op->rows = value_new(VALUE_LIST);
+    op->scan = (struct region_scan){
+        .args = { .cas = cas,
+                  .ns = ns,
+                  .start = from.len > 0 ? buf_bytes(&op->key) : bytes_from("", 0),
+                  .limit = limit > ROWS_MAX ? ROWS_MAX : (uint32_t)limit,
+                  .limit_bytes = SCAN_BYTES_MAX },
+        .deadline = env_now(n->env) + TIMEOUT_NS,
+        .row = scan_row,
+        .user = op,
+        .done = scan_done,
+    };
+    if (to.len > 0)
+        op->scan.args.end = buf_bytes(&op->end);
+    n->backend.scan(n, &op->scan);
+}
+
+void node_keys_scan(struct node *n, const struct value *arguments,
+                    struct node_cluster_request *request)
+{
+    start_scan(n, arguments, request, /* cas */ false);
+}
+
+void node_keys_cas_scan(struct node *n, const struct value *arguments,
+                        struct node_cluster_request *request)
+{
+    start_scan(n, arguments, request, /* cas */ true);
+}
+
+/* ---- The indexes of assertions ------------------------------------------------------------ */
+
+static void reindex_done(struct node_reindex *r)
+{
+    struct keys_op *op = container_of(r, struct keys_op, reindex);
+    if (r->rc != ERR_OK) {
+        /* It is harmless to repeat a page, and cluster.c repeats a command after NOT_LEADER. */
+        op_refuse(op, fan_out_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg, &r->hint,
+                  cached_leader(op->node, r->ns, r->from));
+        return;
+    }
+    struct value *result = value_new(VALUE_MAP);
+    value_put_number(value_set(result, "assertions"), r->assertions);
+    value_put_number(value_set(result, "bytes"), (double)r->bytes);
+    if (r->next.len > 0)
+        value_put_bytes(value_set(result, "next"), r->next);
+    op_end(op, ERR_OK, NULL, result);
+}
+
+void node_keys_reindex(struct node *n, const struct value *arguments,
+                       struct node_cluster_request *request)
+{
+    uint32_t ns;
+    struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
+    if (from.len > COMMAND_KEY_MAX) {
+        fail(request, ERR_INVALID_ARGUMENT, "`from` is not the `next` of an earlier page");
+        return;
+    }
+    if (!find_namespace(n, arguments, FOR_ASSERTIONS, &ns, request))
+        return;
+    struct keys_op *op = op_new(n, request);
+    copy_bytes(&op->key, from);
+    op->reindex = (struct node_reindex){ .ns = ns,
+                                         .from = buf_bytes(&op->key),
+                                         .deadline = env_now(n->env) + TIMEOUT_NS,
+                                         .done = reindex_done };
+    node_reindex(n, &op->reindex);
+}
+
+/* ---- Timestamps and namespaces ------------------------------------------------------------ */
+
+static void tso_done(struct pd_tso_request *q)
+{
+    struct keys_op *op = container_of(q, struct keys_op, tso);
+    if (q->rc != ERR_OK) {
+        op_refuse(op, q->rc, q->error.msg, &q->hint, node_pd_client_leader(op->node->pd_client));
+        return;
+    }
+    struct value *result = value_new(VALUE_MAP);
+    value_put_u64(value_set(result, "first"), q->first);
+    value_put_number(value_set(result, "count"), q->count);
+    op_end(op, ERR_OK, NULL, result);
+}
+
+void node_keys_tso(struct node *n, const struct value *arguments,
+                   struct node_cluster_request *request)
+{
+    double count = value_get_number(arguments, "count", 1);
+    struct keys_op *op = op_new(n, request);
+    /* the oracle refuses a count of 0 */
+    op->tso.count = count >= 1 && count <= UINT32_MAX ? (uint32_t)count : 0;
+    op->tso.deadline = env_now(n->env) + TIMEOUT_NS;
+    op->tso.done = tso_done;
+    pd_tso_get(n->oracle, &op->tso);
+}
+
+/* Ends the request with the new namespace. */
+static void create_succeeded(struct keys_op *op)
+{
+    const struct storage_namespace *ns = &op->create.created;
+    struct value *result = value_new(VALUE_MAP);
+    value_put_number(value_set(result, "id"), ns->id);
+    value_put_text(value_set(result, "name"), ns->name);
+    value_put_text(value_set(result, "mode"), ns->mode);
+    if (op->replicas != 0)
+        node_cluster_put_replicas(op->node, ns->id, result);
+    op_end(op, ERR_OK, NULL, result);
+}
+
+/* Ends the request. Called after the namespace was created, when its number of replicas is durable or could not be
+ * saved. */
+static void replicas_saved(struct pd_wait *w)
+{
+    struct keys_op *op = container_of(w, struct keys_op, wait);
+    if (w->rc == ERR_OK)
+        create_succeeded(op);
+    else
+        op_end(op, ERR_UNDETERMINED,
+               "the namespace was created, but perhaps without its number of replicas: set it with "
+               "flotilla namespace alter",
+               NULL);
+}
+
+/* Called when the namespace was created, or could not be. Saves its number of replicas if the command sets one. */
+static void create_done(struct node_namespace_create *c)
+{
+    struct keys_op *op = container_of(c, struct keys_op, create);
+    if (c->rc != ERR_OK) {
+        op_refuse(op, c->rc, c->error.msg, &c->hint, node_pd_client_leader(op->node->pd_client));
+        return;
+    }
+    if (op->replicas == 0) {
+        create_succeeded(op);
+        return;
+    }
+    struct err e = { 0 };
+    op->wait.done = replicas_saved;
+    op->wait.rc = pd_set_replicas(op->node->pd, c->created.id, op->replicas, &e);
+    if (op->wait.rc == ERR_OK)
+        pd_wait(op->node->pd, &op->wait);
+    else
+        replicas_saved(&op->wait);
+}
+
+/* Creates the namespace if `rc`, the result of the check of its function, is ERR_OK. A function that fails or exceeds
+ * its budget is the caller's mistake: INVALID_ARGUMENT. */
+static void create_if_valid(struct keys_op *op, err_t rc, const char *why)
+{
+    if (rc != ERR_OK)
+        op_end(op, rc == ERR_SCRIPT || rc == ERR_BUDGET ? ERR_INVALID_ARGUMENT : rc, why, NULL);
+    else
+        node_namespaces_create(op->node->namespaces, &op->create);
+}
+
+static void merge_checked(struct node_eventual_check *c)
+{
+    create_if_valid(container_of(c, struct keys_op, merge_check), c->rc, c->error.msg);
+}
+
+static void shard_checked(struct node_sharding_check *c)
+{
+    create_if_valid(container_of(c, struct keys_op, shard_check), c->rc, c->error.msg);
+}
+
+void node_keys_create(struct node *n, const struct value *arguments,
+                      struct node_cluster_request *request)
+{
+    struct keys_op *op = op_new(n, request);
+    copy_bytes(&op->name, value_get_bytes(arguments, "name", (struct bytes){ 0 }));
+    copy_bytes(&op->mode, value_get_bytes(arguments, "mode", (struct bytes){ 0 }));
+    struct bytes merge = value_get_bytes(arguments, "merge", (struct bytes){ 0 }),
+                 shard = value_get_bytes(arguments, "shard", (struct bytes){ 0 });
+    double replicas = value_get_number(arguments, "replicas", 0);
+    /* pd_check_replicas() refuses UINT32_MAX */
+    op->replicas = replicas >= 0 && replicas <= UINT32_MAX ? (uint32_t)replicas : UINT32_MAX;
+    struct err e = { 0 };
+    err_t rc = op->replicas != 0 ? pd_check_replicas(n->pd, op->replicas, &e) : ERR_OK;
+    if (rc == ERR_NOT_LEADER && node_pd_client_leader_is_old(n->pd_client))
+        rc = err_set(&e, ERR_UPGRADE_REQUIRED,
+                     "the PD leader runs an earlier version, which ignores the number of replicas: "
+                     "upgrade all stores, then run flotilla cluster finalize");
+    if (rc != ERR_OK) {
+        op_refuse(op, rc, e.msg, &(struct region_hint){ 0 }, node_pd_client_leader(n->pd_client));
+        return;
+    }
+    bool eventual = bytes_equal(buf_bytes(&op->mode), BYTES("eventual"));
+    if ((merge.len > 0 && !eventual) || (shard.len > 0 && eventual)) {
+        op_end(op, ERR_INVALID_ARGUMENT,
+               "a merge function goes with mode \"eventual\", a shard function with \"hash\" and "
+               "\"assertion\"",
+               NULL);
+        return;
+    }
+    copy_bytes(&op->function, merge.len > 0 ? merge : shard);
+    bool restoring = value_get_bool(arguments, "restoring", false);
+    op->create = (struct node_namespace_create){ .name = buf_bytes(&op->name),
+                                                 .mode = buf_bytes(&op->mode),
+                                                 .function = buf_bytes(&op->function),
+                                                 .restoring = restoring,
+                                                 .deadline = env_now(n->env) + TIMEOUT_NS,
+                                                 .done = create_done };
+    /* The check calls the function with random values, so it may refuse a function that it has accepted before. That
+     * must not stop a restore, so for a function from a backup only the limits are checked. */
+    op->merge_check = (struct node_eventual_check){ .text = op->create.function,
+                                                    .restored = restoring,
+                                                    .done = merge_checked };
+    op->shard_check = (struct node_sharding_check){
+        .text = op->create.function,
+        .restored = restoring,
+        .for_assertions = bytes_starts_with(op->create.mode, BYTES("assertion")),
+        .done = shard_checked,
+    };
+    if (merge.len > 0)
+        node_eventual_check(n->eventual, &op->merge_check);
+    else if (shard.len > 0)
+        node_hashed_check(n->hashed, &op->shard_check);
+    else
+        node_namespaces_create(n->namespaces, &op->create);
+}

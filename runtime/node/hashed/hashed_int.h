@@ -1,0 +1,27 @@
+/* Shared by the files of hash namespaces. */
+#pragma once
+
+#include "buckets/cores.h"
+#include "hashed.h"
+#include "page.h"
+#include "node_int.h"
+
+struct node_hashed {
+    struct node *node;
+    struct cores cores;         /* threads that read the pages of scans, and call shard functions */
+    struct node_method *counts; /* counts the requests to node_hashed_handler() */
+    struct list writes, scans;  /* under way */
+    uint64_t gets;              /* number of gets under way */
+    const struct hashed_write *answering; /* the write whose `done` is running; NULL: none */
+    uint64_t scan_hlc; /* the highest stamp in other stores' responses to scans */
+    bool stopped;
+};
+
+/* Encodes a key as its region has it: namespace, bucket, key. A longer key than HASHED_KEY_MAX is cut off. */
+struct bytes hashed_encode(uint32_t ns, uint16_t bucket, struct bytes key,
+                           uint8_t to[4 + COMMAND_KEY_MAX]);
+/* End the writes, or the scans, that are under way. Called when the node stops. */
+void hashed_write_stop(struct node_hashed *h);
+void hashed_scan_stop(struct node_hashed *h);
+/* Handles NET_HASHED_SCAN: another store scans buckets whose regions this store leads. */
+void hashed_scan_handle(void *user, struct net_call *net);

@@ -1,0 +1,405 @@
+/* Scans of hash namespaces: each page is merged from the next rows of all buckets (page.h).
+ *
+ *   buckets --fan_out.h--> leaders of their regions: barrier, read --> pages --> merged
+ *
+ * The merged page ends at the lowest key at which the page of a bucket was cut off.
+ *
+ * The fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
+ * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8 and `cas` 9. The response is a RawScanResponse: `status` 1,
+ * `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and `hlc` 5. */
+#include <stdlib.h>
+
+#include "base/container.h"
+#include "base/pb.h"
+#include "hashed_int.h"
+#include "buckets/local_read.h"
+#include "buckets/fan_out.h"
+
+#define TIMEOUT_NS UINT64_C(10000000000) /* no scan takes longer, even if its deadline is later */
+
+struct hashed_scan {
+    struct list link; /* in owner->scans */
+    struct node_hashed *owner;
+    struct region_scan *request; /* NULL: another store has sent the request, see `call` */
+    struct node_call call;
+    struct hashed_range range;
+    struct hashed_page page;
+    struct fan_out fan_out;
+};
+
+static struct hashed_scan *scan_of(struct fan_out *s)
+{
+    return container_of(s, struct hashed_scan, fan_out);
+}
+
+/* ---- Parts -------------------------------------------------------------------------------- */
+
+static uint16_t bucket_of(struct fan_out *s, uint32_t item)
+{
+    return (uint16_t)(scan_of(s)->range.first + item);
+}
+
+/* Returns 0, so a part may have any number of buckets: its request does not list them, but has only the first bucket
+ * and the end. */
+static size_t weight_of(struct fan_out *s, uint32_t item)
+{
+    (void)s, (void)item;
+    return 0;
+}
+
+/* Records `rc`, the result of reading a part, for each of its buckets. */
+static void settle_or_refuse_part(const struct fan_out_part *part, err_t rc)
+{
+    for (uint32_t i = 0; i < part->count; i++)
+        if (rc == ERR_OK)
+            fan_out_settle(part->owner, part->items[i]);
+        else
+            fan_out_refuse(part->owner, part->items[i], rc);
+}
+
+/* Returns what to scan for a part: from its first to its last bucket. */
+static struct hashed_range range_of(const struct fan_out_part *part)
+{
+    struct hashed_scan *op = scan_of(part->owner);
+    struct hashed_range range = op->range;
+    range.first += part->items[0];
+    range.end = op->range.first + part->items[part->count - 1] + 1;
+    return range;
+}
+
+/* Called when the rows of a part were added to the page. If the page has more than twice as many rows or bytes as the
+ * caller wants, drops the rows that the caller cannot get. */
+static void cut_page_if_large(struct hashed_scan *op)
+{
+    const struct storage_scan *scan = &op->range.scan;
+    if (op->page.count > 2 * scan->limit || op->page.bytes.len / 2 > scan->limit_bytes)
+        hashed_page_cut(&op->page, scan->limit, scan->limit_bytes);
+}
+
+/* Writes the HashedScanRequest for a part that another store leads. */
+static void encode_request(const struct fan_out_part *part, struct buf *body)
+{
+    struct hashed_range range = range_of(part);
+    pb_append_u64(body, 1, range.scan.ns);
+    pb_append_u64(body, 2, range.first);
+    pb_append_u64(body, 3, range.end);
+    pb_append_bytes(body, 4, range.scan.start);
+    if (range.scan.end.data != NULL)
+        pb_append_item(body, 5, range.scan.end);
+    pb_append_u64(body, 6, range.scan.limit);
+    pb_append_u64(body, 7, range.scan.limit_bytes);
+    pb_append_u64(body, 8, range.scan.keys_only);
+    pb_append_u64(body, 9, range.scan.cas);
+}
+
+/* Adds a row of a response to the page. False: the row is malformed. */
+static bool read_row(struct hashed_page *page, struct bytes in)
+{
+    struct bytes key = { 0 }, value = { 0 };
+    uint64_t version = 0;
+    struct pb_field f;
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            key = f.bytes;
+        else if (f.number == 2 && f.type == PB_BYTES)
+            value = f.bytes;
+        else if (f.number == 3)
+            version = f.value;
+    }
+    hashed_page_add(page, key, version, value);
+    return in.len == 0 && key.len > 0;
+}
+
+/* Adds the rows in another store's response to the page. */
+static void decode_response(const struct fan_out_part *part, struct bytes body)
+{
+    struct hashed_scan *op = scan_of(part->owner);
+    struct bytes next = { 0 };
+    struct pb_field f;
+    bool more = false, is_valid = true;
+    uint64_t hlc = 0;
+    while (is_valid && pb_next(&body, &f)) {
+        if (f.number == 2 && f.type == PB_BYTES)
+            is_valid = read_row(&op->page, f.bytes);
+        else if (f.number == 3)
+            more = f.value != 0;
+        else if (f.number == 4 && f.type == PB_BYTES)
+            next = f.bytes;
+        else if (f.number == 5)
+            hlc = f.value;
+    }
+    if (more)
+        hashed_page_end(&op->page, next);
+    struct node_hashed *h = op->owner;
+    err_t rc = is_valid && body.len == 0 ? ERR_OK : ERR_INTERNAL;
+    h->scan_hlc = hlc > h->scan_hlc ? hlc : h->scan_hlc;
+    /* With the rows the client gets a stamp, which must not be below the stamps of the rows. A store returns the time
+     * of its clock, so it first raises the clock to the stamp of this response. A gateway, whose clock may be wrong,
+     * returns `h->scan_hlc` instead. */
+    if (rc == ERR_OK && hlc != 0 && !config_is_gateway(&h->node->config))
+        rc = region_hlc_observe(h->node->regions, hlc, NULL);
+    cut_page_if_large(op);
+    settle_or_refuse_part(part, rc);
+}
+
+uint64_t node_hashed_scan_hlc(const struct node_hashed *h)
+{
+    return h->scan_hlc;
+}
+
+/* ---- Reading on this store ---------------------------------------------------------------- */
+
+/* Reads the buckets of a part on this store, which leads their region. */
+struct part_read {
+    struct local_read local;
+    struct fan_out_part *part;
+    struct hashed_range range;
+    struct hashed_page page;
+};
+
+static err_t read_rows(struct local_read *local)
+{
+    struct part_read *r = container_of(local, struct part_read, local);
+    struct err e = { 0 };
+    return hashed_page_read(scan_of(r->part->owner)->owner->node->store, &r->range, &r->page, &e);
+}
+
+/* Called when this store has read the rows of a part: adds them to the page. */
+static void read_done(struct local_read *local, err_t rc)
+{
+    struct part_read *r = container_of(local, struct part_read, local);
+    struct fan_out_part *part = r->part;
+    struct hashed_scan *op = scan_of(part->owner);
+    for (uint32_t i = 0; rc == ERR_OK && i < r->page.count; i++)
+        hashed_page_add(&op->page, hashed_page_key(&r->page, i), r->page.rows[i].version,
+                        hashed_page_value(&r->page, i));
+    if (rc == ERR_OK && r->page.more)
+        hashed_page_end(&op->page, buf_bytes(&r->page.next));
+    cut_page_if_large(op);
+    settle_or_refuse_part(part, rc);
+    hashed_page_free(&r->page);
+    free(r);
+    fan_out_part_end(part);
+}
+
+static void read_here(struct fan_out_part *part)
+{
+    struct node_hashed *h = scan_of(part->owner)->owner;
+    struct part_read *r = calloc(1, sizeof *r);
+    if (r == NULL)
+        abort(); /* no memory for a small struct */
+    r->part = part;
+    r->range = range_of(part);
+    r->local = (struct local_read){ .regions = h->node->regions,
+                                    .cores = &h->cores,
+                                    .stopped = &h->stopped,
+                                    .region = part->region,
+                                    .deadline = part->owner->deadline,
+                                    .read = read_rows,
+                                    .done = read_done };
+    local_read_begin(&r->local);
+}
+
+/* ---- The result --------------------------------------------------------------------------- */
+
+/* Returns ERR_OK if all buckets were read, else the error of one of them. `*failed` gets the number of buckets with an
+ * error. */
+static err_t error_of_buckets(const struct hashed_scan *op, uint32_t *failed)
+{
+    err_t rc = ERR_OK;
+    *failed = 0;
+    for (uint32_t i = 0; i < op->fan_out.count; i++)
+        if (fan_out_outcome(&op->fan_out, i) != ERR_OK) {
+            rc = fan_out_outcome(&op->fan_out, i);
+            ++*failed;
+        }
+    return rc;
+}
+
+static void scan_free(struct hashed_scan *op)
+{
+    list_remove(&op->link);
+    fan_out_free(&op->fan_out);
+    hashed_page_free(&op->page);
+    free(op);
+}
+
+/* Answers the store that has sent the request. */
+static void answer_store(struct hashed_scan *op, err_t rc)
+{
+    struct hashed_page *page = &op->page;
+    struct buf out = { 0 };
+    if (rc != ERR_OK) {
+        node_call_fail(&op->call, rc, "the buckets could not be read here", 0);
+        return;
+    }
+    node_put_status(&out, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    for (uint32_t i = 0; i < page->count; i++) {
+        struct bytes key = hashed_page_key(page, i), value = hashed_page_value(page, i);
+        uint64_t version = page->rows[i].version;
+        pb_append_head(&out, 2,
+                       pb_bytes_size(1, key.len) + pb_bytes_size(2, value.len) +
+                           pb_u64_size(3, version));
+        pb_append_bytes(&out, 1, key);
+        pb_append_bytes(&out, 2, value);
+        pb_append_u64(&out, 3, version);
+    }
+    pb_append_u64(&out, 3, page->more);
+    if (page->more)
+        pb_append_bytes(&out, 4, buf_bytes(&page->next));
+    pb_append_u64(&out, 5, region_hlc(op->owner->node->regions));
+    node_call_reply(&op->call, ERR_OK, &out);
+    buf_free(&out);
+}
+
+/* Passes the rows to the caller in this process. */
+static err_t pass_rows(struct hashed_scan *op, struct region_scan *s)
+{
+    struct hashed_page *page = &op->page;
+    err_t rc = ERR_OK;
+    for (uint32_t i = 0; rc == ERR_OK && i < page->count; i++)
+        rc = s->row(s->user, hashed_page_key(page, i), page->rows[i].version,
+                    hashed_page_value(page, i));
+    s->more = page->more;
+    if (page->more)
+        s->next = buf_take(&page->next);
+    return rc;
+}
+
+/* Called when all parts have ended: answers the scan. */
+static void answer_scan(struct fan_out *fan_out)
+{
+    struct hashed_scan *op = scan_of(fan_out);
+    struct region_scan *s = op->request;
+    uint32_t failed;
+    err_t rc = error_of_buckets(op, &failed);
+    if (rc == ERR_OK)
+        hashed_page_cut(&op->page, op->range.scan.limit, op->range.scan.limit_bytes);
+    if (s == NULL) { /* another store has sent the request */
+        answer_store(op, rc);
+        scan_free(op);
+        return;
+    }
+    if (rc == ERR_OK)
+        rc = pass_rows(op, s);
+    else
+        rc = err_set(&s->error, err_is_shortage(rc) || rc == ERR_CORRUPTION ? rc : ERR_UNAVAILABLE,
+                     "%u of %u buckets could not be read, and a scan needs all of them: %s", failed,
+                     fan_out->count, err_name(rc));
+    s->rc = rc;
+    scan_free(op);
+    s->done(s);
+}
+
+static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
+                                             .bucket = bucket_of,
+                                             .weight = weight_of,
+                                             .run_here = read_here,
+                                             .encode_request = encode_request,
+                                             .decode_response = decode_response,
+                                             .ended = answer_scan };
+
+/* ---- Beginning ---------------------------------------------------------------------------- */
+
+/* Makes a scan without a range, which the caller must set before scan_begin(). */
+static struct hashed_scan *scan_new(struct node_hashed *h, uint64_t deadline)
+{
+    struct hashed_scan *op = calloc(1, sizeof *op);
+    uint64_t latest_deadline = env_now(h->node->env) + TIMEOUT_NS;
+    if (op == NULL)
+        abort(); /* no memory for a small struct */
+    op->owner = h;
+    list_init(&op->link);
+    list_push_back(&h->scans, &op->link);
+    op->fan_out.ops = &scan_ops;
+    op->fan_out.node = h->node;
+    op->fan_out.deadline = deadline < latest_deadline ? deadline : latest_deadline;
+    return op;
+}
+
+static void scan_begin(struct hashed_scan *op)
+{
+    struct fan_out *fan_out = &op->fan_out;
+    fan_out->ns = op->range.scan.ns;
+    fan_out->buckets = op->range.buckets;
+    fan_out->count = op->range.end - op->range.first;
+    fan_out->stopped = op->owner->stopped;
+    fan_out_init(fan_out);
+    fan_out_begin(fan_out);
+}
+
+void node_hashed_scan(struct node_hashed *h, struct region_scan *s)
+{
+    struct hashed_scan *op = scan_new(h, s->deadline);
+    s->more = false;
+    s->backoff_ms = 0;
+    s->hint = (struct region_hint){ 0 };
+    s->error = (struct err){ 0 };
+    op->request = s;
+    op->fan_out.trace = s->trace;
+    op->range.scan = s->args;
+    /* all buckets: `first` stays 0 */
+    op->range.buckets = op->range.end = node_hashed_buckets(h, s->args.ns);
+    scan_begin(op);
+}
+
+/* Reads a HashedScanRequest. False: it is malformed. */
+static bool read_request(struct bytes in, struct hashed_range *range)
+{
+    struct storage_scan *scan = &range->scan;
+    struct pb_field f;
+    scan->start = bytes_from("", 0);
+    while (pb_next(&in, &f)) {
+        if (f.number == 1)
+            scan->ns = (uint32_t)f.value;
+        else if (f.number == 2)
+            range->first = (uint32_t)f.value;
+        else if (f.number == 3)
+            range->end = (uint32_t)f.value;
+        else if (f.number == 4 && f.type == PB_BYTES)
+            scan->start = f.bytes;
+        else if (f.number == 5 && f.type == PB_BYTES)
+            scan->end = f.bytes;
+        else if (f.number == 6)
+            scan->limit = (uint32_t)f.value;
+        else if (f.number == 7)
+            scan->limit_bytes = f.value;
+        else if (f.number == 8)
+            scan->keys_only = f.value != 0;
+        else if (f.number == 9)
+            scan->cas = f.value != 0;
+    }
+    return in.len == 0 && scan->limit > 0 && scan->start.len <= COMMAND_KEY_MAX &&
+           scan->end.len <= COMMAND_KEY_MAX;
+}
+
+void hashed_scan_handle(void *user, struct net_call *net)
+{
+    struct node_hashed *h = user;
+    struct hashed_scan *op = scan_new(h, net_call_deadline(net));
+    struct hashed_range *range = &op->range;
+    node_call_begin(&op->call, &h->node->calls, h->counts, net);
+    bool is_valid = read_request(net_call_body(net), range);
+    range->buckets = node_hashed_buckets(h, range->scan.ns);
+    if (!is_valid || range->first >= range->end || range->end > range->buckets) {
+        bool unknown = is_valid && range->buckets == 0; /* a new namespace, not known here yet */
+        node_call_fail(&op->call, unknown ? ERR_UNAVAILABLE : ERR_INVALID_ARGUMENT,
+                       "there are no such buckets here", 0);
+        scan_free(op);
+        return;
+    }
+    op->fan_out.local_only = true;
+    scan_begin(op);
+}
+
+void hashed_scan_stop(struct node_hashed *h)
+{
+    struct list to_stop; /* a list of its own, because a scan that ends leaves h->scans */
+    list_init(&to_stop);
+    list_splice(&to_stop, &h->scans);
+    while (!list_empty(&to_stop)) {
+        struct hashed_scan *op = container_of(list_pop_front(&to_stop), struct hashed_scan, link);
+        list_push_back(&h->scans, &op->link);
+        fan_out_stop(&op->fan_out);
+    }
+}

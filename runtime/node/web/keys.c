@@ -1,0 +1,205 @@
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "assert/assertion_row.h"
+#include "base/codec.h"
+#include "base/hex.h"
+#include "base/units.h"
+#include "base/utf8.h"
+#include "hashed/hashed.h"
+#include "web_int.h"
+
+enum {
+    NAMESPACE_SIZE = 4,
+    BUCKET_SIZE = 2,
+    TEXT_MAX = 120, /* after this many bytes of text a key is cut off */
+    KEY_MAX = COMMAND_KEY_MAX - BUCKET_SIZE,
+};
+
+static void append(struct buf *ret, struct bytes text)
+{
+    if (buf_append(ret, text) != ERR_OK)
+        abort(); /* not even memory for a short text */
+}
+
+static void copy_mode(const struct value *ns, char out[40])
+{
+    struct bytes mode = value_get_bytes(ns, "mode", BYTES(""));
+    snprintf(out, 40, "%.*s", (int)mode.len, (const char *)mode.data);
+}
+
+/* Returns the number of buckets or shards; 0: the namespace has none. */
+static uint32_t buckets_of(const struct value *ns)
+{
+    char mode[40];
+    uint32_t buckets = 0;
+    copy_mode(ns, mode);
+    return node_hashed_mode(mode, &buckets) || assertion_row_mode(mode, &buckets) ? buckets : 0;
+}
+
+/* ---- Keys as text ------------------------------------------------------------------------- */
+
+static const struct value *find_namespace_by_id(const struct value *namespaces, uint32_t id)
+{
+    for (size_t i = 0; namespaces != NULL && i < namespaces->count; i++)
+        if (value_get_number(&namespaces->items[i], "id", -1) == id)
+            return &namespaces->items[i];
+    return NULL;
+}
+
+/* Appends bytes as text: \xNN for a backslash and for what is not visible. A long text is cut off and ends with
+ * "...". */
+static void append_visible(struct buf *ret, struct bytes key)
+{
+    char code[8];
+    size_t end = ret->len + TEXT_MAX;
+    while (key.len > 0 && ret->len < end) {
+        size_t len = utf8_next_visible(key);
+        if (len > 0 && key.data[0] != '\\') {
+            append(ret, bytes_from(key.data, len));
+        } else {
+            len = 1;
+            snprintf(code, sizeof code, "\\x%02x", key.data[0]);
+            append(ret, BYTES(code));
+        }
+        key = bytes_from(key.data + len, key.len - len);
+    }
+    if (key.len > 0)
+        append(ret, BYTES("..."));
+}
+
+/* Removes the id of the namespace from `key`, and appends "NAME:". Returns the namespace; NULL: it is not known, or the
+ * key is too short to have one. */
+static const struct value *append_namespace(const struct value *namespaces, struct bytes *key,
+                                            struct buf *ret)
+{
+    char text[32];
+    if (key->len < NAMESPACE_SIZE)
+        return NULL;
+    uint32_t id = load_u32_be(key->data);
+    const struct value *ns = find_namespace_by_id(namespaces, id);
+    snprintf(text, sizeof text, "%u", (unsigned)id);
+    append(ret, id == 0 ? BYTES("system") : value_get_bytes(ns, "name", BYTES(text)));
+    append(ret, BYTES(":"));
+    *key = bytes_from(key->data + NAMESPACE_SIZE, key->len - NAMESPACE_SIZE);
+    return ns;
+}
+
+void web_request_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    append_namespace(namespaces, &key, ret);
+    append_visible(ret, key);
+}
+
+void web_key_text(const struct value *namespaces, struct bytes key, struct buf *ret)
+{
+    char text[32];
+    const struct value *ns = append_namespace(namespaces, &key, ret);
+    if (key.len >= BUCKET_SIZE && buckets_of(ns) != 0) {
+        snprintf(text, sizeof text, "#%u%s", (unsigned)load_u16_be(key.data),
+                 key.len > BUCKET_SIZE ? ":" : "");
+        append(ret, BYTES(text));
+        key = bytes_from(key.data + BUCKET_SIZE, key.len - BUCKET_SIZE);
+    }
+    append_visible(ret, key);
+}
+
+/* ---- What a person has typed -------------------------------------------------------------- */
+
+static const struct value *find_namespace_by_name(const struct value *namespaces, struct bytes name)
+{
+    for (size_t i = 0; namespaces != NULL && i < namespaces->count; i++)
+        if (bytes_equal(value_get_bytes(&namespaces->items[i], "name", BYTES("")), name))
+            return &namespaces->items[i];
+    return NULL;
+}
+
+/* Removes "NAMESPACE:" from `typed`, and returns that namespace. If no namespace has this name, the colon belongs to
+ * the key, and the namespace is "default". */
+static const struct value *take_namespace(const struct value *namespaces, struct bytes *typed)
+{
+    const uint8_t *colon = typed->len > 0 ? memchr(typed->data, ':', typed->len) : NULL;
+    size_t head = colon != NULL ? (size_t)(colon - typed->data) : 0;
+    const struct value *ns =
+        colon != NULL ? find_namespace_by_name(namespaces, bytes_from(typed->data, head)) : NULL;
+    if (ns == NULL)
+        return find_namespace_by_name(namespaces, BYTES("default"));
+    *typed = bytes_from(colon + 1, typed->len - head - 1);
+    return ns;
+}
+
+/* Reverses append_visible(): \xNN becomes a byte, and "..." at the end is removed. */
+static struct buf unescape(struct bytes text)
+{
+    struct buf key = { 0 };
+    if (text.len >= 3 && memcmp(text.data + text.len - 3, "...", 3) == 0)
+        text.len -= 3;
+    while (text.len > 0 && key.len < KEY_MAX) {
+        size_t taken = 4; /* the length of \xNN */
+        if (text.len < 4 || memcmp(text.data, "\\x", 2) != 0 ||
+            hex_decode(bytes_from(text.data + 2, 2), &key) != ERR_OK) {
+            append(&key, bytes_from(text.data, 1));
+            taken = 1;
+        }
+        text = bytes_from(text.data + taken, text.len - taken);
+    }
+    return key;
+}
+
+/* Removes "#12" or "#12:" from the beginning of `key`, and returns the bucket in `ret`. False: `key` does not begin
+ * with a bucket. */
+static bool take_bucket(struct bytes *key, uint16_t *ret)
+{
+    const uint8_t *colon = key->len > 0 ? memchr(key->data, ':', key->len) : NULL;
+    size_t len = colon != NULL ? (size_t)(colon - key->data) : key->len;
+    uint64_t bucket;
+    if (len < 2 || key->data[0] != '#' ||
+        !units_decimal(bytes_from(key->data + 1, len - 1), &bucket) || bucket > UINT16_MAX)
+        return false;
+    *ret = (uint16_t)bucket;
+    len += colon != NULL;
+    *key = bytes_from(key->data + len, key->len - len);
+    return true;
+}
+
+/* Completes `ret` for a namespace with buckets or shards. `key`: as typed, with its bucket ("#12:k") or without.
+ * `hashed`: the mode of the namespace is `hash`; else it is `assertion`. */
+static void append_bucketed(struct web_key_range *ret, uint32_t id, uint32_t buckets, bool hashed,
+                            struct bytes key)
+{
+    uint16_t bucket;
+    bool has_bucket = take_bucket(&key, &bucket);
+    if (hashed && !has_bucket) {
+        ret->len = node_hashed_encode(id, buckets, key, ret->start).len;
+        ret->exact = true;
+        return;
+    }
+    store_u16_be(ret->start + ret->len, has_bucket ? bucket : assertion_row_bucket(key, buckets));
+    ret->len += BUCKET_SIZE;
+    /* If no bucket was typed, `key` is the subject of an assertion, and the range is its whole shard. */
+    if (has_bucket && key.len > 0) {
+        memcpy(ret->start + ret->len, key.data, key.len);
+        ret->len += key.len;
+    }
+}
+
+void web_key_parse(const struct value *namespaces, struct bytes typed, struct web_key_range *ret)
+{
+    char mode[40];
+    const struct value *ns = take_namespace(namespaces, &typed);
+    /* 1: the id of "default", for a node that knows no namespaces yet */
+    uint32_t id = ns != NULL ? (uint32_t)value_get_number(ns, "id", 0) : 1, buckets = 0;
+    struct buf key = unescape(typed);
+    store_u32_be(ret->start, id);
+    ret->len = NAMESPACE_SIZE;
+    ret->exact = false;
+    copy_mode(ns, mode);
+    bool hashed = node_hashed_mode(mode, &buckets);
+    if (key.len > 0 && (hashed || assertion_row_mode(mode, &buckets))) {
+        append_bucketed(ret, id, buckets, hashed, buf_bytes(&key));
+    } else if (key.len > 0) {
+        memcpy(ret->start + ret->len, key.data, key.len);
+        ret->len += key.len;
+    }
+    buf_free(&key);
+}

@@ -1,0 +1,535 @@
+/* The JSON of the web page, from made-up clusters. */
+#include "web_int.h"
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/test.h"
+#include "commands/cluster_commands.h"
+#include "monitoring/heat.h"
+#include "http.h"
+#include "pd/policy.h"
+#include "sim_world/disk.h"
+#include "sim_world/world.h"
+
+static const char node_json[] =
+    "{\"node_id\":1,\"cluster_id\":\"ab\",\"version\":\"1\",\"state\":\"serving\",\"ready\":true,"
+    "\"address\":\"127.0.0.1:7701\",\"now_ms\":1000000,\"pd_leader\":1,\"pd_error\":\"\","
+    "\"stores\":[{\"id\":1,\"address\":\"a:1\",\"connected\":true},"
+    "{\"id\":2,\"address\":\"b:1\",\"connected\":false}],\"slow\":[],"
+    "\"namespaces\":[{\"id\":1,\"name\":\"default\",\"mode\":\"strong\"}]}";
+static const char cluster_json[] =
+    "{\"region_count\":3,\"configured_replicas\":3,\"moves\":[],\"decisions\":[],"
+    "\"stores\":[{\"id\":1,\"address\":\"a:1\",\"state\":\"up\",\"replicas\":3,\"capacity_bytes\":100,"
+    "\"available_bytes\":50},{\"id\":2,\"address\":\"b:1\",\"state\":\"up\",\"replicas\":3},"
+    "{\"id\":3,\"address\":\"c:1\",\"state\":\"up\",\"replicas\":3}],"
+    "\"namespaces\":[{\"id\":1,\"name\":\"default\",\"mode\":\"strong\"},"
+    "{\"id\":2,\"name\":\"events\",\"mode\":\"hash:16\"},{\"id\":3,\"name\":\"facts\",\"mode\":"
+    "\"assertion:8\"}]}";
+
+struct fixture {
+    struct sim_disk *disk;
+    struct sim_world *world;
+    struct web *web;
+    struct value *arguments;
+    struct value *answer; /* of the last request */
+    double session_ms;    /* age of the PD session; 0: unknown */
+    unsigned code;
+};
+
+static struct value *parse(const char *json)
+{
+    struct value *v = NULL;
+    struct err e = { 0 };
+    CHECK_OK(value_from_json(BYTES(json), &v, &e), e);
+    return v;
+}
+
+static struct fixture fixture_new(void)
+{
+    struct fixture f = { .disk = sim_disk_new(1), .arguments = value_new(VALUE_MAP) };
+    struct err e = { 0 };
+    f.world = sim_world_new(1, f.disk);
+    CHECK_OK(web_new(sim_world_env(f.world), &f.web, &e), e);
+    return f;
+}
+
+static void fixture_free(struct fixture *f)
+{
+    value_free(f->arguments);
+    value_free(f->answer);
+    web_free(f->web);
+    sim_world_close(f->world);
+    sim_disk_free(f->disk);
+}
+
+/* Sends a request with f->arguments, keeps the answer, and clears the arguments for the next request. */
+static void ask(struct fixture *f, const char *path)
+{
+    struct err e = { 0 };
+    struct web_response r = web_answer(f->web, path, f->arguments);
+    value_free(f->answer);
+    f->answer = NULL;
+    f->code = r.code;
+    CHECK_OK(value_from_json(buf_bytes(&r.json), &f->answer, &e), e);
+    buf_free(&r.json);
+    value_put_map(f->arguments);
+}
+
+static void set_argument(struct fixture *f, const char *name, const char *text)
+{
+    value_set_text(f->arguments, name, text);
+}
+
+static struct bytes text_of(const struct value *map, const char *key)
+{
+    return value_get_bytes(map, key, BYTES("(none)"));
+}
+
+/* ---- Regions ------------------------------------------------------------------------------ */
+
+/* a value of `differing` for add_region(): no replica differs, and the one on store 3 is dead */
+enum { THIRD_IS_DEAD = 99 };
+
+/* Appends a region with replicas on stores 1, 2 and 3. `start`, `end`: keys in the namespace "default"; NULL: the
+ * region has no such bound. `fields`: the other fields of the region. */
+static void add_region(struct buf *out, uint64_t id, const char *start, const char *end,
+                       const struct pd_region_view *fields)
+{
+    char from[100] = { 0, 0, 0, 1 }, to[100] = { 0, 0, 0, 1 };
+    struct pd_region_view r = *fields;
+    struct pd_peer_view peers[3];
+    snprintf(from + 4, sizeof from - 4, "%s", start != NULL ? start : "");
+    snprintf(to + 4, sizeof to - 4, "%s", end != NULL ? end : "");
+    for (uint64_t i = 0; i < 3; i++)
+        peers[i] = (struct pd_peer_view){
+            .id = i + 1, .store = i + 1, .alive = !(fields->differing == THIRD_IS_DEAD && i == 2)
+        };
+    r.id = id;
+    r.conf_ver = r.version = 1;
+    r.differing = fields->differing == THIRD_IS_DEAD ? 0 : fields->differing;
+    r.start_key = start != NULL ? bytes_from(from, 4 + strlen(start)) : bytes_from("", 0);
+    r.end_key = end != NULL ? bytes_from(to, 4 + strlen(end)) : bytes_from("", 0);
+    r.end_unbounded = end == NULL;
+    r.peers = peers;
+    r.peer_count = 3;
+    node_cluster_put_region(out, &r);
+}
+
+/* Gives the page the regions 1, 7 and 9, which are divided at the keys "<b>" and "m". Region 7 has the most bytes, and
+ * region 9 the most writes. `leader_of_9`: a store; 0: none. `differing_in_9`: how many replicas of region 9 differ
+ * from its leader, or THIRD_IS_DEAD. */
+static void publish_regions(struct fixture *f, uint64_t leader_of_9, unsigned differing_in_9)
+{
+    struct buf regions = { 0 };
+    struct value *cluster = parse(cluster_json);
+    add_region(&regions, 1, NULL, "<b>",
+               &(struct pd_region_view){ .leader_store = 1, .approx_bytes = 10 });
+    add_region(&regions, 7, "<b>", "m",
+               &(struct pd_region_view){ .leader_store = 2, .approx_bytes = 5000 });
+    add_region(&regions, 9, "m", NULL,
+               &(struct pd_region_view){ .leader_store = leader_of_9,
+                                         .writes_per_s = 12.5,
+                                         .differing = differing_in_9 });
+    value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+    if (f->session_ms > 0)
+        value_set_number(cluster, "session_ms", f->session_ms);
+    buf_free(&regions);
+    web_put(f->web, WEB_CLUSTER, cluster);
+    web_put(f->web, WEB_NODE, parse(node_json));
+}
+
+static void publish_healthy_regions(struct fixture *f)
+{
+    publish_regions(f, /* leader_of_9 */ 3, /* differing_in_9 */ 0);
+}
+
+/* Requests the regions and checks their ids, such as "1 7 9 ". */
+static void check_regions(struct fixture *f, const char *ids)
+{
+    char have[200] = "";
+    ask(f, "/api/regions");
+    CHECK_EQ(f->code, 200);
+    const struct value *list = value_get(f->answer, "regions");
+    for (size_t i = 0; i < list->count; i++)
+        snprintf(have + strlen(have), sizeof have - strlen(have), "%llu ",
+                 (unsigned long long)value_get_u64(&list->items[i], "id", 0));
+    CHECK_STR(have, ids);
+}
+
+TEST(web_regions_are_sorted_filtered_and_cut_into_pages)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    check_regions(&f, "1 7 9 ");
+    /* orders and pages; each request has only the arguments that were set since the last one */
+    set_argument(&f, "sort", "bytes");
+    set_argument(&f, "order", "descending");
+    check_regions(&f, "7 1 9 ");
+    set_argument(&f, "sort", "writes");
+    set_argument(&f, "order", "descending");
+    set_argument(&f, "limit", "1");
+    check_regions(&f, "9 ");
+    CHECK_EQ(value_get_number(f.answer, "found", 0), 3);
+    set_argument(&f, "offset", "2");
+    check_regions(&f, "9 ");
+    set_argument(&f, "offset", "3");
+    check_regions(&f, "");
+    /* filters that no region passes */
+    set_argument(&f, "store", "4");
+    check_regions(&f, "");
+    set_argument(&f, "show", "bad");
+    check_regions(&f, "");
+    /* invalid arguments */
+    set_argument(&f, "limit", "1001");
+    ask(&f, "/api/regions");
+    CHECK_EQ(f.code, 400);
+    set_argument(&f, "sort", "colour");
+    ask(&f, "/api/regions");
+    CHECK_EQ(f.code, 400);
+    fixture_free(&f);
+}
+
+TEST(web_regions_are_found_by_id_key_and_namespace)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    /* the search text, and the ids of the regions that it finds */
+    const char *const searches[][2] = {
+        { "9", "1 9 " }, /* the region 9, and the one that holds the key "9" */
+        { "m", "9 " },
+        { "lzz", "7 " },
+        { "default:m", "9 " },
+        { "default:", "1 7 9 " },
+        { "user:7", "9 " },
+        { "events:k", "9 " },
+        { "events:", "9 " },
+        { "<", "1 7 " }, /* keys that begin with "<" are on both sides of "<b>" */
+    };
+    for (size_t i = 0; i < sizeof searches / sizeof *searches; i++) {
+        set_argument(&f, "search", searches[i][0]);
+        check_regions(&f, searches[i][1]);
+    }
+    fixture_free(&f);
+}
+
+TEST(web_keys_are_text)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    ask(&f, "/api/regions");
+    const struct value *list = value_get(f.answer, "regions");
+    CHECK_BYTES(text_of(&list->items[0], "start"), BYTES(""));
+    CHECK_BYTES(text_of(&list->items[0], "end"), BYTES("default:<b>"));
+    CHECK(value_get(&list->items[2], "end") == NULL);
+    fixture_free(&f);
+}
+
+/* Namespace 2, "events", has buckets. The first two bytes of the key must not be shown as the number of one. */
+TEST(web_slow_requests_have_keys_without_a_bucket)
+{
+    struct fixture f = fixture_new();
+    struct value *node = parse(node_json), *slow = value_set(node, "slow");
+    value_put_list(slow);
+    struct value *request = value_add(slow);
+    value_put_map(request);
+    value_put_bytes(value_set(request, "key"), bytes_from("\0\0\0\2user:7", 10));
+    publish_healthy_regions(&f);
+    web_put(f.web, WEB_NODE, node);
+    ask(&f, "/api/cluster");
+    CHECK_BYTES(text_of(&value_get(f.answer, "slow")->items[0], "key"), BYTES("events:user:7"));
+    fixture_free(&f);
+}
+
+/* Each key is encoded, written as text, and found again by that text. */
+TEST(web_keys_that_were_copied_from_the_page_are_found)
+{
+    struct value *cluster = parse(cluster_json);
+    const struct value *namespaces = value_get(cluster, "namespaces");
+    const struct {
+        const char *key;
+        size_t len;
+        const char *text;
+    } keys[] = {
+        { "\0\0\0\1user:7", 10, "default:user:7" },
+        { "\0\0\0\1\0a\\\xff", 8, "default:\\x00a\\x5c\\xff" },
+        { "\0\0\0\2\0\014k", 7, "events:#12:k" },
+        { "\0\0\0\3\0\7", 6, "facts:#7" },
+        { "\0\0\0\1", 4, "default:" },
+    };
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        struct buf text = { 0 };
+        struct web_key_range range;
+        struct bytes key = bytes_from(keys[i].key, keys[i].len);
+        web_key_text(namespaces, key, &text);
+        CHECK_BYTES(buf_bytes(&text), BYTES(keys[i].text));
+        web_key_parse(namespaces, buf_bytes(&text), &range);
+        CHECK_BYTES(bytes_from(range.start, range.len), key);
+        buf_free(&text);
+    }
+    value_free(cluster);
+}
+
+/* ---- Alerts ------------------------------------------------------------------------------- */
+
+static const struct value *alert(struct fixture *f, size_t i)
+{
+    const struct value *alerts = value_get(f->answer, "alerts");
+    CHECK(i < alerts->count);
+    return &alerts->items[i];
+}
+
+/* Requests /api/cluster, and checks that it has one alert, with this text and command. */
+static void check_alert(struct fixture *f, const char *text, const char *command)
+{
+    char have[700];
+    ask(f, "/api/cluster");
+    CHECK_EQ(f->code, 200);
+    CHECK_EQ(value_get(f->answer, "alerts")->count, 1);
+    struct bytes t = text_of(alert(f, 0), "text");
+    snprintf(have, sizeof have, "%.*s", (int)t.len, (const char *)t.data);
+    CHECK_CONTAINS(have, text);
+    CHECK_BYTES(text_of(alert(f, 0), "command"), BYTES(command));
+}
+
+TEST(web_alerts_name_what_is_wrong_and_the_command)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    ask(&f, "/api/cluster");
+    CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
+    publish_regions(&f, /* leader_of_9 */ 0, /* differing_in_9 */ 0);
+    check_alert(&f, "Region 9 has no leader", "flotilla region show 9 -e 127.0.0.1:7701");
+    publish_regions(&f, /* leader_of_9 */ 3, /* differing_in_9 */ 1);
+    check_alert(&f, "Region 9 has a replica with other data",
+                "flotilla region show 9 -e 127.0.0.1:7701");
+    publish_regions(&f, /* leader_of_9 */ 1, THIRD_IS_DEAD);
+    check_alert(&f, "Region 9 lacks a replica", "flotilla policy decisions -e 127.0.0.1:7701");
+    f.session_ms = 100; /* the new PD leader does not know the leaders of all regions yet */
+    publish_regions(&f, /* leader_of_9 */ 0, /* differing_in_9 */ 0);
+    ask(&f, "/api/cluster");
+    CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
+    fixture_free(&f);
+}
+
+/* The only store runs version 2, and the cluster still has version 1. */
+TEST(web_alerts_name_an_upgrade_that_is_not_finalized)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    struct value *node = parse(node_json),
+                 *cluster = parse("{\"configured_replicas\":3,\"stores\":[{\"id\":1,\"state\":"
+                                  "\"up\",\"version\":2}]}");
+    struct buf regions = { 0 };
+    add_region(&regions, 1, NULL, NULL, &(struct pd_region_view){ .leader_store = 1 });
+    value_put_bytes(value_set(cluster, "regions"), buf_bytes(&regions));
+    buf_free(&regions);
+    value_set_number(node, "cluster_version", 1);
+    web_put(f.web, WEB_NODE, node);
+    web_put(f.web, WEB_CLUSTER, cluster);
+    check_alert(&f, "All stores run version 2", "flotilla cluster finalize -e 127.0.0.1:7701");
+    fixture_free(&f);
+}
+
+/* Sets after how many days the node's certificate and authority expire, and requests /api/cluster. */
+static void publish_expiry(struct fixture *f, double certificate_days, double authority_days)
+{
+    struct value *node = parse(node_json);
+    double day_ms = 24 * 3600 * 1000.0, now_ms = value_get_number(node, "now_ms", 0);
+    value_set_number(node, "certificate_expires_ms", now_ms + certificate_days * day_ms);
+    value_set_number(node, "authority_expires_ms", now_ms + authority_days * day_ms);
+    web_put(f->web, WEB_NODE, node);
+    ask(f, "/api/cluster");
+}
+
+TEST(web_alerts_name_certificates_that_expire)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    /* no alert yet: nodes that renew their certificates do so ten days before the end */
+    publish_expiry(&f, /* certificate_days */ 10, /* authority_days */ 3650);
+    CHECK_EQ(value_get(f.answer, "alerts")->count, 0);
+    publish_expiry(&f, /* certificate_days */ 6, /* authority_days */ 3650);
+    check_alert(&f, "The certificate of this node expires in 6 days",
+                "flotilla help cert node -e 127.0.0.1:7701");
+    publish_expiry(&f, /* certificate_days */ 30, /* authority_days */ 50);
+    check_alert(&f, "The authority of the certificates expires in 50 days",
+                "flotilla help cert authority -e 127.0.0.1:7701");
+    struct value *node = parse(node_json);
+    value_set_text(node, "client_certificate", "anna");
+    value_set_number(node, "client_certificate_expires_ms",
+                     value_get_number(node, "now_ms", 0) + 20 * 24 * 3600 * 1000.0);
+    web_put(f.web, WEB_NODE, node);
+    check_alert(&f, "The certificate of the client \"anna\" expires in 20 days",
+                "flotilla help cert user -e 127.0.0.1:7701");
+    fixture_free(&f);
+}
+
+TEST(web_shows_what_the_node_knows_without_a_pd_leader)
+{
+    struct fixture f = fixture_new();
+    struct buf regions = { 0 };
+    ask(&f, "/api/cluster");
+    CHECK_EQ(f.code, 503); /* nothing was gathered yet */
+    /* No PD leader answers: the page shows the replicas and the connections of this node. */
+    struct value *node = parse(node_json);
+    value_set_text(node, "pd_error", "nobody leads");
+    add_region(&regions, 7, NULL, NULL, &(struct pd_region_view){ .leader_store = 2 });
+    value_put_bytes(value_set(node, "replicas"), buf_bytes(&regions));
+    buf_free(&regions);
+    web_put(f.web, WEB_NODE, node);
+    check_alert(&f, "(nobody leads). It has no connection to store 2 (b:1).", "(none)");
+    check_regions(&f, "7 ");
+    CHECK(!value_get_bool(f.answer, "whole_cluster", true));
+    ask(&f, "/api/cluster");
+    const struct value *stores = value_get(f.answer, "stores");
+    CHECK_BYTES(text_of(&stores->items[0], "state"), BYTES("connected"));
+    CHECK_BYTES(text_of(&stores->items[1], "state"), BYTES("no connection"));
+    /* The PD leader answers, but its version does not have the page. */
+    node = parse(node_json);
+    value_set_text(node, "pd_error", "there is no command of that name");
+    value_set_bool(node, "pd_too_old", true);
+    web_put(f.web, WEB_NODE, node);
+    check_alert(&f, "Store 1, the PD leader, runs an earlier version",
+                "flotilla store list -e 127.0.0.1:7701");
+    fixture_free(&f);
+}
+
+/* ---- Heat --------------------------------------------------------------------------------- */
+
+static struct heat_band band(const char *start, double writes)
+{
+    return (struct heat_band){ .start = BYTES(start), .writes_per_s = writes };
+}
+
+static double load_at(const struct fixture *f, size_t column, size_t row)
+{
+    const struct value *columns = value_get(f->answer, "columns");
+    CHECK(column < columns->count);
+    const struct value *loads = value_get(&columns->items[column], "loads");
+    CHECK(row < loads->count);
+    return loads->items[row].number;
+}
+
+/* A region that ends at "c" is split at "b". The column before the split has half of the old region's load in the row
+ * of each new region. Later the region that begins at "b" is split at a long key. Columns have only the first bytes of
+ * long keys, here "b". So both halves seem to begin at "b", and share a row. */
+TEST(web_heat_aligns_columns_with_different_regions)
+{
+    struct fixture f = fixture_new();
+    struct buf columns = { 0 };
+    struct heat_band before[] = { band("", 4), band("c", 1) };
+    struct heat_band after[] = { band("", 9), band("b", 2), band("c", 1) };
+    struct heat_band later[] = { band("", 9), band("b", 2), band("b", 3), band("c", 1) };
+    heat_put_column(&columns, 30000, before, 2);
+    heat_put_column(&columns, 60000, after, 3);
+    heat_put_column(&columns, 90000, later, 4);
+    struct value *heat = value_new(VALUE_NIL);
+    value_put_bytes(heat, buf_bytes(&columns));
+    buf_free(&columns);
+    web_put(f.web, WEB_HEAT, heat);
+    web_put(f.web, WEB_NODE, parse(node_json));
+    set_argument(&f, "of", "writes");
+    ask(&f, "/api/heat");
+    CHECK_EQ(f.code, 200);
+    CHECK_EQ(value_get(f.answer, "rows")->count, 3);
+    const double want[3][3] = { { 2, 2, 1 }, { 9, 2, 1 }, { 9, 5, 1 } };
+    for (size_t c = 0; c < 3; c++)
+        for (size_t row = 0; row < 3; row++)
+            CHECK(load_at(&f, c, row) == want[c][row]);
+    set_argument(&f, "of", "colours");
+    ask(&f, "/api/heat");
+    CHECK_EQ(f.code, 400);
+    fixture_free(&f);
+}
+
+TEST(heat_groups_keep_heavy_items_alone)
+{
+    const double weights[] = { 1, 1, 1, 1, 20, 1, 1, 1, 1 };
+    const size_t groups[] = { 0, 0, 0, 0, 2, 3, 3, 3, 3 };
+    double before = 0;
+    for (size_t i = 0; i < sizeof weights / sizeof *weights; i++) {
+        CHECK_EQ(heat_group(before, weights[i], /* all */ 28, /* groups */ 4), groups[i]);
+        before += weights[i];
+    }
+    /* an item without weight at the very end, and a sequence without any weight */
+    CHECK_EQ(heat_group(/* before */ 5, /* weight */ 0, /* all */ 5, /* groups */ 4), 3);
+    CHECK_EQ(heat_group(/* before */ 0, /* weight */ 0, /* all */ 0, /* groups */ 4), 0);
+}
+
+/* ---- Browsers ----------------------------------------------------------------------------- */
+
+TEST(web_is_shown_under_names_of_this_node_alone)
+{
+    const char *const own[] = { "db1:7780", "", "node.example:7700", NULL };
+    const char *const good[] = {
+        "localhost:7780", "localhost", "127.0.0.1:7780", "[::1]:7780",
+        "DB1:1",          "10.1.2.3",  "[::1]",          "node.example:80"
+    };
+    const char *const bad[] = { "stranger.example:7780", "127.0.0.1.stranger.example", "localhost.",
+                                "db1.stranger.example",  "stranger.example.",          "" };
+    for (size_t i = 0; i < sizeof good / sizeof *good; i++)
+        if (!web_is_own_host(good[i], own))
+            fail_msg("%s is refused", good[i]);
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++)
+        if (web_is_own_host(bad[i], own))
+            fail_msg("%s is accepted", bad[i]);
+    CHECK(web_is_own_host(NULL, own));
+}
+
+TEST(web_serves_its_files)
+{
+    struct fixture f = fixture_new();
+    struct web_response page = web_answer(f.web, "/", f.arguments);
+    CHECK_EQ(page.code, 200);
+    CHECK_STR(page.type, "text/html; charset=utf-8");
+    CHECK_STR(web_answer(f.web, "/page.js", f.arguments).type, "text/javascript; charset=utf-8");
+    CHECK_EQ(web_answer(f.web, "/../http.c", f.arguments).code, 404);
+    CHECK_EQ(web_answer(f.web, "/nothing", f.arguments).code, 404);
+    CHECK(!web_is_outdated(f.web, "/"));
+    CHECK(web_is_outdated(f.web, "/api/cluster"));
+    fixture_free(&f);
+}
+
+/* ---- The server --------------------------------------------------------------------------- */
+
+/* Requests `path`, and returns the HTTP status. */
+static int status_of(const struct node_http *http, const char *path)
+{
+    char text[100];
+    const char *port = strchr(node_http_address(http), ':') + 1;
+    struct sockaddr_in to = { .sin_family = AF_INET,
+                              .sin_port = htons((uint16_t)atoi(port)),
+                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    int len = snprintf(text, sizeof text, "GET %s HTTP/1.0\r\n\r\n", path);
+    CHECK_EQ(connect(fd, (struct sockaddr *)&to, sizeof to), 0);
+    CHECK_EQ(write(fd, text, (size_t)len), len);
+    CHECK_EQ(recv(fd, text, 13, MSG_WAITALL), 13); /* "HTTP/1.1 200 " */
+    close(fd);
+    return atoi(text + 9);
+}
+
+/* A loop that hangs publishes nothing. Its last metrics say that the node is ready: if they were still served, no alert
+ * would fire. */
+TEST(metrics_and_health_fail_while_the_loop_hangs)
+{
+    static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
+    struct fixture f = fixture_new();
+    struct node_http_pages pages = { .names = { "", "" } };
+    struct node_http *http;
+    struct buf metrics = { 0 };
+    struct err e = { 0 };
+    CHECK_OK(node_http_open(sim_world_env(f.world), "127.0.0.1:0", &pages, &http, &e), e);
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+        node_http_publish(http, &metrics, "");
+        CHECK_EQ(status_of(http, paths[i]), 200);
+        sim_world_run_for(f.world, 11 * UINT64_C(1000000000)); /* without a publication */
+        CHECK_EQ(status_of(http, paths[i]), 503);
+    }
+    node_http_close(http);
+    fixture_free(&f);
+}
+
+TEST_MAIN()
