@@ -15,7 +15,7 @@
 
 enum { PAGE_MAX = 10000 }; /* the largest `limit` that lua/admin.lua accepts */
 
-int admin_ask(struct cli *cli, const char *verb, const struct value *arguments, struct value **ret)
+int admin_call(struct cli *cli, const char *verb, const struct value *arguments, struct value **ret)
 {
     struct buf json = { 0 };
     struct err e = { 0 };
@@ -45,7 +45,7 @@ int admin_run(struct cli *cli, const char *verb, struct value *arguments)
     struct value *answer;
     int code = cli_connect(cli);
     if (code == CLI_OK)
-        code = admin_ask(cli, verb, arguments, &answer);
+        code = admin_call(cli, verb, arguments, &answer);
     value_put_nil(arguments);
     if (code != CLI_OK)
         return code;
@@ -95,7 +95,7 @@ static int run_pages(struct cli *cli, const char *verb, struct value *arguments,
         uint64_t left = limit - (all != NULL ? rows_of(all)->count : 0);
         if (limit != 0)
             value_put_u64(value_set(arguments, "limit"), left < PAGE_MAX ? left : PAGE_MAX);
-        code = admin_ask(cli, verb, arguments, &page);
+        code = admin_call(cli, verb, arguments, &page);
         if (code != CLI_OK)
             break;
         if (all == NULL) {
@@ -255,7 +255,7 @@ static int run_finalize(struct cli *cli, int argc, char **argv)
     value_put_map(&no_arguments);
     int code = cli_connect(cli);
     for (int i = 0; code == CLI_OK; i++) {
-        code = admin_ask(cli, "cluster.finalize", &no_arguments, &answer);
+        code = admin_call(cli, "cluster.finalize", &no_arguments, &answer);
         if (code != CLI_OK || value_get_bool(answer, "done", false) || i == TRIES)
             break;
         value_free(answer);

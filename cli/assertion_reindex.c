@@ -17,7 +17,7 @@ static int reindex_pages(struct cli *cli, struct progress *progress, struct tota
     value_put_text(value_set(&arguments, "namespace"), cli->namespace_name);
     for (bool more = true; more;) {
         struct value *page;
-        code = admin_ask(cli, "assertion.reindex", &arguments, &page);
+        code = admin_call(cli, "assertion.reindex", &arguments, &page);
         if (code != CLI_OK)
             break;
         totals->assertions += value_get_u64(page, "assertions", 0);

@@ -149,7 +149,7 @@ int backup_restore_users(struct cli *cli, const struct backup_head *head)
         return code;
     value_put_map(&arguments);
     value_put_bytes(value_set(&arguments, "users"), head->users);
-    code = admin_ask(cli, "user.import", &arguments, &answer);
+    code = admin_call(cli, "user.import", &arguments, &answer);
     value_put_nil(&arguments);
     if (code != CLI_OK)
         return code;

@@ -60,7 +60,7 @@ static int create_with_options(struct cli *cli, const char *name, const char *mo
     if (replicas != NULL)
         value_put_text(value_set(&arguments, "replicas"), replicas);
     if (good)
-        code = admin_ask(cli, "namespace.create", &arguments, &answer);
+        code = admin_call(cli, "namespace.create", &arguments, &answer);
     if (good && code == CLI_OK) {
         show(cli, answer);
         value_free(answer);
@@ -129,7 +129,7 @@ static int run_list(struct cli *cli, int argc, char **argv)
     if (code != CLI_OK)
         return code;
     value_put_map(&no_arguments);
-    code = admin_ask(cli, "namespace.list", &no_arguments, &all);
+    code = admin_call(cli, "namespace.list", &no_arguments, &all);
     value_put_nil(&no_arguments);
     if (code != CLI_OK)
         return code;

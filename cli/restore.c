@@ -616,7 +616,7 @@ static void create_namespace(struct restore *r, struct target *t)
         value_put_bytes(value_set(&arguments, merges ? "merge" : "shard"), t->source->function);
     if (t->source->replicas != 0)
         value_put_u64(value_set(&arguments, "replicas"), t->source->replicas);
-    r->code = admin_ask(r->cli, "namespace.create", &arguments, &answer);
+    r->code = admin_call(r->cli, "namespace.create", &arguments, &answer);
     t->id = (uint32_t)value_get_u64(answer, "id", 0);
     if (r->code == CLI_OK && t->id == 0)
         r->code = cli_fail(r->cli, CLI_FAILED, "the server's answer names no namespace");
@@ -634,7 +634,7 @@ static void set_replicas(struct restore *r, const struct target *t, const char *
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), name);
     value_put_u64(value_set(&arguments, "replicas"), t->source->replicas);
-    r->code = admin_ask(r->cli, "namespace.alter", &arguments, &answer);
+    r->code = admin_call(r->cli, "namespace.alter", &arguments, &answer);
     value_put_nil(&arguments);
     value_free(answer);
 }
@@ -644,7 +644,7 @@ static void print_unfinished(struct restore *r)
 {
     struct value nothing = { 0 }, *all = NULL;
     value_put_map(&nothing);
-    r->code = admin_ask(r->cli, "namespace.list", &nothing, &all);
+    r->code = admin_call(r->cli, "namespace.list", &nothing, &all);
     value_put_nil(&nothing);
     for (size_t i = 0; r->code == CLI_OK && i < all->count; i++) {
         struct bytes name = value_get_bytes(&all->items[i], "name", BYTES(""));

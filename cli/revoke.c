@@ -37,7 +37,7 @@ static int run_revoke(struct cli *cli, int argc, char **argv)
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, argc == 1 ? "name" : "serial"),
                    argc == 1 ? argv[0] : cli_given(cli, "serial"));
-    code = admin_ask(cli, "cert.revoke", &arguments, &answer);
+    code = admin_call(cli, "cert.revoke", &arguments, &answer);
     value_put_nil(&arguments);
     if (code != CLI_OK)
         return code;

@@ -79,7 +79,7 @@ static int run_audit_list(struct cli *cli, int argc, char **argv)
         value_put_u64(value_set(&arguments, "limit"), left < PAGE ? left : PAGE);
         if (before != 0)
             value_put_u64(value_set(&arguments, "before"), before);
-        code = admin_ask(cli, "audit.list", &arguments, &page);
+        code = admin_call(cli, "audit.list", &arguments, &page);
         value_put_nil(&arguments);
         if (code != CLI_OK)
             break;

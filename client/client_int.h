@@ -387,7 +387,7 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
 
 /* Makes a write exactly-once if that is switched on for the handle. Returns `op`, or, if `op` is a batch, a larger copy
  * that replaces it. NULL: no memory, and `op` was freed. */
-struct client_op *client_number_mark(const struct flotilla *f, struct client_op *op);
+struct client_op *client_make_exactly_once(const struct flotilla *f, struct client_op *op);
 /* Draws a new client id in a child of fork(), which must not use the numbers of its parent. */
 void client_number_after_fork(struct flotilla *f);
 /* Called for each request that is about to be sent. Assigns a sequence number if the request is an exactly-once write

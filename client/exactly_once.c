@@ -124,7 +124,7 @@ static void number_commands(struct client_op *op)
 
 /* ---- Sequence numbers ---- */
 
-struct client_op *client_number_mark(const struct flotilla *f, struct client_op *op)
+struct client_op *client_make_exactly_once(const struct flotilla *f, struct client_op *op)
 {
     if (!f->once || !(op->flags & CLIENT_WRITE))
         return op;

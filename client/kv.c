@@ -38,7 +38,7 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
         client_op_free(request);
         return NULL;
     }
-    if (request != NULL && (request = client_number_mark(f, request)) == NULL)
+    if (request != NULL && (request = client_make_exactly_once(f, request)) == NULL)
         client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to number a batch");
     if (request != NULL)
         request->finish = finish_public;

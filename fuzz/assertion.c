@@ -14,8 +14,8 @@ static void check_rows(const struct assertion *a)
     uint16_t bucket = assertion_row_bucket(a->subject, ASSERTION_BUCKETS_MAX);
     for (int i = 0; i < ASSERTION_INDEXES; i++) {
         assertion_row_index((enum assertion_index)i, bucket, a, /* stamp */ 77, &id, &key);
-        FUZZ_CHECK(assertion_row_take((enum assertion_index)i, bytes_from(key.data, key.len),
-                                      &stamp, &got));
+        FUZZ_CHECK(assertion_row_take_index_key((enum assertion_index)i,
+                                                bytes_from(key.data, key.len), &stamp, &got));
         FUZZ_CHECK(stamp == 77 && memcmp(&id, &got, sizeof id) == 0);
     }
 }

@@ -31,7 +31,7 @@ static void check_message(const struct region_message *m, const Flotilla__Raft__
                                bytes_from(e->data.data, e->data.len)));
     }
     if (r->snap != NULL) {
-        FUZZ_CHECK(raft_conf_broken(&r->snap->conf) == NULL && r->snap->conf.voters != 0);
+        FUZZ_CHECK(raft_conf_why_invalid(&r->snap->conf) == NULL && r->snap->conf.voters != 0);
         FUZZ_CHECK(r->snap->index == theirs->snapshot->index &&
                    r->snap->term == theirs->snapshot->term);
         FUZZ_CHECK(r->snap->conf.n == theirs->snapshot->conf->n_members);

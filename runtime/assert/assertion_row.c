@@ -69,7 +69,7 @@ void assertion_row_prefix(enum assertion_index index, uint16_t bucket, struct by
     end_key(ret, at);
 }
 
-void assertion_row_seek(uint64_t stamp, struct assertion_row_key *prefix)
+void assertion_row_append_stamp(uint64_t stamp, struct assertion_row_key *prefix)
 {
     uint8_t *at = prefix->data + prefix->len;
     /* inverted, so that higher stamps sort first */
@@ -83,14 +83,14 @@ void assertion_row_index(enum assertion_index index, uint16_t bucket, const stru
 {
     struct bytes text = index == ASSERTION_BY_PREDICATE ? a->predicate : a->subject;
     assertion_row_prefix(index, bucket, text, ret);
-    assertion_row_seek(stamp, ret);
+    assertion_row_append_stamp(stamp, ret);
     uint8_t *at = ret->data + ret->len;
     put_bytes(&at, bytes_from(id->bytes, sizeof id->bytes));
     end_key(ret, at);
 }
 
-bool assertion_row_take(enum assertion_index index, struct bytes key, uint64_t *stamp,
-                        struct assertion_id *id)
+bool assertion_row_take_index_key(enum assertion_index index, struct bytes key, uint64_t *stamp,
+                                  struct assertion_id *id)
 {
     enum { TAIL = 1 + 8 + ASSERTION_ID_SIZE }; /* bytes of the 0, the stamp and the id */
     /* the key begins with two bytes for the bucket, and one for the kind */

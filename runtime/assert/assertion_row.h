@@ -45,11 +45,11 @@ void assertion_row_index(enum assertion_index index, uint16_t bucket, const stru
 void assertion_row_prefix(enum assertion_index index, uint16_t bucket, struct bytes text,
                           struct assertion_row_key *ret);
 /* Reads the stamp and the id from the end of an index row's key. False: it is not such a key. */
-bool assertion_row_take(enum assertion_index index, struct bytes key, uint64_t *stamp,
-                        struct assertion_id *id);
+bool assertion_row_take_index_key(enum assertion_index index, struct bytes key, uint64_t *stamp,
+                                  struct assertion_id *id);
 /* Appends `stamp` to `prefix`, and so makes it the start key of a scan for rows with this stamp or a lower one. The
  * rows of a prefix are ordered from the highest stamp to the lowest. */
-void assertion_row_seek(uint64_t stamp, struct assertion_row_key *prefix);
+void assertion_row_append_stamp(uint64_t stamp, struct assertion_row_key *prefix);
 
 /* Appends the value of an assertion's versioned row. ERR_NOMEM. */
 MUST_USE err_t assertion_row_value(uint64_t stamp, struct bytes record, struct buf *ret);

@@ -70,13 +70,13 @@ TEST(assertion_row_index_sorts_by_time)
         assertion_row_index(index, /* bucket */ 3, &a, /* stamp */ 100, &id, &early);
         assertion_row_index(index, /* bucket */ 3, &a, /* stamp */ 101, &other, &late);
         CHECK(bytes_compare(key_bytes(&late), key_bytes(&early)) < 0);
-        CHECK(assertion_row_take(index, key_bytes(&early), &stamp, &got));
+        CHECK(assertion_row_take_index_key(index, key_bytes(&early), &stamp, &got));
         CHECK_EQ(stamp, 100);
         CHECK(memcmp(&got, &id, sizeof id) == 0);
         /* a scan from stamp 100 skips `late`, and finds `early` */
         assertion_row_prefix(index, 3, BYTES(index == ASSERTION_BY_PREDICATE ? "p" : "s"), &from);
         CHECK(bytes_starts_with(key_bytes(&early), key_bytes(&from)));
-        assertion_row_seek(100, &from);
+        assertion_row_append_stamp(100, &from);
         CHECK(bytes_compare(key_bytes(&late), key_bytes(&from)) < 0);
         CHECK(bytes_compare(key_bytes(&from), key_bytes(&early)) < 0);
     }
@@ -129,11 +129,12 @@ TEST(assertion_row_refuses_other_keys)
     uint64_t stamp;
     assertion_row_index(ASSERTION_BY_SUBJECT, /* bucket */ 0, &a, /* stamp */ 5, &id, &key);
     /* a key of the other index, keys that are cut off, and the key of a versioned row */
-    CHECK(!assertion_row_take(ASSERTION_BY_PREDICATE, key_bytes(&key), &stamp, &id));
+    CHECK(!assertion_row_take_index_key(ASSERTION_BY_PREDICATE, key_bytes(&key), &stamp, &id));
     for (size_t len = 0; len < key.len; len++)
-        CHECK(!assertion_row_take(ASSERTION_BY_SUBJECT, bytes_from(key.data, len), &stamp, &id));
+        CHECK(!assertion_row_take_index_key(ASSERTION_BY_SUBJECT, bytes_from(key.data, len), &stamp,
+                                            &id));
     assertion_row_key(0, &id, &key);
-    CHECK(!assertion_row_take(ASSERTION_BY_SUBJECT, key_bytes(&key), &stamp, &id));
+    CHECK(!assertion_row_take_index_key(ASSERTION_BY_SUBJECT, key_bytes(&key), &stamp, &id));
 }
 
 TEST(assertion_row_value_has_stamp_and_record)

@@ -19,7 +19,7 @@
 static err_t check_identity(const struct catalog_identity *have,
                             const struct catalog_identity *received, bool *newer, struct err *e)
 {
-    err_t rc = catalog_hash_check(have, received, e);
+    err_t rc = catalog_identity_check(have, received, e);
     if (rc != ERR_OK)
         return rc;
     *newer = received->version > have->version;
@@ -191,7 +191,7 @@ static err_t table_from_delta(struct merge *m, struct catalog_table **ret, struc
         struct catalog_identity computed = m->delta->identity;
         merge_routes(m, put);
         computed.hash = m->hash;
-        rc = catalog_hash_check(&m->delta->identity, &computed, e);
+        rc = catalog_identity_check(&m->delta->identity, &computed, e);
     }
     if (rc == ERR_OK)
         rc = route_check_order(m->routes, m->count, e);

@@ -188,7 +188,7 @@ static err_t check_hash(const struct catalog_snapshot *s, struct err *e)
         return ERR_OK; /* the catalog was never saved, and has no hash */
     struct catalog_identity found = s->identity;
     found.hash = catalog_hash_of(s->routes.items, s->routes.count);
-    err_t rc = catalog_hash_check(&s->identity, &found, e);
+    err_t rc = catalog_identity_check(&s->identity, &found, e);
     return rc == ERR_OK ? rc : err_wrap(e, rc, "the stored routes are not those that were saved");
 }
 

@@ -53,8 +53,8 @@ bool catalog_id_known(const struct catalog_id *id)
     return has_nonzero_byte(id->bytes, sizeof id->bytes);
 }
 
-err_t catalog_hash_check(const struct catalog_identity *have,
-                         const struct catalog_identity *received, struct err *e)
+err_t catalog_identity_check(const struct catalog_identity *have,
+                             const struct catalog_identity *received, struct err *e)
 {
     /* the first 8 bytes of each incarnation, only for the message */
     uint64_t have_id = load_u64_be(have->incarnation.bytes),

@@ -22,5 +22,5 @@ bool catalog_id_known(const struct catalog_id *id);
 
 /* Checks that two identities can belong to one catalog. ERR_CATALOG_INTEGRITY: their incarnations differ, or their
  * versions are equal and their hashes differ. An incarnation or a hash is compared only if both identities have it. */
-MUST_USE err_t catalog_hash_check(const struct catalog_identity *have,
-                                  const struct catalog_identity *received, struct err *e);
+MUST_USE err_t catalog_identity_check(const struct catalog_identity *have,
+                                      const struct catalog_identity *received, struct err *e);

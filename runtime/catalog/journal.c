@@ -71,7 +71,7 @@ void catalog_journal_free(struct catalog_journal *j)
 static err_t check_next(const struct catalog_journal *j, const struct catalog_identity *identity,
                         struct err *e)
 {
-    err_t rc = catalog_hash_check(&j->head, identity, e);
+    err_t rc = catalog_identity_check(&j->head, identity, e);
     if (rc == ERR_OK && identity->version - 1 != j->head.version)
         rc = catalog_error(e, ERR_CATALOG_INTEGRITY,
                            "a hole: version %" PRIu64 " cannot follow version %" PRIu64,
@@ -112,7 +112,7 @@ static const struct catalog_identity *identity_of(const struct catalog_journal *
 err_t catalog_journal_resume(const struct catalog_journal *j, const struct catalog_identity *cursor,
                              enum catalog_resume *ret, struct err *e)
 {
-    err_t rc = catalog_hash_check(&j->head, cursor, e);
+    err_t rc = catalog_identity_check(&j->head, cursor, e);
     if (rc != ERR_OK)
         return rc;
     if (cursor->version > j->head.version)
@@ -127,7 +127,7 @@ err_t catalog_journal_resume(const struct catalog_journal *j, const struct catal
         *ret = CATALOG_RESUME_SNAPSHOT;
         return ERR_OK;
     }
-    rc = catalog_hash_check(identity_of(j, cursor->version), cursor, e);
+    rc = catalog_identity_check(identity_of(j, cursor->version), cursor, e);
     if (rc == ERR_OK)
         *ret = CATALOG_RESUME_DELTAS;
     return rc;

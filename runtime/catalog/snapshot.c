@@ -58,7 +58,7 @@ static err_t check_hash(const struct catalog_snapshot *s, struct err *e)
         return ERR_OK; /* the catalog was never saved, and has no hash */
     struct catalog_identity found = s->identity;
     found.hash = catalog_hash_of(s->routes.items, s->routes.count);
-    return catalog_hash_check(&s->identity, &found, e);
+    return catalog_identity_check(&s->identity, &found, e);
 }
 
 err_t catalog_snapshot_decode(struct bytes in, struct catalog_snapshot *ret, struct err *e)

@@ -64,7 +64,7 @@ static err_t update_engine(struct catalog_watcher *w, struct err *e)
     uint64_t ts = store->last_commit_ts(store->self);
     err_t rc = catalog_identity_at(w->catalog, ts, &stored, e);
     if (rc == ERR_OK)
-        rc = catalog_hash_check(&have, &stored, e);
+        rc = catalog_identity_check(&have, &stored, e);
     if (rc != ERR_OK)
         return rc;
     if (stored.version < have.version)

@@ -111,9 +111,9 @@ uint64_t eventual_pending_last_file(const struct eventual_pending *p)
     return list_empty(&p->files) ? 0 : container_of(p->files.prev, struct file, link)->id;
 }
 
-void eventual_pending_each_oldest(const struct eventual_pending *p,
-                                  void (*each)(void *user, const struct eventual_write *w),
-                                  void *user)
+void eventual_pending_each_in_oldest_file(const struct eventual_pending *p,
+                                          void (*each)(void *user, const struct eventual_write *w),
+                                          void *user)
 {
     if (list_empty(&p->files))
         return;

@@ -67,6 +67,6 @@ size_t eventual_pending_files(const struct eventual_pending *p);
 uint64_t eventual_pending_first_file(const struct eventual_pending *p);
 uint64_t eventual_pending_last_file(const struct eventual_pending *p);
 /* Calls `each` for the pending writes of the oldest journal file. */
-void eventual_pending_each_oldest(const struct eventual_pending *p,
-                                  void (*each)(void *user, const struct eventual_write *w),
-                                  void *user);
+void eventual_pending_each_in_oldest_file(const struct eventual_pending *p,
+                                          void (*each)(void *user, const struct eventual_write *w),
+                                          void *user);

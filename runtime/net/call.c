@@ -350,7 +350,7 @@ struct bytes net_call_trace(const struct net_call *call)
     return call->trace;
 }
 
-size_t net_call_room(const struct net_call *call)
+size_t net_call_response_max(const struct net_call *call)
 {
     return net_conn_frame_max(call->conn) - NET_FRAME_HEADER;
 }

@@ -122,7 +122,7 @@ struct net_call {
 
 /* Response sizes of a method, in bytes. */
 struct net_response_sizes {
-    /* the largest possible response, from net_server_expect(); 0: unknown, so the mean is used */
+    /* the largest possible response, from net_server_set_response_size(); 0: unknown, so the mean is used */
     uint32_t max;
     uint32_t mean; /* mean size of the latest responses */
 };
@@ -241,8 +241,8 @@ void net_hello_refuse(struct net_conn *c, err_t rc, const char *message);
 
 /* ---- call.c ---- */
 
-/* Returns the expected size of a response: the size that net_server_expect() has declared, or else the mean of the
- * method's latest responses. */
+/* Returns the expected size of a response: the size that net_server_set_response_size() has declared, or else the mean
+ * of the method's latest responses. */
 size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);
 /* Passes a request to its handler, or refuses it. */
 void net_call_dispatch(struct net_conn *c, const struct net_frame *f);

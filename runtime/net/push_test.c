@@ -365,7 +365,7 @@ TEST(net_server_reads_from_stores_that_wait_for_long_responses)
 {
     struct net_limits limits = usual_limits(); /* backlog_max is 1 MiB */
     begin(10, limits);
-    net_server_expect(f->server, LATER, 400000);
+    net_server_set_response_size(f->server, LATER, 400000);
     struct peer p;
     struct net_frame frame;
     greet_as_store(&p, 9);

@@ -113,7 +113,7 @@ MUST_USE err_t net_server_open(struct env *env, struct logger *log,
 const char *net_server_address(const struct net_server *server);
 /* Declares the size of the largest response of `method`. A client's request waits until there is memory for a response
  * of that size. For a method without a declared size, the mean size of its latest responses is used. */
-void net_server_expect(struct net_server *server, uint16_t method, uint32_t bytes);
+void net_server_set_response_size(struct net_server *server, uint16_t method, uint32_t bytes);
 /* Stops accepting connections, and refuses new requests with UNAVAILABLE. Calls `drained` when all requests are
  * answered and all responses sent. */
 void net_server_drain(struct net_server *server, void (*drained)(void *user), void *user);
@@ -132,7 +132,7 @@ struct bytes net_call_body(const struct net_call *call); /* borrowed until the r
 struct bytes net_call_trace(const struct net_call *call);
 /* Returns the size of the largest possible response. A longer one is replaced by TOO_LARGE, which
  * does not say whether the request was done. */
-size_t net_call_room(const struct net_call *call);
+size_t net_call_response_max(const struct net_call *call);
 /* The value of env_now() at which the client gives up; UINT64_MAX: never. */
 uint64_t net_call_deadline(const struct net_call *call);
 /* The peer's address and credentials; valid until the response. */

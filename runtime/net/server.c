@@ -360,7 +360,7 @@ const char *net_server_address(const struct net_server *server)
     return env_listener_address(server->listener);
 }
 
-void net_server_expect(struct net_server *server, uint16_t method, uint32_t bytes)
+void net_server_set_response_size(struct net_server *server, uint16_t method, uint32_t bytes)
 {
     const struct net_handler *h = net_server_handler(server, method);
     assert(h != NULL);

@@ -264,7 +264,7 @@ TEST(net_server_starts_requests_with_room_for_their_responses)
     struct net_limits limits = usual_limits();
     limits.inflight_bytes_max = 32u << 20;
     begin(25, limits);
-    net_server_expect(f->server, LATER, 8u << 20);
+    net_server_set_response_size(f->server, LATER, 8u << 20);
     struct peer p[CLIENTS];
     struct net_frame frame;
     for (int i = 0; i < CLIENTS; i++) {

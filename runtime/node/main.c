@@ -225,7 +225,7 @@ static struct node_options make_options(struct process *p)
                                   .descriptors = p->descriptors,
                                   .tls = p->tls,
                                   .cores = (unsigned)sysconf(_SC_NPROCESSORS_ONLN),
-                                  .numeric = world_numeric,
+                                  .numeric = world_numeric_address,
                                   .stopped = on_stopped,
                                   .user = p };
 }
@@ -252,7 +252,8 @@ static void notify_systemd(void)
 
 static void print_ready(const struct process *p, FILE *ready)
 {
-    const char *console = node_console_text(p->node), *http = node_http_text(p->node);
+    const char *console = node_console_listen_address(p->node),
+               *http = node_http_listen_address(p->node);
     fprintf(ready, "ready: listening on %s, console %s%s, http %s%s\n", node_address(p->node),
             console[0] != 0 ? "at " : "off", console, http[0] != 0 ? "on " : "off", http);
     fflush(ready);
@@ -283,7 +284,7 @@ static err_t use_own_certificates(struct process *p, struct err *e)
                                  strcmp(c->tls.key_file, d.node) == 0;
         return ERR_OK;
     }
-    err_t rc = tls_directory_find(p->env, &d, &found, e);
+    err_t rc = tls_directory_has_authority(p->env, &d, &found, e);
     if (rc != ERR_OK || !found)
         return rc;
     p->renews_certificates = true;
@@ -301,7 +302,7 @@ static void get_certificate_name(const struct config *c, char ret[WORLD_ADDRESS_
     if (address == NULL)
         address = c->address;
     struct err ignored = { 0 };
-    if (!config_is_any_address(address) || world_numeric(address, ret, &ignored) != ERR_OK)
+    if (!config_is_any_address(address) || world_numeric_address(address, ret, &ignored) != ERR_OK)
         snprintf(ret, WORLD_ADDRESS_MAX, "%s", address);
 }
 

@@ -465,9 +465,10 @@ struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct reg
     return n;
 }
 
-void node_namespaces_guard(struct node_namespaces *n,
-                           err_t (*check_version)(void *user, uint32_t version, struct err *e),
-                           void *user)
+void node_namespaces_set_version_check(struct node_namespaces *n,
+                                       err_t (*check_version)(void *user, uint32_t version,
+                                                              struct err *e),
+                                       void *user)
 {
     n->check_version = check_version;
     n->check_version_user = user;

@@ -14,9 +14,10 @@ struct node_namespaces *node_namespaces_new(struct node_calls *calls, struct reg
                                             struct storage *store);
 /* Sets `check_version`, which returns an error if the cluster does not have `version` yet (pd/version.h). A namespace
  * that needs this version is then not created. */
-void node_namespaces_guard(struct node_namespaces *n,
-                           err_t (*check_version)(void *user, uint32_t version, struct err *e),
-                           void *user);
+void node_namespaces_set_version_check(struct node_namespaces *n,
+                                       err_t (*check_version)(void *user, uint32_t version,
+                                                              struct err *e),
+                                       void *user);
 /* Sets `find`, which looks for a namespace in this node's copy of the list. An old copy does no harm: namespaces are
  * never removed, and no other namespace gets the same name. If `find` returns false, the namespace may be new, and only
  * the leader of the system region knows. */

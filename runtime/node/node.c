@@ -72,12 +72,12 @@ struct script_host *node_scripts(struct node *n)
     return n->scripts;
 }
 
-const char *node_console_text(const struct node *n)
+const char *node_console_listen_address(const struct node *n)
 {
     return n->console != NULL ? node_console_address(n->console) : "";
 }
 
-const char *node_http_text(const struct node *n)
+const char *node_http_listen_address(const struct node *n)
 {
     return n->http != NULL ? node_http_address(n->http) : "";
 }
@@ -626,8 +626,8 @@ static err_t open_server(struct node *n, struct err *e)
         return rc;
     snprintf(n->address, sizeof n->address, "%s", net_server_address(n->server));
     advertise(n);
-    net_server_expect(n->server, NET_RAW_SCAN, config->region.scan_bytes_max);
-    net_server_expect(n->server, NET_CAS_SCAN, config->region.scan_bytes_max);
+    net_server_set_response_size(n->server, NET_RAW_SCAN, config->region.scan_bytes_max);
+    net_server_set_response_size(n->server, NET_CAS_SCAN, config->region.scan_bytes_max);
     return ERR_OK;
 }
 

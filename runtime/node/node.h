@@ -37,8 +37,8 @@ struct node_options {
     struct tls *tls; /* encrypts the connections of `env`; NULL: they are not encrypted */
     /* This many threads work for assertions, and as many others for hash namespaces. 0: one each */
     unsigned cores;
-    /* Replaces the host name in a listener's address by its IP address (world_numeric), because clients connect only to
-     * IP addresses. NULL: the address is used unchanged. */
+    /* Replaces the host name in a listener's address by its IP address (world_numeric_address), because clients connect
+     * only to IP addresses. NULL: the address is used unchanged. */
     err_t (*numeric)(const char *address, char ret[128], struct err *e);
     bool without_scripts; /* no Lua, no policies, no console: for simulations */
     /* Called once, on the loop, when the node is drained or has failed. The owner then stops the loop and calls
@@ -101,5 +101,5 @@ void node_ask_assertions(struct node *n, uint16_t method, struct buf *message,
 
 /* Return the addresses on which the node listens; "" if the listener is off. */
 const char *node_address(const struct node *n);
-const char *node_console_text(const struct node *n);
-const char *node_http_text(const struct node *n);
+const char *node_console_listen_address(const struct node *n);
+const char *node_http_listen_address(const struct node *n);

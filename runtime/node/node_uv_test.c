@@ -214,7 +214,7 @@ TEST(node_on_libuv_serves_many_client_threads_and_drains)
         CHECK_EQ(pthread_create(&clients[i].thread, NULL, client_run, &clients[i]), 0);
     }
     struct visitor visitor = { .fixture = &f };
-    snprintf(visitor.address, sizeof visitor.address, "%s", node_http_text(f.node));
+    snprintf(visitor.address, sizeof visitor.address, "%s", node_http_listen_address(f.node));
     CHECK_EQ(pthread_create(&visitor.thread, NULL, visitor_run, &visitor), 0);
     world_run(f.world);
     CHECK(f.stopped);

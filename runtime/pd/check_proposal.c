@@ -172,7 +172,7 @@ static err_t check_voter_count(const struct pd_view *view, const struct pd_regio
     const struct pd_peer_view *leaving = pd_check_find_peer(r, from);
     bool leaving_is_alive = leaving->alive || leaving->leader;
     unsigned voters_left = 0, stores = count_stores(view, config->down_ms);
-    unsigned replicas = pd_repair_replicas(r, config);
+    unsigned replicas = pd_repair_wanted_replicas(r, config);
     unsigned required = stores < replicas ? stores : replicas;
     if (leaving->learner)
         return ERR_OK;

@@ -202,7 +202,7 @@ void pd_fill_response(struct pd *pd, uint64_t store, const struct pd_cursor *cur
     response.cursor.namespaces =
         pd->system.namespaces(pd->system.self, cursor->namespaces, PD_RESPONSE_NAMESPACE, out);
     response.cursor.users =
-        pd_users_put_new(pd->system.rows, cursor->users, PD_RESPONSE_USERS, out);
+        pd_users_put_if_changed(pd->system.rows, cursor->users, PD_RESPONSE_USERS, out);
     put_revoked(pd, cursor->revoked, out);
     response.cursor.locations = new_session ? 0 : cursor->locations;
     put_locations(pd, response.cursor.locations, &response, out);

@@ -22,8 +22,8 @@ struct pd_cursor {
     uint64_t part_version; /* of the catalog snapshot that the store is receiving in parts */
     /* how many bytes of that snapshot the store has, plus one; 0: the store cannot receive parts */
     uint64_t part_next;
-    /* Version of the list of users (pd_users_put_new()). In a heartbeat 0 means that the store has not received the
-     * list yet; in a response, that the PD leader runs an earlier version, which has no users. */
+    /* Version of the list of users (pd_users_put_if_changed()). In a heartbeat 0 means that the store has not received
+     * the list yet; in a response, that the PD leader runs an earlier version, which has no users. */
     uint64_t users;
     uint64_t revoked; /* pd_revoked.version of the store's list; not set in responses */
 };

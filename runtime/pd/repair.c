@@ -74,7 +74,8 @@ static uint64_t replicas_after_moves(const struct pd_store_view *s)
            (s->outgoing < s->region_count ? s->outgoing : s->region_count);
 }
 
-unsigned pd_repair_replicas(const struct pd_region_view *r, const struct pd_repair_config *config)
+unsigned pd_repair_wanted_replicas(const struct pd_region_view *r,
+                                   const struct pd_repair_config *config)
 {
     return r->replicas != 0 ? r->replicas : config->replicas;
 }
@@ -281,7 +282,7 @@ static bool replace_or_remove(const struct pd_view *view, struct pd_store_view *
                               const struct pd_region_view *r, const struct health *h,
                               const struct pd_repair_config *config, struct pd_proposal *ret)
 {
-    bool enough_voters = h->voters > pd_repair_replicas(r, config);
+    bool enough_voters = h->voters > pd_repair_wanted_replicas(r, config);
     struct pd_store_view *to =
         enough_voters ? NULL : best_store(view, stores, r, h->lost, config->free_min);
     if (to == NULL && !enough_voters)
@@ -300,7 +301,7 @@ static bool repair_region(const struct pd_view *view, struct pd_store_view *stor
                           struct pd_proposal *ret)
 {
     struct health h = check_health(view, r, config->down_ms);
-    unsigned replicas = pd_repair_replicas(r, config);
+    unsigned replicas = pd_repair_wanted_replicas(r, config);
     if (h.learners > 0) {
         *ret = make_proposal(r, PD_MOVE, h.learner, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason,

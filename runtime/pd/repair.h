@@ -24,8 +24,8 @@ struct pd_repair_config {
 };
 
 /* Returns how many voters the region should have. */
-unsigned pd_repair_replicas(const struct pd_region_view *region,
-                            const struct pd_repair_config *config);
+unsigned pd_repair_wanted_replicas(const struct pd_region_view *region,
+                                   const struct pd_repair_config *config);
 /* Returns true if `store` has room for a replica of the region and still keeps `free_min` free. */
 bool pd_repair_has_room(const struct pd_store_view *store, const struct pd_region_view *region,
                         double free_min);

@@ -277,7 +277,8 @@ err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, struct err *e
     return rc;
 }
 
-uint64_t pd_users_put_new(const struct mvcc *rows, uint64_t known, uint32_t number, struct buf *out)
+uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32_t number,
+                                 struct buf *out)
 {
     /* Versions that no saved row has. 0 cannot be used: it would mean that the PD leader runs an earlier version, which
      * has no users. Then everybody would have all rights. */

@@ -1,6 +1,6 @@
 /* Users and what they may do.
  *
- *   row !pd|users in the system region --heartbeat responses--> every node, which checks its clients (node/access/access.h)
+ *   row !pd|users in the system region --heartbeat responses--> every node, which checks its clients (node/access)
  *
  * A user is recognised by the common name of a certificate, or by a password (node/access/login.h). All users are in
  * one row, so a node always receives all of them together. While there are no users, no rights are checked. */
@@ -56,8 +56,8 @@ MUST_USE err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, stru
  * the row to `out` as field `number`. Returns the version that the store then has; 1: there is no row.
  * If the row cannot be read, appends nothing, so that the store keeps its users, and returns `known`. If `known` is 0,
  * returns UINT64_MAX, because 0 would mean that there are no users. */
-uint64_t pd_users_put_new(const struct mvcc *rows, uint64_t known, uint32_t number,
-                          struct buf *out);
+uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32_t number,
+                                 struct buf *out);
 
 /* Returns NULL if there is no such user. */
 const struct pd_user *pd_users_find(const struct pd_users *users, struct bytes name);

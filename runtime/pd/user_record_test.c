@@ -245,8 +245,8 @@ TEST(user_list_that_cannot_be_read_has_a_version_and_is_sent_later)
 {
     const struct mvcc rows = { .get_at = fail_to_read, .last_commit_ts = no_commit };
     struct buf out = { 0 };
-    CHECK(pd_users_put_new(&rows, /* known */ 0, /* number */ 1, &out) != 0);
-    CHECK_EQ(pd_users_put_new(&rows, /* known */ 7, /* number */ 1, &out), 7);
+    CHECK(pd_users_put_if_changed(&rows, /* known */ 0, /* number */ 1, &out) != 0);
+    CHECK_EQ(pd_users_put_if_changed(&rows, /* known */ 7, /* number */ 1, &out), 7);
     CHECK_EQ(out.len, 0);
 }
 

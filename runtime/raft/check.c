@@ -47,7 +47,7 @@ static void check_roles(const struct raft *r)
 
 void raft_check_conf(const struct raft *r)
 {
-    assert(raft_conf_broken(&r->conf) == NULL);
+    assert(raft_conf_why_invalid(&r->conf) == NULL);
 }
 
 void raft_check(const struct raft *r)

@@ -26,7 +26,7 @@ bool conf_in(const struct raft_conf *c, uint16_t set, raft_id id)
     return place >= 0 && (set & conf_bit((unsigned)place)) != 0;
 }
 
-const char *raft_conf_broken(const struct raft_conf *c)
+const char *raft_conf_why_invalid(const struct raft_conf *c)
 {
     if (c->n > RAFT_MAX_PEERS)
         return "too many members";
@@ -171,7 +171,7 @@ static const char *work_apply_changes(struct work *w, const struct raft_cc_one *
  * configuration is not valid (static text). */
 static const char *store_if_valid(const struct work *w, struct raft_conf *ret, uint16_t *added)
 {
-    const char *why = raft_conf_broken(&w->c);
+    const char *why = raft_conf_why_invalid(&w->c);
     if (why != NULL)
         return why;
     *ret = w->c;

@@ -39,9 +39,9 @@ TEST(conf_simple_changes_equal_one_joint_change)
         if (!possible)
             continue;
         CHECK(conf_enter_joint(&from, /* auto_leave */ false, change, n, &joint, NULL) == NULL);
-        CHECK(raft_conf_broken(&joint) == NULL && conf_joint(&joint));
+        CHECK(raft_conf_why_invalid(&joint) == NULL && conf_joint(&joint));
         CHECK(conf_leave_joint(&joint, &joint, NULL) == NULL);
-        CHECK(raft_conf_broken(&joint) == NULL);
+        CHECK(raft_conf_why_invalid(&joint) == NULL);
         CHECK(conf_equal(&joint, &one_by_one));
         compared++;
     }
@@ -70,7 +70,7 @@ TEST(conf_random_changes_give_valid_configurations)
                 refused++;
                 continue;
             }
-            CHECK(raft_conf_broken(&c) == NULL && c.voters != 0);
+            CHECK(raft_conf_why_invalid(&c) == NULL && c.voters != 0);
             CHECK((added & ~((1u << c.n) - 1)) == 0); /* only places of members */
         }
     }

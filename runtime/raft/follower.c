@@ -96,7 +96,7 @@ static bool accept_snapshot(struct raft *r, const struct raft_snap *snap)
         commit_to(r, snap->index);
         return false;
     }
-    const char *why = raft_conf_broken(&snap->conf);
+    const char *why = raft_conf_why_invalid(&snap->conf);
     if (why != NULL) {
         raft_break(r, why);
         return false;

@@ -33,7 +33,7 @@ static bool are_arguments_valid(const struct raft_cfg *cfg, const struct raft_bo
     /* If the log had a later term than the hard state, this node could campaign in a term that
      * already had a leader. */
     bool is_new = boot->hs.term == 0 && boot->nruns == 0;
-    return raft_conf_broken(&boot->snap.conf) == NULL && boot->applied <= last &&
+    return raft_conf_why_invalid(&boot->snap.conf) == NULL && boot->applied <= last &&
            boot->hs.commit <= last && (is_new || boot->hs.term >= last_term);
 }
 

@@ -83,7 +83,7 @@ struct raft_conf {
     raft_id id[RAFT_MAX_PEERS]; /* ascending */
 };
 /* Returns why the configuration is not valid (static text), for example "too many members"; NULL: it is valid. */
-const char *raft_conf_broken(const struct raft_conf *c);
+const char *raft_conf_why_invalid(const struct raft_conf *c);
 
 /* RAFT_CC_UPDATE leaves the configuration as it is: the entry only carries data of the driver. */
 enum raft_cc_kind { RAFT_CC_VOTER, RAFT_CC_LEARNER, RAFT_CC_REMOVE, RAFT_CC_UPDATE };

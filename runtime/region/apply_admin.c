@@ -105,7 +105,7 @@ bool region_admin_may_apply(struct region *r, const struct raft_ent *ent)
     struct bytes body;
     if (r->log.commit_durable < ent->index) {
         if (r->log.saved.commit < ent->index) /* otherwise its write is on the way already */
-            region_log_commit(r);
+            region_log_save_commit(r);
         return false;
     }
     return !decode_admin_command(ent, &kind, &body) || kind != COMMAND_MERGE ||

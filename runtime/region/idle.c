@@ -8,7 +8,7 @@
  * regions are checked, because the log may release entries of idle ones. */
 #include "region_int.h"
 
-void region_idle_end(struct region *r)
+void region_mark_busy(struct region *r)
 {
     if (!list_linked(&r->busy) && r->retired == NULL)
         list_push_back(&r->rs->busy, &r->busy);
@@ -62,7 +62,7 @@ static bool save_commit_index(struct region *r)
     if (!has_unsaved_commit(r))
         return true;
     if (!advances)
-        region_log_commit(r);
+        region_log_save_commit(r);
     return false;
 }
 
@@ -71,7 +71,7 @@ uint64_t region_store_save_commits(struct region_store *rs)
     list_for_each(node, &rs->busy) { /* idle regions have saved theirs */
         struct region *r = container_of(node, struct region, busy);
         if (has_unsaved_commit(r))
-            region_log_commit(r);
+            region_log_save_commit(r);
     }
     return rs->log_writer.appends_queued;
 }
@@ -96,6 +96,6 @@ void region_idle_tick(struct region_store *rs)
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         if (r->log.released < r->applied)
-            region_idle_end(r);
+            region_mark_busy(r);
     }
 }

@@ -99,7 +99,7 @@ void region_log_open(struct region_store *rs);
 /* Handles a RAFT_MSG_STORE_APPEND: makes its entries and the hard state durable, and then sends its replies. */
 void region_log_add(struct region *r, const struct raft_msg *m);
 /* Queues a record that makes the region's commit index durable. When it is, region_apply_continue() is called. */
-void region_log_commit(struct region *r);
+void region_log_save_commit(struct region *r);
 /* Returns how many bytes of entries the region may get from its leader now; 0: none, and the leader has to send them
  * again later. Entries stay in memory until they are durable, so this limits the memory while the disk is slow. */
 uint64_t region_log_room(const struct region *r);

@@ -34,7 +34,7 @@ void region_maintenance_start(struct region_store *rs);
 void region_maintenance_stop(struct region_store *rs);
 
 /* Called when a region gets work. From now on the store checks the region every second, until nothing is left to do. */
-void region_idle_end(struct region *r);
+void region_mark_busy(struct region *r);
 /* Called every second, after all other periodic work: updates rs->busy, the list of regions that need this work. */
 void region_idle_tick(struct region_store *rs);
 /* Frees memory that only a working region needs. */

@@ -362,7 +362,7 @@ static err_t read_conf(struct bytes in, struct raft_conf *ret, struct err *e)
     }
     if (rc != ERR_NOT_FOUND)
         return rc;
-    const char *why = raft_conf_broken(&c);
+    const char *why = raft_conf_why_invalid(&c);
     if (why == NULL && c.voters == 0)
         why = "it has no voters";
     if (why != NULL)

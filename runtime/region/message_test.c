@@ -67,7 +67,7 @@ static void draw_conf(struct prng *p, struct raft_conf *c)
         c->learners_next |= what == 4 ? bit : 0;
     }
     c->auto_leave = c->outgoing != 0 && prng_chance(p, 1, 2);
-    CHECK(raft_conf_broken(c) == NULL);
+    CHECK(raft_conf_why_invalid(c) == NULL);
 }
 
 static void draw_entries(struct prng *p, struct drawn *d)

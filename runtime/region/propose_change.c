@@ -41,7 +41,7 @@ err_t region_change_find(struct region_store *rs, uint64_t id, struct region_epo
                        (unsigned long long)epoch.version);
     /* a proposed change is not applied yet, the configuration is joint, or the region takes part in a merge */
     if (r->applied < r->writes.last_change || r->meta.conf.outgoing != 0 || r->meta.fence.by != 0 ||
-        region_merge_is_on(r))
+        region_merge_is_under_way(r))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "another change of region %llu is running: try again when it is done",
                        (unsigned long long)id);

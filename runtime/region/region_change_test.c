@@ -160,7 +160,7 @@ TEST(change_region_that_grew_while_it_was_measured_is_measured_again)
     struct region *r = region_find(m->regions, 1);
     /* causes a measurement, and waits until it runs */
     r->load.measured = false;
-    region_idle_end(r);
+    region_mark_busy(r);
     while (m->regions->measure.region != r)
         CHECK(sim_world_turn(m->world));
     CHECK(!list_linked(&r->busy)); /* the region is idle: periodic work skips it */

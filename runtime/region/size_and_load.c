@@ -107,7 +107,7 @@ static void measurement_failed(struct region_measurement *m)
     logger_warn(rs->log, "could not measure the size of a region: trying again later",
                 logger_u64("region", m->region->meta.id), logger_err(&m->error));
     m->took = SHORTAGE_S * BUSY_NS_PER_S; /* so nothing is measured for SHORTAGE_S seconds */
-    region_idle_end(m->region);
+    region_mark_busy(m->region);
 }
 
 static void measure_next(struct region_store *rs);
@@ -119,7 +119,7 @@ static void measure_done(struct env_job *job)
     r->reads.running--;
     if (m->rc == ERR_OK) {
         save_measurement(r, m);
-        region_idle_end(r); /* the region may have grown meanwhile: it is checked again */
+        region_mark_busy(r); /* the region may have grown meanwhile: it is checked again */
     } else if (!m->rs->closing)
         measurement_failed(m);
     struct region_store *rs = m->rs;
@@ -146,7 +146,7 @@ static void start_measurement(struct region *r)
         buf_free(&m->start);
         buf_free(&m->end);
         m->region = NULL;
-        region_idle_end(r);
+        region_mark_busy(r);
         return; /* no memory: try again later */
     }
     r->reads.running++;
@@ -237,7 +237,7 @@ static void update_rates(struct region *r, double seconds)
         return;
     load->reported = rate;
     region_mark_changed(r);
-    region_idle_end(r); /* a region that has become quiet may have to be measured */
+    region_mark_busy(r); /* a region that has become quiet may have to be measured */
 }
 
 void region_load_rates(struct region_store *rs, double seconds)

@@ -93,7 +93,8 @@ static raft_term term_at(const struct region_log_state *logged, raft_index index
     return 0;
 }
 
-bool region_uninit_is_ahead(const struct region_store *rs, uint64_t region, raft_index index)
+bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t region,
+                                        raft_index index)
 {
     const struct region_uninit *u = map_get_u64(&rs->uninit, region);
     return u != NULL && index < u->logged.base;

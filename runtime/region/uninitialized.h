@@ -25,7 +25,8 @@ struct region_log_state region_uninit_take(struct region_store *rs, uint64_t reg
 void region_uninit_vote(struct region_store *rs, uint64_t store, const struct region_message *m);
 /* Returns true if the replica's log begins so late that a snapshot at `index` would leave a gap before it. Then a later
  * snapshot is needed. */
-bool region_uninit_is_ahead(const struct region_store *rs, uint64_t region, raft_index index);
+bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t region,
+                                        raft_index index);
 /* Returns true if the region had a replica here whose rows are lost. */
 bool region_uninit_is_lost(const struct region_store *rs, uint64_t region);
 /* Returns true if the log has entries of an uninitialized replica of this region (0: of any region). */

@@ -586,8 +586,8 @@ static err_t apply_rename(struct apply *apply, const struct command *command,
                           struct storage_result *result, struct err *e)
 {
     const struct storage_namespace *ns;
-    err_t rc = namespaces_stage_name(apply->namespaces, command->namespace_id, command->value,
-                                     command->key, &ns);
+    err_t rc = namespaces_stage_rename(apply->namespaces, command->namespace_id, command->value,
+                                       command->key, &ns);
     if (rc == ERR_ALREADY_EXISTS || rc == ERR_NOT_FOUND) {
         result->rc = rc;
         return ERR_OK;

@@ -362,7 +362,7 @@ static err_t load_file(struct engine *engine, struct err *e)
     engine->file_end = engine->next_end = end;
     engine->durable = engine->last;
     prune_versions(engine);
-    mem_rows_cool(engine->rows); /* after an open no key counts as cached */
+    mem_rows_clear_cache(engine->rows); /* after an open no key counts as cached */
     return ERR_OK;
 }
 

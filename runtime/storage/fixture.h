@@ -181,7 +181,8 @@ static inline err_t fixture_copy_region(void *user, const struct storage_region_
 
 /* Returns the state of a region as storage_each_region() reports it. Its pointers must not be used. If the store does
  * not have the region, only the field `region` is set. */
-static inline struct storage_region_state fixture_group(struct fixture *fixture, uint64_t region)
+static inline struct storage_region_state fixture_region_state(struct fixture *fixture,
+                                                               uint64_t region)
 {
     struct err e = { 0 };
     struct fixture_region_copy copy = { .group = { .region = region } };

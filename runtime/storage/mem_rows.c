@@ -200,7 +200,7 @@ enum mem_rows_found mem_rows_get(struct mem_rows *rows, enum engine_family famil
     return MEM_ROWS_FOUND;
 }
 
-void mem_rows_cool(struct mem_rows *rows)
+void mem_rows_clear_cache(struct mem_rows *rows)
 {
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
         for (struct node *node = rows->heads[family]->next[0]; node != NULL; node = node->next[0])

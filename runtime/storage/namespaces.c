@@ -226,8 +226,8 @@ err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret)
     return rc == ERR_OK ? buf_append(ret, ns->function) : rc;
 }
 
-err_t namespaces_stage_name(struct namespaces *all, uint32_t id, struct bytes from, struct bytes to,
-                            const struct storage_namespace **ret)
+err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
+                              struct bytes to, const struct storage_namespace **ret)
 {
     const struct table *base = newest_table(all);
     const struct storage_namespace *old = find_by_id(base, id);

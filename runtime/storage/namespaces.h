@@ -47,8 +47,8 @@ MUST_USE err_t namespaces_stage(struct namespaces *all, uint32_t id, struct byte
 /* Apply thread only. Ends the restore of namespace `id`, and renames it from `from` to `to`. `*ret` gets the renamed
  * namespace, which readers see after namespaces_publish(). ERR_NOT_FOUND: there is no such namespace, its name is not
  * `from`, or it is namespace 1; ERR_ALREADY_EXISTS: `to` is taken; ERR_NOMEM. */
-MUST_USE err_t namespaces_stage_name(struct namespaces *all, uint32_t id, struct bytes from,
-                                     struct bytes to, const struct storage_namespace **ret);
+MUST_USE err_t namespaces_stage_rename(struct namespaces *all, uint32_t id, struct bytes from,
+                                       struct bytes to, const struct storage_namespace **ret);
 /* Appends the mode of the namespace in the encoding that namespaces_stage() takes. ERR_NOMEM. */
 MUST_USE err_t namespaces_put_mode(const struct storage_namespace *ns, struct buf *ret);
 /* Apply thread only. Shows readers all changes that were staged since the last call. */

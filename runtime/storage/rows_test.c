@@ -587,7 +587,7 @@ static err_t install_snapshot(struct fixture *fixture, const struct storage_rang
     if (rc == ERR_OK)
         rc = storage_reload(fixture->store, e);
     /* an earlier attempt may have applied the snapshot; then only the COMPACT record is missing */
-    if (rc == ERR_OK && fixture_group(fixture, REGION).applied < INDEX) {
+    if (rc == ERR_OK && fixture_region_state(fixture, REGION).applied < INDEX) {
         struct storage_apply *apply = storage_apply_new(fixture->store);
         CHECK_EQ(storage_apply_snapshot(apply, REGION, INDEX, TERM, /* hlc */ 7), ERR_OK);
         CHECK_EQ(storage_apply_meta(apply, REGION, BYTES("meta")), ERR_OK);
@@ -664,7 +664,7 @@ TEST(d25_a_snapshot_is_installed_completely_after_any_crash)
         CHECK_OK(storage_each_region(fixture.store, find_snapshot_record, &is_pending, &e), e);
         if (is_pending)
             CHECK_OK(install_snapshot(&fixture, &all.range, &snapshot, &e), e);
-        bool installed = fixture_group(&fixture, REGION).base == INDEX;
+        bool installed = fixture_region_state(&fixture, REGION).base == INDEX;
         CHECK_SAME(installed ? snapshot.digest : old, digest_range(fixture.store, &all.range));
         CHECK(installed || rc != ERR_OK);
         repeated += is_pending;

@@ -138,7 +138,7 @@ TEST(sessions_survive_a_crash_with_the_rows)
     }
     fixture_crash(&r.fixture, SIM_CRASH_LOSE);
     fixture_reopen(&r.fixture);
-    r.index[REGION] = fixture_group(&r.fixture, REGION).applied;
+    r.index[REGION] = fixture_region_state(&r.fixture, REGION).applied;
     CHECK(r.index[REGION] >= 10);
     for (uint64_t i = r.index[REGION]; i > 0; i--)
         CHECK_EQ(write_one(&r, REGION, cas(7, i, "k", i - 1, "v")).version, i);

@@ -133,7 +133,7 @@ TEST(a_first_format_store_opens_for_blocking_writes)
     fixture_reopen(&fixture);
     expect_rows(&fixture);
     fixture_expect(&fixture, "d", "new");
-    CHECK_EQ(fixture_group(&fixture, 1).last, 5);
+    CHECK_EQ(fixture_region_state(&fixture, 1).last, 5);
     fixture_free(&fixture);
 }
 
@@ -145,7 +145,7 @@ TEST(a_first_format_store_opens_for_consensus)
     struct err e = { 0 };
     fixture_reopen(&fixture);
     expect_locals(&fixture);
-    struct storage_region_state group = fixture_group(&fixture, 1);
+    struct storage_region_state group = fixture_region_state(&fixture, 1);
     CHECK(group.hs.term == 1 && group.hs.vote == 1 && group.hs.commit == 3);
     CHECK(group.base == 0 && group.last == 4 && group.applied == 2 && group.applied_term == 1);
     /* applies entries 3 and 4, which the engine lacks, as the region layer would */

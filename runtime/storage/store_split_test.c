@@ -140,7 +140,7 @@ static void apply_rest_of_logs(struct fixture *fixture)
     struct err e = { 0 };
     static const uint64_t ids[] = { PARENT, CHILD };
     for (unsigned i = 0; i < 2; i++) {
-        struct storage_region_state group = fixture_group(fixture, ids[i]);
+        struct storage_region_state group = fixture_region_state(fixture, ids[i]);
         if (ids[i] == CHILD && group.applied == 0)
             continue; /* the parent's log does not have the split */
         for (raft_index at = group.applied + 1; at <= group.last; at++)
@@ -179,8 +179,8 @@ TEST(a_region_from_a_split_survives_any_crash)
             CHECK(stopped || rc == ERR_OK);
             fixture_crash(&fixture, kinds[n % 3]);
             fixture_reopen(&fixture);
-            struct storage_region_state child = fixture_group(&fixture, CHILD);
-            struct storage_region_state parent = fixture_group(&fixture, PARENT);
+            struct storage_region_state child = fixture_region_state(&fixture, CHILD);
+            struct storage_region_state parent = fixture_region_state(&fixture, PARENT);
             CHECK(parent.last >= logged[0] && child.last >= logged[1]);
             /* the start has found the child */
             if (child.last > 0) {
@@ -194,7 +194,7 @@ TEST(a_region_from_a_split_survives_any_crash)
             apply_rest_of_logs(&fixture);
             /* the split is in the log, so the child exists now */
             if (parent.last == SPLIT) {
-                child = fixture_group(&fixture, CHILD);
+                child = fixture_region_state(&fixture, CHILD);
                 /* further entries are accepted */
                 for (raft_index at = child.applied + 1; at <= LAST; at++) {
                     if (at > child.last)
@@ -316,7 +316,7 @@ TEST(admin_commands_change_no_row)
             CHECK_EQ(storage_apply_result(apply, slot, 0, &command)->rc, ERR_OK);
             CHECK_BYTES(command->value, BYTES("x"));
         }
-        CHECK_EQ(fixture_group(&fixture, 5).applied, index);
+        CHECK_EQ(fixture_region_state(&fixture, 5).applied, index);
         storage_apply_reset(apply);
     }
     CHECK_OK(storage_digest_range(fixture.store, &all, &after, &e), e);
@@ -339,7 +339,7 @@ TEST(a_split_replaces_an_older_replica_of_the_child)
     storage_apply_free(older);
     for (raft_index i = 1; i <= SPLIT; i++)
         CHECK_OK(apply_one(&fixture, PARENT, i, &e), e);
-    CHECK_EQ(fixture_group(&fixture, CHILD).applied, STORAGE_FIRST_INDEX);
+    CHECK_EQ(fixture_region_state(&fixture, CHILD).applied, STORAGE_FIRST_INDEX);
     CHECK_OK(apply_one(&fixture, CHILD, STORAGE_FIRST_INDEX + 1, &e), e);
     expect_version(&fixture, CHILD, 1);
     fixture_free(&fixture);

@@ -101,7 +101,7 @@ TEST(entries_of_many_regions_are_one_batch)
     CHECK_EQ(storage_durable_index(fixture.store, 256), next_index[0] - 1);
     expect_meta(&fixture, 256, "of 256");
     expect_meta(&fixture, 9, "a child"); /* this region has only metadata */
-    CHECK_EQ(fixture_group(&fixture, 9).applied, 0);
+    CHECK_EQ(fixture_region_state(&fixture, 9).applied, 0);
     for (unsigned i = 0; i < 8; i++)
         buf_free(&proposals[i].data);
     fixture_free(&fixture);
@@ -168,8 +168,8 @@ TEST(d01_an_entry_with_another_epoch_version_is_skipped)
     fixture_expect(&fixture, "a", "1");
     fixture_expect(&fixture, "c", "3");
     CHECK_EQ(storage_get_raw(fixture.store, 1, BYTES("b"), &got, &e), ERR_NOT_FOUND);
-    CHECK_EQ(fixture_group(&fixture, 7).applied, 4);
-    CHECK_EQ(fixture_group(&fixture, 7).applied_hlc, 104);
+    CHECK_EQ(fixture_region_state(&fixture, 7).applied, 4);
+    CHECK_EQ(fixture_region_state(&fixture, 7).applied_hlc, 104);
     CHECK_EQ(fixture.store->commands, 2);
     storage_apply_free(apply);
     for (unsigned i = 0; i < 4; i++)
@@ -306,7 +306,7 @@ TEST(init_creates_the_first_region_or_no_store)
             fixture_reopen(&fixture);
         }
         expect_meta(&fixture, 1, "peers, range, epoch");
-        CHECK_EQ(fixture_group(&fixture, 1).applied, 0);
+        CHECK_EQ(fixture_region_state(&fixture, 1).applied, 0);
         fixture_free(&fixture);
         stops += stopped;
         if (!stopped)
@@ -356,13 +356,13 @@ TEST(a_start_compares_log_and_engine_region_by_region)
     storage_apply_free(apply);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture_group(&fixture, 5).applied, 2);
-    CHECK_EQ(fixture_group(&fixture, 5).last, 4);
+    CHECK_EQ(fixture_region_state(&fixture, 5).applied, 2);
+    CHECK_EQ(fixture_region_state(&fixture, 5).last, 4);
     /* the engine has nothing of region 6, and the start keeps its log */
-    CHECK_EQ(fixture_group(&fixture, 6).applied, 0);
-    CHECK_EQ(fixture_group(&fixture, 6).last, 3);
-    CHECK_EQ(fixture_group(&fixture, 8).last, 0);
-    CHECK_EQ(fixture_group(&fixture, 8).hs.term, 0);
+    CHECK_EQ(fixture_region_state(&fixture, 6).applied, 0);
+    CHECK_EQ(fixture_region_state(&fixture, 6).last, 3);
+    CHECK_EQ(fixture_region_state(&fixture, 8).last, 0);
+    CHECK_EQ(fixture_region_state(&fixture, 8).hs.term, 0);
 
     /* sets the applied index of region 6 above the end of its log */
     uint8_t key[9], row[25];
@@ -465,7 +465,8 @@ TEST(gaps_in_the_log_are_reported_with_segment_and_offset)
         if (rows[i].text != NULL)
             CHECK_CONTAINS(e.msg, rows[i].text);
         else
-            CHECK(fixture_group(&fixture, 77).last == 1 && fixture_group(&fixture, 77).nruns == 1);
+            CHECK(fixture_region_state(&fixture, 77).last == 1 &&
+                  fixture_region_state(&fixture, 77).nruns == 1);
         fixture_free(&fixture);
     }
 }
@@ -706,8 +707,8 @@ TEST(a_later_compact_record_also_ends_a_snapshot)
     for (unsigned crashed = 0; crashed < 2; crashed++) {
         struct log_state found = log_state_of(&fixture, 5);
         CHECK(found.snap_index == 0 && found.base == 101 && found.last == 101);
-        CHECK_EQ(fixture_group(&fixture, 5).base_term, 3);
-        CHECK_EQ(fixture_group(&fixture, 5).hs.vote, 2);
+        CHECK_EQ(fixture_region_state(&fixture, 5).base_term, 3);
+        CHECK_EQ(fixture_region_state(&fixture, 5).hs.vote, 2);
         fixture_crash(&fixture, SIM_CRASH_LOSE);
         fixture_reopen(&fixture);
     }
@@ -755,10 +756,10 @@ TEST(a_removed_peer_stays_recorded_and_affects_no_other_region)
         CHECK_EQ(found.last, found.removed_peer == 0 ? 4 : 0);
         removals_found += found.removed_peer != 0;
         if (voted)
-            CHECK(fixture_group(&fixture, 256).hs.term == 9 &&
-                  fixture_group(&fixture, 256).hs.vote == 8);
+            CHECK(fixture_region_state(&fixture, 256).hs.term == 9 &&
+                  fixture_region_state(&fixture, 256).hs.vote == 8);
         for (unsigned i = 0; i < 3; i++) {
-            struct storage_region_state group = fixture_group(&fixture, others[i]);
+            struct storage_region_state group = fixture_region_state(&fixture, others[i]);
             CHECK(group.last == 3 && group.applied == 3 && group.hs.term == 1);
         }
         fixture_free(&fixture);
@@ -790,8 +791,8 @@ TEST(a_removed_region_is_deleted_from_the_engine)
     fixture_reopen(&fixture);
     for (unsigned i = 0; i < 6; i++) {
         bool removed = ids[i] == 256;
-        CHECK_EQ(fixture_group(&fixture, ids[i]).applied, removed ? 0 : 2);
-        CHECK_EQ(fixture_group(&fixture, ids[i]).last, removed ? 0 : 2);
+        CHECK_EQ(fixture_region_state(&fixture, ids[i]).applied, removed ? 0 : 2);
+        CHECK_EQ(fixture_region_state(&fixture, ids[i]).last, removed ? 0 : 2);
         expect_meta(&fixture, ids[i], removed ? "" : "meta");
     }
     fixture_free(&fixture);

@@ -115,7 +115,7 @@ TEST(d24_a_new_store_takes_no_data_of_the_old_one)
     CHECK_OK(storage_init(fixture.env, &fixture.config, &ident, NULL, &e), e);
     fixture_reopen(&fixture);
     CHECK_EQ(storage_ident(fixture.store)->incarnation, 0x4321);
-    CHECK_EQ(fixture_group(&fixture, A).last, 0);
+    CHECK_EQ(fixture_region_state(&fixture, A).last, 0);
     storage_abandon(fixture.store);
     /* replaces the new log segment by the old one */
     struct buf segment = { 0 };
@@ -145,8 +145,8 @@ TEST(d30_an_acknowledged_vote_is_durable)
         fixture_crash(&fixture, kinds[seed % KINDS]);
         fixture_reopen(&fixture);
         for (uint64_t region = 1; region <= 5; region++) {
-            CHECK_EQ(fixture_group(&fixture, region).hs.term, 3 + region);
-            CHECK_EQ(fixture_group(&fixture, region).hs.vote, region);
+            CHECK_EQ(fixture_region_state(&fixture, region).hs.term, 3 + region);
+            CHECK_EQ(fixture_region_state(&fixture, region).hs.vote, region);
         }
         fixture_free(&fixture);
     }
@@ -177,7 +177,8 @@ TEST(d31_hard_state_and_entries_are_written_atomically)
         storage_records_free(records);
         fixture_crash(&fixture, kinds[seed % KINDS]);
         fixture_reopen(&fixture);
-        struct storage_region_state a = fixture_group(&fixture, A), b = fixture_group(&fixture, B);
+        struct storage_region_state a = fixture_region_state(&fixture, A),
+                                    b = fixture_region_state(&fixture, B);
         /* term and last index are both 1 without the batch, and both 2 with it */
         CHECK(a.hs.term == a.last && b.hs.term == b.last && a.last == b.last);
         CHECK_EQ(a.hs.vote, a.last == 2 ? 3 : 1);
@@ -216,7 +217,7 @@ TEST(d32_a_failed_sync_ends_the_store)
         CHECK_EQ(fixture_open(&fixture, &e), ERR_PANIC_MARK);
         fixture.config.accept_panic = true;
         fixture_reopen(&fixture);
-        CHECK(fixture_group(&fixture, A).last >= 3);
+        CHECK(fixture_region_state(&fixture, A).last >= 3);
         fixture_free(&fixture);
     }
 }
@@ -243,7 +244,7 @@ static raft_index apply_lost(struct fixture *fixture, const raft_index last[2])
     struct err e = { 0 };
     raft_index lost = 0;
     for (unsigned is_b = 0; is_b < 2; is_b++) {
-        struct storage_region_state group = fixture_group(fixture, is_b ? B : A);
+        struct storage_region_state group = fixture_region_state(fixture, is_b ? B : A);
         CHECK(group.last >= last[is_b] && group.applied <= group.last);
         lost += group.last - group.applied;
         CHECK_OK(apply_all(fixture, is_b ? B : A, group.applied, group.last, &e), e);
@@ -353,8 +354,8 @@ static void expect_without_last_batch(struct fixture *fixture)
 {
     struct err e = { 0 };
     for (uint64_t region = 1; region <= 3; region++) {
-        CHECK_EQ(fixture_group(fixture, region).last, 3);
-        CHECK_EQ(fixture_group(fixture, region).hs.term, 1);
+        CHECK_EQ(fixture_region_state(fixture, region).last, 3);
+        CHECK_EQ(fixture_region_state(fixture, region).hs.term, 1);
         /* entry 3 of region 1 is there too, although the last batch would have replaced it */
         CHECK_OK(apply_all(fixture, region, 0, 3, &e), e);
     }
@@ -366,11 +367,11 @@ static void expect_with_last_batch(struct fixture *fixture)
     struct buf bytes = { 0 };
     struct err e = { 0 };
     uint32_t n;
-    CHECK_EQ(fixture_group(fixture, 1).last, 3);
-    CHECK_EQ(fixture_group(fixture, 2).last, 4);
-    CHECK_EQ(fixture_group(fixture, 3).last, 3);
+    CHECK_EQ(fixture_region_state(fixture, 1).last, 3);
+    CHECK_EQ(fixture_region_state(fixture, 2).last, 4);
+    CHECK_EQ(fixture_region_state(fixture, 3).last, 3);
     for (uint64_t region = 1; region <= 3; region++)
-        CHECK_EQ(fixture_group(fixture, region).hs.term, 2);
+        CHECK_EQ(fixture_region_state(fixture, region).hs.term, 2);
     CHECK_OK(storage_entries(fixture->store, 1, 3, 4, 100, 1, &bytes, &ent, &n, &e), e);
     CHECK_BYTES(bytes_from(ent.data, ent.len), BYTES("other"));
     buf_free(&bytes);
@@ -474,8 +475,8 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
     CHECK_EQ(holder, B);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture_group(&fixture, B).base, 0); /* the whole log is there */
-    CHECK_EQ(fixture_group(&fixture, A).base, 0);
+    CHECK_EQ(fixture_region_state(&fixture, B).base, 0); /* the whole log is there */
+    CHECK_EQ(fixture_region_state(&fixture, A).base, 0);
     storage_release(fixture.store, A, storage_durable_index(fixture.store, A), /* term */ 1);
     /* releases one of two entries, so the segment is still needed */
     storage_release(fixture.store, B, /* index */ 1, /* term */ 1);
@@ -488,10 +489,10 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
     CHECK(!storage_log_is_long(fixture.store, &holder));
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
-    CHECK_EQ(fixture_group(&fixture, B).base, 2);
-    CHECK_EQ(fixture_group(&fixture, B).base_term, 1);
-    CHECK_EQ(fixture_group(&fixture, B).last, 2);
-    CHECK_EQ(fixture_group(&fixture, A).last, last);
+    CHECK_EQ(fixture_region_state(&fixture, B).base, 2);
+    CHECK_EQ(fixture_region_state(&fixture, B).base_term, 1);
+    CHECK_EQ(fixture_region_state(&fixture, B).last, 2);
+    CHECK_EQ(fixture_region_state(&fixture, A).last, last);
     CHECK_OK(append_increments(&fixture, B, 3, 1, &e), e); /* further entries are accepted */
     fixture_free(&fixture);
 }
@@ -543,7 +544,7 @@ TEST(d95_the_log_continues_after_the_last_complete_batch)
         fixture_crash(&fixture, kinds[seed % KINDS]);
         fixture_reopen(&fixture);
         /* 3 if the whole batch was written before the error */
-        raft_index last = fixture_group(&fixture, A).last;
+        raft_index last = fixture_region_state(&fixture, A).last;
         CHECK(last == 2 || last == 3);
         /* one block each for the segment's header and the first batch, five for the large batch */
         CHECK_EQ(fixture.store->wal->end, last == 2 ? 2 * WAL_BLOCK : 7 * WAL_BLOCK);
@@ -552,7 +553,7 @@ TEST(d95_the_log_continues_after_the_last_complete_batch)
         CHECK_OK(append_increments(&fixture, A, 4, 1, &e), e);
         fixture_crash(&fixture, SIM_CRASH_LOSE);
         fixture_reopen(&fixture);
-        CHECK_EQ(fixture_group(&fixture, A).last, 4);
+        CHECK_EQ(fixture_region_state(&fixture, A).last, 4);
         CHECK_OK(apply_all(&fixture, A, 0, 4, &e), e);
         fixture_free(&fixture);
     }

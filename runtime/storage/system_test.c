@@ -301,7 +301,7 @@ TEST(a_crash_at_every_effect_changes_nothing)
         CHECK(stopped || rc == ERR_OK);
         fixture_crash(&fixture, kinds[n % 3]);
         fixture_reopen(&fixture);
-        for (raft_index i = fixture_group(&fixture, 1).applied + 1; i <= LOG; i++)
+        for (raft_index i = fixture_region_state(&fixture, 1).applied + 1; i <= LOG; i++)
             CHECK_OK(log_and_apply(&fixture, entries, i, 1, COMPARE_RESULTS, &e), e);
         check_same(&fixture, &never_crashed);
         fixture_free(&fixture);

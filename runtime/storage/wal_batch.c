@@ -19,7 +19,7 @@ void wal_batch_reset(struct wal_batch *batch)
     batch->length = 0;
     batch->records = 0;
     batch->rc = ERR_OK;
-    wal_batch_room(batch, WAL_BATCH_HEADER);
+    wal_batch_reserve(batch, WAL_BATCH_HEADER);
 }
 
 void wal_batch_free(struct wal_batch *batch)
@@ -71,7 +71,7 @@ static bool has_room(struct wal_batch *batch, size_t more)
     return batch->rc == ERR_OK;
 }
 
-uint8_t *wal_batch_room(struct wal_batch *batch, size_t n)
+uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n)
 {
     if (!has_room(batch, n))
         return NULL;
@@ -101,7 +101,7 @@ void wal_batch_part(struct wal_batch *batch, struct bytes part)
     if (part.len == 0 || !has_room(batch, part.len))
         return;
     if (part.len < BORROW_MIN || batch->piece_count >= PIECES_MAX) {
-        uint8_t *at = wal_batch_room(batch, part.len);
+        uint8_t *at = wal_batch_reserve(batch, part.len);
         if (at != NULL)
             memcpy(at, part.data, part.len);
         return;
@@ -120,7 +120,7 @@ void wal_batch_part(struct wal_batch *batch, struct bytes part)
 static void record_begin(struct wal_batch *batch, enum wal_kind kind)
 {
     batch->record_at = batch->scratch.len;
-    uint8_t *at = wal_batch_room(batch, WAL_RECORD_HEADER);
+    uint8_t *at = wal_batch_reserve(batch, WAL_RECORD_HEADER);
     if (at != NULL)
         wal_format_put_record(&at, kind, /* length */ 0);
     batch->payload_start = batch->length;
@@ -140,7 +140,7 @@ static void append_begin(struct wal_batch *batch, uint64_t region, struct raft_h
                          raft_index first, uint32_t count)
 {
     record_begin(batch, WAL_APPEND);
-    uint8_t *at = wal_batch_room(batch, WAL_APPEND_HEADER);
+    uint8_t *at = wal_batch_reserve(batch, WAL_APPEND_HEADER);
     if (at != NULL)
         wal_format_put_append(&at, region, hs, first, count);
 }
@@ -148,7 +148,7 @@ static void append_begin(struct wal_batch *batch, uint64_t region, struct raft_h
 static void put_entry_header(struct wal_batch *batch, raft_term term, uint8_t type, uint32_t length)
 {
     batch->entry_at = batch->scratch.len;
-    uint8_t *at = wal_batch_room(batch, WAL_ENTRY_HEADER);
+    uint8_t *at = wal_batch_reserve(batch, WAL_ENTRY_HEADER);
     if (at != NULL)
         wal_format_put_entry(&at, term, type, length);
     batch->entry_data_start = batch->length;
@@ -184,7 +184,7 @@ void wal_batch_entry_end(struct wal_batch *batch)
 void wal_batch_compact(struct wal_batch *batch, uint64_t region, raft_index index, raft_term term)
 {
     record_begin(batch, WAL_COMPACT);
-    uint8_t *at = wal_batch_room(batch, 24);
+    uint8_t *at = wal_batch_reserve(batch, 24);
     if (at != NULL) {
         put_u64(&at, region);
         put_u64(&at, index);
@@ -196,7 +196,7 @@ void wal_batch_compact(struct wal_batch *batch, uint64_t region, raft_index inde
 /* Adds the length of `bytes`, as a u32, and then the bytes. */
 static void put_sized(struct wal_batch *batch, struct bytes bytes)
 {
-    uint8_t *at = wal_batch_room(batch, 4);
+    uint8_t *at = wal_batch_reserve(batch, 4);
     if (at != NULL)
         put_u32(&at, (uint32_t)bytes.len);
     wal_batch_part(batch, bytes);
@@ -206,7 +206,7 @@ static void put_snap(struct wal_batch *batch, enum wal_kind kind, uint64_t regio
                      raft_term term, struct bytes conf, struct bytes files)
 {
     record_begin(batch, kind);
-    uint8_t *at = wal_batch_room(batch, 24);
+    uint8_t *at = wal_batch_reserve(batch, 24);
     if (at != NULL) {
         put_u64(&at, region);
         put_u64(&at, index);
@@ -233,7 +233,7 @@ static void put_peer_removed(struct wal_batch *batch, enum wal_kind kind, uint64
                              uint64_t peer, uint64_t conf_ver, uint64_t version)
 {
     record_begin(batch, kind);
-    uint8_t *at = wal_batch_room(batch, 32);
+    uint8_t *at = wal_batch_reserve(batch, 32);
     if (at != NULL) {
         put_u64(&at, region);
         put_u64(&at, peer);
@@ -258,7 +258,7 @@ void wal_batch_peer_removed_again(struct wal_batch *batch, uint64_t region, uint
 void wal_batch_local(struct wal_batch *batch, uint32_t kind, struct bytes value)
 {
     record_begin(batch, WAL_LOCAL);
-    uint8_t *at = wal_batch_room(batch, 8);
+    uint8_t *at = wal_batch_reserve(batch, 8);
     if (at != NULL) {
         put_u32(&at, kind);
         put_u32(&at, 0);

@@ -41,11 +41,11 @@ void wal_batch_free(struct wal_batch *batch);
 void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
                       const struct raft_ent *ents, uint32_t n);
 /* Add a single entry whose data comes in parts. Between wal_batch_entry_begin() and wal_batch_entry_end(), call one of
- * the other two for each part. wal_batch_room() returns a buffer for `n` bytes, which the caller fills. NULL: the batch
- * is too large, there is no memory, or an earlier call has failed. */
+ * the other two for each part. wal_batch_reserve() returns a buffer for `n` bytes, which the caller fills. NULL: the
+ * batch is too large, there is no memory, or an earlier call has failed. */
 void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft_hs hs,
                            raft_term term, raft_index index, uint8_t type);
-uint8_t *wal_batch_room(struct wal_batch *batch, size_t n);
+uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n);
 void wal_batch_part(struct wal_batch *batch, struct bytes part);
 void wal_batch_entry_end(struct wal_batch *batch);
 

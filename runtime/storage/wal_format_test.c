@@ -404,7 +404,7 @@ TEST(entry_in_parts_equals_entry_in_one)
     wal_batch_append(&whole, 1, hs, 5, &ent, 1);
     wal_batch_reset(&parts);
     wal_batch_entry_begin(&parts, 1, hs, 1, 5, RAFT_ENT_NORMAL);
-    uint8_t *room = wal_batch_room(&parts, 2);
+    uint8_t *room = wal_batch_reserve(&parts, 2);
     memcpy(room, "he", 2);
     wal_batch_part(&parts, BYTES("ad"));
     wal_batch_part(&parts, bytes_from(big, BIG));

@@ -26,7 +26,8 @@ static bool exists(struct env *env, const char *path)
     return env_stat(env, path, &is_dir, &size, NULL) == ERR_OK;
 }
 
-err_t tls_directory_find(struct env *env, const struct tls_directory *d, bool *ret, struct err *e)
+err_t tls_directory_has_authority(struct env *env, const struct tls_directory *d, bool *ret,
+                                  struct err *e)
 {
     struct err why = { 0 };
     bool is_dir;
@@ -63,7 +64,8 @@ err_t tls_directory_save(struct env *env, const struct tls_directory *d, struct 
         rc = env_write_file(env, d->authority_key, authority_key, e);
     if (rc == ERR_OK && node.len > 0)
         rc = env_write_file(env, d->node, node, e);
-    /* The authority's certificate is written last: if tls_directory_find() finds it, the files above were written. */
+    /* The authority's certificate is written last: if tls_directory_has_authority() finds it, the files above were
+     * written. */
     return rc == ERR_OK ? env_write_file(env, d->authority, authority, e) : rc;
 }
 

@@ -24,8 +24,8 @@ struct tls_directory {
 void tls_directory_paths(const char *data_dir, struct tls_directory *ret);
 /* Sets `ret` to true if the authority's certificate exists. ERR_PERMISSION_DENIED and others: the directory cannot be
  * read. */
-MUST_USE err_t tls_directory_find(struct env *env, const struct tls_directory *d, bool *ret,
-                                  struct err *e);
+MUST_USE err_t tls_directory_has_authority(struct env *env, const struct tls_directory *d,
+                                           bool *ret, struct err *e);
 /* Makes a new authority, and the directory if it is missing. */
 MUST_USE err_t tls_directory_create(struct env *env, const struct tls_directory *d, struct err *e);
 /* Writes the files that a node gets when it joins, or when another node has signed a new certificate for it. If

@@ -53,10 +53,10 @@ TEST(a_certificate_is_renewed_after_two_thirds_of_its_life)
     struct fixture f = fixture_new();
     struct err e = { 0 };
     bool found;
-    CHECK_OK(tls_directory_find(f.env, &f.d, &found, &e), e);
+    CHECK_OK(tls_directory_has_authority(f.env, &f.d, &found, &e), e);
     CHECK(!found);
     CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
-    CHECK_OK(tls_directory_find(f.env, &f.d, &found, &e), e);
+    CHECK_OK(tls_directory_has_authority(f.env, &f.d, &found, &e), e);
     CHECK(found);
     renew(&f);
     CHECK(!renew_replaces(&f));

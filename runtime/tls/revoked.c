@@ -115,7 +115,7 @@ void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t coun
     tls->revocations = copy;
     tls->revocation_count = count;
     log_if_own_is_revoked(tls);
-    tls_streams_check(tls);
+    tls_streams_end_refused(tls);
 }
 
 /* ---- Revocation lists ---- */
@@ -243,7 +243,7 @@ err_t tls_lists_reload(struct tls *tls, struct err *e)
     logger_info(tls->log, "the changed revocation list is used",
                 logger_i64("expires", tls->lists.expires));
     log_if_own_is_revoked(tls);
-    tls_streams_check(tls);
+    tls_streams_end_refused(tls);
     return ERR_OK;
 }
 

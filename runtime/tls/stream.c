@@ -742,7 +742,7 @@ bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *
     return false;
 }
 
-void tls_streams_check(struct tls *tls)
+void tls_streams_end_refused(struct tls *tls)
 {
     list_for_each(node, &tls->streams) {
         struct tls_stream *s = container_of(node, struct tls_stream, link);

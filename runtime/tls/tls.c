@@ -222,7 +222,7 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
     logger_info(tls->log, "new connections use the changed certificates",
                 logger_i64("expires", new.expires));
     warn_if_not_signed(tls);
-    tls_streams_check(tls);
+    tls_streams_end_refused(tls);
     return ERR_OK;
 }
 

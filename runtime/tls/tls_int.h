@@ -139,7 +139,7 @@ struct env_stream *tls_stream_accept(struct tls *tls, struct env_stream *under);
  * if the handshake has failed. */
 void tls_stream_connect(struct tls_connect *c, struct env_stream *under);
 /* Ends open connections whose peer has shown a revoked certificate, or one of an authority that was removed. */
-void tls_streams_check(struct tls *tls);
+void tls_streams_end_refused(struct tls *tls);
 /* Cancels an attempt to connect during its handshake. */
 void tls_stream_cancel(struct tls_stream *s);
 

@@ -67,7 +67,7 @@ static bool means_all_addresses(const struct env_address *a)
            (a->kind == ENV_ADDRESS_IP6 && strcmp(a->host, "::") == 0);
 }
 
-err_t world_numeric(const char *address, char ret[WORLD_ADDRESS_MAX], struct err *e)
+err_t world_numeric_address(const char *address, char ret[WORLD_ADDRESS_MAX], struct err *e)
 {
     struct env_address a;
     err_t rc = env_address_parse(address, &a, e);

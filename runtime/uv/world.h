@@ -38,7 +38,8 @@ MUST_USE err_t world_on_signal(struct world *world, int signum,
  * 0.0.0.0 and [::], which mean all addresses of this machine, are replaced by the first one that other machines can
  * reach, or by loopback if there is none. ERR_NOT_FOUND: the host name could not be resolved. Any thread. */
 enum { WORLD_ADDRESS_MAX = 128 };
-MUST_USE err_t world_numeric(const char *address, char ret[WORLD_ADDRESS_MAX], struct err *e);
+MUST_USE err_t world_numeric_address(const char *address, char ret[WORLD_ADDRESS_MAX],
+                                     struct err *e);
 
 /* Statistics of the loop, for metrics. Loop thread only. The length of a turn is the time for its jobs, timers, hooks
  * and writes. The time for events, such as reads, is not measured. */

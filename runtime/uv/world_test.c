@@ -518,13 +518,13 @@ TEST(names_are_resolved)
     env_listener_close(listener);
     world_close(world);
 
-    CHECK_OK(world_numeric("localhost:7700", text, &e), e);
+    CHECK_OK(world_numeric_address("localhost:7700", text, &e), e);
     CHECK(strcmp(text, "127.0.0.1:7700") == 0 || strcmp(text, "[::1]:7700") == 0);
-    CHECK_OK(world_numeric("[::1]:80", text, &e), e);
+    CHECK_OK(world_numeric_address("[::1]:80", text, &e), e);
     CHECK_STR(text, "[::1]:80");
-    CHECK_OK(world_numeric("0.0.0.0:81", text, &e), e);
+    CHECK_OK(world_numeric_address("0.0.0.0:81", text, &e), e);
     CHECK(strncmp(text, "0.", 2) != 0 && strcmp(strrchr(text, ':'), ":81") == 0);
-    CHECK_EQ(world_numeric("127.0.0:1", text, &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(world_numeric_address("127.0.0:1", text, &e), ERR_INVALID_ARGUMENT);
 }
 
 /* ---- Statistics ---- */

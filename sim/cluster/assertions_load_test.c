@@ -195,13 +195,13 @@ static bool search(struct load *l, unsigned node)
 /* Splits, merges or moves a random region, or transfers its leadership. Sometimes crashes a node or blocks a link. */
 static void disturb(struct load *l, unsigned node)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_merge, replicas_move,
+    static region_change *const changes[] = { replicas_merge, replicas_merge, replicas_step_move,
                                               replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 8);
     if (which >= 4)
         l->splits += split_at_bucket(l->c, (uint16_t)prng_below(&l->prng, BUCKETS));
     else if (change_any_region(l->c, changes[which], &l->prng))
-        l->moves += changes[which] == replicas_move;
+        l->moves += changes[which] == replicas_step_move;
     if (prng_chance(&l->prng, 1, 14))
         sim_cluster_crash(l->c, node,
                           prng_chance(&l->prng, 1, 2) ? SIM_CRASH_RANDOM : SIM_CRASH_KILL, SECOND);

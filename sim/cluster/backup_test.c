@@ -108,7 +108,7 @@ static void change_something(struct run *r)
         (void)replicas_merge(r->c, node, &r->prng);
         break;
     case 4:
-        (void)replicas_move(r->c, node, &r->prng);
+        (void)replicas_step_move(r->c, node, &r->prng);
         break;
     case 5:
     case 6:

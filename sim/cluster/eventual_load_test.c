@@ -195,7 +195,7 @@ TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
 /* Makes a random change of a random region: a split, merge, move or transfer of its leader. */
 static void change_a_region(struct load *l)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_move,
+    static region_change *const changes[] = { replicas_merge, replicas_step_move,
                                               replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 5);
     if (which >= sizeof changes / sizeof *changes) {
@@ -203,7 +203,7 @@ static void change_a_region(struct load *l)
         return;
     }
     if (change_any_region(l->c, changes[which], &l->prng))
-        l->moves += changes[which] == replicas_move;
+        l->moves += changes[which] == replicas_step_move;
 }
 
 /* Finds a node without a replica of region 1, and a written key whose region has a replica on that node. Returns
@@ -348,7 +348,7 @@ TEST(eventual_region_without_a_quorum_does_not_delay_others)
                         memcmp(has_1, has_9, sizeof has_1) == 0;
          tries++) {
         CHECK(tries < 1000);
-        (void)change_any_region(c, replicas_move, &l.prng);
+        (void)change_any_region(c, replicas_step_move, &l.prng);
         sim_cluster_run(c, 2 * SECOND);
     }
     /* `node` has replicas of both regions, `other` only of that of "9"; the remaining two nodes go down */

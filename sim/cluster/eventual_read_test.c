@@ -119,7 +119,7 @@ static void send_many(struct load *l, unsigned until)
 /* Causes a random fault or change of a region, or ends all faults for some time. */
 static void disturb(struct load *l)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_move,
+    static region_change *const changes[] = { replicas_merge, replicas_step_move,
                                               replicas_transfer_leader };
     unsigned node = (unsigned)prng_below(&l->prng, l->nodes);
     uint64_t what = prng_below(&l->prng, 8);

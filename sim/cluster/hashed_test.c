@@ -650,15 +650,15 @@ static void check_scan(struct load *l, unsigned node, unsigned limit)
 /* Makes a random change of a random region: a split, merge, move or transfer of its leader. */
 static void change_a_region(struct load *l)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_move, replicas_move,
-                                              replicas_transfer_leader };
+    static region_change *const changes[] = { replicas_merge, replicas_step_move,
+                                              replicas_step_move, replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 8);
     if (which >= 4) {
         l->splits += split_at_bucket(l->c, (uint16_t)prng_below(&l->prng, BUCKETS));
         return;
     }
     if (change_any_region(l->c, changes[which], &l->prng))
-        l->moves += changes[which] == replicas_move;
+        l->moves += changes[which] == replicas_step_move;
 }
 
 /* Writes keys while regions change and nodes crash. Scans must find every acknowledged write. */

@@ -528,7 +528,7 @@ static void check_all_keys(struct load *l)
 /* Makes a random change of a random region: a split, merge, move or transfer of its leader. */
 static void change_a_region(struct load *l)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_move,
+    static region_change *const changes[] = { replicas_merge, replicas_step_move,
                                               replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 5);
     if (which >= sizeof changes / sizeof *changes) {

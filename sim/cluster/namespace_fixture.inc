@@ -127,7 +127,7 @@ static inline bool split_at_bucket(struct sim_cluster *c, uint16_t bucket)
     return replicas_split_at(c, bytes_from(key, sizeof key));
 }
 
-/* replicas_merge, replicas_move or replicas_transfer_leader */
+/* replicas_merge, replicas_step_move or replicas_transfer_leader */
 typedef bool region_change(struct sim_cluster *c, unsigned node, struct prng *prng);
 
 /* Makes the change at the first node that can begin it now. Returns false if no node can. */

@@ -476,14 +476,14 @@ static bool begin_split(struct nemesis *n, struct attack *a)
 static bool begin_move(struct nemesis *n, struct attack *a)
 {
     a->ends_at += 10 * SECOND; /* a move has several steps */
-    return replicas_move(n->c, a->node, &a->prng);
+    return replicas_step_move(n->c, a->node, &a->prng);
 }
 
 /* Takes another step of a move, on a random node. */
 static void step_move(struct nemesis *n, struct attack *a)
 {
     unsigned node = (unsigned)random_between(a, 0, node_count(n) - 1);
-    n->counts[MOVE] += replicas_move(n->c, node, &a->prng);
+    n->counts[MOVE] += replicas_step_move(n->c, node, &a->prng);
 }
 
 /* Ends a series of moves or merges. Does nothing, because these leave no fault behind. */

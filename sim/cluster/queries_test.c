@@ -52,15 +52,15 @@ struct run {
 /* Tries one random change of a random region: a split, a merge, a step of a move, or a leader transfer. */
 static void change_a_region(struct run *r)
 {
-    static region_change *const changes[] = { replicas_merge, replicas_move, replicas_move,
-                                              replicas_transfer_leader };
+    static region_change *const changes[] = { replicas_merge, replicas_step_move,
+                                              replicas_step_move, replicas_transfer_leader };
     uint64_t which = prng_below(&r->prng, 8);
     if (which >= 4) {
         r->splits += split_at_bucket(r->c, (uint16_t)prng_below(&r->prng, BUCKETS));
         return;
     }
     if (change_any_region(r->c, changes[which], &r->prng))
-        r->moves += changes[which] == replicas_move;
+        r->moves += changes[which] == replicas_step_move;
 }
 
 /* ---- Assertions ----------------------------------------------------------------------------- */

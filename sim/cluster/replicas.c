@@ -235,7 +235,7 @@ static uint64_t store_without_replica(const struct sim_cluster *c, const struct 
 
 /* Makes one step of a move. If the region has a learner, promotes or removes it. Otherwise adds a learner on a store
  * without a replica. If every store has a replica, turns a voter into a learner. */
-bool replicas_move(struct sim_cluster *c, unsigned node, struct prng *prng)
+bool replicas_step_move(struct sim_cluster *c, unsigned node, struct prng *prng)
 {
     struct region_info info;
     bool promote = prng_chance(prng, 2, 3);

@@ -13,9 +13,9 @@
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len);
 
 /* Each function proposes a random change of a region that `node` leads, and returns true if the node accepted the
- * change. replicas_split() and replicas_move() need new ids, so they return false if there is no PD leader. */
+ * change. replicas_split() and replicas_step_move() need new ids, so they return false if there is no PD leader. */
 bool replicas_split(struct sim_cluster *c, unsigned node, struct prng *prng);
-bool replicas_move(struct sim_cluster *c, unsigned node, struct prng *prng);
+bool replicas_step_move(struct sim_cluster *c, unsigned node, struct prng *prng);
 bool replicas_merge(struct sim_cluster *c, unsigned node, struct prng *prng);
 bool replicas_transfer_leader(struct sim_cluster *c, unsigned node, struct prng *prng);
 

@@ -299,7 +299,7 @@ static void start_machine(struct storm_machine *m)
     end_faults(m);
     boot(m);
     if (open_store(m)) {
-        storm_wire_check(m);
+        storm_check_promises(m);
         storm_wire_up(m);
         storm_trace(s, "fault", "s%u is up again", (unsigned)m->id);
         return;

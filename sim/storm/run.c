@@ -88,7 +88,7 @@ static void run_storm(struct storm *s)
             continue;
         storm_check_ranges(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
-            storm_wire_check(&s->machines[i]);
+            storm_check_promises(&s->machines[i]);
         next_check_ns = storm_now(s) + check_every_ns;
     }
 }

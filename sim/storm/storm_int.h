@@ -325,7 +325,7 @@ void storm_wire_cut(struct storm *s, uint64_t from, uint64_t to, uint64_t ns);
  * lost. `reset`: the other stores notice that their connections to it have ended. */
 void storm_wire_down(struct storm_machine *m, bool reset);
 /* Checks that the store's replicas keep the promises of their messages (promise.h). */
-void storm_wire_check(struct storm_machine *m);
+void storm_check_promises(struct storm_machine *m);
 /* Delivers the messages that were held for the machine, which is up again. */
 void storm_wire_up(struct storm_machine *m);
 

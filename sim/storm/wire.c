@@ -123,7 +123,7 @@ static void check_replica(void *user, const struct region_info *info)
         storm_fail(m->storm, "store %u: %s", (unsigned)m->id, e.msg);
 }
 
-void storm_wire_check(struct storm_machine *m)
+void storm_check_promises(struct storm_machine *m)
 {
     if (m->regions != NULL)
         region_each(m->regions, check_replica, m);

@@ -7,7 +7,7 @@
 
 TEST(attempts_are_limited_by_name)
 {
-    struct attempts a = { .each_ns = 6 * SECOND, .most = 10 };
+    struct attempts a = { .forget_interval_ns = 6 * SECOND, .failures_max = 10 };
     uint64_t now = 1000 * SECOND;
     for (unsigned i = 0; i < 10; i++) {
         CHECK_EQ(attempts_wait(&a, BYTES("anna"), now), 0);
@@ -26,7 +26,7 @@ TEST(attempts_are_limited_by_name)
  * to wait longer. */
 TEST(attempts_above_the_limit_make_the_wait_longer)
 {
-    struct attempts a = { .each_ns = SECOND, .most = 2 };
+    struct attempts a = { .forget_interval_ns = SECOND, .failures_max = 2 };
     for (unsigned i = 0; i < 5; i++)
         attempts_failed(&a, BYTES("anna"), SECOND);
     CHECK_EQ(attempts_wait(&a, BYTES("anna"), SECOND), 4 * SECOND);

@@ -383,11 +383,12 @@ struct node_logins *node_logins_new(struct node *n)
         abort(); /* not even memory for a small struct */
     l->node = n;
     l->counts = node_calls_add(&n->calls, "Login");
-    /* after `most` failures a user or an address has to wait; every `each_ns` one failure is forgotten */
-    l->users.most = 10;
-    l->users.each_ns = 6 * SECOND;
-    l->addresses.most = 30;
-    l->addresses.each_ns = 2 * SECOND;
+    /* after `failures_max` failures a user or an address has to wait; every `forget_interval_ns` one failure is
+     * forgotten */
+    l->users.failures_max = 10;
+    l->users.forget_interval_ns = 6 * SECOND;
+    l->addresses.failures_max = 30;
+    l->addresses.forget_interval_ns = 2 * SECOND;
     return l;
 }
 

@@ -161,7 +161,7 @@ static err_t add_index_row(void *user, struct bytes key, uint64_t version, struc
     const struct index_scan *c = user;
     struct found_at at;
     (void)version, (void)value;
-    if (assertion_row_take(c->index, key, &at.stamp, &at.id))
+    if (assertion_row_take_index_key(c->index, key, &at.stamp, &at.id))
         page_add(c->page, &at, c->bucket);
     return ERR_OK;
 }
@@ -170,7 +170,7 @@ static err_t add_index_row(void *user, struct bytes key, uint64_t version, struc
  * index row at this position. */
 static void add_position(struct assertion_row_key *prefix, const struct found_at *at)
 {
-    assertion_row_seek(at->stamp, prefix);
+    assertion_row_append_stamp(at->stamp, prefix);
     memcpy(prefix->data + prefix->len, at->id.bytes, ASSERTION_ID_SIZE);
     prefix->len += ASSERTION_ID_SIZE;
 }
@@ -190,7 +190,7 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
     if (r->has_after)
         add_position(first, &r->after);
     else if (r->from != 0)
-        assertion_row_seek(r->oldest_first ? r->from - 1 : r->from, first);
+        assertion_row_append_stamp(r->oldest_first ? r->from - 1 : r->from, first);
     if (until != NULL)
         add_position(last, until);
     /* In index keys a 0 byte follows the text. So the range ends where this byte is 1. */

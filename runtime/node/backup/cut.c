@@ -36,7 +36,7 @@ static void answer(struct backup_step *step, err_t rc, const char *why)
 
 /* Answers HOLD. `rest`: writes to eventual namespaces that have not reached their regions. The backup lacks them. */
 static void answer_hold(struct node *n, struct backup_step *step,
-                        const struct node_eventual_rest *rest)
+                        const struct node_eventual_unsent *rest)
 {
     struct buf body = { 0 };
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
@@ -219,7 +219,7 @@ static bool has_applied(const struct backup_cut *cut)
 static void answer_if_done(struct backup_cut *cut)
 {
     struct backup_step *step = cut->waiting;
-    struct node_eventual_rest rest;
+    struct node_eventual_unsent rest;
     if (step == NULL)
         return;
     uint64_t now = env_now(cut->owner->node->env);

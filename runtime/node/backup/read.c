@@ -92,7 +92,7 @@ static bool decode_request(struct bytes in, struct request *ret)
 /* Returns how many bytes of rows the response may have. */
 static size_t rows_max(const struct request *r, const struct net_call *net)
 {
-    size_t response_max = net_call_room(net);
+    size_t response_max = net_call_response_max(net);
     size_t max = response_max > 2 * OTHER_BYTES ? response_max - OTHER_BYTES : OTHER_BYTES;
     max = max < ROWS_BYTES ? max : ROWS_BYTES;
     return r->bytes_max != 0 && r->bytes_max < max ? (size_t)r->bytes_max : max;

@@ -227,7 +227,7 @@ static void handle_command(void *user, struct net_call *net)
         value_put_bool(value_set(q->arguments, NODE_CLUSTER_FORWARDED), true);
     d->commands++;
     q->request.done = command_done;
-    node_cluster_answer(d->node, name, q->arguments, &q->request);
+    node_cluster_run_here(d->node, name, q->arguments, &q->request);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
@@ -339,7 +339,7 @@ struct node_pd_service *node_pd_service_new(struct node *n)
     }
     n->system = pd_system_new(n->env, n->regions, n->store);
     n->pd = new_pd(n);
-    node_namespaces_guard(n->namespaces, check_version, n);
+    node_namespaces_set_version_check(n->namespaces, check_version, n);
     return d;
 }
 

@@ -53,7 +53,7 @@ struct round {
 
 /* ---- One region --------------------------------------------------------------------------- */
 
-bool node_reports_is_busy(const struct region_info *info)
+bool node_reports_is_in_joint_change(const struct region_info *info)
 {
     for (size_t i = 0; i < info->peer_count; i++)
         /* neither voter nor learner: a joint change is taking away this peer's vote */
@@ -93,7 +93,7 @@ void node_reports_fill(const struct region_info *info, struct pd_report *ret)
 {
     *ret = (struct pd_report){ .term = info->leads ? info->term : 0,
                                .peer = info->peer_id,
-                               .changing = node_reports_is_busy(info),
+                               .changing = node_reports_is_in_joint_change(info),
                                .measured = info->measured };
     ret->region = (struct pd_region_view){ .id = info->id,
                                            .conf_ver = info->conf_ver,

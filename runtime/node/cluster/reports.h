@@ -21,6 +21,6 @@ void node_reports_reset(struct node_reports *r);
 /* Appends the reports to a heartbeat. */
 void node_reports_put(struct node_reports *r, struct region_store *regions, struct buf *out);
 /* Returns true while a joint change is taking away the vote of a peer. */
-bool node_reports_is_busy(const struct region_info *info);
+bool node_reports_is_in_joint_change(const struct region_info *info);
 /* Fills the report of one region, without sampled keys. The report borrows the other keys from `info`. */
 void node_reports_fill(const struct region_info *info, struct pd_report *ret);

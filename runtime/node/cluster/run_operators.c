@@ -149,7 +149,7 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
         changed = changed || region_changed;
         /* The region has done the first half of a joint change, and does the second half by itself. It stays watched
          * until that is done. */
-        if (region_changed && node_reports_is_busy(&info)) {
+        if (region_changed && node_reports_is_in_joint_change(&info)) {
             w->conf_ver = info.conf_ver;
             w->version = info.version;
             w->leader = info.leader_store;

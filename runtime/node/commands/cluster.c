@@ -301,8 +301,8 @@ static void durable_wait_done(struct pd_wait *w)
     end_request(request, w->rc == ERR_OK ? ERR_OK : ERR_UNDETERMINED);
 }
 
-void node_cluster_answer(struct node *n, struct bytes name, const struct value *arguments,
-                         struct node_cluster_request *request)
+void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
+                           struct node_cluster_request *request)
 {
     size_t i = command_index(name);
     bool durable = false;
@@ -503,7 +503,7 @@ void node_cluster_request(struct node *n, const char *name, const struct value *
     struct buf packed = { 0 };
     region_command *run_on_leader = find_region_command(BYTES(name));
     if (run_on_leader == NULL && pd_is_leader(n->pd)) {
-        node_cluster_answer(n, BYTES(name), arguments, request);
+        node_cluster_run_here(n, BYTES(name), arguments, request);
         return;
     }
     request->error = (struct err){ 0 };

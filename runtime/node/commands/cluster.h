@@ -33,8 +33,8 @@ struct node_cluster_request {
 bool node_cluster_has_command(const char *name);
 /* Runs the command on this store, and never forwards it. `arguments` must live until `done`. ERR_NOT_LEADER: `leader`
  * is the store that can run it. */
-void node_cluster_answer(struct node *n, struct bytes name, const struct value *arguments,
-                         struct node_cluster_request *request);
+void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
+                           struct node_cluster_request *request);
 /* Runs the command on this store, or forwards it to the store that can run it. `arguments` must live until `done`. */
 void node_cluster_request(struct node *n, const char *name, const struct value *arguments,
                           struct node_cluster_request *request);

@@ -104,7 +104,7 @@ static struct value *list_regions(struct fixture *f, bool forwarded)
     value_put_number(value_set(arguments, "limit"), REGIONS);
     if (forwarded)
         value_put_bool(value_set(arguments, NODE_CLUSTER_FORWARDED), true);
-    node_cluster_answer(f->node, BYTES("region.list"), arguments, &request);
+    node_cluster_run_here(f->node, BYTES("region.list"), arguments, &request);
     value_free(arguments);
     CHECK(request.result != NULL);
     return request.result;
@@ -152,7 +152,7 @@ static struct value *overview_page(struct fixture *f, const struct value *after)
     struct value *arguments = value_new(VALUE_MAP);
     if (after != NULL)
         value_put_copy(value_set(arguments, "after"), after);
-    node_cluster_answer(f->node, BYTES("cluster.overview"), arguments, &request);
+    node_cluster_run_here(f->node, BYTES("cluster.overview"), arguments, &request);
     value_free(arguments);
     return request.result;
 }

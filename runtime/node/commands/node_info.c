@@ -41,8 +41,8 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     uint64_t uptime_ms = (env_now(n->env) - n->opened) / 1000000;
     put_number(v, "uptime_ms", (double)uptime_ms);
     put_text(v, "address", node_address(n));
-    put_text(v, "console", node_console_text(n));
-    put_text(v, "http", node_http_text(n));
+    put_text(v, "console", node_console_listen_address(n));
+    put_text(v, "http", node_http_listen_address(n));
     put_text(v, "data_dir", n->config.data_dir);
     put_u64(v, "regions", s->regions);
     put_u64(v, "leads", s->leaders);

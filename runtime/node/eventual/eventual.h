@@ -44,7 +44,7 @@ void node_eventual_write(struct node_eventual *v, struct region_write *w);
  * writes for some milliseconds, until the earlier ones have reached their regions (backup.h). */
 void node_eventual_hold(struct node_eventual *v, bool hold);
 /* Writes that this store has accepted, and that have not reached the leaders of their regions. */
-struct node_eventual_rest {
+struct node_eventual_unsent {
     uint64_t writes;  /* their number */
     struct bytes key; /* the encoded key of one of them; borrowed until the next turn */
     /* error of the last failed attempt to send the write of `key`; ERR_OK: none failed */
@@ -53,7 +53,7 @@ struct node_eventual_rest {
 /* Returns true if a backup need not wait any longer for the writes that this store has accepted. Either all have
  * reached the leaders of their regions; or new writes are held, and no leader has accepted a write for two seconds. In
  * the second case `ret` describes the writes that are left. */
-bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_rest *ret);
+bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_unsent *ret);
 /* Returns the result of command `i`. Call it only inside `done`, and if `w->rc` is OK. */
 const struct storage_result *node_eventual_result(const struct region_write *w, uint32_t i);
 /* The next two functions read this store's replica, whatever its role, and the writes that are pending here. */

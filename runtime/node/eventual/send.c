@@ -563,7 +563,7 @@ uint64_t eventual_oldest_stamp(const struct node_eventual *v)
 
 /* Counts a write that no leader has accepted, unless a later write has replaced it. `rest` keeps the key and the error
  * of the first refused write. If none was refused, it keeps the key of the last write. */
-static void add_to_rest(struct node_eventual_rest *rest, const struct eventual_write *w)
+static void add_to_rest(struct node_eventual_unsent *rest, const struct eventual_write *w)
 {
     if (!w->current)
         return;
@@ -574,10 +574,10 @@ static void add_to_rest(struct node_eventual_rest *rest, const struct eventual_w
     rest->refused = w->refused;
 }
 
-bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_rest *ret)
+bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_unsent *ret)
 {
     uint64_t since = v->acknowledged_at > v->holds_since ? v->acknowledged_at : v->holds_since;
-    *ret = (struct node_eventual_rest){ 0 };
+    *ret = (struct node_eventual_unsent){ 0 };
     if (!list_empty(&v->next_batch.asked) || !list_empty(&v->running_batch.asked))
         return false;
     if (list_empty(&v->unsent) && list_empty(&v->flights))

@@ -429,7 +429,7 @@ void eventual_journal_turn(struct node_eventual *v)
         v->file_to_remove = take_removable_file(v);
         struct rewriting r = { &v->next_batch.writes, v->next_batch.writes.len + REWRITE_BYTES };
         if (v->journal_rc == ERR_OK && must_write_again(v))
-            eventual_pending_each_oldest(v->pending, rewrite, &r);
+            eventual_pending_each_in_oldest_file(v->pending, rewrite, &r);
         /* After a job that has failed because the disk was full, this turn does not write pending writes again. The end
          * of that job has caused this turn, so the node would try again and again without a pause. */
         v->journal_rc = ERR_OK;

@@ -157,7 +157,7 @@ static void batch_done(struct region_write *w)
         put_command_result(op, &scratch, b->result(b->self, w, i), &op->commands[i]);
     buf_free(&scratch);
     pb_append_u64(&op->reply, 3, w->hlc);
-    if (op->reply.len > net_call_room(op->call.net))
+    if (op->reply.len > net_call_response_max(op->call.net))
         kv_op_fail(
             op, ERR_UNDETERMINED,
             "the batch was done, but its results do not fit into a frame (limits.frame_max): read "

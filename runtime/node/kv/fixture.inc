@@ -58,7 +58,7 @@ bool net_peers_cancel(struct net_peer_call *call)
     return true; /* the request was sent already */
 }
 
-size_t net_call_room(const struct net_call *call)
+size_t net_call_response_max(const struct net_call *call)
 {
     return call->room != 0 ? call->room : SIZE_MAX;
 }

@@ -121,7 +121,7 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
     }
     /* The connection would replace a response that is too long by TOO_LARGE, which hides that a write was done. */
     bool hides_write =
-        body.len > net_call_room(f->call.net) && may_differ_when_repeated(f->peer.method);
+        body.len > net_call_response_max(f->call.net) && may_differ_when_repeated(f->peer.method);
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {
         node_call_reply(&f->call, status.code, &reply);
         forwarded_free(f);

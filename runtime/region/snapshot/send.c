@@ -2,7 +2,7 @@
  * member fetches in parts.
  *
  *   Raft needs a snapshot        --> region_snapshot_begin      takes it: rows and meta as of the applied index
- *   the offer is sent            --> region_snapshot_describe   adds snapshot id, newest stamp and meta
+ *   the offer is sent            --> region_snapshot_assign   adds snapshot id, newest stamp and meta
  *   FETCH 0, 1, 2 ...            --> PART 0, 1, 2 ... last      read in the BULK lane; the newest part stays in memory
  *   acknowledged, or no FETCH
  *   for SILENT_ELECTIONS         --> the snapshot ends
@@ -176,7 +176,7 @@ void region_snapshot_retry(struct region_store *rs)
     region_schedule(r);
 }
 
-struct bytes region_snapshot_describe(struct region *r, const struct raft_msg *m, uint64_t store)
+struct bytes region_snapshot_assign(struct region *r, const struct raft_msg *m, uint64_t store)
 {
     /* the snapshot that region_snapshot_begin() has taken, which has no receiver yet */
     struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, RAFT_NONE);

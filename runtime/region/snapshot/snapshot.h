@@ -34,7 +34,7 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret);
 void region_snapshot_retry(struct region_store *rs);
 /* Called before the message `m` offers a snapshot to a member on `store`. From now on the snapshot belongs to this
  * member. Returns the message's `snap_data`, borrowed. Empty: the snapshot has ended, or belongs to another member. */
-struct bytes region_snapshot_describe(struct region *r, const struct raft_msg *m, uint64_t store);
+struct bytes region_snapshot_assign(struct region *r, const struct raft_msg *m, uint64_t store);
 /* Handles REGION_MSG_FETCH: the receiver requests a part, keeps the snapshot alive, or refuses it. */
 void region_snapshot_requested(struct region_store *rs, uint64_t store,
                                const struct region_message *m);
