@@ -20,15 +20,16 @@ struct file {
 
 struct backup_chain {
     struct cli *cli;
-    int count, at;        /* number of files; index of the one that is being read */
-    struct buf kept;      /* copy of those rows of a block that no later file replaces */
-    uint64_t rows, bytes; /* rows that were returned; size of the files before `at` */
+    int count, current;     /* number of files; index of the one that is being read */
+    struct buf kept;        /* copy of those rows of a block that no later file replaces */
+    uint64_t rows;          /* number of rows that were returned */
+    uint64_t earlier_bytes; /* size of the files before `current` */
     struct file files[];
 };
 
 void backup_time(uint64_t stamp, char out[BACKUP_TIME_MAX])
 {
-    uint64_t ms = stamp >> 16;
+    uint64_t ms = stamp >> 16; /* without the logical counter */
     time_t s = (time_t)(ms / 1000);
     struct tm tm;
     char text[24];
@@ -80,8 +81,8 @@ void backup_close(const struct cli *cli, const struct backup_source *source)
 int backup_chain_rewind(struct backup_chain *c)
 {
     struct err e = { 0 };
-    c->at = 0;
-    c->rows = c->bytes = 0;
+    c->current = 0;
+    c->rows = c->earlier_bytes = 0;
     for (int i = 0; i < c->count; i++) {
         struct file *f = &c->files[i];
         if (f->begin >= 0 && lseek(f->source.fd, f->begin, SEEK_SET) != f->begin)
@@ -96,9 +97,9 @@ int backup_chain_rewind(struct backup_chain *c)
 
 /* Checks file `i`. File 0 must be a full backup, and any other one an incremental backup with the changes since the
  * file before it. */
-static int check_order(const struct backup_chain *c, int i)
+static int check_place_in_chain(const struct backup_chain *c, int i)
 {
-    const struct backup_head *head = backup_reader_head(c->files[i].reader), *before;
+    const struct backup_head *head = backup_reader_head(c->files[i].reader), *previous;
     const char *name = c->files[i].name;
     char since[BACKUP_TIME_MAX];
     backup_time(head->since_stamp, since);
@@ -109,13 +110,13 @@ static int check_order(const struct backup_chain *c, int i)
                               "%s has only what has changed since %s: name the full backup first, "
                               "then all that follow it",
                               name, since);
-    before = backup_reader_head(c->files[i - 1].reader);
+    previous = backup_reader_head(c->files[i - 1].reader);
     if (head->since == 0)
         return cli_fail(c->cli, CLI_NO, "%s is a full backup: it can only be the first file", name);
-    if (!bytes_equal(head->cluster, before->cluster))
+    if (!bytes_equal(head->cluster, previous->cluster))
         return cli_fail(c->cli, CLI_NO, "%s is of another cluster than %s", name,
                         c->files[i - 1].name);
-    if (head->since != before->id || !bytes_equal(head->sums_key, before->sums_key))
+    if (head->since != previous->id || !bytes_equal(head->sums_key, previous->sums_key))
         return cli_fail(c->cli, CLI_NO,
                         "%s does not follow %s, but another backup, of %s: name all in their order",
                         name, c->files[i - 1].name, since);
@@ -143,7 +144,7 @@ int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incre
     if (code == CLI_OK)
         code = backup_chain_rewind(c); /* makes the readers */
     for (int i = 0; i < count && code == CLI_OK && !(allow_incremental && count == 1); i++)
-        code = check_order(c, i);
+        code = check_place_in_chain(c, i);
     if (code == CLI_OK)
         *ret = c;
     else
@@ -168,7 +169,7 @@ void backup_chain_close(struct backup_chain *c)
 /* Returns true if a later file has the group of this row. Then the row is out of date. */
 static bool is_replaced(const struct backup_chain *c, const struct backup_row *row)
 {
-    for (int i = c->at + 1; i < c->count; i++)
+    for (int i = c->current + 1; i < c->count; i++)
         if (backup_sums_changed(backup_reader_head(c->files[i].reader)->changed, row))
             return true;
     return false;
@@ -176,11 +177,11 @@ static bool is_replaced(const struct backup_chain *c, const struct backup_row *r
 
 int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
 {
-    struct file *f = &c->files[c->at];
+    struct file *f = &c->files[c->current];
     struct err e = { 0 };
     struct bytes in;
     struct backup_row row;
-    bool file_ended = false, is_last_file = c->at + 1 == c->count;
+    bool file_ended = false, is_last_file = c->current + 1 == c->count;
     *end = false;
     if (backup_reader_rows(f->reader, &in, &file_ended, &e) != ERR_OK)
         return backup_error(c->cli, f->name, &e);
@@ -188,10 +189,10 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
     if (file_ended) {
         *end = is_last_file;
         if (!is_last_file) {
-            c->bytes += backup_reader_bytes(f->reader);
+            c->earlier_bytes += backup_reader_bytes(f->reader);
             backup_reader_free(f->reader); /* it may hold much memory */
             f->reader = NULL;
-            c->at++;
+            c->current++;
         }
         return CLI_OK;
     }
@@ -213,6 +214,7 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
 static void add_sums(struct backup_sums *sums, struct bytes rows)
 {
     struct backup_row row;
+    /* `before` and `rows` differ by the row that was just taken, in its encoded form */
     for (struct bytes before = rows; backup_row_take(&rows, &row); before = rows)
         backup_sums_add(sums, &row, bytes_from(before.data, before.len - rows.len));
 }
@@ -238,6 +240,7 @@ int backup_chain_check(struct backup_chain *c)
     struct bytes rows;
     bool end = false;
     int code = CLI_OK;
+    /* only several files have their rows compared with the checksums */
     struct backup_sums *sums =
         c->count > 1 ? backup_sums_new(backup_chain_head(c)->sums_key) : NULL;
     progress_begin(&progress, c->cli->err, backup_chain_size(c));
@@ -296,7 +299,7 @@ uint64_t backup_chain_size(const struct backup_chain *c)
 
 uint64_t backup_chain_bytes(const struct backup_chain *c)
 {
-    return c->bytes + backup_reader_bytes(c->files[c->at].reader);
+    return c->earlier_bytes + backup_reader_bytes(c->files[c->current].reader);
 }
 
 uint64_t backup_chain_row_count(const struct backup_chain *c)

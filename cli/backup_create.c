@@ -29,7 +29,7 @@ enum {
     BEGIN_MS = 60000, /* time limit of BackupBegin */
     READ_MS = 20000,  /* time limit of a request for rows */
     /* keep_alive() sends a request to a store that has received none for this time */
-    ASK_AGAIN_MS = 30000,
+    KEEP_ALIVE_MS = 30000,
     ATTEMPTS = 5, /* how often the command tries to write the file */
     STORES_MAX = 1024,
 };
@@ -84,11 +84,11 @@ static bool may_replace(const char *name)
 
 int backup_lock(int fd, const char *name)
 {
-    struct stat own, present;
-    if (flock(fd, LOCK_EX | LOCK_NB) != 0 || fstat(fd, &own) != 0)
+    struct stat opened, named;
+    if (flock(fd, LOCK_EX | LOCK_NB) != 0 || fstat(fd, &opened) != 0)
         return errno;
     bool same =
-        stat(name, &present) == 0 && own.st_dev == present.st_dev && own.st_ino == present.st_ino;
+        stat(name, &named) == 0 && opened.st_dev == named.st_dev && opened.st_ino == named.st_ino;
     return same ? 0 : ESTALE;
 }
 
@@ -96,15 +96,15 @@ int backup_lock(int fd, const char *name)
  * writing the file. */
 static int open_partial(const char *name)
 {
-    int fd, why;
+    int fd, error;
     do {
         fd = open(name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-        why = fd < 0 ? errno : backup_lock(fd, name);
-        if (fd >= 0 && why != 0)
+        error = fd < 0 ? errno : backup_lock(fd, name);
+        if (fd >= 0 && error != 0)
             close(fd);
-    } while (why == ESTALE && fd >= 0);
-    errno = why;
-    return why == 0 ? fd : -1;
+    } while (error == ESTALE && fd >= 0);
+    errno = error;
+    return error == 0 ? fd : -1;
 }
 
 /* Checks that the backup may get this name. Returns CLI_OK, or prints an error and returns the exit code. */
@@ -190,9 +190,9 @@ static void target_close(struct target *t)
 /* What one store keeps for the backup: the rows of some regions, as they were at the backup's moment. */
 struct part {
     uint64_t store;
-    uint32_t regions, next; /* number of regions; index of the next one to read */
-    uint64_t last_request;  /* time of the last request to the store, from progress_now() */
-    bool missing;           /* the store did not answer, but the other stores have all regions */
+    uint32_t regions, next_region; /* number of regions; index of the next one to read */
+    uint64_t last_request;         /* time of the last request to the store, from progress_now() */
+    bool missing; /* the store did not answer, but the other stores have all regions */
     /* number of this store's pending writes that the backup lacks, because no leader has accepted them */
     uint64_t left_out;
     /* one of these writes, as an example for the user: its namespace (4 bytes, big-endian) and key */
@@ -232,7 +232,8 @@ struct backup {
     struct backup_namespace namespaces[BACKUP_NAMESPACES_MAX];
     struct part parts[STORES_MAX];
     size_t part_count;
-    bool has_unfinished; /* the backup lacks namespaces, because their restore has not ended */
+    /* the backup lacks namespaces, because their restore has not ended */
+    bool has_unfinished_restore;
     bool warned_of_lost_namespace; /* has_namespace() has warned about a lost namespace */
     /* id of the last row's namespace, and whether the backup has that namespace */
     uint32_t last_namespace;
@@ -246,9 +247,9 @@ struct backup {
     struct backup_writer *writer;
     /* copy of the rows that filter_rows() keeps, if it removes others */
     struct buf kept;
-    int code;      /* CLI_OK, or the exit code */
-    bool lost;     /* a request for rows has failed; another attempt may succeed */
-    char why[300]; /* if `lost`: the error */
+    int code;             /* CLI_OK, or the exit code */
+    bool read_failed;     /* a request for rows has failed; another attempt may succeed */
+    char read_error[300]; /* if `read_failed`: the error */
 };
 
 static void give_up(struct backup *b, err_t rc, const char *why);
@@ -321,7 +322,7 @@ static void decode_begin_response(struct backup *b, struct bytes in)
             if (decode_namespace(f.bytes, ns)) {
                 b->head.namespace_count++;
             } else {
-                b->has_unfinished = true;
+                b->has_unfinished_restore = true;
                 cli_fail(b->cli, 0, "the backup lacks \"%.*s\": its restore has not ended",
                          (int)ns->name.len, (const char *)ns->name.data);
             }
@@ -368,7 +369,7 @@ static void warn_about_left_out(const struct backup *b, const struct part *p)
     if (p->left_out == 0 || p->left_out_key.len < 4)
         return;
     const struct backup_namespace *ns = namespace_of(b, load_u32_be(p->left_out_key.data));
-    text_escape(bytes_from(p->left_out_key.data + 4, p->left_out_key.len - 4), 100, &key);
+    text_escape(bytes_from(p->left_out_key.data + 4, p->left_out_key.len - 4), /* max */ 100, &key);
     cli_fail(b->cli, 0,
              "store %" PRIu64
              " has accepted writes to eventual namespaces that their regions refuse, so the backup "
@@ -384,12 +385,12 @@ static void warn_about_left_out(const struct backup *b, const struct part *p)
 
 /* Prints a warning for each store that did not answer, if there are eventual namespaces: such a store may have accepted
  * writes to them that no other store has yet. Also prints the warnings of warn_about_left_out(). */
-static void warn_about_missing(const struct backup *b)
+static void warn_about_missing_writes(const struct backup *b)
 {
-    bool eventual = false;
+    bool has_eventual = false;
     for (size_t i = 0; i < b->head.namespace_count; i++)
-        eventual = eventual || bytes_equal(b->namespaces[i].mode, BYTES("eventual"));
-    for (size_t i = 0; i < b->part_count && eventual; i++)
+        has_eventual = has_eventual || bytes_equal(b->namespaces[i].mode, BYTES("eventual"));
+    for (size_t i = 0; i < b->part_count && has_eventual; i++)
         if (b->parts[i].missing)
             cli_fail(b->cli, 0,
                      "store %" PRIu64
@@ -410,7 +411,7 @@ static bool has_namespace(struct backup *b, uint32_t id)
         return b->has_last_namespace;
     b->last_namespace = id;
     b->has_last_namespace = namespace_of(b, id) != NULL;
-    if (!b->has_last_namespace && !b->has_unfinished && !b->warned_of_lost_namespace) {
+    if (!b->has_last_namespace && !b->has_unfinished_restore && !b->warned_of_lost_namespace) {
         b->warned_of_lost_namespace = true;
         cli_fail(
             b->cli, 0,
@@ -428,30 +429,32 @@ static err_t filter_rows(struct backup *b, struct bytes *rows, struct err *e)
 {
     struct bytes in = *rows;
     struct backup_row row;
-    bool skips = false; /* a row was left out, so the others are copied to b->kept */
+    bool has_skipped = false; /* a row was left out, so the others are copied to b->kept */
     buf_clear(&b->kept);
     for (struct bytes before = in; backup_row_take(&in, &row); before = in) {
         struct bytes encoded = bytes_from(before.data, before.len - in.len);
-        if (row.ns == 1 && row.kind == BACKUP_RAW && bytes_equal(row.key, BYTES(BACKUP_MARK)))
+        if (row.ns == 1 /* "default" */ && row.kind == BACKUP_RAW &&
+            bytes_equal(row.key, BYTES(BACKUP_MARK)))
             return err_set(
                 e, ERR_FAILED_PRECONDITION,
                 "a restore into the namespace \"default\" has not ended: finish it first");
-        bool known = has_namespace(b, row.ns);
-        if (known && !b->has_sums)
+        bool has_its_namespace = has_namespace(b, row.ns);
+        if (has_its_namespace && !b->has_sums)
             backup_sums_add(b->sums, &row, encoded);
-        bool wanted =
-            known && (b->changed.len == 0 || backup_sums_changed(buf_bytes(&b->changed), &row));
+        /* b->changed is empty in a full backup, and while an incremental one looks for the changes */
+        bool wanted = has_its_namespace &&
+                      (b->changed.len == 0 || backup_sums_changed(buf_bytes(&b->changed), &row));
         struct bytes copied = { 0 };
-        if (skips && wanted)
+        if (has_skipped && wanted)
             copied = encoded;
-        else if (!skips &&
-                 !wanted) /* this is the first row that is left out: all before it are copied */
+        else if (!has_skipped && !wanted) /* the first row to skip: copy all before it */
             copied = bytes_from(rows->data, rows->len - before.len);
-        skips = skips || !wanted;
+        has_skipped = has_skipped || !wanted;
         if (copied.len > 0 && buf_append(&b->kept, copied) != ERR_OK)
             abort();
     }
-    if (skips && in.len == 0)
+    /* bytes that are left in `in` are malformed: then `*rows` stays as it is */
+    if (has_skipped && in.len == 0)
         *rows = buf_bytes(&b->kept);
     return ERR_OK; /* the writer reports malformed rows */
 }
@@ -476,12 +479,13 @@ static void on_read_response(void *user, int code, const char *message, struct f
     struct err e = { 0 };
     q->busy = false;
     if (code != FLOTILLA_OK) {
-        if (!b->lost)
-            snprintf(b->why, sizeof b->why, "store %" PRIu64 ": %s", q->part->store, message);
-        b->lost = true;
+        if (!b->read_failed)
+            snprintf(b->read_error, sizeof b->read_error, "store %" PRIu64 ": %s", q->part->store,
+                     message);
+        b->read_failed = true;
         return;
     }
-    if (b->lost || b->code != CLI_OK)
+    if (b->read_failed || b->code != CLI_OK)
         return;
     buf_clear(&q->after);
     while (pb_next(&in, &f)) {
@@ -507,14 +511,14 @@ static bool choose_region(struct row_request *q)
     struct part *best = NULL;
     for (size_t i = 0; i < b->part_count; i++) {
         struct part *p = &b->parts[i];
-        if (p->next < p->regions &&
-            (best == NULL || p->regions - p->next > best->regions - best->next))
+        if (p->next_region < p->regions &&
+            (best == NULL || p->regions - p->next_region > best->regions - best->next_region))
             best = p;
     }
     if (best == NULL)
         return false;
     q->part = best;
-    q->region = best->next++;
+    q->region = best->next_region++;
     return true;
 }
 
@@ -525,7 +529,8 @@ static void send_next_request(struct row_request *q)
     struct backup *b = q->backup;
     struct buf body = { 0 };
     struct flotilla_error error;
-    if (*b->interrupted || b->lost || b->code != CLI_OK || (q->after.len == 0 && !choose_region(q)))
+    if (*b->interrupted || b->read_failed || b->code != CLI_OK ||
+        (q->after.len == 0 && !choose_region(q)))
         return;
     pb_append_fixed64(&body, 1, b->id);
     pb_append_u64(&body, 2, q->part->store);
@@ -546,7 +551,7 @@ static void ignore_response(void *user, int code, const char *message, struct fl
     (void)user, (void)code, (void)message, (void)body;
 }
 
-/* Sends a small request to each store that has received none for ASK_AGAIN_MS. After two minutes without a request a
+/* Sends a small request to each store that has received none for KEEP_ALIVE_MS. After two minutes without a request a
  * store deletes the rows that it keeps for the backup, and choose_region() may ignore a store for that long, because it
  * prefers the stores with the most unread regions. */
 static void keep_alive(struct backup *b)
@@ -554,12 +559,12 @@ static void keep_alive(struct backup *b)
     for (size_t i = 0; i < b->part_count; i++) {
         struct part *p = &b->parts[i];
         struct buf body = { 0 };
-        if (p->regions == 0 || progress_now() - p->last_request < ASK_AGAIN_MS)
+        if (p->regions == 0 || progress_now() - p->last_request < KEEP_ALIVE_MS)
             continue;
         p->last_request = progress_now();
         pb_append_fixed64(&body, 1, b->id);
         pb_append_u64(&body, 2, p->store);
-        pb_append_u64(&body, 5, 1); /* bytes_max */
+        pb_append_u64(&body, 5, 1); /* bytes_max: as few rows as possible */
         (void)flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
                             READ_MS, ignore_response, NULL, NULL);
         buf_free(&body);
@@ -581,14 +586,14 @@ static void wait_for_answers(struct backup *b)
 }
 
 /* Ends the backup on the stores, so that they delete the rows that they keep for it. */
-static void release_rows(struct backup *b)
+static void end_backup_on_stores(struct backup *b)
 {
     struct buf body = { 0 };
     if (b->id == 0 || *b->interrupted)
         return; /* after Ctrl-C the command ends at once, and the stores delete the rows after two minutes */
     pb_append_fixed64(&body, 1, b->id);
-    if (flotilla_call(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len), 2000,
-                      ignore_response, NULL, NULL) == FLOTILLA_OK)
+    if (flotilla_call(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
+                      /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
         wait_for_answers(b);
     buf_free(&body);
 }
@@ -602,7 +607,7 @@ static void attempt_reset(struct backup *b)
     b->sums = backup_sums_new(bytes_from(b->sums_key, sizeof b->sums_key));
     b->has_sums = false;
     buf_clear(&b->changed);
-    b->answered = b->lost = b->has_unfinished = b->warned_of_lost_namespace =
+    b->answered = b->read_failed = b->has_unfinished_restore = b->warned_of_lost_namespace =
         b->has_last_namespace = false;
     b->last_namespace = 0; /* the namespace of the system: a backup has none of its rows */
     b->id = 0;
@@ -616,14 +621,14 @@ static void attempt_reset(struct backup *b)
 static bool read_rows(struct backup *b)
 {
     for (size_t i = 0; i < b->part_count; i++)
-        b->parts[i].next = 0;
+        b->parts[i].next_region = 0;
     for (int i = 0; i < REQUESTS; i++)
         buf_clear(&b->requests[i].after);
     for (int i = 0; i < REQUESTS; i++)
         send_next_request(&b->requests[i]);
     wait_for_answers(b);
     b->has_sums = true;
-    return b->code == CLI_OK && !b->lost && !*b->interrupted;
+    return b->code == CLI_OK && !b->read_failed && !*b->interrupted;
 }
 
 /* Reads all rows and finds the groups (backup/row_sums.h) that have changed since the previous backup. Returns false if
@@ -659,7 +664,7 @@ static bool begin_file(struct backup *b)
 }
 
 /* Tries to write the whole file with the rows of one moment. The attempt ends in one of four ways: b->whole is set;
- * b->code is an error; Ctrl-C was pressed; or b->lost is set, and another attempt may succeed. */
+ * b->code is an error; Ctrl-C was pressed; or b->read_failed is set, and another attempt may succeed. */
 static void attempt(struct backup *b)
 {
     struct flotilla_error error;
@@ -673,15 +678,15 @@ static void attempt(struct backup *b)
     wait_for_answers(b);
     if (!b->answered || b->code != CLI_OK)
         return;
-    warn_about_missing(b);
+    warn_about_missing_writes(b);
     if (b->target.partial != NULL)
         backup_disk_update(b->cli, &b->target.disk);
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
-    bool complete = (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
-    release_rows(b);
-    if (!complete)
+    bool has_all_rows = (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
+    end_backup_on_stores(b);
+    if (!has_all_rows)
         return;
     if (backup_writer_end(b->writer, b->sums, &e) == ERR_OK &&
         target_finish(&b->target, &e) == ERR_OK)
@@ -695,14 +700,14 @@ static void attempt(struct backup *b)
 static bool begin_again(struct backup *b, int attempts)
 {
     if (b->target.partial == NULL || attempts >= ATTEMPTS) {
-        b->code = cli_fail(b->cli, CLI_FAILED, "%s%s", b->why,
+        b->code = cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
                            b->target.partial == NULL
                                ? "\nwhat was written to standard output is no backup; a file would "
                                  "have begun again"
                                : "");
         return false;
     }
-    cli_fail(b->cli, 0, "%s\nthe backup begins again, with the state of now", b->why);
+    cli_fail(b->cli, 0, "%s\nthe backup begins again, with the state of now", b->read_error);
     if (ftruncate(b->target.fd, 0) == 0 && lseek(b->target.fd, 0, SEEK_SET) == 0)
         return true;
     b->code =
@@ -710,7 +715,7 @@ static bool begin_again(struct backup *b, int attempts)
     return false;
 }
 
-static void print_summary(const struct backup *b, uint64_t ms)
+static void print_summary(const struct backup *b, uint64_t elapsed_ms)
 {
     uint64_t rows = backup_writer_row_count(b->writer);
     char stamp[BACKUP_TIME_MAX], since[BACKUP_TIME_MAX];
@@ -722,7 +727,8 @@ static void print_summary(const struct backup *b, uint64_t ms)
             "flotilla backup create: %" PRIu64
             " rows of %s in %.1f s, %.0f rows/s, %.1f MiB; writes "
             "waited for %.1f ms\n",
-            rows, stamp, (double)ms / 1000, (double)rows * 1000 / (double)(ms > 0 ? ms : 1),
+            rows, stamp, (double)elapsed_ms / 1000,
+            (double)rows * 1000 / (double)(elapsed_ms > 0 ? elapsed_ms : 1),
             (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->paused_us / 1000);
 }
 
@@ -730,7 +736,7 @@ static void print_summary(const struct backup *b, uint64_t ms)
  * can be compared. A full backup gets a random key. Returns CLI_OK, or prints an error and returns the exit code. */
 static int read_previous(struct backup *b)
 {
-    char *name = (char *)(uintptr_t)cli_given(b->cli, "since");
+    char *name = (char *)(uintptr_t)cli_given(b->cli, "since"); /* casts `const` away */
     if (name == NULL)
         return getrandom(b->sums_key, sizeof b->sums_key, 0) == sizeof b->sums_key
                    ? CLI_OK
@@ -772,14 +778,14 @@ static int run_create(struct cli *cli, int argc, char **argv)
     progress_begin(&b->progress, cli->err, /* total */ 0);
     for (int attempts = 1; b->code == CLI_OK && !*b->interrupted; attempts++) {
         attempt(b);
-        if (!b->lost || b->code != CLI_OK || *b->interrupted || !begin_again(b, attempts))
+        if (!b->read_failed || b->code != CLI_OK || *b->interrupted || !begin_again(b, attempts))
             break;
     }
-    uint64_t ms = progress_end(&b->progress);
+    uint64_t elapsed_ms = progress_end(&b->progress);
     if (b->code == CLI_OK && *b->interrupted && !b->whole)
         b->code = cli_fail(cli, CLI_INTERRUPTED, "interrupted: there is no backup");
     if (b->code == CLI_OK)
-        print_summary(b, ms);
+        print_summary(b, elapsed_ms);
     /* ends the requests that still run, because they point to `b` */
     if (cli->db != NULL && flotilla_pending(cli->db) > 0) {
         flotilla_close(cli->db);

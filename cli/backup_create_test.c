@@ -31,9 +31,9 @@ TEST(backup_leaves_the_reserve_of_a_store_free)
 {
     struct err e = { 0 };
     FILE *file = tmpfile();
-    /* with the margin, the whole disk must stay free */
+    /* 98 % and the margin of 2 %: the whole disk must stay free */
     struct backup_disk disk = { .fd = fileno(file), .store = 3, .reserve_percent = 98 };
-    CHECK_EQ(backup_disk_check(&disk, "monday", 100, &e), ERR_DISK_FULL);
+    CHECK_EQ(backup_disk_check(&disk, "monday", /* len */ 100, &e), ERR_DISK_FULL);
     CHECK(strstr(e.msg, "store 3, which needs the last 100 %") != NULL);
     fclose(file);
 }

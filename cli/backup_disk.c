@@ -12,12 +12,12 @@
 #include "progress.h"
 
 enum {
-    RESERVE_PERCENT = 5, /* a store is taken to need at least this much of its disk */
-    MARGIN_PERCENT = 2,  /* stays free on the disk of a store, in addition to its reserve */
-    OTHER_PERCENT = 5,   /* stays free on any other disk, but no more than OTHER_MAX */
-    ASK_MS = 3000,       /* least time between two questions to the cluster */
+    RESERVE_MIN_PERCENT = 5, /* a store is taken to need at least this much of its disk */
+    MARGIN_PERCENT = 2,      /* stays free on the disk of a store, in addition to its reserve */
+    OTHER_PERCENT = 5,       /* stays free on any other disk, but no more than OTHER_MAX_BYTES */
+    ASK_INTERVAL_MS = 3000,  /* least time between two questions to the cluster */
 };
-#define OTHER_MAX (UINT64_C(4) << 30)
+#define OTHER_MAX_BYTES (UINT64_C(4) << 30)
 
 struct space {
     uint64_t total, available; /* bytes; 0: unknown, as on some network file systems */
@@ -33,9 +33,10 @@ static struct space space_of(int fd)
 }
 
 /* Returns how many percent stay free on the disk of a store. */
-static unsigned store_percent(const struct backup_disk *disk)
+static unsigned store_free_percent(const struct backup_disk *disk)
 {
-    return (disk->reserve_percent > RESERVE_PERCENT ? disk->reserve_percent : RESERVE_PERCENT) +
+    return (disk->reserve_percent > RESERVE_MIN_PERCENT ? disk->reserve_percent
+                                                        : RESERVE_MIN_PERCENT) +
            MARGIN_PERCENT;
 }
 
@@ -65,28 +66,30 @@ static uint64_t find_store(const struct cli *cli, const struct space *disk)
 void backup_disk_update(const struct cli *cli, struct backup_disk *disk)
 {
     uint64_t now = progress_now();
-    if (disk->store != 0 || (disk->asked != 0 && now - disk->asked < ASK_MS))
+    if (disk->store != 0 || (disk->asked_at != 0 && now - disk->asked_at < ASK_INTERVAL_MS))
         return;
     struct space space = space_of(disk->fd);
-    if (space.available > space.total / 100 * store_percent(disk) || space.total == 0)
+    /* while a store would have enough space, it does not matter whether one uses this disk */
+    if (space.available > space.total / 100 * store_free_percent(disk) || space.total == 0)
         return;
-    disk->asked = now;
+    disk->asked_at = now;
     disk->store = find_store(cli, &space);
 }
 
 err_t backup_disk_check(const struct backup_disk *disk, const char *name, size_t len, struct err *e)
 {
     struct space space = space_of(disk->fd);
-    uint64_t reserve = space.total / 100 * (disk->store != 0 ? store_percent(disk) : OTHER_PERCENT);
-    if (disk->store == 0 && reserve > OTHER_MAX)
-        reserve = OTHER_MAX;
+    uint64_t reserve =
+        space.total / 100 * (disk->store != 0 ? store_free_percent(disk) : OTHER_PERCENT);
+    if (disk->store == 0 && reserve > OTHER_MAX_BYTES)
+        reserve = OTHER_MAX_BYTES;
     if (space.total == 0 || space.available >= reserve + len)
         return ERR_OK;
     if (disk->store != 0)
         return err_set(e, ERR_DISK_FULL,
                        "%s is on the disk of store %" PRIu64
                        ", which needs the last %u %%: there is no backup. Choose another disk",
-                       name, disk->store, store_percent(disk));
+                       name, disk->store, store_free_percent(disk));
     return err_set(e, ERR_DISK_FULL,
                    "the disk of %s is nearly full, and a store on it would stop without the rest: "
                    "there is no backup. Choose another disk; or, if no store is on this one, write "

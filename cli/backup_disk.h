@@ -10,7 +10,7 @@ struct backup_disk {
     uint64_t store; /* a store whose data is on this disk; 0: none is known */
     /* the greatest storage.disk_reserve_percent of the stores; 0: not known */
     unsigned reserve_percent;
-    uint64_t asked; /* when the cluster was last asked for its stores, from progress_now() */
+    uint64_t asked_at; /* when the cluster was last asked for its stores, from progress_now() */
 };
 /* Finds out whether a store of the cluster uses this disk, if little of the disk is free. Call it before the file is
  * written, and meanwhile: stores report a change of their free space some seconds later. */

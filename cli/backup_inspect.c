@@ -44,7 +44,7 @@ int backup_run_show(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
     struct backup_chain *c;
-    struct value all = { 0 }, list = { 0 };
+    struct value summary = { 0 }, namespaces = { 0 };
     char time_text[BACKUP_TIME_MAX];
     int code = backup_chain_open_checked(cli, argv, 1, &c);
     if (code != CLI_OK)
@@ -53,29 +53,29 @@ int backup_run_show(struct cli *cli, int argc, char **argv)
     struct buf cluster = { 0 };
     text_encode(head->cluster, CLI_HEX, &cluster);
     backup_time(head->stamp, time_text);
-    value_put_map(&all);
-    value_put_text(value_set(&all, "time"), time_text);
-    value_put_u64(value_set(&all, "stamp"), head->stamp);
+    value_put_map(&summary);
+    value_put_text(value_set(&summary, "time"), time_text);
+    value_put_u64(value_set(&summary, "stamp"), head->stamp);
     if (head->since != 0) {
         backup_time(head->since_stamp, time_text);
-        value_put_text(value_set(&all, "since"), time_text);
+        value_put_text(value_set(&summary, "since"), time_text);
     }
-    value_put_bytes(value_set(&all, "cluster"), buf_bytes(&cluster));
-    value_put_u64(value_set(&all, "rows"), backup_chain_row_count(c));
-    value_put_u64(value_set(&all, "file_bytes"), backup_chain_bytes(c));
-    value_put_u64(value_set(&all, "users"), backup_user_count(head));
-    value_put_u64(value_set(&all, "scripts"), backup_script_count(head));
-    put_namespaces(&list, head);
+    value_put_bytes(value_set(&summary, "cluster"), buf_bytes(&cluster));
+    value_put_u64(value_set(&summary, "rows"), backup_chain_row_count(c));
+    value_put_u64(value_set(&summary, "file_bytes"), backup_chain_bytes(c));
+    value_put_u64(value_set(&summary, "users"), backup_user_count(head));
+    value_put_u64(value_set(&summary, "scripts"), backup_script_count(head));
+    put_namespaces(&namespaces, head);
     if (cli->format == CLI_TABLE) {
-        show(cli, &all);
+        show(cli, &summary);
         fputc('\n', cli->out);
-        show(cli, &list);
+        show(cli, &namespaces);
     } else {
-        value_put_copy(value_set(&all, "namespaces"), &list);
-        show(cli, &all);
+        value_put_copy(value_set(&summary, "namespaces"), &namespaces);
+        show(cli, &summary);
     }
-    value_put_nil(&all);
-    value_put_nil(&list);
+    value_put_nil(&summary);
+    value_put_nil(&namespaces);
     buf_free(&cluster);
     backup_chain_close(c);
     return CLI_OK;

@@ -14,7 +14,7 @@
 #include "progress.h"
 
 enum {
-    AGAIN_MS = 30000, /* for how long a command with a temporary error is repeated */
+    RETRY_MS = 30000, /* for how long a command with a temporary error is repeated */
     PAUSE_MS = 200,   /* between two attempts */
 };
 
@@ -41,13 +41,14 @@ static bool is_temporary(struct flotilla_error *error)
 }
 
 /* Runs an admin command that changes nothing. `*text`: its result, which the caller frees. Repeats the command after
- * temporary errors, for AGAIN_MS at most. Returns a code of libflotilla. */
-static int ask(const struct cli *cli, const char *verb, char **text, struct flotilla_error *error)
+ * temporary errors, for RETRY_MS at most. Returns a code of libflotilla. */
+static int run_with_retries(const struct cli *cli, const char *verb, char **text,
+                            struct flotilla_error *error)
 {
     const struct timespec pause = { .tv_nsec = PAUSE_MS * 1000000L };
     uint64_t began = progress_now();
     while (flotilla_admin(cli->db, verb, "{}", text, error) != FLOTILLA_OK) {
-        if (!is_temporary(error) || progress_now() - began >= AGAIN_MS)
+        if (!is_temporary(error) || progress_now() - began >= RETRY_MS)
             return error->code;
         nanosleep(&pause, NULL);
     }
@@ -61,7 +62,7 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
 {
     struct flotilla_error error;
     char *text;
-    if (ask(cli, verb, &text, &error) != FLOTILLA_OK) {
+    if (run_with_retries(cli, verb, &text, &error) != FLOTILLA_OK) {
         if (error.code != FLOTILLA_PERMISSION_DENIED && error.code != FLOTILLA_INVALID_ARGUMENT)
             return cli_error(cli, &error);
         cli_fail(cli, 0, "the backup has no %s: %s", what, error.message);
@@ -161,16 +162,16 @@ int backup_restore_users(struct cli *cli, const struct backup_head *head)
 
 /* Returns true if a script's name is a path within the folder, like "lib/args.lua", and no part of it begins with a
  * dot. */
-static bool is_safe(struct bytes name)
+static bool is_safe_path(struct bytes name)
 {
-    bool begins = true; /* the next byte is the first one of a part of the path */
+    bool at_part_start = true; /* the next byte is the first one of a part of the path */
     for (size_t i = 0; i < name.len; i++) {
         uint8_t c = name.data[i];
-        if (c == '\0' || (begins && (c == '.' || c == '/')))
+        if (c == '\0' || (at_part_start && (c == '.' || c == '/')))
             return false;
-        begins = c == '/';
+        at_part_start = c == '/';
     }
-    return name.len > 0 && name.len < 256 && !begins;
+    return name.len > 0 && name.len < 256 && !at_part_start;
 }
 
 /* Creates the folders in which the file `path` will be. `folder` is a descriptor: `path` is relative to it. Returns -1
@@ -191,7 +192,7 @@ static int make_folders(int folder, char *path)
 static bool write_script(int folder, struct bytes name, struct bytes text)
 {
     char path[256];
-    if (!is_safe(name)) {
+    if (!is_safe_path(name)) {
         errno = EINVAL;
         return false;
     }

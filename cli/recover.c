@@ -22,10 +22,10 @@
 enum {
     ROUNDS_MAX = 10,
     PAUSE_MS = 200,
-    QUORUM_MS = 15000,     /* within this time each leader that has lost its majority steps down */
-    SETTLE_MS = 30000,     /* longest wait for elections, and for replicas that apply their logs */
-    RESTART_MS = 120000,   /* longest wait for a node to start again */
-    PLAN_PART = 256 << 10, /* bytes of the plan in one recover.plan request */
+    STEP_DOWN_MS = 15000, /* within this time each leader that has lost its majority steps down */
+    SETTLE_MS = 30000,    /* longest wait for elections, and for replicas that apply their logs */
+    RESTART_MS = 120000,  /* longest wait for a node to start again */
+    PLAN_PART_BYTES = 256 << 10, /* bytes of the plan in one recover.plan request */
 };
 
 struct recovery {
@@ -43,8 +43,8 @@ struct recovery {
     struct recover_plan confirmed;
     struct value **confirmed_pages;
     size_t confirmed_page_count;
-    unsigned waited; /* ms that make_plan() has waited so far, in all its calls */
-    bool fill;       /* --create-empty: make empty regions for keys of which no replica is left */
+    unsigned total_waited_ms; /* by make_plan(), in all its calls */
+    bool create_empty;        /* make empty regions for keys of which no replica is left */
 };
 
 static void pause_ms(unsigned ms)
@@ -81,7 +81,7 @@ static struct value *run_verb(struct cli *cli, const char *verb, const struct va
 /* Returns a number that came as JSON, where numbers above 2^53 are text. */
 static uint64_t number_of(const struct value *v)
 {
-    struct value map = { 0 };
+    struct value map = { 0 }; /* value_get_u64() reads both forms, but only from a map */
     value_put_map(&map);
     value_put_copy(value_set(&map, "x"), v);
     uint64_t ret = value_get_u64(&map, "x", 0);
@@ -167,7 +167,7 @@ static struct bytes add_page(struct recovery *r, struct value *page)
 static int fetch_replicas(struct recovery *r, struct recover_store *s)
 {
     struct bytes after = BYTES("");
-    while (after.data != NULL) {
+    while (after.data != NULL) { /* until the last page */
         struct value arguments = { 0 };
         value_put_map(&arguments);
         value_put_bytes(value_set(&arguments, "after"), after);
@@ -207,11 +207,12 @@ static int fetch_store_list(struct recovery *r, struct cli *cli, uint64_t *store
     int code = CLI_FAILED;
     value_put_nil(&nothing);
     if (list != NULL && list->kind == VALUE_LIST) {
-        uint64_t alive = recover_stores_add(&r->stores, list);
-        code = alive == 0 ? CLI_OK
-                          : cli_fail(r->cli, CLI_NO,
-                                     "store %llu is not lost: it answers. Nothing was done",
-                                     (unsigned long long)alive);
+        uint64_t lost_but_connected = recover_stores_add(&r->stores, list);
+        code =
+            lost_but_connected == 0
+                ? CLI_OK
+                : cli_fail(r->cli, CLI_NO, "store %llu is not lost: it answers. Nothing was done",
+                           (unsigned long long)lost_but_connected);
     }
     *store = value_get_u64(answer, "store", 0);
     value_free(answer);
@@ -222,7 +223,7 @@ static int fetch_store_list(struct recovery *r, struct cli *cli, uint64_t *store
  * address. */
 static int connect_store(struct recovery *r, struct recover_store *s)
 {
-    uint64_t id;
+    uint64_t answering_store;
     s->cli = *r->cli;
     s->cli.db = NULL;
     s->cli.wait_ms = 0;
@@ -233,11 +234,11 @@ static int connect_store(struct recovery *r, struct recover_store *s)
                         "no connection to store %llu at %s, for the reason above. If it is "
                         "stopped, start it. Only if it is lost too, add it to --lost",
                         (unsigned long long)s->id, s->address);
-    int code = fetch_store_list(r, &s->cli, &id);
-    return code != CLI_OK || id == s->id
+    int code = fetch_store_list(r, &s->cli, &answering_store);
+    return code != CLI_OK || answering_store == s->id
                ? code
                : cli_fail(r->cli, CLI_FAILED, "%s is not store %llu but store %llu", s->address,
-                          (unsigned long long)s->id, (unsigned long long)id);
+                          (unsigned long long)s->id, (unsigned long long)answering_store);
 }
 
 /* Requests the list of stores from every store that is left, and then from each further store in these lists. All must
@@ -245,22 +246,22 @@ static int connect_store(struct recovery *r, struct recover_store *s)
  * them. */
 static int fetch_all_store_lists(struct recovery *r)
 {
-    uint64_t id;
+    uint64_t unused;
     int code = CLI_OK;
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
         code = r->stores.left[i]->cli.db == NULL
                    ? connect_store(r, r->stores.left[i])
-                   : fetch_store_list(r, &r->stores.left[i]->cli, &id);
+                   : fetch_store_list(r, &r->stores.left[i]->cli, &unused);
     return code;
 }
 
 /* Finds all stores that are left, and connects to them. */
 static int find_stores(struct recovery *r)
 {
-    uint64_t id;
+    uint64_t unused;
     int code = cli_connect(r->cli);
     if (code == CLI_OK)
-        code = fetch_store_list(r, r->cli, &id);
+        code = fetch_store_list(r, r->cli, &unused);
     if (code == CLI_OK)
         code = fetch_all_store_lists(r);
     for (size_t i = 0; code == CLI_OK && i < r->stores.lost_count; i++)
@@ -303,37 +304,38 @@ static void put_newest_write(struct value *row, uint64_t hlc)
 static void show_plan(const struct recovery *r)
 {
     const struct recover_plan *p = &r->plan;
-    struct value all = { 0 };
-    value_put_list(&all);
+    struct value rows = { 0 };
+    value_put_list(&rows);
     for (size_t i = 0; i < p->count; i++) {
-        const struct recover_region *x = &p->regions[i];
-        if (x->from == NULL)
+        const struct recover_region *region = &p->regions[i];
+        if (region->from == NULL) /* a new, empty region: the next loop shows its keys as missing */
             continue;
-        struct value *row = value_add(&all);
+        struct value *row = value_add(&rows);
         value_put_map(row);
-        value_put_u64(value_set(row, "region"), x->region);
-        put_key(row, "start_key", x->start);
-        put_key(row, "end_key", x->end);
-        value_put_u64(value_set(row, "from_store"), x->store);
-        put_newest_write(row, x->from->hlc);
+        value_put_u64(value_set(row, "region"), region->region);
+        put_key(row, "start_key", region->start);
+        put_key(row, "end_key", region->end);
+        value_put_u64(value_set(row, "from_store"), region->store);
+        put_newest_write(row, region->from->hlc);
         value_put_text(value_set(row, "result"),
-                       x->cut ? "recovered; newer regions have the other keys of this replica"
-                              : "recovered");
+                       region->cut ? "recovered; newer regions have the other keys of this replica"
+                                   : "recovered");
     }
     for (size_t i = 0; i < p->missing_count; i++) {
-        struct value *row = value_add(&all);
+        struct value *row = value_add(&rows);
         value_put_map(row);
         value_put_text(value_set(row, "region"), "");
         put_key(row, "start_key", p->missing[i].start);
         put_key(row, "end_key", p->missing[i].end);
         value_put_text(value_set(row, "from_store"), "");
         value_put_text(value_set(row, "newest_write"), "");
-        value_put_text(value_set(row, "result"), r->fill ? "LOST: no replica is left; new and empty"
-                                                         : "LOST: no replica is left");
+        value_put_text(value_set(row, "result"), r->create_empty
+                                                     ? "LOST: no replica is left; new and empty"
+                                                     : "LOST: no replica is left");
     }
-    show(r->cli, &all);
+    show(r->cli, &rows);
     fflush(r->cli->out); /* the question follows on standard error */
-    value_put_nil(&all);
+    value_put_nil(&rows);
 }
 
 /* Reads the state of all replicas, and makes the plan from it. Repeats that for up to SETTLE_MS while regions elect a
@@ -344,11 +346,11 @@ static int make_plan(struct recovery *r)
         int code = fetch_all_replicas(r);
         if (code != CLI_OK)
             return code;
-        /* after QUORUM_MS every leader without a majority has stepped down */
+        /* after STEP_DOWN_MS every leader without a majority has stepped down */
         for (size_t i = 0; i < r->replica_count; i++)
-            r->replicas[i].has_quorum = r->replicas[i].leads && r->waited >= QUORUM_MS;
+            r->replicas[i].has_quorum = r->replicas[i].leads && r->total_waited_ms >= STEP_DOWN_MS;
         recover_plan_make(r->replicas, r->replica_count, r->greatest_id,
-                          r->fill ? recover_stores_lowest(&r->stores) : 0, &r->plan);
+                          r->create_empty ? recover_stores_lowest(&r->stores) : 0, &r->plan);
         recover_plan_raise_epoch(&r->plan, r->greatest_epoch);
         if (r->plan.system_lost)
             return cli_fail(
@@ -364,7 +366,7 @@ static int make_plan(struct recovery *r)
                 "again later",
                 r->plan.unsettled);
         pause_ms(PAUSE_MS);
-        r->waited += PAUSE_MS;
+        r->total_waited_ms += PAUSE_MS;
     }
 }
 
@@ -372,7 +374,7 @@ static int make_plan(struct recovery *r)
  * confirmed, and `*code` is the exit code. */
 static bool confirm(const struct recovery *r, int *code)
 {
-    char number[16], line[64] = "";
+    char number[16], typed[64] = "";
     const char *given = cli_given(r->cli, "yes");
     snprintf(number, sizeof number, "%08x",
              recover_plan_number(&r->plan, r->stores.lost, r->stores.lost_count));
@@ -380,7 +382,7 @@ static bool confirm(const struct recovery *r, int *code)
         r->cli->err,
         "\nWrites that only the lost stores had are lost. The lost stores can never come back: their "
         "data directories are refused.\n");
-    if (r->plan.missing_count > 0 && !r->fill)
+    if (r->plan.missing_count > 0 && !r->create_empty)
         fprintf(
             r->cli->err,
             "Keys without a replica stay unavailable; --create-empty makes new, empty regions for them.\n");
@@ -394,9 +396,9 @@ static bool confirm(const struct recovery *r, int *code)
     }
     fprintf(r->cli->err, "This is plan %s. Type its number to carry it out: ", number);
     fflush(r->cli->err);
-    if (fgets(line, sizeof line, r->cli->in) != NULL)
-        line[strcspn(line, "\r\n")] = '\0';
-    if (strcmp(line, number) == 0)
+    if (fgets(typed, sizeof typed, r->cli->in) != NULL)
+        typed[strcspn(typed, "\r\n")] = '\0';
+    if (strcmp(typed, number) == 0)
         return true;
     *code = cli_fail(r->cli, CLI_NO, "nothing was done; --yes %s carries this plan out", number);
     return false;
@@ -464,6 +466,7 @@ static void add_region(struct buf *out, const struct recover_plan *plan,
                        const struct recover_region *x)
 {
     char text[200];
+    /* the epoch of the plan is both the new `conf_ver` and the new `version` */
     snprintf(text, sizeof text, "region %llu peer %llu last %llu epoch %llu %llu keys",
              (unsigned long long)x->region, (unsigned long long)x->peer,
              (unsigned long long)(x->is_new ? 0 : x->from->last), (unsigned long long)plan->epoch,
@@ -494,7 +497,7 @@ static int send_part(struct recover_store *s, struct buf *text, bool first, doub
 
 /* Sends a node the list of lost stores. From then on the node refuses messages from these stores. `starts` as for
  * send_part(). */
-static int send_lost(struct recovery *r, struct recover_store *s, double starts)
+static int send_lost_stores(struct recovery *r, struct recover_store *s, double starts)
 {
     struct buf text = { 0 };
     for (size_t i = 0; i < r->stores.lost_count; i++) {
@@ -507,15 +510,15 @@ static int send_lost(struct recovery *r, struct recover_store *s, double starts)
     return code;
 }
 
-/* Sends a node the list of lost stores, and the regions that it recovers, in parts of about PLAN_PART bytes. */
+/* Sends a node the list of lost stores, and the regions that it recovers, in parts of about PLAN_PART_BYTES bytes. */
 static int send_plan(struct recovery *r, struct recover_store *s)
 {
     struct buf text = { 0 };
-    int code = send_lost(r, s, s->starts);
+    int code = send_lost_stores(r, s, s->starts);
     for (size_t i = 0; code == CLI_OK && i < r->plan.count; i++) {
         if (r->plan.regions[i].store == s->id)
             add_region(&text, &r->plan, &r->plan.regions[i]);
-        if (text.len >= PLAN_PART)
+        if (text.len >= PLAN_PART_BYTES)
             code = send_part(s, &text, /* first */ false, s->starts);
     }
     if (code == CLI_OK && text.len > 0)
@@ -615,23 +618,23 @@ static int remove_lost_stores(struct recovery *r)
 static void wait_for_timestamps(struct recovery *r)
 {
     struct value nothing = { 0 };
-    double longest = 0;
-    if (r->plan.regions[0].region != 1)
+    double longest_ms = 0;
+    if (r->plan.regions[0].region != 1) /* region 1 has the lowest keys, so it would be first */
         return;
     value_put_map(&nothing);
     for (size_t i = 0; i < r->stores.count; i++) {
         struct value *answer =
             run_verb(&r->stores.left[i]->cli, "recover.inspect", &nothing, /* quiet */ true);
         double wait_ms = value_get_number(answer, "wait_ms", 0);
-        longest = wait_ms > longest ? wait_ms : longest;
+        longest_ms = wait_ms > longest_ms ? wait_ms : longest_ms;
         value_free(answer);
     }
     value_put_nil(&nothing);
-    pause_ms((unsigned)longest);
+    pause_ms((unsigned)longest_ms);
 }
 
 /* Moves the plan to `confirmed`, and makes a new one from the present state of the stores. */
-static int keep_confirmed(struct recovery *r)
+static int keep_confirmed_and_plan_again(struct recovery *r)
 {
     r->confirmed = r->plan;
     r->confirmed_pages = r->pages;
@@ -674,12 +677,13 @@ static int begin_recovery(struct recovery *r)
     /* From here on the lost stores must not come back, because replicas that are left commit entries without a
      * majority. */
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
-        code = send_lost(r, r->stores.left[i], /* starts */ 0);
+        code = send_lost_stores(r, r->stores.left[i], /* starts */ 0);
+    /* if region 1 is not in the plan, it has a majority, and its PD leader can remove stores */
     if (code == CLI_OK && (r->plan.count == 0 || r->plan.regions[0].region != 1))
         code = remove_lost_stores(r);
     if (code == CLI_OK && r->plan.count > 0)
         wait_for_timestamps(r);
-    return code == CLI_OK ? keep_confirmed(r) : code;
+    return code == CLI_OK ? keep_confirmed_and_plan_again(r) : code;
 }
 
 /* Recovers regions until none is left to recover. That may take several rounds: when logs are applied or nodes start
@@ -689,13 +693,13 @@ static int run_rounds(struct recovery *r)
     int code = begin_recovery(r);
     for (int round = 0; code == CLI_OK && round < ROUNDS_MAX; round++) {
         code = check_confirmed(r);
-        if (code == CLI_OK && r->plan.count == 0) {
+        if (code == CLI_OK && r->plan.count == 0) { /* nothing is left to recover */
             delete_old_replicas(r);
             return remove_lost_stores(r);
         }
         if (code == CLI_OK)
             code = wait_for_logs(r);
-        if (code == CLI_OK)
+        if (code == CLI_OK) /* wait_for_logs() may have made a new plan */
             code = check_confirmed(r);
         if (code == CLI_OK)
             code = carry_out(r);
@@ -732,7 +736,7 @@ static bool parse_lost(struct recovery *r, const char *text, int *code)
 
 static int run_recover(struct cli *cli, int argc, char **argv)
 {
-    struct recovery r = { .cli = cli, .fill = cli_given(cli, "create-empty") != NULL };
+    struct recovery r = { .cli = cli, .create_empty = cli_given(cli, "create-empty") != NULL };
     const char *lost = cli_given(cli, "lost");
     int code = CLI_OK;
     (void)argc, (void)argv;
@@ -743,14 +747,14 @@ static int run_recover(struct cli *cli, int argc, char **argv)
     code = find_stores(&r);
     if (code == CLI_OK)
         code = run_rounds(&r);
-    bool missing = r.plan.missing_count > 0;
+    bool keys_are_missing = r.plan.missing_count > 0;
     free_present_plan(&r);
     recover_plan_free(&r.confirmed);
     free_pages(r.confirmed_pages, r.confirmed_page_count);
     recover_stores_free(&r.stores);
     if (code == CLI_OK)
         fprintf(cli->err, "%s\n",
-                missing
+                keys_are_missing
                     ? "The lost stores are removed. Some keys are still missing: --create-empty "
                       "makes new regions for them."
                     : "The regions are back. flotilla region check shows when they have new "

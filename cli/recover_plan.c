@@ -31,7 +31,7 @@ struct ranges {
 };
 
 /* Returns the index of the first range that ends after the key. */
-static size_t seek(const struct ranges *r, struct bytes key)
+static size_t first_ending_after(const struct ranges *r, struct bytes key)
 {
     size_t low = 0, high = r->count;
     while (low < high) {
@@ -47,7 +47,7 @@ static size_t seek(const struct ranges *r, struct bytes key)
 /* Adds a range, which must not overlap with the others. `items` must have room for it. */
 static void add_range(struct ranges *r, struct bytes start, struct bytes end)
 {
-    size_t at = seek(r, start);
+    size_t at = first_ending_after(r, start);
     memmove(r->items + at + 1, r->items + at, (r->count - at) * sizeof *r->items);
     r->items[at] = (struct recover_range){ start, end };
     r->count++;
@@ -57,7 +57,7 @@ static void add_range(struct ranges *r, struct bytes start, struct bytes end)
 static bool first_gap(const struct ranges *r, struct bytes start, struct bytes end,
                       struct recover_range *ret)
 {
-    for (size_t i = seek(r, start); i < r->count; i++) {
+    for (size_t i = first_ending_after(r, start); i < r->count; i++) {
         const struct recover_range *have = &r->items[i];
         if (ends_before(end, have->start))
             break;
@@ -89,21 +89,21 @@ static bool has_replica(const struct group *g, uint64_t store)
     return false;
 }
 
-/* Returns true if more than half of the `n` voters are left. `stores`: the stores on which they are. If `n` is 0 there
- * is nothing to check: only a joint configuration has outgoing voters. */
-static bool has_majority(const struct group *g, const uint64_t *stores, unsigned n)
+/* Returns true if more than half of the voters are left. Without voters there is nothing to check: only a joint
+ * configuration has outgoing voters. */
+static bool has_majority(const struct group *g, const uint64_t *voter_stores, unsigned voter_count)
 {
-    unsigned alive = 0;
-    for (unsigned i = 0; i < n; i++)
-        alive += has_replica(g, stores[i]);
-    return n == 0 || alive > n / 2;
+    unsigned left = 0;
+    for (unsigned i = 0; i < voter_count; i++)
+        left += has_replica(g, voter_stores[i]);
+    return voter_count == 0 || left > voter_count / 2;
 }
 
 /* Returns true if the region has a majority, so that it has a leader or can elect one. The replicas may have different
  * configurations, because some lag behind. Only the newest configuration counts: a replica with an older one lacks
  * committed entries, so the others do not vote for it. A leader, which is the first replica of the group, proves a
  * majority only if `has_quorum` is set: one that has just lost its majority still leads for a moment. */
-static bool is_alive(const struct group *g)
+static bool region_has_majority(const struct group *g)
 {
     if (g->items[0].has_quorum)
         return true;
@@ -132,17 +132,17 @@ static int compare_replicas(const void *a, const void *b)
 }
 
 /* A region of which at least one replica is left. */
-struct known {
+struct known_region {
     const struct recover_replica *best; /* the first of `count` replicas of the region */
     size_t count;
-    bool alive; /* the region has a majority */
+    bool has_majority;
 };
 
 /* Sorts regions: the greatest version comes first. */
-static int compare_known(const void *a, const void *b)
+static int compare_newest_first(const void *a, const void *b)
 {
-    const struct recover_replica *x = ((const struct known *)a)->best,
-                                 *y = ((const struct known *)b)->best;
+    const struct recover_replica *x = ((const struct known_region *)a)->best,
+                                 *y = ((const struct known_region *)b)->best;
     if (x->version != y->version)
         return x->version > y->version ? -1 : 1;
     return (x->region > y->region) - (x->region < y->region);
@@ -150,25 +150,25 @@ static int compare_known(const void *a, const void *b)
 
 /* Groups the sorted replicas by region, and writes the regions to `ret`, the greatest version first. Returns their
  * number. Adds to plan->unsettled how many regions are about to elect or lose a leader. */
-static size_t find_regions(const struct recover_replica *replicas, size_t count, struct known *ret,
-                           struct recover_plan *plan)
+static size_t find_regions(const struct recover_replica *replicas, size_t count,
+                           struct known_region *ret, struct recover_plan *plan)
 {
     size_t n = 0;
     for (size_t i = 0; i < count;) {
         struct group g = { &replicas[i], 1 };
         while (i + g.count < count && g.items[g.count].region == g.items[0].region)
             g.count++;
-        ret[n] = (struct known){ g.items, g.count, is_alive(&g) };
+        ret[n] = (struct known_region){ g.items, g.count, region_has_majority(&g) };
         /* a region with a majority will soon have a leader, and a leader without a majority will soon step down */
-        plan->unsettled += ret[n].alive != ret[n].best->leads;
+        plan->unsettled += ret[n].has_majority != ret[n].best->leads;
         n++;
         i += g.count;
     }
-    qsort(ret, n, sizeof *ret, compare_known);
+    qsort(ret, n, sizeof *ret, compare_newest_first);
     return n;
 }
 
-static int compare_regions(const void *a, const void *b)
+static int compare_start_keys(const void *a, const void *b)
 {
     return bytes_compare(((const struct recover_region *)a)->start,
                          ((const struct recover_region *)b)->start);
@@ -177,32 +177,33 @@ static int compare_regions(const void *a, const void *b)
 /* Finds the parts of the region's range that no newer region has, and adds them to `covered`. If the region has no
  * majority, plans to recover each part: the first one keeps the region's id, each other one gets a new id. If a region
  * without a majority has no such part, adds its replicas to plan->old. */
-static void plan_region(const struct known *k, struct ranges *covered, uint64_t *next_id,
+static void plan_region(const struct known_region *k, struct ranges *covered, uint64_t *next_id,
                         struct recover_plan *plan)
 {
-    const struct recover_replica *r = k->best;
+    const struct recover_replica *best = k->best;
     struct recover_range part;
     bool has_first_part = false;
-    while (first_gap(covered, r->start, r->end, &part)) {
-        bool cut = bytes_compare(part.start, r->start) != 0 || compare_ends(part.end, r->end) != 0;
+    while (first_gap(covered, best->start, best->end, &part)) {
+        bool cut =
+            bytes_compare(part.start, best->start) != 0 || compare_ends(part.end, best->end) != 0;
         add_range(covered, part.start, part.end);
         /* a newer region has some of its keys, so this region will soon apply a split or a merge */
-        plan->unsettled += cut && k->alive;
-        if (!k->alive)
+        plan->unsettled += cut && k->has_majority;
+        if (!k->has_majority)
             plan->regions[plan->count++] =
-                (struct recover_region){ .from = r,
+                (struct recover_region){ .from = best,
                                          .is_new = has_first_part,
-                                         .region = has_first_part ? *next_id : r->region,
-                                         .store = r->store,
-                                         .peer = has_first_part ? *next_id + 1 : r->peer,
+                                         .region = has_first_part ? *next_id : best->region,
+                                         .store = best->store,
+                                         .peer = has_first_part ? *next_id + 1 : best->peer,
                                          .start = part.start,
                                          .end = part.end,
                                          .cut = cut };
-        *next_id += has_first_part ? 2 : 0;
+        *next_id += has_first_part ? 2 : 0; /* one id for the region, one for its peer */
         has_first_part = true;
     }
-    for (size_t i = 0; !has_first_part && !k->alive && i < k->count; i++)
-        plan->old[plan->old_count++] = &r[i];
+    for (size_t i = 0; !has_first_part && !k->has_majority && i < k->count; i++)
+        plan->old[plan->old_count++] = &best[i];
 }
 
 /* ---- Missing keys ------------------------------------------------------------------------- */
@@ -213,6 +214,7 @@ static void find_missing(struct ranges *covered, struct recover_plan *plan)
     static const uint8_t nothing[1];
     /* the search begins at the lowest key, "" */
     struct recover_range gap = { .end = bytes_from(nothing, 0) };
+    /* each further search begins where the last gap ends; a gap without an end key is the last one */
     while (gap.end.data != NULL && first_gap(covered, gap.end, (struct bytes){ 0 }, &gap)) {
         plan->missing[plan->missing_count++] = gap;
         add_range(covered, gap.start, gap.end);
@@ -253,7 +255,7 @@ void recover_plan_raise_epoch(struct recover_plan *plan, uint64_t known)
 }
 
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
-                       uint64_t fill, struct recover_plan *ret)
+                       uint64_t fill_store, struct recover_plan *ret)
 {
     *ret = (struct recover_plan){ 0 };
     for (size_t i = 0; i < count; i++) {
@@ -262,11 +264,11 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     }
     uint64_t next_id = first_unused_id(greatest_id, replicas, count);
     /* the start and end keys of all replicas cut the key space into fewer ranges than this */
-    size_t most = 2 * count + 2;
-    struct known *known = calloc(count + 1, sizeof *known);
-    struct ranges covered = { .items = calloc(most, sizeof *covered.items) };
-    ret->regions = calloc(most, sizeof *ret->regions);
-    ret->missing = calloc(most, sizeof *ret->missing);
+    size_t ranges_max = 2 * count + 2;
+    struct known_region *known = calloc(count + 1, sizeof *known);
+    struct ranges covered = { .items = calloc(ranges_max, sizeof *covered.items) };
+    ret->regions = calloc(ranges_max, sizeof *ret->regions);
+    ret->missing = calloc(ranges_max, sizeof *ret->missing);
     ret->old = calloc(count + 1, sizeof *ret->old);
     if (known == NULL || covered.items == NULL || ret->regions == NULL || ret->missing == NULL ||
         ret->old == NULL)
@@ -278,9 +280,9 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     find_missing(&covered, ret);
     /* the lowest keys are those of region 1 */
     ret->system_lost = ret->missing_count > 0 && ret->missing[0].start.len == 0;
-    if (fill != 0 && !ret->system_lost)
-        fill_missing(next_id, fill, ret);
-    qsort(ret->regions, ret->count, sizeof *ret->regions, compare_regions);
+    if (fill_store != 0 && !ret->system_lost)
+        fill_missing(next_id, fill_store, ret);
+    qsort(ret->regions, ret->count, sizeof *ret->regions, compare_start_keys);
     free(covered.items);
     free(known);
 }
@@ -316,41 +318,41 @@ static struct ranges keys_of(const struct recover_plan *plan)
 
 bool recover_plan_is_within(const struct recover_plan *plan, const struct recover_plan *confirmed)
 {
-    struct ranges now = keys_of(plan), before = keys_of(confirmed);
-    bool within = are_within(&now, &before) &&
+    struct ranges plan_keys = keys_of(plan), confirmed_keys = keys_of(confirmed);
+    bool within = are_within(&plan_keys, &confirmed_keys) &&
                   are_within(&(struct ranges){ plan->missing, plan->missing_count },
                              &(struct ranges){ confirmed->missing, confirmed->missing_count });
-    free(now.items);
-    free(before.items);
+    free(plan_keys.items);
+    free(confirmed_keys.items);
     return within;
 }
 
-static uint32_t add_u64(uint32_t crc, uint64_t x)
+static uint32_t crc_add_u64(uint32_t crc, uint64_t x)
 {
     return crc32c(crc, bytes_from(&x, sizeof x));
 }
 
 /* Adds a range to a checksum: both keys, each after its length. The length of the end key is counted from 1, because 0
  * stands for a range without an end key. */
-static uint32_t add_keys(uint32_t crc, struct bytes start, struct bytes end)
+static uint32_t crc_add_range(uint32_t crc, struct bytes start, struct bytes end)
 {
-    crc = crc32c(add_u64(crc, start.len), start);
-    return end.data == NULL ? add_u64(crc, 0) : crc32c(add_u64(crc, end.len + 1), end);
+    crc = crc32c(crc_add_u64(crc, start.len), start);
+    return end.data == NULL ? crc_add_u64(crc, 0) : crc32c(crc_add_u64(crc, end.len + 1), end);
 }
 
 uint32_t recover_plan_number(const struct recover_plan *plan, const uint64_t *lost,
                              size_t lost_count)
 {
-    uint32_t crc = add_u64(0, plan->epoch);
+    uint32_t crc = crc_add_u64(0, plan->epoch);
     for (size_t i = 0; i < lost_count; i++)
-        crc = add_u64(crc, lost[i]);
+        crc = crc_add_u64(crc, lost[i]);
     for (size_t i = 0; i < plan->count; i++) {
         const struct recover_region *r = &plan->regions[i];
-        crc = add_u64(add_u64(crc, r->region), r->store);
-        crc = add_u64(crc, r->from != NULL ? r->from->last : UINT64_MAX);
-        crc = add_keys(crc, r->start, r->end);
+        crc = crc_add_u64(crc_add_u64(crc, r->region), r->store);
+        crc = crc_add_u64(crc, r->from != NULL ? r->from->last : UINT64_MAX /* begins empty */);
+        crc = crc_add_range(crc, r->start, r->end);
     }
     for (size_t i = 0; i < plan->missing_count; i++)
-        crc = add_keys(crc, plan->missing[i].start, plan->missing[i].end);
+        crc = crc_add_range(crc, plan->missing[i].start, plan->missing[i].end);
     return crc;
 }

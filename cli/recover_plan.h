@@ -69,11 +69,11 @@ struct recover_plan {
 
 /* Makes a plan. `replicas`: all replicas on the stores that are left, at least one. This function sorts them, and they
  * must outlive the plan. `greatest_id`: the greatest id that any of these stores remembers (region_greatest_id()); 0:
- * not known. `fill`: the store that gets new, empty regions for the missing keys; 0: no such regions. Two
+ * not known. `fill_store`: the store that gets new, empty regions for the missing keys; 0: no such regions. Two
  * recoveries at the same time must pass the same store, or there would be two regions with the same keys. So choose it
  * by something that does not change, such as the lowest id. */
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
-                       uint64_t fill, struct recover_plan *ret);
+                       uint64_t fill_store, struct recover_plan *ret);
 /* Makes the plan's epoch greater than `known`, a `conf_ver` or `version`. recover_plan_make() does so for all replicas.
  * Call it for the regions that the placement driver knows too: they may have no replica left, and the placement driver
  * ignores a region unless its version is greater than that of the former region with its keys. */

@@ -5,7 +5,8 @@
 
 #include "base/test.h"
 
-/* Returns a replica whose region has voters on the stores 1, 2 and 3. `end` "": no end key. */
+/* Returns a replica whose region has voters on the stores 1, 2 and 3. `end` "": no end key. `last`: the index of
+ * its last log entry. */
 static struct recover_replica replica(uint64_t store, uint64_t region, uint64_t version,
                                       const char *start, const char *end, uint64_t last)
 {
@@ -32,24 +33,24 @@ static void check_region(const struct recover_region *r, uint64_t region, uint64
     CHECK(end[0] == 0 ? r->end.data == NULL : bytes_equal(r->end, BYTES(end)));
 }
 
-TEST(recover_plan_takes_the_longest_log)
+TEST(recover_plan_takes_the_most_advanced_log)
 {
     struct recover_plan p;
     struct recover_replica all[] = { replica(1, 1, 1, "", "", 50), replica(4, 1, 1, "", "", 40),
                                      replica(5, 1, 1, "", "", 60) };
     all[1].last_term = 6; /* a greater last term counts more than a greater last index */
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.count, 1);
-    check_region(&p.regions[0], 1, 4, "", "");
+    check_region(&p.regions[0], /* region */ 1, /* store */ 4, "", "");
     CHECK(p.unsettled == 0 && p.missing_count == 0 && p.epoch == UINT64_C(1) << 32);
     recover_plan_free(&p);
     /* the next recovery has greater epochs */
     all[0].conf_ver = UINT64_C(1) << 32;
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.epoch, UINT64_C(2) << 32);
-    recover_plan_raise_epoch(&p, 7);
+    recover_plan_raise_epoch(&p, 7); /* a lower epoch changes nothing */
     CHECK_EQ(p.epoch, UINT64_C(2) << 32);
-    recover_plan_raise_epoch(&p, p.epoch); /* that of a region without a replica */
+    recover_plan_raise_epoch(&p, p.epoch); /* as if a region without a replica had this epoch */
     CHECK_EQ(p.epoch, UINT64_C(3) << 32);
     recover_plan_free(&p);
 }
@@ -59,27 +60,28 @@ TEST(recover_plan_leaves_regions_alone_that_can_elect_a_leader)
     struct recover_plan p;
     struct recover_replica all[] = { replica(1, 1, 1, "", "66", 50), replica(2, 1, 1, "", "66", 40),
                                      replica(1, 7, 1, "66", "", 60) };
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.unsettled, 1); /* region 1 has two of three voters, and no leader yet */
     CHECK_EQ(p.count, 1);
     check_region(&p.regions[0], 7, 1, "66", "");
     recover_plan_free(&p);
+    /* region 1 has elected a leader */
     all[0].leads = true; /* recover_plan_make() has sorted `all`: region 1 comes first */
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.unsettled == 0 && p.count == 1);
     recover_plan_free(&p);
     /* region 7 still has its leader, which has just lost its followers */
     all[2].leads = true;
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.unsettled, 1);
     recover_plan_free(&p);
-    /* a joint configuration needs a majority of both halves */
+    /* A joint configuration needs a majority of both halves. Of the outgoing voters 2, 3 and 4, only 2 is left. */
     all[0] = replica(1, 1, 1, "", "66", 50), all[1] = replica(2, 1, 1, "", "66", 40);
     all[0].outgoing_count = all[1].outgoing_count = 3;
     for (unsigned i = 0; i < 3; i++)
         all[0].outgoing[i] = all[1].outgoing[i] = 2 + i;
     all[2] = replica(1, 7, 1, "66", "", 60);
-    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.unsettled == 0 && p.count == 2);
     recover_plan_free(&p);
 }
@@ -93,7 +95,7 @@ TEST(recover_plan_counts_only_the_newest_voters)
     struct recover_replica all[] = { replica(1, 1, 1, "", "", 50), replica(3, 1, 1, "", "", 40) };
     all[0].conf_ver = 6;
     all[0].voters[2] = 4;
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.unsettled == 0 && p.count == 1);
     check_region(&p.regions[0], 1, 1, "", "");
     recover_plan_free(&p);
@@ -106,12 +108,12 @@ TEST(recover_plan_does_not_wait_for_voters_without_rows)
 {
     struct recover_plan p;
     struct recover_replica all[] = { replica(3, 1, 3, "", "", 40), replica(4, 12, 4, "66", "", 9) };
-    all[1].leads = true;
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &p);
+    all[1].leads = true; /* at first this leader may still be about to step down */
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.unsettled, 1);
     recover_plan_free(&p);
     all[1].has_quorum = true; /* recover_plan_make() has sorted `all`: region 12 comes last */
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.unsettled == 0 && p.count == 1);
     check_region(&p.regions[0], 1, 3, "", "66");
     recover_plan_free(&p);
@@ -123,7 +125,7 @@ TEST(recover_plan_prefers_newer_regions)
     struct recover_plan p;
     struct recover_replica all[] = { replica(1, 1, 3, "", "", 50),
                                      replica(4, 12, 4, "66", "77", 9) };
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 1, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 1, &p);
     CHECK_EQ(p.count, 3);
     check_region(&p.regions[0], 1, 1, "", "66");
     CHECK(p.regions[0].cut && !p.regions[1].cut);
@@ -131,11 +133,12 @@ TEST(recover_plan_prefers_newer_regions)
     /* The keys from "77" on were in a third region, which is lost. The old replica of region 1 still has them. */
     CHECK_EQ(p.missing_count, 0);
     check_region(&p.regions[2], p.regions[2].region, 1, "77", "");
+    /* the new region gets an id above all that the replicas have */
     CHECK(p.regions[2].from->region == 1 && p.regions[2].is_new && p.regions[2].region > 2000);
     recover_plan_free(&p);
     /* a region that was merged into its left neighbour does not come back */
     all[0] = replica(1, 1, 7, "", "", 50), all[1] = replica(4, 12, 6, "66", "77", 9);
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.count, 1);
     check_region(&p.regions[0], 1, 1, "", "");
     CHECK(p.old_count == 1 && p.old[0]->region == 12);
@@ -145,25 +148,27 @@ TEST(recover_plan_prefers_newer_regions)
 /* A later plan must not recover or replace more keys than the user has confirmed. */
 TEST(recover_plan_is_compared_with_the_confirmed_one)
 {
-    struct recover_plan one, both;
+    struct recover_plan one_region, both_regions;
     struct recover_replica all[] = { replica(1, 1, 1, "", "66", 50),
                                      replica(1, 7, 1, "66", "", 60) },
                            later[] = { all[0], all[1], replica(2, 7, 1, "66", "", 60) };
     later[2].leads = true; /* region 7 has a majority */
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &both);
-    recover_plan_make(later, 3, /* greatest_id */ 0, /* fill */ 0, &one);
-    CHECK(one.count == 1 && both.count == 2);
-    CHECK(recover_plan_is_within(&one, &both) && !recover_plan_is_within(&both, &one));
-    recover_plan_free(&one);
-    recover_plan_free(&both);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &both_regions);
+    recover_plan_make(later, 3, /* greatest_id */ 0, /* fill_store */ 0, &one_region);
+    CHECK(one_region.count == 1 && both_regions.count == 2);
+    CHECK(recover_plan_is_within(&one_region, &both_regions) &&
+          !recover_plan_is_within(&both_regions, &one_region));
+    recover_plan_free(&one_region);
+    recover_plan_free(&both_regions);
     /* A replica that was to be recovered is gone. Its keys must not become an empty region instead. */
-    all[1].end = BYTES("77");
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 1, &both);
-    recover_plan_make(later, 1, /* greatest_id */ 0, /* fill */ 1, &one);
-    CHECK(one.missing_count == 1 && both.missing_count == 1);
-    CHECK(!recover_plan_is_within(&one, &both));
-    recover_plan_free(&one);
-    recover_plan_free(&both);
+    all[1].end = BYTES("77"); /* so that the confirmed plan has missing keys too, but fewer */
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 1, &both_regions);
+    recover_plan_make(later, /* only region 1 */ 1, /* greatest_id */ 0, /* fill_store */ 1,
+                      &one_region);
+    CHECK(one_region.missing_count == 1 && both_regions.missing_count == 1);
+    CHECK(!recover_plan_is_within(&one_region, &both_regions));
+    recover_plan_free(&one_region);
+    recover_plan_free(&both_regions);
 }
 
 /* A large cluster has 10,000 regions, and a recovery makes several plans. */
@@ -178,7 +183,7 @@ TEST(recover_plan_is_quick_with_many_regions)
     for (unsigned i = 0; i < REGIONS; i++) /* the keys ascend, versions and ids do not */
         all[i] = replica(1, 1 + i * 7919ul % REGIONS, 1 + i % 13, i == 0 ? "" : keys[i],
                          i + 1 == REGIONS ? "" : keys[i + 1], 50);
-    recover_plan_make(all, REGIONS, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, REGIONS, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.count == REGIONS && p.missing_count == 0 && p.unsettled == 0);
     CHECK(recover_plan_is_within(&p, &p));
     recover_plan_free(&p);
@@ -191,26 +196,28 @@ TEST(recover_plan_names_missing_keys)
     struct recover_plan p;
     struct recover_replica all[] = { replica(1, 1, 1, "", "11", 50),
                                      replica(1, 5, 1, "33", "44", 50) };
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 0, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.count == 2 && p.missing_count == 2 && !p.system_lost);
     CHECK_BYTES(p.missing[0].start, BYTES("11"));
     CHECK_BYTES(p.missing[0].end, BYTES("33"));
     CHECK_BYTES(p.missing[1].start, BYTES("44"));
     CHECK(p.missing[1].end.data == NULL);
-    uint32_t number = recover_plan_number(&p, &(uint64_t){ 2 }, 1);
+    uint32_t number = recover_plan_number(&p, /* lost */ &(uint64_t){ 2 }, 1);
     recover_plan_free(&p);
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 4, &p);
+    /* with a `fill_store`, the two missing ranges become new, empty regions */
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 4, &p);
     CHECK_EQ(p.count, 4);
-    CHECK(p.regions[1].from == NULL && p.regions[1].store == 4);   /* store `fill`, not store 1 */
+    CHECK(p.regions[1].from == NULL && p.regions[1].store == 4);   /* `fill_store`, not store 1 */
     CHECK(recover_plan_number(&p, &(uint64_t){ 2 }, 1) != number); /* the plan has changed */
     /* an earlier recovery has given this id to a peer, which is lost or removed now */
     uint64_t removed = p.regions[3].peer;
     recover_plan_free(&p);
-    recover_plan_make(all, 2, removed, /* fill */ 4, &p);
+    recover_plan_make(all, 2, /* greatest_id */ removed, /* fill_store */ 4, &p);
     CHECK(p.regions[1].region > removed && p.regions[3].region > removed);
     recover_plan_free(&p);
+    /* the lowest keys, which are those of the system, are missing */
     all[0].start = BYTES("00");
-    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill */ 1, &p);
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 1, &p);
     CHECK(p.system_lost);
     recover_plan_free(&p);
 }

@@ -40,19 +40,19 @@ static void add_store(struct recover_stores *s, uint64_t id, struct bytes addres
 
 uint64_t recover_stores_add(struct recover_stores *s, const struct value *list)
 {
-    uint64_t alive = 0;
+    uint64_t lost_but_connected = 0;
     for (size_t i = 0; i < list->count; i++) {
         const struct value *v = &list->items[i];
         uint64_t id = value_get_u64(v, "id", 0);
         bool lost = recover_stores_is_lost(s, id);
-        if (lost && alive == 0 && value_get_bool(v, "connected", false))
-            alive = id;
+        if (lost && lost_but_connected == 0 && value_get_bool(v, "connected", false))
+            lost_but_connected = id;
         if (!lost && !value_get_bool(v, "removed", false) && recover_stores_find(s, id) == NULL)
             add_store(s, id, value_get_bytes(v, "address", BYTES("")));
         for (size_t k = 0; lost && k < s->lost_count; k++)
             s->lost_known[k] = s->lost_known[k] || s->lost[k] == id;
     }
-    return alive;
+    return lost_but_connected;
 }
 
 void recover_stores_free(struct recover_stores *s)

@@ -20,9 +20,10 @@ TEST(recover_stores_has_all_that_are_left)
     struct value *list = value_new(VALUE_LIST);
     for (uint64_t id = STORES; id > 0; id--)
         add_store(list, id, /* connected */ id != 7, /* removed */ id == 9);
+    /* store 8 is named as lost, but is connected */
     CHECK_EQ(recover_stores_add(&s, list), 8);
     CHECK_EQ(recover_stores_add(&s, list), 8); /* the same list, from another node */
-    CHECK_EQ(s.count, STORES - 3);
+    CHECK_EQ(s.count, STORES - 3); /* without the lost stores 7 and 8, and the removed store 9 */
     CHECK_EQ(recover_stores_lowest(&s), 1);
     CHECK(s.lost_known[0] && s.lost_known[1] && recover_stores_find(&s, 7) == NULL);
     CHECK(recover_stores_find(&s, 700) != NULL && recover_stores_find(&s, 9) == NULL);

@@ -43,7 +43,7 @@ enum {
 
 /* A namespace that is being restored. */
 struct target {
-    uint32_t from, id;                 /* its numbers in the backup and in the cluster */
+    uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
     bool continued;                    /* an earlier attempt has created it */
     char name[65], temporary_name[65]; /* its final and its temporary name */
     const struct backup_namespace *source;
@@ -56,11 +56,11 @@ struct batch {
     uint32_t rows;
     /* versions[i]: the version of row `i`, if it is a versioned key in "default"; else 0 */
     uint64_t versions[BATCH_ROWS];
-    uint64_t first;      /* sequence number of its first row */
-    uint64_t answered;   /* all rows with lower sequence numbers have been answered */
-    bool busy;           /* it was sent and has no result yet, or waits to be sent again */
-    bool again;          /* wait_briefly() sends it again, because its result is unknown */
-    uint64_t first_sent; /* in ms, on the clock of progress_now() */
+    uint64_t first_number; /* sequence number of its first row */
+    uint64_t answered;     /* all rows with lower sequence numbers have been answered */
+    bool busy;             /* it was sent and has no result yet, or waits to be sent again */
+    bool again;            /* wait_briefly() sends it again, because its result is unknown */
+    uint64_t first_sent;   /* in ms, on the clock of progress_now() */
 };
 
 struct restore {
@@ -92,7 +92,7 @@ struct restore {
     uint64_t last_number;
     uint64_t rows; /* number of rows that are stored */
     /* number of versioned keys of "default" that were deleted in this cluster, and stay deleted */
-    uint64_t deleted;
+    uint64_t stay_deleted;
     int code;
     struct progress progress;
 };
@@ -203,7 +203,7 @@ static void set_mark(struct restore *r, const char *state)
 static void stop_if_replaced(struct restore *r)
 {
     uint64_t began = progress_now(), now = began;
-    int rc = FLOTILLA_UNAVAILABLE;
+    int rc = FLOTILLA_UNAVAILABLE; /* so that the loop makes its first try */
     if (r->marked == NULL || r->all_written || now - r->mark_checked < MARK_CHECK_MS)
         return;
     while ((rc == FLOTILLA_UNAVAILABLE || rc == FLOTILLA_DEADLINE_EXCEEDED) && may_continue(r) &&
@@ -228,7 +228,7 @@ static void stop_if_replaced(struct restore *r)
 static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
 
 /* Sends a batch, for the first time or again. */
-static void send(struct batch *b)
+static void send_batch(struct batch *b)
 {
     struct restore *r = b->restore;
     struct flotilla_error error;
@@ -239,10 +239,10 @@ static void send(struct batch *b)
 }
 
 struct outcome {
-    uint32_t count; /* number of results */
-    uint64_t fault; /* the first code that is not OK; 0: there is none */
-    /* number of keys of "default" that stay deleted: their results have a newer version than the backup */
-    uint32_t newer;
+    uint32_t count;       /* number of results */
+    uint64_t first_error; /* the first code that is not OK; 0: there is none */
+    /* number of keys of "default" whose results have a newer version than the backup */
+    uint32_t stay_deleted;
 };
 
 /* Reads a BatchResponse. Each field 2 is the CommandResult of one row: its field 1 is a Status, its field 2 the version
@@ -250,17 +250,18 @@ struct outcome {
 static struct outcome read_outcome(const struct batch *b, struct bytes in)
 {
     struct outcome ret = { 0 };
-    struct pb_field f, g, h;
-    while (pb_next(&in, &f)) {
-        if (f.number != 2 || f.type != PB_BYTES)
+    struct pb_field result, field, status;
+    while (pb_next(&in, &result)) {
+        if (result.number != 2 || result.type != PB_BYTES)
             continue;
-        uint64_t wanted = ret.count < b->rows ? b->versions[ret.count] : 0;
+        uint64_t backup_version = ret.count < b->rows ? b->versions[ret.count] : 0;
         ret.count++;
-        while (pb_next(&f.bytes, &g)) {
-            ret.newer += g.number == 2 && wanted != 0 && g.value > wanted;
-            while (g.number == 1 && g.type == PB_BYTES && pb_next(&g.bytes, &h))
-                if (h.number == 1 && ret.fault == 0)
-                    ret.fault = h.value;
+        while (pb_next(&result.bytes, &field)) {
+            ret.stay_deleted +=
+                field.number == 2 && backup_version != 0 && field.value > backup_version;
+            while (field.number == 1 && field.type == PB_BYTES && pb_next(&field.bytes, &status))
+                if (status.number == 1 && ret.first_error == 0)
+                    ret.first_error = status.value;
         }
     }
     return ret;
@@ -268,7 +269,7 @@ static struct outcome read_outcome(const struct batch *b, struct bytes in)
 
 /* Raises r->last_number to the cluster's clock, field 3 (`hlc`) of a BatchResponse. Low sequence numbers are a risk: a
  * region that remembers too many clients forgets those with the lowest numbers, and then refuses their writes. */
-static void follow_clock(struct restore *r, struct bytes in)
+static void raise_number_to_clock(struct restore *r, struct bytes in)
 {
     struct pb_field f;
     while (pb_next(&in, &f))
@@ -293,19 +294,19 @@ static void batch_done(void *user, int code, const char *message, struct flotill
     }
     if (code == FLOTILLA_OK)
         outcome = read_outcome(b, bytes_from(body.data, body.len));
-    if (code != FLOTILLA_OK || outcome.fault != 0 || outcome.count != b->rows) {
+    if (code != FLOTILLA_OK || outcome.first_error != 0 || outcome.count != b->rows) {
         struct flotilla_error error = { .code = code != FLOTILLA_OK ? code : FLOTILLA_INTERNAL };
         if (code != FLOTILLA_OK)
             snprintf(error.message, sizeof error.message, "%s", message);
         else
             snprintf(error.message, sizeof error.message, "a row was refused: %s",
-                     flotilla_code_name((int)outcome.fault));
+                     flotilla_code_name((int)outcome.first_error));
         if (r->code == CLI_OK)
             r->code = cli_error(r->cli, &error);
         return;
     }
-    r->deleted += outcome.newer;
-    follow_clock(r, bytes_from(body.data, body.len));
+    r->stay_deleted += outcome.stay_deleted;
+    raise_number_to_clock(r, bytes_from(body.data, body.len));
     r->rows += b->rows;
     b->rows = 0;
     buf_clear(&b->body);
@@ -322,13 +323,13 @@ static void wait_briefly(struct restore *r)
             continue;
         b->again = b->busy = false;
         if (may_continue(r))
-            send(b);
+            send_batch(b);
     }
     progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
 }
 
 /* Sends the batch that is being filled, if it has rows. */
-static void send_batch(struct restore *r)
+static void send_filling_batch(struct restore *r)
 {
     struct batch *b = r->filling;
     if (b == NULL || b->rows == 0)
@@ -337,7 +338,7 @@ static void send_batch(struct restore *r)
     if (!may_continue(r))
         return;
     b->first_sent = progress_now();
-    send(b);
+    send_batch(b);
     r->filling = NULL;
     flotilla_process(r->cli->db);
 }
@@ -346,10 +347,10 @@ static void send_batch(struct restore *r)
 static void number_batch(struct restore *r)
 {
     struct batch *b = r->filling;
-    b->first = b->answered = r->last_number + 1;
+    b->first_number = b->answered = r->last_number + 1;
     for (int i = 0; i < WRITES; i++)
-        if (r->batches[i].busy && r->batches[i].first < b->answered)
-            b->answered = r->batches[i].first;
+        if (r->batches[i].busy && r->batches[i].first_number < b->answered)
+            b->answered = r->batches[i].first_number;
 }
 
 /* Returns a batch to fill, and waits for one if necessary. NULL: the restore has to end. */
@@ -367,27 +368,27 @@ static struct batch *next_batch(struct restore *r)
     return may_continue(r) ? r->filling : NULL;
 }
 
-/* Returns the target of the backup's namespace `from`. NULL: this namespace is not restored. */
-static const struct target *target_of(const struct restore *r, uint32_t from)
+/* Returns the target of the backup's namespace `source_id`. NULL: this namespace is not restored. */
+static const struct target *target_of(const struct restore *r, uint32_t source_id)
 {
     for (size_t i = 0; i < r->target_count; i++)
-        if (r->targets[i].from == from)
+        if (r->targets[i].source_id == source_id)
             return &r->targets[i];
     return NULL;
 }
 
 /* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
- * (field 12). */
+ * (field 12). Their fields: context 1, namespace 2, key 3; then value 4, or version 4, value 5, deleted 6. */
 static void add_row(struct restore *r, const struct backup_row *row, const struct target *t)
 {
-    enum { CONTEXT = 3 * 9 }; /* size of the Context below */
+    enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
     bool raw = row->kind == BACKUP_RAW;
     struct batch *b = r->filling;
     struct buf *to = &r->row;
     buf_clear(to);
     r->last_number++;
     if (raw) { /* Context: client_id, seq, answered */
-        pb_append_head(to, 1, CONTEXT);
+        pb_append_head(to, 1, CONTEXT_BYTES);
         pb_append_fixed64(to, 8, r->client);
         pb_append_fixed64(to, 9, r->last_number);
         pb_append_fixed64(to, 10, b->answered);
@@ -417,7 +418,7 @@ static void write_rows(struct restore *r, struct bytes rows)
             continue;
         add_row(r, &row, t);
         if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
-            send_batch(r);
+            send_filling_batch(r);
     }
     progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
 }
@@ -444,7 +445,7 @@ static void copy_rows(struct restore *r)
             write_rows(r, rows);
     }
     if (may_continue(r))
-        send_batch(r);
+        send_filling_batch(r);
     while (may_continue(r) && is_writing(r))
         wait_briefly(r);
 }
@@ -455,7 +456,7 @@ static void copy_rows(struct restore *r)
 static void set_temporary_name(struct target *t, uint64_t backup)
 {
     char text[128];
-    snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->from, t->name);
+    snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
     struct digest d = digest_of(BYTES(text));
     snprintf(t->temporary_name, sizeof t->temporary_name, "restoring-%.45s-%02x%02x%02x%02x",
              t->name, d.bytes[0], d.bytes[1], d.bytes[2], d.bytes[3]);
@@ -490,7 +491,7 @@ static void choose_targets(struct restore *r)
         if (r->cli->namespace_given && !bytes_equal(ns->name, BYTES(r->cli->namespace_name)))
             continue;
         struct target *t = &r->targets[r->target_count++];
-        t->from = ns->id;
+        t->source_id = ns->id;
         t->source = ns;
         snprintf(t->name, sizeof t->name, "%.*s", as != NULL ? (int)strlen(as) : (int)ns->name.len,
                  as != NULL ? as : (const char *)ns->name.data);
@@ -516,7 +517,7 @@ static bool default_has_rows(struct restore *r)
     struct flotilla_error error;
     struct flotilla_row row;
     bool any = false;
-    for (int cas = 0; cas < 2 && !any && r->code == CLI_OK; cas++) {
+    for (int cas = 0; cas < 2 && !any && r->code == CLI_OK; cas++) { /* raw keys, then versioned */
         struct flotilla_scan *scan;
         if ((cas ? flotilla_cas_scan : flotilla_scan)(r->cli->db, FLOTILLA_NAMESPACE, NULL, &scan,
                                                       &error) != FLOTILLA_OK) {
@@ -543,16 +544,16 @@ static bool read_mark(struct restore *r)
         r->code = cli_error(r->cli, &r->request.error);
         return false;
     }
-    bool same = strncmp(mark, r->backup_id, strlen(r->backup_id)) == 0;
-    if (mark[0] != '\0' && !same)
+    bool is_this_backup = strncmp(mark, r->backup_id, strlen(r->backup_id)) == 0;
+    if (mark[0] != '\0' && !is_this_backup)
         r->code = cli_fail(r->cli, CLI_NO,
                            "another backup was partly restored into the namespace \"default\": "
                            "finish that restore first");
-    r->all_written = same && strstr(mark, ALL_WRITTEN) != NULL;
+    r->all_written = is_this_backup && strstr(mark, ALL_WRITTEN) != NULL;
     const char *ids = strrchr(mark, '('); /* the mark of an earlier build lacks the second id */
-    if (same && ids != NULL && sscanf(ids, "(%*16s %16" SCNx64 ")", &client) == 1)
+    if (is_this_backup && ids != NULL && sscanf(ids, "(%*16s %16" SCNx64 ")", &client) == 1)
         r->client = client;
-    return same;
+    return is_this_backup;
 }
 
 /* Sets the mark of this restore, and waits for two seconds. In this time every other restore that still runs reads the
@@ -570,7 +571,7 @@ static void take_over(struct restore *r)
 
 /* For a restore without "default": sets the mark in another namespace. If an earlier attempt has created that
  * namespace, takes over from it, even if there is no mark yet: the attempt may have begun a moment ago. */
-static void mark_other(struct restore *r)
+static void mark_without_default(struct restore *r)
 {
     if (r->marked->continued)
         (void)read_mark(r);
@@ -607,13 +608,13 @@ static const struct flotilla_namespace *find_namespace(const struct flotilla_nam
 static void create_namespace(struct restore *r, struct target *t)
 {
     struct value arguments = { 0 }, *answer = NULL;
-    bool merges = bytes_equal(t->source->mode, BYTES("eventual"));
+    bool eventual = bytes_equal(t->source->mode, BYTES("eventual"));
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), t->temporary_name);
     value_put_bytes(value_set(&arguments, "mode"), t->source->mode);
     value_put_bool(value_set(&arguments, "restoring"), true);
     if (t->source->function.len > 0)
-        value_put_bytes(value_set(&arguments, merges ? "merge" : "shard"), t->source->function);
+        value_put_bytes(value_set(&arguments, eventual ? "merge" : "shard"), t->source->function);
     if (t->source->replicas != 0)
         value_put_u64(value_set(&arguments, "replicas"), t->source->replicas);
     r->code = admin_call(r->cli, "namespace.create", &arguments, &answer);
@@ -673,8 +674,7 @@ static void prepare_namespaces(struct restore *r)
         return;
     }
     print_unfinished(r);
-    /* an earlier attempt has begun to restore "default" */
-    bool marked = r->code == CLI_OK && r->has_default && read_mark(r);
+    bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
     for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)
         if (!is_default(&r->targets[i]) && find_namespace(all, count, r->targets[i].name) != NULL)
             r->code = cli_fail(r->cli, CLI_NO,
@@ -682,27 +682,27 @@ static void prepare_namespaces(struct restore *r)
                                "--namespace %.*s --as NEW",
                                r->targets[i].name, (int)r->targets[i].source->name.len,
                                (const char *)r->targets[i].source->name.data);
-    if (r->code == CLI_OK && r->has_default && !marked)
+    if (r->code == CLI_OK && r->has_default && !continues_default)
         begin_default(r);
-    else if (r->code == CLI_OK && marked && !r->all_written)
+    else if (r->code == CLI_OK && continues_default && !r->all_written)
         take_over(r);
     for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++) {
         struct target *t = &r->targets[i];
-        const struct flotilla_namespace *have = find_namespace(all, count, t->temporary_name);
-        if (have == NULL && r->all_written)
-            have = find_namespace(all, count, t->name); /* already has its final name */
+        const struct flotilla_namespace *existing = find_namespace(all, count, t->temporary_name);
+        if (existing == NULL && r->all_written)
+            existing = find_namespace(all, count, t->name); /* already has its final name */
         if (is_default(t)) {
             set_replicas(r, t, t->name);
-        } else if (have != NULL) {
-            t->id = have->id;
+        } else if (existing != NULL) {
+            t->id = existing->id;
             t->continued = true;
-            set_replicas(r, t, have->name);
+            set_replicas(r, t, existing->name);
         } else {
             create_namespace(r, t);
         }
     }
     if (r->code == CLI_OK && r->marked != NULL && !r->has_default)
-        mark_other(r);
+        mark_without_default(r);
     flotilla_free(all);
 }
 
@@ -724,7 +724,7 @@ static bool finish(struct restore *r)
     if (!may_continue(r))
         return false;
     if (r->has_default && r->target_count > 1)
-        set_mark(r, ALL_WRITTEN);
+        set_mark(r, ALL_WRITTEN); /* tells a repeated restore to accept the final names */
     for (size_t i = 0; i < r->target_count; i++) {
         const struct target *t = &r->targets[i];
         struct bytes name = BYTES(t->name), temporary_name = BYTES(t->temporary_name);
@@ -733,7 +733,7 @@ static bool finish(struct restore *r)
         /* an earlier attempt with --namespace may have set its mark in another namespace than this attempt */
         if (r->code == CLI_OK && has_raw_keys(t) && (t == r->marked || t->continued))
             remove_mark(r, t);
-        pb_append_head(&body, 1,
+        pb_append_head(&body, 1, /* RestoreEndRequest.namespaces */
                        pb_u64_size(1, t->id) + pb_bytes_size(2, name.len) +
                            pb_bytes_size(3, temporary_name.len));
         pb_append_u64(&body, 1, t->id);
@@ -814,12 +814,12 @@ static void restore(struct restore *r)
     end_requests(r);
     if (r->code != CLI_OK)
         remove_late_mark(r);
-    if (r->code == CLI_OK && r->deleted > 0)
+    if (r->code == CLI_OK && r->stay_deleted > 0)
         r->code = cli_fail(
             r->cli, CLI_NO,
             "%" PRIu64 " versioned keys of \"default\" were deleted in this cluster, and stay so: "
             "restore them under another name, with --namespace default --as NEW",
-            r->deleted);
+            r->stay_deleted);
 }
 
 /* Runs `flotilla restore` with --users or --scripts, which restores no namespaces. */

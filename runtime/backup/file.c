@@ -10,9 +10,9 @@
 #include "base/pb.h"
 
 enum {
-    HEADER = 36,      /* bytes of a block's header */
-    CHECKSUM_AT = 32, /* offset of the checksum in it */
-    LEVEL = 1,        /* of the compression */
+    HEADER_BYTES = 36, /* of a block */
+    CHECKSUM_AT = 32,  /* offset of the checksum in the header */
+    COMPRESSION_LEVEL = 1,
 };
 static const uint8_t magic[4] = { 'F', 'K', 'B', '1' };
 enum block_kind { BLOCK_HEAD = 1, BLOCK_ROWS = 2, BLOCK_END = 3, BLOCK_SUMS = 4 };
@@ -31,7 +31,7 @@ struct contents {
     struct backup_head head;             /* its texts point into `texts` */
     struct backup_namespace *namespaces; /* those of the head, with their numbers of rows */
     struct buf texts;
-    size_t last; /* index of the namespace of the last row */
+    size_t last_namespace; /* index of the namespace of the last row */
     uint64_t rows;
     struct digest_state digest; /* of all bytes so far */
 };
@@ -48,6 +48,7 @@ static struct bytes copy_text(struct buf *texts, struct bytes text)
 /* Copies the head with all its texts, and begins the digest of the file. */
 static void contents_copy(struct contents *c, const struct backup_head *head)
 {
+    /* 1 more, so that `texts` has memory even if all texts are empty */
     size_t size = 1 + head->cluster.len + head->program.len + head->sums_key.len +
                   head->changed.len + head->users.len + head->scripts.len;
     for (size_t i = 0; i < head->namespace_count; i++)
@@ -85,11 +86,11 @@ static void contents_free(struct contents *c)
  * the search begins with that one. */
 static struct backup_namespace *find_namespace(struct contents *c, uint32_t id)
 {
-    if (c->last < c->head.namespace_count && c->namespaces[c->last].id == id)
-        return &c->namespaces[c->last];
-    for (c->last = 0; c->last < c->head.namespace_count; c->last++)
-        if (c->namespaces[c->last].id == id)
-            return &c->namespaces[c->last];
+    if (c->last_namespace < c->head.namespace_count && c->namespaces[c->last_namespace].id == id)
+        return &c->namespaces[c->last_namespace];
+    for (c->last_namespace = 0; c->last_namespace < c->head.namespace_count; c->last_namespace++)
+        if (c->namespaces[c->last_namespace].id == id)
+            return &c->namespaces[c->last_namespace];
     return NULL;
 }
 
@@ -157,6 +158,7 @@ static bool is_increment_sound(const struct backup_head *head)
            head->since_stamp < head->stamp && head->sums_key.len > 0;
 }
 
+/* Reads a namespace of the head; its texts point into `in`. False: it is malformed. */
 static bool take_namespace(struct bytes in, struct backup_namespace *ret)
 {
     struct pb_field f;
@@ -220,6 +222,7 @@ static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
             e, ERR_UPGRADE_REQUIRED,
             "the backup has format %llu, and this program knows only %d: use a later one",
             (unsigned long long)format, (int)BACKUP_FORMAT);
+    /* format 1 has no checksums of rows, and so no key for them */
     bool sound = in.len == 0 && format != 0 && is_increment_sound(ret) &&
                  ret->sums_key.len == (format == 1 ? 0 : BACKUP_SUMS_KEY);
     return sound ? ERR_OK : err_set(e, ERR_CORRUPTION, "the head is malformed");
@@ -266,11 +269,11 @@ static err_t write_block(struct backup_writer *w, enum block_kind kind, struct b
     assert(content.len <= BACKUP_BLOCK_MAX && !w->failed);
     w->failed = true; /* until the block is written */
     buf_clear(&w->block);
-    uint8_t *block = buf_reserve(&w->block, HEADER + bound);
+    uint8_t *block = buf_reserve(&w->block, HEADER_BYTES + bound);
     if (block == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a block of %zu bytes", bound);
-    size_t len =
-        ZSTD_compressCCtx(w->zstd, block + HEADER, bound, content.data, content.len, LEVEL);
+    size_t len = ZSTD_compressCCtx(w->zstd, block + HEADER_BYTES, bound, content.data, content.len,
+                                   COMPRESSION_LEVEL);
     if (ZSTD_isError(len))
         return err_set(e, ERR_INTERNAL, "zstd: %s", ZSTD_getErrorName(len));
     uint8_t *at = block;
@@ -280,8 +283,8 @@ static err_t write_block(struct backup_writer *w, enum block_kind kind, struct b
     put_u32(&at, w->number);
     put_u32(&at, (uint32_t)content.len);
     put_u64(&at, len);
-    put_u32(&at, 0);
-    struct bytes whole = bytes_from(block, HEADER + len);
+    put_u32(&at, 0); /* the checksum, which is computed with zeros in its place */
+    struct bytes whole = bytes_from(block, HEADER_BYTES + len);
     store_u32(block + CHECKSUM_AT, crc32c(0, whole));
     err_t rc = w->write(w->user, whole, e);
     if (rc != ERR_OK)
@@ -385,7 +388,7 @@ static err_t read_bytes(struct backup_reader *r, size_t len, size_t *got, struct
     return ERR_OK;
 }
 
-static err_t ends_early(const struct backup_reader *r, struct err *e)
+static err_t truncated_error(const struct backup_reader *r, struct err *e)
 {
     return err_set(
         e, ERR_DATA_LOSS,
@@ -395,30 +398,32 @@ static err_t ends_early(const struct backup_reader *r, struct err *e)
 
 struct header {
     enum block_kind kind;
-    size_t raw, len; /* bytes of the content: decompressed, and as it is in the file */
+    size_t raw_len, len; /* bytes of the content: decompressed, and as it is in the file */
 };
 
 /* Decodes and checks the header at the beginning of r->block. */
 static err_t take_header(const struct backup_reader *r, struct header *ret, struct err *e)
 {
-    struct bytes in = buf_bytes(&r->block), begin;
-    uint32_t kind = 0, number = 0, raw = 0;
+    struct bytes in = buf_bytes(&r->block), found_magic;
+    uint32_t kind = 0, number = 0, raw_len = 0;
     uint64_t id = 0, len = 0;
-    bool whole = take_bytes(&in, sizeof magic, &begin) && take_u32(&in, &kind) &&
-                 take_u64(&in, &id) && take_u32(&in, &number) && take_u32(&in, &raw) &&
+    bool whole = take_bytes(&in, sizeof magic, &found_magic) && take_u32(&in, &kind) &&
+                 take_u64(&in, &id) && take_u32(&in, &number) && take_u32(&in, &raw_len) &&
                  take_u64(&in, &len);
     assert(whole);
     (void)whole;
-    if (!r->has_head && memcmp(begin.data, magic, sizeof magic) != 0)
+    if (!r->has_head && memcmp(found_magic.data, magic, sizeof magic) != 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "this is no backup of flotilla backup create");
-    bool first = r->number == 0;
-    bool is_next_block = number == r->number && (first || id == r->contents.head.id);
-    bool has_good_kind = kind >= BLOCK_HEAD && kind <= BLOCK_SUMS && (kind == BLOCK_HEAD) == first;
-    bool fits = raw <= BACKUP_BLOCK_MAX && len <= ZSTD_compressBound(BACKUP_BLOCK_MAX);
-    if (memcmp(begin.data, magic, sizeof magic) != 0 || !is_next_block || !has_good_kind || !fits)
+    bool is_first = r->number == 0;
+    bool is_next_block = number == r->number && (is_first || id == r->contents.head.id);
+    bool has_good_kind =
+        kind >= BLOCK_HEAD && kind <= BLOCK_SUMS && (kind == BLOCK_HEAD) == is_first;
+    bool fits = raw_len <= BACKUP_BLOCK_MAX && len <= ZSTD_compressBound(BACKUP_BLOCK_MAX);
+    if (memcmp(found_magic.data, magic, sizeof magic) != 0 || !is_next_block || !has_good_kind ||
+        !fits)
         return err_set(e, ERR_CORRUPTION, "the file is damaged: no valid block begins at byte %llu",
                        (unsigned long long)r->bytes);
-    *ret = (struct header){ (enum block_kind)kind, raw, (size_t)len };
+    *ret = (struct header){ (enum block_kind)kind, raw_len, (size_t)len };
     return ERR_OK;
 }
 
@@ -427,15 +432,16 @@ static err_t unpack(struct backup_reader *r, const struct header *h, struct err 
 {
     struct bytes block = buf_bytes(&r->block);
     uint32_t checksum = load_u32(block.data + CHECKSUM_AT);
-    store_u32(r->block.data + CHECKSUM_AT, 0);
+    store_u32(r->block.data + CHECKSUM_AT, 0); /* as it was when the writer computed it */
     bool sound = crc32c(0, block) == checksum;
-    store_u32(r->block.data + CHECKSUM_AT, checksum);
+    store_u32(r->block.data + CHECKSUM_AT, checksum); /* the digest of the file includes it */
     buf_clear(&r->content);
-    uint8_t *to = buf_reserve(&r->content, h->raw + 1);
+    uint8_t *to = buf_reserve(&r->content, h->raw_len + 1);
     if (to == NULL)
-        return err_set(e, ERR_NOMEM, "no memory for a block of %zu bytes", h->raw);
-    size_t len = sound ? ZSTD_decompressDCtx(r->zstd, to, h->raw, block.data + HEADER, h->len) : 0;
-    if (!sound || ZSTD_isError(len) || len != h->raw)
+        return err_set(e, ERR_NOMEM, "no memory for a block of %zu bytes", h->raw_len);
+    size_t len =
+        sound ? ZSTD_decompressDCtx(r->zstd, to, h->raw_len, block.data + HEADER_BYTES, h->len) : 0;
+    if (!sound || ZSTD_isError(len) || len != h->raw_len)
         return err_set(e, ERR_CORRUPTION,
                        "the file is damaged: the block at byte %llu has a wrong checksum",
                        (unsigned long long)r->bytes);
@@ -448,25 +454,25 @@ static err_t read_block(struct backup_reader *r, struct header *ret, struct err 
 {
     size_t got;
     buf_clear(&r->block);
-    err_t rc = read_bytes(r, HEADER, &got, e);
-    if (rc == ERR_OK && got < HEADER) {
+    err_t rc = read_bytes(r, HEADER_BYTES, &got, e);
+    if (rc == ERR_OK && got < HEADER_BYTES) {
         /* a file that begins as a backup does was cut off; any other one is no backup */
-        bool begins = got >= sizeof magic && memcmp(r->block.data, magic, sizeof magic) == 0;
-        return r->has_head || begins ? ends_early(r, e)
-                                     : err_set(e, ERR_INVALID_ARGUMENT,
-                                               "this is no backup of flotilla backup create");
+        bool has_magic = got >= sizeof magic && memcmp(r->block.data, magic, sizeof magic) == 0;
+        return r->has_head || has_magic ? truncated_error(r, e)
+                                        : err_set(e, ERR_INVALID_ARGUMENT,
+                                                  "this is no backup of flotilla backup create");
     }
     if (rc == ERR_OK)
         rc = take_header(r, ret, e);
     if (rc == ERR_OK)
         rc = read_bytes(r, ret->len, &got, e);
     if (rc == ERR_OK && got < ret->len)
-        return ends_early(r, e);
+        return truncated_error(r, e);
     return rc == ERR_OK ? unpack(r, ret, e) : rc;
 }
 
 /* Adds the block that was read to the digest and the totals. */
-static void count_block(struct backup_reader *r)
+static void finish_block(struct backup_reader *r)
 {
     digest_add(&r->contents.digest, buf_bytes(&r->block));
     r->bytes += r->block.len;
@@ -486,7 +492,7 @@ static err_t read_head(struct backup_reader *r, struct err *e)
         head.id = load_u64(r->block.data + 8); /* `backup` in the block's header (file.h) */
         contents_copy(&r->contents, &head);
         r->has_head = true;
-        count_block(r);
+        finish_block(r);
     }
     free(namespaces);
     return rc;
@@ -523,7 +529,7 @@ static err_t check_end(struct backup_reader *r, struct err *e)
     if (!same)
         return err_set(e, ERR_CORRUPTION,
                        "the file is damaged: its last block does not fit the others");
-    count_block(r);
+    finish_block(r);
     buf_clear(&r->block);
     err_t rc = read_bytes(r, 1, &got, e);
     return rc != ERR_OK || got == 0
@@ -540,7 +546,7 @@ static err_t read_sums(struct backup_reader *r, struct header *ret, struct err *
     buf_free(&r->sums);
     r->sums = r->content;
     r->content = (struct buf){ 0 };
-    count_block(r);
+    finish_block(r);
     err_t rc = read_block(r, ret, e);
     return rc != ERR_OK || ret->kind == BLOCK_END
                ? rc
@@ -551,6 +557,7 @@ err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
 {
     struct header h;
     err_t rc = read_block(r, &h, e);
+    /* in a file with a key for checksums, END comes only after SUMS, and read_sums() reads it into `h` */
     if (rc == ERR_OK && h.kind == BLOCK_SUMS)
         rc = read_sums(r, &h, e);
     else if (rc == ERR_OK && h.kind == BLOCK_END && r->contents.head.sums_key.len > 0)
@@ -560,7 +567,7 @@ err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
     *end = h.kind == BLOCK_END;
     if (*end)
         return check_end(r, e);
-    count_block(r);
+    finish_block(r);
     *rows = buf_bytes(&r->content);
     return count_rows(&r->contents, *rows, e);
 }

@@ -19,7 +19,7 @@ static err_t write_to(void *user, struct bytes bytes, struct err *e)
 
 struct source {
     struct bytes left;
-    size_t most; /* the most bytes that one read returns; 0: no limit */
+    size_t read_max; /* the most bytes that one read returns; 0: no limit */
 };
 
 static err_t read_from(void *user, void *to, size_t len, size_t *got, struct err *e)
@@ -27,8 +27,8 @@ static err_t read_from(void *user, void *to, size_t len, size_t *got, struct err
     struct source *s = user;
     (void)e;
     *got = len < s->left.len ? len : s->left.len;
-    if (s->most != 0 && *got > s->most)
-        *got = s->most;
+    if (s->read_max != 0 && *got > s->read_max)
+        *got = s->read_max;
     if (*got > 0)
         memcpy(to, s->left.data, *got);
     s->left = bytes_from(s->left.data + *got, s->left.len - *got);
@@ -45,14 +45,14 @@ static const struct backup_namespace namespaces[] = {
       .function = { (const uint8_t *)"return f", 8 } },
 };
 
-static void put(struct buf *rows, enum backup_row_kind kind, uint32_t ns, const char *key,
-                const char *value, uint64_t version)
+static void put_row(struct buf *rows, enum backup_row_kind kind, uint32_t ns, const char *key,
+                    const char *value, uint64_t version)
 {
     struct backup_row row = { kind, ns, version, BYTES(key), BYTES(value) };
     CHECK_EQ(backup_row_put(rows, &row), ERR_OK);
 }
 
-enum { BLOCKS = 3 };
+enum { BLOCKS = 3, NO_LIMIT = 0 /* for `read_max` */ };
 
 /* Writes a file with BLOCKS blocks of rows. `ends` (may be NULL) gets the end offsets of the head, of each block of
  * rows, and of the file. */
@@ -77,9 +77,9 @@ static struct buf make_file(uint64_t id, size_t ends[BLOCKS + 2])
         if (ends != NULL)
             ends[i] = file.len;
         buf_clear(&rows);
-        put(&rows, BACKUP_RAW, 1, "k", "value", 0);
-        put(&rows, BACKUP_VERSIONED, 7, "versioned", "", 1 + i);
-        put(&rows, BACKUP_DELETED, 1, "gone", "", UINT64_MAX);
+        put_row(&rows, BACKUP_RAW, 1, "k", "value", 0);
+        put_row(&rows, BACKUP_VERSIONED, 7, "versioned", "", 1 + i);
+        put_row(&rows, BACKUP_DELETED, 1, "gone", "", UINT64_MAX);
         CHECK_OK(backup_writer_rows(w, buf_bytes(&rows), &e), e);
     }
     if (ends != NULL)
@@ -95,10 +95,11 @@ static struct buf make_file(uint64_t id, size_t ends[BLOCKS + 2])
     return file;
 }
 
-/* Reads a whole file, at most `most` bytes at a time (0: no limit), and counts its rows. Returns the first error. */
-static err_t read_all(struct bytes file, size_t most, uint64_t *rows)
+/* Reads a whole file, at most `read_max` bytes at a time (0: no limit), and counts its rows. Returns the first
+ * error. */
+static err_t read_all(struct bytes file, size_t read_max, uint64_t *rows)
 {
-    struct source source = { file, most };
+    struct source source = { file, read_max };
     struct backup_reader *r = NULL;
     struct err e = { 0 };
     bool end = false;
@@ -120,6 +121,7 @@ static err_t read_all(struct bytes file, size_t most, uint64_t *rows)
         CHECK_BYTES(head->users, BYTES("[{\"name\":\"anna\"}]"));
         CHECK_BYTES(head->scripts, BYTES("[]"));
         CHECK(head->namespaces[0].raw == BLOCKS && head->namespaces[0].deleted == BLOCKS);
+        /* 9: the length of the key "versioned", whose value is empty */
         CHECK(head->namespaces[1].versioned == BLOCKS && head->namespaces[1].bytes == 9 * BLOCKS);
         CHECK_EQ(backup_reader_bytes(r), file.len);
     }
@@ -129,37 +131,39 @@ static err_t read_all(struct bytes file, size_t most, uint64_t *rows)
 
 TEST(backup_file_is_read_as_it_was_written)
 {
-    struct buf file = make_file(1, NULL);
+    struct buf file = make_file(/* id */ 1, NULL);
     uint64_t rows;
-    CHECK_EQ(read_all(buf_bytes(&file), 0, &rows), ERR_OK);
+    CHECK_EQ(read_all(buf_bytes(&file), NO_LIMIT, &rows), ERR_OK);
     CHECK_EQ(rows, 3 * BLOCKS);
-    CHECK_EQ(read_all(buf_bytes(&file), /* one byte at a time */ 1, &rows), ERR_OK);
+    CHECK_EQ(read_all(buf_bytes(&file), /* read_max */ 1, &rows), ERR_OK);
     CHECK_EQ(rows, 3 * BLOCKS);
     buf_free(&file);
 }
 
 TEST(backup_file_that_is_cut_off_is_not_whole)
 {
-    struct buf file = make_file(1, NULL);
+    struct buf file = make_file(/* id */ 1, NULL);
     uint64_t rows;
+    /* without the 4 bytes "FKB1" the file is not recognised as a backup */
     for (size_t len = 0; len < file.len; len++)
-        CHECK_EQ(read_all(bytes_from(file.data, len), 0, &rows),
+        CHECK_EQ(read_all(bytes_from(file.data, len), NO_LIMIT, &rows),
                  len < 4 ? ERR_INVALID_ARGUMENT : ERR_DATA_LOSS);
     buf_free(&file);
 }
 
 TEST(backup_file_shows_every_changed_byte)
 {
-    struct buf file = make_file(1, NULL);
+    struct buf file = make_file(/* id */ 1, NULL);
     uint64_t rows;
     for (size_t i = 0; i < file.len; i++)
         for (unsigned bit = 0; bit < 8; bit += 3) {
             file.data[i] ^= (uint8_t)(1u << bit);
-            CHECK(read_all(buf_bytes(&file), 0, &rows) != ERR_OK);
+            CHECK(read_all(buf_bytes(&file), NO_LIMIT, &rows) != ERR_OK);
             file.data[i] ^= (uint8_t)(1u << bit);
         }
+    /* a byte after the end is noticed too */
     CHECK_EQ(buf_append(&file, BYTES("x")), ERR_OK);
-    CHECK_EQ(read_all(buf_bytes(&file), 0, &rows), ERR_CORRUPTION);
+    CHECK_EQ(read_all(buf_bytes(&file), NO_LIMIT, &rows), ERR_CORRUPTION);
     buf_free(&file);
 }
 
@@ -170,7 +174,7 @@ static err_t read_joined(const struct buf *a, size_t until, const struct buf *b,
     uint64_t rows;
     CHECK_EQ(buf_append(&joined, bytes_from(a->data, until)), ERR_OK);
     CHECK_EQ(buf_append(&joined, bytes_from(b->data + from, b->len - from)), ERR_OK);
-    err_t rc = read_all(buf_bytes(&joined), 0, &rows);
+    err_t rc = read_all(buf_bytes(&joined), NO_LIMIT, &rows);
     buf_free(&joined);
     return rc;
 }
@@ -178,9 +182,9 @@ static err_t read_joined(const struct buf *a, size_t until, const struct buf *b,
 TEST(backup_file_has_each_of_its_blocks_once)
 {
     size_t ends[BLOCKS + 2];
-    struct buf file = make_file(1, ends), other = make_file(2, NULL);
+    struct buf file = make_file(/* id */ 1, ends), other = make_file(/* id */ 2, NULL);
     CHECK_EQ(file.len, other.len);
-    CHECK_EQ(read_joined(&file, ends[0], &file, ends[0]), ERR_OK);
+    CHECK_EQ(read_joined(&file, ends[0], &file, ends[0]), ERR_OK);          /* the file as it is */
     CHECK_EQ(read_joined(&file, ends[0], &file, ends[1]), ERR_CORRUPTION);  /* a missing block */
     CHECK_EQ(read_joined(&file, ends[1], &file, ends[0]), ERR_CORRUPTION);  /* a repeated block */
     CHECK_EQ(read_joined(&file, ends[1], &other, ends[1]), ERR_CORRUPTION); /* two backups mixed */
@@ -189,7 +193,7 @@ TEST(backup_file_has_each_of_its_blocks_once)
     buf_free(&other);
 }
 
-/* Appends a block of a backup with the id 7. */
+/* Appends a block of a backup with the id 7. Its header (file.h) has 36 bytes, with the checksum at offset 32. */
 static void add_block(struct buf *file, uint32_t kind, uint32_t number, const struct buf *content)
 {
     uint8_t block[500], *at = block;
@@ -212,10 +216,10 @@ static struct buf make_without_sums(uint64_t format, struct bytes sums_key)
     struct buf file = { 0 }, head = { 0 }, end = { 0 };
     pb_append_u64(&head, 1, format);
     pb_append_bytes(&head, 7, sums_key);
-    add_block(&file, 1, 0, &head);
+    add_block(&file, /* HEAD */ 1, /* number */ 0, &head);
     struct digest digest = digest_of(buf_bytes(&file));
     pb_append_bytes(&end, 2, bytes_from(digest.bytes, sizeof digest.bytes));
-    add_block(&file, 3, 1, &end);
+    add_block(&file, /* END */ 3, /* number */ 1, &end);
     buf_free(&head);
     buf_free(&end);
     return file;
@@ -224,7 +228,7 @@ static struct buf make_without_sums(uint64_t format, struct bytes sums_key)
 /* Reads a backup that should have neither rows nor checksums, and frees its bytes. Returns the first error. */
 static err_t read_empty(struct buf file)
 {
-    struct source source = { buf_bytes(&file), 0 };
+    struct source source = { buf_bytes(&file), NO_LIMIT };
     struct backup_reader *r = NULL;
     struct err e = { 0 };
     struct bytes rows;
@@ -240,7 +244,8 @@ static err_t read_empty(struct buf file)
 
 TEST(backup_file_of_the_first_format_has_no_checksums_of_rows)
 {
-    CHECK_EQ(read_empty(make_without_sums(1, BYTES(""))), ERR_OK);
+    CHECK_EQ(read_empty(make_without_sums(/* format */ 1, BYTES(""))), ERR_OK);
+    /* format 2 must have the checksums, and a key for them */
     CHECK_EQ(read_empty(make_without_sums(2, BYTES("0123456789abcdef"))), ERR_CORRUPTION);
     CHECK_EQ(read_empty(make_without_sums(2, BYTES(""))), ERR_CORRUPTION);
     CHECK_EQ(read_empty(make_without_sums(BACKUP_FORMAT + 1, BYTES(""))), ERR_UPGRADE_REQUIRED);
@@ -253,10 +258,10 @@ TEST(backup_writer_refuses_rows_that_no_reader_accepts)
     struct backup_writer *w = NULL;
     struct err e = { 0 };
     CHECK_OK(backup_writer_new(write_to, &file, &head, &w, &e), e);
-    put(&rows, BACKUP_RAW, 7, "k", "v", 0); /* the head does not have namespace 7 */
+    put_row(&rows, BACKUP_RAW, 7, "k", "v", 0); /* the head does not have namespace 7 */
     CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     buf_clear(&rows);
-    put(&rows, BACKUP_VERSIONED, 1, "k", "v", 0); /* without a version */
+    put_row(&rows, BACKUP_VERSIONED, 1, "k", "v", 0); /* without a version */
     CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     backup_writer_free(w);
     buf_free(&file);

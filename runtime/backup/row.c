@@ -18,15 +18,17 @@ err_t backup_row_put(struct buf *ret, const struct backup_row *row)
     return ERR_OK;
 }
 
-/* Returns true if the head of a row is valid. `key` and `value` are lengths; the key and the value are read later. */
-static bool is_sound(const struct backup_row *row, uint64_t ns, uint64_t key, uint64_t value)
+/* Returns true if the head of a row is valid. The key and the value are read later. */
+static bool is_sound(const struct backup_row *row, uint64_t ns, uint64_t key_len,
+                     uint64_t value_len)
 {
-    if (ns == 0 || ns > UINT32_MAX || key == 0 || key > BACKUP_KEY_MAX || value > BACKUP_VALUE_MAX)
+    if (ns == 0 || ns > UINT32_MAX || key_len == 0 || key_len > BACKUP_KEY_MAX ||
+        value_len > BACKUP_VALUE_MAX)
         return false;
     if (row->kind == BACKUP_RAW)
         return row->version == 0;
     return row->version != 0 &&
-           (row->kind == BACKUP_VERSIONED || (row->kind == BACKUP_DELETED && value == 0));
+           (row->kind == BACKUP_VERSIONED || (row->kind == BACKUP_DELETED && value_len == 0));
 }
 
 bool backup_row_take(struct bytes *in, struct backup_row *ret)
@@ -34,14 +36,14 @@ bool backup_row_take(struct bytes *in, struct backup_row *ret)
     struct bytes rest = *in;
     struct backup_row row;
     uint8_t kind;
-    uint64_t ns, key, value;
-    if (!take_u8(&rest, &kind) || !take_varint(&rest, &ns) || !take_varint(&rest, &key) ||
-        !take_varint(&rest, &value) || !take_varint(&rest, &row.version))
+    uint64_t ns, key_len, value_len;
+    if (!take_u8(&rest, &kind) || !take_varint(&rest, &ns) || !take_varint(&rest, &key_len) ||
+        !take_varint(&rest, &value_len) || !take_varint(&rest, &row.version))
         return false;
     row.kind = (enum backup_row_kind)kind;
     row.ns = (uint32_t)ns;
-    if (!is_sound(&row, ns, key, value) || !take_bytes(&rest, (size_t)key, &row.key) ||
-        !take_bytes(&rest, (size_t)value, &row.value))
+    if (!is_sound(&row, ns, key_len, value_len) || !take_bytes(&rest, (size_t)key_len, &row.key) ||
+        !take_bytes(&rest, (size_t)value_len, &row.value))
         return false;
     *ret = row;
     *in = rest;

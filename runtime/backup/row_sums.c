@@ -19,7 +19,7 @@ struct backup_sums {
 };
 
 /* Returns a hash whose lowest bits are the row's group. The number of groups is always a power of two. */
-static uint32_t hash_of(const struct backup_row *row)
+static uint32_t group_hash(const struct backup_row *row)
 {
     uint8_t ns[4];
     store_u32(ns, row->ns);
@@ -51,13 +51,13 @@ void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct
 {
     uint8_t hash[BACKUP_SUM_SIZE];
     digest_make(hash, sizeof hash, encoded, bytes_from(s->key, sizeof s->key));
-    add(&s->groups[hash_of(row) & (BACKUP_GROUPS_MAX - 1)],
+    add(&s->groups[group_hash(row) & (BACKUP_GROUPS_MAX - 1)],
         &(struct sum){ { load_u64(hash), load_u64(hash + 8) } });
     s->rows++;
 }
 
 /* Joins the groups of `s` into `count` groups. Returns their sums, which the caller frees. */
-static struct sum *fold(const struct backup_sums *s, size_t count)
+static struct sum *join_groups(const struct backup_sums *s, size_t count)
 {
     struct sum *sums = calloc(count, sizeof *sums);
     if (sums == NULL)
@@ -70,9 +70,10 @@ static struct sum *fold(const struct backup_sums *s, size_t count)
 void backup_sums_put(const struct backup_sums *s, struct buf *ret)
 {
     size_t count = BACKUP_GROUPS_MIN;
+    /* the number of groups: the least power of two that gives about 8 rows per group, or fewer */
     while (count < BACKUP_GROUPS_MAX && count < s->rows / 8)
         count *= 2;
-    struct sum *sums = fold(s, count);
+    struct sum *sums = join_groups(s, count);
     uint8_t *at = buf_reserve(ret, count * BACKUP_SUM_SIZE);
     if (at == NULL)
         abort();
@@ -95,7 +96,7 @@ void backup_sums_compare(const struct backup_sums *s, struct bytes stored, struc
 {
     assert(backup_sums_are_sound(stored));
     size_t count = stored.len / BACKUP_SUM_SIZE;
-    struct sum *sums = fold(s, count);
+    struct sum *sums = join_groups(s, count);
     uint8_t *bits = buf_reserve(changed, count / 8);
     if (bits == NULL)
         abort();
@@ -111,6 +112,6 @@ void backup_sums_compare(const struct backup_sums *s, struct bytes stored, struc
 
 bool backup_sums_changed(struct bytes changed, const struct backup_row *row)
 {
-    size_t group = hash_of(row) & (changed.len * 8 - 1);
+    size_t group = group_hash(row) & (changed.len * 8 - 1); /* one bit per group */
     return (changed.data[group / 8] >> group % 8 & 1) != 0;
 }

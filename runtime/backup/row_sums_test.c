@@ -43,7 +43,7 @@ static struct backup_sums *sums_of(const struct state *s, bool backwards)
     return sums;
 }
 
-static void change(struct state *s, struct prng *prng, unsigned changes)
+static void change_random_keys(struct state *s, struct prng *prng, unsigned changes)
 {
     for (unsigned i = 0; i < changes; i++)
         s->values[prng_below(prng, KEYS)] = (uint32_t)prng_below(prng, 3); /* 0: deleted */
@@ -58,26 +58,28 @@ TEST(backup_sums_find_every_change)
         struct buf stored = { 0 }, changed = { 0 };
         char text[16];
         /* the first three rounds begin with hardly any rows */
-        change(&before, &prng, round < 3 ? round : 2 * KEYS);
+        change_random_keys(&before, &prng, round < 3 ? round : 2 * KEYS);
         after = before;
-        change(&after, &prng, 3 * round);
-        struct backup_sums *first = sums_of(&before, false), *second = sums_of(&after, true);
-        backup_sums_put(first, &stored);
+        change_random_keys(&after, &prng, 3 * round);
+        struct backup_sums *sums_before = sums_of(&before, /* backwards */ false),
+                           *sums_after = sums_of(&after, /* backwards */ true);
+        backup_sums_put(sums_before, &stored);
         CHECK(backup_sums_are_sound(buf_bytes(&stored)));
-        backup_sums_compare(second, buf_bytes(&stored), &changed);
+        backup_sums_compare(sums_after, buf_bytes(&stored), &changed);
         CHECK_EQ(changed.len * 8 * BACKUP_SUM_SIZE, stored.len);
-        unsigned written = 0;
+        unsigned in_changed_groups = 0;
         for (uint32_t key = 0; key < KEYS; key++) {
             struct backup_row row = row_of(key, &after.values[key], text);
             bool is_in_changed_group = backup_sums_changed(buf_bytes(&changed), &row);
-            written += is_in_changed_group;
+            in_changed_groups += is_in_changed_group;
             CHECK(is_in_changed_group || before.values[key] == after.values[key]);
         }
-        CHECK(round > 0 || written == 0);
-        /* most rows are not in the next backup, because nothing in their groups has changed */
-        CHECK(round < 3 || written < 3 * round * 40);
-        backup_sums_free(first);
-        backup_sums_free(second);
+        CHECK(round > 0 || in_changed_groups == 0); /* round 0 changes nothing */
+        /* most rows are not in the next backup, because nothing in their groups has changed: each of the
+         * 3 * round changes brings in fewer than 40 keys on average */
+        CHECK(round < 3 || in_changed_groups < 3 * round * 40);
+        backup_sums_free(sums_before);
+        backup_sums_free(sums_after);
         buf_free(&stored);
         buf_free(&changed);
     }
@@ -86,6 +88,7 @@ TEST(backup_sums_find_every_change)
 TEST(backup_sums_have_a_valid_size)
 {
     static const uint8_t zeros[BACKUP_SUM_SIZE * 16];
+    /* the number of groups is a power of two, and at least 8: here 8 or 16 sums of 16 bytes */
     for (size_t len = 0; len <= sizeof zeros; len++)
         CHECK(backup_sums_are_sound(bytes_from(zeros, len)) == (len == 128 || len == 256));
 }

@@ -61,13 +61,13 @@ struct run {
 };
 
 /* Called when a write has ended. After a success the writer continues with the other key of its pair. */
-static void written(struct sim_client_op *op)
+static void write_ended(struct sim_client_op *op)
 {
     struct writer *w = (struct writer *)(void *)op;
     w->running = false;
     if (op->outcome != SIM_CLIENT_DONE)
-        return; /* write_next() sends the same value again */
-    w->number += w->next_key;
+        return;               /* write_next() sends the same value again */
+    w->number += w->next_key; /* the number grows after B */
     w->next_key = 1 - w->next_key;
 }
 
@@ -84,7 +84,7 @@ static void write_next(struct run *r, struct writer *w)
                                     .key = BYTES(p->key),
                                     .value = BYTES(w->text),
                                     .timeout_ns = 60 * SECOND,
-                                    .done = written };
+                                    .done = write_ended };
     w->running = true;
     /* the clients from NODES on do not number their writes: eventual namespaces refuse numbered ones */
     sim_client_send(sim_cluster_client(r->c, p->ns == EVENTUAL ? client + NODES : client), &w->op);
@@ -123,7 +123,7 @@ static void change_something(struct run *r)
 }
 
 /* Runs the cluster for 1 ms, and begins the writes and changes of regions that are due. */
-static void step(struct run *r)
+static void run_1ms(struct run *r)
 {
     for (unsigned i = 0; i < PAIRS; i++)
         if (!r->writers[i].running)
@@ -205,7 +205,7 @@ struct call {
 };
 
 /* Called when a request has ended: stores the response and its status in the struct call. */
-static void called(struct net_ask *ask, err_t rc, struct bytes body)
+static void call_ended(struct net_ask *ask, err_t rc, struct bytes body)
 {
     struct call *call = (struct call *)(void *)ask;
     struct net_status status = { .code = ERR_INTERNAL };
@@ -226,10 +226,10 @@ static err_t ask(struct run *r, unsigned node, uint16_t method, struct buf *body
                                   .method = method,
                                   .body = buf_bytes(body),
                                   .timeout_ns = 60 * SECOND,
-                                  .done = called } };
+                                  .done = call_ended } };
     net_ask(sim_cluster_client_env(r->c, 0), &call.ask);
     while (!call.done)
-        step(r);
+        run_1ms(r);
     buf_free(body);
     buf_free(reply);
     *reply = call.reply;
@@ -277,7 +277,8 @@ static void add_rows(struct found *found, struct bytes rows)
     CHECK_EQ(rows.len, 0);
 }
 
-/* Reads all rows of one region of backup `id`. `region`: its number among those that the backup reads from `store`. */
+/* Reads all rows of one region of backup `id`. `region`: its number among those that the backup reads from `store`.
+ * Fields of BackupReadRequest: id 1, store 2, region 3, after 4, bytes_max 5; of the response: rows 2, next 3. */
 static err_t read_region(struct run *r, uint64_t id, uint64_t store, uint32_t region,
                          struct found *found)
 {
@@ -306,7 +307,8 @@ static err_t read_region(struct run *r, uint64_t id, uint64_t store, uint32_t re
     return rc;
 }
 
-/* Reads all rows of a backup, and ends it. `begin`: the response to the request that began it. */
+/* Reads all rows of a backup, and ends it. `begin`: the response to the request that began it, with the fields id 2,
+ * stamp 3, parts 6 { store 1, regions 2, left_out 4 }. */
 static err_t read_all(struct run *r, struct bytes begin, struct found *found)
 {
     struct pb_field f, g;
@@ -341,13 +343,13 @@ static void check_found(const struct found *found, const struct writer *before,
                         const struct writer *after)
 {
     for (unsigned i = 0; i < PAIRS; i++) {
-        uint64_t first = found->numbers[i][0], second = found->numbers[i][1];
-        if (second > first || first > second + 1)
+        uint64_t a = found->numbers[i][0], b = found->numbers[i][1];
+        if (b > a || a > b + 1)
             fail_msg("%s is %llu and %s is %llu: the backup mixes two moments", pair_keys[i][0].key,
-                     (unsigned long long)first, pair_keys[i][1].key, (unsigned long long)second);
+                     (unsigned long long)a, pair_keys[i][1].key, (unsigned long long)b);
         /* The backup has all writes that were acknowledged before its request, and none that was sent after the
          * response. */
-        CHECK(second + 1 >= before[i].number && first <= after[i].number);
+        CHECK(b + 1 >= before[i].number && a <= after[i].number);
     }
 }
 
@@ -376,20 +378,22 @@ static void back_up(struct run *r)
     buf_free(&begin);
 }
 
-TEST(backup_of_a_quiet_cluster_is_one_moment)
+TEST(backup_is_one_moment_in_a_cluster_without_faults)
 {
-    struct run r = start(1);
+    struct run r = start(/* seed */ 1);
+    /* splits "default" at "b", "f", "j" and "n", so that the writers use several regions */
     for (unsigned i = 0; i < 2 * PAIRS; i += 3) {
         uint8_t key[5] = { 0, 0, 0, 1, (uint8_t)('b' + 4 * i / 3) };
         CHECK(replicas_split_at(r.c, bytes_from(key, sizeof key)));
         for (int ms = 0; ms < 2000; ms++)
-            step(&r);
+            run_1ms(&r);
     }
+    /* the leaders change between the backups, and with them the clocks that stamp the writes */
     for (unsigned i = 0; i < BACKUPS; i++) {
         struct prng *prng = &r.prng;
         (void)replicas_transfer_leader(r.c, (unsigned)prng_below(prng, NODES), prng);
         for (uint64_t ms = prng_below(prng, 1500); ms > 0; ms--)
-            step(&r);
+            run_1ms(&r);
         back_up(&r);
     }
     CHECK_EQ(r.succeeded, BACKUPS);
@@ -402,11 +406,11 @@ TEST(backup_is_one_moment_while_regions_change_and_nodes_fail)
     const char *seeds_text = getenv("BACKUP_SEEDS");
     uint64_t seeds = seeds_text != NULL ? strtoull(seeds_text, NULL, 10) : 1;
     for (uint64_t seed = 1; seed <= seeds; seed++) {
-        struct run r = start(100 + seed);
+        struct run r = start(/* seed */ 100 + seed);
         r.changes = true;
         for (unsigned i = 0; i < BACKUPS; i++) {
             for (uint64_t ms = prng_below(&r.prng, 1000); ms > 0; ms--)
-                step(&r);
+                run_1ms(&r);
             r.kills_node = i == BACKUPS / 2;
             back_up(&r);
         }
@@ -424,11 +428,12 @@ TEST(backup_is_made_while_the_clock_of_a_store_is_wrong)
 {
     static const int64_t hours[] = { 1, -1 };
     for (unsigned i = 0; i < 2; i++) {
-        struct run r = start(7 + i);
+        struct run r = start(/* seed */ 7 + i);
+        /* the last node starts again, with a clock that is an hour ahead or behind */
         sim_cluster_crash(r.c, NODES - 1, SIM_CRASH_KILL, SECOND);
         sim_cluster_set_wall_offset(r.c, NODES - 1, hours[i] * 3600 * (int64_t)SECOND);
         for (int ms = 0; ms < 15000; ms++)
-            step(&r);
+            run_1ms(&r);
         back_up(&r);
         CHECK_EQ(r.succeeded, 1);
         sim_cluster_free(r.c);
@@ -467,8 +472,8 @@ static void answered(struct sim_client_op *op)
 }
 
 /* Sends a request, and waits until it has succeeded. Returns the value that a get has found. */
-static struct buf request(struct run *r, uint32_t ns, enum sim_client_kind kind, const char *key,
-                          const char *value)
+static struct buf send_and_wait(struct run *r, uint32_t ns, enum sim_client_kind kind,
+                                const char *key, const char *value)
 {
     struct request q = { .op = { .kind = kind,
                                  .ns = ns,
@@ -478,7 +483,7 @@ static struct buf request(struct run *r, uint32_t ns, enum sim_client_kind kind,
                                  .done = answered } };
     sim_client_send(sim_cluster_client(r->c, NODES), &q.op);
     while (!q.done)
-        step(r);
+        run_1ms(r);
     CHECK_EQ(q.op.outcome, SIM_CLIENT_DONE);
     return q.op.have;
 }
@@ -487,15 +492,15 @@ static struct buf request(struct run *r, uint32_t ns, enum sim_client_kind kind,
  * reached. A write after the restore must replace the value all the same. */
 TEST(restored_values_are_older_than_later_writes)
 {
-    struct run r = start(2);
+    struct run r = start(/* seed */ 2);
     uint64_t now = region_hlc(node_regions(sim_cluster_node(r.c, 0)));
-    restore_row(&r, "k", "restored", now + ((uint64_t)400 << HLC_LOGICAL_BITS));
-    struct buf value = request(&r, RESTORING, SIM_CLIENT_GET, "k", "");
+    restore_row(&r, "k", "restored", now + ((uint64_t)400 /* ms */ << HLC_LOGICAL_BITS));
+    struct buf value = send_and_wait(&r, RESTORING, SIM_CLIENT_GET, "k", "");
     CHECK_BYTES(buf_bytes(&value), BYTES("restored"));
     buf_free(&value);
-    value = request(&r, RESTORING, SIM_CLIENT_PUT, "k", "new");
+    value = send_and_wait(&r, RESTORING, SIM_CLIENT_PUT, "k", "new");
     buf_free(&value);
-    value = request(&r, RESTORING, SIM_CLIENT_GET, "k", "");
+    value = send_and_wait(&r, RESTORING, SIM_CLIENT_GET, "k", "");
     CHECK_BYTES(buf_bytes(&value), BYTES("new"));
     buf_free(&value);
     sim_cluster_free(r.c);
@@ -506,11 +511,11 @@ TEST(restored_values_are_older_than_later_writes)
 static err_t restore_raw(struct run *r, const char *key, const char *value, uint64_t number)
 {
     struct buf context = { 0 }, command = { 0 }, body = { 0 }, reply = { 0 };
-    pb_append_fixed64(&context, 8, 7);
+    pb_append_fixed64(&context, 8, 7); /* any client id */
     pb_append_fixed64(&context, 9, number);
     if (number != 0)
         pb_append_bytes(&command, 1, buf_bytes(&context));
-    pb_append_u64(&command, 2, 1);
+    pb_append_u64(&command, 2, 1); /* the namespace "default" */
     pb_append_bytes(&command, 3, BYTES(key));
     pb_append_bytes(&command, 4, BYTES(value));
     pb_append_head(&body, 2, pb_item_size(COMMAND_RAW_PUT, command.len));
@@ -524,21 +529,22 @@ static err_t restore_raw(struct run *r, const char *key, const char *value, uint
 
 TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
 {
-    struct run r = start(4);
+    struct run r = start(/* seed */ 4);
     uint64_t number = region_hlc(node_regions(sim_cluster_node(r.c, 0)));
-    CHECK_EQ(restore_raw(&r, "k", "restored", 0), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 0), ERR_INVALID_ARGUMENT);
     CHECK_EQ(restore_raw(&r, "k", "restored", number), ERR_OK);
-    struct buf value = request(&r, 1, SIM_CLIENT_PUT, "k", "new");
+    struct buf value = send_and_wait(&r, 1, SIM_CLIENT_PUT, "k", "new");
     buf_free(&value);
+    /* the late duplicate: it succeeds, but changes nothing */
     CHECK_EQ(restore_raw(&r, "k", "restored", number), ERR_OK);
-    value = request(&r, 1, SIM_CLIENT_GET, "k", "");
+    value = send_and_wait(&r, 1, SIM_CLIENT_GET, "k", "");
     CHECK_BYTES(buf_bytes(&value), BYTES("new"));
     buf_free(&value);
     sim_cluster_free(r.c);
 }
 
 /* Crashes all nodes that have a replica of the region of key "e", except one. Returns that one. */
-static unsigned stop_quorum(struct run *r)
+static unsigned crash_all_replicas_but_one(struct run *r)
 {
     static const uint8_t key[] = { 0, 0, 0, EVENTUAL, 'e' };
     unsigned survivor = NODES;
@@ -550,39 +556,43 @@ static unsigned stop_quorum(struct run *r)
         if (survivor == NODES)
             survivor = i;
         else
-            sim_cluster_crash(r->c, i, SIM_CRASH_KILL, 100000 * SECOND);
+            sim_cluster_crash(r->c, i, SIM_CRASH_KILL, /* max_ns */ 100000 * SECOND);
     }
     CHECK(survivor < NODES);
     return survivor;
 }
 
+/* A region has lost its majority, so the backup fails. Meanwhile the replica that is left must go on accepting writes
+ * to the eventual namespace without a long delay. */
 TEST(eventual_writes_do_not_wait_for_a_backup_that_cannot_be_made)
 {
-    struct run r = start(3);
-    unsigned survivor = stop_quorum(&r);
+    struct run r = start(/* seed */ 3);
+    unsigned survivor = crash_all_replicas_but_one(&r);
     struct writer w = { .pair = 4, .number = 1 }; /* writes only the first key of the pair, "e" */
     struct call call = { .ask = { .address = sim_cluster_address(r.c, survivor),
                                   .method = NET_BACKUP_BEGIN,
                                   .timeout_ns = 70 * SECOND,
-                                  .done = called } };
-    uint64_t begin = 0, longest = 0;
+                                  .done = call_ended } };
+    uint64_t write_began = 0, longest_write_ns = 0;
     sim_cluster_run(r.c, 20 * SECOND);
+    /* one write before the backup, whose time is not measured */
     write_next(&r, &w);
     while (w.running)
         sim_cluster_run(r.c, MS);
+    /* requests the backup, and writes again and again until it has failed */
     net_ask(sim_cluster_client_env(r.c, 0), &call.ask);
     while (!call.done || w.running) {
         if (!w.running) {
             w.next_key = 0;
-            begin = sim_cluster_now(r.c);
+            write_began = sim_cluster_now(r.c);
             write_next(&r, &w);
         }
         sim_cluster_run(r.c, MS);
-        if (!w.running && sim_cluster_now(r.c) - begin > longest)
-            longest = sim_cluster_now(r.c) - begin;
+        if (!w.running && sim_cluster_now(r.c) - write_began > longest_write_ns)
+            longest_write_ns = sim_cluster_now(r.c) - write_began;
     }
     CHECK_EQ(call.rc, ERR_UNAVAILABLE);
-    CHECK(longest < SECOND);
+    CHECK(longest_write_ns < SECOND);
     buf_free(&call.reply);
     sim_cluster_free(r.c);
 }
@@ -614,8 +624,9 @@ static uint64_t put_again(struct run *r, struct putter *p)
 }
 
 /* Returns how many writes a backup leaves out. `begin`: the response to the request that began it. Checks that this
- * response names `key` as the key of such a write, and `code` as its error. */
-static uint64_t left_out(struct bytes begin, struct bytes key, err_t code)
+ * response names `key` as the key of such a write, and `code` as its error. Its fields: parts 6 { left_out 4,
+ * left_out_key 5, left_out_code 6 }. */
+static uint64_t count_left_out(struct bytes begin, struct bytes key, err_t code)
 {
     struct pb_field f, g;
     uint64_t count = 0;
@@ -636,39 +647,44 @@ static uint64_t left_out(struct bytes begin, struct bytes key, err_t code)
 TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
 {
     static const uint8_t key[] = { 0, 0, 0, EVENTUAL, 'e' };
-    struct run r = start(6);
+    struct run r = start(/* seed */ 6);
     struct region_info info;
     struct err e = { 0 };
-    unsigned leader = 0, waits = 0;
+    unsigned leader = 0, slow_writes = 0;
     uint64_t available, total;
     while (region_info_at(node_regions(sim_cluster_node(r.c, leader)), bytes_from(key, sizeof key),
                           &info) != ERR_OK ||
            !info.leads)
         leader = (leader + 1) % NODES;
-    /* another node with a replica of the region */
-    unsigned node = (unsigned)info.peers[info.peers[0].store == leader + 1].store - 1;
+    /* the first peer of the region, or the second if the first one leads; node `i` has store `i + 1` */
+    unsigned follower = (unsigned)info.peers[info.peers[0].store == leader + 1].store - 1;
     CHECK_OK(env_disk_free(sim_world_env(sim_cluster_world(r.c, leader)), "/store", &available,
                            &total, &e),
              e);
     /* now 97 % of the disk is in use */
     sim_disk_set_capacity(sim_cluster_disk(r.c, leader), (total - available) * 100 / 97);
     sim_cluster_run(r.c, 3 * SECOND);
-    struct putter p = { .client = NODES + node, .ns = EVENTUAL, .key = "e", .value = BYTES("v") };
-    struct call call = { .ask = { .address = sim_cluster_address(r.c, node),
+    struct putter p = {
+        .client = NODES + follower, .ns = EVENTUAL, .key = "e", .value = BYTES("v")
+    };
+    struct call call = { .ask = { .address = sim_cluster_address(r.c, follower),
                                   .method = NET_BACKUP_BEGIN,
                                   .timeout_ns = 70 * SECOND,
-                                  .done = called } };
+                                  .done = call_ended } };
     struct request late = { 0 }, get = { 0 };
-    sim_client_set_leader(sim_cluster_client(r.c, p.client), node);
+    sim_client_set_leader(sim_cluster_client(r.c, p.client), follower);
+    /* the follower accepts puts, which stay pending because the leader refuses them */
     for (unsigned ms = 0; ms < 100 || !p.request.done; ms++) {
         (void)put_again(&r, &p);
         sim_cluster_run(r.c, MS);
     }
-    CHECK(node_pending_writes(sim_cluster_node(r.c, node)) > 0);
+    CHECK(node_pending_writes(sim_cluster_node(r.c, follower)) > 0);
+    /* The backup begins, while the puts go on. As soon as one of them is held, the write `late` is sent once, with
+     * a timeout that ends while it is held too. */
     net_ask(sim_cluster_client_env(r.c, 0), &call.ask);
-    for (uint64_t waited = 0, before = 0; !call.done; before = waited) {
+    for (uint64_t waited = 0, waited_before = 0; !call.done; waited_before = waited) {
         waited = put_again(&r, &p);
-        waits += waited >= SECOND && before < SECOND;
+        slow_writes += waited >= SECOND && waited_before < SECOND;
         if (waited >= 100 * MS && late.op.done == NULL) {
             late.op = (struct sim_client_op){ .kind = SIM_CLIENT_PUT,
                                               .ns = EVENTUAL,
@@ -681,8 +697,9 @@ TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
         sim_cluster_run(r.c, MS);
     }
     CHECK_EQ(call.rc, ERR_OK);
-    CHECK_EQ(left_out(buf_bytes(&call.reply), bytes_from(key, sizeof key), ERR_DISK_FULL), 1);
-    CHECK(waits <= 1);
+    CHECK_EQ(count_left_out(buf_bytes(&call.reply), bytes_from(key, sizeof key), ERR_DISK_FULL), 1);
+    CHECK(slow_writes <= 1);
+    /* `late` has timed out, and was not done afterwards */
     while (!p.request.done)
         sim_cluster_run(r.c, MS);
     CHECK(late.done && late.op.outcome != SIM_CLIENT_DONE);
@@ -691,7 +708,7 @@ TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
                                      .key = BYTES("late"),
                                      .timeout_ns = 10 * SECOND,
                                      .done = answered };
-    sim_client_set_leader(sim_cluster_client(r.c, p.client), node);
+    sim_client_set_leader(sim_cluster_client(r.c, p.client), follower);
     sim_client_send(sim_cluster_client(r.c, p.client), &get.op);
     while (!get.done)
         sim_cluster_run(r.c, MS);
@@ -721,7 +738,7 @@ static unsigned leader_of(struct run *r, const char *key)
  * fuller. */
 TEST(store_ends_a_backup_when_its_disk_becomes_full)
 {
-    struct run r = start(8);
+    struct run r = start(/* seed */ 8);
     struct buf body = { 0 }, begin = { 0 };
     struct found found = { 0 }, later = { 0 };
     struct err e = { 0 };
@@ -735,6 +752,7 @@ TEST(store_ends_a_backup_when_its_disk_becomes_full)
     sim_disk_set_capacity(sim_cluster_disk(r.c, node), (total - available) * 100 / 97);
     sim_cluster_run(r.c, 3 * SECOND);
     CHECK_EQ(read_all(&r, buf_bytes(&begin), &found), ERR_NOT_FOUND);
+    /* a second backup begins while the disk is full, and can be read */
     CHECK_EQ(ask(&r, node, NET_BACKUP_BEGIN, &body, &begin), ERR_OK);
     sim_cluster_run(r.c, 3 * SECOND);
     CHECK_EQ(read_all(&r, buf_bytes(&begin), &later), ERR_OK);
@@ -747,11 +765,12 @@ TEST(store_ends_a_backup_when_its_disk_becomes_full)
  * configs. */
 TEST(backup_begins_with_the_greatest_disk_reserve_of_the_stores)
 {
-    struct run r = start(9);
+    struct run r = start(/* seed */ 9);
     struct buf body = { 0 }, begin = { 0 };
     struct err e = { 0 };
     struct pb_field f;
     uint64_t reserve_percent = 0;
+    /* node 1 starts again with a greater reserve than the others */
     sim_cluster_keep_down(r.c, 1);
     sim_cluster_stop_gracefully(r.c, 1);
     sim_cluster_run(r.c, 10 * SECOND);
@@ -761,7 +780,7 @@ TEST(backup_begins_with_the_greatest_disk_reserve_of_the_stores)
     sim_cluster_run(r.c, 10 * SECOND);
     CHECK_EQ(ask(&r, 0, NET_BACKUP_BEGIN, &body, &begin), ERR_OK);
     for (struct bytes in = buf_bytes(&begin); pb_next(&in, &f);)
-        if (f.number == 8)
+        if (f.number == 8) /* disk_reserve_percent */
             reserve_percent = f.value;
     CHECK_EQ(reserve_percent, 20);
     buf_free(&begin);
@@ -772,7 +791,8 @@ TEST(backup_begins_with_the_greatest_disk_reserve_of_the_stores)
  * wait only briefly. */
 TEST(writes_do_not_wait_again_and_again_for_a_store_that_applies_slowly)
 {
-    struct run r = start(5);
+    struct run r = start(/* seed */ 5);
+    /* "a" and "z" get different regions, with different leaders */
     static const uint8_t middle[] = { 0, 0, 0, 1, 'm' };
     CHECK(replicas_split_at(r.c, bytes_from(middle, sizeof middle)));
     sim_cluster_run(r.c, 2 * SECOND);
@@ -790,30 +810,30 @@ TEST(writes_do_not_wait_again_and_again_for_a_store_that_applies_slowly)
                                            .ns = 1,
                                            .key = i == 0 ? "a" : "b",
                                            .value = bytes_from(large, sizeof large) };
-    struct putter other = { .client = 1, .ns = 1, .key = "z", .value = BYTES("v") };
+    struct putter fast_writer = { .client = 1, .ns = 1, .key = "z", .value = BYTES("v") };
     struct call call = { .ask = { .address = sim_cluster_address(r.c, leader_of(&r, "z")),
                                   .method = NET_BACKUP_BEGIN,
                                   .timeout_ns = 70 * SECOND,
-                                  .done = called } };
-    uint64_t longest = 0;
+                                  .done = call_ended } };
+    uint64_t longest_wait_ns = 0;
     for (int ms = 0; !call.done; ms++) {
-        if (ms == 2000)
+        if (ms == 2000) /* the slow store is busy by now */
             net_ask(sim_cluster_client_env(r.c, 0), &call.ask);
         /* the second writer begins 500 ms later, so that at any time one of the two waits for the slow lane */
         for (unsigned i = 0; i < 2 && ms >= (int)i * 500; i++)
             (void)put_again(&r, &slow_writers[i]);
-        uint64_t waited = put_again(&r, &other);
-        longest = waited > longest ? waited : longest;
+        uint64_t waited = put_again(&r, &fast_writer);
+        longest_wait_ns = waited > longest_wait_ns ? waited : longest_wait_ns;
         sim_cluster_run(r.c, MS);
     }
     CHECK_EQ(call.rc, ERR_UNAVAILABLE);
-    CHECK(longest < 200 * MS);
+    CHECK(longest_wait_ns < 200 * MS);
     buf_free(&call.reply);
     /* a backup that is requested from the slow store itself fails too, and the response says why */
     call = (struct call){ .ask = { .address = sim_cluster_address(r.c, slow),
                                    .method = NET_BACKUP_BEGIN,
                                    .timeout_ns = 70 * SECOND,
-                                   .done = called } };
+                                   .done = call_ended } };
     net_ask(sim_cluster_client_env(r.c, 0), &call.ask);
     while (!call.done) {
         for (unsigned i = 0; i < 2; i++)

@@ -6,6 +6,7 @@
 #include "storage/store.h"
 
 #define SECOND UINT64_C(1000000000)
+/* nodes: LATE is an initial store that starts last; JOINER joins before it */
 enum { LATE = 2, JOINER = 3, NODES };
 
 /* Returns the cluster version. Only the PD leader knows it: pd_version() returns 0 on all other stores. */

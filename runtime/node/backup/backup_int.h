@@ -43,7 +43,8 @@ struct backup_cut {
         CUT_PAUSED, /* all writes wait */
         CUT_KEPT,   /* writes continue, and `rows` has the rows of the pause */
     } state;
-    uint64_t until; /* env_now() when the store forgets the backup, and waiting writes continue */
+    /* env_now() when the store forgets the backup, and waiting writes continue */
+    uint64_t deadline;
     struct backup_step *waiting; /* answered when this store has completed it; NULL: none */
     struct storage_backup *rows; /* NULL: not kept yet */
     bool had_room; /* the disk has had room for writes at least once in the state CUT_KEPT */
@@ -56,7 +57,7 @@ struct backup_cut {
     } * regions;
     uint32_t region_count;
     unsigned uses; /* reads and proofs of leadership that have not ended */
-    bool over;     /* the backup has ended; it is freed when `uses` is 0 */
+    bool ended;    /* the backup has ended; it is freed when `uses` is 0 */
 };
 
 struct node_backups {
@@ -64,9 +65,9 @@ struct node_backups {
     struct node_method *counts[BACKUP_HANDLERS];
     struct net_handler handlers[BACKUP_HANDLERS];
     struct node_restores *restores;
-    struct list cuts;          /* struct backup_cut */
-    struct list begins;        /* requests that this node coordinates (begin.c) */
-    struct backup_cut *holder; /* the backup for which this store's writes wait; NULL: none */
+    struct list cuts;                /* struct backup_cut */
+    struct list begins;              /* requests that this node coordinates (backup_begin.c) */
+    struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
     struct env_timer timer;
     struct env_lane *lane; /* reads rows; NULL: not open */
     bool stopped;

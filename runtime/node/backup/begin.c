@@ -9,15 +9,15 @@
 enum { STEPS = BACKUP_RESUME + 1 };
 /* How long this node waits for the answers to each step. A store that gets no further message lets its writes continue
  * after about the same time. */
-static const uint64_t step_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * BACKUP_NS_PER_MS,
-                                         [BACKUP_HOLD] = 3000 * BACKUP_NS_PER_MS,
-                                         [BACKUP_PAUSE] = 900 * BACKUP_NS_PER_MS,
-                                         [BACKUP_RESUME] = 4000 * BACKUP_NS_PER_MS };
+static const uint64_t step_timeout_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * BACKUP_NS_PER_MS,
+                                                 [BACKUP_HOLD] = 3000 * BACKUP_NS_PER_MS,
+                                                 [BACKUP_PAUSE] = 900 * BACKUP_NS_PER_MS,
+                                                 [BACKUP_RESUME] = 4000 * BACKUP_NS_PER_MS };
 #define RETRY_NS     (100 * BACKUP_NS_PER_MS) /* delay between two attempts; it doubles */
 #define RETRY_MAX_NS (2000 * BACKUP_NS_PER_MS)
 #define ATTEMPT_NS   (10000 * BACKUP_NS_PER_MS) /* no other attempt begins if less time is left */
 /* When writes have waited for this long in failed attempts, no other attempt begins. */
-#define VAIN_MAX_NS (1000 * BACKUP_NS_PER_MS)
+#define WASTED_MAX_NS (1000 * BACKUP_NS_PER_MS)
 
 /* A store, and its answers in the present attempt. */
 struct asked_store {
@@ -26,8 +26,8 @@ struct asked_store {
     bool takes_part;           /* it has completed PREPARE */
     bool calling;              /* `call` has not ended */
     struct buf answer;         /* to PREPARE, later to PAUSE */
-    struct buf held;           /* its answer to HOLD, which says what the backup leaves out */
-    uint32_t regions;          /* how many it leads */
+    struct buf hold_answer;    /* its answer to HOLD, which says what the backup leaves out */
+    uint32_t region_count;     /* how many it leads */
     struct backup_step step;   /* used if `store` is this node */
     struct net_peer_call call; /* used for all others */
 };
@@ -43,12 +43,12 @@ struct begin {
     uint64_t held_at;   /* when HOLD began: from then on eventual writes wait */
     uint64_t paused_at; /* when PAUSE began: from then on all writes wait */
     uint64_t paused_ns; /* how long PAUSE has stopped all writes in this attempt */
-    uint64_t vain_ns;   /* for how long writes have waited in failed attempts */
+    uint64_t wasted_ns; /* for how long writes have waited in failed attempts */
     uint64_t stamp; /* the greatest clock in the answers, which becomes the stamp of the backup */
     enum backup_step_kind step;
     struct asked_store *stores;
     size_t store_count;
-    unsigned running;        /* stores that have not answered the step */
+    unsigned unanswered;     /* stores that have not answered the step */
     bool stopping;           /* the node stops */
     uint64_t outdated_store; /* a store whose version has no backups; 0: there is none */
     struct env_timer timer;
@@ -68,6 +68,7 @@ static void ignore_answer(struct backup_step *step, err_t rc, struct buf *answer
     (void)step, (void)rc, (void)answer;
 }
 
+/* Field numbers of BackupStepRequest: id 1, step 2, stamp 3 */
 static void encode_step(struct buf *body, uint64_t id, enum backup_step_kind step, uint64_t stamp)
 {
     pb_append_fixed64(body, 1, id);
@@ -88,7 +89,7 @@ static void send_end(struct node_backups *b, uint64_t store, uint64_t id)
     struct buf body = { 0 };
     if (call == NULL)
         abort(); /* no memory for a small struct */
-    encode_step(&body, id, BACKUP_END, 0);
+    encode_step(&body, id, BACKUP_END, /* stamp */ 0);
     *call = (struct net_peer_call){ .method = NET_BACKUP_STEP,
                                     .body = buf_bytes(&body),
                                     .deadline = env_now(n->env) + 1000 * BACKUP_NS_PER_MS,
@@ -101,7 +102,7 @@ static void free_stores(struct begin *g)
 {
     for (size_t i = 0; i < g->store_count; i++) {
         buf_free(&g->stores[i].answer);
-        buf_free(&g->stores[i].held);
+        buf_free(&g->stores[i].hold_answer);
     }
     free(g->stores);
     g->stores = NULL;
@@ -131,15 +132,16 @@ static void retry_or_fail(struct begin *g)
 {
     struct env *env = g->owner->node->env;
     uint64_t now = env_now(env);
+    /* adds the time for which writes have waited in this attempt; before HOLD none did */
     if (g->step == BACKUP_HOLD || g->step == BACKUP_PAUSE)
-        g->vain_ns += now - g->held_at;
+        g->wasted_ns += now - g->held_at;
     else if (g->step == BACKUP_RESUME) /* writes have waited until this step */
-        g->vain_ns += g->paused_at + g->paused_ns - g->held_at;
+        g->wasted_ns += g->paused_at + g->paused_ns - g->held_at;
     if (g->stopping) {
         fail(g, ERR_UNAVAILABLE, "the node is stopping: ask another one");
         return;
     }
-    if (now + g->retry_ns + ATTEMPT_NS > g->deadline || g->vain_ns >= VAIN_MAX_NS) {
+    if (now + g->retry_ns + ATTEMPT_NS > g->deadline || g->wasted_ns >= WASTED_MAX_NS) {
         char why[400];
         snprintf(why, sizeof why, "no moment was found for the backup: %s", g->why);
         fail(g, ERR_UNAVAILABLE, why);
@@ -157,15 +159,16 @@ static void retry_or_fail(struct begin *g)
 /* ---- The answers -------------------------------------------------------------------------- */
 
 /* The range of keys of a region, from a store's answer. */
-struct piece {
+struct key_range {
     struct bytes start, end;
     bool unbounded;
 };
 
-static struct piece read_piece(struct bytes in)
+/* Field numbers of BackupRegion: start key 1, end key 2, whether the end is unbounded 3 */
+static struct key_range read_range(struct bytes in)
 {
     struct pb_field f;
-    struct piece p = { .start = BYTES(""), .end = BYTES("") };
+    struct key_range p = { .start = BYTES(""), .end = BYTES("") };
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_BYTES)
             p.start = f.bytes;
@@ -177,22 +180,24 @@ static struct piece read_piece(struct bytes in)
     return p;
 }
 
-static int compare_pieces(const void *a, const void *b)
+static int compare_ranges(const void *a, const void *b)
 {
-    return bytes_compare(((const struct piece *)a)->start, ((const struct piece *)b)->start);
+    return bytes_compare(((const struct key_range *)a)->start,
+                         ((const struct key_range *)b)->start);
 }
 
 /* Returns true if each key is in exactly one of the ranges. Sorts them. */
-static bool is_complete(struct piece *pieces, size_t count)
+static bool cover_each_key_once(struct key_range *ranges, size_t count)
 {
-    struct bytes end = BYTES("");
+    struct bytes previous_end = BYTES("");
     if (count == 0)
         return false;
-    qsort(pieces, count, sizeof *pieces, compare_pieces);
+    qsort(ranges, count, sizeof *ranges, compare_ranges);
     for (size_t i = 0; i < count; i++) {
-        if (!bytes_equal(pieces[i].start, end) || pieces[i].unbounded != (i + 1 == count))
+        /* each range begins where the one before ends, and exactly the last one has no end */
+        if (!bytes_equal(ranges[i].start, previous_end) || ranges[i].unbounded != (i + 1 == count))
             return false;
-        end = pieces[i].end;
+        previous_end = ranges[i].end;
     }
     return true;
 }
@@ -205,7 +210,7 @@ static bool names_regions(enum backup_step_kind step)
 }
 
 /* Reads the answers of all stores: finds the greatest stamp, and counts the regions of each store. Returns false if
- * some key is in no region, or in several. */
+ * some key is in no region, or in several. Fields of BackupStepResponse: stamp 2, regions 3. */
 static bool read_answers(struct begin *g)
 {
     struct pb_field f;
@@ -213,23 +218,23 @@ static bool read_answers(struct begin *g)
     g->stamp = 0;
     for (size_t i = 0; i < g->store_count; i++) {
         struct asked_store *s = &g->stores[i];
-        s->regions = 0;
+        s->region_count = 0;
         for (struct bytes in = buf_bytes(&s->answer); pb_next(&in, &f);) {
             if (f.number == 2 && f.value > g->stamp)
                 g->stamp = f.value;
-            s->regions += f.number == 3;
+            s->region_count += f.number == 3;
         }
-        count += s->regions;
+        count += s->region_count;
     }
-    struct piece *pieces = calloc(count + 1, sizeof *pieces);
-    if (pieces == NULL)
+    struct key_range *ranges = calloc(count + 1, sizeof *ranges);
+    if (ranges == NULL)
         abort(); /* no memory for some bytes for each region */
     for (size_t i = 0; i < g->store_count; i++)
         for (struct bytes in = buf_bytes(&g->stores[i].answer); pb_next(&in, &f);)
             if (f.number == 3)
-                pieces[at++] = read_piece(f.bytes);
-    bool complete = is_complete(pieces, count);
-    free(pieces);
+                ranges[at++] = read_range(f.bytes);
+    bool complete = cover_each_key_once(ranges, count);
+    free(ranges);
     return complete;
 }
 
@@ -240,9 +245,9 @@ static void put_part(struct buf *body, const struct asked_store *s)
     struct buf part = { 0 };
     struct pb_field f;
     pb_append_u64(&part, 1, s->store);
-    pb_append_u64(&part, 2, s->regions);
+    pb_append_u64(&part, 2, s->region_count);
     pb_append_u64(&part, 3, !s->takes_part);
-    for (struct bytes in = buf_bytes(&s->held); pb_next(&in, &f);)
+    for (struct bytes in = buf_bytes(&s->hold_answer); pb_next(&in, &f);)
         if (f.number == 6 && f.type == PB_BYTES)
             pb_append_bytes(&part, 5, f.bytes);
         else if (f.number == 5 || f.number == 7)
@@ -254,7 +259,7 @@ static void put_part(struct buf *body, const struct asked_store *s)
 /* Answers the client: the backup has begun.
  * Field numbers of BackupBeginResponse: status 1, id 2, stamp 3, cluster_id 4, namespaces 5, parts 6, paused_us 7,
  * disk_reserve_percent 8 */
-static void reply(struct begin *g)
+static void reply_begun(struct begin *g)
 {
     struct node *n = g->owner->node;
     struct buf body = { 0 };
@@ -269,7 +274,7 @@ static void reply(struct begin *g)
         for (struct bytes in = buf_bytes(&s->answer); pb_next(&in, &f);)
             if (f.number == 4) /* a namespace */
                 pb_append_item(&body, 5, f.bytes);
-            else if (f.number == 8 && f.value > reserve_percent)
+            else if (f.number == 8 && f.value > reserve_percent) /* disk_reserve_percent */
                 reserve_percent = f.value;
         put_part(&body, s);
     }
@@ -303,7 +308,7 @@ static void step_end(struct begin *g)
                  "some regions have no leader, or are being changed: see flotilla region check");
         retry_or_fail(g);
     } else if (g->step == BACKUP_RESUME)
-        reply(g);
+        reply_begun(g);
     else
         step_begin(g, g->step + 1);
 }
@@ -311,7 +316,7 @@ static void step_end(struct begin *g)
 /* Called for each answer to a step, and once when the step was sent to all stores. The last call ends the step. */
 static void count_down(struct begin *g)
 {
-    if (--g->running == 0)
+    if (--g->unanswered == 0)
         step_end(g);
 }
 
@@ -330,7 +335,7 @@ static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
     struct begin *g = s->begin;
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field f;
-    if (rc == ERR_OK) {
+    if (rc == ERR_OK) { /* from here on `rc` is the status in the answer, its field 1 */
         for (struct bytes in = body; pb_next(&in, &f);)
             if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
                 status = (struct net_status){ .code = ERR_INTERNAL };
@@ -342,13 +347,14 @@ static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
         g->outdated_store = s->store;
     /* A store that does not answer PREPARE takes no part. The attempt goes on, because the others may lead all
      * regions. */
-    bool silent = rc == ERR_UNAVAILABLE || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_UNDETERMINED;
-    if (rc != ERR_OK && (g->step != BACKUP_PREPARE || !silent))
+    bool is_unreachable =
+        rc == ERR_UNAVAILABLE || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_UNDETERMINED;
+    if (rc != ERR_OK && (g->step != BACKUP_PREPARE || !is_unreachable))
         note_failure(s, rc, status.message);
     if (names_regions(g->step))
         buf_clear(&s->answer);
     struct buf *kept = names_regions(g->step)   ? &s->answer
-                       : g->step == BACKUP_HOLD ? &s->held
+                       : g->step == BACKUP_HOLD ? &s->hold_answer
                                                 : NULL;
     if (kept != NULL && rc == ERR_OK && buf_append(kept, body) != ERR_OK)
         abort(); /* no memory for an answer that fits a frame */
@@ -381,17 +387,17 @@ static void step_begin(struct begin *g, enum backup_step_kind step)
     else if (step == BACKUP_RESUME)
         g->paused_ns = now - g->paused_at;
     g->step = step;
-    g->running = 1; /* so that the step does not end before it is sent to all stores */
+    g->unanswered = 1; /* so that the step does not end before it is sent to all stores */
     encode_step(&body, g->id, step, g->stamp);
     for (size_t i = 0; i < g->store_count; i++) {
         struct asked_store *s = &g->stores[i];
         if ((step != BACKUP_PREPARE && !s->takes_part) || s->store == n->node_id)
             continue;
-        g->running++;
+        g->unanswered++;
         s->calling = true;
         s->call = (struct net_peer_call){ .method = NET_BACKUP_STEP,
                                           .body = buf_bytes(&body),
-                                          .deadline = now + step_ns[step],
+                                          .deadline = now + step_timeout_ns[step],
                                           .urgent = true,
                                           .done = remote_step_done };
         net_peers_call(n->peers, s->store, &s->call);
@@ -402,7 +408,7 @@ static void step_begin(struct begin *g, enum backup_step_kind step)
         struct asked_store *s = &g->stores[i];
         if ((step != BACKUP_PREPARE && !s->takes_part) || s->store != n->node_id)
             continue;
-        g->running++;
+        g->unanswered++;
         s->step = (struct backup_step){
             .id = g->id, .kind = step, .stamp = g->stamp, .done = local_step_done
         };
@@ -432,13 +438,13 @@ static void begin_attempt(struct begin *g)
         if (m->stores[i].id != n->node_id && !m->stores[i].gateway &&
             m->stores[i].desired_state != PD_STORE_REMOVED)
             add_store(g, m->stores[i].id);
-    g->id = env_random_u64(n->env) | 1;
+    g->id = env_random_u64(n->env) | 1; /* never 0 */
     g->stamp = 0;
     g->why[0] = 0;
     step_begin(g, BACKUP_PREPARE);
 }
 
-static void timer_fire(struct env_timer *timer)
+static void retry_timer_fire(struct env_timer *timer)
 {
     begin_attempt(container_of(timer, struct begin, timer));
 }
@@ -446,14 +452,14 @@ static void timer_fire(struct env_timer *timer)
 void backup_handle_begin(void *user, struct net_call *net)
 {
     struct node_backups *b = user;
-    uint64_t latest = env_now(b->node->env) + 60000 * BACKUP_NS_PER_MS;
+    uint64_t deadline_max = env_now(b->node->env) + 60000 * BACKUP_NS_PER_MS;
     struct begin *g = calloc(1, sizeof *g);
     if (g == NULL)
         abort(); /* no memory for a small struct */
     g->owner = b;
-    g->deadline = net_call_deadline(net) < latest ? net_call_deadline(net) : latest;
+    g->deadline = net_call_deadline(net) < deadline_max ? net_call_deadline(net) : deadline_max;
     g->retry_ns = RETRY_NS;
-    g->timer.fire = timer_fire;
+    g->timer.fire = retry_timer_fire;
     list_init(&g->link);
     list_push_back(&b->begins, &g->link);
     node_call_begin(&g->call, &b->node->calls, b->counts[BACKUP_METHOD_BEGIN], net);
@@ -494,19 +500,19 @@ void backup_begin_stop(struct node_backups *b)
     list_for_each_safe(node, &b->begins) {
         struct begin *g = container_of(node, struct begin, link);
         g->stopping = true;
-        if (g->running == 0) { /* it waits for its next attempt */
+        if (g->unanswered == 0) { /* it waits for its next attempt */
             env_timer_stop(b->node->env, &g->timer);
             retry_or_fail(g);
             continue;
         }
-        g->running++; /* so that the step does not end before all calls are cancelled */
+        g->unanswered++; /* so that the step does not end before all calls are cancelled */
         for (size_t i = 0; i < g->store_count; i++) {
             struct asked_store *s = &g->stores[i];
             if (!s->calling)
                 continue;
             (void)net_peers_cancel(&s->call);
             s->calling = false;
-            g->running--;
+            g->unanswered--;
         }
         count_down(g);
     }

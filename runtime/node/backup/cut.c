@@ -16,7 +16,7 @@
 /* Time limit for applying the writes at PREPARE. A store that needs longer would also need a long PAUSE, so it
  * refuses the backup. */
 #define APPLY_NS (400 * BACKUP_NS_PER_MS)
-#define LEASE_NS (120000 * BACKUP_NS_PER_MS) /* rows are kept for this long after their last use */
+#define KEEP_NS  (120000 * BACKUP_NS_PER_MS) /* rows are kept for this long after their last use */
 #define PROOF_NS                                                                                   \
     (3000 * BACKUP_NS_PER_MS) /* time limit of the proof that this store leads a region */
 enum { CUTS_MAX = 8 };        /* backups in which this store takes part at a time */
@@ -126,7 +126,7 @@ static void cut_free(struct backup_cut *cut)
 void backup_cut_release(struct backup_cut *cut)
 {
     assert(cut->uses > 0);
-    if (--cut->uses == 0 && cut->over)
+    if (--cut->uses == 0 && cut->ended)
         cut_free(cut);
 }
 
@@ -134,9 +134,9 @@ void backup_cut_release(struct backup_cut *cut)
 static void continue_writes(struct backup_cut *cut)
 {
     struct node_backups *b = cut->owner;
-    if (b->holder != cut)
+    if (b->blocking_cut != cut)
         return;
-    b->holder = NULL;
+    b->blocking_cut = NULL;
     region_store_pause(b->node->regions, /* pause */ false);
     node_eventual_hold(b->node->eventual, /* hold */ false);
 }
@@ -146,7 +146,7 @@ static void cut_end(struct backup_cut *cut, err_t rc, const char *why)
 {
     struct backup_step *waiting = cut->waiting;
     cut->waiting = NULL;
-    cut->over = true;
+    cut->ended = true;
     continue_writes(cut);
     if (cut->uses == 0)
         cut_free(cut);
@@ -205,7 +205,7 @@ static bool try_to_keep_rows(struct backup_cut *cut)
 /* ---- Waiting ------------------------------------------------------------------------------ */
 
 /* Returns true if this store has applied all entries that the logs of its regions had at PREPARE. */
-static bool has_applied(const struct backup_cut *cut)
+static bool has_applied_logs_of_prepare(const struct backup_cut *cut)
 {
     struct region_info info;
     for (uint32_t i = 0; i < cut->region_count; i++)
@@ -223,9 +223,9 @@ static void answer_if_done(struct backup_cut *cut)
     if (step == NULL)
         return;
     uint64_t now = env_now(cut->owner->node->env);
-    if (step->kind == BACKUP_PREPARE && cut->until > now && has_applied(cut)) {
+    if (step->kind == BACKUP_PREPARE && cut->deadline > now && has_applied_logs_of_prepare(cut)) {
         cut->waiting = NULL;
-        cut->until = now + OPEN_NS;
+        cut->deadline = now + OPEN_NS;
         answer_regions(cut, step);
     } else if (step->kind == BACKUP_HOLD &&
                node_eventual_wait_is_over(cut->owner->node->eventual, &rest)) {
@@ -254,6 +254,7 @@ static const char *why_late(const struct backup_cut *cut)
 static bool has_filled_disk(struct backup_cut *cut)
 {
     bool full = region_stats(cut->owner->node->regions)->disk_full;
+    /* `had_room` stays true once the disk has had room while the rows are kept */
     cut->had_room = cut->state == CUT_KEPT && (cut->had_room || !full);
     return cut->had_room && full;
 }
@@ -267,14 +268,14 @@ static void timer_fire(struct env_timer *timer)
     uint64_t now = env_now(env);
     list_for_each_safe(node, &b->cuts) {
         struct backup_cut *cut = container_of(node, struct backup_cut, link);
-        if (cut->over)
+        if (cut->ended)
             continue;
         if (has_filled_disk(cut)) {
             logger_warn(b->node->log, "the disk is nearly full: the rows of a backup are not kept");
             cut_end(cut, ERR_DISK_FULL, "the disk is nearly full");
             continue;
         }
-        if (cut->until > now)
+        if (cut->deadline > now)
             continue;
         if (cut->state == CUT_KEPT && cut->uses > 0) {
             backup_cut_touch(cut);
@@ -286,13 +287,14 @@ static void timer_fire(struct env_timer *timer)
     }
     list_for_each_safe(node, &b->cuts)
         answer_if_done(container_of(node, struct backup_cut, link));
-    bool is_urgent = b->holder != NULL; /* writes or a step wait */
+    bool is_urgent = b->blocking_cut != NULL; /* writes or a step wait */
     list_for_each(node, &b->cuts)
         is_urgent = is_urgent || container_of(node, struct backup_cut, link)->waiting != NULL;
     if (!list_empty(&b->cuts))
         env_timer_start(env, &b->timer, is_urgent ? POLL_NS : 100 * BACKUP_NS_PER_MS);
 }
 
+/* Makes timer_fire() run at once. It then restarts the timer as long as there are backups. */
 static void start_timer(struct node_backups *b)
 {
     b->timer.fire = timer_fire;
@@ -308,7 +310,7 @@ struct proof {
     uint64_t began;
     uint32_t running; /* regions without a result, and 1 until the proof has begun for all */
     /* id of a region that this store does not lead, or leads in another term; 0: none */
-    uint64_t refused;
+    uint64_t not_led;
     struct proof_of_region {
         struct proof *owner;
         uint64_t term;
@@ -324,16 +326,17 @@ static void proof_count_down(struct proof *p)
     if (--p->running > 0)
         return;
     snprintf(why, sizeof why, "region %llu has no quorum, or has got another leader",
-             (unsigned long long)p->refused);
-    bool prepares = p->step->kind == BACKUP_PREPARE;
-    p->cut->over = p->cut->over || (prepares && p->refused != 0);
-    if (p->refused != 0)
+             (unsigned long long)p->not_led);
+    bool is_prepare = p->step->kind == BACKUP_PREPARE;
+    /* a PREPARE that fails ends the backup on this store */
+    p->cut->ended = p->cut->ended || (is_prepare && p->not_led != 0);
+    if (p->not_led != 0)
         answer(p->step, ERR_SERVER_IS_BUSY, why);
-    else if (p->cut->over)
+    else if (p->cut->ended)
         answer(p->step, ERR_SERVER_IS_BUSY, "the store has forgotten the backup meanwhile");
-    else if (prepares) {
+    else if (is_prepare) { /* answer_if_done() answers it, now or from the timer */
         p->cut->waiting = p->step;
-        p->cut->until = p->began + APPLY_NS;
+        p->cut->deadline = p->began + APPLY_NS;
         answer_if_done(p->cut);
         start_timer(p->cut->owner);
     } else
@@ -346,7 +349,7 @@ static void region_barrier_done(struct region_barrier *barrier)
 {
     struct proof_of_region *r = container_of(barrier, struct proof_of_region, barrier);
     if (barrier->rc != ERR_OK || barrier->term != r->term)
-        r->owner->refused = barrier->region_id;
+        r->owner->not_led = barrier->region_id;
     proof_count_down(r->owner);
 }
 
@@ -376,11 +379,12 @@ static void prove_leaderships(struct backup_cut *cut, struct backup_step *step)
 
 /* ---- Steps -------------------------------------------------------------------------------- */
 
+/* Returns the backup with this id, in any state. NULL: there is none, or it has ended. */
 static struct backup_cut *find_cut(struct node_backups *b, uint64_t id)
 {
     list_for_each(node, &b->cuts) {
         struct backup_cut *cut = container_of(node, struct backup_cut, link);
-        if (cut->id == id && !cut->over)
+        if (cut->id == id && !cut->ended)
             return cut;
     }
     return NULL;
@@ -394,7 +398,7 @@ struct backup_cut *backup_cut_find(struct node_backups *b, uint64_t id)
 
 void backup_cut_touch(struct backup_cut *cut)
 {
-    cut->until = env_now(cut->owner->node->env) + LEASE_NS;
+    cut->deadline = env_now(cut->owner->node->env) + KEEP_NS;
 }
 
 /* Does the step PREPARE. */
@@ -412,7 +416,7 @@ static void prepare(struct node_backups *b, struct backup_step *step)
         abort(); /* no memory for a small struct */
     cut->owner = b;
     cut->id = step->id;
-    cut->until = env_now(b->node->env) + OPEN_NS;
+    cut->deadline = env_now(b->node->env) + OPEN_NS;
     list_init(&cut->link);
     list_push_back(&b->cuts, &cut->link);
     start_timer(b);
@@ -429,13 +433,13 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
     struct node_backups *b = cut->owner;
     bool pause = step->kind == BACKUP_PAUSE;
     bool is_next_step = cut->state == (pause ? CUT_HELD : CUT_OPEN) && cut->waiting == NULL;
-    if (!is_next_step || (b->holder != NULL && b->holder != cut)) {
+    if (!is_next_step || (b->blocking_cut != NULL && b->blocking_cut != cut)) {
         answer(step, ERR_SERVER_IS_BUSY, "another backup begins at the same time");
         return;
     }
-    b->holder = cut;
+    b->blocking_cut = cut;
     cut->state = pause ? CUT_PAUSED : CUT_HELD;
-    cut->until = env_now(b->node->env) + (pause ? PAUSE_NS : HOLD_NS);
+    cut->deadline = env_now(b->node->env) + (pause ? PAUSE_NS : HOLD_NS);
     cut->waiting = step;
     if (pause)
         region_store_pause(b->node->regions, /* pause */ true);
@@ -487,7 +491,7 @@ void backup_step_run(struct node_backups *b, struct backup_step *step)
     } else if (step->kind == BACKUP_RESUME) {
         resume(cut, step);
     } else {
-        stop_writes(cut, step);
+        stop_writes(cut, step); /* HOLD or PAUSE */
     }
 }
 
@@ -495,7 +499,7 @@ void backup_cut_stop(struct node_backups *b)
 {
     list_for_each_safe(node, &b->cuts) {
         struct backup_cut *cut = container_of(node, struct backup_cut, link);
-        if (!cut->over)
+        if (!cut->ended)
             cut_end(cut, ERR_UNAVAILABLE, "the node is stopping");
     }
     env_timer_stop(b->node->env, &b->timer);

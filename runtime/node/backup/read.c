@@ -109,7 +109,7 @@ void backup_handle_read(void *user, struct net_call *net)
         node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
         return;
     }
-    if (asked.store != b->node->node_id) {
+    if (asked.store != b->node->node_id) { /* forwarded as if that store were the leader */
         struct region_hint to = { .leader_store = asked.store };
         if (!node_forward(&call, &to, /* client_follows */ false))
             node_call_fail(&call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);
@@ -130,7 +130,7 @@ void backup_handle_read(void *user, struct net_call *net)
     }
     if (b->lane == NULL &&
         env_lane_open(b->node->env, ENV_LANE_BULK, "backup", &b->lane, &e) != ERR_OK) {
-        node_call_fail(&call, ERR_SERVER_IS_BUSY, e.msg, 100);
+        node_call_fail(&call, ERR_SERVER_IS_BUSY, e.msg, /* backoff_ms */ 100);
         return;
     }
     struct read *q = calloc(1, sizeof *q);

@@ -49,11 +49,11 @@ static void end_request(struct request *q, err_t rc, const char *why)
 static bool is_being_restored(const struct storage_namespace *ns)
 {
     static const char prefix[] = "restoring-";
-    size_t len = strlen(ns->name), suffix = strlen("-1a2b3c4d");
+    size_t len = strlen(ns->name), suffix_len = strlen("-1a2b3c4d");
     return ns->restoring ||
-           (len > strlen(prefix) + suffix && strncmp(ns->name, prefix, strlen(prefix)) == 0 &&
-            ns->name[len - suffix] == '-' &&
-            strspn(ns->name + len - suffix + 1, "0123456789abcdef") == suffix - 1);
+           (len > strlen(prefix) + suffix_len && strncmp(ns->name, prefix, strlen(prefix)) == 0 &&
+            ns->name[len - suffix_len] == '-' &&
+            strspn(ns->name + len - suffix_len + 1, "0123456789abcdef") == suffix_len - 1);
 }
 
 /* ---- RestoreRows -------------------------------------------------------------------------- */
@@ -83,7 +83,7 @@ static uint64_t stamp_of(const struct storage_namespace *ns, const struct comman
 }
 
 /* Checks that a restore may write this row: its namespace is being restored, or is "default" (id 1). Sets the command's
- * client_hlc to the stamp of the row. */
+ * client_hlc to the stamp of the row, so that the leader raises its clock to it and later writes are newer. */
 err_t node_check_restored_row(void *self, struct command *c)
 {
     /* A raw put that arrives twice could replace a newer value. So it must be an exactly-once write, which is never
@@ -93,7 +93,7 @@ err_t node_check_restored_row(void *self, struct command *c)
     struct node_pd_client *pd_client = ((struct node *)self)->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
-    if (ns == NULL)
+    if (ns == NULL) /* "default", which passes this check, or a namespace that is not cached */
         return node_pd_client_check_namespace(pd_client, c->namespace_id);
     c->client_hlc = stamp_of(ns, c);
     return is_being_restored(ns) ? ERR_OK : ERR_FAILED_PRECONDITION;
@@ -123,10 +123,10 @@ static void rename_ended(struct region_write *w)
 /* Returns an error if a namespace cannot get its new name. Removes the commands for namespaces that already have their
  * new names, because the client may repeat a request that was done. A command has the new name in `key`, and the
  * present one in `value`. */
-static err_t check_names(struct request *q, struct err *e)
+static err_t check_and_filter_renames(struct request *q, struct err *e)
 {
     struct storage_namespace other;
-    uint32_t left = 0;
+    uint32_t kept = 0;
     for (uint32_t i = 0; i < q->count; i++) {
         const struct command *c = &q->commands[i];
         const struct storage_namespace *ns =
@@ -141,10 +141,10 @@ static err_t check_names(struct request *q, struct err *e)
                 e, ERR_ALREADY_EXISTS,
                 "a namespace \"%s\" was created during the restore: restore to another name",
                 other.name);
-        q->bodies[left] = q->bodies[i];
-        q->commands[left++] = *c;
+        q->bodies[kept] = q->bodies[i];
+        q->commands[kept++] = *c;
     }
-    q->count = left;
+    q->count = kept;
     return ERR_OK;
 }
 
@@ -173,13 +173,13 @@ static void begin_or_rename(struct region_barrier *barrier)
         return;
     }
     err_t rc = pd_check_version(q->node->pd, PD_VERSION_RESTORE, &e);
-    if (rc == ERR_OK && q->commands == NULL) {
+    if (rc == ERR_OK && q->commands == NULL) { /* RestoreBegin */
         answer_begin(q);
         return;
     }
     if (rc == ERR_OK)
-        rc = check_names(q, &e);
-    if (rc != ERR_OK || q->count == 0) {
+        rc = check_and_filter_renames(q, &e);
+    if (rc != ERR_OK || q->count == 0) { /* an error, or all have their new names already */
         end_request(q, rc, e.msg);
         return;
     }

@@ -101,7 +101,7 @@ static void add_store(struct node *n, struct value *list, const struct pd_store 
 /* Returns how many ms a recovery must wait, so that new timestamps and stamps are greater than all that the lost stores
  * gave. A store may give timestamps and stamps ahead of its clock, up to a bound that it has saved. The lost stores may
  * have served until just now, even if this store has not heard from them for a long time. */
-static uint64_t time_to_wait(const struct node *n)
+static uint64_t timestamp_wait_ms(const struct node *n)
 {
     uint32_t tso = n->config.tso.window_ms, hlc = n->config.hlc.window_ms;
     return (tso > hlc ? tso : hlc) + 2ull * n->config.hlc.max_offset_ms;
@@ -118,7 +118,7 @@ static void raise_to(uint64_t *greatest, uint64_t x)
 }
 
 /* Raises a struct greatest to the numbers in the placement driver's row of a region. */
-static err_t add_region_row(void *user, uint64_t id, struct bytes value, struct err *e)
+static err_t raise_to_region_row(void *user, uint64_t id, struct bytes value, struct err *e)
 {
     struct greatest *g = user;
     struct pd_report row;
@@ -139,7 +139,8 @@ static void put_greatest(struct node *n, struct value *map)
 {
     struct greatest g = { .id = region_greatest_id(n->regions) };
     struct err e = { 0 };
-    if (pd_rows_each(storage_system(n->store), PD_ROW_REGION, add_region_row, &g, &e) != ERR_OK)
+    if (pd_rows_each(storage_system(n->store), PD_ROW_REGION, raise_to_region_row, &g, &e) !=
+        ERR_OK)
         logger_error(n->log, "the placement driver's rows could not be read", logger_err(&e));
     value_put_u64(value_set(map, "greatest_id"), g.id);
     value_put_u64(value_set(map, "greatest_epoch"), g.epoch);
@@ -157,7 +158,7 @@ struct value *node_recovery_inspect(struct node *n, const struct value *argument
     value_put_u64(value_set(v, "store"), n->node_id);
     value_put_number(value_set(v, "starts"), (double)storage_starts(n->store)->count);
     put_greatest(n, v);
-    value_put_number(value_set(v, "wait_ms"), (double)time_to_wait(n));
+    value_put_number(value_set(v, "wait_ms"), (double)timestamp_wait_ms(n));
     stores = value_set(v, "stores");
     value_put_list(stores);
     for (size_t i = 0; i < m->store_count; i++)
@@ -286,14 +287,14 @@ static void mark_lost(void *user, struct line *l)
 }
 
 /* A call of recover.plan that is answered when the list of stores is saved. */
-struct planning {
+struct plan_call {
     struct stores_file_wait wait;
     struct script_call *call;
 };
 
 static void save_ended(struct stores_file_wait *w, err_t rc, const struct err *e)
 {
-    struct planning *p = container_of(w, struct planning, wait);
+    struct plan_call *p = container_of(w, struct plan_call, wait);
     struct err why = *e;
     if (rc != ERR_OK)
         err_wrap(&why, rc, "this node could not save which stores are lost");
@@ -305,19 +306,19 @@ static void save_ended(struct stores_file_wait *w, err_t rc, const struct err *e
  * this node forgot these stores in a crash, they could come back and vote. */
 static void reply_when_saved(struct node *n, struct script_call *call)
 {
-    struct planning *p = calloc(1, sizeof *p);
+    struct plan_call *p = calloc(1, sizeof *p);
     if (p == NULL)
         abort(); /* no memory for a small struct */
-    *p = (struct planning){ .wait.done = save_ended, .call = call };
+    *p = (struct plan_call){ .wait.done = save_ended, .call = call };
     node_pd_client_wait_saved(n->pd_client, &p->wait);
 }
 
 /* Refuses a plan that was made before the last start of this store. Another recovery may have restarted the store, and
- * may have created regions for keys that this plan gives to new regions too. `planned`: the store's start counter in
- * the plan; 0: the plan has none. */
-static err_t check_starts(const struct node *n, uint64_t planned, struct err *e)
+ * may have created regions for keys that this plan gives to new regions too. `planned_starts`: the store's start
+ * counter in the plan; 0: the plan has none. */
+static err_t check_start_counter(const struct node *n, uint64_t planned_starts, struct err *e)
 {
-    return planned == 0 || planned == storage_starts(n->store)->count
+    return planned_starts == 0 || planned_starts == storage_starts(n->store)->count
                ? ERR_OK
                : err_set(
                      e, ERR_FAILED_PRECONDITION,
@@ -330,10 +331,10 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
 {
     struct bytes text = value_get_bytes(arguments, "text", (struct bytes){ 0 });
     struct err e = { 0 };
-    err_t rc = check_starts(n, value_get_u64(arguments, "starts", 0), &e);
+    err_t rc = check_start_counter(n, value_get_u64(arguments, "starts", 0), &e);
     if (rc == ERR_OK && value_get_bool(arguments, "first", false))
         buf_clear(&n->recovery);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) /* checks all lines before any of them has an effect */
         rc = read_plan(text, /* each */ NULL, /* user */ NULL, &e);
     if (rc == ERR_OK && n->recovery.len + text.len > PLAN_MAX)
         rc = err_set(&e, ERR_TOO_LARGE, "the plan is too long");
@@ -356,7 +357,7 @@ void node_recovery_restart(struct node *n, const struct value *arguments, struct
         return;
     }
     logger_warn(n->log, "this node starts again, to recover regions whose majority is lost");
-    n->recovers = true;
+    n->recovers = true; /* after the stop, node_recovery_write() saves the plan */
     reply(call, ERR_OK, &e);
     node_stop_gracefully(n);
 }
@@ -422,7 +423,7 @@ static err_t recover_regions(struct node *n, const struct plan *p, struct err *e
 }
 
 /* Marks the lost stores as removed in the file STORES, so that the node refuses them as soon as it serves. */
-static err_t remove_stores(struct node *n, const struct plan *p, struct err *e)
+static err_t mark_stores_removed(struct node *n, const struct plan *p, struct err *e)
 {
     err_t rc = node_pd_client_open(n, &n->pd_client, e);
     for (size_t i = 0; rc == ERR_OK && i < p->count; i++)
@@ -443,7 +444,7 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     recovery_path(n, path);
     *reopen = false;
     err_t rc = env_read_file(n->env, path, PLAN_MAX, &file, e);
-    if (rc == ERR_NOT_FOUND) {
+    if (rc == ERR_NOT_FOUND) { /* no plan: an ordinary start */
         *e = (struct err){ 0 };
         return ERR_OK;
     }
@@ -456,7 +457,7 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     if (rc == ERR_OK)
         rc = recover_regions(n, &plan, e);
     if (rc == ERR_OK)
-        rc = remove_stores(n, &plan, e);
+        rc = mark_stores_removed(n, &plan, e);
     plan_free(&plan);
     buf_free(&file);
     if (rc != ERR_OK)

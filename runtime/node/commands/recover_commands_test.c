@@ -65,7 +65,7 @@ static void fixture_free(struct fixture *f)
     free(f);
 }
 
-static void answered(void *user, err_t rc, const char *error, struct value *result)
+static void plan_answered(void *user, err_t rc, const char *error, struct value *result)
 {
     struct fixture *f = user;
     (void)error;
@@ -76,7 +76,7 @@ static void answered(void *user, err_t rc, const char *error, struct value *resu
 
 /* Sends a plan as `flotilla recover` does, and returns the result. `starts`: the store's start counter in the plan; 0:
  * the plan has none. */
-static err_t plan(struct fixture *f, const char *text, uint64_t starts)
+static err_t send_plan(struct fixture *f, const char *text, uint64_t starts)
 {
     struct value *arguments = value_new(VALUE_MAP);
     value_put_text(value_set(arguments, "text"), text);
@@ -84,8 +84,8 @@ static err_t plan(struct fixture *f, const char *text, uint64_t starts)
     if (starts != 0)
         value_put_u64(value_set(arguments, "starts"), starts);
     f->answered = false;
-    script_call_node(node_scripts(f->node), "console:uid 0", "recover.plan", arguments, answered,
-                     f);
+    script_call_node(node_scripts(f->node), "console:uid 0", "recover.plan", arguments,
+                     plan_answered, f);
     for (int i = 0; i < 100000 && !f->answered; i++)
         CHECK(sim_world_turn(f->home));
     CHECK(f->answered);
@@ -105,10 +105,11 @@ TEST(recovery_remembers_lost_stores_from_its_answer_on)
 {
     struct fixture *f = fixture_new();
     struct err e = { 0 };
-    CHECK_OK(node_pd_client_check_store(f->node->pd_client, 3, 5, &e), e);
-    CHECK_EQ(plan(f, "lost 3\nlost 4\n", 0), ERR_OK);
+    CHECK_OK(node_pd_client_check_store(f->node->pd_client, 3, /* incarnation */ 5, &e), e);
+    CHECK_EQ(send_plan(f, "lost 3\nlost 4\n", /* starts */ 0), ERR_OK);
     /* store 3 is refused even if its connection is still open */
-    CHECK_EQ(node_pd_client_check_store(f->node->pd_client, 3, 5, &e), ERR_ALREADY_EXISTS);
+    CHECK_EQ(node_pd_client_check_store(f->node->pd_client, 3, /* incarnation */ 5, &e),
+             ERR_ALREADY_EXISTS);
     crash(f);
     start(f);
     CHECK(is_removed(f, 3) && is_removed(f, 4) && !is_removed(f, 1));
@@ -121,11 +122,11 @@ TEST(recovery_refuses_a_plan_from_before_the_last_start)
 {
     struct fixture *f = fixture_new();
     uint64_t starts = storage_starts(f->node->store)->count;
-    CHECK_EQ(plan(f, "lost 3\n", starts), ERR_OK);
+    CHECK_EQ(send_plan(f, "lost 3\n", starts), ERR_OK);
     crash(f);
     start(f);
-    CHECK_EQ(plan(f, "lost 3\n", starts), ERR_FAILED_PRECONDITION);
-    CHECK_EQ(plan(f, "lost 3\n", starts + 1), ERR_OK);
+    CHECK_EQ(send_plan(f, "lost 3\n", starts), ERR_FAILED_PRECONDITION);
+    CHECK_EQ(send_plan(f, "lost 3\n", starts + 1), ERR_OK);
     fixture_free(f);
 }
 
@@ -136,7 +137,7 @@ TEST(recovery_waits_for_the_whole_window_of_timestamps)
 {
     struct fixture *f = fixture_new();
     struct value nothing = { 0 };
-    f->config.tso.window_ms = 60000;
+    f->config.tso.window_ms = 60000; /* takes effect with the next start */
     crash(f);
     start(f);
     value_put_map(&nothing);
