@@ -679,10 +679,16 @@ static err_t get_at(struct engine *engine, const rocksdb_readoptions_t *reading,
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for a value of %zu bytes", len);
 }
 
+/* If a file that may have the key is not open (`open_files_max`), RocksDB 7.8 answers a cached get with an empty value
+ * instead of an error. So only a get that may read the disk can tell that a value is empty. */
 static err_t rocks_get(struct engine *engine, enum engine_family family, struct bytes key,
                        bool cached_only, struct buf *ret, struct err *e)
 {
-    return get_at(engine, cached_only ? engine->cached : engine->reading, family, key, ret, e);
+    size_t len_before = ret->len;
+    err_t rc = get_at(engine, cached_only ? engine->cached : engine->reading, family, key, ret, e);
+    if (rc == ERR_OK && cached_only && ret->len == len_before)
+        return err_set(e, ERR_UNAVAILABLE, "the key may be in a file that is not open");
+    return rc;
 }
 
 static err_t rocks_get_durable(struct engine *engine, enum engine_family family, struct bytes key,

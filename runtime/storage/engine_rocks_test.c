@@ -190,6 +190,44 @@ TEST(create_is_refused_if_there_are_data_files)
 
 /* ---- Damaged files ---- */
 
+/* RocksDB 7.8 answers a cached get with an empty value if the file that may have the key is not open. */
+TEST(cached_get_of_a_closed_file_is_unavailable)
+{
+    enum { FILES = 30, OPEN_FILES_MAX = 20 };
+    struct engine_subject subject = subject_new();
+    char path[512], key[32];
+    struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ false);
+    struct engine *engine = engine_contract_create(&subject);
+    struct engine_batch *batch = engine_rocks.batch_new(engine);
+    struct buf have = { 0 };
+    struct err e = { 0 };
+    for (unsigned n = 1; n <= FILES; n++) { /* the keys ascend, so no compaction joins the files */
+        snprintf(key, sizeof key, "%06u", n);
+        engine_rocks.batch_clear(batch);
+        engine_rocks.put(batch, ENGINE_DEFAULT, BYTES(key), BYTES("value"));
+        CHECK_OK(engine_rocks.write(engine, batch, n, &e), e);
+        CHECK_OK(engine_rocks.flush(engine, &e), e);
+    }
+    engine_rocks.batch_free(batch);
+    engine_rocks.close(engine);
+
+    config.open_files_max = OPEN_FILES_MAX;
+    CHECK_OK(engine_rocks.open(machine(), &config, &engine, &e), e);
+    for (unsigned n = 1; n <= FILES; n++) {
+        snprintf(key, sizeof key, "%06u", n);
+        buf_clear(&have);
+        err_t rc =
+            engine_rocks.get(engine, ENGINE_DEFAULT, BYTES(key), ENGINE_CACHED_ONLY, &have, &e);
+        if (rc == ERR_UNAVAILABLE)
+            rc = engine_rocks.get(engine, ENGINE_DEFAULT, BYTES(key), ENGINE_READ_DISK, &have, &e);
+        CHECK_OK(rc, e);
+        CHECK_BYTES(buf_bytes(&have), BYTES("value"));
+    }
+    buf_free(&have);
+    engine_rocks.close(engine);
+    subject_free(&subject);
+}
+
 enum { DAMAGE_ROWS = 2000 };
 
 TEST(corrupt_block_is_an_error_not_a_short_scan)
