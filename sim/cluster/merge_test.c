@@ -176,6 +176,18 @@ TEST(merge_restores_nothing_that_was_deleted_before_a_restart)
     "  if a .. b == 'xy' or a .. b == 'yx' then error 'no' end\n"                                  \
     "  return a > b and a or b\nend"
 
+/* Like "union", but a set cannot have both "x" and "y". */
+#define UNION_WITHOUT_X_AND_Y                                                                      \
+    "return function(a, b)\n"                                                                      \
+    "  local has, items = {}, {}\n"                                                                \
+    "  for item in (a .. ',' .. b):gmatch '[^,]+' do\n"                                            \
+    "    if not has[item] then items[#items + 1] = item end\n"                                     \
+    "    has[item] = true\n"                                                                       \
+    "  end\n"                                                                                      \
+    "  if has.x and has.y then error 'no' end\n"                                                   \
+    "  table.sort(items)\n"                                                                        \
+    "  return table.concat(items, ',')\nend"
+
 /* Separated nodes accept "x" and "y" for the same key. One of the two is lost, because they cannot be merged. Writes
  * of other keys, and later writes of this key, must still be done. */
 TEST(merge_function_that_fails_stops_nothing)
@@ -197,6 +209,37 @@ TEST(merge_function_that_fails_stops_nothing)
     CHECK_EQ(put(c, 2, "k", "z"), ERR_OK);
     wait_until_equal(c);
     check_everywhere(c, "k", "z");
+    sim_cluster_free(c);
+}
+
+/* A separated store deletes a key and puts "y". Its pending row has both writes. "y" is lost: it cannot be merged
+ * with the "x" of the other stores. The delete must still remove the older value "old". */
+TEST(merge_that_fails_keeps_the_delete_before_the_lost_value)
+{
+    struct sim_cluster *c = start_with_merge_function(23, NODES, UNION_WITHOUT_X_AND_Y);
+    unsigned leader = wait_for_leader(c), store = (leader + 1) % NODES;
+    CHECK_EQ(put(c, leader, "k", "old"), ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+    separate(c);
+    sim_cluster_run(c, 10 * SECOND); /* no leader is known, so the delete is not sent alone */
+    CHECK_EQ(put(c, store, "k", NULL), ERR_OK);
+    CHECK_EQ(put(c, store, "k", "y"), ERR_OK);
+    sim_cluster_run(c, SECOND);
+    CHECK_EQ(put(c, leader, "k", "x"), ERR_OK);
+    /* the row of `store` reaches the leader after "x", and stays pending while no leader merges it */
+    sim_cluster_keep_down(c, store);
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 10 * SECOND);
+    check_value(c, leader, "k", "old,x");
+    sim_world_stall_lane(sim_cluster_world(c, wait_for_leader(c)), ENV_LANE_READ, 10 * SECOND);
+    sim_cluster_allow_restart(c, store);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 8 * SECOND);
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 1);
+    check_value(c, store, "k", "x");
+    heal(c);
+    check_everywhere(c, "k", "x");
     sim_cluster_free(c);
 }
 

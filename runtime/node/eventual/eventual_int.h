@@ -119,6 +119,10 @@ struct eventual_function *eventual_function_find(struct node_eventual *v, uint32
 MUST_USE err_t eventual_function_join(struct eventual_function *f, const struct eventual_row *a,
                                       const struct eventual_row *b, struct buf *value,
                                       struct eventual_row *ret, struct err *e);
+/* Takes the puts out of `row` that a delete with the stamp `deleted_at` removes. Does nothing if `row` has that delete,
+ * or a later one. Otherwise like eventual_function_join(). After an error `row` is unchanged. */
+MUST_USE err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at,
+                                        struct buf *value, struct eventual_row *row, struct err *e);
 /* Checks the size of a merged row. ERR_TOO_LARGE: the row does not fit into an entry of this store's log. Any thread
  * may call this. */
 MUST_USE err_t eventual_check_joined(const struct node_eventual *v, const struct command *c,

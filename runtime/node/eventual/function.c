@@ -133,6 +133,18 @@ err_t eventual_function_join(struct eventual_function *f, const struct eventual_
     return eventual_join(a, b, &merge, value, ret, e);
 }
 
+err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at, struct buf *value,
+                               struct eventual_row *row, struct err *e)
+{
+    const struct eventual_row deleted = { .stamp = deleted_at,
+                                          .deleted = true,
+                                          .value = bytes_from("", 0),
+                                          .merges = true,
+                                          .deleted_at = deleted_at };
+    return deleted_at > row->deleted_at ? eventual_function_join(f, row, &deleted, value, row, e)
+                                        : ERR_OK;
+}
+
 err_t eventual_function_normalize(struct eventual_function *f, struct bytes value, struct buf *ret,
                                   struct err *e)
 {

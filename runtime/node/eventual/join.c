@@ -8,7 +8,8 @@
  * This is done in passes. Each pass merges the next writes, for at most PASS_MS, and proposes the changed rows.
  *
  * Replicas store the merged rows and never run the merge function. So they stay equal whatever the function does, and
- * its errors stop no region. A write that cannot be merged is dropped, counted and logged. The stored value stays. */
+ * its errors stop no region. A value that cannot be merged is dropped, counted and logged. The stored value stays,
+ * without the puts that a delete in the same write removes. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -89,6 +90,12 @@ err_t eventual_check_joined(const struct node_eventual *v, const struct command 
                : err_set(e, ERR_TOO_LARGE, "the merged value does not fit an entry of the log");
 }
 
+/* Returns true if a join has failed because of its values, so that another try would fail too. */
+static bool cannot_merge(err_t rc)
+{
+    return rc == ERR_SCRIPT || rc == ERR_BUDGET || rc == ERR_TOO_LARGE;
+}
+
 /* Merges a write with the stored row into `ret`, which may be a view of `bufs`. `*version` gets the version of the
  * stored row; 0: there is none. `*changes` tells whether the result differs from the stored row. Sets `w->lost` if the
  * merge function fails, or its result is too large. */
@@ -113,12 +120,15 @@ static err_t join_stored(struct eventual_joining *j, struct eventual_joining_wri
     rc = eventual_function_join(w->function, &stored, &w->row, &bufs[1], ret, &e);
     if (rc == ERR_OK)
         rc = eventual_check_joined(j->owner, &w->command, ret, &e);
-    if (rc == ERR_SCRIPT || rc == ERR_BUDGET || rc == ERR_TOO_LARGE) {
+    if (cannot_merge(rc)) {
         w->lost = strdup(e.msg);
         if (w->lost == NULL)
             abort(); /* no memory for a short text */
-        *changes = false;
-        return ERR_OK;
+        /* The write may also have a delete, which is not lost with the value. */
+        *ret = stored;
+        rc = eventual_function_delete(w->function, w->row.deleted_at, &bufs[1], ret, &e);
+        if (cannot_merge(rc))
+            rc = ERR_OK;
     }
     *changes = rc == ERR_OK && eventual_row_compare(&stored, ret) != 0;
     return rc == ERR_OK ? ERR_OK : err_set(&j->error, rc, "%s", e.msg);

@@ -191,14 +191,8 @@ static err_t join_earlier_write(struct merge_run *r, struct eventual_function *f
                                 uint64_t deleted_at, struct eventual_row *earlier,
                                 struct eventual_row *row, struct err *e)
 {
-    const struct eventual_row put = *row, deleted = { .stamp = deleted_at,
-                                                      .deleted = true,
-                                                      .value = bytes_from("", 0),
-                                                      .merges = true,
-                                                      .deleted_at = deleted_at };
-    err_t rc = ERR_OK;
-    if (deleted_at > earlier->deleted_at)
-        rc = eventual_function_join(f, earlier, &deleted, &r->rest, earlier, e);
+    const struct eventual_row put = *row;
+    err_t rc = eventual_function_delete(f, deleted_at, &r->rest, earlier, e);
     return rc == ERR_OK ? eventual_function_join(f, earlier, &put, &r->merged, row, e) : rc;
 }
 

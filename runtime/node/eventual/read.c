@@ -34,17 +34,19 @@ static bool take_row(const struct eventual_function *function, uint64_t version,
 }
 
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
- * function fails, `row` stays as it is: the leader will not change the stored row either. With a merge function, this
+ * function fails, only the delete of the pending write counts, as at the leader (join.c). With a merge function, this
  * must be called in a lane. */
 static void combine_with_pending(struct eventual_function *function,
                                  const struct eventual_row *pending, struct buf *merged,
                                  struct eventual_row *row)
 {
-    struct eventual_row joined;
+    struct eventual_row joined = *row;
     if (function == NULL && eventual_row_compare(pending, row) > 0)
         *row = *pending;
     else if (function != NULL &&
-             eventual_function_join(function, row, pending, merged, &joined, NULL) == ERR_OK)
+             (eventual_function_join(function, row, pending, merged, &joined, NULL) == ERR_OK ||
+              eventual_function_delete(function, pending->deleted_at, merged, &joined, NULL) ==
+                  ERR_OK))
         *row = joined;
 }
 
