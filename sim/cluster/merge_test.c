@@ -316,7 +316,7 @@ TEST(merge_fits_the_journal_with_writes_of_other_namespaces)
 }
 
 /* A store refuses a write if the merged value is too large for the region's log. If the store acknowledged the write,
- * the leader would have to drop it later. */
+ * the write would stay pending. */
 TEST(merge_refuses_values_that_are_too_large_for_the_log)
 {
     enum { SIZE = 150000 }; /* one such value fits into a log entry, two do not */
@@ -333,6 +333,41 @@ TEST(merge_refuses_values_that_are_too_large_for_the_log)
     CHECK_EQ(put(c, 1, "pending", large), ERR_TOO_LARGE);
     heal(c);
     free(large);
+    sim_cluster_free(c);
+}
+
+static void restart_with_segments(struct sim_cluster *c, unsigned node, uint64_t segment_bytes)
+{
+    sim_cluster_node_config(c, node)->storage.segment_bytes = segment_bytes;
+    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    sim_cluster_restart_soon(c);
+    sim_cluster_run(c, 10 * SECOND);
+}
+
+/* A store accepts a value that fits into its own log, but not into the smaller log segments of the leader. The key has
+ * a stored row. The write must stay pending until the leader has larger segments. */
+TEST(merge_keeps_a_value_that_is_too_large_for_the_log_of_the_leader)
+{
+    enum { SIZE = 300000, SEGMENT_BYTES = 1 << 20 };
+    struct sim_cluster *c = start_with_merge_function(24, NODES, "union");
+    unsigned store = (wait_for_leader(c) + 1) % NODES;
+    char *merged = calloc(1, SIZE);
+    memset(merged, 'x', SIZE - 1);
+    memcpy(merged, "a,", 2);
+    CHECK_EQ(put(c, store, "k", "a"), ERR_OK);
+    restart_with_segments(c, store, SEGMENT_BYTES);
+    CHECK(wait_for_leader(c) != store);
+    CHECK_EQ(put(c, store, "k", merged + 2), ERR_OK);
+    CHECK_EQ(put(c, store, "other", "a"), ERR_OK);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 1);
+    check_everywhere(c, "other", "a");
+    for (unsigned i = 0; i < NODES; i++)
+        if (i != store)
+            restart_with_segments(c, i, SEGMENT_BYTES);
+    heal(c);
+    check_everywhere(c, "k", merged);
+    free(merged);
     sim_cluster_free(c);
 }
 

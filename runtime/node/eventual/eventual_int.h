@@ -123,10 +123,6 @@ MUST_USE err_t eventual_function_join(struct eventual_function *f, const struct 
  * or a later one. Otherwise like eventual_function_join(). After an error `row` is unchanged. */
 MUST_USE err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at,
                                         struct buf *value, struct eventual_row *row, struct err *e);
-/* Checks the size of a merged row. ERR_TOO_LARGE: the row does not fit into an entry of this store's log. Any thread
- * may call this. */
-MUST_USE err_t eventual_check_joined(const struct node_eventual *v, const struct command *c,
-                                     const struct eventual_row *row, struct err *e);
 /* Appends the value in the function's normal form, which is the result of merging the value with itself. */
 MUST_USE err_t eventual_function_normalize(struct eventual_function *f, struct bytes value,
                                            struct buf *ret, struct err *e);

@@ -22,7 +22,6 @@
 enum {
     TRIES_MAX = 16, /* attempts at a pass, if other writes change its rows meanwhile */
     PASS_MS = 20,   /* a pass ends after this time, so that other jobs get the lane */
-    LOG_ROOM = 256, /* bytes of a log entry that are reserved for its headers */
 };
 
 struct eventual_joining_write {
@@ -81,15 +80,6 @@ static err_t read_stored(struct eventual_joining *j, const struct command *c, st
     return rc;
 }
 
-err_t eventual_check_joined(const struct node_eventual *v, const struct command *c,
-                            const struct eventual_row *row, struct err *e)
-{
-    size_t max = storage_entry_max(v->node->store) - LOG_ROOM;
-    return c->key.len + eventual_row_size(row) <= max
-               ? ERR_OK
-               : err_set(e, ERR_TOO_LARGE, "the merged value does not fit an entry of the log");
-}
-
 /* Returns true if a join has failed because of its values, so that another try would fail too. */
 static bool cannot_merge(err_t rc)
 {
@@ -98,7 +88,8 @@ static bool cannot_merge(err_t rc)
 
 /* Merges a write with the stored row into `ret`, which may be a view of `bufs`. `*version` gets the version of the
  * stored row; 0: there is none. `*changes` tells whether the result differs from the stored row. Sets `w->lost` if the
- * merge function fails, or its result is too large. */
+ * merge function fails, or its result is above the limit of all stores. A row that is too large only for this store's
+ * log is not lost: the region refuses it, so the write stays pending. */
 static err_t join_stored(struct eventual_joining *j, struct eventual_joining_write *w,
                          struct buf bufs[2], uint64_t *version, struct eventual_row *ret,
                          bool *changes)
@@ -118,8 +109,6 @@ static err_t join_stored(struct eventual_joining *j, struct eventual_joining_wri
         return rc;
     buf_clear(&bufs[1]);
     rc = eventual_function_join(w->function, &stored, &w->row, &bufs[1], ret, &e);
-    if (rc == ERR_OK)
-        rc = eventual_check_joined(j->owner, &w->command, ret, &e);
     if (cannot_merge(rc)) {
         w->lost = strdup(e.msg);
         if (w->lost == NULL)

@@ -16,13 +16,15 @@
 #include "base/map.h"
 #include "eventual_int.h"
 #include "node_int.h"
+#include "storage/log.h"
 
 enum {
     /* Limit of the merged writes in a batch. A journal batch has at most 16 MiB, and pending writes that are written
      * again (REWRITE_BYTES) must fit too. */
     MERGED_BYTES = 12 << 20,
-    BUSY_MS = 20, /* suggested pause if a batch would exceed MERGED_BYTES */
-    LENGTH = 4,   /* bytes of the length before each write in the journal */
+    BUSY_MS = 20,   /* suggested pause if a batch would exceed MERGED_BYTES */
+    LENGTH = 4,     /* bytes of the length before each write in the journal */
+    LOG_ROOM = 256, /* bytes of a log entry that are reserved for its headers */
 };
 
 /* What the lane needs to merge a write of a namespace with a merge function. */
@@ -183,6 +185,16 @@ static err_t read_stored(struct merge_run *r, const struct command *c, struct ev
     return rc;
 }
 
+/* ERR_TOO_LARGE: the merged row does not fit into an entry of this store's log. */
+static err_t check_joined(const struct node_eventual *v, const struct command *c,
+                          const struct eventual_row *row, struct err *e)
+{
+    size_t max = storage_entry_max(v->node->store) - LOG_ROOM;
+    return c->key.len + eventual_row_size(row) <= max
+               ? ERR_OK
+               : err_set(e, ERR_TOO_LARGE, "the merged value does not fit an entry of the log");
+}
+
 /* Merges `earlier`, the key's earlier write, into the put in `row`. After a restart all writes in the journal are
  * pending, even if they were applied long ago. So `earlier` may have puts that are older than the key's last delete,
  * which has the stamp `deleted_at`. These puts are removed from `earlier` first, because that may be impossible after
@@ -218,7 +230,7 @@ static err_t merge_put(struct merge_run *r, const struct eventual_merging *m,
     if (rc == ERR_OK && found) /* only a check: the leader changes the stored row */
         rc = eventual_function_join(m->function, &stored, row, &r->checked, &joined, e);
     if (rc == ERR_OK)
-        rc = eventual_check_joined(r->owner, c, &joined, e);
+        rc = check_joined(r->owner, c, &joined, e);
     return rc == ERR_OK ? ERR_OK
                         : err_wrap(e, rc, "the value cannot be merged with the one that is there");
 }

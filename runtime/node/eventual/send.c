@@ -150,8 +150,7 @@ static const char *remedy_of(err_t rc)
     case ERR_DISK_FULL:
         return "make room on the disk of the leader";
     case ERR_TOO_LARGE:
-        return "set storage.segment_bytes of the leader as on this node, or write a smaller value to the "
-               "key through this node";
+        return "raise storage.segment_bytes of the leader, or delete the key through this node";
     case ERR_HLC_REFUSED:
         return "correct the clock that is wrong";
     case ERR_CORRUPTION:
