@@ -131,6 +131,46 @@ TEST(assertion_has_a_greater_stamp_than_its_author_has_read)
     sim_cluster_free(c);
 }
 
+/* Returns the node that was elected in region 1, and has not applied an entry of its term yet; NO_NODE: none. */
+static unsigned just_elected(struct sim_cluster *c)
+{
+    struct region_info info;
+    for (unsigned i = 0; i < NODES; i++) {
+        struct region_store *regions = node_regions(sim_cluster_node(c, i));
+        if (region_info(regions, REGION_SYSTEM, &info) == ERR_OK && info.leads &&
+            !region_leads(regions, REGION_SYSTEM, NULL))
+            return i;
+    }
+    return NO_NODE;
+}
+
+/* The stores restart while they are separated, so none has a confirmed clock. The first leader gets the request right
+ * after its election. */
+TEST(new_leader_stamps_an_assertion_above_what_its_author_has_read)
+{
+    for (uint64_t seed = 20; seed < 24; seed++) {
+        struct sim_cluster *c = start(seed);
+        struct buf a = sign("s", "a");
+        unsigned leader;
+        for (unsigned i = 0; i < NODES; i++) {
+            sim_cluster_cut_link(c, i, (i + 1) % NODES);
+            sim_cluster_cut_link(c, i, (i + 2) % NODES);
+            sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
+        }
+        sim_cluster_run(c, 10 * SECOND);
+        sim_cluster_restore_links(c);
+        while ((leader = just_elected(c)) == NO_NODE)
+            sim_cluster_run(c, MS / 10);
+        uint64_t now = region_hlc(node_regions(sim_cluster_node(c, leader)));
+        uint64_t seen = now + (UINT64_C(200) << 16); /* 200 ms ahead */
+        struct appended result = append(c, leader, &a, seen, 20 * SECOND);
+        CHECK_EQ(result.rc, ERR_OK);
+        CHECK(result.stamp > seen);
+        buf_free(&a);
+        sim_cluster_free(c);
+    }
+}
+
 /* A store that is separated from the others has a wall clock that is a day ahead. It gets a request with a stamp from
  * this clock. The stamp must not raise the store's hybrid logical clock: the other stores would refuse its stamps for a
  * day, even after its wall clock is corrected. */

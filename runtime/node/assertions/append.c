@@ -178,13 +178,21 @@ static size_t weight_of(struct fan_out *s, uint32_t item)
     return append_of(s)->items[item].record.len;
 }
 
+/* Returns true if region_propose() accepts writes to the region. It does so before region_leads() is true: from the
+ * election on, and always if the region has no other replica. */
+static bool accepts_writes(struct region_store *regions, uint64_t region)
+{
+    struct region_info info;
+    return region_info(regions, region, &info) == ERR_OK && (info.leads || info.peer_count == 1);
+}
+
 static void write_here(struct fan_out_part *part)
 {
     struct append *op = append_of(part->owner);
     struct region_store *regions = op->base.owner->node->regions;
     /* The new stamps must be above the client's stamp. assertions_append() has raised the clock to it only if other
      * stores have confirmed this clock. */
-    if (op->hlc != 0 && region_leads(regions, part->region, NULL))
+    if (op->hlc != 0 && accepts_writes(regions, part->region))
         (void)!region_hlc_observe(regions, op->hlc, NULL);
     assertions_write(op->base.owner, part, op->items);
 }
