@@ -178,6 +178,7 @@ void node_call_refuse_system(struct node_call *c, err_t rc, const char *message,
                              uint32_t backoff_ms, const struct region_hint *hint)
 {
     struct region_hint pd_leader = *hint;
+    /* This node has no replica of region 1, so the response names the PD leader. */
     if (rc == ERR_REGION_NOT_FOUND && c->calls->pd_leader != NULL) {
         rc = ERR_NOT_LEADER;
         message =

@@ -64,6 +64,7 @@ static void expect(const struct pd_region_view *r, struct pd_proposal p, err_t r
     CHECK_CONTAINS(e.msg, text);
 }
 
+/* The region is ["b", "m") of namespace 1. An encoded key begins with the four bytes of its namespace. */
 TEST(check_d12_split_keys_lie_strictly_inside)
 {
     static uint8_t key[5000] = "\0\0\0\1c";

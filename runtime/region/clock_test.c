@@ -601,9 +601,9 @@ static void leave_region_1(struct cluster *c, struct machine *m, struct machine 
     CHECK_EQ(info_of(m, 1).id, 0);
 }
 
-/* A store's clock is an hour ahead. Then the last region that it shares with other stores leaves. The store must still
- * not trust its clock: after stamps that are an hour ahead, the other stores would refuse all messages about its
- * remaining region for an hour. */
+/* A store's clock is an hour ahead. Then the store loses its last replica of a shared region, and keeps one region that
+ * only it has. It must still not trust its clock. If it stamped writes an hour ahead, a store that later gets a replica
+ * of that region would refuse its messages for an hour. */
 TEST(clock_that_is_wrong_is_not_trusted_after_the_last_shared_region_has_left)
 {
     for (unsigned from_the_start = 0; from_the_start < 2; from_the_start++) {

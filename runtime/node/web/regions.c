@@ -264,12 +264,12 @@ static void put_region(struct value *v, const struct query *q, const struct pd_r
 struct listing {
     struct query *q;
     struct value *list;
-    const struct row **by_place; /* the rows of this page, in the order of their keys */
-    size_t count, next;          /* length of `by_place`; index of the next row to fill */
+    const struct row **in_key_order; /* the rows of this page, in the order of their keys */
+    size_t count, next;          /* length of `in_key_order`; index of the next row to fill */
     size_t at;                   /* index of the region that is being visited */
 };
 
-static int compare_places(const void *a, const void *b)
+static int compare_key_order(const void *a, const void *b)
 {
     const struct row *const *x = a, *const *y = b;
     return ((*x)->at > (*y)->at) - ((*x)->at < (*y)->at);
@@ -279,9 +279,9 @@ static int compare_places(const void *a, const void *b)
 static bool put_row_of_region(void *user, const struct pd_region_view *r)
 {
     struct listing *l = user;
-    if (l->next < l->count && l->by_place[l->next]->at == l->at) {
+    if (l->next < l->count && l->in_key_order[l->next]->at == l->at) {
         /* the index in the sorted q->rows, counted from the beginning of the page */
-        size_t row = (size_t)(l->by_place[l->next] - l->q->rows) - l->q->offset;
+        size_t row = (size_t)(l->in_key_order[l->next] - l->q->rows) - l->q->offset;
         put_region(&l->list->items[row], l->q, r);
         l->next++;
     }
@@ -300,16 +300,16 @@ static void put_rows(struct query *q, struct value *list)
         l.count = q->count - q->offset < q->limit ? q->count - q->offset : q->limit;
     if (l.count == 0)
         return;
-    l.by_place = calloc(l.count, sizeof *l.by_place);
-    if (l.by_place == NULL)
+    l.in_key_order = calloc(l.count, sizeof *l.in_key_order);
+    if (l.in_key_order == NULL)
         abort(); /* there are at most LIMIT_MAX */
     for (size_t i = 0; i < l.count; i++) {
-        l.by_place[i] = &q->rows[q->offset + i];
+        l.in_key_order[i] = &q->rows[q->offset + i];
         (void)value_add(list);
     }
-    qsort(l.by_place, l.count, sizeof *l.by_place, compare_places);
+    qsort(l.in_key_order, l.count, sizeof *l.in_key_order, compare_key_order);
     web_regions_each(q->view, put_row_of_region, &l);
-    free(l.by_place);
+    free(l.in_key_order);
 }
 
 unsigned web_regions(const struct web_view *view, const struct value *arguments, struct value *ret,
