@@ -13,20 +13,6 @@ released=${1:-}
 root=$(cd "$(dirname "$0")/.." && pwd)
 current=$flotilla
 
-build_released() {
-    local tree=$root/build/released
-    released=$tree/build/release/bin/flotilla
-    [ -x "$released" ] && return
-    git -C "$root" cat-file -e c9a489a 2>/dev/null || {
-        echo "SKIP: commit c9a489a is not in this clone's history"
-        exit 77
-    }
-    rm -rf "$tree"
-    git clone -q "$root" "$tree" && git -C "$tree" checkout -q c9a489a || die 'no copy of the released version'
-    (cd "$tree" && cmake --preset release && cmake --build --preset release -j"$(nproc)" --target flotilla) \
-        >"$root/build/released.log" 2>&1 || die "the released version does not build: see build/released.log"
-}
-
 # change_regions NAME: splits regions at keys NAME/..., and moves and merges them, until it is killed. Each command may
 # fail.
 change_regions() {
