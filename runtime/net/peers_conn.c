@@ -196,6 +196,12 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
     struct net_peers *p = c->peers;
     char text[SHOWN_MAX];
     bool same_cluster = bytes_equal(h->cluster_id, buf_bytes(&p->cluster_id));
+    struct env_peer peer = { 0 };
+    env_stream_peer(c->stream, &peer);
+    if (peer.is_gateway) { /* checked first, because a refusal can stop this node */
+        snprintf(s->why, sizeof s->why, "it shows the certificate of a gateway, not of a store");
+        return false;
+    }
     if (h->status.code != ERR_OK) {
         snprintf(s->why, sizeof s->why, "it refuses us: %s", printable(h->status.message, text));
         if (p->refused != NULL && same_cluster && h->node_id == s->id)
@@ -211,12 +217,6 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
                  "store %llu answers there, not store %llu: a foreign node, or one that was wiped "
                  "and joined anew",
                  (unsigned long long)h->node_id, (unsigned long long)s->id);
-        return false;
-    }
-    struct env_peer peer = { 0 };
-    env_stream_peer(c->stream, &peer);
-    if (peer.is_gateway) {
-        snprintf(s->why, sizeof s->why, "it shows the certificate of a gateway, not of a store");
         return false;
     }
     if (h->protocol != PROTOCOL) {

@@ -44,6 +44,7 @@ struct node {
     } got[NODES + 1];
     uint64_t sent[NODES + 1];        /* the number of the last message to each store */
     unsigned unreachable[NODES + 1]; /* calls of `unreachable` for each store */
+    unsigned refusals;               /* calls of `refused` */
     struct net_call *held[HELD_MAX]; /* calls that wait for answer_held() */
     size_t held_count, handled, cancelled;
     uint64_t seen[64]; /* one bit for each request number: set when the request has arrived */
@@ -74,6 +75,12 @@ static void on_unreachable(void *user, uint64_t store)
     struct node *n = user;
     CHECK(store >= 1 && store <= NODES);
     n->unreachable[store]++;
+}
+
+static void on_refused(void *user, uint64_t store, err_t rc, struct bytes why)
+{
+    (void)store, (void)rc, (void)why;
+    ((struct node *)user)->refusals++;
 }
 
 /* Counts a request. If its body begins with a number below 4,096, it must not arrive a second time. */
@@ -173,6 +180,7 @@ static void open_peers(struct node *n, struct logger *log, struct net_peers_limi
         .identity = "flotilla/test",
         .limits = limits,
         .unreachable = on_unreachable,
+        .refused = on_refused,
         .user = n,
     };
     struct err e = { 0 };

@@ -287,6 +287,43 @@ TEST(peers_refuse_a_gateway_that_answers_as_a_store)
     finish();
 }
 
+static err_t refuse_as_outdated(void *user, const struct env_peer *peer, uint64_t store,
+                                struct err *e)
+{
+    (void)user, (void)peer, (void)store;
+    return err_set(e, ERR_DATA_LOSS, "your data directory is an older copy");
+}
+
+/* A store that is refused with DATA_LOSS stops, and does not start again. A gateway must not be able to cause that. */
+TEST(peers_report_no_refusal_by_a_gateway)
+{
+    begin(36, /* nodes */ 2);
+    struct err e = { 0 };
+    struct net_server *refuser;
+    struct net_server_config config = { .address = "127.0.0.1:0",
+                                        .limits = usual_limits(),
+                                        .cluster_id = bytes_from(cluster_ours, 16),
+                                        .node_id = 2,
+                                        .identity = "flotilla/test",
+                                        .check_peer = refuse_as_outdated };
+    CHECK_OK(net_server_open(b->env, NULL, &config, &refuser, &e), e);
+    plain_ops = a->env->ops;
+    struct env_ops ops = *plain_ops;
+    ops.stream_peer = peer_is_gateway;
+    a->env->ops = &ops;
+    net_peers_set_address(a->peers, 2, net_server_address(refuser));
+    send_to(a, 2, 10);
+    run(second);
+    a->env->ops = plain_ops;
+    CHECK_EQ(a->refusals, 0);
+    /* the same refusal by a store is reported */
+    send_to(a, 2, 10);
+    run(second);
+    CHECK(a->refusals > 0);
+    net_server_close(refuser);
+    finish();
+}
+
 TEST(peers_refuse_another_store_at_that_address)
 {
     check_refused(3, cluster_ours, "store 3 answers there, not store 2");
