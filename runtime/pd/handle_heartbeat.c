@@ -217,10 +217,12 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     pd->stats.heartbeats++;
     pd_stores_remove_silent_gateways(&pd->stores, env_now(pd->env));
     pd_stores_save_silence(&pd->stores, env_now(pd->env), pd->config.repair.down_ms);
-    pd_ids_mark_used(&pd->ids, heartbeat.store.id);
     pd_version_update(pd);
-    if (!heartbeat.store.gateway) /* a gateway has no regions */
+    /* A gateway has no regions. Its id is not marked, because a stolen one could name the last id that there is. */
+    if (!heartbeat.store.gateway) {
+        pd_ids_mark_used(&pd->ids, heartbeat.store.id);
         handle_reports(pd, heartbeat.store.id, in, response);
+    }
     /* Results from another PD session are ignored: each session numbers its operators anew. */
     if (heartbeat.cursor.session == pd->session && !heartbeat.store.gateway)
         end_failed_operators(pd, in);

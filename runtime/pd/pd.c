@@ -296,9 +296,14 @@ err_t pd_allocate_store_id(struct pd *pd, uint32_t version, uint64_t *store_id, 
                        "this program is too old (version %u) for the cluster (version %u): install "
                        "the one that the other nodes run",
                        version, pd->version.next);
-    if (!pd_ids_take(&pd->ids, 1, store_id))
-        return err_set(e, ERR_SERVER_IS_BUSY, "the next ids are being saved: try again soon");
-    pd_schedule_save(pd);
+    /* A gateway may have one of the next ids, if the stores were started on older copies of their directories. */
+    uint64_t id;
+    do {
+        if (!pd_ids_take(&pd->ids, 1, &id))
+            return err_set(e, ERR_SERVER_IS_BUSY, "the next ids are being saved: try again soon");
+        pd_schedule_save(pd);
+    } while (pd_stores_find(&pd->stores, id) != NULL);
+    *store_id = id;
     return ERR_OK;
 }
 

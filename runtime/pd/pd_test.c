@@ -4,6 +4,26 @@
 
 /* ---- The cluster as the PD leader knows it ------------------------------------------------ */
 
+TEST(pd_gateways_use_up_no_ids_but_their_own)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
+    struct fixture_store gateway = { .store = { .incarnation = 1, .gateway = true } };
+    struct err e = { 0 };
+    uint64_t first, second;
+    fixture_run(f, 2 * SECOND);
+    CHECK_OK(pd_allocate_store_id(f->pd, STORAGE_VERSION, &first, &e), e);
+    CHECK_OK(pd_metadata_open(&gateway.metadata, f->env, &e), e);
+    gateway.store.id = first + 1;
+    CHECK_OK(fixture_heartbeat(f, &gateway, &e), e);
+    gateway.store.id = UINT64_C(1) << 61;
+    CHECK_OK(fixture_heartbeat(f, &gateway, &e), e);
+    fixture_run(f, SECOND);
+    CHECK_OK(pd_allocate_store_id(f->pd, STORAGE_VERSION, &second, &e), e);
+    CHECK_EQ(second, first + 2);
+    pd_metadata_close(&gateway.metadata);
+    fixture_free(f);
+}
+
 TEST(pd_stores_and_regions_are_durable_and_in_one_catalog)
 {
     struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
