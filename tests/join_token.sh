@@ -97,6 +97,9 @@ config 6
 gateway_token=$(token 1 --gateway)
 run 3 joins 6 "$gateway_token"
 errs 'is for a gateway'
+config 6 "role = 'gateway', advertise_address = '10.99.0.2:7700', cluster = { join = '10.99.0.1:7700' },"
+run 3 joins 6 "$gateway_token" # its certificate would have the name of a store, and could not be revoked
+errs "store ${second:?} has the address"
 config 6 "role = 'gateway', cluster = { join = '10.99.0.1:7700' },"
 run 0 joins 6 "$gateway_token"
 run 1 test -e "$tmp/6/tls/ca.key"

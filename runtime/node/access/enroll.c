@@ -325,16 +325,23 @@ static bool read_join_request(struct bytes in, struct join_request *ret)
            ret->request.len <= REQUEST_MAX;
 }
 
+/* Returns the name that the certificate gets for the name in a request. `text`: memory for it. */
+static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 1])
+{
+    snprintf(text, NAME_MAX_LEN + 1, "%.*s",
+             (int)(name.len < NAME_MAX_LEN ? name.len : NAME_MAX_LEN),
+             name.len > 0 ? (const char *)name.data : "");
+    return text[0] != '\0' ? text : "node";
+}
+
 /* Makes the certificate of a store or gateway. */
 static err_t sign_certificate(struct node_enroll *x, const struct tls_pair *authority,
                               struct bytes request, bool gateway, struct bytes name,
                               struct buf *ret, struct err *e)
 {
     char text[NAME_MAX_LEN + 1];
-    snprintf(text, sizeof text, "%.*s", (int)(name.len < NAME_MAX_LEN ? name.len : NAME_MAX_LEN),
-             name.len > 0 ? (const char *)name.data : "");
     return tls_sign_request(authority, request, gateway ? TLS_GATEWAY : TLS_NODE,
-                            text[0] != '\0' ? text : "node", now_s(x->node), TLS_NODE_DAYS, ret, e);
+                            certificate_name(name, text), now_s(x->node), TLS_NODE_DAYS, ret, e);
 }
 
 static void joining_free(struct joining *j)
@@ -388,7 +395,10 @@ static err_t use_token(struct node_enroll *x, const struct join_request *q, stru
 {
     struct digest secret_hash = digest_of(q->secret), request_hash = digest_of(q->request);
     struct tls_pair authority = { 0 };
+    char name[NAME_MAX_LEN + 1];
     err_t rc = pd_token_check(x->node->pd, &secret_hash, &request_hash, q->gateway, e);
+    if (rc == ERR_OK && q->gateway)
+        rc = node_revoked_check_gateway_name(x->node, certificate_name(q->name, name), e);
     if (rc == ERR_OK)
         rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)

@@ -148,6 +148,19 @@ static uint64_t find_store_that_uses(const struct node_revoked *revoked,
     return 0;
 }
 
+err_t node_revoked_check_gateway_name(const struct node *n, const char *name, struct err *e)
+{
+    struct pd_revocation one = { .time_ms = node_wall_ms(n) };
+    snprintf(one.name, sizeof one.name, "%s", name);
+    uint64_t store = find_store_that_uses(n->revoked, &one);
+    if (store == 0)
+        return ERR_OK;
+    return err_set(e, ERR_PERMISSION_DENIED,
+                   "store %llu has the address \"%s\": give the gateway another one, or remove "
+                   "the store first",
+                   (unsigned long long)store, name);
+}
+
 /* ---- Commands ------------------------------------------------------------------------------- */
 
 /* Refuses the command if the cluster does not make its certificates itself. */

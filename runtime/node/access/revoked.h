@@ -21,5 +21,9 @@ void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_
  * node that the sender is connected to, because other nodes do not know this certificate. */
 MUST_USE err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments,
                                           struct err *e);
+/* Refuses `name` for the certificate of a gateway if a store uses it, because the name could not be revoked:
+ * ERR_PERMISSION_DENIED. Call it on the PD leader. */
+MUST_USE err_t node_revoked_check_gateway_name(const struct node *n, const char *name,
+                                               struct err *e);
 /* Makes this node refuse all certificates that it knows to be revoked. */
 void node_revoked_apply(const struct node *n);
