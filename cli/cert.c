@@ -38,24 +38,31 @@ static int create_file(struct cli *cli, const char *dir, const char *name, const
     return cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(saved_errno));
 }
 
-/* Writes a certificate and its key as NAME.crt and NAME.key. Creates the directory if it does not exist. If the
- * certificate cannot be created, removes the new key again: it would not belong to an existing certificate. */
-static int create_pair(struct cli *cli, const char *dir, const char *name,
-                       const struct tls_pair *pair)
+/* A file for create_files(). */
+struct new_file {
+    const char *name;
+    const struct buf *text;
+};
+
+/* Creates the files, and the directory if it does not exist. If one cannot be created, removes the others again: they
+ * would not belong to the files that were there before. */
+static int create_files(struct cli *cli, const char *dir, const struct new_file *files,
+                        size_t count)
 {
-    char file[32], key_path[4096];
+    char path[4096];
     if (mkdir(dir, 0700) != 0 && errno != EEXIST)
         return cli_fail(cli, CLI_FAILED, "could not create the directory %s: %s", dir,
                         strerror(errno));
-    snprintf(file, sizeof file, "%s.key", name);
-    int code = create_file(cli, dir, file, &pair->key);
-    if (code != CLI_OK)
-        return code;
-    snprintf(file, sizeof file, "%s.crt", name);
-    code = create_file(cli, dir, file, &pair->certificate);
-    snprintf(key_path, sizeof key_path, "%s/%s.key", dir, name);
-    if (code != CLI_OK)
-        unlink(key_path);
+    int code = CLI_OK;
+    size_t created = 0;
+    while (created < count && code == CLI_OK) {
+        code = create_file(cli, dir, files[created].name, files[created].text);
+        created += code == CLI_OK;
+    }
+    for (size_t i = 0; i < created && code != CLI_OK; i++) {
+        snprintf(path, sizeof path, "%s/%s", dir, files[i].name);
+        unlink(path);
+    }
     return code;
 }
 
@@ -119,7 +126,8 @@ static int run_authority(struct cli *cli, int argc, char **argv)
         return code;
     if (tls_make_authority(certificate_name(cli, argv[0]), time(NULL), days, &pair, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
-    code = create_pair(cli, argv[0], "ca", &pair);
+    const struct new_file files[] = { { "ca.key", &pair.key }, { "ca.crt", &pair.certificate } };
+    code = create_files(cli, argv[0], files, sizeof files / sizeof *files);
     tls_pair_free(&pair);
     if (code == CLI_OK)
         fprintf(cli->out, "%s/ca.key signs certificates: whoever has it can add nodes and users\n",
@@ -128,9 +136,9 @@ static int run_authority(struct cli *cli, int argc, char **argv)
 }
 
 /* Makes a certificate for a node or user and signs it with the authority in `authority_dir`. Writes it, its key and the
- * authority's certificate into `dir`. `file`: "node" or "user", the name of the files. */
+ * authority's certificate into `dir`. */
 static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
-                         enum tls_owner owner, const char *file)
+                         enum tls_owner owner)
 {
     struct tls_pair authority = { 0 }, pair = { 0 };
     struct err e = { 0 };
@@ -148,10 +156,13 @@ static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
     if (code == CLI_OK && tls_sign(&authority, owner, certificate_name(cli, dir), time(NULL), days,
                                    &pair, &e) != ERR_OK)
         code = cli_fail(cli, CLI_FAILED, "%s", e.msg);
+    const struct new_file files[] = {
+        { owner == TLS_USER ? "user.key" : "node.key", &pair.key },
+        { owner == TLS_USER ? "user.crt" : "node.crt", &pair.certificate },
+        { "ca.crt", &authority.certificate },
+    };
     if (code == CLI_OK)
-        code = create_pair(cli, dir, file, &pair);
-    if (code == CLI_OK)
-        code = create_file(cli, dir, "ca.crt", &authority.certificate);
+        code = create_files(cli, dir, files, sizeof files / sizeof *files);
     tls_pair_free(&authority);
     tls_pair_free(&pair);
     return code;
@@ -162,7 +173,7 @@ static int run_node(struct cli *cli, int argc, char **argv)
 {
     (void)argc;
     enum tls_owner owner = cli_given(cli, "gateway") != NULL ? TLS_GATEWAY : TLS_NODE;
-    int code = create_signed(cli, argv[0], argv[1], owner, "node");
+    int code = create_signed(cli, argv[0], argv[1], owner);
     if (code == CLI_OK)
         fprintf(cli->out,
                 "copy %s to the node, and set in its config:\n"
@@ -180,7 +191,7 @@ static int run_user(struct cli *cli, int argc, char **argv)
     char *to = argv[argc - 1],
          *local_authority = argc == 1 ? local_node_tls_directory(cli, &code) : NULL;
     if (code == CLI_OK)
-        code = create_signed(cli, argc == 1 ? local_authority : argv[0], to, TLS_USER, "user");
+        code = create_signed(cli, argc == 1 ? local_authority : argv[0], to, TLS_USER);
     if (code == CLI_OK)
         fprintf(cli->out,
                 "use it: flotilla --certs %s ..., or export FLOTILLA_CERTS=%s\n"

@@ -30,6 +30,8 @@ run 2 "$f" cert user "$tmp/gateway" "$tmp/anna"
 errs 'the key is on every store'
 run 3 "$f" cert authority "$tmp/gateway"
 errs 'nothing is written over'
+run 3 "$f" cert user "$tmp/ca" "$tmp/gateway"
+errs 'nothing is written over'
 run 0 ls "$tmp/gateway"
 is ca.crt
 run 0 "$f" cert node "$tmp/ca" "$tmp/store"
