@@ -87,7 +87,8 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
     t->SSL_CTX_set_default_passwd_cb(c, no_passphrase);
     if (cert != NULL && t->SSL_CTX_use_certificate_chain_file(c, cert) != 1)
         client_tls_refuse_file(t, cert, "has no certificate that can be read", error);
-    else if (cert != NULL && t->SSL_CTX_use_PrivateKey_file(c, key, SSL_FILETYPE_PEM) != 1)
+    else if (cert != NULL && (t->SSL_CTX_use_PrivateKey_file(c, key, SSL_FILETYPE_PEM) != 1 ||
+                              t->SSL_CTX_check_private_key(c) != 1)) /* a key of another type */
         client_tls_refuse_file(t, key, "has no private key of that certificate", error);
     else if (t->SSL_CTX_load_verify_file(c, ca) != 1)
         client_tls_refuse_file(t, ca, "has no certificate of an authority", error);

@@ -19,6 +19,7 @@
     X(SSL_CTX_set_verify)                                                                          \
     X(SSL_CTX_set_default_passwd_cb)                                                               \
     X(SSL_CTX_use_certificate_chain_file)                                                          \
+    X(SSL_CTX_check_private_key)                                                                   \
     X(SSL_CTX_use_PrivateKey_file)                                                                 \
     X(SSL_CTX_load_verify_file)                                                                    \
     X(SSL_new)                                                                                     \

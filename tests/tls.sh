@@ -46,6 +46,16 @@ echo "return { data_dir = '$tmp/late', $(files "$tmp/later" node) }" >"$tmp/late
 run 1 "$f" start --config "$tmp/late.lua"
 errs 'could not read the certificates'
 
+case_of 'a key of another type than the certificate'
+run 0 "$f" cert node "$tmp/ca" "$tmp/later"
+run 0 "$f" cert user "$tmp/ca" "$tmp/mixed"
+run 0 openssl genpkey -algorithm ed25519 -out "$tmp/later/node.key"
+cp "$tmp/later/node.key" "$tmp/mixed/user.key"
+run 1 "$f" start --config "$tmp/late.lua"
+errs 'the key does not belong to the certificate'
+run 2 "$f" --certs "$tmp/mixed" kv get k
+errs 'has no private key of that certificate'
+
 case_of 'stores that are made apart from each other have no common authority'
 run 1 cluster_new "$tmp/plain" 2
 errs 'need the same authority'

@@ -89,7 +89,9 @@ static err_t use_key(struct tls_credentials *c, const char *path, struct err *e)
     BIO_free(from);
     if (key == NULL)
         return fail(e, path, "no private key without a passphrase");
-    bool fine = SSL_CTX_use_PrivateKey(c->context, key) == 1;
+    /* the first call alone would accept a key of another type than the certificate's */
+    bool fine =
+        SSL_CTX_use_PrivateKey(c->context, key) == 1 && SSL_CTX_check_private_key(c->context) == 1;
     EVP_PKEY_free(key);
     return fine ? ERR_OK : fail(e, path, "the key does not belong to the certificate");
 }
