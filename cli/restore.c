@@ -8,7 +8,7 @@
  *    restored. A restore without "default" sets the mark in another namespace (choose_marked()).
  * 3. The temporary names depend only on the backup and the final names. So an interrupted restore that is run again
  *    continues with the same namespaces. A row that is written twice changes nothing. If the first restore still runs,
- *    it reads the new mark and stops (stop_if_replaced()).
+ *    it reads the new mark and stops (restore_stop_if_replaced()).
  * 4. Raw rows are numbered writes (docs/wire.md). So a request that arrives after the end of the restore changes
  *    nothing, because its number is old. This also holds for requests of an earlier attempt: the repeated restore takes
  *    the client id of that attempt from the mark, and continues with greater numbers. */
@@ -19,94 +19,19 @@
 #include <time.h>
 
 #include "admin.h"
-#include "backup_chain.h"
 #include "backup_settings.h"
 #include "base/digest.h"
 #include "base/pb.h"
 #include "base/value.h"
 #include "client/call.h"
 #include "net/method.h"
-#include "progress.h"
+#include "restore_int.h"
 
 enum {
-    WRITES = 8, /* how many batches run at the same time */
-    BATCH_BYTES = 512 << 10,
-    BATCH_ROWS = 4000,
-    /* time limit of a request. A batch with an unknown result is sent again until this time has passed */
-    WRITE_MS = 60000,
     /* least time between two checks of the mark */
     MARK_CHECK_MS = 1000,
     END_MS = 2000, /* longest wait for requests after an error or Ctrl-C */
-    MARK_MAX = 200,
-    ROW_FIELD = 12, /* field number of a RestoredRow in a command of a batch */
 };
-
-/* A namespace that is being restored. */
-struct target {
-    uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
-    bool continued;                    /* an earlier attempt has created it */
-    char name[65], temporary_name[65]; /* its final and its temporary name */
-    const struct backup_namespace *source;
-};
-
-struct restore;
-struct batch {
-    struct restore *restore;
-    struct buf body;
-    uint32_t rows;
-    /* versions[i]: the version of row `i`, if it is a versioned key in "default"; else 0 */
-    uint64_t versions[BATCH_ROWS];
-    uint64_t first_number; /* sequence number of its first row */
-    uint64_t answered;     /* all rows with lower sequence numbers have been answered */
-    bool busy;             /* it was sent and has no result yet, or waits to be sent again */
-    bool again;            /* wait_briefly() sends it again, because its result is unknown */
-    uint64_t first_sent;   /* in ms, on the clock of progress_now() */
-};
-
-struct restore {
-    struct cli *cli;
-    struct backup_chain *chain;
-    struct target *targets;
-    size_t target_count;
-    bool has_default; /* rows are written into the namespace "default" */
-    /* the namespace that has the mark until the end; NULL: no namespace of this restore may have raw keys */
-    struct target *marked;
-    /* The mark contains these three: the id of the backup, a random id of this process, and the client id of the
-     * numbered writes. */
-    char backup_id[17], restore_id[17];
-    uint64_t client;
-    /* when stop_if_replaced() last read the mark, on the clock of progress_now() */
-    uint64_t mark_checked;
-    bool replaced; /* another restore has taken over */
-    /* The request of call_and_wait() or get_mark(). After Ctrl-C it runs on until end_requests(). */
-    struct {
-        bool running;
-        struct flotilla_error error;
-        char mark[MARK_MAX]; /* get_mark(): the value; "": there is no mark */
-    } request;
-    /* an earlier attempt has written all rows: only the final names of the namespaces are missing */
-    bool all_written;
-    struct batch batches[WRITES], *filling; /* `filling`: gets the next rows; NULL: none does */
-    struct buf row;                         /* memory in which add_row() encodes a row */
-    /* last sequence number; responses raise it to the cluster's clock if that is greater */
-    uint64_t last_number;
-    uint64_t rows; /* number of rows that are stored */
-    /* number of versioned keys of "default" that were deleted in this cluster, and stay deleted */
-    uint64_t stay_deleted;
-    int code;
-    struct progress progress;
-};
-
-static bool is_default(const struct target *t)
-{
-    return strcmp(t->name, "default") == 0;
-}
-
-/* Returns false after an error or Ctrl-C. */
-static bool may_continue(const struct restore *r)
-{
-    return r->code == CLI_OK && !backup_chain_interrupted(r->chain);
-}
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
@@ -198,9 +123,7 @@ static void set_mark(struct restore *r, const char *state)
         r->code = cli_error(r->cli, &error);
 }
 
-/* Ends this restore if another restore has changed or removed the mark. Without this check, a process that was paused
- * for a while could write rows after the other restore has ended, into namespaces that programs use already. */
-static void stop_if_replaced(struct restore *r)
+void restore_stop_if_replaced(struct restore *r)
 {
     uint64_t began = progress_now(), now = began;
     int rc = FLOTILLA_UNAVAILABLE; /* so that the loop makes its first try */
@@ -221,233 +144,6 @@ static void stop_if_replaced(struct restore *r)
                            "ended: this one stops");
     else if (rc != FLOTILLA_OK)
         r->code = cli_error(r->cli, &r->request.error);
-}
-
-/* ---- Rows --------------------------------------------------------------------------------- */
-
-static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
-
-/* Sends a batch, for the first time or again. */
-static void send_batch(struct batch *b)
-{
-    struct restore *r = b->restore;
-    struct flotilla_error error;
-    b->busy = flotilla_call(r->cli->db, NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
-                            WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
-    if (!b->busy)
-        r->code = cli_error(r->cli, &error);
-}
-
-struct outcome {
-    uint32_t count;       /* number of results */
-    uint64_t first_error; /* the first code that is not OK; 0: there is none */
-    /* number of keys of "default" whose results have a newer version than the backup */
-    uint32_t stay_deleted;
-};
-
-/* Reads a BatchResponse. Each field 2 is the CommandResult of one row: its field 1 is a Status, its field 2 the version
- * that the key has now. */
-static struct outcome read_outcome(const struct batch *b, struct bytes in)
-{
-    struct outcome ret = { 0 };
-    struct pb_field result, field, status;
-    while (pb_next(&in, &result)) {
-        if (result.number != 2 || result.type != PB_BYTES)
-            continue;
-        uint64_t backup_version = ret.count < b->rows ? b->versions[ret.count] : 0;
-        ret.count++;
-        while (pb_next(&result.bytes, &field)) {
-            ret.stay_deleted +=
-                field.number == 2 && backup_version != 0 && field.value > backup_version;
-            while (field.number == 1 && field.type == PB_BYTES && pb_next(&field.bytes, &status))
-                if (status.number == 1 && ret.first_error == 0)
-                    ret.first_error = status.value;
-        }
-    }
-    return ret;
-}
-
-/* Raises r->last_number to the cluster's clock, field 3 (`hlc`) of a BatchResponse. Low sequence numbers are a risk: a
- * region that remembers too many clients forgets those with the lowest numbers, and then refuses their writes. */
-static void raise_number_to_clock(struct restore *r, struct bytes in)
-{
-    struct pb_field f;
-    while (pb_next(&in, &f))
-        if (f.number == 3 && f.type == PB_VARINT && f.value > r->last_number)
-            r->last_number = f.value;
-}
-
-/* Called with the response to a batch: counts its rows and empties it, or marks it to be sent again, or ends the
- * restore. */
-static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body)
-{
-    struct batch *b = user;
-    struct restore *r = b->restore;
-    struct outcome outcome = { 0 };
-    b->busy = false;
-    /* If the result is unknown, for example because a region's leader has changed, the batch is sent again. Rows that
-     * are written twice change nothing. */
-    bool again = code == FLOTILLA_UNDETERMINED && progress_now() - b->first_sent < WRITE_MS;
-    if (again && may_continue(r)) {
-        b->busy = b->again = true;
-        return;
-    }
-    if (code == FLOTILLA_OK)
-        outcome = read_outcome(b, bytes_from(body.data, body.len));
-    if (code != FLOTILLA_OK || outcome.first_error != 0 || outcome.count != b->rows) {
-        struct flotilla_error error = { .code = code != FLOTILLA_OK ? code : FLOTILLA_INTERNAL };
-        if (code != FLOTILLA_OK)
-            snprintf(error.message, sizeof error.message, "%s", message);
-        else
-            snprintf(error.message, sizeof error.message, "a row was refused: %s",
-                     flotilla_code_name((int)outcome.first_error));
-        if (r->code == CLI_OK)
-            r->code = cli_error(r->cli, &error);
-        return;
-    }
-    r->stay_deleted += outcome.stay_deleted;
-    raise_number_to_clock(r, bytes_from(body.data, body.len));
-    r->rows += b->rows;
-    b->rows = 0;
-    buf_clear(&b->body);
-}
-
-/* Waits up to 100 ms for responses. Then sends the batches with an unknown result again. */
-static void wait_briefly(struct restore *r)
-{
-    flotilla_wait(r->cli->db, 100);
-    stop_if_replaced(r);
-    for (int i = 0; i < WRITES; i++) {
-        struct batch *b = &r->batches[i];
-        if (!b->again)
-            continue;
-        b->again = b->busy = false;
-        if (may_continue(r))
-            send_batch(b);
-    }
-    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
-}
-
-/* Sends the batch that is being filled, if it has rows. */
-static void send_filling_batch(struct restore *r)
-{
-    struct batch *b = r->filling;
-    if (b == NULL || b->rows == 0)
-        return;
-    stop_if_replaced(r);
-    if (!may_continue(r))
-        return;
-    b->first_sent = progress_now();
-    send_batch(b);
-    r->filling = NULL;
-    flotilla_process(r->cli->db);
-}
-
-/* Chooses the first sequence number of the batch that is being filled, and sets its field `answered`. */
-static void number_batch(struct restore *r)
-{
-    struct batch *b = r->filling;
-    b->first_number = b->answered = r->last_number + 1;
-    for (int i = 0; i < WRITES; i++)
-        if (r->batches[i].busy && r->batches[i].first_number < b->answered)
-            b->answered = r->batches[i].first_number;
-}
-
-/* Returns a batch to fill, and waits for one if necessary. NULL: the restore has to end. */
-static struct batch *next_batch(struct restore *r)
-{
-    while (r->filling == NULL && may_continue(r)) {
-        for (int i = 0; i < WRITES && r->filling == NULL; i++)
-            if (!r->batches[i].busy)
-                r->filling = &r->batches[i];
-        if (r->filling == NULL)
-            wait_briefly(r);
-        else
-            number_batch(r);
-    }
-    return may_continue(r) ? r->filling : NULL;
-}
-
-/* Returns the target of the backup's namespace `source_id`. NULL: this namespace is not restored. */
-static const struct target *target_of(const struct restore *r, uint32_t source_id)
-{
-    for (size_t i = 0; i < r->target_count; i++)
-        if (r->targets[i].source_id == source_id)
-            return &r->targets[i];
-    return NULL;
-}
-
-/* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
- * (field 12). Their fields: context 1, namespace 2, key 3; then value 4, or version 4, value 5, deleted 6. */
-static void add_row(struct restore *r, const struct backup_row *row, const struct target *t)
-{
-    enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
-    bool raw = row->kind == BACKUP_RAW;
-    struct batch *b = r->filling;
-    struct buf *to = &r->row;
-    buf_clear(to);
-    r->last_number++;
-    if (raw) { /* Context: client_id, seq, answered */
-        pb_append_head(to, 1, CONTEXT_BYTES);
-        pb_append_fixed64(to, 8, r->client);
-        pb_append_fixed64(to, 9, r->last_number);
-        pb_append_fixed64(to, 10, b->answered);
-    }
-    pb_append_u64(to, 2, t->id);
-    pb_append_bytes(to, 3, row->key);
-    if (raw)
-        pb_append_bytes(to, 4, row->value);
-    else {
-        pb_append_u64(to, 4, row->version);
-        pb_append_bytes(to, 5, row->value);
-        pb_append_u64(to, 6, row->kind == BACKUP_DELETED);
-    }
-    b->versions[b->rows] = is_default(t) && row->kind == BACKUP_VERSIONED ? row->version : 0;
-    pb_append_head(&b->body, 2, pb_item_size(raw ? 1 : ROW_FIELD, to->len));
-    pb_append_item(&b->body, raw ? 1 : ROW_FIELD, buf_bytes(to));
-    b->rows++;
-}
-
-/* Adds rows to batches, and sends the full ones. */
-static void write_rows(struct restore *r, struct bytes rows)
-{
-    struct backup_row row;
-    while (may_continue(r) && backup_row_take(&rows, &row)) {
-        const struct target *t = target_of(r, row.ns);
-        if (t == NULL || next_batch(r) == NULL)
-            continue;
-        add_row(r, &row, t);
-        if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
-            send_filling_batch(r);
-    }
-    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
-}
-
-static bool is_writing(const struct restore *r)
-{
-    for (int i = 0; i < WRITES; i++)
-        if (r->batches[i].busy)
-            return true;
-    return false;
-}
-
-/* Reads the files to their ends. Writes their rows, unless an earlier attempt has written all of them, and waits until
- * they are stored. */
-static void copy_rows(struct restore *r)
-{
-    struct bytes rows;
-    bool end = false;
-    while (may_continue(r) && !end) {
-        int code = backup_chain_rows(r->chain, &rows, &end);
-        if (code != CLI_OK)
-            r->code = code;
-        else if (!end && !r->all_written)
-            write_rows(r, rows);
-    }
-    if (may_continue(r))
-        send_filling_batch(r);
-    while (may_continue(r) && is_writing(r))
-        wait_briefly(r);
 }
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
@@ -720,7 +416,7 @@ static bool finish(struct restore *r)
 {
     struct buf body = { 0 };
     r->mark_checked = 0; /* so that the mark is read now */
-    stop_if_replaced(r);
+    restore_stop_if_replaced(r);
     if (!may_continue(r))
         return false;
     if (r->has_default && r->target_count > 1)
@@ -786,7 +482,7 @@ static void restore_namespaces(struct restore *r)
     if (r->code != CLI_OK)
         return;
     progress_begin(&r->progress, r->cli->err, backup_chain_size(r->chain));
-    copy_rows(r);
+    restore_copy_rows(r);
     uint64_t ms = progress_end(&r->progress);
     bool finished = may_continue(r) && finish(r);
     if (r->code == CLI_OK && !finished)

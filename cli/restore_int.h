@@ -1,0 +1,90 @@
+/* Shared by the files of `flotilla restore`: restore.c, which explains the steps, and restore_rows.c. */
+#pragma once
+
+#include <string.h>
+
+#include "backup_chain.h"
+#include "progress.h"
+
+enum {
+    WRITES = 8, /* how many batches run at the same time */
+    BATCH_ROWS = 4000,
+    /* time limit of a request. A batch with an unknown result is sent again until this time has passed */
+    WRITE_MS = 60000,
+    MARK_MAX = 200,
+};
+
+/* A namespace that is being restored. */
+struct target {
+    uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
+    bool continued;                    /* an earlier attempt has created it */
+    char name[65], temporary_name[65]; /* its final and its temporary name */
+    const struct backup_namespace *source;
+};
+
+struct restore;
+struct batch {
+    struct restore *restore;
+    struct buf body;
+    uint32_t rows;
+    /* versions[i]: the version of row `i`, if it is a versioned key in "default"; else 0 */
+    uint64_t versions[BATCH_ROWS];
+    uint64_t first_number; /* sequence number of its first row */
+    uint64_t answered;     /* all rows with lower sequence numbers have been answered */
+    bool busy;             /* it was sent and has no result yet, or waits to be sent again */
+    bool again;            /* wait_briefly() sends it again, because its result is unknown */
+    uint64_t first_sent;   /* in ms, on the clock of progress_now() */
+};
+
+struct restore {
+    struct cli *cli;
+    struct backup_chain *chain;
+    struct target *targets;
+    size_t target_count;
+    bool has_default; /* rows are written into the namespace "default" */
+    /* the namespace that has the mark until the end; NULL: no namespace of this restore may have raw keys */
+    struct target *marked;
+    /* The mark contains these three: the id of the backup, a random id of this process, and the client id of the
+     * numbered writes. */
+    char backup_id[17], restore_id[17];
+    uint64_t client;
+    /* when restore_stop_if_replaced() last read the mark, on the clock of progress_now() */
+    uint64_t mark_checked;
+    bool replaced; /* another restore has taken over */
+    /* The request of call_and_wait() or get_mark(). After Ctrl-C it runs on until end_requests(). */
+    struct {
+        bool running;
+        struct flotilla_error error;
+        char mark[MARK_MAX]; /* get_mark(): the value; "": there is no mark */
+    } request;
+    /* an earlier attempt has written all rows: only the final names of the namespaces are missing */
+    bool all_written;
+    struct batch batches[WRITES], *filling; /* `filling`: gets the next rows; NULL: none does */
+    struct buf row;                         /* memory in which add_row() encodes a row */
+    /* last sequence number; responses raise it to the cluster's clock if that is greater */
+    uint64_t last_number;
+    uint64_t rows; /* number of rows that are stored */
+    /* number of versioned keys of "default" that were deleted in this cluster, and stay deleted */
+    uint64_t stay_deleted;
+    int code;
+    struct progress progress;
+};
+
+static inline bool is_default(const struct target *t)
+{
+    return strcmp(t->name, "default") == 0;
+}
+
+/* Returns false after an error or Ctrl-C. */
+static inline bool may_continue(const struct restore *r)
+{
+    return r->code == CLI_OK && !backup_chain_interrupted(r->chain);
+}
+
+/* Ends this restore if another restore has changed or removed the mark. Without this check, a process that was paused
+ * for a while could write rows after the other restore has ended, into namespaces that programs use already. */
+void restore_stop_if_replaced(struct restore *r);
+
+/* Reads the files to their ends. Writes their rows, unless an earlier attempt has written all of them, and waits until
+ * they are stored. */
+void restore_copy_rows(struct restore *r);

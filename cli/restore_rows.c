@@ -1,0 +1,233 @@
+/* Writes the rows of a restore, in batches of which WRITES run at the same time. */
+#include "base/pb.h"
+#include "client/call.h"
+#include "net/method.h"
+#include "restore_int.h"
+
+enum {
+    BATCH_BYTES = 512 << 10,
+    ROW_FIELD = 12, /* field number of a RestoredRow in a command of a batch */
+};
+
+static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body);
+
+/* Sends a batch, for the first time or again. */
+static void send_batch(struct batch *b)
+{
+    struct restore *r = b->restore;
+    struct flotilla_error error;
+    b->busy = flotilla_call(r->cli->db, NET_RESTORE_ROWS, flotilla_bytes(b->body.data, b->body.len),
+                            WRITE_MS, batch_done, b, &error) == FLOTILLA_OK;
+    if (!b->busy)
+        r->code = cli_error(r->cli, &error);
+}
+
+struct outcome {
+    uint32_t count;       /* number of results */
+    uint64_t first_error; /* the first code that is not OK; 0: there is none */
+    /* number of keys of "default" whose results have a newer version than the backup */
+    uint32_t stay_deleted;
+};
+
+/* Reads a BatchResponse. Each field 2 is the CommandResult of one row: its field 1 is a Status, its field 2 the version
+ * that the key has now. */
+static struct outcome read_outcome(const struct batch *b, struct bytes in)
+{
+    struct outcome ret = { 0 };
+    struct pb_field result, field, status;
+    while (pb_next(&in, &result)) {
+        if (result.number != 2 || result.type != PB_BYTES)
+            continue;
+        uint64_t backup_version = ret.count < b->rows ? b->versions[ret.count] : 0;
+        ret.count++;
+        while (pb_next(&result.bytes, &field)) {
+            ret.stay_deleted +=
+                field.number == 2 && backup_version != 0 && field.value > backup_version;
+            while (field.number == 1 && field.type == PB_BYTES && pb_next(&field.bytes, &status))
+                if (status.number == 1 && ret.first_error == 0)
+                    ret.first_error = status.value;
+        }
+    }
+    return ret;
+}
+
+/* Raises r->last_number to the cluster's clock, field 3 (`hlc`) of a BatchResponse. Low sequence numbers are a risk: a
+ * region that remembers too many clients forgets those with the lowest numbers, and then refuses their writes. */
+static void raise_number_to_clock(struct restore *r, struct bytes in)
+{
+    struct pb_field f;
+    while (pb_next(&in, &f))
+        if (f.number == 3 && f.type == PB_VARINT && f.value > r->last_number)
+            r->last_number = f.value;
+}
+
+/* Called with the response to a batch: counts its rows and empties it, or marks it to be sent again, or ends the
+ * restore. */
+static void batch_done(void *user, int code, const char *message, struct flotilla_bytes body)
+{
+    struct batch *b = user;
+    struct restore *r = b->restore;
+    struct outcome outcome = { 0 };
+    b->busy = false;
+    /* If the result is unknown, for example because a region's leader has changed, the batch is sent again. Rows that
+     * are written twice change nothing. */
+    bool again = code == FLOTILLA_UNDETERMINED && progress_now() - b->first_sent < WRITE_MS;
+    if (again && may_continue(r)) {
+        b->busy = b->again = true;
+        return;
+    }
+    if (code == FLOTILLA_OK)
+        outcome = read_outcome(b, bytes_from(body.data, body.len));
+    if (code != FLOTILLA_OK || outcome.first_error != 0 || outcome.count != b->rows) {
+        struct flotilla_error error = { .code = code != FLOTILLA_OK ? code : FLOTILLA_INTERNAL };
+        if (code != FLOTILLA_OK)
+            snprintf(error.message, sizeof error.message, "%s", message);
+        else
+            snprintf(error.message, sizeof error.message, "a row was refused: %s",
+                     flotilla_code_name((int)outcome.first_error));
+        if (r->code == CLI_OK)
+            r->code = cli_error(r->cli, &error);
+        return;
+    }
+    r->stay_deleted += outcome.stay_deleted;
+    raise_number_to_clock(r, bytes_from(body.data, body.len));
+    r->rows += b->rows;
+    b->rows = 0;
+    buf_clear(&b->body);
+}
+
+/* Waits up to 100 ms for responses. Then sends the batches with an unknown result again. */
+static void wait_briefly(struct restore *r)
+{
+    flotilla_wait(r->cli->db, 100);
+    restore_stop_if_replaced(r);
+    for (int i = 0; i < WRITES; i++) {
+        struct batch *b = &r->batches[i];
+        if (!b->again)
+            continue;
+        b->again = b->busy = false;
+        if (may_continue(r))
+            send_batch(b);
+    }
+    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
+}
+
+/* Sends the batch that is being filled, if it has rows. */
+static void send_filling_batch(struct restore *r)
+{
+    struct batch *b = r->filling;
+    if (b == NULL || b->rows == 0)
+        return;
+    restore_stop_if_replaced(r);
+    if (!may_continue(r))
+        return;
+    b->first_sent = progress_now();
+    send_batch(b);
+    r->filling = NULL;
+    flotilla_process(r->cli->db);
+}
+
+/* Chooses the first sequence number of the batch that is being filled, and sets its field `answered`. */
+static void number_batch(struct restore *r)
+{
+    struct batch *b = r->filling;
+    b->first_number = b->answered = r->last_number + 1;
+    for (int i = 0; i < WRITES; i++)
+        if (r->batches[i].busy && r->batches[i].first_number < b->answered)
+            b->answered = r->batches[i].first_number;
+}
+
+/* Returns a batch to fill, and waits for one if necessary. NULL: the restore has to end. */
+static struct batch *next_batch(struct restore *r)
+{
+    while (r->filling == NULL && may_continue(r)) {
+        for (int i = 0; i < WRITES && r->filling == NULL; i++)
+            if (!r->batches[i].busy)
+                r->filling = &r->batches[i];
+        if (r->filling == NULL)
+            wait_briefly(r);
+        else
+            number_batch(r);
+    }
+    return may_continue(r) ? r->filling : NULL;
+}
+
+/* Returns the target of the backup's namespace `source_id`. NULL: this namespace is not restored. */
+static const struct target *target_of(const struct restore *r, uint32_t source_id)
+{
+    for (size_t i = 0; i < r->target_count; i++)
+        if (r->targets[i].source_id == source_id)
+            return &r->targets[i];
+    return NULL;
+}
+
+/* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
+ * (field 12). Their fields: context 1, namespace 2, key 3; then value 4, or version 4, value 5, deleted 6. */
+static void add_row(struct restore *r, const struct backup_row *row, const struct target *t)
+{
+    enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
+    bool raw = row->kind == BACKUP_RAW;
+    struct batch *b = r->filling;
+    struct buf *to = &r->row;
+    buf_clear(to);
+    r->last_number++;
+    if (raw) { /* Context: client_id, seq, answered */
+        pb_append_head(to, 1, CONTEXT_BYTES);
+        pb_append_fixed64(to, 8, r->client);
+        pb_append_fixed64(to, 9, r->last_number);
+        pb_append_fixed64(to, 10, b->answered);
+    }
+    pb_append_u64(to, 2, t->id);
+    pb_append_bytes(to, 3, row->key);
+    if (raw)
+        pb_append_bytes(to, 4, row->value);
+    else {
+        pb_append_u64(to, 4, row->version);
+        pb_append_bytes(to, 5, row->value);
+        pb_append_u64(to, 6, row->kind == BACKUP_DELETED);
+    }
+    b->versions[b->rows] = is_default(t) && row->kind == BACKUP_VERSIONED ? row->version : 0;
+    pb_append_head(&b->body, 2, pb_item_size(raw ? 1 : ROW_FIELD, to->len));
+    pb_append_item(&b->body, raw ? 1 : ROW_FIELD, buf_bytes(to));
+    b->rows++;
+}
+
+/* Adds rows to batches, and sends the full ones. */
+static void write_rows(struct restore *r, struct bytes rows)
+{
+    struct backup_row row;
+    while (may_continue(r) && backup_row_take(&rows, &row)) {
+        const struct target *t = target_of(r, row.ns);
+        if (t == NULL || next_batch(r) == NULL)
+            continue;
+        add_row(r, &row, t);
+        if (r->filling->body.len >= BATCH_BYTES || r->filling->rows >= BATCH_ROWS)
+            send_filling_batch(r);
+    }
+    progress_update(&r->progress, backup_chain_bytes(r->chain), r->rows);
+}
+
+static bool is_writing(const struct restore *r)
+{
+    for (int i = 0; i < WRITES; i++)
+        if (r->batches[i].busy)
+            return true;
+    return false;
+}
+
+void restore_copy_rows(struct restore *r)
+{
+    struct bytes rows;
+    bool end = false;
+    while (may_continue(r) && !end) {
+        int code = backup_chain_rows(r->chain, &rows, &end);
+        if (code != CLI_OK)
+            r->code = code;
+        else if (!end && !r->all_written)
+            write_rows(r, rows);
+    }
+    if (may_continue(r))
+        send_filling_batch(r);
+    while (may_continue(r) && is_writing(r))
+        wait_briefly(r);
+}
