@@ -110,6 +110,13 @@ static int get_mark(struct restore *r)
     return rc == FLOTILLA_OK ? wait_for_request(r, /* may_cancel */ true) : rc;
 }
 
+/* Returns true if a request for the mark has ended with `code` because the shard function of the namespace fails for
+ * this key. A function need not accept all keys, and such a namespace never has the mark. */
+static bool refuses_mark(const struct target *t, int code)
+{
+    return code == FLOTILLA_INVALID_ARGUMENT && t->source->function.len > 0;
+}
+
 /* Sets the mark. Its value has the three ids of struct restore, and `state`: how far the restore is. */
 static void set_mark(struct restore *r, const char *state)
 {
@@ -269,12 +276,18 @@ static void take_over(struct restore *r)
  * namespace, takes over from it, even if there is no mark yet: the attempt may have begun a moment ago. */
 static void mark_without_default(struct restore *r)
 {
-    if (r->marked->continued)
-        (void)read_mark(r);
-    if (r->code == CLI_OK && r->marked->continued)
-        take_over(r);
-    else if (r->code == CLI_OK)
+    int rc = get_mark(r);
+    if (refuses_mark(r->marked, rc))
+        r->marked = NULL;
+    else if (rc != FLOTILLA_OK)
+        r->code = cli_error(r->cli, &r->request.error);
+    else if (!r->marked->continued)
         set_mark(r, "is not whole");
+    else {
+        (void)read_mark(r);
+        if (r->code == CLI_OK)
+            take_over(r);
+    }
 }
 
 /* Sets the mark in the namespace "default". Fails if "default" has rows, or if the restore of another backup has set
@@ -405,7 +418,8 @@ static void prepare_namespaces(struct restore *r)
 static void remove_mark(struct restore *r, const struct target *t)
 {
     struct flotilla_error error;
-    if (flotilla_delete(r->cli->db, t->id, FLOTILLA_TEXT(BACKUP_MARK), &error) != FLOTILLA_OK)
+    int rc = flotilla_delete(r->cli->db, t->id, FLOTILLA_TEXT(BACKUP_MARK), &error);
+    if (rc != FLOTILLA_OK && !refuses_mark(t, rc))
         r->code = cli_error(r->cli, &error);
 }
 

@@ -42,7 +42,7 @@ struct restore {
     struct target *targets;
     size_t target_count;
     bool has_default; /* rows are written into the namespace "default" */
-    /* the namespace that has the mark until the end; NULL: no namespace of this restore may have raw keys */
+    /* the namespace that has the mark until the end; NULL: no namespace of this restore can have it */
     struct target *marked;
     /* The mark contains these three: the id of the backup, a random id of this process, and the client id of the
      * numbered writes. */

@@ -190,6 +190,20 @@ run 0 "$f" backup create "$tmp/own"
 case $err in *'has no users'*) failed 'an error that has passed has left the users out of the backup' ;; esac
 node_kill
 
+case_of 'a shard function that fails for the key with which a restore marks a namespace'
+node_new "$tmp/picky" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+echo "return function(key) if not key:find('^flotilla:') then return key end end" >"$tmp/picky.lua"
+until_does "$f" namespace create accounts --mode hash --shard-by "$tmp/picky.lua"
+until_does "$f" -n accounts kv put alice 5
+run 0 "$f" backup create "$tmp/accounts"
+node_kill
+node_new "$tmp/picky-again" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
+run 1 bash -c "head -c -50 '$tmp/accounts' | '$f' restore -"
+run 0 "$f" restore "$tmp/accounts"
+run 0 "$f" restore "$tmp/accounts" --namespace accounts --as copy
+for name in accounts copy; do until_says 5 "$f" -n $name kv get alice; done
+node_kill
+
 case_of 'keys that were deleted before the restore'
 node_new "$tmp/three" 'storage = { ballast_bytes = 0 },' && node_start || die 'the node did not start'
 for i in 1 2 3; do # so the deleted key has a higher version than in the backup
