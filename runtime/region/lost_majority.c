@@ -229,8 +229,22 @@ static err_t add_writes(struct region *r, const struct region_sole *w, struct st
     return rc;
 }
 
-/* Adds the region's new meta to `apply`: the only replica is on this store. For a new region (`last` 0) also adds the
- * first applied index. */
+/* Adds the first applied index of a new region to `apply`. If the region takes over keys of a replica, it also gets the
+ * deduplication records, because clients may repeat writes to these keys. */
+static err_t add_new_region(struct region_store *rs, const struct region_sole *w,
+                            struct storage_apply *apply)
+{
+    struct storage_range keys = keys_of(w);
+    size_t i = region_ranges_first(&rs->ranges, keys.start);
+    err_t rc = storage_apply_snapshot(apply, w->region, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM,
+                                      region_hlc(rs));
+    if (rc == ERR_OK && i < rs->ranges.count &&
+        region_ranges_overlap(&rs->ranges.items[i]->keys, &keys))
+        storage_apply_take_over(apply, rs->ranges.items[i]->region->meta.id);
+    return rc;
+}
+
+/* Adds the region's new meta to `apply`: the only replica is on this store. */
 static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                       struct storage_apply *apply)
 {
@@ -248,9 +262,6 @@ static err_t add_meta(struct region_store *rs, const struct region_sole *w,
         rc = region_meta_encode(&meta, &bytes);
     if (rc == ERR_OK)
         rc = storage_apply_meta(apply, w->region, buf_bytes(&bytes));
-    if (rc == ERR_OK && w->last == 0)
-        rc = storage_apply_snapshot(apply, w->region, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM,
-                                    region_hlc(rs));
     region_meta_free(&meta);
     buf_free(&bytes);
     return rc;
@@ -303,6 +314,8 @@ err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size
             continue;
         if (wanted[i].last != 0) /* an existing replica */
             add_rc = add_writes(region_find(rs, wanted[i].region), &wanted[i], apply);
+        else
+            add_rc = add_new_region(rs, &wanted[i], apply);
         if (add_rc == ERR_OK)
             add_rc = add_meta(rs, &wanted[i], apply);
         logger_warn(rs->log, "a region continues with the replica on this store alone",

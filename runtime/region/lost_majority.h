@@ -21,8 +21,8 @@ struct region_sole {
     uint64_t region;
     raft_id peer;
     /* Index of the replica's last log entry when the recovery was planned. 0: the region is new. It takes over
-     * the rows of its keys if a replica in the same call of region_make_sole() gives them up. Otherwise it begins
-     * empty. */
+     * the rows of its keys and the deduplication records if a replica in the same call of region_make_sole() gives
+     * the keys up. Otherwise it begins empty. */
     raft_index last;
     uint64_t conf_ver, version; /* the new epoch */
     /* The region's range: encoded keys, borrowed. It may be only a part of the replica's old range, if newer regions

@@ -287,4 +287,38 @@ TEST(sole_region_that_is_new_gets_a_replica_on_a_store_that_had_it_before)
     cluster_free(c);
 }
 
+/* A newer region has the keys from "k3" to "k5", so the keys after them get a new region. It must know the writes that
+ * were done to its keys, because their clients may repeat them. */
+TEST(sole_region_that_takes_over_keys_does_not_repeat_their_writes)
+{
+    struct err e = { 0 };
+    struct put write;
+    struct cluster *c = cluster_new(14);
+    struct machine *survivor = machine(c, 1);
+    CHECK_EQ(cas_now(c, leader(c), "k7", /* from */ 0, /* seq */ 1, &write), ERR_OK);
+    run_for(c, SECOND);
+    lose_store(c, 2);
+    lose_store(c, 3);
+    run_for(c, 5 * SECOND);
+    commit_log(c, survivor, REGION_SYSTEM);
+    stop_store(survivor);
+    machine_open(survivor);
+    struct region_sole wanted[] = { sole_with_all_keys(survivor, REGION_SYSTEM),
+                                    { .region = 20,
+                                      .peer = 600,
+                                      .conf_ver = RECOVERED_EPOCH,
+                                      .version = RECOVERED_EPOCH,
+                                      .start = encoded("k5"),
+                                      .end_unbounded = true } };
+    wanted[0].end = encoded("k3");
+    wanted[0].end_unbounded = false;
+    CHECK_OK(region_make_sole(survivor->regions, wanted, 2, &e), e);
+    stop_store(survivor);
+    machine_open(survivor);
+    CHECK_EQ(cas_now(c, leader_of(c, 20), "k7", /* from */ 0, /* seq */ 1, &write), ERR_OK);
+    CHECK_EQ(write.rc, ERR_OK); /* the first result; a second execution gets a conflict */
+    CHECK_EQ(write.version, 1);
+    cluster_free(c);
+}
+
 TEST_MAIN()

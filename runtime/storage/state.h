@@ -65,6 +65,9 @@ MUST_USE err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, 
 enum { STORAGE_FIRST_INDEX = 1, STORAGE_FIRST_TERM = 1 };
 MUST_USE err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region,
                                       raft_index index, raft_term term, uint64_t hlc);
+/* Call it after storage_apply_snapshot() for a new region that takes over keys of the region `from` without a split
+ * entry. The run then copies the deduplication records of `from` to the new region, as at a split. */
+void storage_apply_take_over(struct storage_apply *apply, uint64_t from);
 uint32_t storage_apply_count(const struct storage_apply *apply); /* the number of added entries */
 size_t storage_apply_bytes(const struct storage_apply *apply);   /* the size of their payloads */
 

@@ -42,6 +42,7 @@ struct meta {
 struct snap {
     uint64_t region;
     struct layout_apply_state state;
+    uint64_t from; /* the region gets a copy of this region's deduplication records; 0: none */
 };
 
 struct storage_apply {
@@ -180,6 +181,12 @@ err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region, raft_
     apply->snaps[apply->snap_count++] =
         (struct snap){ .region = region, .state = { .index = index, .term = term, .hlc = hlc } };
     return ERR_OK;
+}
+
+void storage_apply_take_over(struct storage_apply *apply, uint64_t from)
+{
+    assert(apply->snap_count > 0 && !apply->ran);
+    apply->snaps[apply->snap_count - 1].from = from;
 }
 
 uint32_t storage_apply_count(const struct storage_apply *apply)
@@ -341,8 +348,12 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
     err_t rc = ERR_OK;
     for (uint32_t i = 0; i < apply->count && rc == ERR_OK; i++)
         rc = apply_item(store, apply, &apply->items[i], e);
-    for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++)
-        rc = apply_snapshot(store->apply, apply->snaps[i].region, &apply->snaps[i].state, e);
+    for (uint32_t i = 0; i < apply->snap_count && rc == ERR_OK; i++) {
+        const struct snap *snap = &apply->snaps[i];
+        rc = apply_snapshot(store->apply, snap->region, &snap->state, e);
+        if (rc == ERR_OK && snap->from != 0)
+            rc = apply_split(store->apply, snap->from, snap->region, e);
+    }
     for (uint32_t i = 0; i < apply->meta_count && rc == ERR_OK; i++) {
         const struct meta *meta = &apply->metas[i];
         rc = apply_meta(store->apply, meta->region,
