@@ -755,7 +755,8 @@ static unsigned count_by_predicate(struct sim_cluster *c)
     return n;
 }
 
-TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
+/* `uncommitted_max`: the option region.uncommitted_max of all nodes. */
+static void check_reindex(uint32_t uncommitted_max)
 {
     /* Half of the assertions have one subject, so that their shard needs more than one page. */
     enum { ASSERTIONS = 600, ROUNDS = 5 };
@@ -766,6 +767,8 @@ TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
     struct prng prng;
     uint64_t last_stamp = 0, newest = 0;
     prng_seed(&prng, config.seed);
+    for (unsigned i = 0; i < NODES; i++)
+        sim_cluster_node_config(c, i)->region.uncommitted_max = uncommitted_max;
     start_nodes(c, "assertion:8");
     for (unsigned i = 0; i < ASSERTIONS; i++) {
         char text[16];
@@ -787,6 +790,16 @@ TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
     }
     wait_until_equal(c);
     sim_cluster_free(c);
+}
+
+TEST(reindex_brings_lost_index_rows_back_with_the_same_stamps)
+{
+    check_reindex(/* uncommitted_max */ 65536);
+}
+
+TEST(reindex_works_with_a_low_limit_of_uncommitted_writes)
+{
+    check_reindex(/* uncommitted_max */ 100);
 }
 
 TEST_MAIN()

@@ -69,6 +69,14 @@ static void scan_done(struct region_scan *s)
                                index_written, p);
 }
 
+/* Returns how many assertions a page may have. Each index row counts for region.uncommitted_max, and a page takes at
+ * most half of this limit, so that other writes fit beside it. */
+static uint32_t page_limit(const struct node *n)
+{
+    uint32_t fitting = n->config.region.uncommitted_max / 2 / ASSERTION_INDEXES;
+    return fitting == 0 ? 1 : fitting < PAGE_ASSERTIONS ? fitting : PAGE_ASSERTIONS;
+}
+
 void node_reindex(struct node *n, struct node_reindex *r)
 {
     struct page *p = calloc(1, sizeof *p);
@@ -81,7 +89,7 @@ void node_reindex(struct node *n, struct node_reindex *r)
         .args = { .cas = true,
                   .ns = r->ns,
                   .start = r->from.len > 0 ? r->from : BYTES(""),
-                  .limit = PAGE_ASSERTIONS,
+                  .limit = page_limit(n),
                   .limit_bytes = PAGE_BYTES },
         .deadline = r->deadline,
         .row = add_row,
