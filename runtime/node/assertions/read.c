@@ -13,7 +13,8 @@ enum {
     SEARCHES_MAX = 16,    /* searches of the index for one page */
     SEARCH_ROWS_MIN = 64, /* the second and later searches read at least this many index rows */
 };
-/* the page is cut when it has this many times the requested rows */
+/* While the buckets are scanned, the page collects the index rows of each as candidates. When it has this many times
+ * the requested rows, it is sorted and cut to the first ones, which limits its memory. */
 enum { CUT_FACTOR = 4 };
 
 /* ---- Pages -------------------------------------------------------------------------------- */
