@@ -88,6 +88,9 @@ static int call_function(lua_State *L)
 {
     const struct call *c = lua_touserdata(L, 1);
     size_t len;
+    /* With a weak table the function could see when the garbage collector runs, which depends on earlier calls. The
+     * budget limits the garbage of one call, and script_state_run() collects it between calls. */
+    lua_gc(L, LUA_GCSTOP, 0);
     push_function(L);
     lua_pushlstring(L, (const char *)c->first.data, c->first.len);
     if (c->second.data != NULL)
@@ -224,8 +227,8 @@ static err_t call_for(const struct check *c, unsigned state, unsigned i, struct 
 }
 
 /* Calls the function for each input in two Lua states, in opposite orders, and compares the results. If they differed,
- * a read could look for a key in the wrong bucket. This is only a safeguard: scripts remember nothing between calls, so
- * no function is known that fails here. */
+ * a read could look for a key in the wrong bucket. Scripts remember nothing between calls, so only a function that uses
+ * what Lua leaves undefined can fail here, such as the length of a list with holes. */
 static err_t compare_results(struct check *c, struct err *e)
 {
     struct buf again = { 0 };

@@ -82,6 +82,18 @@ TEST(shard_function_remembers_no_earlier_call)
                             "return key .. (key.n or 0) .. s.n end");
 }
 
+/* The garbage collector empties weak tables, and its next run depends on earlier calls. */
+TEST(shard_function_does_not_notice_the_garbage_collector)
+{
+    struct err e = { 0 };
+    const char *text = "return function(key)\n"
+                       "  local weak = setmetatable({ {} }, { __mode = 'v' })\n"
+                       "  for _ = 1, 100 do local garbage = {} end\n"
+                       "  return weak[1] and key or ''\n"
+                       "end";
+    CHECK_OK(check(text, /* pairs */ false, &e), e);
+}
+
 TEST(shard_functions_that_always_give_the_same_result_are_accepted)
 {
     struct err e = { 0 };
