@@ -23,7 +23,7 @@ struct listing {
     struct assertion_id *superseded; /* ids that the shown assertions supersede */
     size_t superseded_count, superseded_cap;
     uint64_t shown; /* number of rows */
-    uint64_t bad;   /* number of assertions that decode_verified() has refused */
+    uint64_t bad;   /* number of assertions that are forged, or were not requested */
 };
 
 static bool is_among(const struct assertion_id *ids, size_t count, const struct assertion_id *id)
@@ -46,15 +46,18 @@ static void append_id(struct assertion_id **ids, size_t *count, size_t *cap, con
 }
 
 /* Decodes an assertion into `a` and checks its signature: nodes are not trusted. False: the assertion is not what its
- * author has signed; out->bad counts it, and the caller must not show it. */
-static bool decode_verified(struct listing *out, const struct flotilla_assertion_found *item,
-                            struct assertion *a)
+ * author has signed, and the caller must not show it. */
+static bool decode_verified(const struct flotilla_assertion_found *item, struct assertion *a)
 {
-    if (assertion_decode(bytes_from(item->record.data, item->record.len), a) == ASSERTION_NONE &&
-        assertion_verify(a) == ASSERTION_NONE)
-        return true;
-    out->bad++;
-    return false;
+    return assertion_decode(bytes_from(item->record.data, item->record.len), a) == ASSERTION_NONE &&
+           assertion_verify(a) == ASSERTION_NONE;
+}
+
+/* Returns true if an assertion has this subject and this predicate. NULL: any. */
+static bool is_about(const struct assertion *a, const char *subject, const char *predicate)
+{
+    return (subject == NULL || bytes_equal(a->subject, BYTES(subject))) &&
+           (predicate == NULL || bytes_equal(a->predicate, BYTES(predicate)));
 }
 
 /* Copies the `members` of an assertion to a row of the raw format. Each row has the same columns. A member
@@ -123,9 +126,10 @@ static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, i
     show_rows_end(&out->rows);
     free(out->superseded);
     if (code == CLI_OK && out->bad > 0)
-        code = cli_fail(out->cli, CLI_FAILED,
-                        "%llu answers were not what their authors signed, and are left out",
-                        (unsigned long long)out->bad);
+        code = cli_fail(
+            out->cli, CLI_FAILED,
+            "%llu answers were not what their authors signed, or not what was requested, and are left out",
+            (unsigned long long)out->bad);
     if (code == CLI_OK && missing > 0)
         code = cli_fail(out->cli, CLI_UNREACHABLE, "incomplete: %u of %u shards did not answer",
                         missing, shards);
@@ -149,21 +153,22 @@ static int run_query(struct cli *cli, int argc, char **argv)
     uint64_t limit = 100;
     int code = CLI_OK;
     struct flotilla_assertion_filter q = { .oldest_first = cli_given(cli, "oldest-first") != NULL };
+    const char *subject = argc > 0 ? argv[0] : NULL;
     const char *predicate = cli_given(cli, "predicate"), *at = cli_given(cli, "at");
     if (cli_given(cli, "limit") != NULL &&
         !cli_number(cli, "--limit", cli_given(cli, "limit"), UINT32_MAX, &limit, &code))
         return code;
-    if (argc == 0 && predicate == NULL)
+    if (subject == NULL && predicate == NULL)
         return cli_usage(cli, "say what to look for: SUBJECT, --predicate TEXT, or both");
-    if ((code = check_not_empty(cli, argc > 0 ? argv[0] : NULL, predicate)) != CLI_OK)
+    if ((code = check_not_empty(cli, subject, predicate)) != CLI_OK)
         return code;
     if (at != NULL && !text_stamp(at, (uint64_t)time(NULL) * 1000, &q.from))
         return cli_usage(
             cli, "--at must be a stamp or a time like 2026-01-02T03:04:05Z, not \"%s\"", at);
     if (at != NULL)
         q.from = assertion_query_from(q.from);
-    if (argc > 0)
-        q.subject = FLOTILLA_TEXT(argv[0]);
+    if (subject != NULL)
+        q.subject = FLOTILLA_TEXT(subject);
     if (predicate != NULL)
         q.predicate = FLOTILLA_TEXT(predicate);
     if ((code = author_connect(cli)) != CLI_OK)
@@ -179,11 +184,15 @@ static int run_query(struct cli *cli, int argc, char **argv)
         q.limit = limit != 0 && limit - out.shown < 1000 ? (uint32_t)(limit - out.shown + 1) : 1000;
         if (flotilla_assertion_query(cli->db, cli->ns, &q, &page, &error) != FLOTILLA_OK)
             code = cli_error(cli, &error);
-        for (size_t i = 0; i < page.count && !over_limit; i++) {
+        for (size_t i = 0; i < page.count; i++) {
             struct assertion a;
             over_limit = limit != 0 && out.shown == limit;
-            if (!over_limit && decode_verified(&out, &page.items[i], &a))
+            if (over_limit)
+                break;
+            if (decode_verified(&page.items[i], &a) && is_about(&a, subject, predicate))
                 add_row(&out, &page.items[i], &a);
+            else
+                out.bad++;
         }
         missing = page.missing_count > missing ? (uint32_t)page.missing_count : missing;
         if (missing > 0 && cli->timeout_ms == 0)
@@ -258,10 +267,29 @@ static int fetch_ids(struct cli *cli, struct fetched *c, size_t first, size_t n)
     return halve && code == CLI_OK ? fetch_ids(cli, c, first + n / 2, n - n / 2) : code;
 }
 
-/* Appends to c->items the assertions of c->pages[from_page] and all later pages, except those that decode_verified()
- * refuses. `with_chains`: also appends the ids that they supersede to c->ids, so that show_ids() fetches these
+/* The ids of a request for which no assertion has arrived yet. */
+struct awaited {
+    struct assertion_id ids[IDS_AT_ONCE];
+    size_t count;
+};
+
+/* Removes the id of an assertion from the awaited ones. False: it was not requested, or has arrived before. */
+static bool remove_awaited(struct awaited *awaited, const struct assertion *a)
+{
+    struct assertion_id id = assertion_id_of(a->content);
+    for (size_t i = 0; i < awaited->count; i++)
+        if (memcmp(&awaited->ids[i], &id, sizeof id) == 0) {
+            awaited->ids[i] = awaited->ids[--awaited->count];
+            return true;
+        }
+    return false;
+}
+
+/* Appends to c->items the assertions of c->pages[from_page] and all later pages, except those that are forged or not
+ * awaited. `with_chains`: also appends the ids that they supersede to c->ids, so that show_ids() fetches these
  * assertions next. */
-static void add_pages(struct listing *out, struct fetched *c, size_t from_page, bool with_chains)
+static void add_pages(struct listing *out, struct fetched *c, size_t from_page,
+                      struct awaited *awaited, bool with_chains)
 {
     struct assertion a;
     for (size_t p = from_page; p < c->page_count; p++) {
@@ -269,8 +297,10 @@ static void add_pages(struct listing *out, struct fetched *c, size_t from_page, 
         if (c->items == NULL)
             abort();
         for (size_t i = 0; i < c->pages[p].count; i++) {
-            if (!decode_verified(out, &c->pages[p].items[i], &a))
+            if (!decode_verified(&c->pages[p].items[i], &a) || !remove_awaited(awaited, &a)) {
+                out->bad++;
                 continue;
+            }
             c->items[c->item_count++] = c->pages[p].items[i];
             for (size_t at = 0; with_chains && at < a.supersedes.len; at += ASSERTION_ID_SIZE) {
                 struct assertion_id id;
@@ -338,9 +368,10 @@ static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
     if (code == CLI_OK && page.count == 0)
         code = cli_fail(cli, CLI_NO, "nothing is said of the %s of %s", predicate, subject);
     else if (code == CLI_OK &&
-             assertion_decode(bytes_from(page.items[0].record.data, page.items[0].record.len),
-                              &a) != ASSERTION_NONE)
-        code = cli_fail(cli, CLI_FAILED, "the answer of the node is no assertion");
+             !(decode_verified(&page.items[0], &a) && is_about(&a, subject, predicate)))
+        code = cli_fail(
+            cli, CLI_FAILED,
+            "the answer of the node is not what its author signed, or not what was requested");
     else if (code == CLI_OK)
         append_id(&c->ids, &c->count, &c->cap, assertion_id_of(a.content).bytes);
     flotilla_assertion_page_free(&page);
@@ -369,10 +400,12 @@ static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
     for (size_t requested = 0; code == CLI_OK && c.missing == 0 && requested < c.count;) {
         size_t ids_max = ids_at_once(&c), first_new_page = c.page_count;
         size_t n = c.count - requested < ids_max ? c.count - requested : ids_max;
+        struct awaited awaited = { .count = n };
+        memcpy(awaited.ids, c.ids + requested, n * sizeof *c.ids);
         code = fetch_ids(cli, &c, requested, n);
         requested += n;
         if (code == CLI_OK)
-            add_pages(&out, &c, first_new_page, with_chains); /* a chain makes c.count grow */
+            add_pages(&out, &c, first_new_page, &awaited, with_chains); /* c.count may grow */
     }
     if (c.item_count > 1)
         qsort(c.items, c.item_count, sizeof *c.items, compare_newest_first);

@@ -187,6 +187,10 @@ says '"assertions":[]'
 http 400 "$url?subject=&predicate=temperature"
 run 2 "$f" assert query '' --predicate temperature
 run 2 "$f" assert chain urn:sensor/7 ''
+run 1 "$f" console --eval "assertions.find { subject = '', predicate = 'temperature' }"
+errs 'the subject is empty'
+run 1 "$f" console --eval "assertions.find { subject = 'urn:sensor/7', predicate = '' }"
+errs 'the predicate is empty'
 
 case_of 'metrics and traces'
 run 0 "$f" log level trace
@@ -199,6 +203,23 @@ until_says 3 sh -c "curl --noproxy '*' -s http://$address/metrics | sed -n 's/^a
 http 200 "http://$address/metrics"
 says 'raft_commit_duration_ms{quantile="0.99"}'
 says 'raft_leader_id{region="1"} 1'
+
+case_of 'an answer to another question is not shown'
+run 0 "$f" assert new --key "$tmp/me.key" gate:a state closed -o raw
+asked=$(cut -f1 <<<"$out")
+run 0 "$f" assert new --key "$tmp/me.key" gate:b color green -o raw
+other=$(cut -f1 <<<"$out")
+# misled FROM TO ARGUMENTS...: runs flotilla assert through a proxy that replaces FROM by TO in its requests
+misled() { luajit tests/assertions_proxy.lua "${FLOTILLA_ENDPOINT##*:}" "$1" "$2" "$f" assert "${@:3}"; }
+run 0 misled none none query gate:a
+says closed
+for question in "$asked $other get $asked" "$asked $other chain $asked" 'gate:a gate:b query gate:a' \
+    'state color query --predicate state' 'gate:a gate:b chain gate:a color'; do
+    read -ra words <<<"$question"
+    run 3 misled "${words[@]}"
+    errs 'not what was requested'
+    [[ $out != *green* ]] || failed "the other assertion is shown: $out"
+done
 
 case_of 'assertions that do not fit into one response'
 head -c 64000 /dev/zero >"$tmp/payload"

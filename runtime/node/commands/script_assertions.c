@@ -128,6 +128,13 @@ static struct value *convert_query(struct bytes in, struct err *e)
     return ret;
 }
 
+/* Returns true if the argument is given, and is an empty text. */
+static bool is_empty(const struct value *arguments, const char *name)
+{
+    const struct value *text = value_get(arguments, name);
+    return text != NULL && text->bytes.len == 0;
+}
+
 /* Checks the arguments of a query. A misspelt or unreadable one must not be ignored: the script would get other
  * assertions than it has asked for. */
 static err_t check_query(const struct value *arguments, struct err *e)
@@ -162,6 +169,12 @@ static err_t check_query(const struct value *arguments, struct err *e)
         if (!fits)
             return err_set(e, ERR_INVALID_ARGUMENT, "%s must be %s", a->name, a->what);
     }
+    /* in the request, an empty subject or predicate would select all of them */
+    if (is_empty(arguments, "subject") || is_empty(arguments, "predicate"))
+        return err_set(e, ERR_INVALID_ARGUMENT, "%s",
+                       assertion_fault_text(is_empty(arguments, "subject")
+                                                ? ASSERTION_SUBJECT_EMPTY
+                                                : ASSERTION_PREDICATE_EMPTY));
     return ERR_OK;
 }
 
