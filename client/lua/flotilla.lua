@@ -363,6 +363,9 @@ local QUERY = {
 function handle_index:find_assertions(query)
   local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
   query = options_of('find_assertions', query, QUERY, 3)
+  -- for the C function, an empty subject or predicate would select all of them
+  if query.subject == '' then error('the subject is empty', 2) end
+  if query.predicate == '' then error('the predicate is empty', 2) end
   local ids = table.concat(query.ids or {})
   if #ids ~= 33 * #(query.ids or {}) then error('an id has 33 bytes', 2) end
   local pointer = ffi.cast('const uint8_t *', ids)

@@ -49,6 +49,9 @@ end
 
 local STATEMENT = { subject = true, predicate = true, object = true, payload = true, supersedes = true, valid_from_ms = true }
 
+-- Returns true for a whole number that is exact. The FFI would also convert a fraction or a boolean to an integer.
+local function is_whole(v) return type(v) == 'cdata' or type(v) == 'number' and v % 1 == 0 and math.abs(v) <= 2 ^ 53 end
+
 --- Signs a statement and returns its record. Fields: subject, predicate, object, payload,
 --- supersedes (a list of ids), valid_from_ms. Other fields raise an error: what is signed can never be changed.
 function key_index:sign(statement)
@@ -57,9 +60,7 @@ function key_index:sign(statement)
     if not STATEMENT[field] then error(('a statement has no field %q'):format(tostring(field)), 2) end
   end
   local valid_from_ms = statement.valid_from_ms
-  if type(valid_from_ms) == 'number' and not (valid_from_ms % 1 == 0 and math.abs(valid_from_ms) <= 2 ^ 53) then
-    error('valid_from_ms is a whole number, at most 2^53', 2)
-  end
+  if valid_from_ms ~= nil and not is_whole(valid_from_ms) then error('valid_from_ms is a whole number, at most 2^53', 2) end
   for _, id in ipairs(statement.supersedes or {}) do
     if #id ~= 33 then error('an id has 33 bytes', 2) end
   end
