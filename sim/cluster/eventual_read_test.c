@@ -165,4 +165,73 @@ TEST(eventual_store_shows_all_writes_that_it_has_accepted)
     run_seeds(read_under_faults);
 }
 
+static void cut_both_ways(struct sim_cluster *c, unsigned a, unsigned b)
+{
+    sim_cluster_cut_link(c, a, b);
+    sim_cluster_cut_link(c, b, a);
+}
+
+static bool has_region_of(struct sim_cluster *c, unsigned node, struct bytes key)
+{
+    struct region_info info;
+    return region_info_at(node_regions(sim_cluster_node(c, node)), key, &info) == ERR_OK;
+}
+
+/* A separated store misses a split, and gets both regions as snapshots. Between the two it has no replica of the key of
+ * its pending write. With some seeds, the leader acknowledges the write after it has taken the second snapshot. */
+static void get_split_as_snapshots(uint64_t seed)
+{
+    enum { SIZE = 150000, WRITES = 100 };
+    const struct bytes key = bytes_from("\0\0\0\0027", 5); /* key "7" of namespace NS */
+    struct sim_cluster_config config = { .seed = seed, .nodes = NODES, .clients = NODES };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct region_info info;
+    for (unsigned i = 0; i < NODES; i++)
+        sim_cluster_node_config(c, i)->region.behind_max = 10;
+    start_nodes(c, "eventual");
+    unsigned left = wait_for_leader(c), right = (left + 1) % NODES, store = (left + 2) % NODES;
+    char *large = calloc(1, SIZE);
+    memset(large, 'v', SIZE - 1);
+    CHECK_EQ(put(c, store, "7", "old"), ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+    cut_both_ways(c, store, left);
+    cut_both_ways(c, store, right);
+    CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
+    /* the connections end: an open one would deliver the split when its link is restored */
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK(split_at_key(c, 5));
+    for (unsigned i = 0; i < WRITES; i++) { /* until the log no longer has the split */
+        CHECK_EQ(put(c, left, "1", large), ERR_OK);
+        sim_cluster_run(c, 100 * MS);
+    }
+    if (leader_of(c, key, &info) == left)
+        CHECK_EQ(region_transfer(node_regions(sim_cluster_node(c, left)), info.id, right + 1, NULL),
+                 ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+    sim_cluster_restore_links(c);
+    cut_both_ways(c, store, right);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK(!has_region_of(c, store, key));
+    sim_world_set_lane_time(sim_cluster_world(c, store), ENV_LANE_BULK, SECOND, SECOND);
+    sim_cluster_restore_links(c);
+    for (unsigned i = 0; i < 600000 && !has_region_of(c, store, key); i++)
+        sim_cluster_run(c, MS / 10);
+    CHECK(has_region_of(c, store, key));
+    separate(c);
+    check_value(c, store, "7", "new");
+    sim_cluster_restore_links(c);
+    wait_until_equal(c);
+    sim_cluster_run(c, 2 * SECOND);
+    check_nothing_pending(c);
+    free(large);
+    sim_cluster_free(c);
+}
+
+TEST(eventual_store_shows_its_write_after_a_split_that_it_gets_as_snapshots)
+{
+    for (uint64_t seed = 100; seed < 106; seed++)
+        get_split_as_snapshots(seed);
+}
+
 TEST_MAIN()

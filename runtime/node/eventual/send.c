@@ -479,14 +479,31 @@ static void send_unsent(struct node_eventual *v, uint64_t now)
         (void)send_round(v, /* only_deletes */ false);
 }
 
-/* Returns true if this store has applied the writes, or has no replica of their region any more. `s` has a write. */
+/* Returns true if the route of a key has a peer on this store, or is not known. */
+static bool expects_replica(struct node *n, struct bytes key)
+{
+    struct kv_route route;
+    struct pd_report report;
+    if (!node_routes_find(n->routes, key, &route) ||
+        pd_report_read_region(route.region, &report, NULL) != ERR_OK)
+        return true;
+    for (size_t i = 0; i < report.region.peer_count; i++)
+        if (report.region.peers[i].store == n->node_id)
+            return true;
+    return false;
+}
+
+/* Returns true if this store has applied the writes, or is no member of their region any more. `s` has a write. */
 static bool is_applied(const struct node_eventual *v, const struct sent_writes *s)
 {
     const struct eventual_write *w = container_of(s->writes.next, struct eventual_write, link);
     struct region_info here;
     err_t rc = region_info_at(v->node->regions, w->key, &here);
-    /* UNAVAILABLE: the replica is installing a snapshot, which may be older than the writes */
-    return rc != ERR_UNAVAILABLE && (rc != ERR_OK || here.applied_hlc >= s->hlc);
+    if (rc == ERR_OK)
+        return here.applied_hlc >= s->hlc;
+    /* A snapshot may be older than the writes. UNAVAILABLE: one is being installed. A member without a replica, for
+     * example one that has missed a split, still waits for its snapshot. */
+    return rc != ERR_UNAVAILABLE && !expects_replica(v->node, w->key);
 }
 
 /* Removes the sent writes whose log entries this store's replicas have applied. */
