@@ -14,6 +14,7 @@ enum {
     POOL = 200, /* size of check.pool */
     /* the pool is filled with generated values up to this number, and then with results of merges */
     GENERATED = 150,
+    VALUE_MAX = 1 << 20, /* bytes of a value in the pool: no store accepts a larger one */
     TRIPLES = 1500,      /* triples of values from the pool that are checked */
     SHRINK_CALLS = 3000, /* limit of the calls of try_value() for one counterexample */
     /* bytes of a value, and of an error, that a message shows: clients get only 500 bytes of the whole message */
@@ -30,7 +31,7 @@ struct check {
     struct prng prng;
     struct buf pool[POOL];
     size_t count;
-    unsigned refused; /* number of values for which the function has raised an error */
+    unsigned refused; /* number of values that add_to_pool() has refused */
 };
 
 /* The result of one side of a law, for example of merge(a, b) in merge(a, b) == merge(b, a). */
@@ -145,14 +146,14 @@ static bool budget_is_used_up(const struct check *c)
 }
 
 /* Adds the normal form of `raw`, which is merge(raw, raw), to the pool if there is room. Returns false if this merge
- * fails: a write of `raw` would be refused for the same reason. */
+ * fails, or its result is too large: a write of `raw` would be refused for the same reason. */
 static bool add_to_pool(struct check *c, struct bytes raw)
 {
     struct side normal = { 0 };
     if (c->count == POOL)
         return true;
     merge(c->m, raw, raw, &normal);
-    if (normal.failed) {
+    if (normal.failed || normal.value.len > VALUE_MAX) {
         buf_free(&normal.value);
         c->refused++;
         return false;
@@ -246,8 +247,10 @@ static bool add_examples(struct check *c, struct err *e)
             /* add_to_pool() has dropped the text of the error, so the merge is repeated */
             struct side normal = { 0 };
             merge(c->m, example, example, &normal);
+            struct bytes why =
+                normal.failed ? buf_bytes(&normal.value) : BYTES("the result has more than 1 MiB");
             err_set(e, ERR_FAILED_PRECONDITION, "the merge function refuses its example %u: %.*s",
-                    i, (int)normal.value.len, (const char *)normal.value.data);
+                    i, (int)why.len, (const char *)why.data);
             buf_free(&normal.value);
             return false;
         }
@@ -278,8 +281,8 @@ static void fill_pool(struct check *c)
         struct side merged = { 0 };
         merge(c->m, buf_bytes(&c->pool[prng_below(&c->prng, c->count)]),
               buf_bytes(&c->pool[prng_below(&c->prng, c->count)]), &merged);
-        if (merged.failed)
-            /* check_pool() looks for such errors: they break the laws */
+        if (merged.failed || merged.value.len > VALUE_MAX)
+            /* check_pool() looks for errors: they break the laws */
             buf_free(&merged.value);
         else
             c->pool[c->count++] = merged.value;

@@ -169,6 +169,14 @@ TEST(script_merge_check_ends_soon_for_functions_that_never_return)
     CHECK((clock() - begun) / CLOCKS_PER_SEC < 20); /* about 2 seconds without a sanitizer */
 }
 
+/* No store accepts such values. If the check kept them, they could take gigabytes outside of the Lua state. */
+TEST(script_merge_check_keeps_no_values_that_are_too_large_to_be_stored)
+{
+    CHECK_CONTAINS(refusal("return function(a, b) return ('x'):rep(1100):rep(1000) end",
+                           /* seed */ 1, ERR_FAILED_PRECONDITION),
+                   "refuses all");
+}
+
 /* The function copies its whole result for each byte. It passes the check, which uses only short values. With a large
  * value it must exceed its limits soon, and not block the node. */
 TEST(script_merge_ends_functions_that_copy_large_values_too_often)
