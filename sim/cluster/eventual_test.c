@@ -218,6 +218,31 @@ TEST(eventual_batches_reach_the_last_replica_through_another_store)
     sim_cluster_free(c);
 }
 
+/* Only one store is up, and it was not the leader. A gateway must pass writes and reads on to it. */
+TEST(eventual_gateway_answers_without_a_quorum)
+{
+    enum { GATEWAY = NODES };
+    struct sim_cluster_config config = {
+        .seed = 6, .nodes = NODES + 1, .joiners = 1, .clients = NODES + 1
+    };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
+    start_nodes(c, "eventual");
+    unsigned survivor = (wait_for_leader(c) + 1) % NODES;
+    for (unsigned i = 0; i < NODES; i++) {
+        sim_cluster_cut_link(c, NODES + 1 + GATEWAY, i); /* its client reaches no store */
+        if (i == survivor)
+            continue;
+        sim_cluster_keep_down(c, i);
+        sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
+    }
+    sim_cluster_run(c, 30 * SECOND);
+    CHECK_EQ(put(c, GATEWAY, "k", "v"), ERR_OK);
+    check_value(c, GATEWAY, "k", "v");
+    check_value(c, survivor, "k", "v");
+    sim_cluster_free(c);
+}
+
 /* A separated store accepts writes until too many are pending. After it has passed these on, it accepts writes
  * again. */
 TEST(d66_eventual_writes_are_refused_when_too_many_are_pending)
@@ -242,6 +267,24 @@ TEST(d66_eventual_writes_are_refused_when_too_many_are_pending)
     CHECK_EQ(put(c, 1, "more", large), ERR_OK);
     check_value(c, 0, "0", large);
     free(large);
+    sim_cluster_free(c);
+}
+
+/* A batch that exceeds the limit of pending writes by itself can never be accepted, so its client must not wait. */
+TEST(eventual_batch_above_the_limit_of_pending_writes_is_too_large)
+{
+    enum { COUNT = 60000 }; /* about 2 MiB in the request, and more than twice as much as rows */
+    struct sim_cluster *c = start_with(4, NODES, /* pending_max */ 4 << 20);
+    struct sim_client_command *commands = calloc(COUNT, sizeof *commands);
+    struct call call = { .op = { .kind = SIM_CLIENT_BATCH, .count = COUNT, .commands = commands } };
+    for (unsigned i = 0; i < COUNT; i++)
+        commands[i] = (struct sim_client_command){ .kind = SIM_CLIENT_PUT,
+                                                   .ns = NS,
+                                                   .key = BYTES("k"),
+                                                   .value = BYTES("twenty bytes of text") };
+    ask(c, 0, &call);
+    CHECK_EQ(call.op.code, ERR_TOO_LARGE);
+    free(commands);
     sim_cluster_free(c);
 }
 

@@ -315,6 +315,31 @@ TEST(merge_fits_the_journal_with_writes_of_other_namespaces)
     sim_cluster_free(c);
 }
 
+/* The merged values of one request exceed the size limit of the journal. Another try would fail too, so the client must
+ * not be told to wait. */
+TEST(merge_refuses_a_batch_whose_merged_values_never_fit_the_journal)
+{
+    enum { KEYS = 90, SIZE = 150000 };
+    struct sim_cluster *c = start_with_merge_function(8, NODES, "union");
+    struct sim_client_command commands[KEYS];
+    struct call call = { .op = { .kind = SIM_CLIENT_BATCH, .count = KEYS, .commands = commands } };
+    char *large = calloc(1, SIZE), keys[KEYS][8];
+    memset(large, 'x', SIZE - 1);
+    separate(c);
+    for (unsigned i = 0; i < KEYS; i++) {
+        snprintf(keys[i], sizeof keys[i], "%u", i);
+        CHECK_EQ(put(c, 1, keys[i], large), ERR_OK);
+        commands[i] = (struct sim_client_command){
+            .kind = SIM_CLIENT_PUT, .ns = NS, .key = BYTES(keys[i]), .value = BYTES("a")
+        };
+    }
+    ask(c, 1, &call);
+    CHECK_EQ(call.op.code, ERR_TOO_LARGE);
+    check_value(c, 1, "0", large);
+    free(large);
+    sim_cluster_free(c);
+}
+
 /* A store refuses a write if the merged value is too large for the region's log. If the store acknowledged the write,
  * the write would stay pending. */
 TEST(merge_refuses_values_that_are_too_large_for_the_log)

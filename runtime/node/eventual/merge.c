@@ -250,6 +250,19 @@ static err_t merge_write(struct merge_run *r, const struct eventual_merging *m, 
     return ERR_OK;
 }
 
+/* Refuses the request with which the batch exceeds MERGED_BYTES. `is_alone`: the batch has no other request, so another
+ * try would fail too. */
+static err_t refuse_excess(bool is_alone, struct err *e)
+{
+    if (is_alone)
+        return err_set(
+            e, ERR_TOO_LARGE,
+            "the merged values of a request have more than %d MiB: send several requests",
+            MERGED_BYTES >> 20);
+    return err_set(e, ERR_SERVER_IS_BUSY, "too many large values are merged: try again in %d ms",
+                   BUSY_MS);
+}
+
 /* Merges the writes of a request. If one of them is refused, none is written, and w->rc has the reason. */
 static void merge_request(struct merge_run *r, struct region_write *w)
 {
@@ -273,8 +286,7 @@ static void merge_request(struct merge_run *r, struct region_write *w)
         else if (eventual_journal_add(&r->out, body) != ERR_OK)
             abort(); /* no memory for a part of the batch */
         if (w->rc == ERR_OK && r->bytes + r->out.len > MERGED_BYTES)
-            w->rc = err_set(&w->error, ERR_SERVER_IS_BUSY,
-                            "too many large values are merged: try again in %d ms", BUSY_MS);
+            w->rc = refuse_excess(len_before == 0 && list_empty(&r->of_batch), &w->error);
     }
     if (w->rc == ERR_OK) {
         accept_request(r);

@@ -137,6 +137,12 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
     uint64_t pending_max = v->node->config.region.uncommitted_bytes_max;
     /* deletes may exceed the limit a little: pending puts may be waiting for the disk space that deletes free */
     pending_max += only_deletes(w) ? pending_max / 8 : 0;
+    size_t request_max = pending_max < BATCH_BYTES ? (size_t)pending_max : BATCH_BYTES;
+    if (*bytes > request_max) /* waiting would not help */
+        return err_set(e, ERR_TOO_LARGE,
+                       "%u writes take %zu bytes as rows, and a request can have at most %zu: send "
+                       "several requests",
+                       w->count, *bytes, request_max);
     if (pending_bytes + *bytes > pending_max) {
         v->refused += w->count;
         w->backoff_ms = FULL_MS;
