@@ -131,7 +131,7 @@ describe('the LuaJIT binding', function()
     local first = assert(key:sign { subject = 's', predicate = 'p', object = '1' })
     local id = assert(assertion.read(first)).id
     local second = assert(key:sign { subject = 's', predicate = 'p', object = '2', supersedes = { id }, valid_from_ms = -5 })
-    for _, wrong in ipairs { 1.5, 1e300, 0 / 0 } do
+    for _, wrong in ipairs { 1.5, 1e300, 0 / 0, false } do
       assert.has_error(function() key:sign { subject = 's', predicate = 'p', valid_from_ms = wrong } end)
     end
     -- two new assertions, a duplicate, and bytes that are no assertion
@@ -150,6 +150,8 @@ describe('the LuaJIT binding', function()
     -- wrong input
     assert.is_nil(assertion.read(first:sub(1, -2) .. '\0\0'))
     assert.has_error(function() facts:find_assertions { colour = 'red' } end)
+    assert.has_error(function() facts:find_assertions { subject = '', predicate = 'p' } end, 'the subject is empty')
+    assert.has_error(function() facts:find_assertions { subject = 's', predicate = '' } end, 'the predicate is empty')
     local function sign(supersedes, field) key:sign { subject = 's', predicate = 'p', object = '3', [field] = supersedes } end
     assert.has_error(function() sign({ id }, 'superseds') end, 'a statement has no field "superseds"')
     assert.has_error(function() sign({ id:sub(2) }, 'supersedes') end, 'an id has 33 bytes')
