@@ -67,16 +67,18 @@ static struct bytes copy(struct pd_users *u, struct bytes from)
     return bytes_from(to, from.len);
 }
 
-/* Returns a copy of the array `from` with room for a new element at index `at`. */
-static void *copy_with_room(struct pd_users *u, const void *from, size_t count, size_t at,
-                            size_t size)
+/* Makes room for a new element at index `at` of an array with `count` elements, and returns the array. Its capacity is
+ * a power of two, and doubles, because the arena does not free the smaller copies. */
+static void *make_room(struct pd_users *u, void *array, size_t count, size_t at, size_t size)
 {
-    uint8_t *to = allocate(u, (count + 1) * size);
-    if (at > 0)
-        memcpy(to, from, at * size);
-    if (at < count)
-        memcpy(to + (at + 1) * size, (const uint8_t *)from + at * size, (count - at) * size);
-    return to;
+    uint8_t *ret = array;
+    if ((count & (count - 1)) == 0) { /* 0 or a power of two: the array may be full */
+        ret = allocate(u, (count > 0 ? 2 * count : 1) * size);
+        if (count > 0)
+            memcpy(ret, array, count * size);
+    }
+    memmove(ret + (at + 1) * size, ret + at * size, (count - at) * size);
+    return ret;
 }
 
 void pd_users_free(struct pd_users *u)
@@ -140,7 +142,7 @@ static struct pd_user *add_user(struct pd_users *u, struct bytes name, bool *is_
     size_t at = user_index(u, name, &found);
     *is_new = !found;
     if (!found) {
-        u->items = copy_with_room(u, u->items, u->count, at, sizeof *u->items);
+        u->items = make_room(u, u->items, u->count, at, sizeof *u->items);
         u->items[at] = (struct pd_user){ .name = copy(u, name) };
         u->count++;
     }
@@ -156,7 +158,7 @@ static void add_grant(struct pd_users *u, struct pd_user *user, const struct pd_
         user->grants[at].write = user->grants[at].write || g->write;
         return;
     }
-    user->grants = copy_with_room(u, user->grants, user->grant_count, at, sizeof *user->grants);
+    user->grants = make_room(u, user->grants, user->grant_count, at, sizeof *user->grants);
     user->grants[at] = (struct pd_grant){ g->ns, g->write, copy(u, g->prefix) };
     user->grant_count++;
 }

@@ -227,6 +227,27 @@ TEST(user_grant_with_an_unknown_field_is_left_out)
     pd_users_free(&u);
 }
 
+/* Every node keeps all users in memory. The row has room for about 5,000 users without rights. */
+TEST(user_list_needs_memory_in_proportion_to_its_row)
+{
+    struct pd_users u = { 0 };
+    struct buf row = { 0 };
+    struct err e = { 0 };
+    char name[16];
+    for (unsigned i = 0; i < 5000; i++) {
+        snprintf(name, sizeof name, "user%u", i);
+        CHECK_OK(pd_users_create(&u, BYTES(name), &e), e);
+    }
+    pd_users_put(&row, &u);
+    pd_users_free(&u);
+    CHECK(row.len <= PD_USERS_BYTES_MAX);
+    CHECK_OK(pd_users_read(buf_bytes(&row), &u, &e), e);
+    CHECK_EQ(u.count, 5000);
+    CHECK(u.memory.used < 2 << 20);
+    pd_users_free(&u);
+    buf_free(&row);
+}
+
 static uint64_t no_commit(void *self)
 {
     (void)self;
