@@ -27,7 +27,7 @@ struct client_tls_conn {
     BIO *in, *out;
     struct buf pending; /* encrypted bytes; those before `sent` were sent */
     size_t sent;
-    bool accepted; /* the handshake is done, and the server's certificate is not revoked */
+    bool accepted; /* the handshake is done, and the server's certificate is accepted */
     char why[200]; /* why the connection cannot be used; "": it can */
 };
 
@@ -286,8 +286,8 @@ static ssize_t handle_error(struct client_conn *c, int rc)
     return -1;
 }
 
-/* Continues the handshake, and then checks whether the server's certificate is revoked, before anything is sent to it.
- * Returns 1 when the connection can be used; else the same as handle_error(). */
+/* Continues the handshake, and then checks that the server's certificate is that of a node, and is not revoked, before
+ * anything is sent to it. Returns 1 when the connection can be used; else the same as handle_error(). */
 static ssize_t finish_handshake(struct client_conn *c)
 {
     const struct client_tls *t = c->f->tls;
@@ -298,6 +298,13 @@ static ssize_t finish_handshake(struct client_conn *c)
     int rc = t->SSL_do_handshake(s->ssl);
     if (rc != 1)
         return handle_error(c, rc);
+    if (!client_tls_is_node(c)) {
+        snprintf(s->why, sizeof s->why,
+                 "the server's certificate is not accepted, because it is not that of a node: it "
+                 "needs the extended key usage serverAuth");
+        errno = EPROTO;
+        return -1;
+    }
     if (client_tls_server_is_revoked(t, s->ssl)) {
         snprintf(s->why, sizeof s->why,
                  "the server's certificate is not accepted, because it was revoked: it is on the "

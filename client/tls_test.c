@@ -1,5 +1,5 @@
 /* TLS of the client: errors that the application has left in OpenSSL's error queue do not disturb it, and it refuses
- * servers whose certificate is revoked. */
+ * servers whose certificate is revoked, or is not that of a node. */
 #include "fake_server.inc"
 
 #include <signal.h>
@@ -8,6 +8,7 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 
 #include "tls/certificate.h"
 
@@ -195,6 +196,43 @@ TEST(flotilla_tls_refuses_a_revoked_server)
     fake_stop(&s);
     free(dir);
     free(other);
+}
+
+/* Removes the extended key usage from node.crt, and signs it again. */
+static void remove_key_usage(const char *dir)
+{
+    char path[300];
+    snprintf(path, sizeof path, "%s/ca.key", dir);
+    BIO *file = BIO_new_file(path, "r");
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(file, NULL, NULL, NULL);
+    BIO_free(file);
+    snprintf(path, sizeof path, "%s/node.crt", dir);
+    file = BIO_new_file(path, "r");
+    X509 *certificate = PEM_read_bio_X509(file, NULL, NULL, NULL);
+    BIO_free(file);
+    int at = X509_get_ext_by_NID(certificate, NID_ext_key_usage, -1);
+    X509_EXTENSION_free(X509_delete_ext(certificate, at));
+    CHECK(X509_sign(certificate, key, EVP_sha256()) > 0);
+    file = BIO_new_file(path, "w");
+    CHECK_EQ(PEM_write_bio_X509(file, certificate), 1);
+    BIO_free(file);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
+/* For nodes, a certificate without an extended key usage is that of a user. OpenSSL accepts it for a server too. */
+TEST(flotilla_tls_refuses_a_server_with_the_certificate_of_a_user)
+{
+    char *dir = make_certificate_files();
+    struct fake s = { .scripts = { encrypt_and_be_silent }, .user = dir };
+    struct flotilla_error e;
+    signal(SIGPIPE, SIG_IGN);
+    write_revocation_list(dir, /* revoked */ false);
+    remove_key_usage(dir);
+    fake_start(&s);
+    CHECK_CONTAINS(connect_and_fail(&s, "ca.crl", &e), "it is not that of a node");
+    fake_stop(&s);
+    free(dir);
 }
 
 TEST_MAIN()
