@@ -469,14 +469,15 @@ TEST(gateway_cannot_escape_its_revocation)
     cluster_free(c);
 }
 
-/* The connections of the PD leader refuse a certificate a moment after its revocation. The clock may reach the next
- * second in that moment, and the revocation would not cover a certificate that is renewed then. */
+/* A revocation by name covers the certificates that were made up to and including its second. The PD leader ends their
+ * connections a moment after the revocation. If the next second begins in that moment, a certificate that is renewed
+ * then would be valid. So the PD leader must not renew one. */
 TEST(gateway_cannot_escape_its_revocation_by_renewing_at_once)
 {
     struct cluster *c = cluster_new();
     struct pd_revocation revocation = { .name = "127.0.0.1:7702" };
     struct err e = { 0 };
-    /* as if the clock had reached the next second since the revocation */
+    /* Dated back by a second: it still covers the gateway's certificate, but would not cover one that is made now. */
     revocation.time_ms = env_wall(c->first.machine.options.env) / 1000000 - 1000;
     CHECK_OK(pd_revoke(node_pd(c->first.node), &revocation, &e), e);
     CHECK(!renews_certificate(c, c->first.node));
