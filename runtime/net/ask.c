@@ -195,8 +195,8 @@ static void stream_closed(void *user)
 
 static const struct env_stream_ops stream_ops = { stream_room, stream_read, stream_closed };
 
-/* Called when the attempt to connect has ended. Sends the hello, unless the attempt has failed, or the request has
- * already ended. */
+/* Called when the attempt to connect has ended. Sends the hello, unless the attempt has failed, the request has
+ * already ended, or the server is a gateway. */
 static void connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
     struct ask_request *q = container_of(connect, struct ask_request, connect);
@@ -208,7 +208,12 @@ static void connected(struct env_connect *connect, err_t rc, struct env_stream *
             env_stream_close(stream);
             return;
         }
-        send_hello(q);
+        struct env_peer peer = { 0 };
+        env_stream_peer(stream, &peer);
+        if (peer.is_gateway)
+            fail(q, ERR_PERMISSION_DENIED, "it shows the certificate of a gateway: name a store");
+        else
+            send_hello(q);
         return;
     }
     fail(q, rc == ERR_PERMISSION_DENIED ? rc : ERR_UNAVAILABLE,

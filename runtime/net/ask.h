@@ -2,6 +2,9 @@
  *
  *   connect --> hello (as a client, without a cluster id) --> request --> response --> close
  *
+ * A server with the certificate of a gateway is not asked (ERR_PERMISSION_DENIED): whoever has stolen that certificate
+ * could answer with a wrong list of stores.
+ *
  * Stores of one cluster call each other through net/peers.h. Loop thread only. */
 #pragma once
 

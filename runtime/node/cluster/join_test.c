@@ -527,6 +527,37 @@ TEST(gateway_cannot_escape_its_revocation_through_a_former_pd_leader)
     cluster_free(c);
 }
 
+static void search_done(struct node_join *join, err_t rc)
+{
+    *(err_t *)join->user = rc;
+    buf_free(&join->stores);
+    buf_free(&join->certificate);
+    tls_pair_free(&join->authority);
+}
+
+/* Runs a search for the cluster on the machine `m`, and returns its result. */
+static err_t search(const struct cluster *c, const struct machine *m, struct node_join join)
+{
+    err_t rc = ERR_UNDETERMINED;
+    join.done = search_done;
+    join.user = &rc;
+    node_join_start(m->options.env, &join);
+    sim_world_run_for(c->home, 5 * SECOND);
+    return rc;
+}
+
+/* The list of stores has their start counters. A node that got higher ones from a stolen gateway would refuse the
+ * stores as older copies, and they would stop. */
+TEST(gateway_is_not_asked_for_the_list_of_stores)
+{
+    struct cluster *c = cluster_new();
+    struct node_join join = { .addresses = "127.0.0.1:7702", .store_id = c->first.node->node_id };
+    CHECK_EQ(search(c, &c->first.machine, join), ERR_PERMISSION_DENIED);
+    join.addresses = "127.0.0.1:7702,127.0.0.1:7700";
+    CHECK_EQ(search(c, &c->first.machine, join), ERR_OK);
+    cluster_free(c);
+}
+
 static void request_done(struct node_cluster_request *request)
 {
     (void)request; /* the tests read the result after sim_world_run_for() */
