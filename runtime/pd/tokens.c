@@ -8,6 +8,9 @@
 #include "pd_int.h"
 
 #define DAY_MS (UINT64_C(24) * 3600 * 1000)
+/* A used token expires after this time, because each repetition of its request gets a new certificate. A joining node
+ * repeats the request for 30 s (node/cluster/join.h). */
+#define REPEAT_MS UINT64_C(60000)
 
 void pd_tokens_free(struct pd_tokens *t)
 {
@@ -155,8 +158,8 @@ err_t pd_token_check(struct pd *pd, const struct digest *secret, const struct di
     uint64_t now = clock_ms(pd);
     if (token == NULL)
         return err_set(e, ERR_PERMISSION_DENIED,
-                       "this cluster does not know the join token, or it expired more than a day "
-                       "ago: make one with flotilla cluster token");
+                       "this cluster does not know the join token, or it was used or expired more "
+                       "than a day ago: make one with flotilla cluster token");
     /* a used token is valid only for a repetition of the request that has used it */
     if (token->store != 0 && !digest_equal(&token->key, key))
         return err_set(e, ERR_PERMISSION_DENIED,
@@ -191,6 +194,9 @@ err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct dige
         rc = pd_allocate_store_id(pd, version, &token->store, e);
         if (rc != ERR_OK)
             return rc;
+        uint64_t repeat_until = clock_ms(pd) + REPEAT_MS;
+        if (token->expires_ms > repeat_until)
+            token->expires_ms = repeat_until;
         token->key = *key;
         token->saved = false;
     }

@@ -1,6 +1,7 @@
 /* Join tokens, with which new nodes are accepted (tls/token.h). Only a hash of each token's secret is kept.
  *
- *   new --a request uses it--> used: only the same request may use it again, because its response may have been lost
+ *   new --a request uses it--> used: only the same request may use it again, because its response may have been lost.
+ *                                    The token expires within a minute
  *
  * Tokens are rows of the system region, so each works once, whichever store is the PD leader. The row of an expired
  * token is kept for at least a day, so that an attempt to use the token gets an error that says when it expired. Older

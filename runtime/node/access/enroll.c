@@ -286,6 +286,7 @@ static void handle_create_from_console(void *user, struct net_call *net)
 /* ---- Joining ------------------------------------------------------------------------------- */
 
 struct join_request {
+    struct digest hash;   /* of the whole message: a repetition must not change name or role */
     struct bytes secret;  /* of the token */
     struct bytes request; /* for a certificate */
     struct bytes name;    /* for the certificate */
@@ -308,7 +309,7 @@ struct joining {
 static bool read_join_request(struct bytes in, struct join_request *ret)
 {
     struct pb_field f;
-    *ret = (struct join_request){ .version = STORAGE_VERSION };
+    *ret = (struct join_request){ .hash = digest_of(in), .version = STORAGE_VERSION };
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_BYTES)
             ret->secret = f.bytes;
@@ -393,10 +394,10 @@ static void token_use_done(struct pd_wait *w)
 static err_t use_token(struct node_enroll *x, const struct join_request *q, struct joining *j,
                        struct err *e)
 {
-    struct digest secret_hash = digest_of(q->secret), request_hash = digest_of(q->request);
+    struct digest secret_hash = digest_of(q->secret);
     struct tls_pair authority = { 0 };
     char name[NAME_MAX_LEN + 1];
-    err_t rc = pd_token_check(x->node->pd, &secret_hash, &request_hash, q->gateway, e);
+    err_t rc = pd_token_check(x->node->pd, &secret_hash, &q->hash, q->gateway, e);
     if (rc == ERR_OK && q->gateway)
         rc = node_revoked_check_gateway_name(x->node, certificate_name(q->name, name), e);
     if (rc == ERR_OK)
@@ -406,7 +407,7 @@ static err_t use_token(struct node_enroll *x, const struct join_request *q, stru
     if (rc == ERR_OK)
         rc = sign_certificate(x, &authority, q->request, q->gateway, q->name, &j->certificate, e);
     tls_pair_free(&authority);
-    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &request_hash, &j->authority,
+    return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &q->hash, &j->authority,
                                        q->gateway, q->version, &j->store, e)
                         : rc;
 }

@@ -558,6 +558,32 @@ TEST(gateway_is_not_asked_for_the_list_of_stores)
     cluster_free(c);
 }
 
+/* A node repeats its request if the response is lost. Each repetition gets a new certificate, which an earlier
+ * revocation does not cover. */
+TEST(used_token_allows_only_the_same_request_and_only_for_a_minute)
+{
+    struct cluster *c = cluster_new();
+    const struct machine *m = &c->gateway_machine;
+    struct tls_token token = make_token(&c->first, 2);
+    struct node_join join = {
+        .addresses = "127.0.0.1:7700", .token = &token, .name = "127.0.0.1:7703", .gateway = true
+    };
+    struct err e = { 0 };
+    CHECK_OK(tls_make_request(&join.request, &e), e);
+    struct node_join as_store = join, renamed = join;
+    as_store.gateway = false;
+    renamed.name = "127.0.0.1:7704";
+    CHECK_EQ(search(c, m, join), ERR_OK);
+    CHECK_EQ(search(c, m, renamed), ERR_PERMISSION_DENIED);
+    CHECK_EQ(search(c, m, as_store), ERR_PERMISSION_DENIED);
+    sim_world_run_for(c->home, 30 * SECOND);
+    CHECK_EQ(search(c, m, join), ERR_OK);
+    sim_world_run_for(c->home, 15 * SECOND);
+    CHECK_EQ(search(c, m, join), ERR_PERMISSION_DENIED);
+    tls_pair_free(&join.request);
+    cluster_free(c);
+}
+
 static void request_done(struct node_cluster_request *request)
 {
     (void)request; /* the tests read the result after sim_world_run_for() */
