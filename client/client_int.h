@@ -477,10 +477,6 @@ ssize_t client_tls_send(struct client_conn *c, const struct iovec *iov, size_t n
 ssize_t client_tls_receive(struct client_conn *c, void *to, size_t room);
 /* Returns why the connection has failed; NULL: not because of TLS. */
 const char *client_tls_why(const struct client_conn *c);
-/* Returns true if the server's certificate says that it is for servers (extension "extended key usage"). TLS alone also
- * accepts a certificate without this extension, so a user could pose as a node. Call this function after the
- * handshake. */
-bool client_tls_is_node(const struct client_conn *c);
 /* True if the handshake waits for the server. */
 bool client_tls_is_in_handshake(const struct client_conn *c);
 /* True if encrypted bytes wait for the socket. */

@@ -322,14 +322,11 @@ static void become_ready(struct client_conn *c)
 static void log_in(struct client_conn *c, uint64_t now)
 {
     struct bytes user = BYTES(c->f->user), password = BYTES(c->f->password);
-    if (c->tls == NULL || !client_tls_is_node(c)) {
-        client_error(&c->last, FLOTILLA_FAILED_PRECONDITION,
-                     c->tls == NULL
-                         ? "%s does not encrypt, and a password is only sent over TLS: leave out "
-                           "the user"
-                         : "%s has no certificate of a node (for servers), so the password is not "
-                           "sent to it",
-                     c->endpoint);
+    if (c->tls == NULL) {
+        client_error(
+            &c->last, FLOTILLA_FAILED_PRECONDITION,
+            "%s does not encrypt, and a password is only sent over TLS: leave out the user",
+            c->endpoint);
         drop_unusable_server(c, now);
         return;
     }

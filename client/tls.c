@@ -222,7 +222,10 @@ const char *client_tls_why(const struct client_conn *c)
     return c->tls != NULL && c->tls->why[0] != '\0' ? c->tls->why : NULL;
 }
 
-bool client_tls_is_node(const struct client_conn *c)
+/* Returns true if the server's certificate says that it is for servers (extension "extended key usage"). TLS alone also
+ * accepts a certificate without this extension, so a user could pose as a node. Call this function after the
+ * handshake. */
+static bool server_is_node(const struct client_conn *c)
 {
     const struct client_tls *t = c->f->tls;
     X509 *certificate = t->SSL_get0_peer_certificate(c->tls->ssl);
@@ -298,7 +301,7 @@ static ssize_t finish_handshake(struct client_conn *c)
     int rc = t->SSL_do_handshake(s->ssl);
     if (rc != 1)
         return handle_error(c, rc);
-    if (!client_tls_is_node(c)) {
+    if (!server_is_node(c)) {
         snprintf(s->why, sizeof s->why,
                  "the server's certificate is not accepted, because it is not that of a node: it "
                  "needs the extended key usage serverAuth");
