@@ -265,8 +265,8 @@ struct listing {
     struct query *q;
     struct value *list;
     const struct row **in_key_order; /* the rows of this page, in the order of their keys */
-    size_t count, next;          /* length of `in_key_order`; index of the next row to fill */
-    size_t at;                   /* index of the region that is being visited */
+    size_t count, next;              /* length of `in_key_order`; index of the next row to fill */
+    size_t at;                       /* index of the region that is being visited */
 };
 
 static int compare_key_order(const void *a, const void *b)
