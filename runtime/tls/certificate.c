@@ -6,6 +6,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "tls_int.h"
+
 enum { SERIAL_BITS = 127, DAY = 24 * 3600, NAME_MAX_BYTES = 64 };
 
 void tls_pair_free(struct tls_pair *pair)
@@ -251,7 +253,7 @@ err_t tls_sign_request(const struct tls_pair *authority, struct bytes text, enum
     if (rc != ERR_OK)
         return rc;
     BIO *from = BIO_new_mem_buf(text.data, (int)text.len);
-    X509_REQ *request = PEM_read_bio_X509_REQ(from, NULL, NULL, NULL);
+    X509_REQ *request = PEM_read_bio_X509_REQ(from, NULL, tls_no_passphrase, NULL);
     EVP_PKEY *key = request != NULL ? X509_REQ_get0_pubkey(request) : NULL;
     bool is_signed_with_key = key != NULL && X509_REQ_verify(request, key) == 1;
     ERR_clear_error();

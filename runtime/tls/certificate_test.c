@@ -2,6 +2,7 @@
 #include "base/test.h"
 
 #include <openssl/pem.h>
+#include <openssl/ui.h>
 #include <openssl/x509v3.h>
 
 #include "tls/certificate.h"
@@ -117,6 +118,39 @@ TEST(a_key_stays_with_its_owner)
     tls_pair_free(&authority);
     tls_pair_free(&request);
     tls_pair_free(&node);
+}
+
+static unsigned prompts;
+
+static int count_prompt(UI *ui)
+{
+    (void)ui;
+    prompts++;
+    return 0;
+}
+
+/* By default OpenSSL asks for the passphrase on the terminal or on standard input. The node would wait for it. */
+TEST(an_encrypted_request_is_refused_without_a_prompt)
+{
+    static const char request[] = "-----BEGIN CERTIFICATE REQUEST-----\n"
+                                  "Proc-Type: 4,ENCRYPTED\n"
+                                  "DEK-Info: AES-128-CBC,00000000000000000000000000000000\n\n"
+                                  "AAAAAAAAAAAAAAAAAAAAAA==\n"
+                                  "-----END CERTIFICATE REQUEST-----\n";
+    struct tls_pair authority;
+    struct buf none = { 0 };
+    struct err e = { 0 };
+    UI_METHOD *counter = UI_create_method("counter");
+    UI_method_set_opener(counter, count_prompt);
+    UI_set_default_method(counter);
+    CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
+    CHECK_EQ(tls_sign_request(&authority, BYTES(request), TLS_GATEWAY, "gateway", NOW,
+                              CERTIFICATE_DAYS, &none, &e),
+             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(prompts, 0);
+    UI_set_default_method(UI_OpenSSL());
+    UI_destroy_method(counter);
+    tls_pair_free(&authority);
 }
 
 TEST_MAIN()

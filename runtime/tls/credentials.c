@@ -75,8 +75,7 @@ static err_t use_certificate(struct tls_credentials *c, const char *path, struct
     return rc;
 }
 
-/* Makes OpenSSL refuse a key with a passphrase: when a node starts, nobody is there to type it. */
-static int no_passphrase(char *out, int size, int writes, void *user)
+int tls_no_passphrase(char *out, int size, int writes, void *user)
 {
     (void)out, (void)size, (void)writes, (void)user;
     return -1;
@@ -85,7 +84,7 @@ static int no_passphrase(char *out, int size, int writes, void *user)
 static err_t use_key(struct tls_credentials *c, const char *path, struct err *e)
 {
     BIO *from = BIO_new_mem_buf(c->key.data, (int)c->key.len);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(from, NULL, no_passphrase, NULL);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(from, NULL, tls_no_passphrase, NULL);
     BIO_free(from);
     if (key == NULL)
         return fail(e, path, "no private key without a passphrase");

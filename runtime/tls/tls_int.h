@@ -69,6 +69,9 @@ struct tls {
 /* Reads the files in tls->paths, unless the node joins and has none. On an error `ret` is not changed. */
 MUST_USE err_t tls_credentials_read(struct tls *tls, struct tls_credentials *ret, struct err *e);
 void tls_credentials_free(struct tls_credentials *c);
+/* Callback that makes OpenSSL refuse PEM text with a passphrase. Without it, OpenSSL asks for the passphrase on the
+ * terminal or on standard input, and the node does nothing else meanwhile. */
+int tls_no_passphrase(char *out, int size, int writes, void *user);
 /* True if the file of authorities has one with the same name and key as `authority`. If no authority in that file has
  * signed this node's own certificate, the file may be a mistake, and the function returns true for every authority. */
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority);
