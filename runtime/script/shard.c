@@ -9,6 +9,7 @@
 enum {
     MEMORY = 8 << 20,
     INSTRUCTIONS = 100000, /* for one call: about a millisecond */
+    GROWTH = 256 << 10,    /* bytes that calls may leave in a Lua state before it is replaced */
     INPUTS = 1000,         /* inputs that a check tries */
     SHOWN = 48,            /* bytes of a value in a message */
 };
@@ -17,6 +18,7 @@ static const char chunk[] = "@shard.lua";
 struct script_shard {
     struct bytes text;
     struct script_state *state;
+    uint64_t memory_at_start; /* of `state`, before its first call */
 };
 
 /* ---- Calls -------------------------------------------------------------------------------- */
@@ -24,6 +26,9 @@ struct script_shard {
 /* Runs the file, and pushes the function that it returns. */
 static void push_function(lua_State *L)
 {
+    /* With a weak table the function could see when the garbage collector runs, which depends on earlier calls. The
+     * budget limits the garbage of one call, and GROWTH that of earlier calls. */
+    lua_gc(L, LUA_GCSTOP, 0);
     script_function_run(L);
     if (!lua_isfunction(L, -1))
         luaL_error(L, "shard.lua:1: the file must return a function: "
@@ -51,8 +56,10 @@ static err_t open_state(struct script_shard *s, struct err *e)
     if (rc != ERR_OK) {
         script_state_close(s->state);
         s->state = NULL;
+        return rc;
     }
-    return rc;
+    s->memory_at_start = s->state->memory;
+    return ERR_OK;
 }
 
 err_t script_shard_open(struct bytes text, struct script_shard **ret, struct err *e)
@@ -88,9 +95,6 @@ static int call_function(lua_State *L)
 {
     const struct call *c = lua_touserdata(L, 1);
     size_t len;
-    /* With a weak table the function could see when the garbage collector runs, which depends on earlier calls. The
-     * budget limits the garbage of one call, and script_state_run() collects it between calls. */
-    lua_gc(L, LUA_GCSTOP, 0);
     push_function(L);
     lua_pushlstring(L, (const char *)c->first.data, c->first.len);
     if (c->second.data != NULL)
@@ -110,9 +114,10 @@ static int call_function(lua_State *L)
     return 0;
 }
 
-static err_t call_once(struct script_shard *s, struct call *c, struct err *e)
+static err_t call_once(struct script_shard *s, struct call *c, uint64_t budget, struct err *e)
 {
     size_t len_before = c->ret->len;
+    s->state->budget = budget;
     prng_seed(&s->state->prng, 0); /* math.random gives every call the same numbers */
     err_t rc = script_state_run(s->state, NULL, call_function, c, e);
     if (rc != ERR_OK)
@@ -124,15 +129,16 @@ err_t script_shard_call(struct script_shard *s, struct bytes first, struct bytes
                         struct buf *ret, struct err *e)
 {
     struct call c = { first, second, ret };
-    err_t rc = s->state == NULL ? open_state(s, e) : ERR_OK;
-    if (rc == ERR_OK)
-        rc = call_once(s, &c, e);
-    if (rc != ERR_BUDGET)
-        return rc;
-    /* Garbage of earlier calls may have used up the memory. So the call is repeated in a new state: its result must not
-     * depend on how long this node has run. */
-    rc = open_state(s, e);
-    return rc == ERR_OK ? call_once(s, &c, e) : rc;
+    /* Whether a call fits into the budget must not depend on earlier calls, so only a new state gives it the whole
+     * budget. In a used state a call costs less, because the strings that exist already are not allocated again. With
+     * at most GROWTH bytes of them, it saves less than half of the budget. */
+    if (s->state != NULL && s->state->memory <= s->memory_at_start + GROWTH) {
+        err_t rc = call_once(s, &c, INSTRUCTIONS / 2, e);
+        if (rc != ERR_BUDGET)
+            return rc;
+    }
+    err_t rc = open_state(s, e);
+    return rc == ERR_OK ? call_once(s, &c, INSTRUCTIONS, e) : rc;
 }
 
 /* ---- The check of a new function ---------------------------------------------------------- */

@@ -94,6 +94,33 @@ TEST(shard_function_does_not_notice_the_garbage_collector)
     CHECK_OK(check(text, /* pairs */ false, &e), e);
 }
 
+/* A string that Lua already has costs nothing. If a call succeeded only because of the strings of earlier calls, its
+ * key would be stored, and could not be read after a restart. */
+TEST(shard_function_has_the_same_budget_after_earlier_calls)
+{
+    /* a longer key needs all strings that a shorter one has needed */
+    const char *text = "return function(key)\n"
+                       "  local prefix = ''\n"
+                       "  for _ = 1, #key do prefix = prefix .. 'x' end\n"
+                       "  return prefix\n"
+                       "end";
+    struct script_shard *used, *fresh;
+    struct buf ret = { 0 };
+    struct err e = { 0 };
+    const char key[2500] = { 0 };
+    err_t rc = ERR_OK;
+    CHECK_OK(script_shard_open(BYTES(text), &used, &e), e);
+    for (size_t len = 50; len <= sizeof key; len += 50) {
+        CHECK_OK(script_shard_open(BYTES(text), &fresh, &e), e);
+        rc = script_shard_call(fresh, bytes_from(key, len), (struct bytes){ 0 }, &ret, &e);
+        CHECK_EQ(script_shard_call(used, bytes_from(key, len), (struct bytes){ 0 }, &ret, &e), rc);
+        script_shard_close(fresh);
+    }
+    CHECK_EQ(rc, ERR_BUDGET); /* of the longest key */
+    script_shard_close(used);
+    buf_free(&ret);
+}
+
 TEST(shard_functions_that_always_give_the_same_result_are_accepted)
 {
     struct err e = { 0 };
