@@ -543,6 +543,25 @@ TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
     sim_cluster_free(r.c);
 }
 
+/* A store that has never started may run an earlier version, which stops at a log entry with a row of a backup. So rows
+ * are refused, also if the client has left out RestoreBegin. */
+TEST(restored_rows_are_refused_until_the_cluster_has_their_version)
+{
+    struct sim_cluster_config config = { .seed = 5, .nodes = NODES, .clients = 2 * NODES };
+    struct run r = { .c = sim_cluster_new(&config) };
+    struct err e = { 0 };
+    sim_cluster_keep_down(r.c, NODES - 1);
+    for (unsigned i = 0; i < NODES - 1; i++)
+        CHECK_OK(sim_cluster_start(r.c, i, &e), e);
+    sim_cluster_run(r.c, 10 * SECOND);
+    CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 1), ERR_SERVER_IS_BUSY);
+    sim_cluster_allow_restart(r.c, NODES - 1);
+    CHECK_OK(sim_cluster_start(r.c, NODES - 1, &e), e);
+    sim_cluster_run(r.c, 10 * SECOND);
+    CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 1), ERR_OK);
+    sim_cluster_free(r.c);
+}
+
 /* Crashes all nodes that have a replica of the region of key "e", except one. Returns that one. */
 static unsigned crash_all_replicas_but_one(struct run *r)
 {

@@ -10,6 +10,8 @@
 #include "pd/version.h"
 
 enum method { BEGIN, END }; /* RestoreBegin, RestoreEnd */
+/* a client's pause while this node waits for the cluster's version */
+enum { VERSION_BACKOFF_MS = 100 };
 
 struct node_restores {
     struct node *node;
@@ -58,9 +60,33 @@ static bool is_being_restored(const struct storage_namespace *ns)
 
 /* ---- RestoreRows -------------------------------------------------------------------------- */
 
+/* Checks that all stores can read log entries with the rows of a backup, because a client may leave out RestoreBegin.
+ * This node learns a new version of the cluster with its next heartbeat, so the error is final only if its own data
+ * directory shows that the upgrade is not finalized. */
+static err_t check_cluster_version(const struct node *n, struct err *e)
+{
+    if (node_pd_client_version(n->pd_client) >= PD_VERSION_RESTORE)
+        return ERR_OK;
+    if (!config_is_gateway(&n->config) &&
+        node_pd_client_min_version(n->pd_client) < PD_VERSION_RESTORE)
+        return err_set(e, ERR_UPGRADE_REQUIRED,
+                       "the cluster's version allows no restore: upgrade all stores, then run "
+                       "flotilla cluster finalize");
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "this node does not know yet that the cluster's version allows a restore");
+}
+
 void node_restore_write(void *self, struct region_write *w)
 {
-    node_hashed_write_rows(((struct node *)self)->hashed, w);
+    struct node *n = self;
+    w->rc = check_cluster_version(n, &w->error);
+    if (w->rc == ERR_OK) {
+        node_hashed_write_rows(n->hashed, w);
+        return;
+    }
+    w->hint = (struct region_hint){ 0 };
+    w->backoff_ms = w->rc == ERR_SERVER_IS_BUSY ? VERSION_BACKOFF_MS : 0;
+    w->done(w);
 }
 
 /* Returns the stamp of a row; 0: it has none. */
