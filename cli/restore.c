@@ -334,8 +334,8 @@ static void create_namespace(struct restore *r, struct target *t)
     value_free(answer);
 }
 
-/* Gives an existing namespace as many replicas as it had in the backup. `name`: its present name. Called for "default",
- * and for the namespaces of an earlier attempt: if it was interrupted, the number may not be set yet. */
+/* Gives a namespace the number of replicas that it has in the backup. Called for namespaces that this run does not
+ * create: "default", and those of an interrupted run, which may have ended before it set their replicas. */
 static void set_replicas(struct restore *r, const struct target *t, const char *name)
 {
     struct value arguments = { 0 }, *answer = NULL;

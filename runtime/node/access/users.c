@@ -310,7 +310,8 @@ NODE_CLUSTER_COMMAND(audit)
     (void)durable;
     value_put_list(ret);
     return pd_audit_each(storage_system(n->store), value_get_u64(arguments, "before", 0),
-                         limit >= 1 ? (uint64_t)limit : 1, list_record, ret, e);
+                         limit >= 1 ? (uint64_t)(limit < UINT32_MAX ? limit : UINT32_MAX) : 1,
+                         list_record, ret, e);
 }
 
 /* The command audit.verify: checks the hashes of all records. In the result, `broken` is the first wrong record. */

@@ -431,14 +431,13 @@ static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body
 {
     struct forwarded_request *p = container_of(call, struct forwarded_request, call);
     struct net_status status = { 0 };
-    if (rc != ERR_OK && p->run_on_leader != NULL && p->run_on_leader != node_keys_create) {
-        /* The response may be lost. Of the commands for leaders of regions only node_keys_create() must not run
-         * twice. All others are sent again. */
+    /* Without a response this node repeats a command for a region's leader, unless it must not run twice. */
+    if (rc != ERR_OK && p->run_on_leader != NULL && !p->only_once) {
         retry_or_fail(p);
         return;
     }
     if (rc != ERR_OK) {
-        /* a command that may run twice can simply be repeated by its sender */
+        /* UNAVAILABLE tells the sender that it may repeat the command. */
         if (rc == ERR_UNDETERMINED && !p->only_once)
             rc = ERR_UNAVAILABLE;
         end_forwarded(p, err_set(&p->request->error, rc,
