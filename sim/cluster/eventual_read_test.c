@@ -10,6 +10,7 @@
 #include "base/codec.h"
 #include "base/pb.h"
 #include "base/test.h"
+#include "pd/pd.h"
 #include "region/region.h"
 #include "sim_cluster/replicas.h"
 #include "storage/store.h"
@@ -232,6 +233,110 @@ TEST(eventual_store_shows_its_write_after_a_split_that_it_gets_as_snapshots)
 {
     for (uint64_t seed = 100; seed < 106; seed++)
         get_split_as_snapshots(seed);
+}
+
+static const struct region_peer_info *peer_on(const struct region_info *info, unsigned node)
+{
+    for (size_t i = 0; i < info->peer_count; i++)
+        if (info->peers[i].store == node + 1)
+            return &info->peers[i];
+    return NULL;
+}
+
+/* Proposes one change of a peer on `node`. Does nothing if that is not possible now. */
+static void change_peer(struct sim_cluster *c, struct bytes key, enum raft_cc_kind kind,
+                        unsigned node)
+{
+    struct region_info info;
+    struct pd *pd = node_pd(sim_cluster_node(c, wait_for_leader(c)));
+    unsigned leader = leader_of(c, key, &info);
+    if (leader == NO_NODE)
+        return;
+    const struct region_peer_info *peer = peer_on(&info, node);
+    struct region_peer_change change = { kind, peer != NULL ? peer->id : 0,
+                                         peer != NULL ? 0 : node + 1 };
+    if (peer != NULL || pd_allocate_store_id(pd, STORAGE_VERSION, &change.peer, NULL) == ERR_OK)
+        (void)!region_change_peers(node_regions(sim_cluster_node(c, leader)), info.id,
+                                   (struct region_epoch){ info.conf_ver, info.version }, &change, 1,
+                                   NULL);
+}
+
+/* Moves the replica of an encoded key's region from one node, which does not lead it, to another one. */
+static void move_replica(struct sim_cluster *c, struct bytes key, unsigned from, unsigned to)
+{
+    struct region_info info;
+    for (unsigned i = 0; i < 3000; i++, sim_cluster_run(c, 10 * MS)) {
+        if (leader_of(c, key, &info) == NO_NODE)
+            continue;
+        const struct region_peer_info *old = peer_on(&info, from), *new = peer_on(&info, to);
+        if (new == NULL || !new->voter)
+            change_peer(c, key, new == NULL ? RAFT_CC_LEARNER : RAFT_CC_VOTER, to);
+        else if (old != NULL)
+            change_peer(c, key, old->voter ? RAFT_CC_LEARNER : RAFT_CC_REMOVE, from);
+        else
+            return;
+    }
+    fail_msg("the replica was not moved");
+}
+
+/* A store loses its replica before it can send its write, and then becomes a member again. It does not reach the PD
+ * leader, so its route does not show that. With some seeds, the leader acknowledges the write while the store fetches a
+ * snapshot without it. */
+static void get_replica_back(uint64_t seed)
+{
+    const struct bytes key = bytes_from("\0\0\0\0027", 5); /* key "7" of namespace NS */
+    struct sim_cluster_config config = {
+        .seed = seed, .nodes = NODES + 1, .joiners = 1, .clients = NODES + 1
+    };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    struct region_info info;
+    start_nodes(c, "eventual");
+    unsigned pd = wait_for_leader(c), leader = (pd + 1) % NODES, store = (pd + 2) % NODES;
+    CHECK_EQ(put(c, store, "7", "old"), ERR_OK);
+    CHECK(split_at_key(c, 5));
+    sim_cluster_run(c, 3 * SECOND);
+    unsigned first = leader_of(c, key, &info);
+    if (first != leader)
+        CHECK_EQ(
+            region_transfer(node_regions(sim_cluster_node(c, first)), info.id, leader + 1, NULL),
+            ERR_OK);
+    sim_cluster_run(c, 2 * SECOND);
+
+    cut_both_ways(c, store, leader);
+    CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
+    /* the connections end: an open one would deliver the write when its link is restored */
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    sim_cluster_run(c, 10 * SECOND);
+    move_replica(c, key, store, /* to */ NODES);
+    for (unsigned i = 0; i < 600 && has_region_of(c, store, key); i++)
+        sim_cluster_run(c, 100 * MS);
+    sim_cluster_run(c, 3 * SECOND);
+    CHECK(!has_region_of(c, store, key));
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), 1);
+
+    cut_both_ways(c, store, pd);
+    change_peer(c, key, RAFT_CC_LEARNER, store);
+    sim_cluster_run(c, 300 * MS);
+    sim_world_set_lane_time(sim_cluster_world(c, store), ENV_LANE_BULK, SECOND, SECOND);
+    sim_cluster_restore_links(c);
+    cut_both_ways(c, store, pd);
+    for (unsigned i = 0; i < 200000 && !has_region_of(c, store, key); i++)
+        sim_cluster_run(c, MS / 10);
+    if (has_region_of(c, store, key)) { /* else the PD leader has removed the learner */
+        separate(c);
+        check_value(c, store, "7", "new");
+    }
+    sim_cluster_restore_links(c);
+    wait_until_equal(c);
+    sim_cluster_run(c, 2 * SECOND);
+    check_nothing_pending(c);
+    sim_cluster_free(c);
+}
+
+TEST(eventual_store_shows_its_write_when_its_replica_returns)
+{
+    for (uint64_t seed = 100; seed < 116; seed++)
+        get_replica_back(seed);
 }
 
 TEST_MAIN()

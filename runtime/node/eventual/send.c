@@ -57,15 +57,18 @@ struct flight {
     struct eventual_joining joining; /* with `merges` */
     struct command *commands;
     struct bytes *bodies;
-    struct net_peer_call call; /* used if another store leads the region */
+    /* used if another store leads the region */
+    struct net_peer_call call;
+    struct region_epoch epoch; /* from the response; zero: it has none */
 };
 
 /* The writes of an acknowledged flight, until this store has applied them. That may take long, so there are no
  * references: a replaced write no longer counts for the limit of pending writes, and must not stay in memory. */
 struct sent_writes {
     struct list link;
-    struct list writes; /* struct eventual_write */
-    uint64_t hlc;       /* stamp of their log entry */
+    struct list writes;        /* struct eventual_write */
+    uint64_t hlc;              /* stamp of their log entry */
+    struct region_epoch epoch; /* of their region when the leader responded; zero: not known */
 };
 
 static void flight_free(struct flight *f)
@@ -133,6 +136,7 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     if (s == NULL)
         abort(); /* no memory for a small struct */
     s->hlc = hlc;
+    s->epoch = f->epoch;
     list_init(&s->link);
     list_init(&s->writes);
     list_push_back(&v->sent, &s->link);
@@ -303,8 +307,8 @@ static void send_here(struct flight *f)
     region_propose(f->owner->node->regions, &f->write);
 }
 
-/* Called when the leader's store has answered, or cannot be reached. The fields of the response are `status` 1, `hlc` 2
- * and `joined` 3, the number of merged writes (absent: all). */
+/* Called when the leader's store has answered, or cannot be reached. The fields of the response are `status` 1,
+ * `hlc` 2, `joined` 3, the number of merged writes (absent: all), and the region's `conf_ver` 4 and `version` 5. */
 static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes body)
 {
     struct net_status status = { .code = ERR_INTERNAL };
@@ -319,6 +323,10 @@ static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes 
             hlc = field.value;
         if (field.number == 3 && field.type == PB_VARINT)
             joined = field.value;
+        if (field.number == 4 && field.type == PB_VARINT)
+            f->epoch.conf_ver = field.value;
+        if (field.number == 5 && field.type == PB_VARINT)
+            f->epoch.version = field.value;
     }
     rc = rc == ERR_OK ? (err_t)status.code : rc;
     if (rc == ERR_OK && joined > 0 && joined < f->count)
@@ -479,13 +487,23 @@ static void send_unsent(struct node_eventual *v, uint64_t now)
         (void)send_round(v, /* only_deletes */ false);
 }
 
-/* Returns true if the route of a key has a peer on this store, or is not known. */
-static bool expects_replica(struct node *n, struct bytes key)
+/* Returns true if a route is older than an epoch of the same key. The version of a key's region grows with every split
+ * and merge. `conf_ver` begins anew after a split, so it counts only within one version. */
+static bool is_older(const struct pd_region_view *route, struct region_epoch epoch)
+{
+    return route->version != epoch.version ? route->version < epoch.version
+                                           : route->conf_ver < epoch.conf_ver;
+}
+
+/* Returns true if the route of a key has a peer on this store, or may lack one because it is unknown or older than
+ * `epoch`. */
+static bool expects_replica(struct node *n, struct bytes key, struct region_epoch epoch)
 {
     struct kv_route route;
     struct pd_report report;
     if (!node_routes_find(n->routes, key, &route) ||
-        pd_report_read_region(route.region, &report, NULL) != ERR_OK)
+        pd_report_read_region(route.region, &report, NULL) != ERR_OK ||
+        is_older(&report.region, epoch))
         return true;
     for (size_t i = 0; i < report.region.peer_count; i++)
         if (report.region.peers[i].store == n->node_id)
@@ -503,7 +521,7 @@ static bool is_applied(const struct node_eventual *v, const struct sent_writes *
         return here.applied_hlc >= s->hlc;
     /* A snapshot may be older than the writes. UNAVAILABLE: one is being installed. A member without a replica, for
      * example one that has missed a split, still waits for its snapshot. */
-    return rc != ERR_UNAVAILABLE && !expects_replica(v->node, w->key);
+    return rc != ERR_UNAVAILABLE && !expects_replica(v->node, w->key, s->epoch);
 }
 
 /* Removes the sent writes whose log entries this store's replicas have applied. */
@@ -643,7 +661,27 @@ struct received_writes {
     struct command *commands;
     struct bytes *bodies;
     bool accepts_partial;
+    struct region_epoch epoch; /* of their region when they arrived */
 };
+
+/* Returns the epoch of the region that has the first write; zero: it is not on this store. */
+static struct region_epoch current_epoch(const struct received_writes *r)
+{
+    uint8_t encoded[EVENTUAL_KEY_MAX];
+    struct bytes key = eventual_encode_key(r->commands->namespace_id, r->commands->key, encoded);
+    struct region_info info;
+    if (region_info_at(r->owner->node->regions, key, &info) != ERR_OK)
+        return (struct region_epoch){ 0 };
+    return (struct region_epoch){ info.conf_ver, info.version };
+}
+
+/* Returns the epoch for the response. The sender may wait until its routes have reached it, so it must hold for all
+ * writes. After a split, the current epoch may hold only for the first one. */
+static struct region_epoch epoch_of_all(const struct received_writes *r)
+{
+    struct region_epoch current = current_epoch(r);
+    return current.version == r->epoch.version ? current : r->epoch;
+}
 
 /* Answers the store that has sent the writes, and frees `r`. */
 static void received_writes_end(struct received_writes *r, err_t rc, const char *why)
@@ -651,8 +689,12 @@ static void received_writes_end(struct received_writes *r, err_t rc, const char 
     struct buf reply = { 0 };
     node_put_status(&reply, 1, rc, BYTES(why), 0);
     pb_append_u64(&reply, 2, r->write.hlc);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) {
+        struct region_epoch epoch = epoch_of_all(r);
         pb_append_u64(&reply, 3, r->joining.joined);
+        pb_append_u64(&reply, 4, epoch.conf_ver);
+        pb_append_u64(&reply, 5, epoch.version);
+    }
     node_call_reply(&r->call, rc, &reply);
     buf_free(&reply);
     free(r->commands);
@@ -714,6 +756,7 @@ void eventual_receive(void *user, struct net_call *net)
         received_writes_end(r, rc, e.msg);
         return;
     }
+    r->epoch = current_epoch(r);
     struct eventual_row first;
     /* either all writes of a request are of namespaces with a merge function, or none is */
     if (eventual_row_take(r->commands->value, &first) && first.merges) {
