@@ -123,7 +123,7 @@ return {
     { name = 'inflight_max', type = 'integer', default = 1024, min = 1, max = 65536,
       doc = 'Unanswered requests of one connection; above that the node stops reading from it.' },
     { name = 'inflight_bytes_max', type = 'size', default = 0, min = 0, max = '1TiB',
-      doc = 'Size of all unanswered requests; above that clients get SERVER_IS_BUSY. Keep it above the size of the largest batch; an assertion counts three times. 0: a share of memory_bytes.' },
+      doc = 'Size of all unanswered requests; above that clients get SERVER_IS_BUSY. 0: a share of memory_bytes.' },
     { name = 'backlog_max', type = 'size', default = '64MiB', min = '1MiB', max = '4GiB',
       doc = 'Responses that a client has not read; above that its connection is closed.' },
     { name = 'hello_ms', type = 'duration', default = '5s', min = '100ms', max = '5m',
@@ -134,7 +134,7 @@ return {
 
   { name = 'region', type = 'table', doc = 'Limits for the requests of all regions of a store together.', options = {
     { name = 'uncommitted_bytes_max', type = 'size', default = '64MiB', min = '4MiB', max = '4GiB', live = true,
-      doc = 'Size of writes that are not answered yet; above that clients get SERVER_IS_BUSY.' },
+      doc = 'Size of writes that are not answered yet; above that clients get SERVER_IS_BUSY. A batch must fit; an assertion is three writes.' },
     { name = 'uncommitted_max', type = 'integer', default = 65536, min = 1, max = 16777216, live = true,
       doc = 'Number of writes that are not answered yet; above that clients get SERVER_IS_BUSY.' },
     { name = 'busy_backoff_ms', type = 'duration', default = 20, min = 1, max = '10s', live = true,
