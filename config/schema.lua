@@ -134,7 +134,7 @@ return {
 
   { name = 'region', type = 'table', doc = 'Limits for the requests of all regions of a store together.', options = {
     { name = 'uncommitted_bytes_max', type = 'size', default = '64MiB', min = '4MiB', max = '4GiB', live = true,
-      doc = 'Size of writes that are not answered yet; above that clients get SERVER_IS_BUSY. A batch must fit; an assertion is three writes.' },
+      doc = 'Unanswered writes; above that clients get SERVER_IS_BUSY. A batch must fit; an assertion is three writes.' },
     { name = 'uncommitted_max', type = 'integer', default = 65536, min = 1, max = 16777216, live = true,
       doc = 'Number of writes that are not answered yet; above that clients get SERVER_IS_BUSY.' },
     { name = 'busy_backoff_ms', type = 'duration', default = 20, min = 1, max = '10s', live = true,
