@@ -113,6 +113,30 @@ TEST(a_start_after_a_shortage_in_the_engine_needs_no_accept_panic)
     run_with_fault_at_every_operation("/store/db", /* may_fail */ true);
 }
 
+/* A batch that is larger than a segment gets a larger file, which replaces an empty segment by a rename. A shortage may
+ * prevent the sync of the directory after this rename. The repeated write must survive a power cut all the same. */
+TEST(a_large_batch_is_durable_after_a_shortage)
+{
+    static const uint8_t data[2 * FIXTURE_SEGMENT];
+    const struct raft_ent ent = { .term = 1, .index = 1, .len = sizeof data, .data = data };
+    for (unsigned kind = 0; kind < sizeof shortages / sizeof shortages[0]; kind++) {
+        for (uint64_t n = 1, faults_caused = 1; faults_caused > 0; n++) {
+            struct fixture fixture = fixture_ready(n);
+            struct err e = { 0 };
+            err_t rc = ERR_DISK_FULL;
+            sim_disk_plan_fault(fixture.disk, shortages[kind], "/store/wal", n);
+            for (unsigned i = 0; i < TRIES && rc == ERR_DISK_FULL; i++)
+                rc = fixture_append(&fixture, 7, (struct raft_hs){ .term = 1 }, &ent, 1, &e);
+            CHECK_OK(rc, e);
+            faults_caused = sim_disk_fault_count(fixture.disk, shortages[kind]);
+            fixture_crash(&fixture, SIM_CRASH_LOSE);
+            open_with_retries(&fixture);
+            CHECK_EQ(fixture_region_state(&fixture, 7).last, 1);
+            fixture_free(&fixture);
+        }
+    }
+}
+
 /* The shortage lasts until the test ends it. Meanwhile writes are refused unless log segments become free, reads work,
  * a stop writes no file PANIC, and a start either works or returns the shortage. */
 TEST(a_lasting_shortage_refuses_writes_and_starts)

@@ -126,7 +126,11 @@ static err_t ensure_room(struct wal *wal, struct wal_segment *segment, uint64_t 
                          struct err *e)
 {
     struct wal_segment made;
-    err_t rc = wal_segment_open(wal, segment, e);
+    /* The file is closed only if an earlier call has failed to replace it. That call may have renamed the new file
+     * without a sync of the directory: a power cut would bring back the empty one. */
+    err_t rc = segment->file == NULL ? env_dir_sync(wal->env, wal->dir, e) : ERR_OK;
+    if (rc == ERR_OK)
+        rc = wal_segment_open(wal, segment, e);
     if (rc == ERR_OK && segment->bytes < WAL_BLOCK + bytes) {
         rc = wal_segment_make(wal, segment->number, /* from */ 0, WAL_BLOCK + bytes, &made, e);
         /* closes the old file even after an error, because the new one may already have replaced it */
