@@ -2,7 +2,7 @@
  *
  *   1. LOG lane      storage_maintain(); measures the free disk space; gets the statistics of log and engine
  *   2. loop thread   sets or lifts DISK_FULL, updates the statistics, and does the periodic work of all regions
- *   3. BULK lane     creates log segments in advance */
+ *   3. BULK lane     creates log segments in advance; the next second does not wait for this step */
 #include "region_int.h"
 
 #include "base/container.h"
@@ -31,7 +31,7 @@ static void preallocate_run(struct env_job *job)
     rs->preallocation.rc = storage_preallocate(rs->store, &rs->preallocation.error);
 }
 
-/* Called when log segments were prepared, or there was no room for one. Starts the timer for the next second. */
+/* Called when log segments were prepared, or there was no room for one. */
 static void preallocate_done(struct env_job *job)
 {
     struct region_store *rs = container_of(job, struct region_store, preallocation.job);
@@ -39,9 +39,14 @@ static void preallocate_done(struct env_job *job)
     if (rs->preallocation.rc != ERR_OK && rs->preallocation.rc != ERR_DISK_FULL)
         region_fail(rs, rs->preallocation.rc, &rs->preallocation.error);
     rs->preallocation.no_room = rs->preallocation.rc == ERR_DISK_FULL;
-    if (rs->preallocation.rc == ERR_OK || rs->preallocation.rc == ERR_DISK_FULL)
-        if (!rs->closing)
-            env_timer_start(rs->env, &rs->maintenance.timer, TICK_NS);
+}
+
+static void start_preallocation(struct region_store *rs)
+{
+    if (rs->preallocation.running)
+        return;
+    rs->preallocation.running = true;
+    env_work(rs->lanes.bulk, &rs->preallocation.job);
 }
 
 /* Updates the free disk space, and whether writes are refused because of it. */
@@ -91,8 +96,8 @@ static void maintenance_done(struct env_job *job)
     region_compare_tick(rs);
     region_load_tick(rs);
     region_idle_tick(rs);
-    rs->preallocation.running = true;
-    env_work(rs->lanes.bulk, &rs->preallocation.job);
+    start_preallocation(rs);
+    env_timer_start(rs->env, &rs->maintenance.timer, TICK_NS);
 }
 
 static void tick_fire(struct env_timer *timer)

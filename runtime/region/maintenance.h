@@ -24,7 +24,7 @@ struct region_maintenance {
 /* The job that creates log segments in advance, in the BULK lane. */
 struct region_preallocation {
     struct env_job job;
-    bool running; /* the job may block apply on the loop thread */
+    bool running; /* the job is queued or runs; it may block apply on the loop thread */
     bool no_room; /* the last job found no room for a segment */
     err_t rc;
     struct err error;

@@ -538,6 +538,21 @@ TEST(region_with_a_full_disk_refuses_writes_but_not_deletes_or_reads)
     machine_free(m);
 }
 
+/* The periodic work of a store also ends merges and trims logs. None of it may wait for a long job in the BULK lane. */
+TEST(full_disk_is_noticed_while_the_bulk_lane_hangs)
+{
+    struct machine *m = machine_new(11);
+    struct err e = { 0 };
+    uint64_t available, total;
+    sim_world_stall_lane(m->world, ENV_LANE_BULK, 60 * SECOND);
+    sim_world_run_for(m->world, 5 * SECOND);
+    CHECK_OK(env_disk_free(m->env, "/store", &available, &total, &e), e);
+    sim_disk_set_capacity(m->disk, (total - available) * 100 / 97);
+    sim_world_run_for(m->world, 3 * SECOND);
+    CHECK(region_stats(m->regions)->disk_full);
+    machine_free(m);
+}
+
 TEST(region_without_space_for_a_log_segment_refuses_writes_until_there_is_space)
 {
     struct machine *m = machine_new(14);
