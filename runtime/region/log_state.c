@@ -10,7 +10,7 @@ void region_log_state_copy(struct region_log_state *logged,
     *logged = (struct region_log_state){ .hs = group->hs,
                                          .base = group->base,
                                          .last = group->last,
-                                         .change = group->change,
+                                         .last_change = group->last_change,
                                          .base_term = group->base_term,
                                          .nruns = group->nruns };
     if (group->nruns == 0)
@@ -37,7 +37,7 @@ struct storage_region_state region_log_state_group(const struct region_log_state
                                           .hs = logged->hs,
                                           .base = logged->base,
                                           .last = logged->last,
-                                          .change = logged->change,
+                                          .last_change = logged->last_change,
                                           .base_term = logged->base_term,
                                           .runs = logged->runs,
                                           .nruns = logged->nruns };

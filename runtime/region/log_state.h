@@ -5,7 +5,7 @@
 
 struct region_log_state {
     struct raft_hs hs;
-    raft_index base, last, change; /* as in storage_region_state */
+    raft_index base, last, last_change; /* as in storage_region_state */
     raft_term base_term;
     struct raft_run *runs; /* terms and kinds of the entries (raft/log.h); owned */
     uint32_t nruns;

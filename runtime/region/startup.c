@@ -125,8 +125,9 @@ static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
     return rc;
 }
 
-/* Commits the administrative entries that find_proof() finds. Returns true if there were any. Such an entry may free
- * keys for which a snapshot waits, or create the right half of a split. */
+/* A crash may have lost a region's newest commit index. Raises it to the last administrative entry that must have been
+ * committed (find_proof()). Returns true if it was raised for any region. Such an entry may free keys for which a
+ * snapshot waits, or create the right half of a split. */
 static bool commit_proven_entries(struct region_store *rs)
 {
     bool any = false;

@@ -21,7 +21,8 @@ enum {
     VALUE_SHOWN = 32,
     ERROR_SHOWN = 120,
 };
-/* limit for all calls of check.m together: about a second. Making a counterexample shorter may take as much again. */
+/* Lua instructions for all calls of the merge function during one check: about a second. Shrinking a counterexample may
+ * take as many again. */
 #define INSTRUCTIONS_MAX UINT64_C(150000000)
 
 struct check {

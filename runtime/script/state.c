@@ -167,7 +167,7 @@ static err_t run_result(struct script_state *s, int status, struct err *e)
                    s->text.len > 0 ? (const char *)s->text.data : "");
 }
 
-err_t script_state_rerun(struct script_state *s, lua_CFunction body, void *arg, struct err *e)
+err_t script_state_continue(struct script_state *s, lua_CFunction body, void *arg, struct err *e)
 {
     struct entry entry = { s, body, arg, 0 };
     s->stack = __builtin_frame_address(0);
@@ -186,7 +186,7 @@ err_t script_state_run(struct script_state *s, const struct script_stop *stop, l
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
     s->stop = stop;
-    return script_state_rerun(s, body, arg, e);
+    return script_state_continue(s, body, arg, e);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------- */

@@ -87,8 +87,8 @@ void script_state_close(struct script_state *s); /* NULL is allowed */
 MUST_USE err_t script_state_run(struct script_state *s, const struct script_stop *stop,
                                 lua_CFunction body, void *arg, struct err *e);
 /* Like script_state_run(), but continues the last run: with the rest of its budget, and with the same `stop`. */
-MUST_USE err_t script_state_rerun(struct script_state *s, lua_CFunction body, void *arg,
-                                  struct err *e);
+MUST_USE err_t script_state_continue(struct script_state *s, lua_CFunction body, void *arg,
+                                     struct err *e);
 
 /* ---- For C functions called from Lua -------------------------------------------------------- */
 

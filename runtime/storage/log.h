@@ -97,7 +97,7 @@ struct storage_region_state {
     uint32_t nruns;
     /* No entry above this index changes the region itself: its peers (change of configuration) or its range
      * (administrative command, see storage_entry_admin()). */
-    raft_index change;
+    raft_index last_change;
     raft_index applied;
     raft_term applied_term;
     /* packed stamp of the newest applied entry that has one. Entries that were skipped because of

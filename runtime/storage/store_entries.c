@@ -227,7 +227,7 @@ void store_region_state(struct storage *store, uint64_t id, struct store_region_
     group->last = region->last;
     group->runs = region->runs;
     group->nruns = region->run_count;
-    group->change = region->change;
+    group->last_change = region->last_change;
     if (region->snap != NULL) {
         to_pending_snapshot(region->snap, &ret->snap);
         group->snap = &ret->snap;

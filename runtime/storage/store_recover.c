@@ -67,12 +67,12 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
     struct bytes rest = record->append.entries;
     struct raft_ent ent;
     err_t rc = ERR_OK;
-    raft_index change = 0; /* index of the last administrative entry; 0: none */
+    raft_index last_change = 0; /* index of the last administrative entry; 0: none */
     recovery->run_count = 0;
     for (uint32_t at = 1; rc == ERR_OK && wal_format_take_entry(&rest, &ent); at++) {
         rc = add_run(recovery, at, &ent);
         if (changes_region(&ent))
-            change = record->append.first + at - 1;
+            last_change = record->append.first + at - 1;
         uint64_t hlc =
             ent.type == RAFT_ENT_NORMAL ? storage_entry_hlc(bytes_from(ent.data, ent.len)) : 0;
         if (hlc > recovery->store->log_hlc)
@@ -86,7 +86,7 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
                                          .run_count = recovery->run_count,
                                          .offset = place->offset,
                                          .at = (uint32_t)(record_begin - place->batch.data),
-                                         .change = change };
+                                         .last_change = last_change };
     if (rc == ERR_OK)
         rc = wal_index_append(wal_index, record->region, record->append.hs, &entries);
     if (rc == ERR_CORRUPTION)

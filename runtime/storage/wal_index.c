@@ -221,7 +221,7 @@ static void set_base(struct wal_index_region *region, raft_index index, raft_ter
 static void reset_log(struct wal_index_region *region)
 {
     region->place_count = region->run_count = 0;
-    region->base = region->last = region->released = region->change = 0;
+    region->base = region->last = region->released = region->last_change = 0;
     region->too_large_from = 0;
     region->base_term = 0;
     region->base_segment = 0;
@@ -297,11 +297,11 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
         add_run(region, first - 1 + entries->runs[i].last, entries->runs[i].term,
                 entries->runs[i].conf);
     region->last = first + entries->count - 1;
-    /* the entry at `change` was replaced, but an earlier one may change the region too */
-    if (region->change >= first)
-        region->change = first - 1;
-    if (entries->change != 0)
-        region->change = entries->change;
+    /* the entry at `last_change` was replaced, but an earlier one may change the region too */
+    if (region->last_change >= first)
+        region->last_change = first - 1;
+    if (entries->last_change != 0)
+        region->last_change = entries->last_change;
     /* in a replay, a later record may still replace all entries: there wal_index_end_replay() sets the base */
     if (!wal_index->replaying)
         set_base_after_split(region);

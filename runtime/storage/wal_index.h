@@ -64,7 +64,7 @@ struct wal_index_region {
     raft_index too_large_from;
     /* No entry above this index changes the region itself (its peers, its range). Valid only at a start: after the
      * replay, and before the first write. */
-    raft_index change;
+    raft_index last_change;
 
     struct wal_index_place *places; /* in the order of `first`, and of the log */
     struct raft_run *runs;          /* terms and kinds of the entries base + 1 ... last */
@@ -114,7 +114,7 @@ struct wal_index_entries {
     uint64_t offset; /* where the batch begins in its segment */
     uint32_t at;     /* where the record begins in the batch */
     /* At a start: index of the last of these entries that changes the region itself (its peers, its range); 0: none */
-    raft_index change;
+    raft_index last_change;
 };
 
 /* Call it before records of a new segment are added. No effect if `segment` is the newest already. */

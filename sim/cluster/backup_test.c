@@ -742,8 +742,11 @@ static unsigned leader_of(struct run *r, const char *key)
 {
     uint8_t row[8] = { 0, 0, 0, 1 };
     struct region_info info;
+    CHECK(4 + strlen(key) <= sizeof row);
     memcpy(row + 4, key, strlen(key));
-    for (unsigned i = 0;; i = (i + 1) % NODES) {
+    for (unsigned ms = 0;; ms++) {
+        unsigned i = ms % NODES;
+        CHECK(ms < 60000);
         if (region_info_at(node_regions(sim_cluster_node(r->c, i)),
                            bytes_from(row, 4 + strlen(key)), &info) == ERR_OK &&
             info.leads)
