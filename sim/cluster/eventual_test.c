@@ -310,6 +310,40 @@ TEST(eventual_writes_are_passed_on_to_a_leader_with_lower_limits)
     sim_cluster_free(c);
 }
 
+/* A store is connected again, but the links carry only about 2 Mbit/s. It cannot send 1 MiB within the time limit of a
+ * request, so it must send fewer writes at a time. */
+TEST(eventual_writes_are_passed_on_over_a_slow_link)
+{
+    enum { SIZE = 10000, COUNT = 200 };
+    struct sim_cluster_config config = { .seed = 27, .nodes = NODES, .clients = NODES };
+    struct sim_cluster *c = sim_cluster_new(&config);
+    for (unsigned i = 0; i < NODES; i++) /* so that a flight can have 1 MiB, as by default */
+        sim_cluster_node_config(c, i)->storage.segment_bytes = 4 << 20;
+    start_nodes(c, "eventual");
+    struct sim_net slow = sim_world_net_default();
+    unsigned store = (wait_for_leader(c) + 1) % NODES;
+    char *value = calloc(1, SIZE), key[8];
+    memset(value, 'v', SIZE - 1);
+    sim_cluster_cut_link(c, store, (store + 1) % NODES);
+    sim_cluster_cut_link(c, store, (store + 2) % NODES);
+    for (unsigned i = 0; i < COUNT; i++) {
+        snprintf(key, sizeof key, "%u", i);
+        CHECK_EQ(put(c, store, key, value), ERR_OK);
+    }
+    /* the connections end: an open one would deliver its old requests when its link is restored */
+    sim_cluster_crash(c, store, SIM_CRASH_LOSE, SECOND);
+    sim_cluster_run(c, 20 * SECOND);
+    slow.latency_min_ns = slow.latency_max_ns = 30 * MS;
+    slow.window = 8 << 10;
+    sim_world_set_net(sim_cluster_base_world(c), &slow);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 180 * SECOND);
+    check_nothing_pending(c);
+    check_value(c, (store + 1) % NODES, key, value);
+    free(value);
+    sim_cluster_free(c);
+}
+
 /* A separated store accepts writes while its clock is a day ahead. After the clock is set right and the store is
  * connected again, these writes get new stamps, so that later writes win. */
 TEST(d62_eventual_writes_of_a_clock_that_was_ahead_do_not_win_for_ever)

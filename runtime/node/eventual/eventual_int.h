@@ -65,8 +65,8 @@ struct node_eventual {
     struct list flights; /* struct flight: waits for the leader's response */
     struct list sent;    /* struct sent_writes: acknowledged by the leader, not applied here yet */
     unsigned flight_count;
-    /* By region: how many writes its next flight may have. This is halved when the leader refuses a flight, and doubled
-     * when it acknowledges one. A region that is not in the map has the usual limit. */
+    /* By region: how many writes its next flight may have. This is halved when a flight is refused or has no result in
+     * time, and doubled when the leader acknowledges one. A region that is not in the map has the usual limit. */
     struct map writes_max;
     bool send_due; /* unsent writes are sent in this turn */
     size_t unseen; /* how many unsent writes must still be looked at before the next pause */

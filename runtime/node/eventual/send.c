@@ -190,13 +190,15 @@ static void flight_failed(struct flight *f, err_t rc)
         v->deletes_first_until = env_now(v->node->env) + FULL_NS;
     /* The region's next flight has half as many writes, because this one may exceed the leader's limits. Or a single
      * write has caused the error, for example because its key is in another region now. Halving goes on until that
-     * write is alone in a flight, and the others are accepted. */
-    if (rc == ERR_EPOCH_NOT_MATCH || rc == ERR_HLC_REFUSED || rc == ERR_TOO_LARGE ||
-        rc == ERR_CORRUPTION || rc == ERR_DISK_FULL || rc == ERR_SERVER_IS_BUSY) {
+     * write is alone in a flight, and the others are accepted. A flight without a result may be too large for a slow
+     * link: then each flight of this size would miss its time limit. */
+    bool is_refused = rc == ERR_EPOCH_NOT_MATCH || rc == ERR_HLC_REFUSED || rc == ERR_TOO_LARGE ||
+                      rc == ERR_CORRUPTION || rc == ERR_DISK_FULL;
+    bool is_late = rc == ERR_UNDETERMINED || rc == ERR_DEADLINE_EXCEEDED;
+    if (is_refused || is_late || rc == ERR_SERVER_IS_BUSY)
         set_writes_max(v, f->region, f->count > 1 ? f->count / 2 : 1);
-        if (f->count == 1 && rc != ERR_SERVER_IS_BUSY)
-            warn_refused(f, rc);
-    }
+    if (is_refused && f->count == 1)
+        warn_refused(f, rc);
     for (uint32_t i = 0; i < f->count; i++) {
         f->writes[i]->refused = rc;
         if (f->writes[i]->current)
