@@ -69,6 +69,38 @@ TEST(snapshot_file_that_has_lost_its_end_is_damaged)
     cluster_free(c);
 }
 
+/* Eight zero bytes are an empty part with a right checksum. A file of zeros is damaged all the same. Each round has a
+ * longer row, so that in one of them the size of the file is a multiple of eight. */
+TEST(snapshot_file_of_zeros_is_damaged)
+{
+    for (size_t len = 1; len <= 8; len++) {
+        struct cluster *c = cluster_of(230, 3, 20);
+        struct machine *f = follower(c, 1);
+        char path[100] = "";
+        uint64_t size;
+        bool is_dir;
+        struct err e = { 0 };
+        put_big(c, leader(c), len);
+        run_for(c, SECOND);
+        f->isolated = true;
+        write_until_behind(c, f, 1, "k1");
+        f->isolated = false;
+        while (region_stats(f->regions)->snapshots_received == 0)
+            run_for(c, MS);
+        CHECK_OK(env_dir_list(f->env, "/store/snap", copy_path, path, &e), e);
+        CHECK_OK(env_stat(f->env, path, &is_dir, &size, &e), e);
+        machine_crash(f, SIM_CRASH_LOSE);
+        CHECK_OK(sim_disk_zero_bytes(f->disk, path, 0, size), e);
+        machine_boot(f);
+        machine_open(f);
+        settle(c, 1, STORES_1_TO_3);
+        hand_over(c, 1, f);
+        CHECK_STR(get_now(c, f, "k1"), "v");
+        compare(c, 1);
+        cluster_free(c);
+    }
+}
+
 /* A crash loses the rows of a snapshot. Its file is intact, but at the start there is no descriptor to open it. The
  * store starts, and only the region of this snapshot waits. */
 TEST(snapshot_shortage_is_not_treated_as_damage)

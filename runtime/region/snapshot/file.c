@@ -129,6 +129,9 @@ static err_t read_part(struct region_snapshot_file *s, uint64_t *offset, struct 
     if (got < sizeof head || load_u32(head) > PART_MAX)
         return damaged(s, *offset, e);
     uint32_t len = load_u32(head);
+    /* Zeros look like an empty part with a right checksum. Only the last part can be empty. */
+    if (len == 0 && *offset + sizeof head < s->size)
+        return damaged(s, *offset, e);
     buf_clear(rows);
     if (buf_reserve(rows, len) == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a part of %u bytes", len);
