@@ -63,8 +63,10 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
         note_missing_right(left, m.right);
         return false;
     }
-    left->merge.lost_right = 0; /* a snapshot has brought the right region back */
-    left->merge.waits_for_right = false;
+    /* The right region may itself wait for the rows of an earlier merge. Then the left one waits for them too. If they
+     * are lost, it needs a snapshot: the right region may have ended on all other stores, and then gets none. */
+    left->merge.lost_right = right->merge.lost_right;
+    left->merge.waits_for_right = right->merge.waits_for_right;
     if (right->applied >= m.index) /* m.index and m.term name the entry of the fence */
         return true;
     if (raft_commit_known(right->raft, m.index, m.term) == ERR_OK) {

@@ -530,6 +530,70 @@ TEST(snapshot_damage_of_a_merged_region_does_not_lose_its_left_neighbour)
     }
 }
 
+/* A store gets region 30 by a snapshot. Then region 20 merges with region 30, and region 1 with region 20. The store
+ * flushes none of this. Returns its machine. */
+static struct machine *merge_twice_without_a_flush(struct cluster *c)
+{
+    struct machine *f = follower(c, 1);
+    put_many(leader(c), 50);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    settle(c, 30, STORES_1_TO_3);
+    f->isolated = true;
+    write_until_behind(c, f, 30, "k7");
+    f->isolated = false;
+    settle(c, 30, STORES_1_TO_3);
+    CHECK_EQ(region_stats(f->regions)->snapshots_received, 1);
+    sim_world_stall_lane(f->world, ENV_LANE_BULK, 60 * SECOND);
+    merge(c, 20, 30);
+    wait_until_removed(c, 30);
+    merge(c, 1, 20);
+    wait_until_removed(c, 20);
+    return f;
+}
+
+/* Region 20 cannot apply its merge, and no store offers a snapshot of it, because its own group has ended too. So
+ * region 1 must get a snapshot of all three regions. */
+TEST(snapshot_damage_of_a_region_that_was_merged_twice_does_not_stop_the_last_one)
+{
+    struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = merge_twice_without_a_flush(c);
+    damage_snapshot(f);
+    machine_open(f);
+    CHECK_EQ(put_now(c, leader(c), "k7", "new"), ERR_OK);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    restart(f, SIM_CRASH_LOSE);
+    hand_over(c, 1, f);
+    CHECK_STR(get_now(c, f, "k7"), "new");
+    compare(c, 1);
+    cluster_free(c);
+}
+
+/* Region 1 waits for region 20, which waits for the rows of region 30. So region 1 must not lead on this store. */
+TEST(snapshot_that_delays_two_merges_does_not_stop_the_region)
+{
+    struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = merge_twice_without_a_flush(c);
+    machine_crash(f, SIM_CRASH_LOSE);
+    machine_boot(f);
+    for (unsigned i = 1; i <= 60; i++)
+        sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", i);
+    machine_open(f);
+    struct machine *m = leader(c);
+    for (int i = 0; i < 100 && !info_of(f, 1).leads; i++) {
+        (void)!region_transfer(m->regions, 1, f->id, NULL);
+        env_timer_start(m->env, &m->kick, 0);
+        run_for(c, 100 * MS);
+    }
+    CHECK(info_of(f, 1).leads);
+    CHECK_EQ(put_now(c, leader(c), "k7", "new"), ERR_OK);
+    CHECK_EQ(info_of(f, 30).id, 0);
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+}
+
 TEST(snapshot_invalid_part_does_not_stop_the_store)
 {
     struct cluster *c = cluster_new(305);
