@@ -594,6 +594,54 @@ TEST(snapshot_that_delays_two_merges_does_not_stop_the_region)
     cluster_free(c);
 }
 
+/* Store `f` has lost the rows of region 20. The leader has merged that region into region 1, and has split its keys off
+ * again. Store `g` has not applied the merge, so it still offers region 20. Both snapshots arrive at `f` together.
+ * That of region 1 must not delete the log of region 20, which is in use again. */
+TEST(snapshot_of_a_lost_region_arrives_with_that_of_its_left_neighbour)
+{
+    for (uint64_t seed = 270; seed < 274; seed++) {
+        struct cluster *c = cluster_of(seed, /* stores */ 3, /* behind_max */ 20);
+        struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+        put_many(m, 50);
+        split_at(c, 1, "k5", 20);
+        settle(c, 20, STORES_1_TO_3);
+        f->isolated = true;
+        write_until_behind(c, f, 20, "k7");
+        f->isolated = false;
+        settle(c, 20, STORES_1_TO_3);
+        sim_world_stall_lane(f->world, ENV_LANE_BULK, 60 * SECOND); /* so that nothing is flushed */
+        merge_start(c, 1, 20);
+        for (int i = 0; i < 1000 && !info_of(g, 20).fenced; i++)
+            run_for(c, MS);
+        c->lost[m->id][g->id] = true;
+        for (int i = 0; i < WAIT_STEPS && info_of(m, 20).id != 0; i++)
+            run_for(c, 10 * MS);
+        split_at(c, 1, "k5", 30);
+        damage_snapshot(f);
+        machine_open(f);
+        /* the snapshot of region 20 is complete just before that of region 1 */
+        sim_world_stall_lane(m->world, ENV_LANE_BULK, 4 * SECOND);
+        sim_world_stall_lane(f->world, ENV_LANE_BULK, 5 * SECOND);
+        for (int i = 0; i < 3000 && list_empty(&g->regions->snapshots.outgoing); i++)
+            run_for(c, MS);
+        /* `g` keeps region 20, whose next leader appends an entry */
+        g->regions->config.apply_inline_bytes = 0;
+        sim_world_stall_lane(g->world, ENV_LANE_APPLY, 10 * SECOND);
+        for (int i = 0; i < 100; i++) {
+            if (info_of(f, 20).id != 0)
+                (void)!region_transfer(g->regions, 20, f->id, NULL);
+            env_timer_start(g->env, &g->kick, 0);
+            run_for(c, 100 * MS);
+        }
+        c->lost[m->id][g->id] = false;
+        restart(f, SIM_CRASH_LOSE);
+        wait_until_removed(c, 20);
+        settle(c, 30, STORES_1_TO_3);
+        compare(c, 30);
+        cluster_free(c);
+    }
+}
+
 TEST(snapshot_invalid_part_does_not_stop_the_store)
 {
     struct cluster *c = cluster_new(305);

@@ -418,14 +418,11 @@ static void log_run(struct env_job *job)
     i->rc = write_records(i);
 }
 
-/* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. Leaves a
- * tombstone. `version`: that of the installed region. */
-static void forget_merged(struct region_store *rs, uint64_t region, uint64_t version)
+/* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. */
+static void forget_merged(struct region_store *rs, uint64_t region)
 {
     struct region_log_state logged = region_uninit_take(rs, region);
     region_log_state_free(&logged);
-    region_tombstone_add(rs, region,
-                         (struct region_tombstone){ REGION_ENDED, REGION_ENDED, version });
     region_install_forget(rs, region);
 }
 
@@ -445,7 +442,7 @@ static void log_done(struct env_job *job)
         if (i->replaced[k].id != i->offer.meta.id)
             region_install_forget(i->rs, i->replaced[k].id);
     if (i->lost_right != 0)
-        forget_merged(i->rs, i->lost_right, i->offer.meta.version);
+        forget_merged(i->rs, i->lost_right);
     start_writing(i);
 }
 
@@ -570,6 +567,19 @@ static void replica_retired(struct region *r, void *user)
         start_logging(i);
 }
 
+/* Lets the installation end a merged region whose rows are lost on this store (0: none). Its tombstone keeps snapshots
+ * of it away from now on. But a store that has not applied the merge may have sent one already. Then the region's log
+ * is in use again, and the replica is removed later, like any other merged one (orphan.c). */
+static void end_lost_right(struct region_install *i, uint64_t region)
+{
+    if (region == 0 || region_find(i->rs, region) != NULL || region_install_is_busy(i->rs, region))
+        return;
+    i->lost_right = region;
+    region_tombstone_add(
+        i->rs, region,
+        (struct region_tombstone){ REGION_ENDED, REGION_ENDED, i->offer.meta.version });
+}
+
 void region_install_begin(struct region_store *rs, struct region_snapshot_offer *offer)
 {
     struct region_install *i = install_new(rs);
@@ -588,7 +598,7 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
             abort();
         add_replaced(i, &meta);
         if (r->meta.id == i->offer.meta.id)
-            i->lost_right = r->merge.lost_right;
+            end_lost_right(i, r->merge.lost_right);
         else /* another region in the snapshot's range: it was merged */
             region_tombstone_add(
                 rs, r->meta.id,
