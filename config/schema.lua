@@ -134,9 +134,9 @@ return {
 
   { name = 'region', type = 'table', doc = 'Limits for the requests of all regions of a store together.', options = {
     { name = 'uncommitted_bytes_max', type = 'size', default = '64MiB', min = '4MiB', max = '4GiB', live = true,
-      doc = 'Unanswered writes; above that clients get SERVER_IS_BUSY. A batch must fit; an assertion is three writes.' },
+      doc = 'Bytes of writes that are not answered yet; above that clients get SERVER_IS_BUSY.' },
     { name = 'uncommitted_max', type = 'integer', default = 65536, min = 1, max = 16777216, live = true,
-      doc = 'Number of writes that are not answered yet; above that clients get SERVER_IS_BUSY.' },
+      doc = 'Unanswered writes; above that clients get SERVER_IS_BUSY. A batch must fit; an assertion is three writes.' },
     { name = 'busy_backoff_ms', type = 'duration', default = 20, min = 1, max = '10s', live = true,
       doc = 'The pause that SERVER_IS_BUSY suggests to clients.' },
     { name = 'reads_max', type = 'integer', default = 65536, min = 1, max = 16777216, live = true,
