@@ -94,8 +94,9 @@ static bool exceeds_memory_limit(const struct net_conn *c, const struct net_fram
     if (h->internal)
         return false;
     return s->stats.inflight_bytes + f->body.len > s->limits.inflight_bytes_max ||
-           (c->store != 0 && (!net_server_has_room(s, response) ||
-                              (others > 0 && others + response > s->limits.backlog_max)));
+           (c->store != 0 && !h->fans_out &&
+            (!net_server_has_room(s, response) ||
+             (others > 0 && others + response > s->limits.backlog_max)));
 }
 
 /* Returns the peer's address and credentials. They are read from the stream once, and kept in the connection. */
@@ -214,6 +215,7 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
             wipe(c->in, f->body);
         return;
     }
+    bool is_forwarded_part = c->store != 0 && h->fans_out;
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
                                .body = f->body,
@@ -221,7 +223,7 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
                                .id = f->request_id,
                                .deadline = deadline,
                                .mean = &s->response_sizes[h - s->handlers].mean,
-                               .expected = net_call_expected_size(s, h),
+                               .expected = is_forwarded_part ? 0 : net_call_expected_size(s, h),
                                .method = f->method,
                                .secret = h->secret };
     list_push_back(&c->calls, &call->link);

@@ -30,6 +30,9 @@ struct net_handler {
     bool internal; /* only for stores and gateways of this cluster; clients get PERMISSION_DENIED */
     /* requests have a password or a token, so the server overwrites their bodies after the response */
     bool secret;
+    /* A node answers a client's request by sending the same method to other stores. Their requests are accepted even
+     * without room for the response: two stores whose clients have all the room would refuse each other. */
+    bool fans_out;
 };
 
 /* Who sends the requests of a connection. */

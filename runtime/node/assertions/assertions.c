@@ -261,9 +261,11 @@ struct node_assertions *node_assertions_new(struct node *n)
                                                 .name = "AppendAssertion",
                                                 .handle = handle_append,
                                                 .user = a };
-    a->handlers[QUERY] = (struct net_handler){
-        .method = NET_QUERY_ASSERTIONS, .name = "QueryAssertions", .handle = handle_query, .user = a
-    };
+    a->handlers[QUERY] = (struct net_handler){ .method = NET_QUERY_ASSERTIONS,
+                                               .name = "QueryAssertions",
+                                               .handle = handle_query,
+                                               .user = a,
+                                               .fans_out = true };
     return a;
 }
 
