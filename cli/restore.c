@@ -11,7 +11,9 @@
  *    it reads the new mark and stops (restore_stop_if_replaced()).
  * 4. Raw rows are numbered writes (docs/wire.md). So a request that arrives after the end of the restore changes
  *    nothing, because its number is old. This also holds for requests of an earlier attempt: the repeated restore takes
- *    the client id of that attempt from the mark, and continues with greater numbers. */
+ *    the client id of that attempt from the mark, and continues with greater numbers.
+ * 5. No row of a backup replaces a newer tombstone. So a temporary namespace in which keys were deleted never gets its
+ *    final name: the next attempt fills another one (replace_incomplete()). */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -159,7 +161,9 @@ void restore_stop_if_replaced(struct restore *r)
 static void set_temporary_name(struct target *t, uint64_t backup)
 {
     char text[128];
-    snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
+    int len = snprintf(text, sizeof text, "%016" PRIx64 " %u %s", backup, t->source_id, t->name);
+    if (t->generation > 0)
+        snprintf(text + len, sizeof text - (size_t)len, " %u", t->generation);
     struct digest d = digest_of(BYTES(text));
     snprintf(t->temporary_name, sizeof t->temporary_name, "restoring-%.45s-%02x%02x%02x%02x",
              t->name, d.bytes[0], d.bytes[1], d.bytes[2], d.bytes[3]);
@@ -313,6 +317,23 @@ static const struct flotilla_namespace *find_namespace(const struct flotilla_nam
     return NULL;
 }
 
+/* Returns the target with the temporary name of its next generation. */
+static struct target next_generation(const struct restore *r, struct target t)
+{
+    t.generation++;
+    set_temporary_name(&t, backup_chain_head(r->chain)->id);
+    return t;
+}
+
+/* Gives a target the temporary name of the last generation that an earlier attempt has created. */
+static void find_generation(const struct restore *r, struct target *t,
+                            const struct flotilla_namespace *all, size_t count)
+{
+    for (struct target next = next_generation(r, *t);
+         find_namespace(all, count, next.temporary_name) != NULL; next = next_generation(r, next))
+        *t = next;
+}
+
 /* Creates a namespace under its temporary name. */
 static void create_namespace(struct restore *r, struct target *t)
 {
@@ -382,6 +403,8 @@ static void prepare_namespaces(struct restore *r)
         r->code = cli_error(r->cli, &error);
         return;
     }
+    for (size_t i = 0; i < r->target_count; i++)
+        find_generation(r, &r->targets[i], all, count);
     print_unfinished(r);
     bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
     for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)
@@ -423,6 +446,26 @@ static void remove_mark(struct restore *r, const struct target *t)
         r->code = cli_error(r->cli, &error);
 }
 
+/* Fails if keys stay deleted in temporary namespaces. Creates their next generations, for the next attempt. */
+static void replace_incomplete(struct restore *r)
+{
+    bool any = false;
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++) {
+        const struct target *t = &r->targets[i];
+        if (is_default(t) || t->stay_deleted == 0)
+            continue;
+        struct target next = next_generation(r, *t);
+        cli_fail(r->cli, 0,
+                 "%" PRIu64 " keys were deleted in \"%s\", and stay so: the next attempt fills "
+                 "\"%s\" instead",
+                 t->stay_deleted, t->temporary_name, next.temporary_name);
+        create_namespace(r, &next);
+        any = true;
+    }
+    if (any && r->code == CLI_OK)
+        r->code = CLI_NO;
+}
+
 /* Gives the new namespaces their final names, and removes the mark: from a new namespace before it gets its name, from
  * "default" at the very end. Returns false after an error, or if Ctrl-C was pressed before the first change. A later
  * Ctrl-C has no effect. */
@@ -431,6 +474,7 @@ static bool finish(struct restore *r)
     struct buf body = { 0 };
     r->mark_checked = 0; /* so that the mark is read now */
     restore_stop_if_replaced(r);
+    replace_incomplete(r);
     if (!may_continue(r))
         return false;
     if (r->has_default && r->target_count > 1)
@@ -524,12 +568,12 @@ static void restore(struct restore *r)
     end_requests(r);
     if (r->code != CLI_OK)
         remove_late_mark(r);
-    if (r->code == CLI_OK && r->stay_deleted > 0)
+    if (r->code == CLI_OK && r->has_default && r->marked->stay_deleted > 0)
         r->code = cli_fail(
             r->cli, CLI_NO,
             "%" PRIu64 " versioned keys of \"default\" were deleted in this cluster, and stay so: "
             "restore them under another name, with --namespace default --as NEW",
-            r->stay_deleted);
+            r->marked->stay_deleted);
 }
 
 /* Runs `flotilla restore` with --users or --scripts, which restores no namespaces. */

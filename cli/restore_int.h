@@ -19,6 +19,10 @@ struct target {
     uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
     bool continued;                    /* an earlier attempt has created it */
     char name[65], temporary_name[65]; /* its final and its temporary name */
+    /* number of earlier temporary namespaces, which were left because keys were deleted in them */
+    unsigned generation;
+    /* number of keys that have a value in the backup, but were deleted in this cluster, and stay deleted */
+    uint64_t stay_deleted;
     const struct backup_namespace *source;
 };
 
@@ -27,8 +31,10 @@ struct batch {
     struct restore *restore;
     struct buf body;
     uint32_t rows;
-    /* versions[i]: the version of row `i`, if it is a versioned key in "default"; else 0 */
-    uint64_t versions[BATCH_ROWS];
+    struct {
+        struct target *target;
+        uint64_t version; /* 0: the row is a raw or a deleted key */
+    } sent[BATCH_ROWS];
     uint64_t first_number; /* sequence number of its first row */
     uint64_t answered;     /* all rows with lower sequence numbers have been answered */
     bool busy;             /* it was sent and has no result yet, or waits to be sent again */
@@ -64,8 +70,6 @@ struct restore {
     /* last sequence number; responses raise it to the cluster's clock if that is greater */
     uint64_t last_number;
     uint64_t rows; /* number of rows that are stored */
-    /* number of versioned keys of "default" that were deleted in this cluster, and stay deleted */
-    uint64_t stay_deleted;
     int code;
     struct progress progress;
 };

@@ -25,12 +25,10 @@ static void send_batch(struct batch *b)
 struct outcome {
     uint32_t count;       /* number of results */
     uint64_t first_error; /* the first code that is not OK; 0: there is none */
-    /* number of keys of "default" whose results have a newer version than the backup */
-    uint32_t stay_deleted;
 };
 
 /* Reads a BatchResponse. Each field 2 is the CommandResult of one row: its field 1 is a Status, its field 2 the version
- * that the key has now. */
+ * that the key has now. If that is newer than in the backup, the key is counted in its target's `stay_deleted`. */
 static struct outcome read_outcome(const struct batch *b, struct bytes in)
 {
     struct outcome ret = { 0 };
@@ -38,11 +36,11 @@ static struct outcome read_outcome(const struct batch *b, struct bytes in)
     while (pb_next(&in, &result)) {
         if (result.number != 2 || result.type != PB_BYTES)
             continue;
-        uint64_t backup_version = ret.count < b->rows ? b->versions[ret.count] : 0;
-        ret.count++;
+        uint32_t i = ret.count++;
+        uint64_t backup_version = i < b->rows ? b->sent[i].version : 0;
         while (pb_next(&result.bytes, &field)) {
-            ret.stay_deleted +=
-                field.number == 2 && backup_version != 0 && field.value > backup_version;
+            if (field.number == 2 && backup_version != 0 && field.value > backup_version)
+                b->sent[i].target->stay_deleted++;
             while (field.number == 1 && field.type == PB_BYTES && pb_next(&field.bytes, &status))
                 if (status.number == 1 && ret.first_error == 0)
                     ret.first_error = status.value;
@@ -89,7 +87,6 @@ static void batch_done(void *user, int code, const char *message, struct flotill
             r->code = cli_error(r->cli, &error);
         return;
     }
-    r->stay_deleted += outcome.stay_deleted;
     raise_number_to_clock(r, bytes_from(body.data, body.len));
     r->rows += b->rows;
     b->rows = 0;
@@ -153,7 +150,7 @@ static struct batch *next_batch(struct restore *r)
 }
 
 /* Returns the target of the backup's namespace `source_id`. NULL: this namespace is not restored. */
-static const struct target *target_of(const struct restore *r, uint32_t source_id)
+static struct target *target_of(const struct restore *r, uint32_t source_id)
 {
     for (size_t i = 0; i < r->target_count; i++)
         if (r->targets[i].source_id == source_id)
@@ -163,7 +160,7 @@ static const struct target *target_of(const struct restore *r, uint32_t source_i
 
 /* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
  * (field 12). Their fields: context 1, namespace 2, key 3; then value 4, or version 4, value 5, deleted 6. */
-static void add_row(struct restore *r, const struct backup_row *row, const struct target *t)
+static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
     bool raw = row->kind == BACKUP_RAW;
@@ -186,7 +183,8 @@ static void add_row(struct restore *r, const struct backup_row *row, const struc
         pb_append_bytes(to, 5, row->value);
         pb_append_u64(to, 6, row->kind == BACKUP_DELETED);
     }
-    b->versions[b->rows] = is_default(t) && row->kind == BACKUP_VERSIONED ? row->version : 0;
+    b->sent[b->rows].target = t;
+    b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;
     pb_append_head(&b->body, 2, pb_item_size(raw ? 1 : ROW_FIELD, to->len));
     pb_append_item(&b->body, raw ? 1 : ROW_FIELD, buf_bytes(to));
     b->rows++;
@@ -197,7 +195,7 @@ static void write_rows(struct restore *r, struct bytes rows)
 {
     struct backup_row row;
     while (may_continue(r) && backup_row_take(&rows, &row)) {
-        const struct target *t = target_of(r, row.ns);
+        struct target *t = target_of(r, row.ns);
         if (t == NULL || next_batch(r) == NULL)
             continue;
         add_row(r, &row, t);

@@ -271,6 +271,22 @@ kill -CONT "${cluster_pids[9]}"
 [ "$(wc -l <"$tmp/dump.copy")" = 10000 ] || failed 'the restored namespace has other rows'
 cluster_kill 9
 
+case_of 'a restore that was given up, and whose keys were deleted, is run again'
+run 0 "$f" namespace create visits --mode eventual
+until_does "$f" -n visits kv load "$tmp/bulk.rows"
+run 0 "$f" backup create "$tmp/visits"
+run 1 bash -c "head -c -50 '$tmp/visits' | '$f' restore - --namespace visits --as again"
+unfinished=$("$f" namespace list | grep -o 'restoring-again-[0-9a-f]*')
+until_does "$f" -n "$unfinished" kv get b00000
+run 0 "$f" -n "$unfinished" kv delete b00000
+is_deleted() { ! "$f" -n "$unfinished" kv get b00000; }
+until_does is_deleted
+run 0 "$f" backup create "$tmp/after" # passes the pending delete on to its region
+run 1 "$f" restore "$tmp/visits" --namespace visits --as again
+errs "1 keys were deleted in \"$unfinished\""
+run 0 "$f" restore "$tmp/visits" --namespace visits --as again
+until_says 000 "$f" -n again kv get b00000
+
 case_of 'Ctrl-C when a restore has written all rows'
 run 0 "$f" namespace create empty
 run 0 "$f" backup create "$tmp/empty"
