@@ -382,6 +382,9 @@ static bool confirm(const struct recovery *r, int *code)
         r->cli->err,
         "\nWrites that only the lost stores had are lost. The lost stores can never come back: their "
         "data directories are refused.\n");
+    if (r->plan.count > 0 && r->plan.regions[0].region == 1)
+        fprintf(r->cli->err, "Region 1 has the namespaces, users and revoked certificates: their "
+                             "changes after its newest write are undone. Check them afterwards.\n");
     if (r->plan.missing_count > 0 && !r->create_empty)
         fprintf(
             r->cli->err,
