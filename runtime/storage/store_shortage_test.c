@@ -137,6 +137,29 @@ TEST(a_large_batch_is_durable_after_a_shortage)
     }
 }
 
+/* Freeing a segment takes a rename and a sync of the directory. Here one shortage prevents a sync, and a second one a
+ * rename. Whatever a power cut undoes afterwards, the log has no gap. */
+TEST(two_shortages_while_segments_are_freed_do_not_stop_the_store)
+{
+    for (uint64_t n = 0; n < 16 * 8; n++) {
+        struct fixture fixture = fixture_ready(n + 1);
+        struct err e = { 0 };
+        while (wal_segment(fixture.store->wal) < 4)
+            fixture_put(&fixture, "k", "v");
+        CHECK_OK(storage_flush(fixture.store, &e), e);
+        sim_disk_plan_fault(fixture.disk, SIM_FAULT_DESCRIPTOR, "/store/wal", 1 + n % 4);
+        sim_disk_plan_fault(fixture.disk, SIM_FAULT_INODE, "/store/wal", 1 + n / 4 % 4);
+        unsigned calls = 1 + n / 16 % 3; /* the third call finds no shortage */
+        for (unsigned i = 0; i < calls; i++)
+            CHECK_OK(storage_maintain(fixture.store, &e), e);
+        CHECK(calls < 3 || wal_oldest(fixture.store->wal) == 4);
+        fixture_crash(&fixture, SIM_CRASH_SECTORS);
+        open_with_retries(&fixture);
+        fixture_expect(&fixture, "k", "v");
+        fixture_free(&fixture);
+    }
+}
+
 /* The shortage lasts until the test ends it. Meanwhile writes are refused unless log segments become free, reads work,
  * a stop writes no file PANIC, and a start either works or returns the shortage. */
 TEST(a_lasting_shortage_refuses_writes_and_starts)

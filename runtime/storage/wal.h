@@ -96,7 +96,7 @@ size_t wal_spares(struct wal *wal);             /* how many spare segments there
  * segments. Only the writer may call this function. */
 void wal_allow_last_spare(struct wal *wal, bool allowed);
 /* Frees the oldest segment, durably. It must not be the segment that is being written. Waits until no cursor reads it.
- * ERR_DISK_FULL: a shortage; the segment is kept. */
+ * ERR_DISK_FULL: a shortage; the segment is still the oldest one, but cursors may get ERR_NOT_FOUND for it. */
 MUST_USE err_t wal_free_oldest(struct wal *wal, struct err *e);
 /* Creates a spare segment if there are fewer than wal_config.spares. `*more`: another call would create one more.
  * ERR_DISK_FULL: a shortage. */

@@ -14,6 +14,7 @@ struct wal_segment {
     struct env_file *file; /* NULL: opened when it is needed */
     uint32_t readers;      /* cursors in this segment; protected by the log's `lock` */
     bool freeing;          /* it is being freed: new cursors are refused */
+    bool renamed;          /* its file has the suffix .free, but perhaps not durably */
 };
 
 struct wal {
@@ -59,7 +60,7 @@ MUST_USE err_t wal_segment_open(struct wal *wal, struct wal_segment *segment, st
  * a new one is filled with zeros. */
 MUST_USE err_t wal_segment_make(struct wal *wal, uint64_t number, uint64_t from, uint64_t bytes,
                                 struct wal_segment *ret, struct err *e);
-/* Renames a segment's file to .free, durably, and closes it. */
+/* Renames a segment's file to .free, durably, and closes it. ERR_DISK_FULL: a shortage; repeat the call. */
 MUST_USE err_t wal_segment_free(struct wal *wal, struct wal_segment *segment, struct err *e);
 void wal_segment_push(struct wal *wal, struct wal_segment segment); /* adds it to `live` */
 void wal_segment_push_freed(struct wal *wal, uint64_t number);      /* adds it to `freed` */
