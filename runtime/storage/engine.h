@@ -87,8 +87,8 @@ struct engine_ops {
     err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
     /* Gets the number of the last batch, durable or not. 0: none. */
     err_t (*last)(struct engine *engine, uint64_t *n, struct err *e);
-    /* Gets the number of the last durable batch. 0: none. An error means that a flush or compaction has failed, and the
-     * process must exit. */
+    /* Gets the number of the last durable batch. 0: none. During a shortage it may be the number of an older durable
+     * batch. An error means that a flush or compaction has failed, and the process must exit. */
     err_t (*durable)(struct engine *engine, uint64_t *n, struct err *e);
     /* Requests a flush, and waits until everything written so far is durable. For shutdown, for tests, and when the log
      * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL: there is no room for the

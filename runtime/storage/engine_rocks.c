@@ -64,6 +64,7 @@ struct engine {
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
     _Atomic uint64_t last;
+    _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
     char *path;
 };
 
@@ -581,10 +582,22 @@ static err_t check_background(struct engine *engine, struct err *e)
                     (unsigned long long)errors);
 }
 
+/* The read may have to open a file (`open_files_max`). If a shortage prevents that, the number of an earlier call is
+ * returned: that batch is still durable. */
 static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
 {
     err_t rc = check_background(engine, e);
-    return rc == ERR_OK ? tick_get(engine, engine->persisted, n, e) : rc;
+    if (rc != ERR_OK)
+        return rc;
+    uint64_t found = 0;
+    rc = tick_get(engine, engine->persisted, &found, e);
+    if (rc != ERR_OK && !err_is_shortage(rc))
+        return rc;
+    uint64_t known = atomic_load(&engine->durable);
+    while (known < found && !atomic_compare_exchange_weak(&engine->durable, &known, found))
+        ;
+    *n = found > known ? found : known;
+    return ERR_OK;
 }
 
 static void pause_for(struct engine *engine, uint64_t ns)

@@ -20,7 +20,13 @@ enum {
     VALUE_BYTES = 1000,  /* bytes of a value */
     CHILD_REPORTED = 42, /* exit code of a successful child process */
 };
-enum shortage { NO_SHORTAGE, NO_DESCRIPTORS, NO_SPACE, NO_SPACE_TO_COMPACT };
+enum shortage {
+    NO_SHORTAGE,
+    NO_DESCRIPTORS,
+    NO_DESCRIPTORS_TO_READ,
+    NO_SPACE,
+    NO_SPACE_TO_COMPACT
+};
 static _Atomic int shortage; /* enum shortage: what has run out now */
 static _Atomic unsigned refused;
 
@@ -67,7 +73,9 @@ int open(const char *path, int flags, ...)
     va_start(more, flags);
     unsigned mode = flags & O_CREAT ? va_arg(more, unsigned) : 0;
     va_end(more);
-    if (atomic_load(&shortage) != NO_DESCRIPTORS)
+    int current = atomic_load(&shortage);
+    bool is_test_thread = syscall(SYS_gettid) == getpid();
+    if (current != NO_DESCRIPTORS && !(current == NO_DESCRIPTORS_TO_READ && is_test_thread))
         return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
     atomic_fetch_add(&refused, 1);
     errno = EMFILE;
@@ -204,6 +212,52 @@ TEST(a_compaction_without_disk_space_fails_until_the_restart)
 TEST(a_flush_without_descriptors_fails_until_the_restart)
 {
     run_child_with(NO_DESCRIPTORS);
+}
+
+/* Writes batch `n` with a row in every family, and flushes it. Then scans all families but `tick`, which opens their
+ * files. */
+static void flush_and_scan_families(struct engine *engine, uint64_t n)
+{
+    struct err e = { 0 };
+    struct engine_batch *batch = engine_rocks.batch_new(engine);
+    for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
+        engine_rocks.put(batch, family, bytes_from(&n, sizeof n), BYTES("v"));
+    CHECK_OK(engine_rocks.write(engine, batch, n, &e), e);
+    engine_rocks.batch_free(batch);
+    CHECK_OK(engine_rocks.flush(engine, &e), e);
+    for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
+        struct engine_iter *iter;
+        struct bytes key, value, none = { 0 };
+        if (family == ENGINE_TICK)
+            continue;
+        CHECK_OK(engine_rocks.scan(engine, family, none, none, &iter, &e), e);
+        while (engine_rocks.iter_next(iter, &key, &value))
+            ;
+        CHECK_OK(engine_rocks.iter_error(iter, &e), e);
+        engine_rocks.iter_close(iter);
+    }
+}
+
+/* With `open_files_max`, RocksDB may close the file that has the number of the last durable batch. An error of
+ * durable() would end the process, although no flush has failed. */
+TEST(durable_works_without_descriptors)
+{
+    struct engine_subject subject = subject_new();
+    struct engine_config config = { .path = subject.dir, .create = true, .open_files_max = 20 };
+    struct engine *engine;
+    struct err e = { 0 };
+    CHECK_OK(engine_rocks.open(subject.env, &config, &engine, &e), e);
+    for (uint64_t n = 1, durable = 0; refused == 0; n++) {
+        CHECK(n < 2000);
+        flush_and_scan_families(engine, n);
+        shortage = NO_DESCRIPTORS_TO_READ;
+        err_t rc = engine_rocks.durable(engine, &durable, &e);
+        shortage = NO_SHORTAGE;
+        CHECK_OK(rc, e);
+        CHECK_EQ(durable, n);
+    }
+    engine_rocks.close(engine);
+    subject_free(&subject);
 }
 
 /* Replaces the environment's disk_free(): reports a full disk, although RocksDB can still write. */

@@ -248,6 +248,10 @@ static err_t refresh_one(struct progress *progress, uint64_t durable_batch, stru
     if (rc == ERR_OK) {
         progress->durable_changes += durable != region->durable;
         region->durable = durable;
+    } else if (err_is_shortage(rc)) {
+        /* the old index stays valid; the next refresh reads again, even if no more batches are durable */
+        progress->refreshed_batch = 0;
+        rc = ERR_OK;
     }
     region->queued = durable != region->applied.index;
     if (region->queued) {

@@ -47,7 +47,7 @@ raft_index progress_durable(struct progress *progress, uint64_t id);
 /* Returns how often a durable index has changed, counted over all regions. */
 uint64_t progress_durable_changes(struct progress *progress);
 /* Reads the durable indexes of at most `max` regions from the engine, but only those that may have changed. One thread
- * at a time. */
+ * at a time. If a shortage prevents a read, the next call repeats it. */
 MUST_USE err_t progress_refresh(struct progress *progress, uint32_t max, struct err *e);
 /* Appends the ids of all regions as u64, in ascending order. ERR_NOMEM. */
 MUST_USE err_t progress_ids(struct progress *progress, struct buf *ret);

@@ -160,6 +160,33 @@ TEST(two_shortages_while_segments_are_freed_do_not_stop_the_store)
     }
 }
 
+static err_t get_without_descriptors(struct engine *engine, enum engine_family family,
+                                     struct bytes key, struct buf *ret, struct err *e)
+{
+    (void)engine, (void)family, (void)key, (void)ret;
+    return err_set(e, ERR_RESOURCE_EXHAUSTED, "Too many open files");
+}
+
+/* RocksDB may have to open a file for this read. The next maintenance repeats it, also without another flush. */
+TEST(a_shortage_while_a_durable_index_is_read_does_not_stop_the_store)
+{
+    struct engine_ops ops = engine_mem;
+    struct fixture fixture = fixture_new(1);
+    struct err e = { 0 };
+    fixture.config.engine = &ops;
+    CHECK_OK(fixture_init(&fixture, &e), e);
+    fixture_reopen(&fixture);
+    fixture_put(&fixture, "k", "v");
+    CHECK_OK(storage_flush(fixture.store, &e), e);
+    ops.get_durable = get_without_descriptors;
+    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_EQ(storage_durable_index(fixture.store, STORE_REGION), 0);
+    ops.get_durable = engine_mem.get_durable;
+    CHECK_OK(storage_maintain(fixture.store, &e), e);
+    CHECK_EQ(storage_durable_index(fixture.store, STORE_REGION), 1);
+    fixture_free(&fixture);
+}
+
 /* The shortage lasts until the test ends it. Meanwhile writes are refused unless log segments become free, reads work,
  * a stop writes no file PANIC, and a start either works or returns the shortage. */
 TEST(a_lasting_shortage_refuses_writes_and_starts)
