@@ -107,7 +107,7 @@ return {
   storage = {
     -- The length of a log segment, 1 MiB to 1 GiB. Segments are filled with zeros once, then recycled.
     segment_bytes = '64MiB',
-    -- Empty segments that are kept ready.
+    -- Empty segments that are kept ready. A value above 16 counts as 16.
     spare_segments = 2,
     -- Flushes and compactions that RocksDB may run at a time. At least 3: with fewer it can stall.
     background_jobs = 3,

@@ -106,7 +106,7 @@ return {
     { name = 'segment_bytes', type = 'size', default = '64MiB', min = '1MiB', max = '1GiB',
       doc = 'The length of a log segment. Segments are filled with zeros once, then recycled.' },
     { name = 'spare_segments', type = 'integer', default = 2, min = 1, max = 64,
-      doc = 'Empty segments that are kept ready.' },
+      doc = 'Empty segments that are kept ready. A value above 16 counts as 16.' },
     { name = 'background_jobs', type = 'integer', default = 3, min = 3, max = 64,
       doc = 'Flushes and compactions of RocksDB at a time.' },
     { name = 'disk_reserve_percent', type = 'integer', default = 5, min = 0, max = 50,

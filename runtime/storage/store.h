@@ -35,7 +35,7 @@ struct storage_config {
     const struct engine_ops *engine;    /* engine_rocks or engine_mem */
     struct engine_config engine_config; /* the store sets `path` and `create` */
     uint64_t segment_bytes;             /* size of a log segment; 0: 64 MiB */
-    uint32_t spare_segments;            /* how many empty segments are kept ready; 0: 2 */
+    uint32_t spare_segments; /* how many empty segments are kept ready; 0: 2; at most 16 */
     /* The store is used without a node: blocking writes are allowed, and every entry in the log of region 1 counts as
      * committed. */
     bool without_raft;

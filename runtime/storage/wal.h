@@ -26,6 +26,9 @@
 
 struct wal;
 
+/* The limit for wal_config.spares. It cannot be raised: older programs take more empty segments for damage. */
+enum { WAL_SPARES_MAX = 16 };
+
 struct wal_config {
     const char *dir;
     uint64_t segment_bytes; /* size of new segments: two or more blocks of WAL_BLOCK bytes */

@@ -6,7 +6,7 @@
 
 #include "wal.h"
 
-enum { WAL_SPARES_MAX = 16, WAL_NAME_MAX = 512 };
+enum { WAL_NAME_MAX = 512 };
 
 struct wal_segment {
     uint64_t number, bytes;
