@@ -125,9 +125,11 @@ void raft_read_end_lease(struct raft *r)
 }
 
 /* There is no lease while a change of configuration is committed and not applied. Another member may have applied it,
- * and be the only voter since then: after a restart, such a member does not keep its promise (open.c). */
+ * and be the only voter since then: after a restart, such a member does not keep its promise (open.c). For the same
+ * reason a leader that is no voter has no lease. */
 bool raft_lease_valid(const struct raft *r)
 {
     return r->role == RAFT_LEADER && raft_flag(r, RAFT_LEASE_READ) && committed_in_term(r) &&
-           r->ticks < r->lease_until && !raft_log_has_conf(&r->log, r->log.applied, r->log.commit);
+           r->ticks < r->lease_until && raft_role_promotable(r) &&
+           !raft_log_has_conf(&r->log, r->log.applied, r->log.commit);
 }
