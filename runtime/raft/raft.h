@@ -23,6 +23,8 @@
  * 3. Synchronous mode: messages of a Ready leave after its entries and hard state are durable.
  *    Asynchronous mode (RAFT_ASYNC): ordinary messages leave at once. Messages to the storage threads (STORE_APPEND,
  *    STORE_APPLY) have responses attached (`resp`), which leave when the storage thread has done its work.
+ *    Vote requests (RAFT_MSG_VOTE) must wait until the hard state and the log are durable; the simulator of groups does
+ *    not check this. Otherwise a candidate that crashes can win the same term twice, and write different entries in it.
  * 4. One atomic write installs a snapshot, resets the log and saves the hard state.
  * 5. At a restart, applied <= durable commit.
  * 6. A driver that uses leases, or does not call raft_tick() for every single tick, passes in all ticks that are due
