@@ -91,6 +91,7 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *b)
     pb_append_u64(out, 18, b->version);
     pb_append_u64(out, 19, b->min_version);
     pb_append_u64(out, 20, b->uncertainty_ms);
+    pb_append_u64(out, 21, b->disk_hangs);
 }
 
 static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
@@ -121,6 +122,8 @@ static void read_varint_field(const struct pb_field *f, struct pd_heartbeat *b)
         b->min_version = (uint32_t)f->value;
     else if (f->number == 20)
         b->uncertainty_ms = f->value;
+    else if (f->number == 21)
+        b->disk_hangs = f->value != 0;
 }
 
 err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e)

@@ -41,6 +41,7 @@ struct pd_heartbeat {
     struct storage_starts starts;
     uint64_t synced; /* number of the last synced log batch: storage_synced() */
     bool suspect;    /* its clock is wrong, so it serves nothing */
+    bool disk_hangs; /* it only requests the metadata, and counts as silent */
     /* `version`: the newest cluster version that its program knows (STORAGE_VERSION); `min_version`: programs that know
      * only earlier versions cannot open its data directory */
     uint32_t version, min_version;

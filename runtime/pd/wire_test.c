@@ -71,6 +71,7 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
                                       .hlc = 1234567,
                                       .synced = 77,
                                       .suspect = true,
+                                      .disk_hangs = true,
                                       .uncertainty_ms = 1007,
                                       .version = 3,
                                       .min_version = 2,
@@ -101,6 +102,7 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
     CHECK_EQ(back.uncertainty_ms, 1007);
     CHECK(back.synced == 77 && back.suspect && back.version == 3 && back.min_version == 2);
     CHECK_EQ(back.pending_writes, 5);
+    CHECK(back.disk_hangs);
     CHECK(back.reads_per_s == 12.5);
     check_proto(&flotilla__pd__store_heartbeat_request__descriptor, &b);
     /* the repeated fields: a report of a region, and the result of an operator */

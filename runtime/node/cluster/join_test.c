@@ -6,6 +6,7 @@
 #include "base/pb.h"
 #include "base/test.h"
 #include "node_int.h"
+#include "pd/check_proposal.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
 #include "storage/engine_mem.h"
@@ -484,6 +485,49 @@ TEST(gateway_cannot_escape_its_revocation_by_renewing_at_once)
     cluster_free(c);
 }
 
+/* Waits until region 1 has a replica on each of three stores. */
+static void wait_for_three_voters(const struct cluster *c)
+{
+    struct region_info info = { 0 };
+    for (int i = 0; i < 100 && info.peer_count < 3; i++) {
+        sim_world_run_for(c->home, 5 * SECOND);
+        CHECK_EQ(region_info(node_regions(c->first.node), REGION_SYSTEM, &info), ERR_OK);
+    }
+    sim_world_run_for(c->home, 30 * SECOND); /* the new replicas become voters */
+}
+
+/* A store whose disk hangs still forwards the requests of its clients, and other stores do not check these again. So it
+ * must go on receiving users and revocations, although the PD leader has to treat it as down. */
+TEST(store_whose_disk_hangs_receives_revocations)
+{
+    struct cluster *c = cluster_new();
+    struct machine two = { 0 }, three = { 0 };
+    struct node *second = start_node(c, &two, "store", "127.0.0.1:7703", /* token */ 2),
+                *third = start_node(c, &three, "store", "127.0.0.1:7704", /* token */ 3);
+    struct pd *pd = node_pd(c->first.node);
+    struct pd_view view;
+    struct err e = { 0 };
+    wait_for_three_voters(c);
+    sim_world_stall_lane(two.world, ENV_LANE_LOG, 60 * SECOND);
+    /* the write that hangs */
+    CHECK_OK(pd_revoke(pd, &(struct pd_revocation){ .name = "anna" }, &e), e);
+    sim_world_run_for(c->home, 40 * SECOND);
+    CHECK(second->disk_hangs);
+    CHECK_OK(pd_revoke(pd, &(struct pd_revocation){ .name = "bob" }, &e), e);
+    sim_world_run_for(c->home, 2 * SECOND);
+    CHECK_EQ(node_pd_client_metadata(second->pd_client)->revoked.count, 2);
+    CHECK_OK(pd_get_view(pd, &view, &e), e);
+    CHECK_STR(pd_check_find_store(&view, second->node_id)->state, "down");
+    sim_world_run_for(c->home, 30 * SECOND);
+    CHECK_OK(pd_get_view(pd, &view, &e), e);
+    CHECK_STR(pd_check_find_store(&view, second->node_id)->state, "up");
+    node_close(second);
+    node_close(third);
+    machine_free(&two);
+    machine_free(&three);
+    cluster_free(c);
+}
+
 static void cut_off(const struct machine *one, const struct machine *other)
 {
     sim_world_cut_link(one->world, other->world, /* cut */ true);
@@ -499,14 +543,8 @@ TEST(gateway_cannot_escape_its_revocation_through_a_former_pd_leader)
     struct node *second = start_node(c, &two, "store", "127.0.0.1:7703", /* token */ 2),
                 *third = start_node(c, &three, "store", "127.0.0.1:7704", /* token */ 3);
     struct pd_revocation revocation = { .name = "127.0.0.1:7702" };
-    struct region_info info = { 0 };
     struct err e = { 0 };
-    /* waits until region 1 has a replica on each store */
-    for (int i = 0; i < 100 && info.peer_count < 3; i++) {
-        sim_world_run_for(c->home, 5 * SECOND);
-        CHECK_EQ(region_info(node_regions(c->first.node), REGION_SYSTEM, &info), ERR_OK);
-    }
-    sim_world_run_for(c->home, 30 * SECOND); /* the new replicas become voters */
+    wait_for_three_voters(c);
     CHECK(renews_certificate(c, c->first.node));
     /* the other two stores elect a new PD leader, which revokes the certificate */
     cut_off(&c->first.machine, &two);

@@ -259,6 +259,7 @@ static struct pd_heartbeat fill_heartbeat(struct node_pd_client *a)
                                       .starts = *storage_starts(n->store),
                                       .synced = storage_synced(n->store),
                                       .suspect = s->clock_suspect,
+                                      .disk_hangs = n->disk_hangs,
                                       .uncertainty_ms = region_uncertainty_ms(n->regions),
                                       .version = STORAGE_VERSION,
                                       .min_version = a->min_version,
@@ -451,9 +452,12 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     if (changed)
         metadata_changed(a);
     a->cluster_version = a->operators.cluster_version = answer.version;
+    a->send_again = a->send_again || answer.more;
+    if (a->node->disk_hangs)
+        return; /* it can write nothing, and sends no reports */
     require_version(a, answer.require_version);
     run_operators(a, in);
-    a->send_again = a->send_again || answer.more || a->reports.more;
+    a->send_again = a->send_again || a->reports.more;
 }
 
 /* Returns the status in a response, its field 1. ERR_INTERNAL: the response has none, or a malformed one. */
@@ -574,8 +578,10 @@ static void send_heartbeat(struct node_pd_client *a)
     if (a->awaits_response)
         return;
     a->next_heartbeat = now + HEARTBEAT_NS;
-    if (n->disk_hangs)
-        return; /* without heartbeats of this store, the PD leader transfers no leadership to it */
+    /* While its disk hangs, this node still forwards requests of clients, so it needs new users and revocations. A
+     * PD leader of an earlier version has none, and would take the heartbeat for a sign that the store works. */
+    if (n->disk_hangs && node_pd_client_leader_is_old(a))
+        return;
     bool leads = pd_is_leader(n->pd);
     a->target = leads ? n->node_id : node_pd_client_leader(a);
     if (!leads && (a->target == 0 || a->target == n->node_id))
@@ -588,8 +594,10 @@ static void send_heartbeat(struct node_pd_client *a)
     struct pd_heartbeat head = fill_heartbeat(a);
     buf_clear(&a->heartbeat);
     pd_heartbeat_put(&a->heartbeat, &head);
-    node_reports_put(&a->reports, n->regions, &a->heartbeat);
-    node_operators_put_results(&a->operators, &a->heartbeat);
+    if (!head.disk_hangs) {
+        node_reports_put(&a->reports, n->regions, &a->heartbeat);
+        node_operators_put_results(&a->operators, &a->heartbeat);
+    }
     a->sent_at = now;
     if (leads) {
         heartbeat_self(a);
