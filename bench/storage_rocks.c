@@ -28,7 +28,8 @@ struct caller {
     pthread_t thread;
 };
 
-/* Returns options like those of the storage library (runtime/storage/engine_rocks.c). */
+/* Returns options with the sizes of the storage library's memtables, cache and blocks (runtime/storage/engine_rocks.c).
+ * The others keep RocksDB's defaults, such as concurrent writes to a memtable. */
 static rocksdb_options_t *options_new(void)
 {
     rocksdb_options_t *options = rocksdb_options_create();

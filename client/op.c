@@ -338,7 +338,7 @@ static void expire_on_wire(struct flotilla *f, struct client_op *op, uint64_t no
 }
 
 /* Moves the expired operations of `from` to `to`. Lowers `*next_deadline` to the earliest deadline of those that
- * stay. */
+ * stay. Abandoned operations and the library's own requests (CLIENT_CONTROL) do not expire here. */
 static void collect_expired(struct list *from, struct list *to, uint64_t now,
                             uint64_t *next_deadline)
 {

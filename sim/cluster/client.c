@@ -273,7 +273,7 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
 /* ---- Receiving ----------------------------------------------------------------------------------------------- */
 
 /* Keeps the newest stamp. Later writes carry it, so the stamps of one client's writes grow, whichever store assigns
- * them. */
+ * them. The sequence numbers of later exactly-once writes must be greater than this stamp too. */
 static void update_stamps(struct sim_client *c, const struct sim_client_op *op)
 {
     c->stamp = op->hlc > c->stamp ? op->hlc : c->stamp;

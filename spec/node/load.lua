@@ -83,7 +83,8 @@ local submit = {
 local kinds = {}
 -- the more often a kind is listed here, the more often it is chosen
 local mix = 'get get get put put put delete cas_get cas_get cas cas cas cas cas_delete batch batch batch'
--- With STALE_MS, only process 1 writes. After a write, a client reads from the leader, and gets no stale values.
+-- With STALE_MS, only process 1 writes. The others must not: a client that has written reads from the leader, and
+-- would never get the stale values that this test needs.
 if stale_ms and number > 1 then mix = 'get cas_get' end
 for kind in mix:gmatch '%S+' do
   kinds[#kinds + 1] = kind

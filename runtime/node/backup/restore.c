@@ -45,9 +45,8 @@ static void end_request(struct request *q, err_t rc, const char *why)
 
 /* Returns true if a restore fills this namespace.
  *
- * Some builds after commit c9a489a did not know the mark `restoring`. Their unfinished restores can be continued,
- * because the namespaces are recognised by their names: "restoring-NAME-1a2b3c4d". If a user has created a namespace
- * with such a name, a restore does not write to it: the client makes the digits from the id of the backup. */
+ * Some older builds did not set `restoring`, so a name like "restoring-NAME-1a2b3c4d" counts too. A user's namespace
+ * with such a name also passes, but a restore will hardly choose it: the digits come from the id of the backup. */
 static bool is_being_restored(const struct storage_namespace *ns)
 {
     static const char prefix[] = "restoring-";
