@@ -16,6 +16,7 @@
 #include "hashed/hashed.h"
 #include "monitoring/heat.h"
 #include "http.h"
+#include "http_access.h"
 #include "kv/kv.h"
 #include "access/login.h"
 #include "monitoring/metrics.h"

@@ -633,22 +633,3 @@ err_t node_access_check_command(const struct node *n, const char *name,
                    (int)s.name.len, (const char *)s.name.data, pd_right_name(right),
                    (int)s.name.len, (const char *)s.name.data, pd_right_name(right));
 }
-
-err_t node_access_check_http(const struct node *n, bool is_local_client, struct err *e)
-{
-    const struct pd_metadata *m = metadata_of(n);
-    if (is_local_client)
-        return ERR_OK;
-    if (!n->config.allow_remote && m->users.count == 0)
-        return err_set(e, ERR_PERMISSION_DENIED,
-                       "other machines need a certificate, and HTTP has none: use flotilla assert "
-                       "or libflotilla. Only allow_remote lets everybody use assertions");
-    if (has_no_users(n, m))
-        return ERR_OK;
-    if (!m->users_known)
-        return err_set(e, ERR_SERVER_IS_BUSY, NOT_RECEIVED);
-    return err_set(
-        e, ERR_PERMISSION_DENIED,
-        "this cluster has users, and HTTP cannot tell who you are: from another machine use "
-        "flotilla assert or libflotilla, with a certificate");
-}

@@ -50,7 +50,3 @@ err_t node_access_check_gateway(const char *name, struct err *e);
 bool node_access_has_command(const char *name);
 /* Returns true if the audit log gets a record when this command is run. */
 bool node_access_is_recorded(const char *name, const struct value *arguments);
-
-/* Checks whether an HTTP client may use assertions. HTTP clients have no certificates. So a client on another machine
- * may use assertions only if allow_remote is set and there are no users. */
-err_t node_access_check_http(const struct node *n, bool is_local, struct err *e);
