@@ -153,8 +153,11 @@ static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
                          "; the key is on every store, but not on gateways, or where flotilla cert "
                          "authority has made it",
                          &authority.key);
-    if (code == CLI_OK && tls_sign(&authority, owner, certificate_name(cli, dir), time(NULL), days,
-                                   &pair, &e) != ERR_OK)
+    const struct tls_subject subject = { .owner = owner,
+                                         .name = certificate_name(cli, dir),
+                                         .hosts = cli_given(cli, "hosts") };
+    if (code == CLI_OK &&
+        tls_sign_subject(&authority, &subject, time(NULL), days, &pair, &e) != ERR_OK)
         code = cli_fail(cli, CLI_FAILED, "%s", e.msg);
     const struct new_file files[] = {
         { owner == TLS_USER ? "user.key" : "node.key", &pair.key },
@@ -210,6 +213,7 @@ static const struct cli_option options[] = {
 static const struct cli_option node_options[] = {
     { "days", 0, "N", "how long it is valid (default: 365)" },
     { "gateway", 0, NULL, "for a gateway: stores do not accept it as that of a store" },
+    { "hosts", 0, "HOST[,...]", "the node's IP addresses and host names, for HTTPS clients" },
     { "name", 0, "NAME", "the name in the certificate (default: the name of the directory)" },
     { 0 },
 };
@@ -237,8 +241,10 @@ const struct cli_command cli_cert_commands[] = {
       .summary = "make a node's certificate",
       .detail =
           "AUTHORITY is the directory of flotilla cert authority. DIR gets node.crt, node.key\n"
-          "and ca.crt. A node may use it under any address.\n",
-      .examples = "flotilla cert node ca store1\nflotilla cert node ca entry1 --gateway\n",
+          "and ca.crt. A node may use it under any address. Only HTTPS clients, such as curl\n"
+          "and Prometheus, need the node's address in --hosts.\n",
+      .examples = "flotilla cert node ca store1 --hosts db1.example.com,10.0.0.1\n"
+                  "flotilla cert node ca entry1 --gateway\n",
       .options = node_options,
       .least = 2,
       .most = 2,

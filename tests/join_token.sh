@@ -40,6 +40,8 @@ joins() { "$f" init --config "$tmp/$1.lua" --join "10.99.0.${3:-1}:7700" --token
 created_id() { sed -n 's/^created store \([0-9]*\) .*/\1/p' "$tmp/out"; }
 # token [N [OPTION...]]: prints a new join token, made on node N (default: 1).
 token() { "$f" cluster token --config "$tmp/${1:-1}.lua" "${@:2}" 2>/dev/null; }
+# names_of N: prints the subject alternative names in the certificate of node N.
+names_of() { openssl x509 -noout -ext subjectAltName -in "$tmp/$1/tls/node.pem" | sed -n '2s/^ *//p'; }
 
 case_of 'the first store'
 config 1 'limits = { connections_max = 8, hello_ms = 300 }'
@@ -50,6 +52,10 @@ is 600
 cluster_start 1 || die 'the first store did not start'
 run 0 stat -c %a "$tmp/1/tls/node.pem"
 is 600
+cluster=$(names_of 1 | grep -o 'flotilla://[0-9a-f]\{32\}')
+run 0 names_of 1
+is "IP Address:10.99.0.1, URI:$cluster/store/1"
+run 0 openssl s_client -connect 10.99.0.1:7700 -CAfile "$tmp/1/tls/ca.crt" -verify_ip 10.99.0.1 -verify_return_error </dev/null
 
 case_of 'a user'
 run 0 "$f" cert user "$tmp/anna" --config "$tmp/1.lua"
@@ -68,6 +74,8 @@ run 0 joins 2 "$first"
 says 'created store'
 second=$(created_id)
 cluster_start 2 || die 'the second store did not start'
+run 0 names_of 2
+is "IP Address:10.99.0.2, URI:$cluster/store/$second"
 config 3
 until_says A token 2 --ttl 10m # store 2 is not the PD leader, and can make a token as soon as it knows the PD leader
 # Passes the token through standard input, so that the list of processes does not show it.
@@ -91,6 +99,8 @@ replaced() { ! cmp -s "$tmp/before.pem" "$tmp/3/tls/node.pem" && cmp "$tmp/1/tls
 until_does replaced
 run 0 stat -c %a "$tmp/3/tls/node.pem"
 is 600
+run 0 names_of 3
+says "URI:$cluster/store/$third"
 
 case_of 'a gateway has the certificate of one'
 config 6
@@ -105,6 +115,9 @@ run 0 joins 6 "$gateway_token"
 run 1 test -e "$tmp/6/tls/ca.key"
 of_gateway() { openssl x509 -noout -subject -in "$tmp/6/tls/node.pem" | grep 'OU = Flotilla gateway'; }
 run 0 of_gateway
+# It does not get the host that it names, but the one from which it connects. On one machine that is the server's.
+run 0 names_of 6
+is "IP Address:10.99.0.1, URI:$cluster"
 # The gateway renews its certificate at once, for the same reason as store 3 above.
 cat "$tmp/other/ca.crt" "$tmp/1/tls/ca.crt" >"$tmp/6/tls/ca.crt"
 cp "$tmp/6/tls/node.pem" "$tmp/before.pem"

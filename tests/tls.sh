@@ -34,8 +34,11 @@ run 3 "$f" cert user "$tmp/ca" "$tmp/gateway"
 errs 'nothing is written over'
 run 0 ls "$tmp/gateway"
 is ca.crt
-run 0 "$f" cert node "$tmp/ca" "$tmp/store"
+run 0 "$f" cert node "$tmp/ca" "$tmp/store" --hosts db1.example,10.99.0.1
 says 'node.crt'
+run 0 openssl verify -CAfile "$tmp/ca/ca.crt" -verify_hostname db1.example -verify_ip 10.99.0.1 "$tmp/store/node.crt"
+run 3 "$f" cert node "$tmp/ca" "$tmp/port" --hosts db1.example:7700
+errs 'without a port'
 run 0 "$f" cert user "$tmp/ca" "$tmp/anna"
 run 0 "$f" cert authority "$tmp/others"
 run 0 "$f" cert user "$tmp/others" "$tmp/eve"

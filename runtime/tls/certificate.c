@@ -88,6 +88,12 @@ static bool set_uses(X509 *certificate, X509 *issuer, bool is_authority, enum tl
            add_extension(certificate, issuer, NID_authority_key_identifier, "keyid");
 }
 
+static bool set_alt_names(X509 *certificate, GENERAL_NAMES *names)
+{
+    return sk_GENERAL_NAME_num(names) == 0 ||
+           X509_add1_ext_i2d(certificate, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1;
+}
+
 /* Appends the text in `out` to `ret`, and frees `out`. `written`: 1 if OpenSSL has written the text; otherwise the
  * function returns ERR_NOMEM. */
 static err_t take_text(BIO *out, int written, struct buf *ret)
@@ -120,33 +126,40 @@ struct issuer {
 };
 
 /* Makes a certificate for `key`, as PEM text. */
-static err_t make_certificate(const struct issuer *issuer, EVP_PKEY *key, enum tls_owner owner,
-                              const char *name, int64_t now, unsigned days, struct buf *ret,
-                              struct err *e)
+static err_t make_certificate(const struct issuer *issuer, EVP_PKEY *key,
+                              const struct tls_subject *subject, int64_t now, unsigned days,
+                              struct buf *ret, struct err *e)
 {
-    if (name[0] == '\0' || strlen(name) > NAME_MAX_BYTES)
+    if (subject->name[0] == '\0' || strlen(subject->name) > NAME_MAX_BYTES)
         return err_set(e, ERR_INVALID_ARGUMENT, "the name of a certificate has 1 to %d bytes",
                        (int)NAME_MAX_BYTES);
+    GENERAL_NAMES *names;
+    err_t rc = tls_alt_names_make(subject, &names, e);
+    if (rc != ERR_OK)
+        return rc;
     X509 *certificate = X509_new();
     bool is_authority = issuer->certificate == NULL;
     X509 *signer = is_authority ? certificate : issuer->certificate;
-    bool made = key != NULL && certificate != NULL && set_identity(certificate, owner, name, key) &&
+    bool made = key != NULL && certificate != NULL &&
+                set_identity(certificate, subject->owner, subject->name, key) &&
                 set_times(certificate, is_authority, now, days) &&
                 X509_set_issuer_name(certificate, X509_get_subject_name(signer)) == 1 &&
-                set_uses(certificate, signer, is_authority, owner) &&
+                set_uses(certificate, signer, is_authority, subject->owner) &&
+                set_alt_names(certificate, names) &&
                 X509_sign(certificate, is_authority ? key : issuer->key, EVP_sha256()) > 0;
-    err_t rc = made ? write_certificate(certificate, ret) : fail(e, "could not make a certificate");
+    rc = made ? write_certificate(certificate, ret) : fail(e, "could not make a certificate");
+    GENERAL_NAMES_free(names);
     X509_free(certificate);
     return rc;
 }
 
 /* Makes a certificate with a new key. */
-static err_t make_pair(const struct issuer *issuer, enum tls_owner owner, const char *name,
-                       int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
+static err_t make_pair(const struct issuer *issuer, const struct tls_subject *subject, int64_t now,
+                       unsigned days, struct tls_pair *ret, struct err *e)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256");
     struct tls_pair pair = { 0 };
-    err_t rc = make_certificate(issuer, key, owner, name, now, days, &pair.certificate, e);
+    err_t rc = make_certificate(issuer, key, subject, now, days, &pair.certificate, e);
     if (rc == ERR_OK)
         rc = write_key(key, &pair.key);
     if (rc == ERR_OK)
@@ -160,8 +173,8 @@ static err_t make_pair(const struct issuer *issuer, enum tls_owner owner, const 
 err_t tls_make_authority(const char *name, int64_t now, unsigned days, struct tls_pair *ret,
                          struct err *e)
 {
-    /* TLS_NODE has no effect on the certificate of an authority */
-    return make_pair(&(struct issuer){ 0 }, TLS_NODE, name, now, days, ret, e);
+    return make_pair(&(struct issuer){ 0 }, &(struct tls_subject){ .name = name }, now, days, ret,
+                     e);
 }
 
 /* ---- Signing ---- */
@@ -209,16 +222,23 @@ err_t tls_check_authority(const struct tls_pair *authority, struct err *e)
     return rc;
 }
 
-err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
-               int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
+err_t tls_sign_subject(const struct tls_pair *authority, const struct tls_subject *subject,
+                       int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
 {
     struct issuer issuer;
     err_t rc = issuer_parse(authority, &issuer, e);
     if (rc != ERR_OK)
         return rc;
-    rc = make_pair(&issuer, owner, name, now, days, ret, e);
+    rc = make_pair(&issuer, subject, now, days, ret, e);
     issuer_free(&issuer);
     return rc;
+}
+
+err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
+               int64_t now, unsigned days, struct tls_pair *ret, struct err *e)
+{
+    const struct tls_subject subject = { .owner = owner, .name = name };
+    return tls_sign_subject(authority, &subject, now, days, ret, e);
 }
 
 err_t tls_make_request(struct tls_pair *ret, struct err *e)
@@ -245,8 +265,9 @@ err_t tls_make_request(struct tls_pair *ret, struct err *e)
     return rc;
 }
 
-err_t tls_sign_request(const struct tls_pair *authority, struct bytes text, enum tls_owner owner,
-                       const char *name, int64_t now, unsigned days, struct buf *ret, struct err *e)
+err_t tls_sign_request(const struct tls_pair *authority, struct bytes text,
+                       const struct tls_subject *subject, int64_t now, unsigned days,
+                       struct buf *ret, struct err *e)
 {
     struct issuer issuer;
     err_t rc = issuer_parse(authority, &issuer, e);
@@ -258,7 +279,7 @@ err_t tls_sign_request(const struct tls_pair *authority, struct bytes text, enum
     bool is_signed_with_key = key != NULL && X509_REQ_verify(request, key) == 1;
     ERR_clear_error();
     rc = is_signed_with_key
-             ? make_certificate(&issuer, key, owner, name, now, days, ret, e)
+             ? make_certificate(&issuer, key, subject, now, days, ret, e)
              : err_set(e, ERR_INVALID_ARGUMENT,
                        "the request for a certificate is malformed, or not signed with its key");
     X509_REQ_free(request);

@@ -18,15 +18,31 @@ enum tls_owner {
     TLS_USER,    /* may only connect as a client */
 };
 
+/* What a certificate says about its owner. `hosts` and `uri` are its subject alternative names; NULL or "": none. Nodes
+ * and libflotilla do not check them. */
+struct tls_subject {
+    enum tls_owner owner;
+    const char *name;  /* the common name, by which the cluster recognizes a user: 1 to 64 bytes */
+    const char *hosts; /* IP addresses and host names with commas between them, for HTTPS clients */
+    const char *uri;   /* from tls_node_uri() */
+};
+
 /* The certificate of a gateway has this organizational unit in its subject. */
 #define TLS_GATEWAY_UNIT "Flotilla gateway"
 
 enum {
     TLS_FINGERPRINT = 32, /* bytes of a SHA-256 hash */
+    TLS_HOST_MAX = 108,   /* bytes of an IP address or host name, with the NUL */
+    TLS_URI_MAX = 80,     /* bytes of the result of tls_node_uri(), with the NUL */
     /* The certificate of a node or user is valid from this many seconds before it is made, because the clocks of nodes
      * differ. That of an authority is valid from 1970 on. */
     TLS_CLOCK_DIFFERENCE = 3600,
 };
+
+/* Copies the host of an address: "db1" of "db1:7700", "::1" of "[::1]:7700". "": the address has none. */
+void tls_host_of(const char *address, char ret[TLS_HOST_MAX]);
+/* Writes the ids of a store as "flotilla://CLUSTER/store/ID". `store` 0: only "flotilla://CLUSTER". */
+void tls_node_uri(const uint8_t cluster_id[16], uint64_t store, char ret[TLS_URI_MAX]);
 
 /* Makes an authority: a key, and a certificate that this key signs. Here and below, `now` is in seconds since 1970, and
  * a certificate expires `days` days after `now`. */
@@ -34,20 +50,22 @@ MUST_USE err_t tls_make_authority(const char *name, int64_t now, unsigned days,
                                   struct tls_pair *ret, struct err *e);
 /* ERR_INVALID_ARGUMENT: the first certificate in `authority` is not that of an authority, or the key is not its own. */
 MUST_USE err_t tls_check_authority(const struct tls_pair *authority, struct err *e);
-/* Makes a key and its certificate, signed by `authority`. `name`: the certificate's common name, by which the cluster
- * recognizes a user. ERR_INVALID_ARGUMENT: `authority` has no valid certificate and key, or `name` does not have 1 to
- * 64 bytes. */
+/* Makes a key and its certificate, signed by `authority`. ERR_INVALID_ARGUMENT: `authority` has no valid certificate
+ * and key, or a name in `subject` is not valid. */
+MUST_USE err_t tls_sign_subject(const struct tls_pair *authority, const struct tls_subject *subject,
+                                int64_t now, unsigned days, struct tls_pair *ret, struct err *e);
+/* Like tls_sign_subject(), for a certificate without alternative names. */
 MUST_USE err_t tls_sign(const struct tls_pair *authority, enum tls_owner owner, const char *name,
                         int64_t now, unsigned days, struct tls_pair *ret, struct err *e);
 
 /* Makes a new key, and a request (PKCS #10, as PEM text) to sign a certificate for it. The request is in
  * ret->certificate. */
 MUST_USE err_t tls_make_request(struct tls_pair *ret, struct err *e);
-/* Like tls_sign(), for a key that stays with its owner. `request` is the text that the owner has got from
+/* Like tls_sign_subject(), for a key that stays with its owner. `request` is the text that the owner has got from
  * tls_make_request(), and `ret` gets the certificate. ERR_INVALID_ARGUMENT also if the request is malformed, or not
  * signed with its own key. */
 MUST_USE err_t tls_sign_request(const struct tls_pair *authority, struct bytes request,
-                                enum tls_owner owner, const char *name, int64_t now, unsigned days,
+                                const struct tls_subject *subject, int64_t now, unsigned days,
                                 struct buf *ret, struct err *e);
 /* Gets the SHA-256 hash of the first certificate in a PEM text: the bytes that `openssl x509 -fingerprint -sha256`
  * prints as hexadecimal digits. */

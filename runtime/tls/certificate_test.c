@@ -86,14 +86,40 @@ TEST(only_an_authority_signs)
     tls_pair_free(&node);
 }
 
+TEST(https_clients_find_the_hosts_in_a_certificate)
+{
+    static const char *const bad[] = { "db1:7700", "*.example", "a,,b", "a b", "URI:x" };
+    struct tls_subject subject = { .name = "store 1",
+                                   .hosts = "db1.example,10.0.0.1,fd00::1,::ffff:10.0.0.2" };
+    struct tls_pair authority, node;
+    struct err e = { 0 };
+    CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
+    CHECK_OK(tls_sign_subject(&authority, &subject, NOW, CERTIFICATE_DAYS, &node, &e), e);
+    X509 *certificate = parse(&node.certificate);
+    CHECK_EQ(X509_check_host(certificate, "db1.example", 0, 0, NULL), 1);
+    CHECK_EQ(X509_check_ip_asc(certificate, "10.0.0.1", 0), 1);
+    CHECK_EQ(X509_check_ip_asc(certificate, "fd00::1", 0), 1);
+    CHECK_EQ(X509_check_ip_asc(certificate, "10.0.0.2", 0), 1);
+    CHECK_EQ(X509_check_ip_asc(certificate, "10.0.0.3", 0), 0);
+    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
+        subject.hosts = bad[i];
+        CHECK_EQ(tls_sign_subject(&authority, &subject, NOW, CERTIFICATE_DAYS, &node, &e),
+                 ERR_INVALID_ARGUMENT);
+    }
+    X509_free(certificate);
+    tls_pair_free(&authority);
+    tls_pair_free(&node);
+}
+
 TEST(a_key_stays_with_its_owner)
 {
     struct tls_pair authority, request, node = { 0 };
     struct err e = { 0 };
+    const struct tls_subject subject = { .owner = TLS_NODE, .name = "store 2" };
     uint8_t fingerprint[TLS_FINGERPRINT], other[TLS_FINGERPRINT];
     CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
     CHECK_OK(tls_make_request(&request, &e), e);
-    CHECK_OK(tls_sign_request(&authority, buf_bytes(&request.certificate), TLS_NODE, "store 2", NOW,
+    CHECK_OK(tls_sign_request(&authority, buf_bytes(&request.certificate), &subject, NOW,
                               CERTIFICATE_DAYS, &node.certificate, &e),
              e);
     CHECK_EQ(verify(&authority, &node, X509_PURPOSE_SSL_SERVER, NOW), X509_V_OK);
@@ -106,7 +132,7 @@ TEST(a_key_stays_with_its_owner)
         struct buf refused = { 0 };
         uint8_t *byte = &request.certificate.data[i], was = *byte;
         *byte = was == 'A' ? 'B' : 'A';
-        err_t rc = tls_sign_request(&authority, buf_bytes(&request.certificate), TLS_NODE, "x", NOW,
+        err_t rc = tls_sign_request(&authority, buf_bytes(&request.certificate), &subject, NOW,
                                     CERTIFICATE_DAYS, &refused, &e);
         CHECK(rc == ERR_INVALID_ARGUMENT || rc == ERR_OK);
         accepted += rc == ERR_OK;
@@ -140,13 +166,14 @@ TEST(an_encrypted_request_is_refused_without_a_prompt)
     struct tls_pair authority;
     struct buf none = { 0 };
     struct err e = { 0 };
+    const struct tls_subject subject = { .owner = TLS_GATEWAY, .name = "gateway" };
     UI_METHOD *counter = UI_create_method("counter");
     UI_method_set_opener(counter, count_prompt);
     UI_set_default_method(counter);
     CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
-    CHECK_EQ(tls_sign_request(&authority, BYTES(request), TLS_GATEWAY, "gateway", NOW,
-                              CERTIFICATE_DAYS, &none, &e),
-             ERR_INVALID_ARGUMENT);
+    CHECK_EQ(
+        tls_sign_request(&authority, BYTES(request), &subject, NOW, CERTIFICATE_DAYS, &none, &e),
+        ERR_INVALID_ARGUMENT);
     CHECK_EQ(prompts, 0);
     UI_set_default_method(UI_OpenSSL());
     UI_destroy_method(counter);

@@ -144,29 +144,35 @@ bool tls_directory_is_due(struct env *env, const struct tls_directory *d)
     return !good;
 }
 
-/* Returns true if this node's certificate has another name than `name`, or cannot be read. */
-static bool has_other_name(struct env *env, const struct tls_directory *d, const char *name)
+/* Returns true if this node's certificate has the names of `subject`. False also if it cannot be read. */
+static bool has_names(struct env *env, const struct tls_directory *d,
+                      const struct tls_subject *subject)
 {
     char known[COMMON_NAME_MAX + 1] = "";
     X509 *own = read_certificate(env, d->node);
     if (own != NULL)
         tls_common_name(own, known, sizeof known);
+    bool ret = own != NULL && strcmp(known, subject->name) == 0 && tls_has_alt_names(own, subject);
     X509_free(own);
-    return strcmp(known, name) != 0;
+    return ret;
 }
 
-err_t tls_directory_renew(struct env *env, const struct tls_directory *d, const char *name,
-                          struct err *e)
+err_t tls_directory_renew(struct env *env, const struct tls_directory *d, const char *address,
+                          const char *uri, struct err *e)
 {
-    char common_name[COMMON_NAME_MAX + 1];
+    char name[COMMON_NAME_MAX + 1], host[TLS_HOST_MAX];
+    const struct tls_subject subject = {
+        .owner = TLS_NODE, .name = name, .hosts = host, .uri = uri
+    };
     struct tls_pair authority = { 0 }, own = { 0 };
-    snprintf(common_name, sizeof common_name, "%s", name);
+    snprintf(name, sizeof name, "%s", address);
+    tls_host_of(address, host);
     if (!tls_directory_can_sign(env, d) ||
-        (!tls_directory_is_due(env, d) && !has_other_name(env, d, common_name)))
+        (!tls_directory_is_due(env, d) && has_names(env, d, &subject)))
         return ERR_OK;
     err_t rc = tls_directory_authority(env, d, &authority, e);
     if (rc == ERR_OK)
-        rc = tls_sign(&authority, TLS_NODE, common_name, wall_seconds(env), TLS_NODE_DAYS, &own, e);
+        rc = tls_sign_subject(&authority, &subject, wall_seconds(env), TLS_NODE_DAYS, &own, e);
     if (rc == ERR_OK)
         rc = buf_append(&own.certificate, buf_bytes(&own.key));
     if (rc == ERR_OK)

@@ -10,6 +10,7 @@ struct fixture {
     struct sim_world *world;
     struct env *env;
     struct tls_directory d;
+    char uri[TLS_URI_MAX];
 };
 
 static struct fixture fixture_new(void)
@@ -33,7 +34,7 @@ static struct buf text_of(struct fixture *f, const char *path)
 static void renew(struct fixture *f)
 {
     struct err e = { 0 };
-    CHECK_OK(tls_directory_renew(f->env, &f->d, "10.0.0.1:7700", &e), e);
+    CHECK_OK(tls_directory_renew(f->env, &f->d, "10.0.0.1:7700", f->uri, &e), e);
 }
 
 /* Calls renew(), and returns true if that has replaced the certificate. */
@@ -77,9 +78,28 @@ TEST(a_node_that_has_moved_gets_a_certificate_with_its_new_address)
     struct fixture f = fixture_new();
     struct err e = { 0 };
     CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
-    CHECK_OK(tls_directory_renew(f.env, &f.d, "10.0.0.9:7700", &e), e);
+    CHECK_OK(tls_directory_renew(f.env, &f.d, "10.0.0.9:7700", f.uri, &e), e);
     CHECK(renew_replaces(&f));
     CHECK(!renew_replaces(&f));
+    sim_world_close(f.world);
+}
+
+/* A node that starts checks its certificate before it has read its ids. */
+TEST(a_certificate_gets_the_ids_of_its_store_and_keeps_them)
+{
+    static const uint8_t cluster_id[16] = { 0xab, [15] = 1 };
+    struct fixture f = fixture_new();
+    struct err e = { 0 };
+    CHECK_OK(tls_directory_create(f.env, &f.d, &e), e);
+    renew(&f);
+    tls_node_uri(cluster_id, /* store */ 7, f.uri);
+    CHECK_STR(f.uri, "flotilla://ab000000000000000000000000000001/store/7");
+    CHECK(renew_replaces(&f));
+    CHECK(!renew_replaces(&f));
+    f.uri[0] = '\0';
+    CHECK(!renew_replaces(&f));
+    tls_node_uri(cluster_id, /* store */ 8, f.uri); /* tls/ was copied to another store */
+    CHECK(renew_replaces(&f));
     sim_world_close(f.world);
 }
 

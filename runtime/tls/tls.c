@@ -172,7 +172,7 @@ static void renew(struct tls *tls)
 {
     struct err e = { 0 };
     if (tls->directory != NULL &&
-        tls_directory_renew(tls->env, tls->directory, tls->name, &e) != ERR_OK)
+        tls_directory_renew(tls->env, tls->directory, tls->name, tls->uri, &e) != ERR_OK)
         logger_error(tls->log, "the certificate of this node was not renewed", logger_err(&e));
 }
 
@@ -240,6 +240,16 @@ err_t tls_reload(struct tls *tls, struct err *e)
     else
         logger_error(tls->log, "the revocation list was not read again", logger_err(&lists_error));
     return rc == ERR_OK ? lists_rc : rc;
+}
+
+void tls_set_ids(struct tls *tls, const uint8_t cluster_id[16], uint64_t store)
+{
+    struct err e = { 0 };
+    tls_node_uri(cluster_id, store, tls->uri);
+    renew(tls);
+    if (reload_credentials(tls, &e) != ERR_OK)
+        logger_error(tls->log, "the certificates were not read again: the old ones stay in use",
+                     logger_err(&e));
 }
 
 /* Logs a warning if less than `days` are left until `expires`, in seconds since 1970; 0: not known. `whose`: whose

@@ -36,7 +36,7 @@ struct tls_config {
      * after the other. */
     bool allow_plain;
     /* Data directory of a node whose cluster makes its own certificates. The paths above are then those of
-     * tls_directory_paths(), and this node's certificate is made and renewed there, with the common name `name`. NULL:
+     * tls_directory_paths(), and this node's certificate is made and renewed there, for the address `name`. NULL:
      * the administrator makes the files. */
     const char *data_dir;
     const char *name;
@@ -60,6 +60,9 @@ MUST_USE err_t tls_open(struct env *env, struct logger *log, const struct tls_co
  * or if the authority of that certificate was removed. After an error the old content stays in use. It is an error if
  * the certificate of a server is replaced by one that is only for clients. */
 MUST_USE err_t tls_reload(struct tls *tls, struct err *e);
+/* Sets the ids for the certificates that this node makes for itself, and renews the present one if it lacks them. They
+ * are not in tls_config, because a node reads them from its store after tls_open(). */
+void tls_set_ids(struct tls *tls, const uint8_t cluster_id[16], uint64_t store);
 
 /* Says which certificates are refused although they are valid: the one with the serial number `serial`; or, if `serial`
  * is "", all with the common name `name` that were made until `until`. */

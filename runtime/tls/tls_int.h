@@ -2,6 +2,7 @@
 #pragma once
 
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 
 #include "base/list.h"
 #include "env/env_ops.h"
@@ -40,7 +41,8 @@ struct tls {
     char *paths[3]; /* certificate, key, authority */
     bool allow_plain;
     struct tls_directory *directory; /* NULL: the files are the administrator's */
-    char *name;                      /* of this node, in certificates that it makes */
+    char *name;                      /* this node's address, for certificates that it makes */
+    char uri[TLS_URI_MAX];           /* its ids, for the same; "": not known yet */
     bool is_pinned; /* this node joins, and trusts the authority with `fingerprint`, not files */
     uint8_t fingerprint[TLS_FINGERPRINT];
     char refusal[TLS_WHY_MAX]; /* why a connection was refused last */
@@ -63,6 +65,15 @@ struct tls {
     BIO_METHOD *bio; /* how OpenSSL reads and writes the streams */
     unsigned uses;   /* listeners, attempts to connect and streams, and 1 until tls_close() */
 };
+
+/* ---- alt_names.c ---- */
+
+/* Makes the list of a subject's alternative names, which the caller frees. ERR_INVALID_ARGUMENT: a host is not
+ * valid. */
+MUST_USE err_t tls_alt_names_make(const struct tls_subject *subject, GENERAL_NAMES **ret,
+                                  struct err *e);
+/* Returns true if the certificate has all alternative names of `subject`. It may have more. */
+bool tls_has_alt_names(const X509 *certificate, const struct tls_subject *subject);
 
 /* ---- credentials.c ---- */
 

@@ -335,14 +335,23 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
     return text[0] != '\0' ? text : "node";
 }
 
-/* Makes the certificate of a store or gateway. */
-static err_t sign_certificate(struct node_enroll *x, const struct tls_pair *authority,
-                              struct bytes request, bool gateway, struct bytes name,
-                              struct buf *ret, struct err *e)
+/* Makes the certificate of the store or gateway that has sent `net`.
+ *
+ * Its only host is the IP address from which the request comes. If a gateway could choose the host, HTTPS clients would
+ * take it for a store, or for any web site. A store that joins gets the authority's key, and at its first start makes
+ * a certificate with its own address and its id. */
+static err_t sign_certificate(struct node_enroll *x, const struct net_call *net,
+                              const struct tls_pair *authority, struct bytes request, bool gateway,
+                              struct bytes name, struct buf *ret, struct err *e)
 {
-    char text[NAME_MAX_LEN + 1];
-    return tls_sign_request(authority, request, gateway ? TLS_GATEWAY : TLS_NODE,
-                            certificate_name(name, text), now_s(x->node), TLS_NODE_DAYS, ret, e);
+    char text[NAME_MAX_LEN + 1], host[TLS_HOST_MAX], uri[TLS_URI_MAX];
+    tls_host_of(net_call_peer(net)->address, host);
+    tls_node_uri(x->node->cluster_id, gateway ? 0 : net_call_store(net), uri);
+    const struct tls_subject subject = { .owner = gateway ? TLS_GATEWAY : TLS_NODE,
+                                         .name = certificate_name(name, text),
+                                         .hosts = host,
+                                         .uri = uri };
+    return tls_sign_request(authority, request, &subject, now_s(x->node), TLS_NODE_DAYS, ret, e);
 }
 
 static void joining_free(struct joining *j)
@@ -405,7 +414,8 @@ static err_t use_token(struct node_enroll *x, const struct join_request *q, stru
     if (rc == ERR_OK)
         rc = find_fingerprint(&authority, &j->authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, &authority, q->request, q->gateway, q->name, &j->certificate, e);
+        rc = sign_certificate(x, j->call.net, &authority, q->request, q->gateway, q->name,
+                              &j->certificate, e);
     tls_pair_free(&authority);
     return rc == ERR_OK ? pd_token_use(x->node->pd, &secret_hash, &q->hash, &j->authority,
                                        q->gateway, q->version, &j->store, e)
@@ -485,7 +495,7 @@ static err_t make_renewed_certificate(struct node_enroll *x, const struct net_ca
         name = BYTES(peer->name);
     err_t rc = read_authority(x, &authority, e);
     if (rc == ERR_OK)
-        rc = sign_certificate(x, &authority, request, gateway, name, &certificate, e);
+        rc = sign_certificate(x, net, &authority, request, gateway, name, &certificate, e);
     if (rc == ERR_OK) {
         pb_append_bytes(answer, 2, buf_bytes(&certificate));
         pb_append_bytes(answer, 3, buf_bytes(&authority.certificate));
@@ -664,11 +674,15 @@ struct node_enroll *node_enroll_new(struct node *n)
 
 void node_enroll_start(struct node_enroll *x)
 {
-    const struct config *c = &x->node->config;
+    const struct node *n = x->node;
+    const struct config *c = &n->config;
     /* only if the config names the files in the data directory; an administrator renews any others */
-    if (strcmp(c->tls.ca_file, x->directory.authority) == 0 &&
-        strcmp(c->tls.cert_file, x->directory.node) == 0)
-        env_timer_start(x->node->env, &x->timer, FIRST_NS);
+    if (strcmp(c->tls.ca_file, x->directory.authority) != 0 ||
+        strcmp(c->tls.cert_file, x->directory.node) != 0)
+        return;
+    if (n->options.tls != NULL)
+        tls_set_ids(n->options.tls, n->cluster_id, config_is_gateway(c) ? 0 : n->node_id);
+    env_timer_start(n->env, &x->timer, FIRST_NS);
 }
 
 void node_enroll_stop(struct node_enroll *x)
