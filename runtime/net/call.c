@@ -380,7 +380,7 @@ uint64_t net_call_connection(const struct net_call *call)
 bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
 {
     struct net_conn *c = call->conn;
-    if (c->inflight > 1) /* other requests than this login are running */
+    if (c->inflight > 1 || c->session.method != 0) /* 1: this login */
         return false;
     struct env_peer *peer = &c->peer;
     (void)peer_of(c); /* fills c->peer now, so that no later call overwrites the name */
@@ -390,6 +390,15 @@ bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
     c->stranger = false;
     c->caller = (struct net_caller){ .peer = peer, .login = login };
     return true;
+}
+
+void net_call_begin_session(struct net_call *call, uint32_t idle_ms)
+{
+    struct net_conn *c = call->conn;
+    c->session.method = call->method;
+    c->session.idle_ms = idle_ms;
+    if (c->state == NET_CONN_OPEN) /* the next tick begins the checks */
+        net_wheel_put(&c->server->wheel, &c->wheel, env_now(c->server->env));
 }
 
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user)

@@ -462,8 +462,41 @@ static uint64_t earlier(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/* Returns how long an open connection may be without traffic. */
+static uint32_t idle_limit_ms(const struct net_conn *c)
+{
+    const struct net_limits *l = &c->server->limits;
+    return c->stranger ? l->hello_ms : c->session.method != 0 ? c->session.idle_ms : l->idle_ms;
+}
+
+/* Ends the connection of a session if its caller has lost the right to it. */
+static void check_session(struct net_conn *c)
+{
+    struct net_server *s = c->server;
+    char why[NET_WHY_MAX];
+    /* Only a read shows that a certificate was revoked, and nothing is read during a pause. So a client must not cause
+     * a pause while its request runs, by sending further requests or by leaving responses unread. */
+    if (c->paused && c->inflight > 0 && (c->inflight > 1 || c->unsent > 0)) {
+        net_hello_refuse(c, ERR_RESOURCE_EXHAUSTED,
+                         "too many requests or unread responses for a session: wait for each "
+                         "response");
+        return;
+    }
+    err_t rc =
+        s->authorize(s->authorize_user, &c->caller, c->session.method, BYTES(""), why, sizeof why);
+    if (rc != ERR_OK) /* UNAVAILABLE tells the client that no unanswered request was done */
+        net_hello_refuse(c, c->inflight == 0 ? ERR_UNAVAILABLE : ERR_PERMISSION_DENIED, why);
+}
+
 uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
 {
+    bool checks_session =
+        c->state == NET_CONN_OPEN && c->session.method != 0 && c->server->authorize != NULL;
+    if (checks_session) {
+        check_session(c);
+        if (c->state != NET_CONN_OPEN)
+            return 0;
+    }
     const struct net_limits *l = &c->server->limits;
     struct net_stats *stats = &c->server->stats;
     uint64_t due = UINT64_MAX;
@@ -475,7 +508,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         due = c->opened + l->hello_ms * ms;
     else if (c->inflight == 0 || c->unsent > 0)
         /* there is no timeout while the client only waits for the responses to running requests */
-        due = c->last_traffic + (c->stranger ? l->hello_ms : l->idle_ms) * ms;
+        due = c->last_traffic + idle_limit_ms(c) * ms;
     if (c->partial_since != 0 && !c->paused)
         due = earlier(due, c->partial_since + l->idle_ms * ms);
     if (c->slow_since != 0 && c->slow_since + l->slow_ms * ms < due) {
@@ -483,7 +516,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         closed_count = &stats->slow_closed;
     }
     if (due > now)
-        return due;
+        return checks_session ? earlier(due, now + NET_SESSION_CHECK_MS * ms) : due;
     if (c->state != NET_CONN_LINGER)
         ++*closed_count;
     /* only an idle peer is told why; one that does not read would not get the error frame */

@@ -37,7 +37,8 @@ enum {
     /* Limit of connections without a hello, while there are more connections than connections_max. Each of them may
      * turn out to be a store, and stores have no limit. */
     NET_HELLO_SPARE = 64,
-    NET_TICK_MS = 100, /* interval at which the connections' timeouts are checked */
+    NET_TICK_MS = 100,          /* interval at which the connections' timeouts are checked */
+    NET_SESSION_CHECK_MS = 200, /* interval at which the caller of a session is authorized again */
     /* bytes; a request whose response is expected to be smaller never waits for memory */
     NET_ANSWER_SMALL = 4096,
     /* While memory is short, peers that read nothing for this time are disconnected, one at each tick. */
@@ -104,6 +105,10 @@ struct net_conn {
     uint64_t partial_since, slow_since, linger_until;
     struct env_peer peer;
     struct net_caller caller; /* for server->authorize */
+    struct {
+        uint16_t method; /* of the request that has begun the session; 0: there is no session */
+        uint32_t idle_ms;
+    } session; /* net_call_begin_session() */
 };
 
 struct net_call {

@@ -142,13 +142,20 @@ uint64_t net_call_deadline(const struct net_call *call);
 const struct env_peer *net_call_peer(const struct net_call *call);
 /* The id of the peer, if it is a store or gateway; 0: a client. */
 uint64_t net_call_store(const struct net_call *call);
-/* A number that no other connection of this process has, for state that belongs to the
+/* A number that no other connection of this server has, for state that belongs to the
  * connection. */
 uint64_t net_call_connection(const struct net_call *call);
 /* Call it when the peer has proved that it is the user `name`. From now on its connection has the rights that it would
  * have with a certificate of this user. `name` must fit into env_peer.name; `login` becomes net_caller.login. Returns
- * false, and changes nothing, while other requests of the connection are running, because their sender would change. */
+ * false, and changes nothing, while the connection has a session or other running requests, because their sender would
+ * change. */
 bool net_call_log_in(struct net_call *call, const char *name, uint64_t login);
+/* Call it when the handler keeps state for the connection, such as a console's Lua state. From now on:
+ * - the connection is closed after `idle_ms` without traffic, instead of limits.idle_ms;
+ * - it does not give way to a new client, so the handler must limit the number of sessions;
+ * - several times a second config.authorize is asked whether the caller may still send this method, with an empty
+ *   body. If not, the running calls are cancelled, and the connection is closed. */
+void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
 /* Sets a callback for the case that the client cancels, or disconnects, before the response. If that has already
  * happened, the callback runs inside this function. It runs at most once. The call must still be answered; if the
  * connection is closed, the response is dropped. */
@@ -164,7 +171,7 @@ void net_call_fail(struct net_call *call, err_t rc, const char *message);
 /* Sends SERVER_IS_BUSY: nothing was done, try again after `backoff_ms`. */
 void net_call_busy(struct net_call *call, uint32_t backoff_ms, const char *message);
 /* `ended` is called when a connection has closed, so that handlers can free what they keep for it. `connection` is its
- * number from net_call_connection(). */
+ * number from net_call_connection(). It is not called after net_server_close(). */
 void net_server_on_disconnect(struct net_server *server,
                               void (*ended)(void *user, uint64_t connection), void *user);
 

@@ -177,7 +177,7 @@ static void tick(struct env_timer *timer)
 
 /* ---- Limit of connections ---- */
 
-/* Returns true for a client that has no running requests and no unsent responses. An incomplete frame counts as
+/* Returns true for a client without a session, running requests and unsent responses. An incomplete frame counts as
  * activity, until no byte has arrived for NET_INCOMPLETE_FRAME_MS. For a stranger (net_int.h) only running requests
  * count: otherwise anybody could keep all places, without a certificate or a password. */
 static bool is_idle(const struct net_conn *c, uint64_t now)
@@ -185,6 +185,7 @@ static bool is_idle(const struct net_conn *c, uint64_t now)
     bool is_receiving =
         c->in != NULL && now - c->last_traffic < NET_INCOMPLETE_FRAME_MS * UINT64_C(1000000);
     return c->state == NET_CONN_OPEN && c->store == 0 && c->inflight == 0 &&
+           c->session.method == 0 &&
            (c->stranger || (c->unsent == 0 && !c->paused && !is_receiving));
 }
 
@@ -393,6 +394,7 @@ void net_server_close(struct net_server *server)
     if (server == NULL)
         return;
     assert(!server->closing);
+    server->on_disconnect = NULL; /* streams close later, when its `user` may be freed */
     env_listener_close(server->listener);
     server->listener = NULL;
     env_turn_remove(server->env, &server->turn);

@@ -128,6 +128,72 @@ TEST(net_server_ends_a_connection_whose_login_has_ended)
     finish();
 }
 
+/* Connects `p`, and begins a session with an idle limit of ten minutes. Its request is f->held[0]. */
+static void begin_session(struct peer *p)
+{
+    peer_greet(p, f);
+    peer_request(p, LATER, 2, BYTES("a statement"));
+    WAIT(f->held_count == 1);
+    net_call_begin_session(f->held[0], 600 * 1000);
+}
+
+TEST(net_server_keeps_a_session_until_its_own_idle_limit)
+{
+    struct net_limits limits = usual_limits();
+    struct peer p, other, third;
+    struct net_frame frame;
+    limits.connections_max = 2;
+    begin(26, limits);
+    begin_session(&p);
+    CHECK(!net_call_log_in(f->held[0], "anna", /* login */ 7));
+    answer_held(f);
+    WAIT(peer_frame(&p, &frame));
+    peer_greet(&other, f);
+    peer_greet(&third, f);
+    WAIT(other.ended); /* although `p` was idle for a longer time */
+    run_seconds(590);
+    CHECK(third.ended && !p.ended);
+    run_seconds(20);
+    CHECK(p.ended);
+    peer_end(&p);
+    peer_end(&other);
+    peer_end(&third);
+    finish();
+}
+
+TEST(net_server_ends_a_session_whose_caller_loses_the_right)
+{
+    struct peer p;
+    struct net_frame frame;
+    begin(27, usual_limits());
+    begin_session(&p);
+    run_seconds(5);
+    CHECK_EQ(f->cancelled, 0);
+    f->forbidden = LATER;
+    run_seconds(1);
+    CHECK_EQ(f->cancelled, 1);
+    CHECK(peer_frame(&p, &frame));
+    CHECK_EQ(frame.kind, NET_FRAME_ERROR);
+    CHECK_EQ(status_of(&frame).code, ERR_PERMISSION_DENIED);
+    peer_end(&p);
+    finish();
+}
+
+/* A paused connection is not read, so the server would not notice that its certificate was revoked. */
+TEST(net_server_ends_a_session_that_makes_it_stop_reading)
+{
+    struct net_limits limits = usual_limits();
+    struct peer p;
+    limits.inflight_max = 2;
+    begin(28, limits);
+    begin_session(&p);
+    peer_request(&p, LATER, 3, BYTES("another request"));
+    run_seconds(1);
+    CHECK_EQ(f->cancelled, 2);
+    peer_end(&p);
+    finish();
+}
+
 static void ignore_drained(void *user)
 {
     (void)user;
