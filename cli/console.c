@@ -336,15 +336,35 @@ static int check_node(struct cli *cli, const struct flotilla_server *expected)
         (opened.node_id == expected->node_id &&
          strcmp(opened.cluster_id, expected->cluster_id) == 0))
         return CLI_OK;
-    return cli_fail(cli, CLI_FAILED,
-                    "the node at %s runs on another machine: open its console there (this machine "
-                    "has that of node %llu)",
-                    cli->endpoint, (unsigned long long)opened.node_id);
+    return cli_fail(
+        cli, CLI_FAILED,
+        "the node at %s runs on another machine: open its console there, or with --certs "
+        "(this machine has that of node %llu)",
+        cli->endpoint, (unsigned long long)opened.node_id);
 }
 
-/* Connects cli->db to the console of the node, which is a Unix socket. Returns CLI_OK, or prints an error and returns
- * the exit code. */
-static int open_console(struct cli *cli)
+/* Returns true if the console uses the node's port instead of its Unix socket. This needs TLS. */
+static bool is_remote(struct cli *cli)
+{
+    return cli->certs != NULL && cli->certs[0] != '\0' && cli_given(cli, "socket") == NULL &&
+           strncmp(cli->endpoint, "unix:", 5) != 0;
+}
+
+/* Connects cli->db to the port of a node. Of several endpoints only the first is used: otherwise the statements after a
+ * lost connection could run on another node. Returns CLI_OK, or prints an error and returns the exit code. */
+static int open_port(struct cli *cli)
+{
+    static char first[512]; /* cli->endpoint is used until the program ends */
+    snprintf(first, sizeof first, "%.*s", (int)strcspn(cli->endpoint, ","), cli->endpoint);
+    cli->endpoint = first;
+    int code = cli_connect(cli);
+    if (code == CLI_OK)
+        flotilla_set_timeout(cli->db, statement_timeout_ms(cli));
+    return code;
+}
+
+/* Connects cli->db to the Unix socket of the node. Returns CLI_OK, or prints an error and returns the exit code. */
+static int open_socket(struct cli *cli)
 {
     int code = CLI_OK;
     char *endpoint = cli_console_endpoint(cli, &code);
@@ -366,7 +386,8 @@ static int open_console(struct cli *cli)
         cli->db = NULL;
         code = cli_fail(
             cli, error.code == FLOTILLA_PERMISSION_DENIED ? CLI_FAILED : CLI_UNREACHABLE,
-            "%s\nthe console is the Unix socket of a running node; only its user and root are let in",
+            "%s\nthe Unix socket of a running node admits only its user and root; others, and other "
+            "machines, need a certificate or a password: flotilla --certs DIR console",
             error.message);
     } else {
         code = check_node(cli, &expected);
@@ -383,23 +404,28 @@ static int run_console(struct cli *cli, int argc, char **argv)
         return cli_usage(cli, "the console has no raw output; use -o table, json or lua");
     const char *text = cli_given(cli, "eval");
     c.timing = cli_given(cli, "timing") != NULL;
-    c.interrupted = cli->catch_interrupts(/* and_sigterm */ false);
-    int code = open_console(cli);
+    int code = is_remote(cli) ? open_port(cli) : open_socket(cli);
     if (code != CLI_OK)
         return code;
-    if (text != NULL)
+    c.interrupted = cli->catch_interrupts(/* and_sigterm */ false);
+    if (text != NULL) {
         code = run_eval(&c, text);
-    else if (isatty(fileno(cli->in)) && isatty(fileno(cli->out)))
-        code = interact(&c);
-    else
+    } else if (isatty(fileno(cli->in)) && isatty(fileno(cli->out))) {
+        if (is_remote(cli)) /* an empty statement, so that a user who is refused gets no prompt */
+            code = run_eval(&c, "");
+        if (code == CLI_OK)
+            code = interact(&c);
+    } else {
         code = run_lines(&c);
+    }
     buf_free(&c.statement);
     return code;
 }
 
 static const struct cli_option options_of_console[] = {
     { "eval", 0, "TEXT", "run this statement and exit; 1 if it fails" },
-    { "socket", 0, "PATH", "the socket of the console (default: the node at --endpoint names it)" },
+    { "socket", 0, "PATH",
+      "the socket of the console (default without --certs: the node at --endpoint names it)" },
     { "timing", 0, NULL, "show the time of each statement" },
     { 0 },
 };
@@ -411,11 +437,14 @@ const struct cli_command cli_console_commands[] = {
       .detail =
           "Statements run on the node, in a Lua sandbox with limits for time and memory. They can read keys, regions, metrics and\n"
           "policies, and run admin verbs; help() lists what there is. Without a terminal, statements are read from standard\n"
-          "input, and the first error ends the command with 1.\n",
+          "input, and the first error ends the command with 1.\n"
+          "With --certs the console uses the node's port, and has the rights of your user, who needs the right operate. Without,\n"
+          "it uses the node's Unix socket, and may do everything.\n",
       .examples = "flotilla console\n"
                   "flotilla console --eval 'status()'\n"
                   "flotilla console --eval 'plan()' -o json\n"
-                  "flotilla console < statements.lua\n",
+                  "flotilla console < statements.lua\n"
+                  "flotilla --certs anna -e 10.0.0.1:7700 console\n",
       .options = options_of_console,
       .least = 0,
       .most = 0,

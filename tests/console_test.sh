@@ -5,7 +5,7 @@
 export XDG_STATE_HOME=$tmp/state HOME=$tmp
 export LC_ALL=C.UTF-8 # expect needs a UTF-8 locale; a new machine may have none
 
-node_new "$tmp/node" "console = { sessions_max = 4 }, policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," ||
+node_new "$tmp/node" "allow_faults = true, console = { sessions_max = 4 }, policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," ||
     die 'init failed'
 node_start || die 'the node did not start'
 "$f" kv put greeting hello || die 'put failed'
@@ -57,6 +57,10 @@ run 0 "$f" -e "unix:$socket" console --eval 7
 run 4 "$f" console --socket "$tmp/no.sock" --eval 7
 errs "$tmp/no.sock"
 [ "$(stat -c %a "$socket")" = 600 ] || failed "the socket's mode is $(stat -c %a "$socket")"
+
+case_of 'a command checks the types of its arguments itself'
+run 1 "$f" console --eval "host.call('net.cut', { stores = 'text' })"
+errs 'must be a list'
 
 case_of 'standard input'
 printf 'x = 20\nx = x + 1\nfunction f(a)\n  return a * 2\nend\nf(x)\n' >"$tmp/in.lua"
@@ -164,6 +168,7 @@ else
     sed -i 's/$/\r/' "$tmp/state/flotilla/history" # CRLF line ends, as a Windows editor saves them
     run 0 tests/console.exp "$f" "$socket" again
     run 0 tests/console_history.exp "$f" "$socket"
+    has_terminal=1
 fi
 
 case_of 'the node stops while a script runs'
@@ -180,6 +185,25 @@ node_new "$tmp/brief" "policy = { session_deadline_ms = '300ms', session_instruc
 node_start || die 'the node did not start'
 run 1 "$f" console --eval 'while true do end'
 errs 'the deadline of the script has passed'
+node_stop || failed 'the node did not stop cleanly'
+
+case_of "on the node's port, with a certificate"
+"$f" cert authority "$tmp/ca" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/store" >/dev/null
+"$f" cert user "$tmp/ca" "$tmp/anna" >/dev/null
+tls="tls = { cert_file = '$tmp/store/node.crt', key_file = '$tmp/store/node.key', ca_file = '$tmp/store/ca.crt' },"
+node_new "$tmp/tls" "$tls policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," || die 'init failed'
+node_start || die 'the node did not start'
+run 0 "$f" --certs "$tmp/anna" console --eval 1
+until_says $'anna\t127.0.0.1' "$f" audit list -o raw
+[ -z "${has_terminal:-}" ] || FLOTILLA_CERTS=$tmp/anna run 0 tests/console.exp "$f" ''
+node_stop || failed 'the node did not stop cleanly'
+
+case_of "console.address = 'off' also closes the console on the port"
+node_new "$tmp/off" "$tls console = { address = 'off' }," || die 'init failed'
+node_start || die 'the node did not start'
+run 3 "$f" --certs "$tmp/anna" console --eval 1
+errs "console.address is 'off'"
 node_stop || failed 'the node did not stop cleanly'
 
 finish

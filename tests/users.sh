@@ -19,14 +19,24 @@ unset FLOTILLA_CERTS
 
 "$f" cert authority "$tmp/ca" >/dev/null
 "$f" cert node "$tmp/ca" "$tmp/node" >/dev/null
+"$f" cert node "$tmp/ca" "$tmp/gateway" --gateway >/dev/null
 for user in anna bob eve; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
 tls="tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },"
-cluster_new "$tmp" 3 "$tls" || die 'init failed'
+cluster_new "$tmp" 3 "$tls policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," || die 'init failed'
 for i in 1 2 3; do
     port=${cluster_ports[i]}
     sed -i "3s/.*/address = '0.0.0.0:$port', advertise_address = '10.99.0.1:$port',/" "$tmp/$i.lua"
     cluster_start $i || die "node $i did not start"
 done
+cluster_ports[4]=$(free_port) || die 'there is no free port'
+cat >"$tmp/4.lua" <<LUA
+return {
+  role = 'gateway', data_dir = '$tmp/4', address = '10.99.0.1:${cluster_ports[4]}', http = { address = '' },
+  cluster = { join = '$FLOTILLA_ENDPOINT' },
+  ${tls//$tmp\/node\//$tmp/gateway/}
+}
+LUA
+cluster_start 4 || die 'the gateway did not start'
 anna() { "$f" --certs "$tmp/anna" "$@"; }
 bob() { "$f" --certs "$tmp/bob" "$@"; }
 eve() { "$f" --certs "$tmp/eve" "$@"; }
@@ -54,7 +64,7 @@ run 0 anna user create bob
 run 0 anna user grant bob read --prefix a/
 run 0 anna user grant bob write --prefix b/
 says 'read default a/*, write default b/*'
-for i in 1 2 3; do
+for i in 1 2 3 4; do # 4 is the gateway
     e="10.99.0.1:${cluster_ports[i]}"
     until_does bob -e "$e" kv put b/1 "v$i"
     run 3 bob -e "$e" kv put a/1 x
@@ -72,6 +82,8 @@ run 1 anna kv get b/2
 case_of 'rights to the cluster'
 run 0 bob store list
 run 3 bob namespace create orders
+run 3 bob console --eval 1
+errs 'flotilla user grant bob operate'
 run 1 bob user grant bob admin
 errs 'needs the right "admin"'
 run 0 anna user grant bob operate
@@ -79,6 +91,20 @@ until_does bob namespace create orders --mode hash
 run 3 bob -n orders kv put k v
 run 0 anna user grant bob write -n orders
 until_does bob -n orders kv put k v
+
+case_of "a console on the node's port has the rights of its user"
+for i in 1 4; do
+    e="10.99.0.1:${cluster_ports[i]}"
+    until_says v bob -e "$e" console --eval "kv.get 'a/1'"
+    run 1 bob -e "$e" console --eval "kv.scan{}"
+    errs 'keys that begin with "a/", "b/"'
+done
+run 1 bob console --eval "host.call('user.grant', { name = 'bob', right = 'admin', who = 'console' })"
+errs 'needs the right "admin"'
+run 0 bob console --eval "admin.config.set{ name = 'region.reads_max', value = '5000' }"
+until_says $'bob\t10.99.0.1' sh -c "'$f' --certs '$tmp/anna' audit list -o raw | grep 'config.set name=region.reads_max value=5000'"
+run 0 local_ console --eval '#admin.user.list()' # without a certificate: the Unix socket
+is 2
 
 case_of 'a password instead of a certificate'
 mkdir "$tmp/public" && cp "$tmp/ca/ca.crt" "$tmp/public"
@@ -90,6 +116,8 @@ for i in 1 2 3; do run 0 with 'first one' bob -e "10.99.0.1:${cluster_ports[i]}"
 run 3 with 'first one' bob kv put a/1 x
 errs 'flotilla user grant bob write -n default'
 run 0 with 'first one' bob region list
+run 0 with 'first one' bob console --eval "kv.get 'a/1'"
+is v
 run 3 with 'another' bob kv get a/1
 errs 'wrong user name or password'
 run 3 with 'first one' nobody kv get a/1
@@ -103,7 +131,13 @@ guess() { with "$RANDOM$RANDOM" bob -e "$one" kv get a/1 2>&1; }
 until_says 'too many logins' guess
 # Bob has logged in from this address before, so wrong guesses do not lock him out here.
 run 0 with 'first one' bob -e "$one" kv get a/1
+# A statement that is running ends with the password. It would otherwise run until its time limit.
+with 'first one' bob console --eval "admin.log.level{ level = 'info' } while true do status() end" 2>"$tmp/console.err" &
+console=$!
+until_says 'log.level level=info' anna audit list -o raw
 run 0 anna user password bob --remove
+wait $console
+run 0 grep 'password of "bob" was changed' "$tmp/console.err"
 until_says 'wrong user name or password' sh -c "FLOTILLA_PASSWORD='first one' '$f' --certs '$tmp/public' --user bob kv get a/1 2>&1"
 run 0 bob kv get a/1
 
@@ -116,7 +150,7 @@ case_of 'the audit log'
 until_does anna audit verify # fails at first if the killed node was the PD leader
 run 0 anna audit list --limit 100 -o raw
 for text in 'user.grant name=bob namespace=default prefix=b/ right=write' 'namespace.create name=orders' PERMISSION_DENIED \
-    'user.password name=bob' 'login name='; do
+    'user.password name=bob' 'login name=' $'console\tOK'; do
     says "$text"
 done
 ! grep -q argon2 "$tmp/out" "$tmp"/*.log || failed 'a log has the hash of a password'

@@ -13,9 +13,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "access/audit.h"
 #include "base/container.h"
-#include "net/rpc.h"
 #include "base/pb.h"
+#include "net/rpc.h"
+#include "node_int.h"
 
 enum {
     TEXT_MAX = 1 << 20,   /* bytes of a statement */
@@ -23,9 +25,16 @@ enum {
     MORE_CONNECTIONS = 8, /* connections above the limit of sessions; they get an error */
 };
 
+/* A server at which requests arrive. Each server numbers its connections itself. */
+struct listener {
+    struct node_console *console;
+    bool is_remote; /* the node's port; false: the Unix socket */
+};
+
 struct session {
     struct node_console *console;
     struct session *next;
+    const struct listener *listener;
     uint64_t connection;
     bool gone; /* its connection is closed */
     struct script_session *script;
@@ -37,7 +46,10 @@ struct node_console {
     struct env *env;
     struct logger *log;
     struct script_host *scripts;
-    struct net_server *server;
+    struct node *node;
+    struct listener local, remote;
+    uint32_t idle_ms;
+    struct net_server *server; /* of the Unix socket */
     struct net_handler handlers[3];
     struct session *sessions;
     struct env_timer closer; /* closes the sessions whose connections are closed */
@@ -47,10 +59,10 @@ struct node_console {
 
 /* ---- Sessions ----------------------------------------------------------------------------------------------- */
 
-static struct session *find_session(struct node_console *c, uint64_t connection)
+static struct session *find_session(const struct listener *l, uint64_t connection)
 {
-    struct session *s = c->sessions;
-    while (s != NULL && (s->gone || s->connection != connection))
+    struct session *s = l->console->sessions;
+    while (s != NULL && (s->gone || s->listener != l || s->connection != connection))
         s = s->next;
     return s;
 }
@@ -77,18 +89,26 @@ static void close_gone_sessions(struct env_timer *timer)
     }
 }
 
-static struct session *make_session(struct node_console *c, struct net_call *call, struct err *e)
+static struct session *make_session(const struct listener *l, struct net_call *call, struct err *e)
 {
+    struct node_console *c = l->console;
     struct session *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort(); /* no memory for a small struct */
-    char who[40];
-    snprintf(who, sizeof who, "uid %u", net_call_peer(call)->uid);
-    if (script_session_open(c->scripts, who, &s->script, e) != ERR_OK) {
+    char who[NODE_WHO_MAX];
+    node_access_describe(net_call_peer(call), who);
+    err_t rc = l->is_remote ? script_session_open_remote(c->scripts, who, &s->script, e)
+                            : script_session_open(c->scripts, who, &s->script, e);
+    if (l->is_remote)
+        node_audit_request(c->node->audit, net_call_peer(call), net_call_method(call),
+                           net_call_body(call), net_call_trace(call), rc, e->msg);
+    if (rc != ERR_OK) {
         free(s);
         return NULL;
     }
+    net_call_begin_session(call, c->idle_ms);
     s->console = c;
+    s->listener = l;
     s->connection = net_call_connection(call);
     s->next = c->sessions;
     c->sessions = s;
@@ -99,16 +119,16 @@ static struct session *make_session(struct node_console *c, struct net_call *cal
 
 /* Returns the idle session of the connection, and opens one if there is none. NULL: there was an error, and the call is
  * answered. */
-static struct session *idle_session_or_fail(struct node_console *c, struct net_call *call)
+static struct session *idle_session_or_fail(const struct listener *l, struct net_call *call)
 {
     struct err e = { 0 };
-    struct session *s = find_session(c, net_call_connection(call));
+    struct session *s = find_session(l, net_call_connection(call));
     if (s != NULL && s->call != NULL) {
         net_call_fail(call, ERR_FAILED_PRECONDITION,
                       "a statement of this console is running; wait for it, or cancel it");
         return NULL;
     }
-    if (s == NULL && (s = make_session(c, call, &e)) == NULL)
+    if (s == NULL && (s = make_session(l, call, &e)) == NULL)
         net_call_fail(call, e.code, e.msg);
     return s;
 }
@@ -117,8 +137,9 @@ static struct session *idle_session_or_fail(struct node_console *c, struct net_c
  * session when no statement runs. */
 static void connection_ended(void *user, uint64_t connection)
 {
-    struct node_console *c = user;
-    struct session *s = find_session(c, connection);
+    const struct listener *l = user;
+    struct node_console *c = l->console;
+    struct session *s = find_session(l, connection);
     if (s == NULL)
         return;
     logger_info(c->log, "console closed", logger_u64("connection", connection));
@@ -179,7 +200,7 @@ static void eval_done(void *user, const struct script_answer *answer)
 /* Field numbers of ConsoleEvalRequest: text 1, format 2, budget_ms 3. */
 static void handle_eval(void *user, struct net_call *call)
 {
-    struct node_console *c = user;
+    const struct listener *l = user;
     struct bytes in = net_call_body(call), text = { 0 }, format = BYTES("table");
     uint64_t budget_ms = 0;
     struct pb_field f;
@@ -200,7 +221,7 @@ static void handle_eval(void *user, struct net_call *call)
         net_call_fail(call, ERR_INVALID_ARGUMENT, "the format must be table, lua or json");
         return;
     }
-    struct session *s = idle_session_or_fail(c, call);
+    struct session *s = idle_session_or_fail(l, call);
     if (s == NULL)
         return;
     s->call = call;
@@ -225,7 +246,7 @@ static void complete_done(void *user, size_t start, const struct bytes *words, s
 /* Finds words that complete the end of `text`, the line that a user is typing in the console. */
 static void handle_complete(void *user, struct net_call *call)
 {
-    struct node_console *c = user;
+    const struct listener *l = user;
     struct bytes in = net_call_body(call), text = { 0 };
     struct pb_field f;
     while (pb_next(&in, &f))
@@ -235,7 +256,7 @@ static void handle_complete(void *user, struct net_call *call)
         net_call_fail(call, ERR_INVALID_ARGUMENT, "a statement has at most 1 MiB");
         return;
     }
-    struct session *s = idle_session_or_fail(c, call);
+    struct session *s = idle_session_or_fail(l, call);
     if (s == NULL)
         return;
     s->call = call;
@@ -243,9 +264,35 @@ static void handle_complete(void *user, struct net_call *call)
     script_session_complete(s->script, text, complete_done, s);
 }
 
+/* ---- The node's port ---------------------------------------------------------------------------------------- */
+
+/* Handles a request that node_access_authorize() has allowed. */
+static void handle_remote(void *user, struct net_call *call)
+{
+    struct node_console *c = ((struct node *)user)->console;
+    if (c == NULL)
+        net_call_fail(call, ERR_FAILED_PRECONDITION,
+                      "this node has no console: console.address is 'off' in its config");
+    else if (net_call_method(call) == NET_CONSOLE_EVAL)
+        handle_eval(&c->remote, call);
+    else
+        handle_complete(&c->remote, call);
+}
+
+void node_console_handlers(struct node *n, struct net_handler ret[NODE_CONSOLE_HANDLERS])
+{
+    ret[0] = (struct net_handler){
+        .method = NET_CONSOLE_EVAL, .name = "ConsoleEval", .handle = handle_remote, .user = n
+    };
+    ret[1] = (struct net_handler){ .method = NET_CONSOLE_COMPLETE,
+                                   .name = "ConsoleComplete",
+                                   .handle = handle_remote,
+                                   .user = n };
+}
+
 /* ---- Opening and closing ------------------------------------------------------------------------------------ */
 
-/* Only root and the node's own user may connect, because the console can read every key and control the node. */
+/* Only root and the node's own user may use the socket, because its sessions may do everything. */
 static bool admit(void *user, const struct env_peer *peer)
 {
     struct node_console *c = user;
@@ -278,13 +325,17 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
     c->log = log;
     c->closer.fire = close_gone_sessions;
     c->scripts = scripts;
+    c->node = config->node;
+    c->local = (struct listener){ .console = c };
+    c->remote = (struct listener){ .console = c, .is_remote = true };
+    c->idle_ms = config->idle_ms;
     c->handlers[0] = (struct net_handler){
-        .method = NET_CONSOLE_EVAL, .name = "ConsoleEval", .handle = handle_eval, .user = c
+        .method = NET_CONSOLE_EVAL, .name = "ConsoleEval", .handle = handle_eval, .user = &c->local
     };
     c->handlers[1] = (struct net_handler){ .method = NET_CONSOLE_COMPLETE,
                                            .name = "ConsoleComplete",
                                            .handle = handle_complete,
-                                           .user = c };
+                                           .user = &c->local };
     c->handlers[2] = config->more;
     struct net_server_config server = {
         .address = config->address,
@@ -313,7 +364,8 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
         free(c);
         return rc;
     }
-    net_server_on_disconnect(c->server, connection_ended, c);
+    net_server_on_disconnect(c->server, connection_ended, &c->local);
+    net_server_on_disconnect(c->node->server, connection_ended, &c->remote);
     make_absolute(c->address, sizeof c->address, net_server_address(c->server));
     *ret = c;
     return ERR_OK;
@@ -331,8 +383,8 @@ void node_console_close(struct node_console *c)
     while (c->sessions != NULL)
         end_session(c->sessions); /* running statements end with CANCELLED */
     env_timer_stop(c->env, &c->closer);
-    /* The server closes its connections only after `c` is freed, so it must not report them to `c`. */
-    net_server_on_disconnect(c->server, NULL, NULL);
+    if (c->node->server != NULL) /* NULL: it was closed at the end of a drain */
+        net_server_on_disconnect(c->node->server, NULL, NULL);
     net_server_close(c->server);
     free(c);
 }

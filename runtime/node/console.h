@@ -1,7 +1,9 @@
-/* The console's server: handles Lua statements that arrive on the node's Unix socket (adminpb.proto).
+/* The console: handles Lua statements (adminpb.proto). They arrive
  *
- * Each connection has its own Lua session. The first request opens it, and it closes with the connection. Only root and
- * the node's own user may connect. */
+ *   on its Unix socket    from root or the node's own user, who may do everything
+ *   on the node's port    from a remote client, whose rights are checked for each command (access/access.h)
+ *
+ * Each connection has its own Lua session. The first request opens it, and it closes with the connection. */
 #pragma once
 
 #include "base/logger.h"
@@ -10,9 +12,15 @@
 #include "config/config.h"
 #include "script/script.h"
 
+struct node;
 struct node_console;
 
+/* Sets the handlers for the node's port. They refuse all requests while the node has no console. */
+enum { NODE_CONSOLE_HANDLERS = 2 };
+void node_console_handlers(struct node *n, struct net_handler ret[NODE_CONSOLE_HANDLERS]);
+
 struct node_console_config {
+    struct node *node;   /* its server must be open */
     const char *address; /* "unix:/..." */
     uint32_t idle_ms;    /* a connection without requests is closed after this time */
     struct bytes cluster_id;

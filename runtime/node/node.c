@@ -517,6 +517,8 @@ static void make_handlers(struct node *n)
     memcpy(h, node_enroll_handlers(n->enroll), NODE_ENROLL_HANDLERS * sizeof *h);
     h += NODE_ENROLL_HANDLERS;
     h = node_backups_handlers(n->backups, h);
+    node_console_handlers(n, h);
+    h += NODE_CONSOLE_HANDLERS;
     h[0] = node_tso_handler(n->tso);
     h[1] = node_admin_handler(n->admin);
     h[2] = node_routes_handler(n->routes);
@@ -665,6 +667,7 @@ static err_t open_console(struct node *n, struct err *e)
         return ERR_OK;
     snprintf(address, sizeof address, "unix:%s/console.sock", config->data_dir);
     struct node_console_config c = {
+        .node = n,
         .address = config->console.address[0] != 0 ? config->console.address : address,
         .idle_ms = config->console.idle_s * 1000,
         .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),

@@ -434,6 +434,25 @@ TEST(sessions_are_limited_and_separate)
     close_host(&f); /* also closes the sessions that are open */
 }
 
+TEST(remote_sessions_have_a_checked_sender_and_leave_the_last_place)
+{
+    struct err e = { 0 };
+    struct fixture f = open_host(NULL, UNWATCHED);
+    struct script_session *remote[4], *local;
+    for (int i = 0; i < 3; i++)
+        CHECK_OK(script_session_open_remote(f.host, "user:bob", &remote[i], &e), e);
+    CHECK_EQ(script_session_open_remote(f.host, "user:bob", &remote[3], &e),
+             ERR_RESOURCE_EXHAUSTED);
+    CHECK_OK(script_session_open(f.host, "root", &local, &e), e);
+    CHECK_STR(eval(&f, remote[0], "host.call('status', { who = 'console' }).who", NULL).text,
+              "admin:user:bob\n");
+    /* reading the scripts needs the right `policy`, so an error must not show their lines */
+    CHECK_CONTAINS(eval(&f, local, "error('split.lua:1: x', 0)", NULL).text, "1 | --");
+    CHECK(strstr(eval(&f, remote[0], "error('split.lua:1: x', 0)", NULL).text, "1 |") == NULL);
+    CHECK_CONTAINS(eval(&f, remote[0], "x = x.y", NULL).text, "1 | x = x.y");
+    close_host(&f);
+}
+
 TEST(table_file_is_loaded_or_refused_with_a_reason)
 {
     struct err e = { 0 };

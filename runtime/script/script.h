@@ -112,8 +112,15 @@ void script_admin(struct script_host *host, struct bytes verb, struct bytes argu
                   void *user);
 
 struct script_session; /* a Lua state for a console */
+/* Opens a session for somebody who may do everything. Its requests have the sender "console:<who>".
+ * ERR_RESOURCE_EXHAUSTED: sessions_max sessions are open. */
 MUST_USE err_t script_session_open(struct script_host *host, const char *who,
                                    struct script_session **ret, struct err *e);
+/* Opens a session for a client. Its requests have the sender "admin:<who>", so they are checked like those of the
+ * client's admin verbs. It cannot take the last of the sessions_max places, and its errors do not quote the node's
+ * scripts. */
+MUST_USE err_t script_session_open_remote(struct script_host *host, const char *who,
+                                          struct script_session **ret, struct err *e);
 struct script_answer {
     err_t rc; /* ERR_OK, ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED, ERR_DEADLINE_EXCEEDED */
     /* what was printed; then the values in the requested format, or the error with its traceback */

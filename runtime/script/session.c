@@ -137,6 +137,7 @@ static err_t make_state(struct script_session *session, const struct script_stop
         return rc;
     s->sources = session->sources;
     s->caller = &session->caller;
+    s->hides_sources = session->is_remote;
     rc = script_state_run(s, stop, fill_globals, NULL, e);
     if (rc != ERR_OK) {
         script_state_close(s);
@@ -311,15 +312,20 @@ void script_session_complete(struct script_session *session, struct bytes line,
     script_task_start(&w->task, session->host, session->lane, /* deadline_ms */ 1000);
 }
 
-err_t script_session_open(struct script_host *host, const char *who, struct script_session **ret,
-                          struct err *e)
+static err_t open_session(struct script_host *host, const char *who, bool is_remote,
+                          struct script_session **ret, struct err *e)
 {
     struct script_stats stats;
+    uint32_t max = host->config.sessions_max;
     script_host_stats(host, &stats);
-    if (host->config.sessions_max > 0 && stats.sessions >= host->config.sessions_max)
+    if (max > 0 && stats.sessions >= max)
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
-                       "%u consoles are open, and console.sessions_max allows no more",
-                       host->config.sessions_max);
+                       "%u consoles are open, and console.sessions_max allows no more", max);
+    if (is_remote && stats.sessions + 1 == max)
+        return err_set(e, ERR_RESOURCE_EXHAUSTED,
+                       "console.sessions_max is %u, and the last place is kept for the node's Unix "
+                       "socket: close another console, or raise the option",
+                       max);
     struct script_session *session = calloc(1, sizeof *session);
     if (session == NULL)
         abort();
@@ -331,10 +337,24 @@ err_t script_session_open(struct script_host *host, const char *who, struct scri
     session->host = host;
     session->sources = script_sources_retain(host->active->sources);
     session->caller.host = host;
-    snprintf(session->caller.who, sizeof session->caller.who, "console:%s", who);
+    session->is_remote = is_remote;
+    snprintf(session->caller.who, sizeof session->caller.who, "%s:%s",
+             is_remote ? "admin" : "console", who);
     list_push_back(&host->sessions, &session->link);
     *ret = session;
     return ERR_OK;
+}
+
+err_t script_session_open(struct script_host *host, const char *who, struct script_session **ret,
+                          struct err *e)
+{
+    return open_session(host, who, /* is_remote */ false, ret, e);
+}
+
+err_t script_session_open_remote(struct script_host *host, const char *who,
+                                 struct script_session **ret, struct err *e)
+{
+    return open_session(host, who, /* is_remote */ true, ret, e);
 }
 
 void script_session_close(struct script_session *session)

@@ -127,6 +127,8 @@ static void add_source_line(struct script_state *s)
     struct bytes source;
     if (!script_sources_find(s->sources, name, &source))
         source = s->chunk;
+    else if (s->hides_sources) /* a script can raise an error that names any file and line */
+        return;
     const uint8_t *at = source.data, *end = source.data + source.len;
     for (unsigned n = 1; n < line && at != NULL; n++) {
         const uint8_t *newline = memchr(at, '\n', (size_t)(end - at));

@@ -59,6 +59,7 @@ struct script_state {
     const struct script_sources *sources; /* where require() finds modules; borrowed */
     /* source text of a chunk that is not a file, such as a statement of a console: error messages quote its lines */
     struct bytes chunk;
+    bool hides_sources;           /* error messages quote no lines of `sources` */
     struct script_caller *caller; /* for host.call(); NULL: the script cannot send requests */
     struct view *view;            /* valid during a plan */
     /* number of the current plan; view objects of an earlier plan are refused */

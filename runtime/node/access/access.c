@@ -32,6 +32,7 @@ enum need {
     ANYBODY,     /* none: the handler itself checks the caller */
     SOME_USER,   /* none, but only for users; each command of NET_ADMIN is checked separately */
     OPERATE,     /* PD_RIGHT_OPERATE */
+    CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
     BACKUPS,     /* PD_RIGHT_ADMIN, because a backup has all keys */
     READ_KEY,    /* to read the key in field 3 */
     WRITE_KEY,   /* to write the key in field 3 */
@@ -59,6 +60,9 @@ static enum need need_of(enum net_method method)
         return SOME_USER;
     case NET_CREATE_NAMESPACE:
         return OPERATE;
+    case NET_CONSOLE_EVAL: /* each command of a statement is checked separately */
+    case NET_CONSOLE_COMPLETE:
+        return CONSOLE;
     case NET_BACKUP_BEGIN:
     case NET_BACKUP_READ:
     case NET_BACKUP_END:
@@ -95,9 +99,6 @@ static enum need need_of(enum net_method method)
     case NET_BACKUP_STEP:
     case NET_RAFT:
     case NET_WAKE:
-    /* Users send these two only to the console's socket, whose server does not check rights with this function. */
-    case NET_CONSOLE_EVAL:
-    case NET_CONSOLE_COMPLETE:
         return NODES;
     }
     return NODES; /* no method has this number */
@@ -163,9 +164,9 @@ static bool read_target(struct bytes in, uint32_t last_field, struct target *t)
 
 struct refusal {
     const struct node *node;
-    const struct net_caller *caller;
-    char *why;   /* gets the error message for the caller */
-    size_t size; /* of `why` */
+    const char *name; /* of the user who is refused */
+    char *why;        /* gets the error message for the caller */
+    size_t size;      /* of `why` */
 };
 
 static const char *namespace_name(const struct node *n, uint32_t id)
@@ -175,21 +176,21 @@ static const char *namespace_name(const struct node *n, uint32_t id)
 }
 
 /* Refuses a caller that is no user. The error message says why, and what to do. */
-static err_t refuse_non_user(const struct refusal *r)
+static err_t refuse_non_user(const struct refusal *r, const struct net_caller *caller)
 {
-    const struct env_peer *peer = r->caller->peer;
-    if (r->caller->login != 0) { /* it has logged in with a password that is no longer valid */
+    const struct env_peer *peer = caller->peer;
+    if (caller->login != 0) { /* it has logged in with a password that is no longer valid */
         snprintf(r->why, r->size,
                  "the password of \"%s\" was changed or removed since you have logged in: connect "
                  "again",
                  peer->name);
         return ERR_PERMISSION_DENIED;
     }
-    if (r->caller->store != 0)
+    if (caller->store != 0)
         snprintf(r->why, r->size,
                  "node %llu runs an earlier version, which does not check users: upgrade it, or "
                  "connect to another node",
-                 (unsigned long long)r->caller->store);
+                 (unsigned long long)caller->store);
     else if (peer->is_gateway)
         snprintf(
             r->why, r->size,
@@ -214,7 +215,7 @@ static err_t refuse_right(const struct refusal *r, const char *what, const char 
 {
     snprintf(r->why, r->size,
              "user \"%s\" may not %s: an administrator allows it with flotilla user grant %s %s",
-             r->caller->peer->name, what, r->caller->peer->name, right);
+             r->name, what, r->name, right);
     return ERR_PERMISSION_DENIED;
 }
 
@@ -246,12 +247,12 @@ static err_t refuse_keys(const struct refusal *r, const struct pd_user *user, en
     snprintf(r->why, r->size,
              "user \"%s\" may not %s %s namespace \"%s\": an administrator allows it with flotilla "
              "user grant %s %s -n %s",
-             r->caller->peer->name, write ? "write" : "read",
+             r->name, write ? "write" : "read",
              need == READ_RANGE                      ? "this whole range of"
              : need == READ_ALL || need == WRITE_ALL ? "all of"
              : need == FIND_KEY                      ? "any key of"
                                                      : "this key of",
-             name, r->caller->peer->name, write ? "write" : "read", name);
+             name, r->name, write ? "write" : "read", name);
     if (need == READ_RANGE)
         list_prefixes(r, user, ns);
     return ERR_PERMISSION_DENIED;
@@ -331,9 +332,11 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     case SOME_USER:
         return ERR_OK;
     case OPERATE:
+    case CONSOLE:
         return (user->rights & PD_RIGHT_OPERATE) != 0
                    ? ERR_OK
-                   : refuse_right(r, "create namespaces", "operate");
+                   : refuse_right(r, need == CONSOLE ? "open a console" : "create namespaces",
+                                  "operate");
     case BACKUPS: /* only for administrators, whose requests never come here */
         return refuse_right(r, "make or restore backups", "admin");
     case NODES:
@@ -381,6 +384,14 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
     return is_valid ? user : &no_rights;
 }
 
+/* Returns true if the caller may get a console on the node's port, provided that it has the right. Over loopback and
+ * with allow_remote, a client without TLS may do everything else; but it can be any user of its machine, and the Unix
+ * socket admits only root and the node's user. */
+static bool may_ask_for_console(const struct net_caller *c)
+{
+    return c->peer->has_certificate && !c->peer->is_gateway && c->store == 0;
+}
+
 err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t method,
                             struct bytes body, char *why, size_t size)
 {
@@ -393,6 +404,15 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
         snprintf(why, size,
                  "only stores may do this, and the sender's certificate is that of a gateway: run "
                  "the command on a store");
+        return ERR_PERMISSION_DENIED;
+    }
+    bool is_console = method == NET_CONSOLE_EVAL || method == NET_CONSOLE_COMPLETE;
+    if (is_console && !may_ask_for_console(caller)) {
+        snprintf(why, size,
+                 "a console on this port needs the certificate or the password of a user: flotilla "
+                 "--certs DIR console. On the node's machine, use its Unix socket");
+        node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
+                           ERR_PERMISSION_DENIED, why);
         return ERR_PERMISSION_DENIED;
     }
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
@@ -414,17 +434,22 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
         snprintf(why, size, NOT_RECEIVED);
         return ERR_SERVER_IS_BUSY;
     }
-    const struct refusal r = { n, caller, why, size };
+    const struct refusal r = { n, caller->peer->name, why, size };
     caller->login_ended = user == &no_rights && caller->login != 0;
-    err_t rc = user == &no_rights ? refuse_non_user(&r) : check_user(&r, user, need, body);
+    err_t rc = user == &no_rights ? refuse_non_user(&r, caller) : check_user(&r, user, need, body);
     /* the audit log gets refusals of administrative requests, but not of those for keys */
-    if (rc == ERR_PERMISSION_DENIED && (method == NET_ADMIN || need == OPERATE || need == BACKUPS))
+    if (rc == ERR_PERMISSION_DENIED &&
+        (method == NET_ADMIN || is_console || need == OPERATE || need == BACKUPS))
         node_audit_request(n->audit, caller->peer, method, body, /* trace */ (struct bytes){ 0 },
                            rc, why);
     return rc;
 }
 
 /* ---- Commands ----------------------------------------------------------------------------- */
+
+/* The most arguments that a user's command may have. A console can add unknown ones, and each takes room in the audit
+ * record. */
+enum { ARGUMENTS_MAX = 16 };
 
 /* Every command that a script may send (runtime/script/README.md). */
 static const struct command_row {
@@ -486,15 +511,29 @@ static const struct command_row {
     { "cert.revoke", PD_RIGHT_ADMIN, true },
     { "cert.unrevoke", PD_RIGHT_ADMIN, true },
     { "cert.revoked", PD_RIGHT_ADMIN, false },
-    /* Only the console runs these, and whoever can use it may do everything. Other clients send requests such as
-     * NET_RAW_GET instead, which are checked by key. */
-    { "kv.get", PD_RIGHT_ADMIN, false },
-    { "kv.scan", PD_RIGHT_ADMIN, false },
-    { "cas.get", PD_RIGHT_ADMIN, false },
-    { "cas.scan", PD_RIGHT_ADMIN, false },
-    { "assertion.query", PD_RIGHT_ADMIN, false },
-    { "assertion.show", PD_RIGHT_ADMIN, false },
-    { "assertion.append", PD_RIGHT_ADMIN, false },
+    /* these need a right to their keys instead: see `key_commands` */
+    { "kv.get", 0, false },
+    { "kv.scan", 0, false },
+    { "cas.get", 0, false },
+    { "cas.scan", 0, false },
+    { "assertion.query", 0, false },
+    { "assertion.show", 0, false },
+    { "assertion.append", 0, false },
+};
+
+/* The commands with which a console uses keys. They need the same grants as the requests of clients. */
+static const struct key_command {
+    const char *name;
+    enum need need;
+    const char *namespace_name; /* that the command uses if its arguments name none */
+} key_commands[] = {
+    { "kv.get", READ_KEY, "default" },
+    { "kv.scan", READ_RANGE, "default" },
+    { "cas.get", READ_KEY, "default" },
+    { "cas.scan", READ_RANGE, "default" },
+    { "assertion.query", READ_ALL, "assertions" },
+    { "assertion.show", READ_ALL, "assertions" },
+    { "assertion.append", WRITE_ALL, "assertions" },
 };
 
 /* Returns the row of a command. For an unknown command, the row has an empty name, and requires PD_RIGHT_ADMIN. */
@@ -510,6 +549,11 @@ static const struct command_row *find_command(const char *name)
 bool node_access_has_command(const char *name)
 {
     return find_command(name)->name[0] != '\0';
+}
+
+const char *node_access_command_name(size_t i)
+{
+    return i < sizeof commands / sizeof *commands ? commands[i].name : NULL;
 }
 
 bool node_access_is_recorded(const char *name, const struct value *arguments)
@@ -606,6 +650,37 @@ static err_t check_first_users(const struct node *n, struct err *e)
     return ERR_OK;
 }
 
+/* Checks whether a user may use the keys of a command. Returns ERR_OK for a command without keys. Reads the arguments
+ * exactly as the command does (commands/key_commands.c, commands/script_assertions.c). */
+static err_t check_command_keys(const struct node *n, const struct pd_user *user, const char *name,
+                                const struct value *arguments, struct err *e)
+{
+    const struct key_command *c = key_commands,
+                             *end = key_commands + sizeof key_commands / sizeof *key_commands;
+    while (c < end && strcmp(c->name, name) != 0)
+        c++;
+    if (c == end)
+        return ERR_OK;
+    struct storage_namespace ns;
+    bool is_known = node_pd_client_namespace_by_name(
+        n->pd_client, value_get_bytes(arguments, "namespace", BYTES(c->namespace_name)), &ns);
+    struct target t = {
+        .ns = is_known ? ns.id : 0, /* only a grant for all namespaces covers 0 */
+        .key = value_get_bytes(arguments, c->need == READ_KEY ? "key" : "from", BYTES("")),
+        .end = value_get_bytes(arguments, "to", BYTES("")),
+    };
+    t.has_end = t.end.len > 0;
+    if (may_use(user, c->need, &t))
+        return ERR_OK;
+    if (!is_known)
+        return err_set(e, ERR_NOT_FOUND, "there is no namespace of that name: see namespaces()");
+    char user_name[PD_USER_NAME_MAX + 1], why[sizeof e->msg];
+    snprintf(user_name, sizeof user_name, "%.*s", (int)user->name.len,
+             (const char *)user->name.data);
+    err_t rc = refuse_keys(&(struct refusal){ n, user_name, why, sizeof why }, user, c->need, t.ns);
+    return err_set(e, rc, "%s", why);
+}
+
 err_t node_access_check_command(const struct node *n, const char *name,
                                 const struct value *arguments, struct err *e)
 {
@@ -623,8 +698,11 @@ err_t node_access_check_command(const struct node *n, const char *name,
         s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
     if (user == NULL)
         return err_set(e, ERR_PERMISSION_DENIED, "you are no user of this cluster");
+    if (arguments->count > ARGUMENTS_MAX)
+        return err_set(e, ERR_INVALID_ARGUMENT, "a command has at most %d arguments",
+                       (int)ARGUMENTS_MAX);
     if (row->rights == 0 || (user->rights & (row->rights | PD_RIGHT_ADMIN)) != 0)
-        return ERR_OK;
+        return check_command_keys(n, user, name, arguments, e);
     /* if several rights would do, the message names only one */
     uint32_t right = (row->rights & PD_RIGHT_OPERATE) != 0 ? PD_RIGHT_OPERATE : row->rights;
     return err_set(e, ERR_PERMISSION_DENIED,

@@ -2,19 +2,20 @@
  *
  *   client --request--> net --node_access_authorize()--> handler, or PERMISSION_DENIED
  *                               '-- finds the connection's user: at the first request, and when the users change
- *   admin verb --host.call--> node_access_check_command()
+ *   admin verb, console statement --host.call--> node_access_check_command()
  *
  * The node to which a user is connected checks every request before it does or forwards anything, so other nodes do not
  * check what a node sends. access.c says who may call each method and run each command.
  *
- *   may do everything    whoever shows a store's certificate, the console, and whoever connects over loopback without a
- *                        certificate
+ *   may do everything    whoever shows a store's certificate, the console's Unix socket, and whoever connects over
+ *                        loopback without a certificate
  *   sends requests of    a gateway, which checks its clients itself. It cannot act as a store, nor change users and
  *     its clients        certificates
  *   has a user's rights  whoever shows a user's certificate, or has logged in with a password (login.h)
  *   may do nothing       everybody else
  *
- * While there are no users, everybody but a gateway may do everything. */
+ * While there are no users, everybody but a gateway may do everything. One exception applies with and without users: on
+ * the node's port only a client with a certificate or a password gets a console. */
 #pragma once
 
 #include "base/value.h"
@@ -28,8 +29,8 @@ struct node;
  * the users yet; ERR_INVALID_ARGUMENT: the request is malformed, or has a field twice. */
 err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t method,
                             struct bytes body, char *why, size_t size);
-/* Prints who sends an admin request, for example "user:anna 10.0.0.5:1234". With the prefix "admin:" this text
- * becomes the argument `who` of the request's commands. */
+/* Prints who sends an admin or console request, for example "user:anna 10.0.0.5:1234". With the prefix "admin:"
+ * this text becomes the argument `who` of the request's commands. */
 enum { NODE_WHO_MAX = 160 };
 void node_access_describe(const struct env_peer *peer, char ret[NODE_WHO_MAX]);
 
@@ -40,7 +41,7 @@ struct node_sender {
     struct bytes name, address;
 };
 struct node_sender node_access_sender(const struct value *arguments);
-/* Checks whether the sender of a command may run it. */
+/* Checks whether the sender of a command may run it, and may use the keys that its arguments name. */
 err_t node_access_check_command(const struct node *n, const char *name,
                                 const struct value *arguments, struct err *e);
 /* Checks whether stores accept this command from a gateway. They refuse it if it changes who may use the cluster. */
@@ -48,5 +49,7 @@ err_t node_access_check_gateway(const char *name, struct err *e);
 /* For tests: returns true if the table in access.c has the command. Only administrators may run one that is missing
  * there. */
 bool node_access_has_command(const char *name);
+/* For tests: returns the name of command number `i` of that table; NULL: there are no more. */
+const char *node_access_command_name(size_t i);
 /* Returns true if the audit log gets a record when this command is run. */
 bool node_access_is_recorded(const char *name, const struct value *arguments);

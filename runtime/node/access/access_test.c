@@ -34,8 +34,8 @@ static void command_done(struct node_cluster_request *request)
     value_free(request->result);
 }
 
-/* Runs a command as the console does. `words` has its arguments, such as "name=bob right=read". */
-static err_t run_command(struct fixture *f, const char *command, const char *words)
+/* Returns the arguments in `words`, such as "name=bob right=read". The caller frees them with value_put_nil(). */
+static struct value arguments_of(const char *words)
 {
     struct value arguments = { 0 };
     char text[200];
@@ -47,6 +47,13 @@ static err_t run_command(struct fixture *f, const char *command, const char *wor
         *equals = '\0';
         value_put_text(value_set(&arguments, word), equals + 1);
     }
+    return arguments;
+}
+
+/* Runs a command as the console does. */
+static err_t run_command(struct fixture *f, const char *command, const char *words)
+{
+    struct value arguments = arguments_of(words);
     f->done = false;
     f->request = (struct node_cluster_request){ .done = command_done };
     node_cluster_request(f->node, command, &arguments, &f->request);
@@ -115,6 +122,8 @@ static const struct {
     /* may write the keys that begin with a/ */
     { 'p', { "10.0.0.1:5", .has_certificate = true, .name = "prefix" }, 0, false },
     { 'o', { "10.0.0.1:5", .has_certificate = true, .name = "operator" }, 0, false },
+    { 'y', { "10.0.0.1:5", .has_certificate = true, .name = "policy" }, 0, false },
+    { 'u', { "10.0.0.1:5", .has_certificate = true, .name = "auditor" }, 0, false },
     /* these callers have no rights */
     { '1', { "10.0.0.1:5", .has_certificate = true, .name = "stranger" }, 0, false },
     { '2', { "10.0.0.1:5", .has_certificate = true, .name = "" }, 0, false },
@@ -138,10 +147,10 @@ static const struct {
     uint16_t method;
     const char *allowed; /* letters of the callers that may call the method when there are users */
 } methods[] = {
-    { NET_HELLO, "LNSGawrpo12345" },         /* runtime/net answers it */
-    { NET_JOIN, "LNSGawrpo12345" },          /* its handler requires a node's certificate */
-    { NET_JOIN_BY_TOKEN, "LNSGawrpo12345" }, /* its handler checks the token */
-    { NET_LOGIN, "LNSGawrpo12345" },         /* its handler checks the password */
+    { NET_HELLO, "LNSGawrpoyu12345" },         /* runtime/net answers it */
+    { NET_JOIN, "LNSGawrpoyu12345" },          /* its handler requires a node's certificate */
+    { NET_JOIN_BY_TOKEN, "LNSGawrpoyu12345" }, /* its handler checks the token */
+    { NET_LOGIN, "LNSGawrpoyu12345" },         /* its handler checks the password */
     { NET_RAW_PUT, "LNSGawp" },
     { NET_RAW_GET, "LNSGawrp" },
     { NET_RAW_DELETE, "LNSGawp" },
@@ -153,9 +162,9 @@ static const struct {
     { NET_BATCH, "LNSGawp" },
     { NET_HASHED_WRITES, "LNSGa" }, /* runtime/net refuses it from clients */
     { NET_HASHED_SCAN, "LNSGa" },
-    { NET_GET_TSO, "LNSGawrpo" },
-    { NET_GET_NAMESPACE, "LNSGawrpo" },
-    { NET_LIST_NAMESPACES, "LNSGawrpo" },
+    { NET_GET_TSO, "LNSGawrpoyu" },
+    { NET_GET_NAMESPACE, "LNSGawrpoyu" },
+    { NET_LIST_NAMESPACES, "LNSGawrpoyu" },
     { NET_CREATE_NAMESPACE, "LNSGao" },
     { NET_GET_REGION, "LNSGawrp" },
     { NET_STORE_HEARTBEAT, "LNSGa" },
@@ -163,9 +172,9 @@ static const struct {
     { NET_RENEW_CERTIFICATE, "LNSGa" },
     { NET_DRIVER_ASK, "LNSGa" },
     { NET_EVENTUAL_WRITES, "LNSa" },
-    { NET_ADMIN, "LNSawrpo" }, /* the commands of a verb are checked one by one */
-    { NET_CONSOLE_EVAL, "LNSa" },
-    { NET_CONSOLE_COMPLETE, "LNSa" },
+    { NET_ADMIN, "LNSawrpoyu" }, /* the commands of a verb are checked one by one */
+    { NET_CONSOLE_EVAL, "Nao" },
+    { NET_CONSOLE_COMPLETE, "Nao" },
     { NET_APPEND_ASSERTION, "LNSGaw" }, /* needs the right to the whole namespace */
     { NET_QUERY_ASSERTIONS, "LNSGawr" },
     { NET_BACKUP_BEGIN, "LNSGa" },
@@ -235,9 +244,24 @@ static void make_users(struct fixture *f)
     CHECK_EQ(run_command(f, "user.grant", "name=prefix right=write namespace=default prefix=a/"),
              ERR_OK);
     CHECK_EQ(run_command(f, "user.grant", "name=operator right=operate"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.create", "name=policy"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=policy right=policy"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.create", "name=auditor"), ERR_OK);
+    CHECK_EQ(run_command(f, "user.grant", "name=auditor right=audit"), ERR_OK);
 }
 
 /* ---- Tests -------------------------------------------------------------------------------- */
+
+/* Without users, a console needs a client's certificate, and callers with a gateway's certificate may send what 'G'
+ * may. Everything else is allowed. `m`: index in `methods`. */
+static bool is_allowed_without_users(size_t m, const struct net_caller *caller)
+{
+    if (caller->peer->is_gateway)
+        return strchr(methods[m].allowed, 'G') != NULL;
+    if (methods[m].method == NET_CONSOLE_EVAL || methods[m].method == NET_CONSOLE_COMPLETE)
+        return caller->peer->has_certificate && caller->store == 0;
+    return true;
+}
 
 TEST(access_of_every_method_for_every_caller)
 {
@@ -249,12 +273,8 @@ TEST(access_of_every_method_for_every_caller)
         for (size_t m = 0; m < sizeof methods / sizeof *methods; m++)
             for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
                 struct net_caller caller = caller_of(callers[i].letter);
-                /* Without users, callers with a gateway's certificate may send what 'G' may. All others may send
-                 * everything. */
-                bool is_gateway = callers[i].peer.is_gateway && !with_users;
-                bool want =
-                    (!with_users && !is_gateway) ||
-                    strchr(methods[m].allowed, is_gateway ? 'G' : callers[i].letter) != NULL;
+                bool want = with_users ? strchr(methods[m].allowed, callers[i].letter) != NULL
+                                       : is_allowed_without_users(m, &caller);
                 make_request(methods[m].method, &body);
                 err_t rc = authorize(f, &caller, methods[m].method, buf_bytes(&body));
                 if ((rc == ERR_OK) != want || (rc != ERR_OK && rc != ERR_PERMISSION_DENIED))
@@ -514,7 +534,7 @@ TEST(access_users_known_at_a_start_after_a_recovery_or_an_upgrade)
     memcpy(&ident, &own, sizeof ident); /* removes const: the test changes the version */
     make_users(f);
     CHECK_OK(node_pd_client_save_stores(f->node->pd_client, &e), e); /* as a recovery does */
-    CHECK_EQ(users_after_start(f), 5);
+    CHECK_EQ(users_after_start(f), 7);
     /* as after an upgrade: the file has no list of users */
     CHECK_OK(env_write_file(f->options.env, "/store/STORES", BYTES(""), &e), e);
     CHECK_EQ(users_after_start(f), -1);
@@ -684,11 +704,121 @@ TEST(access_to_commands_depends_on_the_sender)
     CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "region.split"), ERR_OK);
     CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "user.grant"),
              ERR_PERMISSION_DENIED);
-    CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "kv.get"), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command(f, "admin:user:operator 10.0.0.1:5", "new.command"),
              ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command(f, "admin:user:admin 10.0.0.1:5", "new.command"), ERR_OK);
     CHECK_EQ(check_command(f, "console:uid 0", "audit.add"), ERR_UNIMPLEMENTED);
+    fixture_free(f);
+}
+
+/* The letters of the users in `callers` who may run each command. Commands for keys are for the keys that begin with
+ * "a/" in the namespace "default". */
+static const struct {
+    const char *name, *allowed;
+} commands[] = {
+    { "status", "awrpoyu" },       { "metrics", "awrpoyu" },      { "namespace.list", "awrpoyu" },
+    { "store.list", "awrpoyu" },   { "policy.list", "awrpoyu" },  { "tso", "awrpoyu" },
+    { "region.here", "aoy" },      { "region.list", "aoy" },      { "region.show", "aoy" },
+    { "region.at", "aoy" },        { "region.check", "aoy" },     { "catalog.show", "aoy" },
+    { "policy.decisions", "aoy" }, { "plan.last", "aoy" },        { "cluster.overview", "aoy" },
+    { "cluster.heat", "aoy" },     { "policy.export", "ay" },     { "policy.reload", "ay" },
+    { "config.show", "ao" },       { "config.set", "ao" },        { "log.level", "ao" },
+    { "log.tail", "ao" },          { "net.cut", "ao" },           { "namespace.create", "ao" },
+    { "namespace.alter", "ao" },   { "assertion.reindex", "ao" }, { "store.drain", "ao" },
+    { "store.serve", "ao" },       { "store.remove", "ao" },      { "region.split", "ao" },
+    { "region.merge", "ao" },      { "region.move", "ao" },       { "region.cancel", "ao" },
+    { "region.transfer", "ao" },   { "cluster.finalize", "ao" },  { "recover.inspect", "ao" },
+    { "recover.plan", "ao" },      { "recover.commit", "ao" },    { "recover.drop", "ao" },
+    { "recover.restart", "ao" },   { "audit.list", "au" },        { "audit.verify", "au" },
+    { "user.list", "a" },          { "user.export", "a" },        { "user.import", "a" },
+    { "user.create", "a" },        { "user.remove", "a" },        { "user.grant", "a" },
+    { "user.revoke", "a" },        { "user.password", "a" },      { "cert.revoke", "a" },
+    { "cert.unrevoke", "a" },      { "cert.revoked", "a" },       { "kv.get", "awrp" },
+    { "kv.scan", "awrp" },         { "cas.get", "awrp" },         { "cas.scan", "awrp" },
+    { "assertion.query", "awr" },  { "assertion.show", "awr" },   { "assertion.append", "aw" },
+};
+
+/* Checks whether the caller with this letter may run a command with the arguments `words`. */
+static err_t check_command_of(struct fixture *f, char letter, const char *name, const char *words)
+{
+    struct value arguments = arguments_of(words);
+    struct err e = { 0 };
+    char who[NODE_WHO_MAX], sent_by[NODE_WHO_MAX + 8];
+    node_access_describe(caller_of(letter).peer, who);
+    snprintf(sent_by, sizeof sent_by, "admin:%s", who);
+    value_put_text(value_set(&arguments, "who"), sent_by);
+    err_t rc = node_access_check_command(f->node, name, &arguments, &e);
+    value_put_nil(&arguments);
+    return rc;
+}
+
+TEST(access_of_every_command_for_every_right)
+{
+    struct fixture *f = fixture_new();
+    const size_t count = sizeof commands / sizeof *commands;
+    const char *name;
+    size_t declared = 0;
+    make_users(f);
+    for (; (name = node_access_command_name(declared)) != NULL; declared++) {
+        size_t c = 0;
+        while (c < count && strcmp(commands[c].name, name) != 0)
+            c++;
+        if (c == count)
+            fail_msg("the command %s is not in the table of this test", name);
+        for (const char *letter = "awrpoyu123"; *letter != '\0'; letter++) {
+            err_t rc =
+                check_command_of(f, *letter, name, "namespace=default key=a/1 from=a/ to=a0");
+            if (rc !=
+                (strchr(commands[c].allowed, *letter) != NULL ? ERR_OK : ERR_PERMISSION_DENIED))
+                fail_msg("%s of caller %c: %s", name, *letter, err_name(rc));
+        }
+    }
+    CHECK_EQ(declared, count);
+    fixture_free(f);
+}
+
+TEST(access_to_keys_in_a_console_needs_their_grants)
+{
+    struct fixture *f = fixture_new();
+    make_users(f);
+    CHECK_EQ(run_command(f, "namespace.create", "name=other"), ERR_OK);
+    CHECK_EQ(run_command(f, "namespace.create", "name=assertions mode=assertion"), ERR_OK);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1"), ERR_OK);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=b from=a/1"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1 namespace=other"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.get", "key=a/1 namespace=none"), ERR_NOT_FOUND);
+    /* scans that begin before the prefix, end after it, or have no end */
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "key=a/1 to=a0"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to=b"), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to="), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "kv.scan", ""), ERR_OK);
+    /* without the argument `namespace`, assertions are not in "default" */
+    CHECK_EQ(check_command_of(f, 'w', "assertion.query", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "assertion.show", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'w', "assertion.append", ""), ERR_PERMISSION_DENIED);
+    CHECK_EQ(check_command_of(f, 'r', "assertion.query", ""), ERR_OK);
+    fixture_free(f);
+}
+
+/* A console can send a command with arguments that it does not use. They must not hide the others. */
+TEST(audit_log_shows_every_argument_of_a_long_command)
+{
+    struct fixture *f = fixture_new();
+    struct value arguments = { 0 };
+    struct buf line = { 0 };
+    char padding[1000];
+    memset(padding, 'x', sizeof padding);
+    value_put_map(&arguments);
+    value_put_bytes(value_set(&arguments, "a"), bytes_from(padding, sizeof padding));
+    value_put_text(value_set(&arguments, "id"), "3");
+    node_audit_print(BYTES("store.remove"), &arguments, &line);
+    CHECK(line.len <= 512 && memmem(line.data, line.len, " id=3", 5) != NULL);
+    make_users(f);
+    CHECK_EQ(check_command_of(f, 'o', "store.remove",
+                              "a= b= c= d= e= f= g= h= i= j= k= l= m= n= o= id=3"),
+             ERR_INVALID_ARGUMENT);
+    buf_free(&line);
+    value_put_nil(&arguments);
     fixture_free(f);
 }
 

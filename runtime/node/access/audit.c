@@ -13,9 +13,10 @@
 #define FAILED_NS UINT64_C(300000000000)
 #define RETRY_NS  UINT64_C(1000000000) /* pause before a record is sent again */
 enum {
-    WAITING_MAX = 1000, /* records in the queue */
-    FAILED_MAX = 10,    /* refused and failed commands that are recorded without a pause */
-    TEXT_MAX = 600,     /* bytes of a command, or of its result, in a record */
+    WAITING_MAX = 1000,  /* records in the queue */
+    FAILED_MAX = 10,     /* refused and failed commands that are recorded without a pause */
+    TEXT_MAX = 600,      /* bytes of a command, or of its result, in a record */
+    ARGUMENTS_MAX = 480, /* bytes of a command's arguments; the PD leader saves 512 with its name */
 };
 
 struct record {
@@ -169,9 +170,10 @@ static void record_command(struct node_audit *a, struct bytes who, struct bytes 
     log_and_queue(a, who, from, what, result);
 }
 
-void node_audit_print(struct bytes command, const struct value *arguments, struct buf *out)
+/* Appends the arguments as " name=value", each with at most `max` bytes. */
+static void print_arguments(const struct value *arguments, size_t max, struct buf *out)
 {
-    err_t rc = buf_append(out, command);
+    err_t rc = ERR_OK;
     for (size_t i = 0; arguments != NULL && arguments->kind == VALUE_MAP && i < arguments->count;
          i++) {
         const struct value *v = &arguments->items[i];
@@ -181,6 +183,7 @@ void node_audit_print(struct bytes command, const struct value *arguments, struc
             bytes_equal(key, BYTES(NODE_AUDIT_SECRETS)) || v->kind == VALUE_NIL ||
             (v->kind == VALUE_BYTES && v->bytes.len == 0))
             continue;
+        size_t start = out->len;
         if (rc == ERR_OK)
             rc = buf_append(out, BYTES(" "));
         if (rc == ERR_OK)
@@ -190,9 +193,24 @@ void node_audit_print(struct bytes command, const struct value *arguments, struc
         if (rc == ERR_OK)
             rc = v->kind == VALUE_BYTES ? buf_append(out, buf_bytes(&v->bytes))
                                         : value_to_json(v, /* pretty */ false, out);
+        if (out->len - start > max)
+            out->len = start + max;
     }
     if (rc != ERR_OK)
         abort(); /* no memory for a copy of the arguments, whose size is limited */
+}
+
+void node_audit_print(struct bytes command, const struct value *arguments, struct buf *out)
+{
+    if (buf_append(out, command) != ERR_OK)
+        abort(); /* no memory for a name */
+    size_t start = out->len;
+    print_arguments(arguments, SIZE_MAX, out);
+    if (out->len - start <= ARGUMENTS_MAX)
+        return;
+    /* each argument gets an equal share, so that a long one cannot push the others out of the record */
+    out->len = start;
+    print_arguments(arguments, ARGUMENTS_MAX / arguments->count, out);
 }
 
 void node_audit_command(struct node_audit *a, const char *name, const struct value *arguments,
@@ -211,6 +229,9 @@ static const char *command_of(uint16_t method)
     switch (method) {
     case NET_CREATE_NAMESPACE:
         return "namespace.create";
+    case NET_CONSOLE_EVAL:
+    case NET_CONSOLE_COMPLETE:
+        return "console";
     case NET_BACKUP_BEGIN:
     case NET_BACKUP_READ:
     case NET_BACKUP_END:

@@ -96,6 +96,10 @@ static void net_cut(struct node *n, const struct value *arguments, struct script
                           NULL);
         return;
     }
+    if (list != NULL && list->kind != VALUE_LIST) {
+        script_call_reply(call, ERR_INVALID_ARGUMENT, "stores must be a list of store ids", NULL);
+        return;
+    }
     for (size_t i = 0; list != NULL && i < list->count && count < NODE_PARTITION_MAX; i++)
         if (list->items[i].kind == VALUE_U64)
             stores[count++] = list->items[i].u64;
