@@ -36,6 +36,9 @@ grep -q 'users and revoked certificates' "$gate_dir/said" || die "no warning abo
 "$flotilla" recover --lost 2,3 --yes "$number" >/dev/null 2>"$gate_dir/said" || die "not recovered: $(cat "$gate_dir/said")"
 gate_read before
 gate_until 'no region lacks anything' gate_is_healthy
+audit_has() { "$flotilla" audit list -o raw | grep -P "$1"; }
+gate_until 'the audit log has the recovery, and its sender' audit_has '\tlocal\t.*\trecover lost=\[2,3\] regions=\[1,\d+\]\t'
+"$flotilla" audit verify >/dev/null || die 'the audit log is damaged'
 
 # A store that was given up is refused when it starts again.
 cluster_start 2

@@ -791,6 +791,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->state = NODE_SERVING;
     node_pd_client_start(n->pd_client);
     node_enroll_start(n->enroll);
+    node_recovery_record(n);
     n->loop_delay_due = env_now(n->env) + LOOP_DELAY_NS;
     env_timer_start(n->env, &n->publish_timer, 0);
     env_timer_start(n->env, &n->loop_delay_timer, LOOP_DELAY_NS);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "access/audit.h"
 #include "base/container.h"
 #include "base/hex.h"
 #include "node_int.h"
@@ -204,17 +205,20 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
 
 /* ---- The plan ----------------------------------------------------------------------------- */
 
-/* One line of the plan: a lost store, or a region whose only replica will be on this store. */
+/* One line of the plan: a lost store, a region whose only replica will be on this store, or who has ordered the
+ * recovery. The fields of the other two are zero. */
 struct line {
-    uint64_t lost; /* id of a lost store; 0: the line is about a region */
+    uint64_t lost; /* id of a lost store */
     struct region_sole sole;
     struct buf start, end; /* memory of the keys in `sole` */
+    struct buf sender;     /* the argument `who` of recover.restart */
 };
 
 static void line_free(struct line *l)
 {
     buf_free(&l->start);
     buf_free(&l->end);
+    buf_free(&l->sender);
 }
 
 /* Reads a key in hex digits. Sets `*none` if the text is "-": the empty start key, or no end key. */
@@ -224,7 +228,8 @@ static bool read_key(const char *text, struct buf *ret, bool *none)
     return *none || (hex_decode(BYTES(text), ret) == ERR_OK && ret->len <= REGION_KEY_MAX);
 }
 
-/* Reads "lost STORE", or "region ID peer ID last INDEX epoch CONF_VER VERSION keys START END". */
+/* Reads "lost STORE", "by SENDER", or "region ID peer ID last INDEX epoch CONF_VER VERSION keys START END". SENDER
+ * is in hex digits, like the keys. */
 static bool read_line(const char *text, struct line *ret)
 {
     char *start = malloc(strlen(text) + 1), *end = malloc(strlen(text) + 1);
@@ -234,6 +239,9 @@ static bool read_line(const char *text, struct line *ret)
     if (start == NULL || end == NULL)
         abort(); /* no memory for a line of text */
     bool good = sscanf(text, "lost %" SCNu64, &ret->lost) == 1 && ret->lost != 0;
+    if (!good)
+        good =
+            sscanf(text, "by %s", start) == 1 && hex_decode(BYTES(start), &ret->sender) == ERR_OK;
     if (!good)
         good = sscanf(text,
                       "region %" SCNu64 " peer %" SCNu64 " last %" SCNu64 " epoch %" SCNu64
@@ -348,15 +356,24 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
         reply(call, rc, &e);
 }
 
+/* Ends the plan with the sender of a command, for node_recovery_record(). */
+static void append_sender(struct buf *plan, const struct value *arguments)
+{
+    if (buf_append(plan, BYTES("by ")) != ERR_OK ||
+        hex_encode(value_get_bytes(arguments, "who", BYTES("console")), plan) != ERR_OK ||
+        buf_append(plan, BYTES("\n")) != ERR_OK)
+        abort(); /* no memory for a line of text */
+}
+
 void node_recovery_restart(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct err e = { 0 };
-    (void)arguments;
     if (n->recovery.len == 0) {
         reply(call, err_set(&e, ERR_FAILED_PRECONDITION, "this node has no plan to recover"), &e);
         return;
     }
     logger_warn(n->log, "this node starts again, to recover regions whose majority is lost");
+    append_sender(&n->recovery, arguments);
     n->recovers = true; /* after the stop, node_recovery_write() saves the plan */
     reply(call, ERR_OK, &e);
     node_stop_gracefully(n);
@@ -415,7 +432,7 @@ static err_t recover_regions(struct node *n, const struct plan *p, struct err *e
     if (wanted == NULL)
         abort();
     for (size_t i = 0; i < p->count; i++)
-        if (p->lines[i].lost == 0)
+        if (p->lines[i].sole.region != 0)
             wanted[count++] = p->lines[i].sole;
     err_t rc = region_make_sole(n->regions, wanted, count, e);
     free(wanted);
@@ -451,9 +468,12 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     struct bytes text = buf_bytes(&file);
     if (rc == ERR_OK && !bytes_starts_with(text, BYTES(file_head)))
         rc = err_set(e, ERR_CORRUPTION, "it is no plan of flotilla recover");
+    if (rc == ERR_OK && /* n->recovery keeps the plan until node_recovery_record() */
+        buf_append(&n->recovery, bytes_from(text.data + strlen(file_head),
+                                            text.len - strlen(file_head))) != ERR_OK)
+        rc = err_set(e, ERR_NOMEM, "no memory for the plan");
     if (rc == ERR_OK)
-        rc = read_plan(bytes_from(text.data + strlen(file_head), text.len - strlen(file_head)),
-                       keep_line, &plan, e);
+        rc = read_plan(buf_bytes(&n->recovery), keep_line, &plan, e);
     if (rc == ERR_OK)
         rc = recover_regions(n, &plan, e);
     if (rc == ERR_OK)
@@ -472,4 +492,41 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     rc = env_remove(n->env, path, e);
     *reopen = rc == ERR_OK;
     return rc == ERR_OK ? env_dir_sync(n->env, n->config.data_dir, e) : rc;
+}
+
+/* ---- The audit record --------------------------------------------------------------------- */
+
+/* What the audit record says about a plan. */
+struct summary {
+    struct value lost, regions; /* lists of ids */
+    struct value sender;
+};
+
+/* Of several senders the last one counts: this node has appended it, while a client may have sent the others. */
+static void add_to_summary(void *user, struct line *l)
+{
+    struct summary *s = user;
+    if (l->lost != 0)
+        value_put_u64(value_add(&s->lost), l->lost);
+    else if (l->sole.region != 0)
+        value_put_u64(value_add(&s->regions), l->sole.region);
+    else
+        value_put_bytes(&s->sender, buf_bytes(&l->sender));
+}
+
+void node_recovery_record(struct node *n)
+{
+    struct summary s = { .lost.kind = VALUE_LIST, .regions.kind = VALUE_LIST };
+    struct value arguments = { .kind = VALUE_MAP };
+    struct err e = { 0 };
+    if (n->recovery.len == 0)
+        return;
+    err_t rc = read_plan(buf_bytes(&n->recovery), add_to_summary, &s, &e);
+    /* `arguments` takes over the values. The lost stores come first, because a long record is cut off. */
+    *value_set(&arguments, "lost") = s.lost;
+    *value_set(&arguments, "regions") = s.regions;
+    *value_set(&arguments, "who") = s.sender;
+    node_audit_command(n->audit, "recover", &arguments, rc, e.msg, /* refused */ false);
+    value_put_nil(&arguments);
+    buf_free(&n->recovery);
 }

@@ -8,6 +8,9 @@
  *                     next start carries out the plan
  *   recover.drop      deletes an old replica of a region that exists no more
  *
+ * The restart drops audit records that wait for a PD leader. So after it the node makes the record "recover", with the
+ * lost stores and the sender of recover.restart.
+ *
  * These commands need no PD leader. The plan also names the lost stores. This node marks them as removed in its list of
  * stores (the file STORES): it refuses them if they come back, and its placement driver treats them as removed. */
 #pragma once
@@ -33,3 +36,5 @@ void node_recovery_write(struct node *n);
 /* Carries out the plan in the file RECOVER, if there is one. Call it after region_store_open(), before the event loop
  * runs. Sets `*reopen` if it has closed the regions and the store: the caller must then open them again. */
 MUST_USE err_t node_recovery_run(struct node *n, bool *reopen, struct err *e);
+/* Makes the audit record of the plan that node_recovery_run() has carried out, if any. Call it when the node serves. */
+void node_recovery_record(struct node *n);
