@@ -107,6 +107,13 @@ static int open_partial(const char *name)
     return error == 0 ? fd : -1;
 }
 
+/* Prints that the file `name` must not be overwritten, and returns the exit code. */
+static int refuse_other_file(struct cli *cli, const char *name)
+{
+    return cli_fail(cli, CLI_USAGE,
+                    "%s exists, and is no backup: choose another name, or remove it", name);
+}
+
 /* Checks that the backup may get this name. Returns CLI_OK, or prints an error and returns the exit code. */
 static int target_check(struct cli *cli, const char *name)
 {
@@ -119,10 +126,7 @@ static int target_check(struct cli *cli, const char *name)
                         "%s exists, and may be one of the backups that this one needs: choose "
                         "another name, or remove it",
                         name);
-    return may_replace(name)
-               ? CLI_OK
-               : cli_fail(cli, CLI_USAGE,
-                          "%s exists, and is no backup: choose another name, or remove it", name);
+    return may_replace(name) ? CLI_OK : refuse_other_file(cli, name);
 }
 
 /* Opens "FILE.partial" or standard output. Call it after catch_interrupts(): otherwise a signal can end the program
@@ -137,6 +141,12 @@ static int target_open(struct cli *cli, struct target *t)
     }
     if (asprintf(&partial, "%s.partial", t->name) < 0)
         abort();
+    /* a backup that was killed may have left this file */
+    if (access(partial, F_OK) == 0 && !may_replace(partial)) {
+        int code = refuse_other_file(cli, partial);
+        free(partial);
+        return code;
+    }
     t->fd = open_partial(partial);
     if (t->fd >= 0) {
         t->partial = partial;
