@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
 # Backs up three real nodes with all kinds of namespaces, and restores them into a single node and into the running
 # cluster. Incomplete and damaged files are refused, an interrupted backup leaves no file, and an interrupted restore
-# does not count as finished.
+# does not count as finished. A backup under writes, splits and a kill -9 is the state of one moment.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
+# shellcheck source=../scripts/chain.sh
+. scripts/chain.sh
+clean_up() { chain_stop; }
 
 case_of 'a cluster with rows of all kinds'
 cluster_run "$tmp" 3 'storage = { ballast_bytes = 0 },'
@@ -20,6 +23,10 @@ run 0 "$f" kv cas gone --expect 0 x
 run 0 "$f" kv delete --cas gone
 until_does "$f" -n carts kv put user:7 pears
 run 0 "$f" -n carts kv put user:7 apples
+run 0 "$f" assert keygen "$tmp/key"
+for i in {1..6}; do until_does "$f" -n facts assert new --key "$tmp/key" "sensor:$i" temperature "2$i"; done
+run 0 "$f" -n facts assert query --predicate temperature -o json
+facts=$out
 "$f" region split k100 >/dev/null 2>&1
 # users may choose names that look like those of unfinished restores
 run 0 "$f" namespace create restoring-orders
@@ -40,6 +47,12 @@ run 0 "$f" backup verify "$tmp/piped"
 echo text >"$tmp/text"
 run 2 "$f" backup create "$tmp/text"
 errs 'is no backup'
+echo text >"$tmp/notes.partial"
+run 2 "$f" backup create "$tmp/notes"
+errs 'notes.partial exists, and is no backup'
+run 0 grep -x text "$tmp/notes.partial"
+head -c 100 "$tmp/all" >"$tmp/notes.partial" # as a backup leaves it that was killed
+run 0 "$f" backup create "$tmp/notes"
 
 case_of 'what is not whole or not a backup'
 head -c -50 "$tmp/all" >"$tmp/cut"
@@ -123,6 +136,24 @@ for name in default events carts; do
 done
 run 0 "$f" -n default-later kv cas other --expect 0 again # the version of the deleted key is kept
 says 3
+
+case_of 'backups under writes, splits and a kill -9'
+chain_start
+# There are two backups, because one that loses a store begins again, with the state after the split.
+chain_backup "$tmp/split" chain_split 13
+before_split=$chain_before
+split_and_kill() {
+    local leader
+    chain_split 15
+    leader=$(cluster_leader) || die 'there is no leader'
+    cluster_kill "$leader"
+    cluster_start "$leader" || die 'the killed node did not start' # or the backup would wait 20 s for it
+}
+chain_backup "$tmp/killed" split_and_kill
+chain_stop
+for name in split killed; do run 0 "$f" restore "$tmp/$name" --namespace chain --as chain-$name; done
+run 0 chain_check chain-split "$before_split"
+run 0 chain_check chain-killed "$chain_before"
 run 0 cluster_stop
 
 case_of 'everything into an empty node'
@@ -148,6 +179,12 @@ errs "lacks \"$unfinished\""
 run 0 "$f" restore "$tmp/all"
 "$f" kv dump | cmp - "$tmp/dump.default" || failed 'the restored keys differ'
 "$f" -n events kv dump | cmp - "$tmp/dump.events" || failed 'the restored hash namespace differs'
+until_does "$f" -n facts assert query --predicate temperature -o json
+is "$facts" # with their ids, signatures and stamps
+run 0 "$f" -n facts assert query sensor:4 -o raw
+says $'temperature\t24'
+run 0 "$f" -n facts assert new --key "$tmp/key" sensor:4 temperature 24 -o raw
+says true # a duplicate
 run 1 "$f" kv cas counter --expect 1 three
 run 0 "$f" kv cas counter --expect 2 three
 run 0 "$f" kv cas gone --expect 0 again

@@ -1,0 +1,14 @@
+-- Writes the numbers 1, 2, 3, ... into the namespace `chain`, each after the one before was acknowledged, until it is
+-- killed. The key of 19 is "03/19": it begins with the number modulo 16, so the next key is usually in another region.
+--
+--   FLOTILLA_LIBRARY=build/release/lib/libflotilla.so luajit scripts/chain-writer.lua ENDPOINTS
+package.path = arg[0]:gsub('scripts/chain%-writer%.lua$', '') .. 'client/lua/?.lua;' .. package.path
+local flotilla = require 'flotilla'
+
+local db = assert(flotilla.open { endpoint = arg[1] })
+local chain = assert(db:namespace 'chain')
+local number = 1
+while true do
+  -- A write that fails is repeated: it has the same value, so it may be applied twice.
+  if chain:put(('%02d/%d'):format(number % 16, number), tostring(number)) then number = number + 1 end
+end
