@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the installation: installs into a temporary prefix, builds examples/c with the installed library (by pkg-config
-# and by CMake), and runs most of them against a node of the same build.
+# and by CMake) and from a clone (by FetchContent), and runs most of them against a node of the same build.
 #
 #   scripts/check-install.sh [BUILD_DIR]     default: build/release; exits with 77 (skipped) if the build has no node
 set -euo pipefail
@@ -63,12 +63,18 @@ for example in agent auditor; do
 done
 cmake -S examples/c -B "$work/cmake" -DCMAKE_PREFIX_PATH="$work/usr" >"$work/cmake.log" &&
     cmake --build "$work/cmake" >>"$work/cmake.log" || fail "the examples do not build with CMake: $(tail -5 "$work/cmake.log")"
+if [ -e .git ] && commit=$(git rev-parse HEAD); then # a clone lacks changes that are not committed
+    sources="GIT_REPOSITORY \"file://$PWD\" GIT_TAG $commit"
+else
+    say "SKIP: this is no git checkout, so FetchContent gets a folder instead of a git URL"
+    sources="SOURCE_DIR \"$PWD\""
+fi
 mkdir "$work/fetch"
 cat >"$work/fetch/CMakeLists.txt" <<CMAKE
 cmake_minimum_required(VERSION 3.24)
 project(app LANGUAGES C)
 include(FetchContent)
-FetchContent_Declare(flotilla SOURCE_DIR "$PWD" OVERRIDE_FIND_PACKAGE)
+FetchContent_Declare(flotilla $sources OVERRIDE_FIND_PACKAGE)
 add_subdirectory("$PWD/examples/c" examples)
 install(TARGETS quickstart)
 CMAKE
@@ -78,7 +84,7 @@ cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel >"$work/
     fail "the examples do not build with FetchContent: $(tail -5 "$work/cmake.log")"
 cmake --install "$work/fetched" --prefix "$work/app" >"$work/cmake.log" && [ -n "$(find "$work/app" -name libflotilla.so.0)" ] ||
     fail "a program that has fetched the library is installed without it"
-say "built by pkg-config, by CMake, and from the sources by FetchContent"
+say "built by pkg-config, by CMake, and by FetchContent from $sources"
 
 program=$work/usr/bin/flotilla
 if [ ! -x "$program" ]; then

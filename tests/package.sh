@@ -2,8 +2,9 @@
 # Makes the Debian packages, and installs, uses and removes them as an administrator would. This machine stays
 # unchanged: the test works on an overlay of its file system, in a network namespace of its own.
 #
-# Then three such overlays become the hosts of a cluster. The test adds a fourth host and a user, restores a backup into
-# another cluster, upgrades all hosts, and removes the fourth one.
+# Then three such overlays become the hosts of a cluster, within five minutes, by commands that the test reads from
+# docs/deploy.md. It adds a fourth host and a user, restores a backup into another cluster, upgrades all hosts, and
+# removes the fourth one.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 skip() {
@@ -41,7 +42,6 @@ says '/etc/flotilla/node.lua'
 run 0 inside stat -c '%U %a' /var/lib/flotilla
 is 'flotilla 700'
 run 0 inside test -f /usr/share/man/man1/flotilla.1
-cp -a "$tmp/new" "$tmp/installed" # the hosts of the cluster below begin with these files
 run 0 as_flotilla flotilla init --config /etc/flotilla/node.lua
 if command -v systemd-analyze >/dev/null; then run 0 inside systemd-analyze verify --man=no /usr/lib/systemd/system/flotilla.service; fi
 
@@ -73,64 +73,107 @@ says 'the data stays'
 run 1 inside test -e /etc/flotilla/node.lua
 run 0 inside test -f /var/lib/flotilla/data/IDENT
 
+case_of 'the commands of docs/deploy.md'
+# read_commands HEADING NAME...: sets the variables NAME... to the lines of the first code block below the heading,
+# without their comments. Exits if the block has more or fewer lines.
+read_commands() {
+    local heading=$1 lines line
+    shift
+    readarray -t lines < <(awk -v heading="## $heading" '$0 == heading { below = 1 }
+        below && /^```/ { if (fences++) exit; next }
+        fences { sub(/ +#.*/, ""); print }' docs/deploy.md)
+    [ ${#lines[@]} = $# ] || die "docs/deploy.md has ${#lines[@]} commands below \"$heading\", but this test runs $#"
+    for line in "${lines[@]}"; do
+        printf -v "$1" %s "$line"
+        shift
+    done
+}
+declare make_package install edit init_with_sudo enable init make_token join make_user show_status
+read_commands 'Install' make_package install edit init_with_sudo enable
+read_commands 'Start a cluster' init make_token join make_user show_status
+# The test cannot run these three, so it does what they do: with cpack above, and in host_new and host_start.
+run 0 test "$make_package" = 'make package'
+run 0 test "$edit" = 'editor /etc/flotilla/node.lua'
+run 0 test "$enable" = 'systemctl enable --now flotilla'
+
 case_of 'three hosts'
-# Each host has its own copy of the installed files and its own address. A bridge connects the hosts. The commands are
-# those of docs/deploy.md.
+# Each host has its own overlay and its own address. A bridge connects the hosts, and nothing else.
 mount -t tmpfs none /run && mkdir /run/netns || exit 2 # where ip netns keeps its names
 ip link add bridge0 type bridge && ip link set bridge0 up || exit 2
 on() { ip netns exec "host$1" chroot "$tmp/host$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
-on_as_flotilla() { on "$1" runuser -u flotilla -- "${@:2}"; }
-host_new() { # N: makes a host with the address 10.88.0.N, which has the installed files
+# shell_on N USER LINE: runs a command of the page in the folder of the config
+shell_on() { on "$1" runuser -u "$2" -- sh -c "cd /etc/flotilla && $3"; }
+host_new() { # N: makes a host with the address 10.0.0.N, and installs the package there
     ip netns add "host$1" && ip link add "port$1" type veth peer name eth0 netns "host$1" &&
-        ip link set "port$1" master bridge0 up && ip -n "host$1" address add "10.88.0.$1/24" dev eth0 &&
+        ip link set "port$1" master bridge0 up && ip -n "host$1" address add "10.0.0.$1/24" dev eth0 &&
         ip -n "host$1" link set eth0 up && ip -n "host$1" link set lo up || exit 2
     mkdir -m 755 "$tmp/host$1" "$tmp/new$1" "$tmp/work$1"
-    mount -t overlay overlay -o "lowerdir=$tmp/installed:/,upperdir=$tmp/new$1,workdir=$tmp/work$1" "$tmp/host$1" &&
+    mount -t overlay overlay -o "lowerdir=/,upperdir=$tmp/new$1,workdir=$tmp/work$1" "$tmp/host$1" &&
         mount --bind /dev "$tmp/host$1/dev" && mount -t proc proc "$tmp/host$1/proc" && mount -t tmpfs none "$tmp/host$1/tmp" || exit 2
-    sed -i "s/address = '127.0.0.1:7700'/address = '10.88.0.$1:7700'/" "$tmp/host$1/etc/flotilla/node.lua"
+    # Hides the lists of Debian's packages: apt would read them for seconds, and all dependencies are installed.
+    mount -t tmpfs none "$tmp/host$1/var/lib/apt/lists" || exit 2
+    cp "$tmp"/packages/*.deb "$tmp/host$1/tmp/"
+    run 0 on "$1" sh -c "cd /tmp && $install"
+    sed -i "s/address = '127.0.0.1:7700'/address = '10.0.0.$1:7700'/" "$tmp/host$1/etc/flotilla/node.lua"
 }
-host_start() {
+host_start() { # N: starts the node with the user and the command of the installed unit, as systemd would
+    local unit=$tmp/host$1/usr/lib/systemd/system/flotilla.service user start
+    user=$(sed -n 's/^User=//p' "$unit")
+    read -ra start < <(sed -n 's/^ExecStart=//p' "$unit")
     # setpriv replaces itself with the node. So $! is the node, and `wait` returns the exit code of the node.
-    ip netns exec "host$1" chroot "$tmp/host$1" setpriv --reuid flotilla --regid flotilla --clear-groups /usr/bin/flotilla start --config /etc/flotilla/node.lua \
+    ip netns exec "host$1" chroot "$tmp/host$1" setpriv --reuid "$user" --regid "$user" --clear-groups "${start[@]}" \
         >"$tmp/ready$1" 2>>"$tmp/log$1" &
     host_pids[$1]=$!
-    until_says "ready: listening on 10.88.0.$1:7700" cat "$tmp/ready$1"
+    until_says "ready: listening on 10.0.0.$1:7700" cat "$tmp/ready$1"
 }
-host_pids=()
-for i in 1 2 3; do host_new $i; done
-run 0 on_as_flotilla 1 flotilla init --config /etc/flotilla/node.lua
+host_join() { # N: makes a host, and adds it to the cluster; sets $store to the number of its store
+    host_new "$1"
+    until_does shell_on 1 flotilla "$make_token"
+    run 0 shell_on "$1" flotilla "${join/TOKEN/$out}"
+    store=$(sed -n 's/^created store \([0-9]*\) .*/\1/p' "$tmp/out")
+    host_start "$1"
+}
+anna() { on 1 flotilla --certs /etc/flotilla/anna -e 10.0.0.1:7700,10.0.0.2:7700,10.0.0.3:7700 "$@"; }
+replicas_of_region_1() { anna region list -o raw | head -1 | cut -f 8; } # such as [1,2,3]
+has_three_replicas() { [[ $(replicas_of_region_1) = *,*,* ]] && anna region check; }
+host_pids=() begun=$SECONDS
+host_new 1
+run 0 shell_on 1 flotilla "$init"
 host_start 1
-for i in 2 3; do
-    until_does on_as_flotilla 1 flotilla cluster token
-    run 0 on_as_flotilla $i flotilla init --config /etc/flotilla/node.lua --join 10.88.0.1:7700 --token "$out"
-    host_start $i
-done
-run 0 on 1 flotilla cert user /root/anna
+host_join 2
+host_join 3
+run 0 shell_on 1 root "$make_user"
+until_does shell_on 1 root "$show_status"
+until_does has_three_replicas
+echo "three hosts are a cluster after $((SECONDS - begun)) s"
+[ $((SECONDS - begun)) -lt 300 ] || failed 'that is five minutes or more'
+
+case_of 'every host serves, and only with TLS'
 for i in 1 2 3; do
-    [ $i = 1 ] || cp -r "$tmp/host1/root/anna" "$tmp/host$i/root/"
-    until_does on $i flotilla --certs /root/anna -e "10.88.0.$i:7700" kv put "from$i" "v$i"
+    cp -r "$tmp/host1/etc/flotilla/anna" "$tmp/host$i/root/"
+    until_does on $i flotilla --certs /root/anna -e "10.0.0.$i:7700" kv put "from$i" "v$i"
+    run 3 on $((i % 3 + 1)) flotilla -e "10.0.0.$i:7700" kv get "from$i"
+    errs 'only with TLS'
 done
-run 3 on 2 flotilla -e 10.88.0.1:7700 kv get from1
-errs 'only with TLS'
 kill -TERM "${host_pids[2]}"
 run 0 wait "${host_pids[2]}"
 host_start 2
 for i in 1 2 3; do
-    until_does on $i flotilla --certs /root/anna -e "10.88.0.$i:7700" kv get "from$((i % 3 + 1))"
+    until_does on $i flotilla --certs /root/anna -e "10.0.0.$i:7700" kv get "from$((i % 3 + 1))"
     is "v$((i % 3 + 1))"
 done
 
 case_of 'a fourth host'
-anna() { on 1 flotilla --certs /root/anna -e 10.88.0.1:7700,10.88.0.2:7700,10.88.0.3:7700 "$@"; }
-host_new 4
-until_does on_as_flotilla 1 flotilla cluster token
-run 0 on_as_flotilla 4 flotilla init --config /etc/flotilla/node.lua --join 10.88.0.1:7700 --token "$out"
-fourth=$(sed -n 's/^created store \([0-9]*\) .*/\1/p' "$tmp/out")
-host_start 4
-until_says 10.88.0.4:7700 anna store list
+third=$store
+host_join 4
+fourth=$store
+until_says 10.0.0.4:7700 anna store list
+# It gets a replica, which its removal must move away again.
+move_to_fourth() { [[ $(replicas_of_region_1) = *[[,]${fourth}[],]* ]] || { anna region move 1 "$third" "$fourth" && false; }; }
+until_does move_to_fourth
 
 case_of 'a user with one prefix'
-shop() { on 1 flotilla --certs /root/shop -e 10.88.0.4:7700 "$@"; }
+shop() { on 1 flotilla --certs /root/shop -e 10.0.0.4:7700 "$@"; }
 run 0 on 1 flotilla cert user /root/shop
 run 0 anna user create anna
 run 0 anna user create shop
@@ -143,11 +186,11 @@ case_of 'a backup, and a restore into another cluster'
 run 0 anna backup create /root/monday.backup
 run 0 anna backup verify /root/monday.backup
 host_new 5
-run 0 on_as_flotilla 5 flotilla init --config /etc/flotilla/node.lua
+run 0 shell_on 5 root "${init_with_sudo/#sudo -u flotilla/runuser -u flotilla --}" # sudo may not be installed
 host_start 5
 cp "$tmp/host1/root/monday.backup" "$tmp/host5/root/"
 run 0 on 5 flotilla cert user /root/anna
-other() { on 5 flotilla --certs /root/anna -e 10.88.0.5:7700 "$@"; }
+other() { on 5 flotilla --certs /root/anna -e 10.0.0.5:7700 "$@"; }
 until_does other kv scan
 run 0 other restore /root/monday.backup
 run 0 other kv get order/1
@@ -163,11 +206,12 @@ run 0 dpkg-deb -Znone -b "$tmp/newer" "$tmp/newer.deb"
 for i in 1 2 3 4; do
     cp "$tmp/newer.deb" "$tmp/host$i/tmp/"
     run 0 on $i dpkg -i /tmp/newer.deb
+    says 'Setting up flotilla (99.0)'
     kill -TERM "${host_pids[i]}" # there is no systemd here that would restart the node
     run 0 wait "${host_pids[i]}"
     host_start $i
     until_does anna region check
-    run 0 grep 10.88.0.$i:7700 "$tmp/host$i/etc/flotilla/node.lua"
+    run 0 grep 10.0.0.$i:7700 "$tmp/host$i/etc/flotilla/node.lua"
 done
 run 0 anna cluster finalize
 run 0 anna kv get order/1
