@@ -3,10 +3,12 @@
 #   - Nodes of the released version are killed while regions are split, merged and moved. This version opens their data.
 #   - The nodes of a running cluster get the new program one by one, in any order. Until the upgrade is finalized, they
 #     can go back to the released program. Clients see no error and no long pause.
+#   - After the upgrade the nodes are restarted one by one. Again clients see no error and no long pause.
 #
 #   scripts/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds commit c9a489a from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
+# FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With CI=true it must be there.
 released=${1:-}
 # shellcheck source=gate.sh
 . "$(dirname "$0")/gate.sh"
@@ -28,9 +30,14 @@ change_regions() {
 
 can_be_read() (gate_read "$1") # a subshell, because gate_read exits on failure and the first tries may fail
 
-# If there is data of released versions beside the project, checks that this version reads it.
-check=$root/../shared/released/check.sh
-[ ! -f "$check" ] || bash "$check" "$current" || die 'this version does not read the data of a released one'
+check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
+if [ -f "$check" ]; then
+    bash "$check" "$current" || die 'this version does not read the data of a released one'
+elif [ "${CI:-}" = true ]; then
+    die "there is no $check, which CI=true requires: set FLOTILLA_SHARED to the folder with released/"
+else
+    echo "SKIP: there is no $check, so the data of released versions is not opened"
+fi
 
 [ -n "$released" ] || build_released
 flotilla=$released
@@ -111,7 +118,13 @@ gate_until 'all regions are healthy' gate_is_healthy
 grep -q 'cluster finalize' "$gate_dir/said" || die "the refusal does not say what to do: $(cat "$gate_dir/said")"
 gate_until 'the upgrade is final' "$flotilla" cluster finalize
 "$flotilla" namespace create spread --mode hash >/dev/null || die 'no new mode after the upgrade'
-for name in upgraded1 upgraded2 taken-back upgraded3 upgraded4 upgraded5; do gate_read $name; done
+
+# The rolling restart. Now all nodes run this version, and regions are merged too.
+for node in "${order[@]}"; do
+    replace "$current" "$node" "restarted$node"
+    gate_until 'all regions are healthy' gate_is_healthy
+done
+for name in upgraded{1..5} taken-back restarted{1..4}; do gate_read "$name"; done
 
 # After the upgrade, the released program must refuse to start on the data directory of a store.
 cluster_kill 1
