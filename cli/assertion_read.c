@@ -223,6 +223,9 @@ struct fetched {
     size_t item_count;
     struct flotilla_assertion_page *pages;
     size_t page_count;
+    /* the requested ids for which no assertion has arrived */
+    struct assertion_id *unknown;
+    size_t unknown_count, unknown_cap;
     /* `missing` of `shards` shards did not answer a request; `missing` 0: all have answered */
     uint32_t shards, missing;
     bool truncated; /* the chain has more than CHAIN_MAX ids; the others are left out */
@@ -390,6 +393,19 @@ static size_t ids_at_once(const struct fetched *c)
     return shards <= LOOKUPS / IDS_AT_ONCE ? IDS_AT_ONCE : LOOKUPS / shards;
 }
 
+/* Prints an error, and then the unknown ids, one a line. Returns the exit code. */
+static int report_unknown(struct cli *cli, const struct fetched *c, bool with_chains)
+{
+    char text[ASSERTION_ID_TEXT];
+    int code = cli_fail(cli, CLI_NO, "%s%zu of %zu assertions are not known here:",
+                        with_chains ? "incomplete: " : "", c->unknown_count, c->count);
+    for (size_t i = 0; i < c->unknown_count; i++) {
+        assertion_id_print(&c->unknown[i], text);
+        fprintf(cli->err, "  %s\n", text);
+    }
+    return code;
+}
+
 /* Fetches and shows the assertions of the ids in `c`, and their chains if requested. Frees the content of `c`. */
 static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
 {
@@ -406,6 +422,8 @@ static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
         requested += n;
         if (code == CLI_OK)
             add_pages(&out, &c, first_new_page, &awaited, with_chains); /* c.count may grow */
+        for (size_t i = 0; i < awaited.count; i++)
+            append_id(&c.unknown, &c.unknown_count, &c.unknown_cap, awaited.ids[i].bytes);
     }
     if (c.item_count > 1)
         qsort(c.items, c.item_count, sizeof *c.items, compare_newest_first);
@@ -420,13 +438,13 @@ static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
                         "incomplete: the chain has more than %d assertions; begin at the id of an "
                         "older one to see the others",
                         CHAIN_MAX);
-    if (code == CLI_OK && c.item_count < c.count)
-        code = cli_fail(cli, CLI_NO, "%s%zu of %zu assertions are not known here",
-                        with_chains ? "incomplete: " : "", c.count - c.item_count, c.count);
+    if (code == CLI_OK && c.unknown_count > 0)
+        code = report_unknown(cli, &c, with_chains);
     for (size_t i = 0; i < c.page_count; i++)
         flotilla_assertion_page_free(&c.pages[i]);
     free(c.pages);
     free(c.items);
+    free(c.unknown);
     free(c.ids);
     return code;
 }
@@ -505,7 +523,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .summary = "an assertion and all that it supersedes",
       .detail =
           "Newest first. It begins with the assertion ID, or with the newest one of SUBJECT and PREDICATE. Exits with\n"
-          "1, and says \"incomplete\", if one that is superseded is not known here.\n",
+          "1, says \"incomplete\" and lists the ids, if some that are superseded are not known here.\n",
       .examples =
           "flotilla assert chain sensor:7 temperature\n"
           "flotilla assert chain 01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de\n",

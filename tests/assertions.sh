@@ -204,6 +204,22 @@ http 200 "http://$address/metrics"
 says 'raft_commit_duration_ms{quantile="0.99"}'
 says 'raft_leader_id{region="1"} 1'
 
+case_of 'a chain crosses subjects and shards, and names the ids that are unknown'
+# statement VERB SUBJECT OBJECT [OPTION...]: runs assert sign or assert new, and prints the id
+statement() { "$f" assert "$1" --key "$tmp/me.key" "$2" owner "${@:3}" -o json | sed -n 's/.*"id": *"\([0-9a-f]*\)".*/\1/p'; }
+oldest=$(statement sign house:1 ann) absent=$(statement sign house:0 zoe) # not submitted yet
+middle=$(statement new house:2 bob --supersedes "$oldest")
+newest=$(statement new house:3 eve --supersedes "$middle,$absent")
+run 1 "$f" assert chain "$newest" -o raw
+[ "$(cut -f1 <<<"$out")" = "$newest"$'\n'"$middle" ] || failed "not the known part of the chain: $out"
+errs 'incomplete: 2 of 4 assertions are not known here'
+[ "$(grep -oE '01[0-9a-f]{64}' "$tmp/err")" = "$absent"$'\n'"$oldest" ] || failed "other ids are named: $(cat "$tmp/err")"
+statement new house:1 ann >/dev/null
+statement new house:0 zoe >/dev/null
+run 0 "$f" assert chain house:3 owner -o raw
+[ "$(cut -f4 <<<"$out" | paste -sd' ')" = 'zoe ann eve bob' ] || failed "not the whole chain, by stamps: $out"
+[ "$(cut -f8 <<<"$out" | sort -u | wc -l)" -gt 1 ] || failed "void: the chain is in one shard: $out"
+
 case_of 'an answer to another question is not shown'
 run 0 "$f" assert new --key "$tmp/me.key" gate:a state closed -o raw
 asked=$(cut -f1 <<<"$out")
