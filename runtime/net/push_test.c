@@ -383,6 +383,42 @@ TEST(net_server_reads_from_stores_that_wait_for_long_responses)
     finish();
 }
 
+/* The requests of this store's clients may wait for the other store, and those of its clients for this one. */
+TEST(net_server_accepts_forwarded_parts_while_clients_have_all_the_room)
+{
+    struct net_limits limits = usual_limits();
+    limits.frame_max = 100000;
+    limits.inflight_bytes_max = 1000000;
+    begin(11, limits);
+    net_server_set_response_size(f->server, LATER, 400000);
+    net_server_set_response_size(f->server, FANS_OUT, 400000);
+    struct peer clients[3], store;
+    struct net_frame frame;
+    for (int i = 0; i < 3; i++) {
+        peer_greet(&clients[i], f);
+        peer_request(&clients[i], FANS_OUT, 2, BYTES("x"));
+    }
+    run_seconds(1);
+    CHECK_EQ(f->held_count, 2); /* the third client waits */
+    greet_as_store(&store, 9);
+    for (uint64_t id = 1; id <= 4; id++)
+        peer_request(&store, FANS_OUT, id, BYTES("x"));
+    peer_request(&store, LATER, 5, BYTES("x"));
+    WAIT(peer_frame(&store, &frame));
+    CHECK_EQ(frame.request_id, 5); /* only the other method is refused */
+    CHECK_EQ(status_of(&frame).code, ERR_SERVER_IS_BUSY);
+    CHECK_EQ(f->held_count, 2 + 4);
+    /* The parts take no room: the third client starts when one of the first two has its response. */
+    net_call_reply_bytes(f->held[0], BYTES("x"));
+    f->held[0] = f->held[--f->held_count];
+    run_seconds(1);
+    CHECK_EQ(f->held_count, 2 + 4);
+    for (int i = 0; i < 3; i++)
+        peer_end(&clients[i]);
+    peer_end(&store);
+    finish();
+}
+
 /* Frames between stores do not depend on the limits for clients. */
 TEST(net_server_accepts_full_size_frames_from_stores)
 {

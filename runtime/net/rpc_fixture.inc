@@ -10,13 +10,14 @@
 
 /* Methods of the server, and the limit of calls in fixture.held. ECHO answers with the request's body. LATER does the
  * same, but only in answer_held(). BIG answers with as many bytes as requested. INSIDE is ECHO as an internal method.
- * SECRET is LATER for a request with a password. */
+ * SECRET is LATER for a request with a password, FANS_OUT is LATER with net_handler.fans_out. */
 enum {
     ECHO = 0x7001,
     LATER = 0x7002,
     BIG = 0x7003,
     INSIDE = 0x7004,
     SECRET = 0x7005,
+    FANS_OUT = 0x7006,
     HELD_MAX = 4096
 };
 enum { NO_STATUS = 99 }; /* see status_of() */
@@ -150,7 +151,7 @@ static struct net_limits usual_limits(void)
 static void fixture_open_admitting(struct fixture *f, struct net_limits limits, const char *address,
                                    bool (*admit)(void *user, const struct env_peer *peer))
 {
-    static struct net_handler handlers[5];
+    static struct net_handler handlers[6];
     *f = (struct fixture){ 0 };
     handlers[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = f };
     handlers[1] =
@@ -162,11 +163,14 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     handlers[4] = (struct net_handler){
         .method = SECRET, .name = "Secret", .handle = hold_call, .user = f, .secret = true
     };
+    handlers[5] = (struct net_handler){
+        .method = FANS_OUT, .name = "FansOut", .handle = hold_call, .user = f, .fans_out = true
+    };
     struct net_server_config config = {
         .address = address,
         .limits = limits,
         .handlers = handlers,
-        .handler_count = 5,
+        .handler_count = 6,
         .cluster_id = bytes_from(cluster_ours, 16),
         .node_id = 7,
         .identity = "flotilla/test",
