@@ -134,7 +134,8 @@ static void put_result(struct buf *out, const struct append_item *item, err_t rc
     const char *text =
         item->fault != ASSERTION_NONE ? assertion_fault_text(item->fault) : error_text(rc);
     buf_clear(scratch);
-    node_put_status(scratch, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text), 0);
+    node_put_status(scratch, 1, rc, rc == ERR_OK ? (struct bytes){ 0 } : BYTES(text),
+                    assertions_backoff_ms(rc));
     if (item->has_id)
         pb_append_bytes(scratch, 2, bytes_from(item->id.bytes, sizeof item->id.bytes));
     pb_append_u64(scratch, 3, item->stamp);

@@ -40,14 +40,19 @@ void assertions_reply(struct assertions_op *op, err_t rc, struct buf *reply)
         node_call_reply(&op->call, rc, reply);
 }
 
+uint32_t assertions_backoff_ms(err_t rc)
+{
+    return fan_out_may_repeat(rc) ? NODE_LOST_MS : 0;
+}
+
 void assertions_fail(struct assertions_op *op, err_t rc, const char *why)
 {
     struct buf reply = { 0 };
     if (op->answer == NULL) {
-        node_call_fail(&op->call, rc, why, 0);
+        node_call_fail(&op->call, rc, why, assertions_backoff_ms(rc));
         return;
     }
-    node_put_status(&reply, 1, rc, BYTES(why), 0);
+    node_put_status(&reply, 1, rc, BYTES(why), assertions_backoff_ms(rc));
     answer_here(op, rc, buf_bytes(&reply));
     buf_free(&reply);
 }
@@ -296,6 +301,7 @@ void node_assertions_free(struct node_assertions *a)
     for (size_t i = 0; i < a->ingested_count; i++)
         free(a->ingested[i].counts);
     free(a->ingested);
+    silent_shards_free(&a->silent);
     free(a);
 }
 

@@ -6,6 +6,7 @@
 #include "buckets/cores.h"
 #include "buckets/sharding.h"
 #include "buckets/fan_out.h"
+#include "silent_shards.h"
 
 /* How many assertions of a namespace this store has accepted as leader, by shard. */
 struct ingested {
@@ -26,6 +27,8 @@ struct node_assertions {
     /* For the limit on unchecked records (append.c). `unchecked`: how many there are now. `check_ns`: mean
      * time between the ends of two checks. `last_check`: when the last job with checks has ended. */
     uint64_t unchecked, check_ns, last_check;
+    struct silent_shards silent;
+    uint32_t patient_queries; /* number of queries that may wait for silent shards (query.c) */
 };
 
 /* What append and query requests have in common. */
@@ -43,6 +46,8 @@ struct assertions_op {
 };
 /* Sends an encoded response whose status is `rc`. */
 void assertions_reply(struct assertions_op *op, err_t rc, struct buf *reply);
+/* Returns how long a client should wait before it repeats what has failed with `rc`; 0: a pause does not help. */
+uint32_t assertions_backoff_ms(err_t rc);
 /* Answers the request with an error that has the text `why`. */
 void assertions_fail(struct assertions_op *op, err_t rc, const char *why);
 /* Removes the operation from the owner's list and frees what its fields own, but not the operation itself. */

@@ -180,6 +180,23 @@ static void read_pages(struct fixture *f)
            FLOTILLA_INVALID_ARGUMENT);
 }
 
+static void query_with_nul(struct fixture *f)
+{
+    const struct flotilla_assertion_filter queries[] = {
+        { .subject = flotilla_bytes("many\0", 5) },
+        { .predicate = flotilla_bytes("i\0s", 3) },
+        { .subject = FLOTILLA_TEXT("many"), .predicate = flotilla_bytes("\0", 1) },
+    };
+    struct flotilla_assertion_page page;
+    for (size_t i = 0; i < sizeof queries / sizeof *queries; i++) {
+        EXPECT(flotilla_assertion_query(f->db, f->ns, &queries[i], &page, &f->error) ==
+               FLOTILLA_INVALID_ARGUMENT);
+        EXPECT(strstr(f->error.message, i == 0 ? "subject has a NUL" : "predicate has a NUL") !=
+               NULL);
+        flotilla_assertion_page_free(&page);
+    }
+}
+
 /* A record that is repeated within one request leaves orphans: index rows of a duplicate. A query with a small limit
  * skips them. */
 static void read_past_orphans(struct fixture *f)
@@ -265,6 +282,7 @@ static void *client_run(void *arg)
         append_many(f);
         append_bad_records(f);
         read_pages(f);
+        query_with_nul(f);
         read_at_a_stamp(f);
         read_by_id(f);
         read_past_orphans(f);

@@ -6,6 +6,10 @@
  * where such a page ends, because later results may be missing. The response names the shards that did not answer in
  * time; their assertions are missing too.
  *
+ * The server reserves memory for the page of each client's query. Queries that wait for silent shards (silent_shards.h)
+ * may have only half of the server's memory, or all other requests would wait for them. Further queries do not wait:
+ * they count these shards as missing at once.
+ *
  * Field numbers. QueryAssertionsRequest: context 1, namespace_id 2, ids 3, subject 4, predicate 5, oldest_first 6,
  * limit 7, from 8, after 9, first_shard 10, end_shard 11. QueryAssertionsResponse: status 1,
  * assertions 2 { record 1, hlc 2, shard 3 }, more 3, next 4, shards 5, missing 6, hlc 7. */
@@ -25,6 +29,8 @@ enum {
     LIMIT_DEFAULT = 100 /* assertions in a page if the query has no limit */
 };
 enum { CURSOR = 8 + ASSERTION_ID_SIZE }; /* bytes of a cursor: a stamp and an id */
+/* The outcome of a silent shard that is left out. It is not UNAVAILABLE, with which fan_out.c would try again. */
+#define NOT_ASKED ERR_RESOURCE_EXHAUSTED
 
 struct query {
     struct assertions_op base;
@@ -32,6 +38,8 @@ struct query {
     struct assertion_id *ids;
     uint64_t hlc;           /* the client's stamp; not used */
     struct found_page page; /* what was found so far */
+    struct env_timer tick;  /* runs while a client's query waits */
+    bool is_patient;        /* it may wait for silent shards, and is counted in `patient_queries` */
 };
 
 static struct query *query_of(struct fan_out *s)
@@ -41,6 +49,8 @@ static struct query *query_of(struct fan_out *s)
 
 static void query_free(struct query *q)
 {
+    env_timer_stop(q->base.owner->node->env, &q->tick);
+    q->base.owner->patient_queries -= q->is_patient;
     assertions_op_end(&q->base);
     assertions_found_free(&q->page);
     free(q->ids);
@@ -112,6 +122,11 @@ static err_t read_request(struct query *q, struct err *e)
     return rc;
 }
 
+static bool has_nul(struct bytes text)
+{
+    return text.len > 0 && memchr(text.data, 0, text.len) != NULL;
+}
+
 /* Chooses the index to search, and the shards that may have results. All assertions about a subject are in one shard,
  * unless the namespace has a shard function. */
 static err_t choose_index_and_shards(struct query *q, struct err *e)
@@ -121,6 +136,10 @@ static err_t choose_index_and_shards(struct query *q, struct err *e)
     if (r->text.len > ASSERTION_SUBJECT_MAX || r->predicate.len > ASSERTION_PREDICATE_MAX)
         return err_set(e, ERR_TOO_LARGE, "a subject has at most %d bytes, a predicate at most %d",
                        ASSERTION_SUBJECT_MAX, ASSERTION_PREDICATE_MAX);
+    if (has_nul(r->text) || has_nul(r->predicate))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the %s has a NUL byte, which no assertion can have: remove it",
+                       has_nul(r->text) ? "subject" : "predicate");
     if (r->ids == NULL && r->text.len == 0 && r->predicate.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the query needs ids, a subject or a predicate");
     if (r->limit == 0)
@@ -228,7 +247,8 @@ static void send_response(struct fan_out *s)
     if (error != ERR_OK && (answered == 0 || s->local_only)) {
         /* Not UNDETERMINED, with which a lost call ends: it would tell the client that something may have been
          * written. */
-        assertions_fail(&q->base, fan_out_may_repeat(error) ? ERR_UNAVAILABLE : error,
+        bool may_repeat = fan_out_may_repeat(error) || error == NOT_ASKED;
+        assertions_fail(&q->base, may_repeat ? ERR_UNAVAILABLE : error,
                         "none of the leaders of the queried shards has answered");
     } else {
         node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
@@ -307,8 +327,12 @@ static void cut_page(struct query *q)
 
 static void settle_part(const struct fan_out_part *part)
 {
-    for (uint32_t i = 0; i < part->count; i++)
-        fan_out_settle(part->owner, part->items[i]);
+    struct fan_out *s = part->owner;
+    for (uint32_t i = 0; i < part->count; i++) {
+        fan_out_settle(s, part->items[i]);
+        silent_shards_note_answer(&query_of(s)->base.owner->silent, s->ns,
+                                  bucket_of(s, part->items[i]));
+    }
 }
 
 static void refuse_part(const struct fan_out_part *part, err_t rc)
@@ -448,6 +472,60 @@ static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
                                               .suffices = has_all_ids,
                                               .ended = send_response };
 
+/* ---- Silent shards ------------------------------------------------------------------------ */
+
+/* Returns true if the query may wait for silent shards. If it is not counted as patient yet, it is from now on. */
+static bool become_patient(struct query *q)
+{
+    struct node_assertions *a = q->base.owner;
+    uint64_t pages = config_divide_memory(&a->node->config).requests / q->reading.bytes_max;
+    /* one query always waits, so that the node notices when the shard answers again */
+    if (!q->is_patient && (a->patient_queries == 0 || a->patient_queries < pages / 2)) {
+        q->is_patient = true;
+        a->patient_queries++;
+    }
+    return q->is_patient;
+}
+
+/* Returns true if the shard of an item is silent, and the query may not wait for it. */
+static bool must_give_up(struct query *q, uint32_t item, uint64_t now)
+{
+    struct fan_out *s = &q->base.fan_out;
+    return silent_shards_contain(&q->base.owner->silent, s->ns, bucket_of(s, item), now) &&
+           !become_patient(q);
+}
+
+/* Notes the shards for which the query still waits. If it must give one up, ends the query with what it has found. */
+static void tick_fired(struct env_timer *timer)
+{
+    struct query *q = container_of(timer, struct query, tick);
+    struct fan_out *s = &q->base.fan_out;
+    uint64_t now = env_now(s->node->env);
+    bool gives_up = false;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (!fan_out_may_repeat(fan_out_outcome(s, i)))
+            continue;
+        silent_shards_note_waiting(&q->base.owner->silent, s->ns, s->buckets, bucket_of(s, i), now);
+        gives_up = gives_up || must_give_up(q, i, now);
+    }
+    if (gives_up)
+        fan_out_stop(s); /* may free the query */
+    else
+        env_timer_start(s->node->env, &q->tick, SILENT_SHARDS_TICK_NS);
+}
+
+/* Leaves out the shards that are silent now, unless the query may wait for them, and watches the others. */
+static void avoid_silent_shards(struct query *q)
+{
+    struct fan_out *s = &q->base.fan_out;
+    uint64_t now = env_now(s->node->env);
+    for (uint32_t i = 0; i < s->count; i++)
+        if (must_give_up(q, i, now))
+            fan_out_refuse(s, i, NOT_ASKED);
+    q->tick.fire = tick_fired;
+    env_timer_start(s->node->env, &q->tick, SILENT_SHARDS_TICK_NS);
+}
+
 /* ---- The operation ------------------------------------------------------------------------ */
 
 struct assertions_op *assertions_query_new(void)
@@ -474,5 +552,8 @@ void assertions_query(struct assertions_op *base)
         return;
     }
     fan_out_init(&base->fan_out);
+    if (base->answer == NULL &&
+        !base->fan_out.local_only) /* only a client's RPC has reserved memory */
+        avoid_silent_shards(q);
     fan_out_begin(&base->fan_out);
 }
