@@ -18,38 +18,6 @@
 
 #include "assertions_fixture.inc"
 
-struct appended {
-    err_t rc; /* ERR_UNAVAILABLE: no response */
-    uint64_t stamp;
-    bool duplicate; /* the assertion was already stored */
-};
-
-/* Submits an assertion to one node. `seen`: newest stamp that the author has read; 0: none. */
-static struct appended append(struct sim_cluster *c, unsigned node, const struct buf *record,
-                              uint64_t seen, uint64_t timeout)
-{
-    struct appended ret = { .rc = ERR_UNAVAILABLE };
-    struct buf message = { 0 }, reply = { 0 };
-    struct net_status status;
-    struct pb_field f, g;
-    pb_append_head(&message, APPEND_CONTEXT, pb_u64_size(CONTEXT_HLC, seen));
-    pb_append_u64(&message, CONTEXT_HLC, seen);
-    pb_append_u64(&message, APPEND_NAMESPACE, NS);
-    pb_append_item(&message, APPEND_RECORD, buf_bytes(record));
-    if (!send_request(c, node, NET_APPEND_ASSERTION, &message, timeout, &reply))
-        return ret;
-    for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);)
-        for (struct bytes inner = f.number == APPENDED_RESULT ? f.bytes : (struct bytes){ 0 };
-             pb_next(&inner, &g);) {
-            if (g.number == RESULT_STATUS && net_status_read(g.bytes, &status) == ERR_OK)
-                ret.rc = status.code;
-            ret.stamp = g.number == RESULT_HLC ? g.value : ret.stamp;
-            ret.duplicate = g.number == RESULT_DUPLICATE ? g.value != 0 : ret.duplicate;
-        }
-    buf_free(&reply);
-    return ret;
-}
-
 /* Submits the assertion to one node after the other, beginning with `node`, until one acknowledges it. */
 static struct appended append_with_retries(struct sim_cluster *c, unsigned node,
                                            const struct buf *record)
@@ -62,29 +30,6 @@ static struct appended append_with_retries(struct sim_cluster *c, unsigned node,
     }
     CHECK_EQ(a.rc, ERR_OK);
     return a;
-}
-
-/* Counts the assertions about a subject, up to 1000. Sets `*newest` to the stamp of the newest one. */
-static unsigned count_by_subject(struct sim_cluster *c, unsigned node, const char *subject,
-                                 uint64_t *newest)
-{
-    struct buf message = { 0 }, reply = { 0 };
-    struct pb_field f, g;
-    unsigned n = 0;
-    pb_append_u64(&message, QUERY_NAMESPACE, NS);
-    pb_append_bytes(&message, QUERY_SUBJECT, BYTES(subject));
-    pb_append_u64(&message, QUERY_LIMIT, 1000);
-    CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
-    for (struct bytes in = buf_bytes(&reply); pb_next(&in, &f);) {
-        if (f.number != PAGE_ASSERTION)
-            continue;
-        /* the newest assertion comes first */
-        for (struct bytes inner = f.bytes; n == 0 && pb_next(&inner, &g);)
-            *newest = g.number == STORED_HLC ? g.value : *newest;
-        n++;
-    }
-    buf_free(&reply);
-    return n;
 }
 
 /* ---- Clusters ----------------------------------------------------------------------------- */
@@ -375,7 +320,7 @@ static void append_during_crashes(uint64_t seed)
     sim_cluster_free(c);
 }
 
-TEST(d89_acknowledged_assertions_are_stored_once_while_nodes_fail)
+TEST(acknowledged_assertions_are_stored_once_while_nodes_fail)
 {
     for (uint64_t seed = 10; seed < 13; seed++)
         append_during_crashes(seed);
@@ -394,20 +339,6 @@ static struct buf request_of_many(unsigned from, unsigned count)
         buf_free(&a);
     }
     return message;
-}
-
-/* Returns how many assertions were accepted, according to the response. */
-static unsigned count_accepted(const struct buf *reply)
-{
-    struct net_status status;
-    struct pb_field f, g;
-    unsigned accepted = 0;
-    for (struct bytes in = buf_bytes(reply); pb_next(&in, &f);)
-        for (struct bytes inner = f.number == APPENDED_RESULT ? f.bytes : (struct bytes){ 0 };
-             pb_next(&inner, &g);)
-            accepted += g.number == RESULT_STATUS && net_status_read(g.bytes, &status) == ERR_OK &&
-                        status.code == ERR_OK;
-    return accepted;
 }
 
 /* Sends a request of request_of_many(). Returns how many assertions were accepted. */
@@ -576,15 +507,6 @@ TEST(assertions_are_not_read_from_a_region_that_is_being_merged)
 
 /* ---- Queries by id ------------------------------------------------------------------------ */
 
-static unsigned leader_of_bucket(struct sim_cluster *c, uint16_t bucket)
-{
-    uint8_t key[6];
-    struct region_info info;
-    store_u32_be(key, NS);
-    store_u16_be(key + 4, bucket);
-    return leader_of(c, bytes_from(key, sizeof key), &info);
-}
-
 /* The result of query_id(). */
 struct id_result {
     unsigned found;   /* number of assertions */
@@ -616,19 +538,15 @@ static struct id_result query_id(struct sim_cluster *c, unsigned node, const str
 }
 
 /* Asks a node for the assertions about a subject, and returns the status of the response. */
-static err_t query_subject(struct sim_cluster *c, unsigned node, struct bytes subject)
+static struct net_status query_subject(struct sim_cluster *c, unsigned node, struct bytes subject)
 {
-    struct net_status status = { 0 };
     struct buf message = { 0 }, reply = { 0 };
-    struct pb_field f;
     pb_append_u64(&message, QUERY_NAMESPACE, NS);
     pb_append_bytes(&message, QUERY_SUBJECT, subject);
     CHECK(send_request(c, node, NET_QUERY_ASSERTIONS, &message, 60 * SECOND, &reply));
-    struct bytes in = buf_bytes(&reply);
-    CHECK(pb_next(&in, &f) && f.number == PAGE_STATUS &&
-          net_status_read(f.bytes, &status) == ERR_OK);
+    struct net_status status = status_of(buf_bytes(&reply));
     buf_free(&reply);
-    return status.code;
+    return status;
 }
 
 /* An id does not tell its shard, so all shards are asked. Once the assertion is found, the answer is complete, even if
@@ -638,9 +556,6 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     enum { GATEWAY = NODES };
     struct sim_cluster *c = start_with_gateway(9, NODES, "assertion:8");
     struct buf reachable = { 0 }, unreachable = { 0 };
-    struct prng prng;
-    unsigned cut_off;
-    prng_seed(&prng, 9);
     /* `reachable` is an assertion in one of the shards 0 to 3, `unreachable` in one of the shards 4 to 7 */
     for (char name[] = "a"; reachable.len == 0 || unreachable.len == 0; name[0]++) {
         struct buf *one =
@@ -651,12 +566,8 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     while (!split_at_bucket(c, 4))
         sim_cluster_run(c, 10 * MS);
     sim_cluster_run(c, 2 * SECOND);
-    /* waits until shards 0 to 3 and shards 4 to 7 have different leaders; `cut_off` leads shards 4 to 7 */
-    while ((cut_off = leader_of_bucket(c, 4)) == NO_NODE || leader_of_bucket(c, 0) == NO_NODE ||
-           cut_off == leader_of_bucket(c, 0)) {
-        (void)change_any_region(c, replicas_transfer_leader, &prng);
-        sim_cluster_run(c, 200 * MS);
-    }
+    separate_leaders(c);
+    unsigned cut_off = leader_of_bucket(c, 4);
     CHECK_EQ(append(c, GATEWAY, &reachable, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
     CHECK_EQ(append(c, GATEWAY, &unreachable, /* seen */ 0, 20 * SECOND).rc, ERR_OK);
     sim_cluster_cut_link(c, GATEWAY, cut_off);
@@ -664,7 +575,9 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     struct assertion a;
     CHECK_EQ(assertion_decode(buf_bytes(&unreachable), &a), ASSERTION_NONE);
     /* not UNDETERMINED, which means that something may have been written */
-    CHECK_EQ(query_subject(c, GATEWAY, a.subject), ERR_UNAVAILABLE);
+    struct net_status status = query_subject(c, GATEWAY, a.subject);
+    CHECK_EQ(status.code, ERR_UNAVAILABLE);
+    CHECK(status.backoff_ms > 0);
     struct id_result found = query_id(c, GATEWAY, &reachable),
                      lost = query_id(c, GATEWAY, &unreachable);
     CHECK_EQ(found.found, 1);
