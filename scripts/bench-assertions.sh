@@ -2,6 +2,7 @@
 # Measures signed assertions:
 #   - the throughput of one node, and that of signature checks alone on the same cores
 #   - the throughput through a gateway, which checks every signature before the node checks it again
+#   - the throughput of three nodes, each with a replica
 #   - how much writing 10,000 assertions of one subject slows down the other shards
 #   - the size of the rows, and of their files
 #
@@ -88,6 +89,16 @@ cluster_run "$tmp/cluster" 1 'storage = { ballast_bytes = 0 },'
 "$flotilla" namespace create facts --mode assertion --buckets 8 >/dev/null || die 'no namespace'
 cluster_gateway 2
 endpoint=$cluster_host:${cluster_ports[2]} servers=("${cluster_pids[@]}") checks=2
+measure facts 16 100 "$total"
+cluster_stop
+
+echo "three nodes"
+cluster_run "$tmp/three" 3 'storage = { ballast_bytes = 0 },'
+"$flotilla" namespace create facts --mode assertion --buckets 8 >/dev/null || die 'no namespace'
+leader=$(cluster_leader) || die 'there is no leader'
+# One region has all shards. Its leader gets the requests, and followers check no signatures.
+endpoint=$cluster_host:${cluster_ports[leader]} servers=("${cluster_pids[@]}") checks=1
+measure facts 16 1 $((total / 4))
 measure facts 16 100 "$total"
 cluster_stop
 "$bench"
