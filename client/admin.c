@@ -103,16 +103,21 @@ static char *copy_text(struct bytes from)
 
 /* ---- Namespaces ---- */
 
-/* Remembers the id of a namespace for flotilla_namespace_find(). */
-static void cache_namespace(struct flotilla *f, const char *name, uint32_t id)
+/* Remembers the id of a namespace for flotilla_namespace_find(), and its mode for the choice of servers. */
+static void cache_namespace(struct flotilla *f, const char *name,
+                            const struct flotilla_namespace *ns)
 {
     f->uses_namespace_ids = true;
     struct client_name *n = calloc(1, sizeof *n);
     if (n == NULL)
         return; /* not cached: the next call sends the request again */
-    n->id = id;
+    n->id = ns->id;
+    n->is_eventual = strcmp(ns->mode, "eventual") == 0 || strcmp(ns->mode, "eventual+merge") == 0;
     snprintf(n->name, sizeof n->name, "%s", name);
-    list_push_back(&f->names, &n->link);
+    if (n->is_eventual)
+        list_push_front(&f->names, &n->link);
+    else
+        list_push_back(&f->names, &n->link);
 }
 
 /* Decodes a Namespace. */
@@ -139,10 +144,12 @@ static int request_namespace_id(struct flotilla *f, struct client_op *op, const 
     int rc = run_blocking(f, op, &x, error);
     if (rc == FLOTILLA_OK) {
         struct flotilla_namespace ns = namespace_of(client_message_bytes(buf_bytes(&x.body), 2));
-        if (ns.id == 0)
+        if (ns.id == 0) {
             rc = client_error(error, missing_code, "the server's answer names no namespace");
-        else
-            cache_namespace(f, name, *ret = ns.id);
+        } else {
+            cache_namespace(f, name, &ns);
+            *ret = ns.id;
+        }
     }
     buf_free(&x.body);
     return rc;

@@ -172,6 +172,7 @@ enum client_state { CLIENT_OFFLINE, CLIENT_CONNECTING, CLIENT_HELLO, CLIENT_READ
 struct client_name {
     struct list link;
     uint32_t id;
+    bool is_eventual; /* every store with a replica serves its keys */
     char name[65];
 };
 
@@ -270,7 +271,7 @@ struct flotilla {
     bool closing;
     size_t completed; /* number of public operations that have ended since the handle was opened */
     struct prng prng;
-    struct list names; /* cached namespace ids */
+    struct list names; /* struct client_name; the eventual namespaces come first */
 };
 
 /* ---- handle.c ---- */
@@ -374,6 +375,8 @@ bool client_conn_is_usable(const struct client_conn *c);
 /* Returns true for a request that only the PD leader answers. */
 bool client_op_goes_to_pd(const struct client_op *op);
 bool client_op_writes_keys(const struct client_op *op);
+/* Returns true for a request whose keys are in a namespace that is cached as an eventual one. */
+bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op);
 /* Returns true for a read whose result may be stale (flotilla_set_staleness(), flotilla_set_at()). */
 bool client_op_may_be_stale(const struct flotilla *f, const struct client_op *op);
 
@@ -423,6 +426,8 @@ struct client_region {
     struct client_epoch epoch;
     struct client_conn *leader; /* NULL: not known */
     bool bounded;               /* it has an end key */
+    /* a server has redirected a request for an eventual namespace, because it has no replica */
+    bool is_elsewhere;
     uint32_t start_len, end_len;
     uint8_t keys[]; /* start key, then end key, each with its namespace (u32_be) in front */
 };

@@ -45,6 +45,8 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
     if (leader != NULL && (leader == op->conn || !client_conn_is_usable(leader)))
         leader = NULL;
     struct client_region *r = region_of(f, op);
+    if (r != NULL && client_op_is_eventual(f, op))
+        r->is_elsewhere = true;
     if (r != NULL)
         r->leader = leader;
     else if (client_op_goes_to_pd(op))

@@ -2,6 +2,7 @@
  *
  * Which server gets a request first:
  *   a read that may be stale        the current server, which may have a replica
+ *   a key of an eventual namespace  the current server, unless it has redirected such a request for the key's region
  *   a key in a cached region        the region's leader, if it is known
  *   a placement driver request      the leader of the placement driver, if it is known
  *   any other request               the current server
@@ -38,6 +39,18 @@ bool client_op_may_be_stale(const struct flotilla *f, const struct client_op *op
            (f->stale_ms != 0 || f->at != 0);
 }
 
+bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op)
+{
+    list_for_each(node, &f->names) {
+        const struct client_name *n = container_of(node, struct client_name, link);
+        if (!n->is_eventual)
+            break; /* the eventual ones come first */
+        if (n->id == op->ns)
+            return true;
+    }
+    return false;
+}
+
 /* Returns the server for an operation. `r`: the region of its key; NULL: the region is not cached, or the operation has
  * no key. */
 static struct client_conn *server_for(struct flotilla *f, const struct client_op *op,
@@ -45,6 +58,10 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
 {
     bool is_first_try = op->attempts == 0 && op->redirects == 0;
     if (client_op_may_be_stale(f, op) && is_first_try && client_conn_is_usable(f->current))
+        return f->current;
+    /* The leader may be out of reach, and does not have the pending writes of the current server. */
+    if (r != NULL && !r->is_elsewhere && client_op_is_eventual(f, op) &&
+        client_conn_is_usable(f->current))
         return f->current;
     struct client_conn *c = r != NULL ? r->leader : client_op_goes_to_pd(op) ? f->pd_leader : NULL;
     return c != NULL && client_conn_is_usable(c) ? c : f->current;

@@ -61,6 +61,39 @@ TEST(routing_asks_nothing_once_all_regions_are_cached)
     fake_cluster_stop(t);
 }
 
+/* Makes the handle know a namespace as an eventual one, as flotilla_namespace_find() does. */
+static void cache_as_eventual(struct flotilla *db, uint32_t ns)
+{
+    struct client_name *n = calloc(1, sizeof *n);
+    *n = (struct client_name){ .id = ns, .is_eventual = true };
+    list_push_front(&db->names, &n->link);
+}
+
+TEST(routing_keeps_eventual_keys_at_the_current_server_while_it_has_a_replica)
+{
+    enum { PUTS = 10 };
+    struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_FORWARDS);
+    t->regions[0].leader = 1;
+    struct flotilla *db = fake_cluster_connect(t);
+    cache_as_eventual(db, 2);
+    put_key(db, "2:k01", "a");
+    while (db->region_count == 0) /* waits for the response to GetRegion */
+        flotilla_wait(db, 1);
+    for (int i = 0; i < PUTS; i++) {
+        put_key(db, "2:k01", "a");
+        put_key(db, "1:k01", "a"); /* a strong namespace in the same region: at the leader */
+    }
+    pthread_mutex_lock(&t->lock);
+    CHECK_EQ(t->forwarded, 1 + PUTS);
+    t->forwards = false; /* like a store that has lost its replica */
+    pthread_mutex_unlock(&t->lock);
+    for (int i = 0; i < PUTS; i++)
+        put_key(db, "2:k01", "b");
+    CHECK_EQ(t->not_leader, 1);
+    flotilla_close(db);
+    fake_cluster_stop(t);
+}
+
 TEST(routing_learns_a_split_from_one_refusal)
 {
     struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);

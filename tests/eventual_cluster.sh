@@ -39,6 +39,28 @@ holds() { [ "$(sets "$1" get "$2" 2>/dev/null)" = "$3" ]; } # NODE KEY VALUE: as
 until_does sets 3 put k b,a
 for i in 1 2 3; do until_does holds $i k a,b; done
 
+case_of 'a load and a dump use the node that they are given, also if it is not the leader'
+accepted() { # NODE: prints how many writes the node has accepted since its start
+    "$f" admin metrics prefix=flotilla_eventual_accepted_total -e "127.0.0.1:${cluster_ports[$1]}" -o json |
+        sed -n 's/.*"value": *\([0-9]*\).*/\1/p'
+}
+scans() { # NODE: prints the node's counters of scan requests
+    "$f" admin metrics prefix=flotilla_requests_total -e "127.0.0.1:${cluster_ports[$1]}" | grep RawScan
+}
+printf '{"key_text":"own/%04d","value_text":"v"}\n' {1..3000} >"$tmp/own.jsonl"
+for i in 1 2 3; do
+    before=$(accepted $i)
+    run 0 at $i load "$tmp/own.jsonl"
+    run 0 accepted $i
+    is $((before + 3000))
+    others() { scans $((i % 3 + 1)) && scans $(((i + 1) % 3 + 1)); }
+    run 0 others
+    before=$out
+    run 0 at $i dump --from own/ --to own0
+    run 0 others
+    is "$before"
+done
+
 case_of 'a load goes on when its node is killed'
 rows() { # prints rows until the node has been killed, and then 5,000 more; writes the total to $tmp/rows
     local i end=400000
@@ -48,9 +70,11 @@ rows() { # prints rows until the node has been killed, and then 5,000 more; writ
     done
     echo $i >"$tmp/rows"
 }
+before=$(accepted 3)
 rows | at 3 load - 2>"$tmp/load.err" &
 loader=$!
 until_does at 1 get load/000500
+[ "$(accepted 3)" -gt "$before" ] || failed 'the load does not use node 3'
 cluster_kill 3
 kill -0 $loader 2>/dev/null || failed 'the load had ended before the node was killed'
 touch "$tmp/killed"
