@@ -400,7 +400,8 @@ err_t eventual_journal_remove(struct eventual_journal *j, uint64_t file, struct 
     char path[PATH_LEN];
     assert(file < j->file_id || j->file == NULL);
     path_of(j, file, path);
-    return env_remove(j->env, path, e);
+    err_t rc = env_remove(j->env, path, e);
+    return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
 err_t eventual_journal_sync_removals(struct eventual_journal *j, struct err *e)

@@ -47,7 +47,7 @@ MUST_USE err_t eventual_journal_write(struct eventual_journal *j, struct bytes w
                                       uint64_t *file, struct err *e);
 /* Ends the current file: the next batch begins a new one. */
 void eventual_journal_end_file(struct eventual_journal *j);
-/* Removes the file with this number, which must not be the current one. A power cut can bring it back until
- * eventual_journal_sync_removals() has succeeded, or the journal has begun another file. */
+/* Removes the file with this number, if it still exists. It must not be the current one. A power cut can bring it back
+ * until eventual_journal_sync_removals() has succeeded, or the journal has begun another file. */
 MUST_USE err_t eventual_journal_remove(struct eventual_journal *j, uint64_t file, struct err *e);
 MUST_USE err_t eventual_journal_sync_removals(struct eventual_journal *j, struct err *e);

@@ -144,6 +144,7 @@ TEST(eventual_journal_begins_and_removes_files)
     CHECK_EQ(write_two(&m, 4, 100, &first), ERR_OK);
     CHECK(first > file); /* a new run never writes to an old file */
     CHECK_OK(eventual_journal_remove(m.journal, file, &e), e);
+    CHECK_OK(eventual_journal_remove(m.journal, file, &e), e); /* it may be gone already */
     crash(&m, SIM_CRASH_KILL);
     sim_disk_free(m.disk);
 }

@@ -79,6 +79,11 @@ static struct file *find_or_add_file(struct eventual_pending *p, uint64_t id)
     return f;
 }
 
+void eventual_pending_add_file(struct eventual_pending *p, uint64_t file)
+{
+    (void)find_or_add_file(p, file);
+}
+
 uint64_t eventual_pending_take_unused_file(struct eventual_pending *p, uint64_t before)
 {
     list_for_each(node, &p->files) {

@@ -58,8 +58,10 @@ static inline struct eventual_write *eventual_pending_next(const struct eventual
 size_t eventual_pending_count(const struct eventual_pending *p);
 size_t eventual_pending_bytes(const struct eventual_pending *p);
 
-/* A journal file is known after the first eventual_pending_add() with its number. This function returns the number of a
- * known file below `before` that has no pending writes, and forgets the file. 0: there is none. */
+/* Makes a journal file known, as eventual_pending_add() does, but adds no write. */
+void eventual_pending_add_file(struct eventual_pending *p, uint64_t file);
+/* Returns the number of a known file below `before` that has no pending writes, and forgets the file. 0: there is
+ * none. */
 uint64_t eventual_pending_take_unused_file(struct eventual_pending *p, uint64_t before);
 /* Returns how many journal files are known. */
 size_t eventual_pending_files(const struct eventual_pending *p);

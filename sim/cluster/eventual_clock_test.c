@@ -252,6 +252,33 @@ TEST(eventual_last_write_wins_after_a_crash_while_stamps_are_replaced)
     sim_cluster_free(c);
 }
 
+/* A separated store's clock is an hour ahead, and two files of its journal have values of "k". The first file is not
+ * needed, but its removal fails. It must be gone before the last value gets a new stamp, which is lower: otherwise a
+ * restart brings the first value back. */
+TEST(eventual_last_write_wins_after_a_journal_file_could_not_be_removed)
+{
+    struct sim_cluster *c = start(28);
+    struct sim_disk *disk = sim_cluster_disk(c, 2);
+    separate(c);
+    restart_with_clock(c, 2, 3600 * (int64_t)SECOND);
+    CHECK_EQ(put(c, 2, "k", "first"), ERR_OK);
+    /* after a restart the journal begins its second file */
+    restart_with_clock(c, 2, 3600 * (int64_t)SECOND);
+    sim_disk_plan_fault(disk, SIM_FAULT_NAME, "/eventual/0000000000000001.log", 1);
+    CHECK_EQ(put(c, 2, "k", "last"), ERR_OK);
+    sim_cluster_run(c, 10 * SECOND);
+    CHECK_EQ(sim_disk_fault_count(disk, SIM_FAULT_NAME), 1);
+    /* with the right clock the store replaces the stamp, and passes the write on */
+    sim_cluster_set_wall_offset(c, 2, 0);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 30 * SECOND);
+    check_value(c, 0, "k", "last");
+    restart_with_clock(c, 2, 0);
+    sim_cluster_run(c, 10 * SECOND);
+    check_value(c, 0, "k", "last");
+    sim_cluster_free(c);
+}
+
 /* A store restarts with a wall clock that is an hour behind. A client without earlier stamps writes to it at once. The
  * write must win against older ones of the other stores. */
 TEST(eventual_write_at_a_store_that_starts_behind_is_not_lost)

@@ -209,6 +209,7 @@ void node_eventual_close(struct node_eventual *v)
     eventual_functions_close(v->functions);
     eventual_pending_free(v->pending);
     eventual_journal_close(v->journal);
+    buf_free(&v->left_files);
     buf_free(&v->next_batch.writes);
     buf_free(&v->running_batch.writes);
     free(v);

@@ -57,6 +57,8 @@ struct node_eventual {
     uint64_t file_to_remove;    /* file that the job removes; 0: none */
     /* The file that is removed next; 0: none. It waits for region_store_has_saved() with `saving`. */
     uint64_t next_file_to_remove, saving;
+    /* The numbers (u64) of the files whose removal has failed. It is tried again when stamps are replaced (stamp.c). */
+    struct buf left_files;
     err_t journal_rc, remove_rc; /* results of the job: writing the batch, removing the file */
     struct err journal_error, remove_error;
 

@@ -117,13 +117,22 @@ static void end_renewal_if_done(struct node_eventual *v)
     v->send_due = true;
 }
 
+/* Makes the files whose removal has failed known again, so that they are removed before the renewal ends. They may have
+ * earlier writes of the renewed keys: after a restart, the old stamps of these would win against the new ones. */
+static void recall_left_files(struct node_eventual *v)
+{
+    uint64_t file;
+    for (struct bytes all = buf_bytes(&v->left_files); take_u64(&all, &file);)
+        eventual_pending_add_file(v->pending, file);
+    buf_free(&v->left_files);
+}
+
 void eventual_renew_stamps(struct node_eventual *v)
 {
     uint64_t highest_valid = stamp_max(v), stamp = region_hlc(v->node->regions);
     uint64_t greatest_kept = 0; /* the greatest stamp that is not replaced */
     uint64_t renewed_count = 0; /* number of writes with new stamps */
-    uint64_t last_file = eventual_pending_last_file(v->pending);
-    bool has_room = true; /* in the journal's next batch */
+    bool has_room = true;       /* in the journal's next batch */
     end_renewal_if_done(v);
     if (v->last_stamp > highest_valid && v->replaced_file == 0 && v->next_batch.writes.len == 0 &&
         eventual_pending_count(v->pending) == 0)
@@ -151,8 +160,9 @@ void eventual_renew_stamps(struct node_eventual *v)
         v->last_stamp = v->replaced_file == 0 ? v->renewed_stamp : v->last_stamp;
         return;
     }
+    recall_left_files(v);
     if (v->replaced_file == 0)
-        v->replaced_file = last_file;
+        v->replaced_file = eventual_pending_last_file(v->pending);
     v->ends_file = true; /* so that the files with the old stamps can be removed */
     logger_warn(
         v->node->log,

@@ -318,6 +318,18 @@ static void answer_running_batch(struct node_eventual *v)
     }
 }
 
+/* Called when the job could not remove its file. That is harmless until stamps are replaced: the next start sends the
+ * file's writes again, which changes nothing. */
+static void leave_file(struct node_eventual *v)
+{
+    uint8_t number[8];
+    store_u64(number, v->file_to_remove);
+    if (buf_append(&v->left_files, bytes_from(number, sizeof number)) != ERR_OK)
+        abort(); /* no memory for a few bytes */
+    logger_warn(v->node->log, "a journal of eventual namespaces could not be removed",
+                logger_err(&v->remove_error));
+}
+
 /* Called when the journal's lane has written a batch, or has failed: adds the writes to the pending ones, and answers
  * the requests. */
 static void journal_job_done(struct env_job *job)
@@ -335,10 +347,8 @@ static void journal_job_done(struct env_job *job)
         v->failed = true;
         node_store_failed(v->node, v->remove_rc, v->remove_error.msg);
     }
-    /* without replaced stamps this is harmless: the next start sends the file's writes again, which changes nothing */
     if (v->remove_rc != ERR_OK)
-        logger_warn(v->node->log, "a journal of eventual namespaces could not be removed",
-                    logger_err(&v->remove_error));
+        leave_file(v);
     if (v->running_batch.merges > 0)
         eventual_merge_end(&v->running_batch);
     answer_running_batch(v);
