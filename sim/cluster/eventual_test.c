@@ -720,6 +720,31 @@ TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
     sim_cluster_free(c);
 }
 
+/* The replica of a store applies nothing, while the leader acknowledges more flights than the store checks at a time.
+ * Their writes stay pending until the replica has them, and no longer. */
+TEST(eventual_writes_stay_pending_until_a_replica_that_lags_has_them)
+{
+    enum { SIZE = 150000, WRITES = 300 };
+    struct sim_cluster *c = start(29);
+    unsigned store = (wait_for_leader(c) + 1) % NODES;
+    char *large = calloc(1, SIZE), key[8];
+    memset(large, 'v', SIZE - 1);
+    sim_world_stall_lane(sim_cluster_world(c, store), ENV_LANE_APPLY, 20 * SECOND);
+    /* the large value is applied in the lane, and the small ones wait for it */
+    for (unsigned i = 0; i < WRITES; i++) {
+        snprintf(key, sizeof key, "%u", i);
+        CHECK_EQ(put(c, store, key, i == 0 ? large : "v"), ERR_OK);
+        sim_cluster_run(c, 10 * MS);
+    }
+    sim_cluster_run(c, 5 * SECOND);
+    CHECK_EQ(node_pending_writes(sim_cluster_node(c, store)), WRITES);
+    CHECK_EQ(node_pending_age_ms(sim_cluster_node(c, store)), 0); /* the leader has them all */
+    sim_cluster_run(c, 20 * SECOND);
+    check_nothing_pending(c);
+    free(large);
+    sim_cluster_free(c);
+}
+
 /* A store passes on a write of its last run, applies it, and removes the journal. Then it is killed, and starts without
  * the others. It must still have the write, although no later log entry says that the write is committed. */
 TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)

@@ -37,6 +37,7 @@ enum {
     FLIGHT_WRITES = 4096,
     ROUND_WRITES = 8192, /* how many unsent writes send_round() looks at */
     LEADERLESS_MAX = 8,  /* regions without a leader that a round remembers */
+    CHECKS_MAX = 64,     /* remove_applied() ends after so many flights that are not applied yet */
 };
 
 struct flight {
@@ -526,14 +527,22 @@ static bool is_applied(const struct node_eventual *v, const struct sent_writes *
     return rc != ERR_UNAVAILABLE && !expects_replica(v->node, w->key, s->epoch);
 }
 
-/* Removes the sent writes whose log entries this store's replicas have applied. */
+/* Removes the sent writes whose log entries this store's replicas have applied. While a replica lags, very many may
+ * wait. So a call looks only at some of these, and the next call continues after them. */
 static void remove_applied(struct node_eventual *v)
 {
-    list_for_each_safe(node, &v->sent) {
-        struct sent_writes *s = container_of(node, struct sent_writes, link);
-        if (list_empty(&s->writes) || is_applied(v, s))
+    struct list later;
+    list_init(&later);
+    for (unsigned waiting = 0; waiting < CHECKS_MAX && !list_empty(&v->sent);) {
+        struct sent_writes *s = container_of(list_pop_front(&v->sent), struct sent_writes, link);
+        if (list_empty(&s->writes) || is_applied(v, s)) {
             sent_writes_end(v, s);
+        } else {
+            list_push_back(&later, &s->link);
+            waiting++;
+        }
     }
+    list_splice(&v->sent, &later);
 }
 
 /* Lets the next turn send the writes that were refused or had to wait. */
