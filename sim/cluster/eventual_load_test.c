@@ -181,6 +181,13 @@ static void check_and_free_load(struct load *l)
     free(l->writes);
 }
 
+/* Returns how many commands the node has applied since its start. */
+static uint64_t applied_commands(struct load *l, unsigned node)
+{
+    return region_stats(node_regions(sim_cluster_node(l->c, node)))->writes;
+}
+
+/* The writes reach the log twice, in different orders: after a restart a store sends its whole journal again. */
 TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
 {
     struct load l = load_new(5, NODES);
@@ -189,6 +196,28 @@ TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
     while (l.ended < l.sent)
         sim_cluster_run(l.c, 10 * MS);
     CHECK_EQ(l.acknowledged, WRITES);
+    uint64_t pending = 0; /* of each key, a store keeps only its last write */
+    for (unsigned i = 0; i < NODES; i++)
+        pending += node_pending_writes(sim_cluster_node(l.c, i));
+    CHECK(pending > WRITES / 2);
+    /* the first time */
+    sim_cluster_restore_links(l.c);
+    sim_cluster_run(l.c, 20 * SECOND);
+    check_nothing_pending(l.c);
+    for (unsigned i = 0; i < NODES; i++)
+        CHECK_EQ(check_rows(&l, i), KEYS);
+    /* The second time, one store after the other. So some duplicates arrive after writes that win against them, and
+     * no duplicate of the winner follows. */
+    uint64_t duplicates = 0;
+    for (unsigned i = 0; i < NODES; i++) {
+        unsigned other = (i + 1) % NODES;
+        uint64_t before = applied_commands(&l, other);
+        sim_cluster_crash(l.c, i, SIM_CRASH_KILL, SECOND);
+        sim_cluster_run(l.c, 20 * SECOND);
+        duplicates += applied_commands(&l, other) - before;
+        CHECK_EQ(check_rows(&l, other), KEYS);
+    }
+    CHECK(duplicates >= pending);
     check_and_free_load(&l);
 }
 
