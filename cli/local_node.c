@@ -12,7 +12,7 @@
 #include "config_file.h"
 #include "local_node.h"
 
-static const char default_config[] = "/etc/flotilla/node.lua";
+static const char default_config[] = LOCAL_NODE_CONFIG;
 
 /* Reads the config of the node on this machine. False: no config was found, and `*code` is unchanged; or an error was
  * printed, and `*code` is the exit code. */
@@ -110,8 +110,7 @@ static int run_token(struct cli *cli, int argc, char **argv)
         code = cli_error(cli, &error);
     } else {
         fprintf(cli->out, "%s\n", token);
-        fprintf(cli->err, "on the new machine: flotilla init --config FILE --join HOST:PORT "
-                          "--token TOKEN\n");
+        fprintf(cli->err, "on the new machine: flotilla init --join HOST:PORT --token TOKEN\n");
         flotilla_free(token);
     }
     free(endpoint);

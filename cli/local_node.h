@@ -3,6 +3,8 @@
 
 #include "cli.h"
 
+#define LOCAL_NODE_CONFIG "/etc/flotilla/node.lua" /* the package installs it */
+
 /* Returns the endpoint of the node's console, which is a Unix socket. The caller frees it. NULL: an error was printed,
  * and `*code` is the exit code. */
 char *local_node_console(struct cli *cli, int *code);

@@ -2,9 +2,13 @@
 #include <stdio.h>
 #include <stdio_ext.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "config_file.h"
+#include "local_node.h"
 #include "node/main.h"
+
+#define DEFAULT_PORT ":7700"
 
 static int read_config(struct cli *cli, struct config *ret)
 {
@@ -33,19 +37,55 @@ static int read_token(struct cli *cli, struct config *config)
     return CLI_OK;
 }
 
+/* Sets config->cluster.join to the addresses in `list`. One without a port gets the default port. */
+static int set_join(struct cli *cli, const char *list, struct config *config)
+{
+    char *out = config->cluster.join;
+    const size_t size = sizeof config->cluster.join;
+    size_t used = 0;
+    out[0] = '\0';
+    for (const char *at = list; *at != '\0' && used < size;) {
+        size_t len = strcspn(at, ",");
+        bool lacks_port = len > 0 && (memchr(at, ':', len) == NULL || at[len - 1] == ']');
+        used += (size_t)snprintf(out + used, size - used, "%.*s%s%s", (int)len, at,
+                                 lacks_port ? DEFAULT_PORT : "", at[len] == ',' ? "," : "");
+        at += len + (at[len] == ',');
+    }
+    return used < size ? CLI_OK : cli_usage(cli, "the nodes to join: at most %zu bytes", size - 1);
+}
+
+/* Refuses a store that would use up its token to join other machines, which could never reach it. The config of the
+ * package has such an address until it is edited. `path`: of the config. */
+static int check_reachable(struct cli *cli, const char *path, const struct config *config)
+{
+    char first[CONFIG_ADDRESS_MAX];
+    const char *join = config->cluster.join, *advertised = config_advertised_address(config);
+    const char *address = advertised != NULL ? advertised : config->address;
+    snprintf(first, sizeof first, "%.*s", (int)strcspn(join, ","), join);
+    if (config->join_token[0] == '\0' || config_is_gateway(config) || first[0] == '\0' ||
+        config_is_local(first) || !config_is_local(address))
+        return CLI_OK;
+    return cli_fail(
+        cli, CLI_USAGE,
+        "other machines cannot reach this node at \"%s\": in %s set %s to the IP "
+        "address or name of this machine, such as '10.0.0.2:7700'. The token stays valid",
+        address, path, advertised != NULL ? "advertise_address" : "address");
+}
+
 /* Creates the node's data directory. `join`: endpoints of the cluster to join; NULL: those in the config, if any. */
 static int create_data_directory(struct cli *cli, const char *join)
 {
     struct config config;
-    int code = read_config(cli, &config);
-    if (code != CLI_OK)
-        return code;
-    if (join != NULL && strlen(join) >= sizeof config.cluster.join)
-        return cli_usage(cli, "the nodes to join: at most %zu bytes",
-                         sizeof config.cluster.join - 1);
-    if (join != NULL)
-        snprintf(config.cluster.join, sizeof config.cluster.join, "%s", join);
-    code = read_token(cli, &config);
+    const char *given = cli_given(cli, "config"), *path = given != NULL ? given : LOCAL_NODE_CONFIG;
+    if (given == NULL && access(path, F_OK) != 0)
+        return cli_usage(cli, "--config FILE is missing, and there is no %s", path);
+    int code = config_file_read(cli, path, &config);
+    if (code == CLI_OK && join != NULL)
+        code = set_join(cli, join, &config);
+    if (code == CLI_OK)
+        code = read_token(cli, &config);
+    if (code == CLI_OK)
+        code = check_reachable(cli, path, &config);
     return code == CLI_OK ? node_init_main(&config, cli->out) : code;
 }
 
@@ -79,13 +119,13 @@ static int run_start(struct cli *cli, int argc, char **argv)
 }
 
 static const struct cli_option init_options[] = {
-    { "config", 'c', "FILE", "the node's config" },
-    { "join", 0, "HOST:PORT[,...]", "nodes of the cluster to join" },
+    { "config", 'c', "FILE", "the node's config (default: " LOCAL_NODE_CONFIG ")" },
+    { "join", 0, "HOST[:PORT],...", "nodes of the cluster to join (default port: 7700)" },
     { "token", 0, "TOKEN", "a join token, from flotilla cluster token; -: from standard input" },
     { 0 },
 };
 static const struct cli_option join_options[] = {
-    { "config", 'c', "FILE", "the node's config" },
+    { "config", 'c', "FILE", "the node's config (default: " LOCAL_NODE_CONFIG ")" },
     { "token", 0, "TOKEN", "a join token, from flotilla cluster token; -: from standard input" },
     { 0 },
 };
@@ -98,7 +138,7 @@ static const struct cli_option start_options[] = {
 
 const struct cli_command cli_node_commands[] = {
     { .name = "init",
-      .arguments = "--config FILE",
+      .arguments = "",
       .summary = "create a node's data directory",
       .detail =
           "It refuses a directory that already holds a store. `flotilla start` never creates one, so a missing disk is\n"
@@ -108,11 +148,11 @@ const struct cli_command cli_node_commands[] = {
           "and replicas follow when it is started. A cluster that encrypts with its own certificates needs --token too.\n",
       .examples = "flotilla init --config config/dev.lua\n"
                   "flotilla init --config fourth.lua --join 127.0.0.1:7701,127.0.0.1:7702\n"
-                  "flotilla init --config node.lua --join 10.0.0.1:7700 --token TOKEN\n",
+                  "flotilla init --join 10.0.0.1 --token TOKEN\n",
       .options = init_options,
       .run = run_init },
     { .name = "join",
-      .arguments = "HOST:PORT[,...] --config FILE",
+      .arguments = "HOST[:PORT],...",
       .summary = "create the data directory of a store that joins a cluster",
       .detail =
           "The same as `flotilla init --join`. The store takes part as soon as it is started.\n",

@@ -72,7 +72,6 @@ TEST(cli_errors_name_the_mistake_in_a_command_line)
         { "kv scan --hex --from zz", "--from \"zz\" is not an even number of hexadecimal digits" },
         { "tso --count 0", "--count must be at least 1" },
         { "start", "flotilla start: --config FILE is missing" },
-        { "join 127.0.0.1:1", "flotilla join: --config FILE is missing" },
         { "region at-key", "flotilla region find: an argument is missing" },
         { "region at", "flotilla region find: an argument is missing" },
         { "store serve", "flotilla store undrain: an argument is missing" },

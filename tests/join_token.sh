@@ -70,7 +70,16 @@ config 2
 run 2 "$f" init --config "$tmp/2.lua" --join 10.99.0.1:7700
 errs 'flotilla cluster token'
 first=$(token 1) # a token; $second and $third are ids of stores
-run 0 joins 2 "$first"
+# with_package COMMAND...: runs the command on a machine whose /etc has only the config $tmp/etc/flotilla/node.lua.
+with_package() { unshare --mount sh -c 'mount --bind "$0" /etc && exec "$@"' "$tmp/etc" "$@"; }
+mkdir -p "$tmp/etc/flotilla"
+run 2 with_package "$f" init --join 10.99.0.1 --token "$first"
+errs 'there is no /etc/flotilla/node.lua'
+sed "s|/var/lib/flotilla/data|$tmp/2|" packaging/node.lua >"$tmp/etc/flotilla/node.lua"
+run 2 with_package "$f" init --join 10.99.0.1 --token "$first"
+errs 'in /etc/flotilla/node.lua set address to'
+cp "$tmp/2.lua" "$tmp/etc/flotilla/node.lua"
+run 0 with_package "$f" init --join 10.99.0.1 --token "$first"
 says 'created store'
 second=$(created_id)
 cluster_start 2 || die 'the second store did not start'
@@ -217,14 +226,14 @@ for fd in {20..59}; do eval "exec $fd>&-"; done
 case_of 'tokens that do not work'
 config 4
 run 3 joins 4 "$first"
-errs 'was used, by store'
+errs 'flotilla: the join token was used, by store'
 run 2 joins 4 "x${first:1}"
 errs 'typing error'
 short=$(token 1 --ttl 1s)
 other=$(token 1)
 sleep 1.1
 run 3 joins 4 "$short"
-errs 'expired'
+errs 'flotilla: the join token expired'
 config 9
 run 0 "$f" init --config "$tmp/9.lua"
 cluster_start 9 || die 'the store of another cluster did not start'

@@ -151,7 +151,8 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
     }
-    if (rc == ERR_UPGRADE_REQUIRED) { /* the other nodes would return it too */
+    /* The other nodes would return the same. For a token, they name the PD leader, which has refused it. */
+    if (rc == ERR_UPGRADE_REQUIRED || (rc == ERR_PERMISSION_DENIED && j->token != NULL)) {
         end_search(j, err_set(&j->error, rc, "%.*s", (int)status.message.len,
                               (const char *)status.message.data));
         return;
