@@ -78,6 +78,7 @@ for i in 1 2 3; do
     sed -i "3s/.*/address = '0.0.0.0:$port', advertise_address = '10.99.0.1:$port',/" "$tmp/$i.lua"
     cluster_start $i || die "node $i did not start"
 done
+run 0 cmp "$tmp/list.pem" "$tmp/1/REVOKED" # the node's copy of the list
 export FLOTILLA_CERTS=$tmp/anna
 until_does "$f" kv put k v
 run 0 "$f" kv get k

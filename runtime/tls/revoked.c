@@ -247,13 +247,10 @@ err_t tls_lists_reload(struct tls *tls, struct err *e)
     return ERR_OK;
 }
 
-void tls_lists_maintain(struct tls *tls)
+void tls_lists_warn_if_expired(struct tls *tls)
 {
     struct tls_lists *l = &tls->lists;
-    struct err e = { 0 };
     int64_t now = (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
-    if (l->items == NULL)
-        return;
     if (l->expires != 0 && l->expires < now && !l->expiry_logged) {
         l->expiry_logged = true;
         logger_warn(tls->log,
@@ -261,12 +258,19 @@ void tls_lists_maintain(struct tls *tls)
                     "revoked later are accepted. Replace tls.crl_file",
                     logger_i64("expired", l->expires));
     }
-    if (l->is_saved || tls->lists_copy_path[0] == '\0')
+}
+
+void tls_save_revoked(struct tls *tls)
+{
+    struct tls_lists *l = &tls->lists;
+    struct err e = { 0 };
+    if (l->items == NULL || l->is_saved || tls->lists_copy_path[0] == '\0')
         return;
-    l->is_saved = true;
-    if (env_write_file(tls->env, tls->lists_copy_path, buf_bytes(&l->text), &e) != ERR_OK)
+    l->is_saved = env_write_file(tls->env, tls->lists_copy_path, buf_bytes(&l->text), &e) == ERR_OK;
+    if (!l->is_saved)
         logger_warn(tls->log,
-                    "there is no copy of the revocation list: the next start needs the file",
+                    "the copy of the revocation list was not saved: the node tries again. Until "
+                    "then a start needs tls.crl_file",
                     logger_err(&e));
 }
 

@@ -276,8 +276,7 @@ TEST(a_node_starts_after_its_authority_was_replaced)
     struct err e = { 0 };
     write_list(p->server.env, &authority, buf_bytes(&client), /* days */ 30);
     CHECK_OK(open_with_list(p, &e), e);
-    /* after 30 s, the server saves its copy of the list */
-    (void)sim_world_run_for(p->client.world, UINT64_C(31000000000));
+    tls_save_revoked(p->server.tls);
     CHECK_OK(tls_make_authority("other", wall_seconds(p->client.env), /* days */ 30, &other, &e),
              e);
     CHECK_OK(
@@ -327,6 +326,38 @@ TEST(a_bad_revocation_list_does_not_readmit_a_revoked_user)
     CHECK_STR(p->server.got, "");
     CHECK_CONTAINS(p->server.logged, "was revoked");
     tls_pair_free(&other);
+    buf_free(&client);
+    pair_free(p);
+}
+
+static bool copy_is_up_to_date(struct env *env)
+{
+    struct buf list = { 0 }, copy = { 0 };
+    bool ret = env_read_file(env, "/test/list.pem", 1 << 20, &list, NULL) == ERR_OK &&
+               env_read_file(env, "/test/copy.pem", 1 << 20, &copy, NULL) == ERR_OK &&
+               bytes_equal(buf_bytes(&list), buf_bytes(&copy));
+    buf_free(&list);
+    buf_free(&copy);
+    return ret;
+}
+
+TEST(the_copy_of_a_list_is_saved_at_once_and_again_after_a_failure)
+{
+    struct buf client = { 0 };
+    struct pair *p = pair_of_user(&client);
+    struct env *env = p->server.env;
+    struct err e = { 0 };
+    write_list(env, &authority, buf_bytes(&client), /* days */ 30);
+    CHECK_OK(open_with_list(p, &e), e);
+    CHECK_OK(env_mkdir(env, "/test/copy.pem", &e), e); /* so that the save fails */
+    tls_save_revoked(p->server.tls);
+    CHECK_CONTAINS(p->server.logged, "was not saved");
+    CHECK_OK(env_remove(env, "/test/copy.pem", &e), e);
+    (void)sim_world_run_for(p->client.world, UINT64_C(31000000000));
+    CHECK(copy_is_up_to_date(env));
+    write_list(env, &authority, buf_bytes(&client), /* days */ 60);
+    CHECK_OK(tls_reload(p->server.tls, &e), e);
+    CHECK(copy_is_up_to_date(env));
     buf_free(&client);
     pair_free(p);
 }

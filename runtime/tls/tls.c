@@ -233,6 +233,7 @@ err_t tls_reload(struct tls *tls, struct err *e)
     struct err lists_error = { 0 };
     renew(tls);
     err_t rc = reload_credentials(tls, e), lists_rc = tls_lists_reload(tls, &lists_error);
+    tls_save_revoked(tls);
     if (lists_rc == ERR_OK)
         return rc;
     if (rc == ERR_OK)
@@ -297,7 +298,7 @@ static void refresh(struct env_timer *timer)
     if (tls_reload(tls, &e) != ERR_OK)
         logger_error(tls->log, "the certificates were not read again: the old ones stay in use",
                      logger_err(&e));
-    tls_lists_maintain(tls);
+    tls_lists_warn_if_expired(tls);
     warn_of_expiry(tls);
     env_timer_start(tls->env, &tls->refresh, REFRESH_NS);
 }

@@ -47,8 +47,8 @@ struct tls_config {
     /* PEM file with revocation lists (CRL) of the authority and of intermediate ones. NULL or "": there is none. A list
      * that has expired is still used. */
     const char *revoked;
-    /* Path at which the node saves a copy of the file `revoked`, within half a minute after reading it. If `revoked`
-     * cannot be used at the next start, the node uses the copy. NULL: no copy is saved. */
+    /* Path at which the node saves a copy of the file `revoked` (tls_save_revoked). If `revoked` cannot
+     * be used at the next start, the node uses the copy. NULL: no copy is saved. */
     const char *revoked_copy;
 };
 
@@ -79,6 +79,10 @@ struct tls_revocation {
  * A node never refuses its own certificate. If all nodes use the same one, and it is revoked by mistake, they can still
  * connect to each other. */
 void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t count);
+/* Saves the copy of the revocation lists, unless it is up to date. A failure is logged. tls_reload() does this too, and
+ * so repeats a failed save. tls_open() does not, because the data directory may not exist yet, or be in use by another
+ * process. */
+void tls_save_revoked(struct tls *tls);
 /* Returns the earliest time at which a revocation list in the file tls_config.revoked expires, in seconds since 1970;
  * 0: there are no lists, or they do not expire. */
 int64_t tls_revoked_expires(const struct tls *tls);

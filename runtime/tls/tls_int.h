@@ -28,9 +28,8 @@ struct tls_credentials {
 struct tls_lists {
     struct buf text; /* content of the file, to notice a change */
     STACK_OF(X509_CRL) * items;
-    int64_t expires; /* when the first list expires, in seconds since 1970; 0: never */
-    /* the copy at the path tls.lists_copy_path has this content, or could not be written */
-    bool is_saved;
+    int64_t expires;    /* when the first list expires, in seconds since 1970; 0: never */
+    bool is_saved;      /* the copy at the path tls.lists_copy_path has this content */
     bool expiry_logged; /* it was logged that a list has expired */
 };
 
@@ -110,8 +109,8 @@ MUST_USE err_t tls_lists_open(struct tls *tls, struct err *e);
 /* Reads the lists again if the file has changed, and ends connections of revoked certificates. After an error the old
  * lists stay in use. */
 MUST_USE err_t tls_lists_reload(struct tls *tls, struct err *e);
-/* Saves a copy of the lists (tls_config.revoked_copy) if they have changed, and warns once when a list has expired. */
-void tls_lists_maintain(struct tls *tls);
+/* Warns once when a list has expired. */
+void tls_lists_warn_if_expired(struct tls *tls);
 void tls_lists_free(struct tls_lists *lists);
 /* Returns true if a certificate is revoked, and not this node's own. Then also describes it in tls->revoked. */
 bool tls_is_revoked(struct tls *tls, X509 *certificate);

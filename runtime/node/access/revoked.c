@@ -33,6 +33,8 @@ struct node_revoked *node_revoked_new(struct node *n)
     if (r == NULL)
         abort(); /* not even memory for a small struct */
     r->node = n;
+    if (n->options.tls != NULL) /* the store is open, so this process owns the data directory */
+        tls_save_revoked(n->options.tls);
     return r;
 }
 

@@ -12,6 +12,7 @@
 struct node;
 struct node_revoked;
 
+/* Also saves the copy of tls.crl_file, if the config names one. Call it when the store is open. */
 struct node_revoked *node_revoked_new(struct node *n);
 void node_revoked_free(struct node_revoked *r); /* NULL is allowed */
 /* Remembers that `store`, which may be a gateway, uses the certificate of `peer`. Has no effect if the peer has not
