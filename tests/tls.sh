@@ -89,6 +89,13 @@ run 0 "$f" kv get large
 is "$(cat "$tmp/large")"
 until_says '"ok": true' "$f" region check -o json
 
+case_of 'the cipher'
+cipher() { openssl s_client -connect "10.99.0.1:${cluster_ports[1]}" -brief "$@" </dev/null 2>&1 | grep Ciphersuite; }
+run 0 cipher
+says TLS_AES_128_GCM_SHA256
+run 0 cipher -ciphersuites TLS_AES_256_GCM_SHA384
+says TLS_AES_256_GCM_SHA384
+
 case_of 'who is refused'
 run 3 env FLOTILLA_CERTS= "$f" kv get k
 errs 'only with TLS'

@@ -310,6 +310,26 @@ static int verify_pinned(X509_STORE_CTX *chain, void *user)
     return rc;
 }
 
+/* Makes a server choose AES-128, which needs less CPU time than OpenSSL's first choice, AES-256. Ciphers that the
+ * machine's openssl.cnf forbids stay forbidden, and a client that prefers ChaCha20 still gets it. */
+static void prefer_aes_128(SSL_CTX *context)
+{
+    const STACK_OF(SSL_CIPHER) *allowed = SSL_CTX_get_ciphers(context);
+    char others[256] = "", list[sizeof others + 32];
+    bool is_allowed = false;
+    for (int i = 0; i < sk_SSL_CIPHER_num(allowed); i++) {
+        const SSL_CIPHER *one = sk_SSL_CIPHER_value(allowed, i);
+        size_t len = strlen(others);
+        if (SSL_CIPHER_get_id(one) == TLS1_3_CK_AES_128_GCM_SHA256)
+            is_allowed = true;
+        else if (SSL_CIPHER_get_kx_nid(one) == NID_kx_any) /* a cipher of TLS 1.3 */
+            snprintf(others + len, sizeof others - len, ":%s", SSL_CIPHER_get_name(one));
+    }
+    snprintf(list, sizeof list, "TLS_AES_128_GCM_SHA256%s", others);
+    if (is_allowed && SSL_CTX_set_ciphersuites(context, list) == 1)
+        SSL_CTX_set_options(context, SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
+}
+
 /* Creates c->context, the settings and certificates of all new connections, from the files that `c` has. A node that
  * joins has no files. */
 static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err *e)
@@ -318,6 +338,7 @@ static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err
     if (c->context == NULL)
         return err_set(e, ERR_NOMEM, "no memory for TLS");
     SSL_CTX_set_min_proto_version(c->context, TLS1_3_VERSION);
+    prefer_aes_128(c->context);
     SSL_CTX_set_verify(c->context, SSL_VERIFY_PEER, verify); /* a client may show no certificate */
     SSL_CTX_set_max_cert_list(c->context, CERTIFICATES_MAX);
     SSL_CTX_set_mode(c->context, SSL_MODE_RELEASE_BUFFERS); /* idle connections need less memory */
