@@ -19,6 +19,14 @@ get_target_property(face layer_client FACES)
 target_include_directories(loadgen PRIVATE ${face})
 target_link_libraries(loadgen PRIVATE layer_client)
 
+# Opens TLS connections at a fixed rate, for scripts/bench-tls.sh.
+add_executable(handshakes handshakes.c latencies.c)
+foreach(below base env net tls uv)
+  get_target_property(face layer_${below} FACES)
+  target_include_directories(handshakes PRIVATE ${face})
+endforeach()
+target_link_libraries(handshakes PRIVATE layer_net layer_tls layer_uv)
+
 add_executable(net_floor net_floor.c)
 foreach(below base env net uv)
   get_target_property(face layer_${below} FACES)
