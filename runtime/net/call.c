@@ -268,8 +268,17 @@ static void update_mean_size(struct net_call *call, size_t len)
     *call->mean = (uint32_t)(mean + ((int64_t)len - mean) / MEAN_OF);
 }
 
+/* Calls the callback of net_call_on_reply(), at most once. */
+static void show_response(struct net_call *call, struct bytes body)
+{
+    if (call->on_reply != NULL)
+        call->on_reply(call->on_reply_user, call, body);
+    call->on_reply = NULL;
+}
+
 void net_call_reply(struct net_call *call, struct buf *body)
 {
+    show_response(call, buf_bytes(body));
     update_mean_size(call, body->len);
     if (call->conn->state == NET_CONN_OPEN)
         respond(call->conn, call->method, call->id, body);
@@ -281,6 +290,7 @@ void net_call_reply(struct net_call *call, struct buf *body)
 void net_call_reply_bytes(struct net_call *call, struct bytes body)
 {
     struct net_conn *c = call->conn;
+    show_response(call, body);
     if (c->state == NET_CONN_OPEN && body.len <= NET_REPLY_COPIED) {
         update_mean_size(call, body.len);
         net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
@@ -407,4 +417,12 @@ void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), vo
     call->on_cancel_user = user;
     if (call->cancelled && cancelled != NULL)
         cancelled(user);
+}
+
+void net_call_on_reply(struct net_call *call,
+                       void (*seen)(void *user, const struct net_call *call, struct bytes response),
+                       void *user)
+{
+    call->on_reply = seen;
+    call->on_reply_user = user;
 }

@@ -123,6 +123,8 @@ struct net_call {
     bool cancelled, secret; /* secret: as in struct net_handler */
     void (*on_cancel)(void *user);
     void *on_cancel_user;
+    void (*on_reply)(void *user, const struct net_call *call, struct bytes response);
+    void *on_reply_user;
 };
 
 /* Response sizes of a method, in bytes. */

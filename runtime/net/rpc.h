@@ -160,6 +160,11 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms);
  * happened, the callback runs inside this function. It runs at most once. The call must still be answered; if the
  * connection is closed, the response is dropped. */
 void net_call_on_cancel(struct net_call *call, void (*cancelled)(void *user), void *user);
+/* Sets a callback that sees the response before net_call_reply() or net_call_reply_bytes() sends it. `response` is
+ * borrowed until the callback returns. The callback must not answer the call. */
+void net_call_on_reply(struct net_call *call,
+                       void (*seen)(void *user, const struct net_call *call, struct bytes response),
+                       void *user);
 /* Sends an encoded response message and ends the call. Takes ownership of `body`, which becomes
  * {0}. */
 void net_call_reply(struct net_call *call, struct buf *body);

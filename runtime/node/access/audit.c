@@ -6,6 +6,7 @@
 #include "access.h"
 #include "base/container.h"
 #include "base/pb.h"
+#include "net/status.h"
 #include "net/trace.h"
 #include "node_int.h"
 
@@ -276,14 +277,28 @@ void node_audit_request(struct node_audit *a, const struct env_peer *peer, uint1
     value_put_nil(&arguments);
 }
 
+/* Records a request with the code and the message in the Status of its response. */
+static void record_response(void *user, const struct net_call *call, struct bytes response)
+{
+    struct net_status status = { .code = ERR_OK };
+    struct pb_field f;
+    char error[TEXT_MAX];
+    while (pb_next(&response, &f))
+        if (f.number == 1 && f.type == PB_BYTES && net_status_read(f.bytes, &status) != ERR_OK)
+            status.code = ERR_INTERNAL;
+    snprintf(error, sizeof error, "%.*s", (int)status.message.len,
+             status.message.len > 0 ? (const char *)status.message.data : "");
+    node_audit_request(user, net_call_peer(call), net_call_method(call), net_call_body(call),
+                       net_call_trace(call), status.code, error);
+}
+
 void node_audit_call(void *node, const struct node_call *call, err_t rc)
 {
     const struct node *n = node;
     bool is_from_client = net_call_store(call->net) == 0;
     /* NOT_LEADER gets no record here: the client repeats the request at the leader, which records it */
     if (is_from_client && rc != ERR_NOT_LEADER)
-        node_audit_request(n->audit, net_call_peer(call->net), net_call_method(call->net),
-                           net_call_body(call->net), net_call_trace(call->net), rc, NULL);
+        net_call_on_reply(call->net, record_response, n->audit);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
