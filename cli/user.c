@@ -4,22 +4,31 @@
 #include "admin.h"
 #include "password.h"
 #include "show.h"
+#include "text.h"
 
 /* Runs `user grant` and `user revoke`. Only rights to keys have a namespace. If -n was given with another right, the
  * namespace is sent too, so that the node refuses the command. */
 static int run_grant_or_revoke(struct cli *cli, int argc, char **argv)
 {
     struct value arguments = { 0 };
-    const char *prefix = cli_given(cli, "prefix");
+    struct buf prefix = { 0 };
+    enum cli_coding coding;
+    const char *prefix_text = cli_given(cli, "prefix");
     bool is_for_keys = strcmp(argv[1], "read") == 0 || strcmp(argv[1], "write") == 0;
     (void)argc;
+    if (!text_coding(cli, &coding) ||
+        (prefix_text != NULL && !text_parse(cli, "the prefix", prefix_text, coding, &prefix))) {
+        buf_free(&prefix);
+        return CLI_USAGE;
+    }
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), argv[0]);
     value_put_text(value_set(&arguments, "right"), argv[1]);
     if (is_for_keys || cli->namespace_given)
         value_put_text(value_set(&arguments, "namespace"), cli->namespace_name);
-    if (prefix != NULL)
-        value_put_text(value_set(&arguments, "prefix"), prefix);
+    if (prefix_text != NULL)
+        value_put_bytes(value_set(&arguments, "prefix"), buf_bytes(&prefix));
+    buf_free(&prefix);
     return admin_run(cli,
                      strcmp(cli->command->name, "user grant") == 0 ? "user.grant" : "user.revoke",
                      &arguments);
@@ -110,6 +119,8 @@ static const struct cli_option password_options[] = {
 };
 static const struct cli_option right_options[] = {
     { "prefix", 0, "PREFIX", "of read and write: only keys that begin with it" },
+    { "hex", 0, NULL, "the prefix is hexadecimal" },
+    { "base64", 0, NULL, "the prefix is base64" },
     { 0 },
 };
 static const struct cli_option audit_options[] = {
@@ -166,9 +177,11 @@ const struct cli_command cli_user_commands[] = {
       .arguments = "NAME RIGHT",
       .summary = "give a user a right",
       .detail = RIGHTS "It also applies to connections that are open.\n",
-      .examples = "flotilla user grant shop write -n orders\n"
-                  "flotilla user grant shop read -n default --prefix price/\n"
-                  "flotilla user grant bob operate\n",
+      .examples =
+          "flotilla user grant shop write -n orders\n"
+          "flotilla user grant shop read -n default --prefix price/\n"
+          "flotilla user grant shop read --hex --prefix 00ff   # user list shows \\x00\\xff\n"
+          "flotilla user grant bob operate\n",
       .options = right_options,
       .least = 2,
       .most = 2,

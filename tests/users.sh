@@ -22,7 +22,8 @@ unset FLOTILLA_CERTS
 "$f" cert node "$tmp/ca" "$tmp/gateway" --gateway >/dev/null
 for user in anna bob eve; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
 tls="tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },"
-cluster_new "$tmp" 3 "$tls policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," || die 'init failed'
+patient="policy = { session_deadline_ms = '100s', session_instructions = 1000000000000 }," # for statements that never end
+cluster_new "$tmp" 3 "$tls $patient" || die 'init failed'
 for i in 1 2 3; do
     port=${cluster_ports[i]}
     sed -i "3s/.*/address = '0.0.0.0:$port', advertise_address = '10.99.0.1:$port',/" "$tmp/$i.lua"
@@ -70,6 +71,12 @@ for i in 1 2 3 4; do # 4 is the gateway
     run 3 bob -e "$e" kv put a/1 x
     errs 'flotilla user grant bob write -n default'
 done
+run 0 anna user grant bob write --hex --prefix feff
+says 'write default \xfe\xff*'
+until_does bob kv put --hex feff01 02
+run 0 anna user revoke bob read --base64 --prefix /v8=
+run 2 anna user grant bob read --hex --prefix a/
+run 1 anna user show ''
 run 0 bob kv get a/1
 run 0 bob kv scan --from a/ --to a0
 says a/1
@@ -88,6 +95,11 @@ run 1 bob user grant bob admin
 errs 'needs the right "admin"'
 run 0 anna user grant bob operate
 until_does bob namespace create orders --mode hash
+run 1 bob namespace create orders
+until_says 'ALREADY_EXISTS: ' anna audit list -o raw
+grep -aq 'ALREADY_EXISTS: [a-z]' <<<"$out" || failed "the record of a failed command has no reason: $out"
+run 0 bob config set region.reads_max 4000
+until_says 'config.set name=region.reads_max value=4000' anna audit list -o raw
 run 3 bob -n orders kv put k v
 run 0 anna user grant bob write -n orders
 until_does bob -n orders kv put k v
@@ -102,7 +114,7 @@ done
 run 1 bob console --eval "host.call('user.grant', { name = 'bob', right = 'admin', who = 'console' })"
 errs 'needs the right "admin"'
 run 0 bob console --eval "admin.config.set{ name = 'region.reads_max', value = '5000' }"
-until_says $'bob\t10.99.0.1' sh -c "'$f' --certs '$tmp/anna' audit list -o raw | grep 'config.set name=region.reads_max value=5000'"
+until_says $'bob\t10.99.0.1' sh -c "'$f' --certs '$tmp/anna' audit list -o raw | grep -a 'config.set name=region.reads_max value=5000'"
 run 0 local_ console --eval '#admin.user.list()' # without a certificate: the Unix socket
 is 2
 
@@ -185,4 +197,19 @@ run 0 anna audit list --limit 3 -o raw
 says user.import
 ! grep -q argon2 "$tmp/out" "$tmp"/*.log || failed 'a log has the hash of a password'
 cluster_stop || failed 'a node did not stop cleanly'
+
+case_of 'a running statement ends when its certificate is revoked'
+node_dir=$tmp/own && mkdir "$node_dir"
+echo "return { data_dir = '$node_dir/data', address = '10.99.0.1:7700', http = { address = '' }, $patient }" >"$node_dir/node.lua"
+run 0 "$f" init --config "$node_dir/node.lua" # this node makes its certificates itself, so it can revoke them
+node_start || die 'the node did not start'
+for user in ida kim; do until_does "$f" cert user "$tmp/$user" --config "$tmp/own/node.lua"; done
+"$f" --certs "$tmp/kim" console --eval 'while true do status() end' 2>"$tmp/console.err" &
+console=$!
+until_says $'console\tOK' "$f" --certs "$tmp/ida" audit list -o raw
+run 0 "$f" --certs "$tmp/ida" cert revoke kim
+until_says true "$f" --certs "$tmp/ida" console --eval "metrics('flotilla_script_sessions')[1].value == 1"
+wait $console
+run 1 grep deadline "$tmp/console.err"
+node_stop || failed 'the node did not stop cleanly'
 finish

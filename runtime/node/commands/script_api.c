@@ -254,6 +254,13 @@ static void run_command(void *user, const char *name, const struct value *argume
         run_node_command(n, name, arguments, call);
         return;
     }
+    /* the PD leader would answer an empty name with all users */
+    if (strcmp(name, "user.list") == 0 &&
+        value_get_bytes(arguments, "name", BYTES("all")).len == 0) {
+        script_call_reply(call, ERR_NOT_FOUND, "there is no user \"\": see flotilla user list",
+                          NULL);
+        return;
+    }
     if (strcmp(name, "kv.scan") == 0 || strcmp(name, "cas.scan") == 0) {
         start_scan(n, name, arguments, call);
         return;
