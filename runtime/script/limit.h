@@ -7,7 +7,7 @@
 
 /* The allocator of a state (lua_Alloc). `user` is its struct script_state. */
 void *script_limit_allocate(void *user, void *block, size_t old_size, size_t size);
-/* Makes Lua call the hook that checks the limits. To be called when a run begins, or continues (script_state_continue). */
+/* Makes Lua call the hook that checks the limits. Call it when a run begins, or continues (script_state_continue). */
 void script_limit_begin(struct script_state *s);
 /* Returns the error text for s->breach: a constant, or a text in `out`. */
 const char *script_limit_text(const struct script_state *s, char *out, size_t size);
