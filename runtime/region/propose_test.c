@@ -74,4 +74,29 @@ TEST(propose_write_to_a_hibernating_region_ends_at_its_deadline)
     cluster_free(c);
 }
 
+/* A leader is cut off with several entries, and their writes expire. The log of the next leader is shorter, so no entry
+ * is applied at the last of these indexes. The region must become idle on the old leader all the same. */
+TEST(propose_expired_writes_do_not_keep_their_region_awake)
+{
+    enum { WRITES = 5 };
+    struct cluster *c = cluster_new(1320);
+    struct machine *m = leader(c);
+    struct put puts[WRITES];
+    put_many(m, 3);
+    m->isolated = true;
+    for (int i = 0; i < WRITES; i++) {
+        put_start(m, &puts[i], "k1", "lost", SECOND);
+        run_for(c, 50 * MS);
+    }
+    raft_index last = info_of(m, 1).last;
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(puts[WRITES - 1].write.rc, ERR_UNDETERMINED);
+    m->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    run_for(c, 30 * SECOND);
+    CHECK(info_of(m, 1).last < last && info_of(m, 1).asleep);
+    CHECK(list_empty(&m->regions->awake));
+    cluster_free(c);
+}
+
 TEST_MAIN()
