@@ -249,6 +249,42 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
     cluster_free(c);
 }
 
+/* A store misses a split, and gets a snapshot of each half. Then it becomes the only voter of the right half. A crash
+ * loses the rows of both, and there is no descriptor for the file of the left half. That installation has the keys of
+ * both halves, until it has deleted the older replica. Then the right half must be installed from its file: no other
+ * store can offer it. */
+TEST(snapshot_is_installed_when_a_delayed_one_frees_its_keys)
+{
+    struct cluster *c = cluster_of(2160, MEMBERS, /* behind_max */ 10);
+    struct machine *f = follower(c, 1);
+    put_many(leader(c), 10);
+    write_and_flush(c, 1, "k1", NULL);
+    f->isolated = true;
+    split_at(c, 1, "k5", 20);
+    write_until_behind(c, f, 1, "k1");
+    write_until_behind(c, f, 20, "k7");
+    f->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    settle(c, 20, STORES_1_TO_3);
+    CHECK_EQ(region_stats(f->regions)->snapshots_received, 2);
+    hand_over(c, 20, f);
+    for (uint64_t store = 1; store <= MEMBERS; store++)
+        if (store != f->id)
+            remove_peer(c, 20, 200 + store - 1); /* the id that split_at() gives the peer */
+    settle(c, 20, bit(f));
+    machine_crash(f, SIM_CRASH_LOSE);
+    machine_boot(f);
+    sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
+    machine_open(f);
+    CHECK(info_of(f, 1).id == 0 && info_of(f, 20).id == 0);
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(info_of(f, 20).id, 20);
+    CHECK_STR(get_now(c, leader_of(c, 20), "k7"), "v");
+    settle(c, 1, STORES_1_TO_3);
+    compare(c, 1);
+    cluster_free(c);
+}
+
 /* A store applies a split while it stops, when its BULK lane is closed. The right half must not open, because the store
  * has its tombstone. In the second round the store has a later snapshot of the right half, which waits for the split as
  * in the test above. The rows can be neither deleted nor written now: that is left to the next start. */

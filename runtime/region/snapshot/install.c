@@ -26,7 +26,7 @@ enum stage {
     SERVING,
     REMOVING_FILE, /* the snapshot's file is being deleted */
     /* The installation cannot continue: another region still has some of the snapshot's keys, or the snapshot's file is
-     * damaged. It ends when another snapshot arrives, or continues when a split frees the keys. */
+     * damaged. It ends when another snapshot arrives, or continues when the keys are free. */
     SUSPENDED,
 };
 /* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
@@ -645,7 +645,24 @@ static void wake_members(const struct region_install *i)
                                                                .to = m->conf.id[k] } });
 }
 
-/* Called every second: repeats a step that has failed because of a shortage, and cleans up after an installation. */
+/* Returns true if a suspended installation can continue: its file is intact, nothing has superseded it, and no other
+ * region has its keys any more. */
+static bool may_resume(const struct region_install *i)
+{
+    const struct region_store *rs = i->rs;
+    const struct region_snapshot_offer *o = &i->offer;
+    if (i->damaged || region_install_is_busy(rs, o->meta.id) ||
+        region_tombstone_has(rs, o->meta.id, o->peer, o->meta.conf_ver))
+        return false;
+    struct storage_range keys = all_keys(i);
+    size_t at = region_ranges_first(&rs->ranges, keys.start);
+    return at == rs->ranges.count || !region_ranges_overlap(&rs->ranges.items[at]->keys, &keys);
+}
+
+static void resume(struct region_install *i);
+
+/* Called every second: repeats a step that has failed because of a shortage, resumes an installation whose keys have
+ * become free, and cleans up after an installation. */
 static void advance_install(struct region_install *i)
 {
     struct region_store *rs = i->rs;
@@ -657,6 +674,8 @@ static void advance_install(struct region_install *i)
         run_job(i, rs->lanes.log, log_run, log_done);
     else if (i->stage == WRITING)
         start_writing(i);
+    else if (i->stage == SUSPENDED && may_resume(i))
+        resume(i);
     else if (i->stage == SERVING && may_compact(i))
         run_job(i, rs->lanes.log, compact_run, cleanup_done);
     else if (i->stage == REMOVING_FILE)
@@ -791,8 +810,8 @@ static struct region_install *find_waiting(struct region_store *rs, uint64_t reg
     return NULL;
 }
 
-/* Resumes an installation after a split has freed the keys that it needs. The start could not apply this split, for
- * example because the region that it splits had to wait for disk space. */
+/* Resumes an installation after a split, or the end of another installation, has freed the keys that it needs. The
+ * start could not wait for that, for example because the other region had to wait for disk space. */
 static void resume(struct region_install *i)
 {
     struct region_log_state logged = region_uninit_take(i->rs, i->offer.meta.id);
