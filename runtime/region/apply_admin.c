@@ -29,19 +29,28 @@ bool region_admin_is_entry(const struct raft_ent *ent)
 
 /* ---- Whether an entry may be applied ------------------------------------------------------ */
 
+/* Returns true if this store is known to have lost the rows of the merge's right region. Either it still has the log of
+ * that region, or a snapshot from after the merge has ended it: only then its tombstone has a greater version. */
+static bool right_is_known_lost(const struct region_store *rs, const struct region_merge *m)
+{
+    const struct region_tombstone *t = map_get_u64(&rs->tombstones, m->right);
+    return region_uninit_is_lost(rs, m->right) || (t != NULL && t->version > m->right_version);
+}
+
 /* Called when a merge cannot be applied because its right region is not on this store. If the store serves already, and
  * no snapshot is bringing that region, its rows are lost here. Then the left region waits for a snapshot from after the
  * merge, which has the rows of both regions (merge.lost_right). */
-static void note_missing_right(struct region *left, uint64_t right)
+static void note_missing_right(struct region *left, const struct region_merge *m)
 {
     struct region_store *rs = left->rs;
+    uint64_t right = m->right;
     left->merge.waits_for_right = true;
     if (rs->recovery.running || region_install_is_busy(rs, right) ||
         left->merge.lost_right == right)
         return;
     left->merge.lost_right = right;
     /* counts only regions that are missing for an unknown reason */
-    rs->stats.missing_regions += !region_uninit_is_lost(rs, right);
+    rs->stats.missing_regions += !right_is_known_lost(rs, m);
     logger_error(
         rs->log,
         "the right half of a merge is missing on this store: waiting for a snapshot of both",
@@ -60,7 +69,7 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
         return true; /* the merge will be refused, so it needs no right region */
     struct region *right = region_find(rs, m.right);
     if (right == NULL) {
-        note_missing_right(left, m.right);
+        note_missing_right(left, &m);
         return false;
     }
     /* The right region may itself wait for the rows of an earlier merge. Then the left one waits for them too. If they

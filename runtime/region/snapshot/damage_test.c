@@ -606,6 +606,30 @@ TEST(snapshot_damage_of_a_region_that_was_merged_twice_does_not_stop_the_last_on
     cluster_free(c);
 }
 
+/* The snapshot of region 1 ends the lost region 30. But region 1 was split again, so region 20 stays for now. After a
+ * restart region 20 misses region 30. The reason is known, so that must not count as an error of the store. */
+TEST(snapshot_that_ends_a_lost_region_explains_why_it_is_missing)
+{
+    struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = merge_twice_without_a_flush(c);
+    f->isolated = true;
+    damage_snapshot(f);
+    machine_open(f);
+    split_at(c, 1, "k2", 40);
+    f->isolated = false;
+    while (region_stats(f->regions)->snapshots_received == 0)
+        run_for(c, MS / 10);
+    f->isolated = true;
+    restart(f, SIM_CRASH_LOSE);
+    run_for(c, 2 * SECOND);
+    CHECK_EQ(region_find(f->regions, 20)->merge.lost_right, 30);
+    CHECK_EQ(region_stats(f->regions)->missing_regions, 0);
+    f->isolated = false;
+    settle(c, 40, STORES_1_TO_3);
+    compare(c, 40);
+    cluster_free(c);
+}
+
 /* Region 1 waits for region 20, which waits for the rows of region 30. So region 1 must not lead on this store. */
 TEST(snapshot_that_delays_two_merges_does_not_stop_the_region)
 {
