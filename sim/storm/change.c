@@ -197,11 +197,12 @@ static unsigned voters_after(const struct region_info *info, const struct peer_c
     return voters;
 }
 
-/* Proposes the changes together. If the run loses a store at its end, proposes nothing that would leave the region with
- * too few voters to survive the loss. */
+/* Proposes the changes together. If the run loses a store or damages its files, proposes nothing that would leave the
+ * region with too few voters to survive that. */
 static void change_peers(const struct storm_leader *l, const struct peer_changes *c)
 {
-    if (l->machine->storm->draw.loses && voters_after(&l->info, c) < STORM_VOTERS_MIN)
+    const struct storm_draw *d = &l->machine->storm->draw;
+    if ((d->loses || d->fragile != 0) && voters_after(&l->info, c) < STORM_VOTERS_MIN)
         return;
     if (c->count > 0 && region_change_peers(l->machine->regions, l->info.id, epoch_of(&l->info),
                                             c->all, c->count, NULL) == ERR_OK)
@@ -339,9 +340,8 @@ static void step_move(struct storm *s, const struct storm_leader *l)
         storm_change_move(s, l, s->goal.stores);
 }
 
-/* Takes the next step of a goal that merges a region with its right neighbour: first both must be on the same
- * stores. */
-static void step_merge(struct storm *s, const struct storm_leader *l)
+/* Both regions must first be on the same stores. */
+void storm_change_merge(struct storm *s, const struct storm_leader *l)
 {
     const struct storm_leader *right = right_neighbour_of(s, l);
     unsigned stores = storm_stores_of(&l->info);
@@ -377,7 +377,7 @@ static void step_goal(struct storm *s)
     if (s->goal.moves)
         step_move(s, l);
     else
-        step_merge(s, l);
+        storm_change_merge(s, l);
     storm_machine_wake(l->machine);
 }
 

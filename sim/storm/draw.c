@@ -169,6 +169,17 @@ static void draw_services(struct storm *s)
             random_or_zero(s, 600000, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
 }
 
+/* Makes the run damage snapshot files (damage.c). Its members often need snapshots, and it has scenes about them. */
+static void draw_damage(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    d->fragile = storm_random(s, 1, d->stores);
+    d->damage_ppm = (uint32_t)storm_random(s, 500000, 1000000);
+    d->region.behind_max = storm_random_scaled(s, 2, 10);
+    d->scene_every_ns = storm_random(s, 6 * SECOND, 18 * SECOND);
+    storm_trace(s, "draw", "snapshot files of s%u are damaged", (unsigned)d->fragile);
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
@@ -196,6 +207,8 @@ void storm_draw(struct storm *s)
     draw_scenes(s);
     if (storm_chance(s, 60000))
         draw_slow_snapshots(s);
+    if (s->seed % 5 == 2) /* derived from the seed, like `singles`, and never together with it */
+        draw_damage(s);
     storm_trace(s, "draw",
                 "%u stores, %u clients, %u keys; tick %u ms, election %u, heartbeat %u; "
                 "message delay up to %.1f ms, lost %u ppm%s; %s limits",

@@ -12,9 +12,9 @@ static uint64_t draw_absence(struct storm *s)
     return storm_random_scaled(s, 5 * MS, s->draw.down_max_ns);
 }
 
-/* Crashes the machine. It starts again after `down_ns`; 0: after a random time. */
-static void crash(struct storm *s, struct storm_machine *m, uint64_t down_ns)
+void storm_fault_crash(struct storm_machine *m, uint64_t down_ns)
 {
+    struct storm *s = m->storm;
     enum sim_crash how = storm_crash_kind(m);
     m->up_at_ns = storm_now(s) + (down_ns != 0 ? down_ns : draw_absence(s));
     storm_trace(s, "fault", "s%u crashes (%d) for %.3f s", (unsigned)m->id, (int)how,
@@ -143,7 +143,7 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
         return;
     switch (fault) {
     case STORM_CRASH:
-        crash(s, m, lasts_ns);
+        storm_fault_crash(m, lasts_ns);
         return;
     case STORM_CRASH_AT_EFFECT:
         sim_disk_stop_at(m->disk, sim_disk_effects(m->disk) + storm_random_scaled(s, 1, 200));
@@ -178,7 +178,7 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
     case STORM_FAULTS:
         for (unsigned i = 0; i < s->draw.stores; i++)
             if (s->machines[i].world != NULL)
-                crash(s, &s->machines[i], /* down_ns */ 0);
+                storm_fault_crash(&s->machines[i], /* down_ns */ 0);
         return;
     }
 }

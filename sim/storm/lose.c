@@ -8,7 +8,9 @@
 
 void storm_lose_store(struct storm *s)
 {
-    struct storm_machine *m = &s->machines[storm_random(s, 0, s->draw.stores - 1)];
+    /* a region need not survive the loss of one store while another one has lost its rows */
+    uint64_t id = s->draw.fragile != 0 ? s->draw.fragile : storm_random(s, 1, s->draw.stores);
+    struct storm_machine *m = &s->machines[id - 1];
     storm_trace(s, "fault", "s%u is lost", (unsigned)m->id);
     s->result->counts.losses++;
     if (m->world != NULL)

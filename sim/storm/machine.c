@@ -165,6 +165,11 @@ void storm_machine_create(struct storm *s, unsigned i)
     m->id = i + 1;
     m->wake.fire = woken;
     storm_draw_storage(s, &m->config);
+    /* The fragile store rarely flushes, so its starts need snapshot files. The others flush often, so that they can
+     * shorten their logs and have to send snapshots. */
+    if (s->draw.fragile != 0)
+        m->config.engine_config.memtable_bytes =
+            m->id == s->draw.fragile ? 1 << 20 : storm_random_scaled(s, 1 << 10, 4 << 10);
     m->behind_max = s->draw.region.behind_max;
     /* Some stores keep few log entries for slow members, and others many. So where one leader has to send a snapshot,
      * the next leader may still have the entries. */
@@ -298,6 +303,7 @@ static void start_machine(struct storm_machine *m)
     /* the starts of other machines have taken virtual time, so a fault may be over now */
     end_faults(m);
     boot(m);
+    storm_damage_snapshots(m);
     if (open_store(m)) {
         storm_check_promises(m);
         storm_wire_up(m);

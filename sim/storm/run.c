@@ -112,6 +112,16 @@ static void check_everything(struct storm *s, const char *when)
     storm_check_open_files(s, when);
 }
 
+/* Lets a crash undo a snapshot, as the last fault of the run. During the storm the store soon falls behind again, and
+ * its next snapshot hides what has gone wrong. */
+static void undo_last_snapshot(struct storm *s)
+{
+    s->calm = false;
+    storm_scene_undo_snapshot(s);
+    storm_fault_end_all(s);
+    check_everything(s, "after a crash has undone a snapshot");
+}
+
 /* Crashes all stores, and starts them again. */
 static void restart_all(struct storm *s)
 {
@@ -177,6 +187,8 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
         storm_lose_end(s);
     }
     check_everything(s, "after the storm");
+    if (s->draw.fragile != 0)
+        undo_last_snapshot(s);
     restart_one(s);
     restart_all(s);
     check_everything(s, "after a restart of all stores");

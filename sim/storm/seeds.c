@@ -73,12 +73,14 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             " (each counted by every store)\n"
             "  crashes %" PRIu64 " stalls %" PRIu64 " cuts %" PRIu64 " shortages %" PRIu64
             " disk errors %" PRIu64 "\n"
+            "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
             "  comparisons %" PRIu64 " pauses %" PRIu64 " transfers of all leaders %" PRIu64
             " changes of limits %" PRIu64 " lost stores %" PRIu64 "\n",
             c->acknowledged, c->refused, c->undetermined, c->repeated, c->numbered,
             c->system_writes, c->splits, c->merges, c->snapshots, c->removals, c->crashes,
-            c->stalls, c->cuts, c->shortages, c->disk_errors, c->comparisons, c->pauses,
-            c->transfers_of_all, c->changes_of_limits, c->losses);
+            c->stalls, c->cuts, c->shortages, c->disk_errors, c->damaged_snapshots,
+            c->delayed_snapshots, c->comparisons, c->pauses, c->transfers_of_all,
+            c->changes_of_limits, c->losses);
 }
 
 /* Prints why a run has not passed. `only_seed`: prints a summary of the run first. */

@@ -15,6 +15,7 @@
  *   change.c    splits, merges, moves and transfers
  *   scene.c     sequences of events that random steps rarely cause
  *   fault.c     crashes, stalls and cuts, often right after a change
+ *   damage.c    files of received snapshots that a start finds damaged, or cannot open
  *   service.c   calls that concern a whole store: pauses, transfers of all leaderships, other limits
  *   lose.c      a store that is lost; others replace it
  *   promise.c   checks that replicas keep what their messages have promised
@@ -43,6 +44,8 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t numbered;      /* writes of numbered.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
+    /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
+    uint64_t damaged_snapshots, delayed_snapshots;
 };
 
 struct storm_result { /* no pointers, because it is sent from one process to another */

@@ -18,7 +18,7 @@
 enum {
     STORM_FIRST_STORES = 3, /* stores with a replica of the first region at the start */
     STORM_STORES_MAX = 5,
-    STORM_VOTERS_MIN = 3, /* of each region, in a run that loses a store */
+    STORM_VOTERS_MIN = 3, /* of each region, in a run that loses a store or damages files */
     STORM_KEYS_MAX = 48,
     STORM_NAMES_MAX = 64, /* namespaces that a run tries to create */
     STORM_CLIENTS_MAX = 12,
@@ -59,6 +59,9 @@ struct storm_draw {
     bool moves;   /* false: all regions stay on all stores, so they can merge at any time */
     bool loses;   /* a store is lost after the storm (lose.c) */
     bool singles; /* regions often have a single replica */
+    /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
+    uint64_t fragile;
+    uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
     struct region_config region;
     uint64_t length_ns; /* of the phase with faults */
     struct {
@@ -394,6 +397,8 @@ unsigned storm_stores_of(const struct region_info *info);
 void storm_change_step(struct storm *s);
 /* Proposes a split of the region at one of the keys that clients use. Returns false if that is refused. */
 bool storm_change_split(struct storm *s, const struct storm_leader *l);
+/* Takes the next step to merge the region with its right neighbour. Call storm_leaders_find() first. */
+void storm_change_merge(struct storm *s, const struct storm_leader *l);
 /* Takes the next step to move the region to the stores `want`, a bit set of store ids, and away from all others. */
 void storm_change_move(struct storm *s, const struct storm_leader *l, unsigned want);
 /* Transfers to `store` the leadership of every region that has a replica there. */
@@ -404,12 +409,16 @@ void storm_change_delete_removed(struct storm *s);
 /* ---- scene.c ---- */
 
 void storm_scene(struct storm *s); /* plays a scene, which takes some seconds */
+/* Plays the scene in which a crash undoes a snapshot on the fragile store. The run must have such a store. */
+void storm_scene_undo_snapshot(struct storm *s);
 
 /* ---- fault.c ---- */
 
 /* Causes the planned faults that are due, and now and then a random one. `step_ns`: time since the last call; the
  * longer, the more likely a random fault. */
 void storm_fault_step(struct storm *s, uint64_t step_ns);
+/* Crashes a machine that is not down. It starts again after `down_ns`; 0: after a random time. */
+void storm_fault_crash(struct storm_machine *m, uint64_t down_ns);
 /* Called when a change of the region begins. Sometimes plans faults for the next `lasts_ns`, so that they interrupt the
  * change. */
 void storm_fault_after_change(struct storm *s, const struct region_info *region, uint64_t lasts_ns);
@@ -418,6 +427,11 @@ void storm_fault_after_change(struct storm *s, const struct region_info *region,
 void storm_fault_after_offer(struct storm_machine *from, uint64_t to);
 /* Ends all faults and begins the calm phase. */
 void storm_fault_end_all(struct storm *s);
+
+/* ---- damage.c ---- */
+
+/* Called before a store opens. Sometimes damages its snapshot files, or makes attempts to open them fail. */
+void storm_damage_snapshots(struct storm_machine *m);
 
 /* ---- service.c ---- */
 
@@ -429,7 +443,7 @@ void storm_service_stop(struct storm_machine *m);
 
 /* ---- lose.c ---- */
 
-/* Crashes a random store, which does not start again. */
+/* Crashes a store, which does not start again: the fragile one, or a random one if there is none. */
 void storm_lose_store(struct storm *s);
 /* Takes the next step to replace the replicas of the lost store. */
 void storm_lose_replace(struct storm *s);

@@ -47,6 +47,12 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
     CHECK(result_of(98000860, /* traced */ false).counts.snapshots > 0);
 }
 
+TEST(storm_damages_and_delays_snapshot_files)
+{
+    struct storm_counts counts = result_of(27, /* traced */ false).counts;
+    CHECK(counts.damaged_snapshots > 0 && counts.delayed_snapshots > 0);
+}
+
 /* ---- Promises -------------------------------------------------------------------------------- */
 
 /* Records that peer `m.from` has sent a message, or peer 11 if `m.from` is RAFT_NONE. Returns the result of

@@ -1,0 +1,80 @@
+/* Faults of received snapshots. A store keeps the file of a snapshot until the rows are durable in its engine, and a
+ * start after a crash needs it again. Before such a start the file may be damaged, or impossible to open for a while.
+ *
+ * A region survives the loss of rows only on a minority of its voters. So a run damages files on one store only
+ * (storm_draw.fragile), its regions keep STORM_VOTERS_MIN voters (change.c), and it loses no other store (lose.c). A
+ * shortage ends by itself, so it may hit any store. */
+#include "storm_int.h"
+
+#define DIRECTORY "/store/snap"
+
+enum { FILES_MAX = 32, PATH_BYTES = 64, FAILED_OPENS_MAX = 20 };
+
+struct files {
+    char paths[FILES_MAX][PATH_BYTES];
+    unsigned count;
+};
+
+/* Called for each file of the directory: adds its path to `user`, if there is room. */
+static err_t add_file(void *user, const char *name, bool is_dir)
+{
+    struct files *files = user;
+    if (!is_dir && files->count < FILES_MAX)
+        snprintf(files->paths[files->count++], PATH_BYTES, DIRECTORY "/%s", name);
+    return ERR_OK;
+}
+
+/* Damages the file in a random way, unless it is empty. */
+static void damage_file(struct storm_machine *m, const char *path)
+{
+    enum { ALL_ZEROS, ENDS_IN_ZEROS, CUT, EMPTY, FLIPPED, MISSING, KINDS };
+    static const char *const names[KINDS] = {
+        [ALL_ZEROS] = "is all zeros", [ENDS_IN_ZEROS] = "ends in zeros", [CUT] = "is cut",
+        [EMPTY] = "is empty",         [FLIPPED] = "has a wrong bit",     [MISSING] = "is missing",
+    };
+    struct storm *s = m->storm;
+    uint64_t size = 0;
+    bool is_dir;
+    if (env_stat(m->env, path, &is_dir, &size, NULL) != ERR_OK || size == 0)
+        return;
+    uint64_t kind = storm_random(s, 0, KINDS - 1);
+    uint64_t at = kind == EMPTY ? 0 : storm_random(s, 0, size - 1);
+    uint64_t sectors = (size + SIM_SECTOR - 1) / SIM_SECTOR; /* a disk loses whole sectors */
+    err_t rc = kind == ALL_ZEROS       ? sim_disk_zero_bytes(m->disk, path, 0, sectors * SIM_SECTOR)
+               : kind == ENDS_IN_ZEROS ? sim_disk_zero_bytes(m->disk, path, at, size - at)
+               : kind == FLIPPED       ? sim_disk_flip_bit(m->disk, path, at, at % 8)
+               : kind == MISSING       ? sim_disk_remove_name(m->disk, path)
+                                       : sim_disk_truncate_file(m->disk, path, at);
+    if (rc != ERR_OK)
+        storm_fail(s, "store %u: %s could not be damaged: %s", (unsigned)m->id, path, err_name(rc));
+    storm_trace(s, "fault", "s%u: %s %s", (unsigned)m->id, path, names[kind]);
+    s->result->counts.damaged_snapshots++;
+}
+
+/* Makes some of the next attempts to open a snapshot file fail for lack of descriptors. Sometimes the first few
+ * succeed, so that one snapshot is installed and another one waits. */
+static void delay_files(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    uint64_t first = storm_random_scaled(s, 1, 8);
+    uint64_t count = storm_random_scaled(s, 1, FAILED_OPENS_MAX);
+    for (uint64_t i = 0; i < count; i++)
+        sim_disk_plan_fault(m->disk, SIM_FAULT_DESCRIPTOR, DIRECTORY "/", first + i);
+    storm_trace(s, "fault", "s%u cannot open snapshot files: attempts %u to %u fail",
+                (unsigned)m->id, (unsigned)first, (unsigned)(first + count - 1));
+    s->result->counts.delayed_snapshots++;
+}
+
+void storm_damage_snapshots(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    struct files files = { .count = 0 };
+    if (s->draw.fragile == 0 || s->calm ||
+        env_dir_list(m->env, DIRECTORY, add_file, &files, NULL) != ERR_OK || files.count == 0)
+        return;
+    for (unsigned i = 0; i < files.count && m->id == s->draw.fragile; i++)
+        if (storm_chance(s, s->draw.damage_ppm))
+            damage_file(m, files.paths[i]);
+    if (storm_chance(s, 250000))
+        delay_files(m);
+}
