@@ -1,5 +1,6 @@
 /* Checks the regions. Those of one store must never overlap. After the storm all regions must settle, and the replicas
  * of each must be equal. */
+#include "limits.h"
 #include "storm_int.h"
 
 #include <stdarg.h>
@@ -296,8 +297,9 @@ void storm_check_replicas(struct storm *s, const char *when)
 
 void storm_check_open_files(struct storm *s, const char *when)
 {
-    /* Besides the segments of the log: the lock, the watermark, the engine's file, and one file for a job in a lane. */
-    enum { OTHER_FILES = 4 };
+    /* Besides the segments of the log: the lock, the watermark, the engine's file, and one file for a job in a lane.
+     * A store may also still fetch slow snapshots for peers that have been removed meanwhile. */
+    enum { OTHER_FILES = 4 + LIMITS_SNAPSHOTS_IN_MAX };
     for (unsigned i = 0; i < s->draw.stores; i++) {
         struct storm_machine *m = &s->machines[i];
         struct storage_stats stats;

@@ -21,7 +21,7 @@ void limits_draw(struct prng *prng, struct region_limits *ret)
     ret->window_bytes = limits_random(prng, 64, 4 << 20);
     ret->window_ticks = (uint32_t)limits_random(prng, 1, 1000);
     ret->snapshots_out = (uint32_t)prng_range(prng, 1, 4);
-    ret->snapshots_in = (uint32_t)prng_range(prng, 1, 3);
+    ret->snapshots_in = (uint32_t)prng_range(prng, 1, LIMITS_SNAPSHOTS_IN_MAX);
     ret->part_bytes = limits_random(prng, 64, 1 << 20);
     ret->apply_turn_bytes = limits_random(prng, 16, 4 << 20);
     ret->apply_bytes = limits_random(prng, 64, 16 << 20);

@@ -5,6 +5,8 @@
 #include "base/prng.h"
 #include "region/region.h"
 
+enum { LIMITS_SNAPSHOTS_IN_MAX = 3 }; /* the most snapshots that a store fetches at a time */
+
 /* Returns a random number in [lo, hi]; lo > 0. The ranges lo to 2 lo, 2 lo to 4 lo and so on are equally likely, so
  * small values are as frequent as large ones. */
 uint64_t limits_random(struct prng *prng, uint64_t lo, uint64_t hi);

@@ -23,7 +23,7 @@ void storm_trace(const struct storm *s, const char *who, const char *format, ...
     va_list args;
     if (s->trace == NULL)
         return;
-    fprintf(s->trace, "%11.6f %-7s", (double)storm_now(s) / 1e9, who);
+    fprintf(s->trace, "%11.6f %-6s ", (double)storm_now(s) / 1e9, who);
     va_start(args, format);
     vfprintf(s->trace, format, args);
     va_end(args);
