@@ -9,7 +9,8 @@ struct net_status {
     /* the received number; `code` is ERR_INTERNAL if err_is_wire() does not know it */
     uint64_t number;
     struct bytes message;
-    /* pause before the next attempt; with SERVER_IS_BUSY, and with NOT_LEADER if the leader is unknown */
+    /* pause before the next attempt: with SERVER_IS_BUSY, with NOT_LEADER if the leader is unknown, and with
+     * UNAVAILABLE for assertions */
     uint32_t backoff_ms;
     bool has_conflict; /* with CONFLICT: the next four fields describe it */
     uint64_t current_version;

@@ -44,8 +44,8 @@ struct region_install {
     struct region_meta *replaced; /* metas of the replaced replicas */
     /* number of replicas in `replaced`; how many of them are deleted; how many still have running jobs */
     unsigned replaced_count, cleared, retiring;
-    /* id of a right neighbour that was merged into this region, if this store has lost its rows. The installation writes
-     * its tombstone. 0: none. */
+    /* id of a right neighbour that was merged into this region, if this store has lost its rows. The installation
+     * writes its tombstone. 0: none. */
     uint64_t lost_right;
     struct region_range *range;     /* reserves the region's keys until SERVING */
     struct buf end;                 /* the end key of `range` */
