@@ -165,15 +165,24 @@ const char *node_advertised(const struct node *n)
     return n->advertised;
 }
 
+static void handed_over(struct node_handover *handover)
+{
+    struct node *n = container_of(handover, struct node, handover);
+    if (n->state != NODE_DRAINING)
+        return;
+    logger_info(n->log, "stopping: no new requests are taken");
+    net_server_drain(n->server, drained, n);
+}
+
 void node_stop_gracefully(struct node *n)
 {
     if (n->state != NODE_SERVING)
         return;
     n->state = NODE_DRAINING;
-    logger_info(n->log, "stopping: no new requests are taken");
     env_timer_start(n->env, &n->drain_timer, n->config.drain_ms * MS);
-    region_store_transfer_leaders(n->regions);
-    net_server_drain(n->server, drained, n);
+    n->handover =
+        (struct node_handover){ .env = n->env, .regions = n->regions, .done = handed_over };
+    node_handover_begin(&n->handover);
 }
 
 bool node_starts_again(const struct node *n)
@@ -807,6 +816,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
  * Only then the parts that they use are freed. `clean`: marks the store as cleanly closed. */
 static void close_all(struct node *n, bool clean)
 {
+    node_handover_cancel(&n->handover);
     env_timer_stop(n->env, &n->drain_timer);
     env_timer_stop(n->env, &n->publish_timer);
     env_timer_stop(n->env, &n->loop_delay_timer);

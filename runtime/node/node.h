@@ -4,8 +4,8 @@
  *                  |            |
  *                  +------------+--> failed
  *
- * node_stop_gracefully() begins to drain: running requests end, and new ones are refused. A node fails when a write
- * fails, or when the cluster refuses the store.
+ * node_stop_gracefully() begins to drain: the store transfers its leaderships, then running requests end, and new ones
+ * are refused. A node fails when a write fails, or when the cluster refuses the store.
  *
  * node_open() opens the parts in this order: storage, regions, TSO, request handlers with the placement driver, server,
  * scripts, console, HTTP. node_close() first answers all running requests. */
@@ -71,7 +71,8 @@ void node_init_join_stop(struct node_join_init *j);
  * process. */
 MUST_USE err_t node_open(const struct node_options *options, struct node **ret,
                          enum node_exit *exit_code, struct err *e);
-/* Stops accepting requests, waits for the running ones (config.drain_ms at most), then calls `stopped`. */
+/* Transfers the leaderships, stops accepting requests, waits for the running ones, then calls `stopped`. All this takes
+ * config.drain_ms at most. */
 void node_stop_gracefully(struct node *n);
 /* Returns true if the node has stopped in order to start again (recover_commands.h). Call it before node_close(). */
 bool node_starts_again(const struct node *n);

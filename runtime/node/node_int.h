@@ -13,6 +13,7 @@
 #include "cluster/pd_service.h"
 #include "access/revoked.h"
 #include "kv/forward.h"
+#include "handover.h"
 #include "hashed/hashed.h"
 #include "monitoring/heat.h"
 #include "http.h"
@@ -108,6 +109,7 @@ struct node {
     char numeric[128];
     char cut_off[400]; /* the last result of calls.cut_off() */
 
+    struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;
     struct buf metrics_text;                     /* for the HTTP thread: node_http_publish() */
     struct region_health_counts region_problems; /* all 0 if another store is the PD leader */

@@ -1,0 +1,23 @@
+/* The first step of a clean stop: the store transfers its leaderships, and waits until other stores have them. A
+ * region whose leader exits earlier serves nothing until an election timeout has passed. */
+#pragma once
+
+#include "env/env.h"
+#include "region/region.h"
+
+struct node_handover {
+    /* Set by the caller. */
+    struct env *env;
+    struct region_store *regions;
+    void (*done)(struct node_handover *handover);
+
+    struct env_timer timer;
+    size_t fewest;       /* the smallest number of unfinished transfers so far */
+    uint64_t give_up_at; /* env_now() at which the wait ends, unless `fewest` falls before */
+};
+
+/* Calls `done` when no transfer is left, or when none has ended for half a second. If the store has nothing to
+ * transfer, that happens during this call. */
+void node_handover_begin(struct node_handover *h);
+/* `done` is not called any more. Allowed without node_handover_begin(). */
+void node_handover_cancel(struct node_handover *h);
