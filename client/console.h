@@ -1,5 +1,5 @@
-/* Console functions for the program `flotilla`. They work only on a connection to the node's Unix
- * socket, and this header is not installed. */
+/* Console functions for the program `flotilla`. They need a connection to the node's Unix socket, or one with a user's
+ * certificate or password. This header is not installed. */
 #pragma once
 
 #include <signal.h>
