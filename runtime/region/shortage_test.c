@@ -61,7 +61,8 @@ TEST(shortage_delays_the_deletion_of_a_removed_replica)
 /* Returns true if the rows of a removed replica are being deleted. */
 static bool is_deleting(const struct region_store *rs)
 {
-    return !list_empty(&rs->removals) && list_empty(&rs->retired) && rs->bulk_writes > 0;
+    unsigned flushes = rs->flush.running; /* `bulk_writes` counts a flush too */
+    return !list_empty(&rs->removals) && list_empty(&rs->retired) && rs->bulk_writes > flushes;
 }
 
 /* The store was killed before it had deleted the rows, so it deletes them at its next start. */
