@@ -51,8 +51,7 @@ struct node_logins {
 struct login {
     struct env_job job;
     struct node_logins *owner;
-    struct node_call call;
-    struct bytes password; /* in the call's body */
+    struct node_login *request;
     char name[PD_USER_NAME_MAX + 1];
     char hash[PASSWORD_HASH_SIZE + 1];                 /* the user's, or password_hash_of_nobody */
     char origin[sizeof(struct env_peer){ 0 }.address]; /* address without its port: set_origin() */
@@ -101,7 +100,7 @@ static void count_failure(struct login *x)
 {
     char sent_by[NODE_WHO_MAX + 8];
     struct node_logins *l = x->owner;
-    const struct env_peer *peer = net_call_peer(x->call.net);
+    const struct env_peer *peer = x->request->peer;
     uint64_t now = env_now(l->node->env);
     attempts_failed(&l->users, BYTES(x->name), now);
     attempts_failed(&l->addresses, BYTES(x->origin), now);
@@ -120,19 +119,12 @@ static void count_failure(struct login *x)
     value_put_nil(&arguments);
 }
 
-/* Gives the connection the rights of the user, whose password was right. */
-static void log_in(struct login *x)
+/* Reports the result of the login, and frees it. */
+static void report(struct login *x, err_t rc, const char *why)
 {
-    struct buf answer = { 0 };
-    x->owner->visits[x->visit % VISITS] = x->visit;
-    if (!net_call_log_in(x->call.net, x->name, x->password_id)) {
-        node_call_fail(&x->call, ERR_FAILED_PRECONDITION,
-                       "other requests of this connection are under way: log in before them", 0);
-        return;
-    }
-    node_put_status(&answer, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    node_call_reply(&x->call, ERR_OK, &answer);
-    buf_free(&answer);
+    x->request->password_id = rc == ERR_OK ? x->password_id : 0;
+    x->request->done(x->request, rc, why);
+    free(x);
 }
 
 /* Returns the index of a digest in the tables `right` and `wrong`. Another login with the same index replaces it, so
@@ -146,7 +138,8 @@ static unsigned index_of(const struct digest *d)
 static void finish(struct login *x)
 {
     if (x->rc == ERR_OK) {
-        log_in(x);
+        x->owner->visits[x->visit % VISITS] = x->visit;
+        report(x, ERR_OK, "");
     } else if (x->rc == ERR_PERMISSION_DENIED) {
         struct digest *wrong = &x->owner->wrong[index_of(&x->digest)];
         /* The same login may have arrived several times before its first check ended. It counts once, as in
@@ -154,14 +147,12 @@ static void finish(struct login *x)
         if (!digest_equal(wrong, &x->digest))
             count_failure(x);
         *wrong = x->digest;
-        node_call_fail(&x->call, ERR_PERMISSION_DENIED, WRONG_LOGIN, 0);
+        report(x, ERR_PERMISSION_DENIED, WRONG_LOGIN);
     } else if (x->rc == ERR_NOMEM) {
-        node_call_fail(&x->call, ERR_SERVER_IS_BUSY,
-                       "there is no memory to check a password: try again", BUSY_MS);
+        report(x, ERR_SERVER_IS_BUSY, "there is no memory to check a password: try again");
     } else {
-        node_call_fail(&x->call, x->rc, "the password was not checked", 0);
+        report(x, x->rc, "the password was not checked");
     }
-    free(x);
 }
 
 /* ---- The check ----------------------------------------------------------------------------- */
@@ -181,7 +172,7 @@ static void check_password(struct env_job *job)
         x->rc = cached->rc;
         return;
     }
-    x->rc = password_check(x->password, BYTES(x->hash));
+    x->rc = password_check(x->request->password, BYTES(x->hash));
     if (x->rc == ERR_OK && x->password_id == 0) /* no such user, or one without a password */
         x->rc = ERR_PERMISSION_DENIED;
     if (x->rc == ERR_OK || x->rc == ERR_PERMISSION_DENIED)
@@ -205,7 +196,8 @@ static void make_digest(struct login *x)
 {
     struct buf input = { 0 };
     if (buf_append(&input, bytes_from(x->name, sizeof x->name)) != ERR_OK ||
-        buf_append(&input, BYTES(x->hash)) != ERR_OK || buf_append(&input, x->password) != ERR_OK)
+        buf_append(&input, BYTES(x->hash)) != ERR_OK ||
+        buf_append(&input, x->request->password) != ERR_OK)
         abort(); /* no memory for some hundred bytes */
     digest_make(x->digest.bytes, sizeof x->digest.bytes, buf_bytes(&input),
                 bytes_from(x->owner->key, sizeof x->owner->key));
@@ -246,8 +238,7 @@ static void refuse(struct login *x, bool was_here_before, err_t rc, const char *
         attempts_failed(&l->addresses, BYTES(x->origin), env_now(l->node->env));
         l->refused = x->digest;
     }
-    node_call_fail(&x->call, rc, why, rc == ERR_SERVER_IS_BUSY ? BUSY_MS : 0);
-    free(x);
+    report(x, rc, why);
 }
 
 /* Answers a login at once if its password is known to be right or wrong, or if a limit is reached. Otherwise the lane
@@ -266,8 +257,7 @@ static void accept_or_check(struct login *x)
     if (digest_equal(&l->wrong[index_of(&x->digest)], &x->digest)) {
         /* This password was counted as a failure before. It is not counted again, because a program that repeats an old
          * password must not lock out the user's other programs. */
-        node_call_fail(&x->call, ERR_PERMISSION_DENIED, WRONG_LOGIN, 0);
-        free(x);
+        report(x, ERR_PERMISSION_DENIED, WRONG_LOGIN);
         return;
     }
     bool user_may_try = may_try(&l->users, BYTES(x->name), env_now(l->node->env), why, sizeof why);
@@ -292,42 +282,20 @@ static void accept_or_check(struct login *x)
 
 /* ---- Requests ------------------------------------------------------------------------------ */
 
-/* Reads the name and the password. False: the request is malformed, the name cannot be that of a user, or the password
- * is empty or too long. */
-static bool read_request(struct login *x, struct bytes in)
-{
-    struct bytes name = { 0 };
-    struct pb_field f;
-    while (pb_next(&in, &f)) {
-        if (f.number == 1 && f.type == PB_BYTES)
-            name = f.bytes;
-        else if (f.number == 2 && f.type == PB_BYTES)
-            x->password = f.bytes;
-    }
-    if (in.len != 0 || !pd_user_name_is_valid(name) || x->password.len == 0 ||
-        x->password.len > PASSWORD_MAX)
-        return false;
-    memcpy(x->name, name.data, name.len);
-    return true;
-}
-
-/* Reads the request. Returns an error if its password must not be checked: `why` then has the reason. */
+/* Returns an error if the password must not be checked: `why` then has the reason. Otherwise sets x->name and
+ * x->origin. */
 static err_t check_request(struct login *x, char *why, size_t size)
 {
     const struct node *n = x->owner->node;
-    const struct env_peer *peer = net_call_peer(x->call.net);
-    if (net_call_store(x->call.net) != 0) {
-        snprintf(why, size, "a store or gateway cannot log in as a user");
-        return ERR_FAILED_PRECONDITION;
-    }
-    if (!peer->has_certificate && !peer->is_stranger) { /* the connection is not encrypted */
+    const struct node_login *r = x->request;
+    if (!r->peer->has_certificate && !r->peer->is_stranger) { /* the connection is not encrypted */
         snprintf(why, size,
                  "a password is only accepted over TLS, because others can read it otherwise: name "
                  "the certificate of the cluster's authority (flotilla --certs DIR), and change "
                  "this password");
         return ERR_FAILED_PRECONDITION;
     }
-    if (!read_request(x, net_call_body(x->call.net))) {
+    if (!pd_user_name_is_valid(r->name) || r->password.len == 0 || r->password.len > PASSWORD_MAX) {
         snprintf(why, size, "a login needs the name of a user, and a password of 1 to %d bytes",
                  (int)PASSWORD_MAX);
         return ERR_INVALID_ARGUMENT;
@@ -336,7 +304,8 @@ static err_t check_request(struct login *x, char *why, size_t size)
         snprintf(why, size, "this node has not received the list of users yet: try again");
         return ERR_SERVER_IS_BUSY;
     }
-    set_origin(peer, x->origin);
+    memcpy(x->name, r->name.data, r->name.len);
+    set_origin(r->peer, x->origin);
     return may_try(&x->owner->addresses, BYTES(x->origin), env_now(n->env), why, size)
                ? ERR_OK
                : ERR_RESOURCE_EXHAUSTED;
@@ -355,23 +324,83 @@ static void make_keys_once(struct node_logins *l)
     l->has_keys = true;
 }
 
-static void handle_login(void *user, struct net_call *net)
+void node_logins_check(struct node_logins *l, struct node_login *request)
 {
-    struct node_logins *l = user;
     struct login *x = calloc(1, sizeof *x);
     char why[300];
     if (x == NULL)
         abort(); /* no memory for a small struct */
     x->owner = l;
+    x->request = request;
     make_keys_once(l);
-    node_call_begin(&x->call, &l->node->calls, l->counts, net);
     err_t rc = check_request(x, why, sizeof why);
-    if (rc == ERR_OK) {
+    if (rc == ERR_OK)
         accept_or_check(x);
+    else
+        report(x, rc, why);
+}
+
+/* ---- The method Login ---------------------------------------------------------------------- */
+
+struct login_call {
+    struct node_login login; /* its name and password are in the call's body */
+    struct node_call call;
+};
+
+/* Reads the name and the password. If the request is malformed, the name is empty, which no user has. */
+static void read_request(struct bytes in, struct node_login *ret)
+{
+    struct pb_field f;
+    while (pb_next(&in, &f)) {
+        if (f.number == 1 && f.type == PB_BYTES)
+            ret->name = f.bytes;
+        else if (f.number == 2 && f.type == PB_BYTES)
+            ret->password = f.bytes;
+    }
+    if (in.len != 0)
+        ret->name = (struct bytes){ 0 };
+}
+
+/* Gives the connection the rights of the user, whose password was right. */
+static void log_in(struct login_call *c)
+{
+    char name[PD_USER_NAME_MAX + 1] = "";
+    struct buf answer = { 0 };
+    memcpy(name, c->login.name.data, c->login.name.len);
+    if (!net_call_log_in(c->call.net, name, c->login.password_id)) {
+        node_call_fail(&c->call, ERR_FAILED_PRECONDITION,
+                       "other requests of this connection are under way: log in before them", 0);
         return;
     }
-    node_call_fail(&x->call, rc, why, rc == ERR_SERVER_IS_BUSY ? BUSY_MS : 0);
-    free(x);
+    node_put_status(&answer, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    node_call_reply(&c->call, ERR_OK, &answer);
+    buf_free(&answer);
+}
+
+static void answer_login(struct node_login *login, err_t rc, const char *why)
+{
+    struct login_call *c = container_of(login, struct login_call, login);
+    if (rc == ERR_OK)
+        log_in(c);
+    else
+        node_call_fail(&c->call, rc, why, rc == ERR_SERVER_IS_BUSY ? BUSY_MS : 0);
+    free(c);
+}
+
+static void handle_login(void *user, struct net_call *net)
+{
+    struct node_logins *l = user;
+    struct login_call *c = calloc(1, sizeof *c);
+    if (c == NULL)
+        abort(); /* no memory for a small struct */
+    node_call_begin(&c->call, &l->node->calls, l->counts, net);
+    c->login = (struct node_login){ .peer = net_call_peer(net), .done = answer_login };
+    read_request(net_call_body(net), &c->login);
+    if (net_call_store(net) != 0)
+        answer_login(&c->login, ERR_FAILED_PRECONDITION,
+                     "a store or gateway cannot log in as a user");
+    else
+        node_logins_check(l, &c->login);
 }
 
 /* ---- Opening and closing ------------------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* Logins with a name and a password, instead of a certificate.
  *
- *   LoginRequest, over TLS --> limits --> Argon2id, in a lane --> right: the connection gets the rights of the user
- *                                                             '-> wrong: PERMISSION_DENIED, and a failure is counted
+ *   LoginRequest, over TLS --> limits --> Argon2id, in a lane --> right: the caller gets the rights of the user
+ *   HTTP Basic, over TLS ---'                                 '-> wrong: PERMISSION_DENIED, and a failure is counted
  *
  * 1. A wrong name and a wrong password get the same answer after the same time: the password of an unknown user is
  *    compared with a hash whose password nobody knows.
@@ -24,3 +24,16 @@ struct node_logins *node_logins_new(struct node *n);
 void node_logins_stop(struct node_logins *l);
 void node_logins_free(struct node_logins *l); /* NULL is allowed. */
 struct net_handler node_logins_handler(struct node_logins *l);
+
+/* A name and a password to check. The caller keeps this struct, and what it points to, valid until `done`. */
+struct node_login {
+    const struct env_peer *peer;
+    struct bytes name, password;
+    /* `why` is the message for the client. ERR_PERMISSION_DENIED: wrong name or password; ERR_INVALID_ARGUMENT: no user
+     * can have them; ERR_FAILED_PRECONDITION: the peer does not encrypt; ERR_RESOURCE_EXHAUSTED: too many logins have
+     * failed. After other errors the client may try again. */
+    void (*done)(struct node_login *login, err_t rc, const char *why);
+    uint64_t password_id; /* set before `done`, for net_caller.login; 0 after an error */
+};
+/* Calls login->done once, perhaps before this function returns. */
+void node_logins_check(struct node_logins *l, struct node_login *login);
