@@ -1,7 +1,7 @@
 # Implements env for a real machine: libuv, threads, files. No other layer of a node includes <uv.h>.
 add_layer(uv USES base env
   LINKS PkgConfig::libuv Threads::Threads
-  FACE world.h
-  SOURCES world.c lane.c lock.c stream.c listen.c connect.c resolve.c file.c dir.c
+  FACE world.h adopt.h
+  SOURCES world.c adopt.c lane.c lock.c stream.c listen.c connect.c resolve.c file.c dir.c
   TEST_USES env_contract
   TESTS world_test.c file_test.c)
