@@ -5,6 +5,7 @@
 #   browser_js CODE              runs JavaScript in the page, and prints the value that it returns, as JSON
 #   browser_media SCHEME WIDTH   sets the color scheme (light or dark) and the width of the window
 #   browser_shot FILE            saves a picture of the whole page (PNG)
+#   browser_brightness FILE      prints the mean brightness of such a picture, from 0 (black) to 255 (white)
 #   browser_log                  prints what the page has written to the console since the last call, as JSON
 #   browser_hosts                prints the hosts that the page has sent requests to since the last call, one a line
 #   browser_end                  ends the browser and the driver
@@ -15,7 +16,7 @@ browser_pid='' browser_url='' browser_dir=''
 # browser_ask PATH [BODY]: sends a command to the driver, and prints the value of its answer.
 browser_ask() {
     local answer
-    answer=$(curl --noproxy '*' -sS --max-time 100 -H 'Content-Type: application/json' ${2:+-d "$2"} "$browser_url$1") || return
+    answer=$(curl --noproxy '*' -sS --max-time 100 -H 'Content-Type: application/json' ${2:+-d @-} "$browser_url$1" <<<"${2:-}") || return
     answer=${answer#'{"value":'}
     printf '%s\n' "${answer%'}'}"
 }
@@ -58,6 +59,16 @@ browser_media() {
 
 browser_shot() {
     browser_cdp Page.captureScreenshot '{"captureBeyondViewport":true}' | sed 's/.*"data":"\([^"]*\)".*/\1/' | base64 -d >"$1"
+}
+
+browser_brightness() {
+    browser_js "const png = Uint8Array.from(atob('$(base64 -w0 "$1")'), (c) => c.charCodeAt(0));
+        return createImageBitmap(new Blob([png])).then((picture) => {
+            const context = new OffscreenCanvas(picture.width, picture.height).getContext('2d');
+            context.drawImage(picture, 0, 0);
+            const rgba = context.getImageData(0, 0, picture.width, picture.height).data;
+            return Math.round(rgba.reduce((sum, x, i) => i % 4 === 3 ? sum : sum + x, 0) / (rgba.length * 3 / 4))
+        })"
 }
 
 browser_log() { browser_ask /se/log '{"type":"browser"}'; }

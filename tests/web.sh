@@ -108,13 +108,49 @@ run 0 browser_js 'return document.title.replace(/^.[0-9]+. /, "") + document.ima
 is '"Flotilla0"'
 run 0 browser_js 'document.querySelector("[name=search]").value = "zebra"; document.querySelector("#filter").dispatchEvent(new Event("input"))'
 until_says '3 stores, 1 regions' browser_js "$rows"
-background='return getComputedStyle(document.body).backgroundColor'
-browser_media light 1280
-run 0 browser_js "$background"
-is '"rgb(255, 255, 255)"'
+
+case_of 'decisions, slow requests and the heat map in a browser'
+text_of() { browser_js "return document.querySelector('$1').innerText"; } # only what is visible
+until_says 'split region 1 at default:' text_of '#decisions tbody'
+# slow_put: writes through node 1 while the two other nodes are stopped, and prints the slow requests of node 1.
+slow_put() {
+    local one=127.0.0.1:${cluster_ports[1]}
+    "$f" region transfer-leader 1 1 >/dev/null
+    kill -STOP "${cluster_pids[2]}" "${cluster_pids[3]}"
+    "$f" -e "$one" kv put 0-slow v >/dev/null &
+    sleep 0.4
+    kill -CONT "${cluster_pids[2]}" "${cluster_pids[3]}"
+    wait $!
+    sleep 1.5 # the page's data may be that old
+    http 1 /api/cluster
+}
+until_says '0-slow' slow_put
+until_says '0-slow' text_of '#slow tbody'
+says RawPut
+until_says 'Most now: ' text_of '#heat-cell'
+says 'writes/s'
+# The cluster measures its load only every 30 s, so the colours are checked with made-up loads. The last column has the
+# full load in its upper row, and a quarter of it in its lower one. Prints their opacities, and that of an empty cell.
+run 0 browser_js "return import('/heat.js').then((heat) => {
+    heat.showHeat({ of: 'writes', step_ms: 30000, columns: [{ at_ms: 600000, loads: [400, 100] }], rows: [{ start: '', part: 0.5 }, { start: 'm', part: 0.5 }] });
+    const canvas = document.querySelector('#heat'), { width, height } = canvas;
+    const rgba = canvas.getContext('2d').getImageData(0, 0, width, height).data;
+    const opacity = (x, y) => Math.round(rgba[(Math.floor(y * height) * width + Math.floor(x * width)) * 4 + 3] / 2.55);
+    return [opacity(0.98, 0.25), opacity(0.98, 0.75), opacity(0.5, 0.25), document.querySelector('#heat-cell').innerText].join()
+})"
+is '"100,50,0,Most now: 400 writes/s, 00:10 UTC, keys from the first key to m"'
+
+case_of 'light and dark'
+for scheme in light dark; do
+    browser_media $scheme 1280
+    browser_shot "$tmp/$scheme.png"
+done
+# Text and lines keep the mean away from that of an empty page: 255 in the light one, 23 in the dark one.
+run 0 browser_brightness "$tmp/light.png"
+[ "$out" -gt 200 ] && [ "$out" -lt 254 ] || failed "the light picture has the brightness $out"
+run 0 browser_brightness "$tmp/dark.png"
+[ "$out" -gt 24 ] && [ "$out" -lt 70 ] || failed "the dark picture has the brightness $out"
 browser_media dark 390
-run 0 browser_js "$background"
-is '"rgb(20, 23, 26)"'
 run 0 browser_js 'return document.documentElement.scrollWidth <= 390' # on a phone, only tables scroll sideways
 is true
 run 0 browser_log
