@@ -57,9 +57,12 @@ static int run_check(struct cli *cli, int argc, char **argv)
     (void)argc;
     struct config config;
     int code = config_file_read(cli, argv[0], &config);
-    if (code == CLI_OK)
-        fprintf(cli->out, "%s: sound\n", argv[0]);
-    return code;
+    if (code != CLI_OK)
+        return code;
+    if (config_warning(&config) != NULL)
+        fprintf(cli->err, "%s: warning: %s\n", argv[0], config_warning(&config));
+    fprintf(cli->out, "%s: sound\n", argv[0]);
+    return CLI_OK;
 }
 
 /* ---- config options: all options with their defaults and descriptions ---- */

@@ -85,11 +85,11 @@ return {
 
   -- A web page that shows the cluster; metrics and health: /metrics, /healthz, /readyz. Without a password.
   http = {
-    -- Empty: off.
+    -- Empty: off. A node that encrypts also serves HTTPS there, with its users; other machines must use it.
     address = '127.0.0.1:7780',
-    -- true lets other machines read metrics and health, without encryption.
+    -- true lets other machines read metrics and health over plain HTTP, without a user.
     allow_remote = false,
-    -- true lets other machines read the web page too. It shows keys of the stored data.
+    -- true lets other machines read the web page over plain HTTP too. It shows keys of the stored data.
     allow_remote_page = false,
   },
 

@@ -86,11 +86,11 @@ return {
 
   { name = 'http', type = 'table', doc = 'A web page that shows the cluster; metrics and health: /metrics, /healthz, /readyz.', options = {
     { name = 'address', type = 'address', default = '127.0.0.1:7780', empty = 'off',
-      doc = 'Read-only, and without a password.' },
+      doc = 'A node that encrypts also serves HTTPS there, with its users; other machines must use it.' },
     { name = 'allow_remote', type = 'boolean', default = false,
-      doc = 'Lets other machines read metrics and health, without encryption; allow_remote does that too.' },
+      doc = 'Lets other machines read metrics and health, over plain HTTP, without a user; allow_remote does that too.' },
     { name = 'allow_remote_page', type = 'boolean', default = false,
-      doc = 'Shows them the web page too, which has keys.' },
+      doc = 'Shows them the web page over plain HTTP too, which has keys.' },
   } },
 
   { name = 'log', type = 'table', doc = 'The log of the node.', options = {

@@ -20,7 +20,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Node {{ $labels.instance }} serves nothing."
-          help: "curl http://{{ $labels.instance }}/readyz says why."
+          help: "/readyz at {{ $labels.instance }} says why."
       - alert: FlotillaNoPdLeader
         expr: sum(flotilla_pd_drives) < 1
         for: 1m

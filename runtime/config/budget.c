@@ -31,13 +31,15 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
 {
     enum {
         OTHERS = 320,   /* for the log, connections to other stores, HTTP and the console */
+        HTTPS = 384,    /* in addition, because a connection of HTTPS needs three */
         LEAST = 16,     /* RocksDB gets at least this many, and so do clients */
         PLENTY = 16384, /* if the process may have this many, RocksDB may keep all its files open */
     };
     struct config_descriptors ret = { .connections = config->limits.connections_max };
     if (descriptors == 0)
         return ret;
-    uint64_t rest = descriptors > OTHERS ? descriptors - OTHERS : 0, clients = rest / 2;
+    uint64_t others = OTHERS + (config_requires_https(config) ? HTTPS : 0);
+    uint64_t rest = descriptors > others ? descriptors - others : 0, clients = rest / 2;
     /* From PLENTY on, half is left for RocksDB: enough for 500 GB of data files, so it needs no limit. */
     if (descriptors < PLENTY) {
         ret.engine = (uint32_t)(rest / 3 > LEAST ? rest / 3 : LEAST);

@@ -62,6 +62,23 @@ bool config_needs_certificates(const struct config *c)
     return remote && !c->allow_remote && !config_has_tls(c);
 }
 
+bool config_requires_https(const struct config *c)
+{
+    return c->http.address[0] != 0 && !config_is_local(c->http.address) && !c->allow_remote &&
+           !c->http.allow_remote;
+}
+
+const char *config_warning(const struct config *c)
+{
+    if (!c->allow_remote)
+        return NULL;
+    return config_has_tls(c)
+               ? "allow_remote is set: other machines may still connect without encryption and "
+                 "certificates. Remove it when all nodes and clients have certificates"
+               : "allow_remote is set: other machines connect without encryption and "
+                 "certificates. docs/deploy.md says how a running cluster begins to encrypt";
+}
+
 bool config_is_any_address(const char *address)
 {
     return strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
@@ -257,13 +274,12 @@ err_t config_check(const struct config *c, struct err *e)
     if (c->address[0] == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "address is not set: write for example \"127.0.0.1:7700\"");
-    if (!c->allow_remote && !c->http.allow_remote && c->http.address[0] != 0 &&
-        !config_is_local(c->http.address))
-        return err_set(
-            e, ERR_INVALID_ARGUMENT,
-            "http.address \"%s\" can be reached from other machines: use 127.0.0.1, or set "
-            "http.allow_remote = true if everybody there may read it",
-            c->http.address);
+    if (config_requires_https(c) && !config_has_tls(c) && !config_needs_certificates(c))
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "http.address \"%s\" can be reached from other machines, and this node has "
+                       "no certificate for HTTPS: use 127.0.0.1, or set the tls options, or set "
+                       "http.allow_remote = true if everybody there may read it",
+                       c->http.address);
     if (c->console.address[0] != 0 && strcmp(c->console.address, "off") != 0 &&
         strncmp(c->console.address, "unix:", 5) != 0)
         return err_set(

@@ -63,6 +63,10 @@ bool config_has_tls(const struct config *config);
 /* Returns true if the config names no certificates, but connections must be encrypted: other machines can connect, and
  * `allow_remote` is not set. The cluster then makes its own certificates (tls/own_certificate.h). */
 bool config_needs_certificates(const struct config *config);
+/* Returns true if other machines can connect to `http.address`, and no option allows them plain HTTP. */
+bool config_requires_https(const struct config *config);
+/* Returns what is unsafe about a valid config, and what to do; NULL: nothing. */
+const char *config_warning(const struct config *config);
 /* Returns true if the node is a gateway: it has no replicas, and forwards all requests to stores. */
 bool config_is_gateway(const struct config *config);
 /* Returns this node's item in cluster.stores; NULL: it has none. */

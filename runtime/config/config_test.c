@@ -212,10 +212,27 @@ TEST(tls_replaces_allow_remote)
     snprintf(c.tls.ca_file, sizeof c.tls.ca_file, "ca.crt");
     CHECK_OK(config_check(&c, &e), e);
     CHECK(!config_needs_certificates(&c));
-    snprintf(c.http.address, sizeof c.http.address, "10.0.0.1:7780"); /* HTTP is not encrypted */
-    check_refused(&c, "http.address ", "http.allow_remote");
-    c.http.allow_remote = true;
+    snprintf(c.http.address, sizeof c.http.address, "10.0.0.1:7780");
     CHECK_OK(config_check(&c, &e), e);
+}
+
+TEST(config_requires_https_unless_an_option_allows_plain_http)
+{
+    struct config c = valid_config();
+    struct err e = { 0 };
+    CHECK(!config_requires_https(&c));
+    strcpy(c.http.address, "10.0.0.1:7780");
+    check_refused(&c, "http.address ", "no certificate for HTTPS");
+    strcpy(c.address, "10.0.0.1:7700"); /* the cluster makes its own certificates */
+    CHECK_OK(config_check(&c, &e), e);
+    CHECK(config_requires_https(&c));
+    c.http.allow_remote = true;
+    CHECK(!config_requires_https(&c));
+    CHECK(config_warning(&c) == NULL);
+    c.http.allow_remote = false;
+    c.allow_remote = true;
+    CHECK(!config_requires_https(&c));
+    CHECK_CONTAINS(config_warning(&c), "allow_remote is set");
 }
 
 /* A name that begins like a loopback address may belong to another machine. */

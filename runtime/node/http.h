@@ -2,8 +2,11 @@
  *
  *   loop, once a second --publish--> metrics, and whether the node is ready (under a lock) <--read-- HTTP thread
  *
- * The HTTP thread answers /metrics, /healthz and /readyz without the loop, so a slow scrape does not delay the node.
- * All three fail when the loop has not published for ten seconds. */
+ * Over plain HTTP the HTTP thread answers /metrics, /healthz and /readyz without the loop, so a slow scrape does not
+ * delay the node. All three fail when the loop has not published for ten seconds.
+ *
+ * A node that encrypts also serves HTTPS on the same port. The loop then decrypts (http_tunnel.h), and checks the
+ * rights of each request but those for /healthz and /readyz (http_access.h). */
 #pragma once
 
 #include "base/buf.h"
@@ -11,6 +14,7 @@
 #include "env/env.h"
 #include "web/web.h"
 
+struct node;
 struct node_http;
 
 /* Who may see the web page, and where its content comes from. */
@@ -19,7 +23,7 @@ struct node_http_pages {
      * node_http_show() for WEB_NODE, at once or within a few seconds. */
     void (*refresh)(void *user);
     void *user;
-    bool allow_remote; /* other machines may see the page */
+    bool allow_remote; /* other machines may see the page over plain HTTP */
     /* The node's own addresses ("db1:7700"): a browser can open the page under their host names. "": none. The strings
      * must stay valid until the server is closed. */
     const char *names[2];
@@ -27,8 +31,8 @@ struct node_http_pages {
 
 /* Starts the HTTP server. Until the first node_http_publish(), /readyz says "starting". ERR_ADDRESS_IN_USE: it cannot
  * listen at `address`; ERR_INVALID_ARGUMENT: `address` is malformed; ERR_NOT_FOUND: its host name has no IPv4
- * address. */
-MUST_USE err_t node_http_open(struct env *env, const char *address,
+ * address. `node` provides the certificate, the users and the limit of memory. */
+MUST_USE err_t node_http_open(struct node *node, const char *address,
                               const struct node_http_pages *pages, struct node_http **ret,
                               struct err *e);
 /* Returns the configured address ("127.0.0.1:7780"). A port of 0 is replaced by the port that the system has chosen. */
@@ -44,7 +48,8 @@ void node_http_serve(struct node_http *http,
                      void (*ask)(void *user, struct http_call *call, uint16_t method,
                                  const char *namespace_name, struct buf *message),
                      void *user);
-/* Returns true if the client runs on this machine. */
+/* Returns true if the client runs on this machine, or may do as much here: it uses HTTPS, and `ask` is called only if
+ * it has the right to the request. */
 bool node_http_is_local(const struct http_call *call);
 /* Returns the trace id from the header `traceparent`, valid until the request is answered; empty: the header is missing
  * or malformed. */

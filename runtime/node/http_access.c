@@ -1,6 +1,87 @@
 #include "http_access.h"
 
+#include <stdio.h>
+
+#include "base/pb.h"
 #include "node_int.h"
+
+/* ---- HTTPS -------------------------------------------------------------------------------- */
+
+void http_access_log_in(struct node *n, struct http_caller *caller)
+{
+    caller->login.peer = &caller->peer;
+    node_logins_check(n->logins, &caller->login);
+}
+
+bool http_access_is_anonymous(const struct http_caller *caller)
+{
+    return !caller->has_password && !caller->peer.has_certificate;
+}
+
+/* Returns the peer as access.c must see it. A password counts as much as a certificate with the user's name, and
+ * decides if the client has both (net_call_log_in()). */
+static struct env_peer peer_of(const struct http_caller *caller)
+{
+    struct env_peer peer = caller->peer;
+    struct bytes name = caller->login.name;
+    if (caller->has_password) {
+        snprintf(peer.name, sizeof peer.name, "%.*s", (int)name.len, (const char *)name.data);
+        peer.has_certificate = true;
+        peer.is_node = peer.is_gateway = peer.is_stranger = false;
+    }
+    return peer;
+}
+
+/* Checks whether the caller could send a request with this method for the namespace `ns` to the main port. */
+static err_t check_method(struct node *n, const struct http_caller *caller, enum net_method method,
+                          uint32_t ns, struct err *e)
+{
+    const struct env_peer peer = peer_of(caller);
+    struct net_caller as_rpc = { .peer = &peer, .login = caller->login.password_id };
+    struct buf body = { 0 };
+    char why[400];
+    pb_append_u64(&body, 2, ns);
+    err_t rc = node_access_authorize(n, &as_rpc, method, buf_bytes(&body), why, sizeof why);
+    buf_free(&body);
+    return rc == ERR_OK ? ERR_OK : err_set(e, rc, "%s", why);
+}
+
+/* Checks whether the caller could run an administrative command. */
+static err_t check_command(const struct node *n, const struct http_caller *caller,
+                           const char *command, struct err *e)
+{
+    const struct env_peer peer = peer_of(caller);
+    char who[sizeof "admin:" + NODE_WHO_MAX] = "admin:";
+    struct value *arguments = value_new(VALUE_MAP);
+    node_access_describe(&peer, who + strlen(who));
+    value_set_text(arguments, "who", who);
+    err_t rc = node_access_check_command(n, command, arguments, e);
+    value_free(arguments);
+    return rc;
+}
+
+err_t http_access_check(struct node *n, const struct http_caller *caller, enum http_need need,
+                        const char *namespace_name, struct err *e)
+{
+    struct storage_namespace ns;
+    if (http_access_is_anonymous(caller))
+        return err_set(e, ERR_PERMISSION_DENIED,
+                       "show a certificate of this cluster (flotilla cert user NAME), or send the "
+                       "name and password of a user with HTTP Basic (flotilla user password NAME)");
+    /* every user may list the namespaces, and nobody else */
+    err_t rc = check_method(n, caller, NET_LIST_NAMESPACES, /* ns */ 0, e);
+    if (rc != ERR_OK || need == HTTP_NEEDS_USER)
+        return rc;
+    if (need == HTTP_NEEDS_OPERATE)
+        return check_command(n, caller, "config.show", e); /* it needs this right */
+    if (!node_pd_client_namespace_by_name(n->pd_client, BYTES(namespace_name), &ns))
+        return ERR_OK;
+    return check_method(n, caller,
+                        need == HTTP_NEEDS_WRITE ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
+                        ns.id, e);
+}
+
+/* ---- Plain HTTP --------------------------------------------------------------------------- */
 
 err_t node_access_check_http(const struct node *n, bool is_local, struct err *e)
 {
@@ -10,12 +91,13 @@ err_t node_access_check_http(const struct node *n, bool is_local, struct err *e)
     if (m->users.count > 0)
         return err_set(
             e, ERR_PERMISSION_DENIED,
-            "this cluster has users, and HTTP cannot tell who you are: from another machine use "
-            "flotilla assert or libflotilla, with a certificate");
+            "this cluster has users, and plain HTTP cannot tell who you are: from another machine "
+            "use https://, with a certificate or a password");
     if (!n->config.allow_remote)
-        return err_set(e, ERR_PERMISSION_DENIED,
-                       "other machines need a certificate, and HTTP has none: use flotilla assert "
-                       "or libflotilla. Only allow_remote lets everybody use assertions");
+        return err_set(
+            e, ERR_PERMISSION_DENIED,
+            "other machines need a certificate, and plain HTTP has none: use https:// if "
+            "this node encrypts. Only allow_remote lets everybody use assertions");
     if (!m->users_known && config_has_tls(&n->config))
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "this node has not received the list of users yet: nothing was done, try "

@@ -1,12 +1,40 @@
-/* Who may do what over HTTP. */
+/* Who may do what over HTTP. All functions run on the loop.
+ *
+ * Over HTTPS a client is recognised as on the node's main port (access/access.h): by its certificate, or by a name and
+ * a password. Plain HTTP has no users: there the client's address and the config decide. */
 #pragma once
 
-#include <stdbool.h>
-
+#include "access/login.h"
 #include "base/err.h"
+#include "env/env.h"
 
 struct node;
 
-/* Checks whether an HTTP client may use assertions. HTTP clients have no certificates. So a client on another machine
- * may use assertions only if allow_remote is set and there are no users. */
+/* What a client needs for a request over HTTPS. */
+enum http_need {
+    HTTP_NEEDS_USER,    /* to be a user: /metrics */
+    HTTP_NEEDS_OPERATE, /* the right `operate`: the web page, which shows keys */
+    HTTP_NEEDS_READ,    /* to read the whole namespace: GET /assertions */
+    HTTP_NEEDS_WRITE,   /* to write to the whole namespace: POST /assertions */
+};
+
+/* The sender of a request over HTTPS. */
+struct http_caller {
+    struct env_peer peer;
+    bool has_password;       /* the request has a name and a password, which are in `login` */
+    struct node_login login; /* checked with node_logins_check() */
+};
+
+/* Checks the password of a caller who has one, then calls caller->login.done. */
+void http_access_log_in(struct node *n, struct http_caller *caller);
+/* Returns true if the caller has shown neither a certificate nor a password. */
+bool http_access_is_anonymous(const struct http_caller *caller);
+/* Checks the rights of a caller whose password, if there is one, was right. `namespace_name` is used for
+ * HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; for an unknown one every user gets ERR_OK. ERR_PERMISSION_DENIED: `e` says
+ * what to do; ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
+                                 enum http_need need, const char *namespace_name, struct err *e);
+
+/* Checks whether a client may use assertions over plain HTTP. A client on another machine may do so only if
+ * allow_remote is set and there are no users. */
 err_t node_access_check_http(const struct node *n, bool is_local, struct err *e);

@@ -346,14 +346,8 @@ static err_t open_tls(struct process *p, struct err *e)
 static err_t check_encryption(const struct process *p, struct err *e)
 {
     const struct config *c = p->config;
-    if (c->allow_remote && !config_has_tls(c))
-        logger_warn(p->log,
-                    "allow_remote is set: other machines connect without encryption and "
-                    "certificates. docs/deploy.md says how a running cluster begins to encrypt");
-    else if (c->allow_remote)
-        logger_warn(p->log,
-                    "allow_remote is set: other machines may still connect without encryption and "
-                    "certificates. Remove it when all nodes and clients have certificates");
+    if (config_warning(c) != NULL)
+        logger_warn(p->log, "the config is not secure", logger_text("reason", config_warning(c)));
     if (p->renews_certificates && tls_expires(p->tls) < (int64_t)(env_wall(p->env) / 1000000000))
         return err_set(
             e, ERR_UNAVAILABLE, /* another start helps if the clock of the machine was wrong */

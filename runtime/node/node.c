@@ -695,7 +695,7 @@ static err_t open_http(struct node *n, struct err *e)
                                      .allow_remote = n->config.http.allow_remote_page,
                                      .names = { n->config.advertise_address,
                                                 self != NULL ? self->address : "" } };
-    err_t rc = node_http_open(n->env, n->config.http.address, &pages, &n->http, e);
+    err_t rc = node_http_open(n, n->config.http.address, &pages, &n->http, e);
     if (rc == ERR_OK)
         node_assertions_serve_http(n->assertions, n->http);
     return rc;

@@ -45,3 +45,14 @@ bool web_is_own_host(const char *host, const char *const *own)
             return true;
     return strcasecmp(name, "localhost") == 0 || is_ip_address(name);
 }
+
+bool web_is_from_other_site(const struct web_origin *r)
+{
+    bool is_other_site =
+        r->site != NULL && strcmp(r->site, "same-origin") != 0 && strcmp(r->site, "none") != 0;
+    bool is_link = r->mode != NULL && strcmp(r->mode, "navigate") == 0;
+    /* The node's own page never posts. Browsers that do not know Sec-Fetch-Site send Origin with a POST. */
+    if (r->post)
+        return is_other_site || r->origin != NULL;
+    return is_other_site && !is_link;
+}

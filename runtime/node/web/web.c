@@ -92,7 +92,7 @@ static uint64_t age_ms(const struct web *w, enum web_part part)
 
 /* ---- Paths -------------------------------------------------------------------------------- */
 
-static bool is_api(const char *path)
+bool web_is_api(const char *path)
 {
     return strncmp(path, "/api/", 5) == 0;
 }
@@ -100,7 +100,7 @@ static bool is_api(const char *path)
 /* The more regions a cluster has, the longer the PD leader needs to gather the values, and the older they may get. */
 bool web_is_outdated(struct web *w, const char *path)
 {
-    if (!is_api(path))
+    if (!web_is_api(path))
         return false;
     take_parts(w);
     const struct value *cluster = w->parts[WEB_CLUSTER].value;
@@ -175,7 +175,7 @@ struct web_response web_answer(struct web *w, const char *path, const struct val
                                           .body = bytes_from(
                                               web_files[i].begin,
                                               (size_t)(web_files[i].end - web_files[i].begin)) };
-    if (!is_api(path)) {
+    if (!web_is_api(path)) {
         r.type = "text/plain; charset=utf-8";
         r.body = BYTES("here are /, /api/..., /metrics, /healthz, /readyz and /assertions\n");
         return r;

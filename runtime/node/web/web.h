@@ -26,6 +26,8 @@ void web_put(struct web *web, enum web_part part, struct value *value);
 
 /* The following functions are for the HTTP thread. */
 
+/* Returns true if `path` begins with /api/, so that the response is JSON. */
+bool web_is_api(const char *path);
 /* Returns true if the loop should hand over new values before web_answer() is called for `path`. */
 bool web_is_outdated(struct web *web, const char *path);
 struct web_response {
@@ -46,3 +48,11 @@ struct web_response web_answer(struct web *web, const char *path, const struct v
  * stranger controls: an IP address, "localhost", or a name from the config of this node. `own`: the addresses in the
  * config, such as "db1:7780"; NULL ends the list. */
 bool web_is_own_host(const char *host, const char *const *own);
+
+/* What a browser says about the page that has made a request. NULL: the header is missing. */
+struct web_origin {
+    const char *site, *mode, *origin; /* the headers Sec-Fetch-Site, Sec-Fetch-Mode and Origin */
+    bool post;                        /* the method is POST */
+};
+/* Returns true if a page of another site has made the request, unless the user has only followed a link. */
+bool web_is_from_other_site(const struct web_origin *request);

@@ -8,7 +8,7 @@
 #include "base/test.h"
 #include "commands/cluster_commands.h"
 #include "monitoring/heat.h"
-#include "http.h"
+#include "node_int.h"
 #include "pd/policy.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"
@@ -504,7 +504,10 @@ static int status_of(const struct node_http *http, const char *path)
                               .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int fd = socket(AF_INET, SOCK_STREAM, 0);
     int len = snprintf(text, sizeof text, "GET %s HTTP/1.0\r\n\r\n", path);
+    const struct timeval limit = { .tv_sec = 30 };
+    CHECK_EQ(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
     CHECK_EQ(connect(fd, (struct sockaddr *)&to, sizeof to), 0);
+    usleep(20000); /* the server must not depend on a request that arrives with the connection */
     CHECK_EQ(write(fd, text, (size_t)len), len);
     CHECK_EQ(recv(fd, text, 13, MSG_WAITALL), 13); /* "HTTP/1.1 200 " */
     close(fd);
@@ -512,7 +515,7 @@ static int status_of(const struct node_http *http, const char *path)
 }
 
 /* A loop that hangs publishes nothing. Its last metrics say that the node is ready: if they were still served, no alert
- * would fire. */
+ * would fire. Plain requests are answered without the loop, also by a node that encrypts. */
 TEST(metrics_and_health_fail_while_the_loop_hangs)
 {
     static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
@@ -521,7 +524,11 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     struct node_http *http;
     struct buf metrics = { 0 };
     struct err e = { 0 };
-    CHECK_OK(node_http_open(sim_world_env(f.world), "127.0.0.1:0", &pages, &http, &e), e);
+    static struct node node;
+    node.env = sim_world_env(f.world);
+    node.options.tls = (struct tls *)&node; /* never used: no client encrypts */
+    config_defaults(&node.config);
+    CHECK_OK(node_http_open(&node, "127.0.0.1:0", &pages, &http, &e), e);
     for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
         node_http_publish(http, &metrics, "");
         CHECK_EQ(status_of(http, paths[i]), 200);
@@ -529,6 +536,7 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
         CHECK_EQ(status_of(http, paths[i]), 503);
     }
     node_http_close(http);
+    sim_world_run_for(f.world, 1); /* frees the rest */
     fixture_free(&f);
 }
 

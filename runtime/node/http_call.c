@@ -1,0 +1,424 @@
+/* Requests that need the loop. Their connections are suspended while the loop has them.
+ *
+ *   GATHERING --http_call_check()------> CHECKING ------------------------------------> GATHERING
+ *             --http_call_ask()--------> QUEUED --> ASKED --node_http_answer()--------> ANSWERED
+ *             --http_call_refresh_page()----------> ASKED --node_http_show()----------> ANSWERED
+ *
+ * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result: it
+ * reserves the most that it can need, then the size of its response until the client has read that. */
+#include "http_int.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/base64.h"
+#include "base/container.h"
+#include "net/method.h"
+
+#define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
+
+/* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
+ * was closed, so this struct may outlive the server. */
+struct http_shared {
+    atomic_uint references; /* reference count: the server, and each call */
+    bool closed;            /* the server is closed; used only by the loop thread */
+    void (*ask)(void *user, struct http_call *call, uint16_t method, const char *namespace_name,
+                struct buf *message);
+    void *user;
+};
+
+/* ---- Making and freeing ------------------------------------------------------------------- */
+
+static void shared_release(struct http_shared *shared)
+{
+    if (atomic_fetch_sub(&shared->references, 1) == 1)
+        free(shared);
+}
+
+static void call_release(struct http_call *call)
+{
+    if (atomic_fetch_sub(&call->references, 1) != 1)
+        return;
+    shared_release(call->shared);
+    if (call->credentials.len > 0)
+        explicit_bzero(call->credentials.data, call->credentials.len);
+    buf_free(&call->credentials);
+    buf_free(&call->path);
+    buf_free(&call->body);
+    buf_free(&call->message);
+    buf_free(&call->reply);
+    value_free(call->arguments);
+    free(call);
+}
+
+/* Adds an argument of the URL to the map `user`. */
+static enum MHD_Result add_argument(void *user, enum MHD_ValueKind kind, const char *key,
+                                    size_t key_len, const char *value, size_t len)
+{
+    struct value *arguments = user;
+    size_t count_before = arguments->count;
+    struct value *to = value_set_bytes(arguments, bytes_from(key, key_len));
+    (void)kind;
+    /* nil marks a repeated argument: http_assertions_make_request() refuses it */
+    if (arguments->count == count_before)
+        value_put_nil(to);
+    else
+        value_put_bytes(to, value != NULL ? bytes_from(value, len) : BYTES(""));
+    return MHD_YES;
+}
+
+/* Sets call->namespace_name. A name that is too long or has a 0 byte is replaced by an empty one, which no namespace
+ * has. If the name were cut off, it could be that of another namespace. */
+static void read_namespace(struct http_call *call)
+{
+    const struct value *argument = value_get(call->arguments, "namespace");
+    struct bytes name = argument != NULL ? buf_bytes(&argument->bytes) : BYTES("assertions");
+    if (name.len > 0 && name.len < sizeof call->namespace_name &&
+        memchr(name.data, 0, name.len) == NULL)
+        memcpy(call->namespace_name, name.data, name.len);
+}
+
+/* Reads the header "Authorization: Basic BASE64", whose decoded text is "NAME:PASSWORD". If it is malformed, the name
+ * stays empty, and the login fails. */
+static void read_password(struct http_call *call)
+{
+    static const char scheme[] = "Basic ";
+    const char *value = http_header(call->connection, "Authorization");
+    struct buf *text = &call->credentials;
+    call->caller.has_password = value != NULL && strncasecmp(value, scheme, strlen(scheme)) == 0;
+    if (!call->caller.has_password)
+        return;
+    value += strlen(scheme);
+    if (base64_decode(BYTES(value + strspn(value, " ")), text) != ERR_OK || text->len == 0)
+        return;
+    const uint8_t *colon = memchr(text->data, ':', text->len);
+    if (colon == NULL)
+        return;
+    size_t name_len = (size_t)(colon - text->data);
+    call->caller.login.name = bytes_from(text->data, name_len);
+    call->caller.login.password = bytes_from(colon + 1, text->len - name_len - 1);
+}
+
+struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head)
+{
+    struct node_http *h = http_conn_of(c)->http;
+    struct http_call *call = calloc(1, sizeof *call);
+    if (call == NULL ||
+        buf_append(&call->path, bytes_from(head->path, strlen(head->path) + 1)) != ERR_OK) {
+        free(call);
+        return NULL;
+    }
+    atomic_fetch_add(&h->shared->references, 1);
+    atomic_store(&call->references, 1);
+    call->shared = h->shared;
+    call->http = h;
+    call->connection = c;
+    call->endpoint = head->endpoint;
+    call->is_local = head->is_local;
+    call->is_encrypted = head->is_encrypted;
+    call->caller.peer = head->peer;
+    if (head->is_encrypted)
+        read_password(call);
+    const char *parent = http_header(c, "traceparent");
+    call->has_trace = parent != NULL && net_trace_read(parent, call->trace);
+    list_init(&call->link);
+    call->arguments = value_new(VALUE_MAP);
+    MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, call->arguments);
+    read_namespace(call);
+    call->request = (struct http_request){ .post = head->post,
+                                           .path = (const char *)call->path.data,
+                                           .arguments = call->arguments };
+    return call;
+}
+
+void http_call_end(struct http_call *call)
+{
+    http_call_set_reserved(call, 0);
+    call_release(call);
+}
+
+/* ---- Suspending and resuming -------------------------------------------------------------- */
+
+static void refuse(struct http_call *call, unsigned code, err_t rc, const char *why)
+{
+    call->refusal.code = code;
+    err_set(&call->refusal.error, rc, "%s", why);
+}
+
+/* Lets the loop run call->job, which must release the call. */
+static void post(struct http_call *call)
+{
+    atomic_fetch_add(&call->references, 1);
+    env_post(call->http->env, &call->job);
+}
+
+/* Posts the queued calls that have memory now, the oldest first. One query may always run. The caller holds the
+ * lock. */
+static void post_queued(struct node_http *h)
+{
+    list_for_each(link, &h->asked) {
+        struct http_call *call = container_of(link, struct http_call, link);
+        if (call->state != QUEUED)
+            continue;
+        if (h->memory.reserved > 0 && h->memory.reserved + h->memory.per_query > h->memory.max)
+            return;
+        h->memory.reserved += h->memory.per_query;
+        call->reserved_bytes = h->memory.per_query;
+        call->state = ASKED;
+        post(call);
+    }
+}
+
+void http_call_set_reserved(struct http_call *call, uint64_t bytes)
+{
+    struct node_http *h = call->http;
+    if (call->reserved_bytes == 0)
+        return;
+    env_lock_enter(h->lock);
+    h->memory.reserved = h->memory.reserved - call->reserved_bytes + bytes;
+    call->reserved_bytes = bytes;
+    post_queued(h);
+    env_lock_leave(h->lock);
+}
+
+/* Suspends the connection in `state`, and lets the loop call `run_on_loop`. If the node is starting or stopping, or the
+ * loop has too many requests, refuses the call instead, and returns false. */
+static bool suspend(struct http_call *call, enum http_call_state state,
+                    void (*run_on_loop)(struct env_job *job))
+{
+    struct node_http *h = call->http;
+    const char *why = NULL;
+    env_lock_enter(h->lock);
+    if (h->closing || h->shared->ask == NULL)
+        why = "the node is starting, or stopping";
+    else if (h->asked_count == ASKED_MAX)
+        why = "too many requests are running: try again soon";
+    if (why == NULL) {
+        call->state = state;
+        call->suspended_at = env_now(h->env);
+        call->job.done = run_on_loop;
+        list_push_back(&h->asked, &call->link);
+        h->asked_count++;
+        http_conn_of(call->connection)->state = SUSPENDED;
+        MHD_suspend_connection(call->connection);
+        if (state == QUEUED)
+            post_queued(h);
+        else
+            post(call);
+    } else {
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, why);
+    }
+    env_lock_leave(h->lock);
+    return why == NULL;
+}
+
+/* Removes a call from h->asked, and lets the HTTP thread continue with it. The caller holds the lock. */
+static void resume(struct node_http *h, struct http_call *call)
+{
+    call->state = call->state == CHECKING ? GATHERING : ANSWERED;
+    list_remove(&call->link);
+    h->asked_count--;
+    MHD_resume_connection(call->connection);
+}
+
+/* Ends the loop's work on a call: resumes it, and releases it. `code` 0: it is not refused. */
+static void hand_back(struct http_call *call, unsigned code, err_t rc, const char *why)
+{
+    struct node_http *h = call->http;
+    if (!call->shared->closed) {
+        env_lock_enter(h->lock);
+        if (code != 0)
+            refuse(call, code, rc, why);
+        resume(h, call);
+        env_lock_leave(h->lock);
+    }
+    call_release(call);
+}
+
+void http_calls_expire(struct node_http *h)
+{
+    uint64_t now = env_now(h->env);
+    for (struct list *link = h->asked.next, *next; link != &h->asked; link = next) {
+        struct http_call *call = container_of(link, struct http_call, link);
+        next = link->next;
+        if (call->state != QUEUED || now - call->suspended_at < QUEUED_MAX_NS)
+            continue;
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
+               "other queries use all the memory that HTTP may have: try again soon, or raise "
+               "memory_bytes");
+        resume(h, call);
+    }
+}
+
+/* ---- Rights ------------------------------------------------------------------------------- */
+
+static enum http_need need_of(const struct http_call *call)
+{
+    if (call->endpoint == HTTP_ASSERTIONS)
+        return call->request.post ? HTTP_NEEDS_WRITE : HTTP_NEEDS_READ;
+    return call->endpoint == HTTP_METRICS ? HTTP_NEEDS_USER : HTTP_NEEDS_OPERATE;
+}
+
+/* Returns true if the caller has the right to the request. Otherwise hands the call back with a refusal. */
+static bool check_rights(struct http_call *call)
+{
+    struct err e = { 0 };
+    err_t rc =
+        http_access_check(call->http->node, &call->caller, need_of(call), call->namespace_name, &e);
+    if (rc == ERR_OK)
+        return true;
+    unsigned code = rc != ERR_PERMISSION_DENIED               ? MHD_HTTP_SERVICE_UNAVAILABLE
+                    : http_access_is_anonymous(&call->caller) ? MHD_HTTP_UNAUTHORIZED
+                                                              : MHD_HTTP_FORBIDDEN;
+    hand_back(call, code, rc, e.msg);
+    return false;
+}
+
+static unsigned status_of_failed_login(err_t rc)
+{
+    if (rc == ERR_PERMISSION_DENIED || rc == ERR_INVALID_ARGUMENT)
+        return MHD_HTTP_UNAUTHORIZED;
+    return rc == ERR_RESOURCE_EXHAUSTED ? MHD_HTTP_TOO_MANY_REQUESTS : MHD_HTTP_SERVICE_UNAVAILABLE;
+}
+
+/* Runs on the loop when the password was checked, or if there is none. */
+static void logged_in(struct node_login *login, err_t rc, const char *why)
+{
+    struct http_call *call = container_of(login, struct http_call, caller.login);
+    if (call->shared->closed)
+        call_release(call);
+    else if (rc != ERR_OK)
+        hand_back(call, status_of_failed_login(rc), rc, why);
+    else if (check_rights(call))
+        hand_back(call, 0, ERR_OK, "");
+}
+
+static void check_on_loop(struct env_job *job)
+{
+    struct http_call *call = container_of(job, struct http_call, job);
+    call->caller.login.done = logged_in;
+    if (call->caller.has_password && !call->shared->closed)
+        http_access_log_in(call->http->node, &call->caller);
+    else
+        logged_in(&call->caller.login, ERR_OK, "");
+}
+
+bool http_call_check(struct http_call *call)
+{
+    if (!call->is_encrypted || call->was_checked)
+        return false;
+    call->was_checked = true;
+    return suspend(call, CHECKING, check_on_loop);
+}
+
+/* ---- Assertions --------------------------------------------------------------------------- */
+
+bool node_http_is_local(const struct http_call *call)
+{
+    return call->is_local || call->is_encrypted;
+}
+
+struct bytes node_http_trace(const struct http_call *call)
+{
+    return bytes_from(call->trace, call->has_trace ? NET_TRACE : 0);
+}
+
+/* Passes a request for /assertions to `ask`, the callback that node_http_serve() has set. The rights are checked again:
+ * the user or the namespace may have changed while the body arrived, or while the call was queued. */
+static void ask_on_loop(struct env_job *job)
+{
+    struct http_call *call = container_of(job, struct http_call, job);
+    struct http_shared *shared = call->shared;
+    if (shared->closed)
+        call_release(call);
+    else if (!call->is_encrypted || check_rights(call))
+        shared->ask(shared->user, call,
+                    call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
+                    call->namespace_name, &call->message);
+}
+
+bool http_call_ask(struct http_call *call)
+{
+    bool returns_page = !call->request.post && call->request.path[0] == 0;
+    return suspend(call, returns_page ? QUEUED : ASKED, ask_on_loop);
+}
+
+void node_http_answer(struct http_call *call, struct bytes reply)
+{
+    if (buf_append(&call->reply, reply) != ERR_OK)
+        buf_clear(&call->reply); /* an empty reply becomes an INTERNAL error */
+    hand_back(call, 0, ERR_OK, "");
+}
+
+void node_http_serve(struct node_http *h,
+                     void (*ask)(void *user, struct http_call *call, uint16_t method,
+                                 const char *namespace_name, struct buf *message),
+                     void *user)
+{
+    env_lock_enter(h->lock);
+    h->shared->ask = ask;
+    h->shared->user = user;
+    env_lock_leave(h->lock);
+}
+
+/* ---- The web page ------------------------------------------------------------------------- */
+
+/* Requests new content for the web page. node_http_show() then resumes the connection. */
+static void refresh_on_loop(struct env_job *job)
+{
+    struct http_call *call = container_of(job, struct http_call, job);
+    if (!call->shared->closed)
+        call->http->pages.refresh(call->http->pages.user);
+    call_release(call);
+}
+
+bool http_call_refresh_page(struct http_call *call)
+{
+    return suspend(call, ASKED, refresh_on_loop);
+}
+
+void node_http_show(struct node_http *h, enum web_part part, struct value *value)
+{
+    web_put(h->web, part, value);
+    if (part != WEB_NODE) /* WEB_NODE is the last part of each refresh */
+        return;
+    env_lock_enter(h->lock);
+    for (struct list *link = h->asked.next, *next; link != &h->asked; link = next) {
+        struct http_call *call = container_of(link, struct http_call, link);
+        next = link->next;
+        if (call->endpoint == HTTP_PAGE && call->state == ASKED)
+            resume(h, call);
+    }
+    env_lock_leave(h->lock);
+}
+
+/* ---- All calls ---------------------------------------------------------------------------- */
+
+void http_calls_init(struct node_http *h)
+{
+    list_init(&h->asked);
+    h->shared = calloc(1, sizeof *h->shared);
+    if (h->shared == NULL)
+        abort(); /* no memory for a small struct */
+    atomic_store(&h->shared->references, 1);
+}
+
+void http_calls_stop(struct node_http *h)
+{
+    h->shared->closed = true;
+    env_lock_enter(h->lock);
+    h->closing = true;
+    while (!list_empty(&h->asked)) {
+        struct http_call *call = container_of(h->asked.next, struct http_call, link);
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
+        resume(h, call);
+    }
+    env_lock_leave(h->lock);
+}
+
+void http_calls_free(struct node_http *h)
+{
+    shared_release(h->shared);
+}

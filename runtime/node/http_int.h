@@ -1,0 +1,156 @@
+/* Shared by the files of the HTTP server: http.c (requests and responses), http_conn.c (connections) and http_call.c
+ * (requests that need the loop). */
+#pragma once
+
+#include <stdatomic.h>
+
+#include <microhttpd.h>
+
+#include "base/list.h"
+#include "config/config.h"
+#include "http.h"
+#include "http_access.h"
+#include "http_assertions.h"
+#include "http_tunnel.h"
+#include "net/trace.h"
+
+/* Limits of connections. If there are more than KEPT, the one that is idle for the longest time is closed; if none is
+ * idle, the oldest one whose request the loop does not have. The loop gets at most ASKED_MAX requests at a time:
+ * libmicrohttpd can close their connections only after the response, which takes seconds while a region has no leader.
+ * So health probes can always connect. A connection counts as idle during its TLS handshake, which must therefore end
+ * within TIMEOUT_S.
+ *
+ * If there are more than CROWDED connections, each is closed after its response. Otherwise a client could send its next
+ * request while its idle connection is being closed. */
+enum { CONNECTIONS_MAX = 160, KEPT = 128, ASKED_MAX = 96, CROWDED = 64, TIMEOUT_S = 10 };
+
+struct node_http {
+    struct env *env;
+    struct node *node; /* used only on the loop */
+    struct MHD_Daemon *daemon;
+    struct http_tunnel_set *tunnels; /* NULL: the node does not encrypt */
+    bool requires_https;             /* plain HTTP is only for clients over loopback */
+    bool is_any_address;             /* the server listens on 0.0.0.0 or [::] */
+    char address[CONFIG_ADDRESS_MAX];
+    /* Used only by the HTTP thread. In the order in which they were opened, or in which their last requests ended. */
+    struct list conns;
+    unsigned conn_count;
+    struct http_shared *shared;
+    struct web *web;
+    struct node_http_pages pages; /* does not change */
+    struct env_lock *lock;        /* protects the fields below */
+    struct buf metrics;
+    struct list asked; /* struct http_call: those that are suspended */
+    unsigned asked_count;
+    struct {
+        uint64_t max, reserved;
+        uint64_t per_query; /* what a query reserves while it runs */
+    } memory;               /* for the results of queries for assertions, in bytes */
+    bool closing;
+    char not_ready[512];
+    uint64_t published; /* env_now() of the last node_http_publish() */
+};
+
+/* Returns a header of the request; NULL: it has none of that name. */
+static inline const char *http_header(struct MHD_Connection *c, const char *name)
+{
+    return MHD_lookup_connection_value(c, MHD_HEADER_KIND, name);
+}
+
+/* ---- http_conn.c ---- */
+
+struct http_conn {
+    struct list link; /* in node_http.conns; not linked: the connection is being closed */
+    struct node_http *http;
+    int fd;
+    bool is_local;              /* the client runs on this machine */
+    struct http_tunnel *tunnel; /* NULL: `fd` is the client's TCP socket */
+    /* BUSY: the headers of a request have arrived, and its response is not sent yet. SUSPENDED: the loop has the
+     * request */
+    enum { IDLE, BUSY, SUSPENDED } state;
+};
+
+/* Lets the kernel hold back new connections until their first bytes arrive. The HTTP thread can then tell at once that
+ * a client does not encrypt, and serves it without the loop. */
+void http_conns_accept_late(int listener);
+/* Called by libmicrohttpd when a connection opens or closes. `user` is the server. */
+void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
+                      enum MHD_ConnectionNotificationCode what);
+struct http_conn *http_conn_of(struct MHD_Connection *c);
+/* Call it after each request. The connection becomes the last idle one to be closed. */
+void http_conn_set_idle(struct http_conn *conn);
+
+/* ---- http_call.c ---- */
+
+enum http_endpoint { HTTP_HEALTH, HTTP_METRICS, HTTP_ASSERTIONS, HTTP_PAGE };
+
+/* What is known about a request when its headers have arrived. */
+struct http_head {
+    enum http_endpoint endpoint;
+    const char *path; /* for HTTP_ASSERTIONS the part after "/assertions" */
+    bool post;
+    bool is_local, is_encrypted;
+    struct env_peer peer; /* set if `is_encrypted` */
+};
+
+enum http_call_state { GATHERING, CHECKING, QUEUED, ASKED, ANSWERED };
+
+/* A request for /assertions or the web page; over HTTPS also one for /metrics. While it is suspended, only the loop
+ * uses it, except for the fields that http->lock protects. */
+struct http_call {
+    struct env_job job;
+    /* reference count: the HTTP thread, and the loop while it handles the call */
+    atomic_uint references;
+    struct http_shared *shared;
+    struct node_http *http;
+    struct MHD_Connection *connection;
+
+    /* written under http->lock */
+    struct list link; /* in http->asked */
+    enum http_call_state state;
+    uint64_t suspended_at;   /* env_now() */
+    uint64_t reserved_bytes; /* its part of http->memory.reserved */
+    struct {
+        unsigned code; /* HTTP status; 0: the request is not refused */
+        struct err error;
+    } refusal;
+
+    enum http_endpoint endpoint;
+    struct http_request request;
+    struct buf path, body, message, reply; /* `message` is for the loop, `reply` from it */
+    struct value *arguments;
+    char namespace_name[80];
+    bool too_long; /* the body is longer than BODY_MAX */
+    bool has_trace;
+    uint8_t trace[NET_TRACE]; /* the trace id in the header `traceparent` */
+
+    bool is_local, is_encrypted;
+    bool was_checked; /* http_call_check() was called */
+    struct http_caller caller;
+    struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
+};
+
+/* Returns NULL if there is no memory. */
+struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head *head);
+/* Call it when the request has ended. */
+void http_call_end(struct http_call *call);
+
+/* These three pass the call to the loop, and return true if its connection is now suspended. Otherwise, and after it is
+ * resumed, call->refusal may be set. */
+
+/* Checks the password and the rights of an HTTPS client, once for a call. */
+bool http_call_check(struct http_call *call);
+/* Sends call->message to the node, which sets call->reply. */
+bool http_call_ask(struct http_call *call);
+/* Lets the node replace the content of the web page. */
+bool http_call_refresh_page(struct http_call *call);
+
+/* Changes how much memory a query has reserved, so that others may run. Does nothing for other calls. */
+void http_call_set_reserved(struct http_call *call, uint64_t bytes);
+
+void http_calls_init(struct node_http *h);
+/* Refuses the queries that have waited too long for memory. The caller holds the lock. */
+void http_calls_expire(struct node_http *h);
+/* Refuses all suspended calls, and all later ones, because the loop will not answer them. */
+void http_calls_stop(struct node_http *h);
+void http_calls_free(struct node_http *h);

@@ -1,0 +1,289 @@
+/* A tunnel copies bytes in both directions. A side is paused until its bytes are written to the other side, so a
+ * tunnel never holds more than its two buffers.
+ *
+ *   http_tunnel_open() --> open --http_tunnel_release()--> draining --> closed --> freed
+ *
+ * A tunnel also closes when both sides have ended, or when the client's connection fails. It is freed when it is
+ * released, and both streams are closed. */
+#include "http_tunnel.h"
+
+#include <assert.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/container.h"
+#include "base/list.h"
+#include "tls/adopt.h"
+#include "uv/adopt.h"
+
+#define DRAIN_NS (10 * UINT64_C(1000000000)) /* time for a client to read the rest of a response */
+enum {
+    BUFFER_BYTES = 32 << 10,
+    DRAINING_MAX = 32, /* if more tunnels drain, the oldest one is closed */
+    /* More than the HTTP server's connections and those that drain. Only a loop that hangs lets so many gather. */
+    TUNNELS_MAX = 192,
+};
+
+struct http_tunnel_set {
+    struct env *env;
+    struct tls *tls;
+    atomic_uint count;          /* tunnels that are not closed; used by both threads */
+    struct list open, draining; /* struct http_tunnel, the oldest first */
+    unsigned draining_count;
+    bool is_closed;
+    struct env_job free_job;
+};
+
+struct side {
+    struct http_tunnel *tunnel;
+    struct side *other;
+    int fd; /* until `stream` owns it */
+    struct env_stream *stream;
+    bool has_ended;         /* nothing more can be read */
+    struct env_write write; /* of `buffer`, to the other side */
+    uint8_t buffer[BUFFER_BYTES];
+};
+
+struct http_tunnel {
+    struct http_tunnel_set *all;
+    struct list link; /* in all->open or all->draining; not linked: closed, or not open yet */
+    struct env_job open_job, release_job;
+    struct env_timer drain_timer;
+    unsigned references;  /* the HTTP thread, and each started stream */
+    struct env_peer peer; /* does not change once `has_peer` is set */
+    atomic_bool has_peer; /* the client has sent a byte of a request */
+    struct side client, server;
+};
+
+/* ---- Closing ------------------------------------------------------------------------------ */
+
+static void unreference(struct http_tunnel *t)
+{
+    if (--t->references > 0)
+        return;
+    explicit_bzero(t->client.buffer, sizeof t->client.buffer); /* it may have a password */
+    free(t);
+}
+
+static bool is_open(const struct http_tunnel *t)
+{
+    return list_linked(&t->link);
+}
+
+static void close_tunnel(struct http_tunnel *t)
+{
+    if (!is_open(t))
+        return;
+    list_remove(&t->link);
+    if (t->drain_timer.fire != NULL) /* it was draining */
+        t->all->draining_count--;
+    env_timer_stop(t->all->env, &t->drain_timer);
+    atomic_fetch_sub(&t->all->count, 1);
+    if (t->client.stream != NULL)
+        env_stream_close(t->client.stream);
+    if (t->server.stream != NULL)
+        env_stream_close(t->server.stream);
+}
+
+static void close_oldest(struct list *tunnels)
+{
+    close_tunnel(container_of(tunnels->next, struct http_tunnel, link));
+}
+
+static void drain_timer_fired(struct env_timer *timer)
+{
+    close_tunnel(container_of(timer, struct http_tunnel, drain_timer));
+}
+
+static void begin_draining(struct http_tunnel *t)
+{
+    struct http_tunnel_set *all = t->all;
+    list_remove(&t->link);
+    list_push_back(&all->draining, &t->link);
+    t->drain_timer.fire = drain_timer_fired;
+    env_timer_start(all->env, &t->drain_timer, DRAIN_NS);
+    if (++all->draining_count > DRAINING_MAX)
+        close_oldest(&all->draining);
+}
+
+static void release_on_loop(struct env_job *job)
+{
+    struct http_tunnel *t = container_of(job, struct http_tunnel, release_job);
+    if (!atomic_load(&t->has_peer)) /* no request, so no response */
+        close_tunnel(t);
+    else if (is_open(t))
+        begin_draining(t);
+    unreference(t);
+}
+
+void http_tunnel_release(struct http_tunnel *t)
+{
+    if (t != NULL)
+        env_post(t->all->env, &t->release_job);
+}
+
+/* ---- Copying ------------------------------------------------------------------------------ */
+
+static struct env_room side_room(void *user, size_t suggested)
+{
+    struct side *s = user;
+    (void)suggested;
+    return (struct env_room){ s->buffer, sizeof s->buffer };
+}
+
+/* The bytes of a side were written to the other one. If the server has closed the connection, the client's bytes are
+ * dropped: the client must still get the response, which may say why its request was not read to the end. */
+static void side_written(struct env_write *write, err_t rc)
+{
+    struct side *s = container_of(write, struct side, write);
+    if (rc != ERR_OK && s == &s->tunnel->server)
+        close_tunnel(s->tunnel);
+    if (is_open(s->tunnel))
+        env_stream_resume(s->stream);
+}
+
+/* Passes the end of a side on to the other one, which may still send. Any other `rc` than ERR_CLOSED, for example after
+ * the client's certificate was revoked, closes the tunnel. */
+static void side_ended(struct side *s, err_t rc)
+{
+    s->has_ended = true;
+    if (rc != ERR_CLOSED || s->other->has_ended)
+        close_tunnel(s->tunnel);
+    else
+        env_stream_end(s->other->stream);
+}
+
+static void side_read(void *user, size_t len, err_t rc)
+{
+    struct side *s = user;
+    struct http_tunnel *t = s->tunnel;
+    if (len == 0) {
+        side_ended(s, rc);
+        return;
+    }
+    if (s == &t->client && !atomic_load(&t->has_peer)) {
+        env_stream_peer(s->stream, &t->peer);
+        atomic_store(&t->has_peer, true);
+    }
+    env_stream_pause(s->stream);
+    env_stream_write(s->other->stream, &(struct bytes){ s->buffer, len }, 1, &s->write);
+}
+
+static void side_closed(void *user)
+{
+    unreference(((struct side *)user)->tunnel);
+}
+
+/* ---- Opening ------------------------------------------------------------------------------ */
+
+static void start_side(struct side *s, struct side *other)
+{
+    static const struct env_stream_ops ops = { side_room, side_read, side_closed };
+    s->other = other;
+    s->write.done = side_written;
+    s->tunnel->references++;
+    env_stream_start(s->stream, &ops, s);
+}
+
+static void open_on_loop(struct env_job *job)
+{
+    struct http_tunnel *t = container_of(job, struct http_tunnel, open_job);
+    struct http_tunnel_set *all = t->all;
+    if (all->is_closed) {
+        close(t->client.fd);
+        close(t->server.fd);
+        return;
+    }
+    list_push_back(&all->open, &t->link);
+    t->client.stream = adopt_socket(all->env, t->client.fd);
+    t->server.stream = adopt_socket(all->env, t->server.fd);
+    if (t->client.stream == NULL || t->server.stream == NULL) {
+        close_tunnel(t);
+        return;
+    }
+    t->client.stream = tls_adopt(all->tls, t->client.stream);
+    start_side(&t->client, &t->server);
+    start_side(&t->server, &t->client);
+}
+
+/* Replaces the socket of `fd` by one end of a new socket pair. Returns the old socket in `client`, and the other end of
+ * the pair in `server`. After false nothing has changed. */
+static bool replace_socket(int fd, int *client, int *server)
+{
+    int pair[2];
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) != 0)
+        return false;
+    int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    bool is_replaced = copy >= 0 && dup3(pair[0], fd, O_CLOEXEC) >= 0;
+    close(pair[0]);
+    if (is_replaced) {
+        *client = copy;
+        *server = pair[1];
+        return true;
+    }
+    close(pair[1]);
+    if (copy >= 0)
+        close(copy);
+    return false;
+}
+
+struct http_tunnel *http_tunnel_open(struct http_tunnel_set *all, int fd)
+{
+    struct http_tunnel *t = atomic_load(&all->count) < TUNNELS_MAX ? calloc(1, sizeof *t) : NULL;
+    if (t == NULL || !replace_socket(fd, &t->client.fd, &t->server.fd)) {
+        free(t);
+        return NULL;
+    }
+    atomic_fetch_add(&all->count, 1);
+    t->all = all;
+    t->references = 1;
+    t->client.tunnel = t->server.tunnel = t;
+    t->open_job.done = open_on_loop;
+    t->release_job.done = release_on_loop;
+    list_init(&t->link);
+    env_post(all->env, &t->open_job);
+    return t;
+}
+
+struct env_peer http_tunnel_peer(const struct http_tunnel *t)
+{
+    bool has_peer = atomic_load(&t->has_peer);
+    assert(has_peer);
+    return t->peer;
+}
+
+/* ---- All tunnels -------------------------------------------------------------------------- */
+
+static void free_tunnels(struct env_job *job)
+{
+    free(container_of(job, struct http_tunnel_set, free_job));
+}
+
+struct http_tunnel_set *http_tunnel_set_new(struct env *env, struct tls *tls)
+{
+    struct http_tunnel_set *all = calloc(1, sizeof *all);
+    if (all == NULL)
+        abort(); /* no memory for a small struct */
+    all->env = env;
+    all->tls = tls;
+    all->free_job.done = free_tunnels;
+    list_init(&all->open);
+    list_init(&all->draining);
+    return all;
+}
+
+void http_tunnel_set_close(struct http_tunnel_set *all)
+{
+    if (all == NULL)
+        return;
+    all->is_closed = true;
+    while (!list_empty(&all->open))
+        close_oldest(&all->open);
+    while (!list_empty(&all->draining))
+        close_oldest(&all->draining);
+    env_post(all->env, &all->free_job); /* it runs after the jobs that the HTTP thread has posted */
+}

@@ -1,0 +1,229 @@
+#!/usr/bin/env bash
+# Tests HTTPS with users: who may use which endpoint, and what happens to open connections when that changes.
+# The node runs in a network namespace of its own, and its address is not a loopback address. So connections to it are
+# treated like those from other machines.
+if [ -z "${FLOTILLA_HTTPS_TEST:-}" ]; then
+    own=(unshare --net)
+    [ "$(id -u)" = 0 ] || own+=(--map-root-user)
+    "${own[@]}" true 2>/dev/null || {
+        echo "SKIP: this machine allows no networks of its own (unshare --net)"
+        exit 77
+    }
+    FLOTILLA_HTTPS_TEST=1 exec "${own[@]}" bash "$0"
+fi
+ip link set lo up && ip address add 10.99.0.1/32 dev lo || exit 2
+# shellcheck source=setup.sh
+. "$(dirname "$0")/setup.sh"
+unset FLOTILLA_CERTS
+export FLOTILLA_ENDPOINT=10.99.0.1:7700
+url=https://10.99.0.1:7780
+cluster_dir=$tmp
+clean_up() { [ -z "${client_PID:-}" ] || kill "$client_PID"; }
+
+# configure HTTP_OPTIONS: writes the config. A page of a query has at most 1 MiB, and four queries may run at a time.
+configure() {
+    echo "return { data_dir = '$tmp/1', address = '10.99.0.1:7700', http = { address = '0.0.0.0:7780', $1 },
+      limits = { inflight_bytes_max = '16MiB', frame_max = '5MiB' }, region = { scan_bytes_max = '1MiB' },
+      storage = { ballast_bytes = 0, segment_bytes = '4MiB' } }" >"$tmp/1.lua"
+}
+admin() { "$f" --certs "$tmp/admin" "$@"; }
+# as CALLER CURL_ARGUMENT...: runs curl. CALLER is "nobody", the name of a certificate, or NAME:PASSWORD.
+as() {
+    local who=(--cert "$tmp/$1/user.crt" --key "$tmp/$1/user.key")
+    case $1 in nobody) who=() ;; *:*) who=(--user "$1") ;; esac
+    curl --noproxy '*' -sS --max-time 60 --cacert "$tmp/admin/ca.crt" "${who[@]}" "${@:2}"
+}
+code_of() { as "$@" -o /dev/null -w '%{http_code}'; }
+# row CALLER CODE...: checks the status of each endpoint. A POST of an assertion that is stored already gets 200.
+row() {
+    local path codes=''
+    for path in /healthz /readyz /metrics / /api/regions /assertions?subject=s '/assertions?subject=s&namespace=other'; do
+        codes+="$(code_of "$1" "$url$path") "
+    done
+    out=$codes$(code_of "$1" "$url/assertions" --json @"$tmp/a.json") command="$1 at $url"
+    is "${*:2}"
+}
+# connect [NAME]: opens a connection that stays open, with the certificate NAME.
+connect() {
+    coproc client { exec openssl s_client -quiet -connect 10.99.0.1:7780 ${1:+-cert "$tmp/$1/user.crt" -key "$tmp/$1/user.key"} 2>/dev/null; }
+    exec {to}>&"${client[1]}" {from}<&"${client[0]}"
+}
+# ask [HEADER]: requests /metrics on that connection. Prints the status line, or "ended".
+ask() {
+    local line status=''
+    (printf 'HEAD /metrics HTTP/1.1\r\nHost: 10.99.0.1\r\n%s\r\n' "${1:+$1$'\r\n'}" >&"$to") 2>/dev/null
+    while read -r -t 60 line <&"$from" && [ "$line" != $'\r' ]; do status=${status:-$line}; done
+    echo "${status:-ended}"
+}
+disconnect() {
+    local pid=${client_PID:-}
+    exec {to}>&- {from}<&-
+    [ -z "$pid" ] || { kill "$pid" && wait "$pid"; } 2>/dev/null
+}
+
+configure ''
+run 0 "$f" init --config "$tmp/1.lua"
+cluster_start 1 || die 'the node did not start'
+for name in admin operator reader writer plain unknown; do until_does "$f" cert user "$tmp/$name" --config "$tmp/1.lua"; done
+for name in assertions other; do until_does admin namespace create $name --mode assertion; done
+run 0 "$f" assert keygen "$tmp/key"
+"$f" assert sign --key "$tmp/key" s p o -o json >"$tmp/a.json"
+until_says 201 code_of admin "$url/assertions" --json @"$tmp/a.json"
+until_says ok as nobody "$url/readyz"
+
+case_of 'without users every certificate may do everything'
+#                 health ready metrics page api query other post
+row nobody        200    200   401     401  401 401   401   401
+row unknown       200    200   200     200  200 200   200   200
+row admin:guess   200    200   401     401  401 401   401   401
+
+case_of 'with users'
+for name in admin operator reader writer plain; do run 0 admin user create $name; done
+run 0 admin user grant operator operate
+run 0 admin user grant plain policy # not enough for the page
+run 0 admin user grant reader read -n assertions
+run 0 admin user grant writer write -n assertions
+echo 'pass:word' >"$tmp/password"
+run 0 admin user password reader --file "$tmp/password"
+until_says 200 code_of reader:pass:word "$url/metrics"
+#                    health ready metrics page api query other post
+row nobody           200    200   401     401  401 401   401   401
+row unknown          200    200   403     403  403 403   403   403
+row plain            200    200   200     403  403 403   403   403
+row reader           200    200   200     403  403 200   403   403
+row reader:pass:word 200    200   200     403  403 200   403   403
+row reader:wrong     200    200   401     401  401 401   401   401
+row writer           200    200   200     403  403 200   403   200
+row operator         200    200   200     200  200 403   403   403
+row admin            200    200   200     200  200 200   200   200
+run 0 code_of admin "$url/" --user reader:pass:word # the password decides
+is 403
+run 0 code_of admin "$url/" -H 'Authorization: Basic ???'
+is 401
+run 0 code_of nobody "$url/assertions?namespace=missing" # only users learn which namespaces exist
+is 401
+run 0 code_of nobody https://127.0.0.1:7780/metrics --insecure # as on the main port, also over loopback
+is 401
+
+case_of 'refusals say what to do'
+run 0 as nobody "$url/" -D -
+says 'WWW-Authenticate: Basic realm="Flotilla"'
+says 'flotilla user password'
+run 0 as reader "$url/"
+says 'flotilla user grant reader operate'
+run 0 as reader "$url/assertions" --json @"$tmp/a.json"
+says '"error":"PERMISSION_DENIED"'
+says 'flotilla user grant reader write -n assertions'
+
+case_of 'other sites cannot use the certificate or password of a browser'
+for path in /metrics /api/regions /assertions?subject=s; do
+    run 0 code_of admin "$url$path" -H 'Sec-Fetch-Site: same-site' -H 'Sec-Fetch-Mode: no-cors'
+    is 403
+done
+run 0 code_of admin "$url/" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate' # a link
+is 200
+run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: navigate'
+is 403
+run 0 code_of admin "$url/assertions" --json @"$tmp/a.json" -H 'Origin: https://stranger.example'
+is 403
+run 0 code_of admin "$url/" -H 'Host: stranger.example'
+is 403
+
+case_of 'plain HTTP is only for loopback'
+url=http://10.99.0.1:7780 row reader:pass:word 400 400 400 400 400 400 400 400
+url=http://127.0.0.1:7780 row nobody 200 200 200 200 200 200 200 200
+run 0 as nobody http://10.99.0.1:7780/healthz
+says 'use https://'
+
+case_of 'large requests and responses'
+head -c 60000 /dev/zero | tr '\0' x >"$tmp/payload"
+for i in {1..20}; do "$f" assert sign --key "$tmp/key" large p "$i" --payload "$tmp/payload" -o json | tr -d '\n' && echo; done |
+    paste -sd, | sed 's/.*/[&]/' >"$tmp/large.json"
+run 0 code_of nobody "$url/assertions" --json @"$tmp/large.json"
+is 401
+run 0 code_of writer "$url/assertions" --json @"$tmp/large.json"
+is 201
+as nobody 'http://127.0.0.1:7780/assertions?subject=large' >"$tmp/page"
+as reader "$url/assertions?subject=large" -H 'Connection: close' | cmp -s - "$tmp/page" || failed 'HTTPS has changed a response'
+[ "$(stat -c %s "$tmp/page")" -gt 1000000 ] || failed "the page is too short: $(head -c 200 "$tmp/page")"
+
+case_of 'responses that nobody reads hold back further queries'
+buffers=$(cat /proc/sys/net/ipv4/tcp_wmem)
+echo '4096 16384 16384' >/proc/sys/net/ipv4/tcp_wmem # of this network only: else the kernel takes whole responses
+stalled=()
+for _ in {1..24}; do
+    exec {fd}<>/dev/tcp/127.0.0.1/7780
+    printf 'GET /assertions?subject=large HTTP/1.0\r\n\r\n' >&"$fd"
+    stalled+=("$fd")
+done
+answered() { for fd in "${stalled[@]}"; do ! read -r -t 0 <&"$fd" || echo; done | wc -l; }
+until_does eval '[ "$(answered)" -ge 6 ]'
+run 28 as reader "$url/assertions?subject=s" --max-time 1
+[ "$(answered)" -le 12 ] || failed "$(answered) responses of more than 1 MiB are in memory"
+run 0 code_of reader "$url/metrics"
+is 200
+for fd in "${stalled[@]}"; do exec {fd}>&-; done
+echo "$buffers" >/proc/sys/net/ipv4/tcp_wmem
+until_says 200 code_of reader "$url/assertions?subject=s"
+
+case_of 'handshakes that never end do not keep others out'
+stalled=()
+for _ in {1..200}; do
+    exec {fd}<>/dev/tcp/10.99.0.1/7780
+    printf '\026\003\001' >&"$fd"
+    stalled+=("$fd")
+done
+until_says 200 code_of reader "$url/metrics"
+run 1 eval "read -r -t 5 <&${stalled[0]}" # the oldest one was closed; a timeout has another code
+for fd in "${stalled[@]}"; do exec {fd}>&-; done
+
+case_of 'changes hold on open connections'
+connect plain
+until_says ' 200 ' ask
+run 0 admin user remove plain
+until_says ' 403 ' ask
+disconnect
+connect
+basic="Authorization: Basic $(printf reader:pass:word | base64)"
+until_says ' 200 ' ask "$basic"
+until_says ' 401 ' ask # each request needs the password
+run 0 admin user password reader --remove
+until_says ' 401 ' ask "$basic"
+disconnect
+connect writer
+until_says ' 200 ' ask
+run 0 admin cert revoke writer
+until_says ended ask
+disconnect
+run '35|55|56' as writer "$url/healthz"
+
+case_of 'failed logins are limited'
+guess() { code_of "operator:$RANDOM$RANDOM" "$url/metrics"; }
+guesses=()
+for _ in {1..10}; do guess >/dev/null & guesses+=($!); done
+wait "${guesses[@]}"
+until_says 429 guess
+
+case_of 'the node stops while a connection is open'
+connect admin
+until_says ' 200 ' ask
+kill "${cluster_pids[1]}"
+wait "${cluster_pids[1]}" || failed "the node has ended with code $?: $(tail -3 "$tmp/1.log")"
+cluster_pids[1]=''
+disconnect
+
+case_of 'http.allow_remote adds plain HTTP, which has no users'
+configure 'allow_remote = true'
+cluster_start 1 || die 'the node did not start'
+until_says ok as nobody "$url/readyz"
+until_says 200 code_of reader "$url/assertions?subject=s"
+url=http://10.99.0.1:7780 row nobody 200 200 200 403 403 403 403 403
+row nobody 200 200 401 401 401 401 401 401
+row admin 200 200 200 200 200 200 200 200
+
+case_of 'config check warns about allow_remote'
+echo 'return { allow_remote = true }' >"$tmp/open.lua"
+run 0 "$f" config check "$tmp/open.lua"
+errs 'warning: allow_remote is set'
+
+finish
