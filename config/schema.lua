@@ -77,9 +77,9 @@ return {
   { name = 'console', type = 'table', doc = 'The Lua prompt on the running node: `flotilla console`.', options = {
     { name = 'address', type = 'address', default = '', empty = 'console.sock in data_dir',
       choices = { 'off' },
-      doc = "A Unix socket: 'unix:/path'; 'off': no console. Only the node's user and root may connect." },
+      doc = "A Unix socket for the node's user and root: 'unix:/path'. 'off': no console, also none on the node's port." },
     { name = 'sessions_max', type = 'integer', default = 16, min = 1, max = 256,
-      doc = 'Open consoles at a time; each has its own Lua state.' },
+      doc = 'Open consoles at a time; each has its own Lua state. The last place is kept for the Unix socket.' },
     { name = 'idle_s', type = 'duration', default = '1h', min = 1, max = '720h',
       doc = 'A console that is idle for this long is closed.' },
   } },
