@@ -137,6 +137,7 @@ uint64_t script_merge_instructions(const struct script_merge *m)
 struct values { /* the arguments of a call, and the buffer for its result */
     struct bytes a, b;
     struct buf *ret;
+    err_t append_rc; /* a lack of memory for `ret` is no fault of the merge function */
 };
 
 static void push_text(lua_State *L, struct bytes value)
@@ -146,7 +147,7 @@ static void push_text(lua_State *L, struct bytes value)
 
 static int call_function(lua_State *L)
 {
-    const struct values *v = lua_touserdata(L, 1);
+    struct values *v = lua_touserdata(L, 1);
     size_t len;
     push_function(L);
     push_text(L, v->a);
@@ -156,8 +157,7 @@ static int call_function(lua_State *L)
         return luaL_error(L, "the merge function must return a string, and has returned a %s",
                           luaL_typename(L, -1));
     const char *text = lua_tolstring(L, -1, &len);
-    if (buf_append(v->ret, bytes_from(text, len)) != ERR_OK)
-        return luaL_error(L, "no memory for a value");
+    v->append_rc = buf_append(v->ret, bytes_from(text, len));
     return 0;
 }
 
@@ -168,6 +168,8 @@ static err_t call_once(struct script_merge *m, struct values *v, struct err *e)
     prng_seed(&m->state->prng, 0); /* math.random gives every call the same numbers */
     err_t rc = script_state_run(m->state, NULL, call_function, v, e);
     m->instructions += m->state->used;
+    if (rc == ERR_OK && v->append_rc != ERR_OK)
+        rc = err_set(e, v->append_rc, "no memory for a merged value");
     if (rc != ERR_OK)
         v->ret->len = len_before;
     if (rc == ERR_BUDGET) {
@@ -181,7 +183,7 @@ static err_t call_once(struct script_merge *m, struct values *v, struct err *e)
 err_t script_merge_values(struct script_merge *m, struct bytes a, struct bytes b, struct buf *ret,
                           struct err *e)
 {
-    struct values values = { a, b, ret };
+    struct values values = { .a = a, .b = b, .ret = ret };
     bool state_is_new = m->state == NULL;
     err_t rc = state_is_new ? open_state(m, e) : ERR_OK;
     if (rc == ERR_OK)
