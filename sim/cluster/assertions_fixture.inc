@@ -27,6 +27,8 @@ enum {
     QUERY_OLDEST_FIRST = 6,
     QUERY_LIMIT = 7,
     QUERY_AFTER = 9,
+    QUERY_FIRST_SHARD = 10,
+    QUERY_END_SHARD = 11,
 };
 /* QueryAssertionsResponse */
 enum { PAGE_STATUS = 1, PAGE_ASSERTION = 2, PAGE_MORE = 3, PAGE_NEXT = 4, PAGE_MISSING = 6 };

@@ -175,6 +175,40 @@ TEST(stores_whose_clients_have_all_the_room_answer_each_other)
     sim_cluster_free(c);
 }
 
+/* Returns the size of the response to a query for a single shard, as a node sends it for a region of this shard. */
+static size_t bytes_of_part(struct sim_cluster *c, uint16_t shard)
+{
+    struct buf message = { 0 }, reply = { 0 };
+    pb_append_u64(&message, QUERY_NAMESPACE, NS);
+    pb_append_bytes(&message, QUERY_PREDICATE, BYTES("is"));
+    pb_append_u64(&message, QUERY_FIRST_SHARD, shard);
+    pb_append_u64(&message, QUERY_END_SHARD, shard + 1u);
+    CHECK(send_request(c, 0, NET_QUERY_ASSERTIONS, &message, 20 * SECOND, &reply));
+    CHECK_EQ(status_of(buf_bytes(&reply)).code, ERR_OK);
+    size_t bytes = reply.len;
+    buf_free(&reply);
+    return bytes;
+}
+
+/* The parts of a query are in memory at the same time, but only one page is reserved for them. */
+TEST(regions_of_a_query_do_not_each_read_a_whole_page)
+{
+    struct sim_cluster *c = start(5, /* stores */ 1, /* nodes */ 1, /* scripts */ false);
+    struct query q;
+    size_t bytes = 0;
+    split_into_regions(c, /* per_region */ 1);
+    for (uint16_t shard = 0; shard < BUCKETS; shard++) {
+        fill_shard(c, shard, /* count */ 16, /* bytes */ PAGE_BYTES / 16);
+        bytes += bytes_of_part(c, shard);
+    }
+    CHECK(bytes < 3 * PAGE_BYTES);
+    /* a query for a subject reads a single region, which may fill the page */
+    query_start(c, 0, 0, &q);
+    query_wait(c, &q);
+    CHECK_EQ(q.found, 16);
+    sim_cluster_free(c);
+}
+
 /* ---- A shard that does not answer --------------------------------------------------------- */
 
 enum { GATEWAY = NODES };

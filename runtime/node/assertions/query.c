@@ -430,6 +430,21 @@ static void read_done(struct local_read *local, err_t rc)
     fan_out_part_end(part);
 }
 
+/* Returns how many bytes of records a part may read: twice its share of the page. All parts of a query may be in memory
+ * at the same time, so a whole page for each region would be too much. */
+static size_t bytes_of_part(const struct fan_out_part *part, const struct reading *r)
+{
+    /* A part may always read 1/FLOOR of the page, because a region with few of many shards may have all results. */
+    enum { SHARES = 2, FLOOR = 32 };
+    bool is_one_shard =
+        r->index == ASSERTION_BY_SUBJECT && query_of(part->owner)->base.function == NULL;
+    if (r->ids != NULL || is_one_shard)
+        return r->bytes_max;
+    size_t bytes = SHARES * r->bytes_max * (r->end - r->first) / part->owner->buckets;
+    bytes = bytes > r->bytes_max / FLOOR ? bytes : r->bytes_max / FLOOR;
+    return bytes < r->bytes_max ? bytes : r->bytes_max;
+}
+
 /* Reads a part whose region this store leads. */
 static void read_here(struct fan_out_part *part)
 {
@@ -439,6 +454,7 @@ static void read_here(struct fan_out_part *part)
         abort(); /* no memory for a small struct */
     here->part = part;
     here->reading = reading_of(part);
+    here->reading.bytes_max = bytes_of_part(part, &here->reading);
     here->local = (struct local_read){ .regions = a->node->regions,
                                        .cores = &a->cores,
                                        .stopped = &a->stopped,
