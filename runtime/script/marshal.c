@@ -15,7 +15,9 @@ struct reading { /* a conversion from Lua to a value tree */
     bool lenient;
 };
 
-static void put_text(struct reading *r, struct value *to, int index)
+/* Returns the string at stack index `index`, a key or a value, and counts its bytes. Lua keeps a string once however
+ * often it occurs, but the tree gets a copy each time. */
+static struct bytes count_text(struct reading *r, int index)
 {
     size_t len;
     const char *text = lua_tolstring(r->L, index, &len);
@@ -24,7 +26,7 @@ static void put_text(struct reading *r, struct value *to, int index)
         luaL_error(r->L, "the value is too large: more than %d bytes of text",
                    SCRIPT_MARSHAL_BYTES);
     script_limit_charge_bytes(r->L, len);
-    value_put_bytes(to, bytes_from(text, len));
+    return bytes_from(text, len);
 }
 
 /* Stores the Lua value at stack index `index` in `to`, which is at level `depth` of the tree. */
@@ -44,13 +46,10 @@ static void read_list(struct reading *r, int index, struct value *to, int count,
 static void read_pair(struct reading *r, int key, int item, struct value *to, int depth)
 {
     lua_State *L = r->L;
-    size_t len;
     if (to->count == VALUE_KEYS_MAX)
         luaL_error(L, "the value is too large: a table with more than %d keys", VALUE_KEYS_MAX);
     script_sandbox_tostring(L, key);
-    const char *text = lua_tolstring(L, -1, &len);
-    r->bytes += len;
-    struct value *place = value_set_bytes(to, bytes_from(text, len));
+    struct value *place = value_set_bytes(to, count_text(r, -1));
     script_limit_charge(L, 1 + to->count / 16);
     lua_pop(L, 1);
     read_value(r, item, place, depth + 1);
@@ -175,7 +174,7 @@ static void read_value(struct reading *r, int index, struct value *to, int depth
         value_put_number(to, lua_tonumber(L, index));
         return;
     case LUA_TSTRING:
-        put_text(r, to, index);
+        value_put_bytes(to, count_text(r, index));
         return;
     case LUA_TTABLE: {
         int count = list_length(L, index);
@@ -195,7 +194,7 @@ static void read_value(struct reading *r, int index, struct value *to, int depth
         if (!r->lenient)
             luaL_error(L, "a %s is no value that can leave Lua", luaL_typename(L, index));
         script_sandbox_tostring(L, index);
-        put_text(r, to, -1);
+        value_put_bytes(to, count_text(r, -1));
         lua_pop(L, 1);
     }
 }
