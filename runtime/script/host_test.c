@@ -453,6 +453,23 @@ TEST(remote_sessions_have_a_checked_sender_and_leave_the_last_place)
     close_host(&f);
 }
 
+/* The value has 100 KB, but each of its 300 rows is padded to the width of the long name. */
+TEST(sessions_refuse_a_value_whose_padding_is_too_large)
+{
+    struct err e = { 0 };
+    struct fixture f = open_host(NULL, UNWATCHED);
+    struct script_session *session;
+    CHECK_OK(script_session_open(f.host, "root", &session, &e), e);
+    const char *make = "rows, map = { { [('k'):rep(1e5)] = 1 } }, { [('k'):rep(1e5)] = 1 } "
+                       "for i = 2, 300 do rows[i], map['a' .. i] = { a = 1 }, 1 end";
+    CHECK_EQ(eval(&f, session, make, NULL).rc, ERR_OK);
+    CHECK_EQ(eval(&f, session, "rows", NULL).rc, ERR_TOO_LARGE);
+    struct answer a = eval(&f, session, "print('printed') return map", NULL);
+    CHECK_EQ(a.rc, ERR_TOO_LARGE);
+    CHECK_CONTAINS(a.text, "printed\nthe result is too large to show");
+    close_host(&f);
+}
+
 TEST(table_file_is_loaded_or_refused_with_a_reason)
 {
     struct err e = { 0 };

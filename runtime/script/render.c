@@ -10,6 +10,7 @@
 
 /* CELL_MAX: bytes of a table's cell; VALUE_MAX: bytes of a value in a map or list; COLUMNS_MAX: columns of a table */
 enum { CELL_MAX = 64, VALUE_MAX = 240, COLUMNS_MAX = 24 };
+enum { TEXT_MAX = 16 << 20 }; /* bytes of the whole text; no response has room for more */
 
 struct out {
     struct buf *to;
@@ -27,9 +28,13 @@ static void put_text(struct out *o, const char *text)
     put(o, BYTES(text));
 }
 
+/* Only spaces can make the text many times as large as the value: one long name widens all lines. So the limit is
+ * checked here. */
 static void put_spaces(struct out *o, size_t n)
 {
-    for (size_t i = 0; i < n; i++)
+    if (o->rc == ERR_OK && o->to->len + n > TEXT_MAX)
+        o->rc = ERR_TOO_LARGE;
+    for (size_t i = 0; i < n && o->rc == ERR_OK; i++)
         put_text(o, " ");
 }
 
@@ -392,7 +397,7 @@ static void put_in_table_format(struct out *o, const struct value *v, size_t dep
     size_t count;
     if (v->kind == VALUE_LIST && columns_of(v, columns, &count)) {
         struct buf block = { 0 };
-        struct out inner = { &block, ERR_OK };
+        struct out inner = { &block, o->rc };
         put_rows(&inner, v, columns, count);
         put_indented(o, buf_bytes(&block), depth);
         buf_free(&block);

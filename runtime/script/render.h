@@ -7,5 +7,6 @@
  *   table   a list of maps as a table with aligned columns, a map as names and values, the rest as text
  *   lua     a literal that Lua reads back
  *   json    pretty JSON (base/value.h)
- * An unknown format counts as "table". */
+ * An unknown format counts as "table". ERR_TOO_LARGE: with padding and indentation the text would exceed 16 MiB; `ret`
+ * then has a part of it. */
 MUST_USE err_t script_render(const struct value *v, const char *format, struct buf *ret);

@@ -161,16 +161,23 @@ static void append_error(struct session_work *w, const struct script_state *s, c
         abort();
 }
 
-/* Appends the values that a statement has returned to the output, each with a newline. */
-static void append_values(struct session_work *w, const struct value *values)
+/* Appends the values that a statement has returned to the output, each with a newline. After an error the output is
+ * unchanged. */
+static err_t append_values(struct session_work *w, const struct value *values, struct err *e)
 {
+    size_t printed = w->output.len;
     for (size_t i = 0; i < values->count; i++) {
         static const struct value nothing = { .kind = VALUE_NIL };
         const struct value *v = value_get(&values->items[i], "value");
-        if (script_render(v != NULL ? v : &nothing, w->format, &w->output) != ERR_OK ||
-            buf_append(&w->output, BYTES("\n")) != ERR_OK)
-            abort();
+        err_t rc = script_render(v != NULL ? v : &nothing, w->format, &w->output);
+        if (rc == ERR_OK)
+            rc = buf_append(&w->output, BYTES("\n"));
+        if (rc != ERR_OK) {
+            w->output.len = printed;
+            return err_set(e, rc, "the result is too large to show: return a part of it");
+        }
     }
+    return ERR_OK;
 }
 
 /* Runs a statement on the session's thread. w->output gets what it prints, and then its values or its error. */
@@ -199,7 +206,7 @@ static void eval_run(struct script_task *task)
             abort();
         struct value *values = script_marshal_take(s);
         if (w->rc == ERR_OK)
-            append_values(w, values);
+            w->rc = append_values(w, values, &e);
         value_free(values);
     }
     if (w->rc != ERR_OK)
