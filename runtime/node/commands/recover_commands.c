@@ -197,6 +197,12 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
 {
     struct region_info info;
     uint64_t region = value_get_u64(arguments, "region", 0);
+    /* A region that has ended has no majority, and so no leader. A leader may be the only replica of its keys. */
+    if (region_leads(n->regions, region, NULL)) {
+        script_call_reply(call, ERR_FAILED_PRECONDITION,
+                          "this store leads the region, so its replica is no old one", NULL);
+        return;
+    }
     region_drop_old(n->regions, region);
     struct value *gone = value_new(VALUE_NIL);
     value_put_bool(gone, region_info(n->regions, region, &info) != ERR_OK);

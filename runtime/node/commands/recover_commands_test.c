@@ -148,4 +148,18 @@ TEST(recovery_waits_for_the_whole_window_of_timestamps)
     fixture_free(f);
 }
 
+/* A region that has ended has no majority, and so no leader. A wrong id must not delete the only replica of another. */
+TEST(recovery_does_not_drop_a_replica_that_leads)
+{
+    struct fixture *f = fixture_new();
+    struct value *arguments = value_new(VALUE_MAP);
+    value_put_u64(value_set(arguments, "region"), REGION_SYSTEM);
+    script_call_node(node_scripts(f->node), "console:uid 0", "recover.drop", arguments,
+                     plan_answered, f);
+    CHECK(f->answered);
+    CHECK_EQ(f->rc, ERR_FAILED_PRECONDITION);
+    CHECK(region_leads(f->node->regions, REGION_SYSTEM, NULL));
+    fixture_free(f);
+}
+
 TEST_MAIN()
