@@ -199,6 +199,14 @@ until_says $'anna\t127.0.0.1' "$f" audit list -o raw
 [ -z "${has_terminal:-}" ] || FLOTILLA_CERTS=$tmp/anna run 0 tests/console.exp "$f" ''
 node_stop || failed 'the node did not stop cleanly'
 
+case_of 'a scan collects no more than fits into the memory of a session'
+node_new "$tmp/small" "policy = { session_memory_bytes = '2MiB' }," || die 'init failed'
+node_start || die 'the node did not start'
+for key in a b c; do head -c 1000000 /dev/zero | "$f" kv put $key - || die 'put failed'; done
+run 1 "$f" console --eval '#kv.scan{}'
+errs 'use a smaller limit'
+node_stop || failed 'the node did not stop cleanly'
+
 case_of "console.address = 'off' also closes the console on the port"
 node_new "$tmp/off" "$tls console = { address = 'off' }," || die 'init failed'
 node_start || die 'the node did not start'

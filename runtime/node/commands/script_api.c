@@ -184,6 +184,7 @@ struct scan {
     char name[16];           /* "kv.scan" or "cas.scan" */
     struct value *arguments; /* arguments of the next request */
     struct value *rows;
+    uint64_t bytes; /* of the values in `rows` */
     double limit;
     uint64_t deadline; /* env_now() after which no further region is scanned */
 };
@@ -210,14 +211,19 @@ static void scan_answered(struct node_cluster_request *request)
     }
     const struct value *rows = value_get(request->result, "rows");
     struct bytes next = value_get_bytes(request->result, "next", (struct bytes){ 0 });
-    for (size_t i = 0; rows != NULL && rows->kind == VALUE_LIST && i < rows->count; i++)
+    for (size_t i = 0; rows != NULL && rows->kind == VALUE_LIST && i < rows->count; i++) {
         value_put_copy(value_add(s->rows), &rows->items[i]);
+        s->bytes += value_get_bytes(&rows->items[i], "value", BYTES("")).len;
+    }
     double rows_left = s->limit - (double)s->rows->count;
     bool more = next.len > 0 && rows_left >= 1;
     value_put_bytes(value_set(s->arguments, "from"), next);
     value_put_number(value_set(s->arguments, "limit"), rows_left);
     value_free(request->result);
-    if (!more)
+    if (s->bytes > s->node->config.policy.session_memory_bytes)
+        scan_end(s, ERR_TOO_LARGE,
+                 "the values exceed policy.session_memory_bytes: use a smaller limit");
+    else if (!more)
         scan_end(s, ERR_OK, NULL);
     else if (env_now(s->node->env) >= s->deadline)
         scan_end(s, ERR_DEADLINE_EXCEEDED, "the result has too many regions: use a smaller range");
