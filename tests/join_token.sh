@@ -126,7 +126,7 @@ of_gateway() { openssl x509 -noout -subject -in "$tmp/6/tls/node.pem" | grep 'OU
 run 0 of_gateway
 # It does not get the host that it names, but the one from which it connects. On one machine that is the server's.
 run 0 names_of 6
-is "IP Address:10.99.0.1, URI:$cluster"
+is "IP Address:10.99.0.1, DNS:node.invalid, URI:$cluster"
 # The gateway renews its certificate at once, for the same reason as store 3 above.
 cat "$tmp/other/ca.crt" "$tmp/1/tls/ca.crt" >"$tmp/6/tls/ca.crt"
 cp "$tmp/6/tls/node.pem" "$tmp/before.pem"

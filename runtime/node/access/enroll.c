@@ -338,18 +338,20 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
 /* Makes the certificate of the store or gateway that has sent `net`.
  *
  * Its only host is the IP address from which the request comes. If a gateway could choose the host, HTTPS clients would
- * take it for a store, or for any web site. A store that joins gets the authority's key, and at its first start makes
- * a certificate with its own address and its id. */
+ * take it for a store, or for any web site. The reserved name "node.invalid" is added, because for a certificate without
+ * a DNS name these clients accept the common name, which the gateway chooses. A store that joins gets the authority's
+ * key, and at its first start makes a certificate with its own address and its id. */
 static err_t sign_certificate(struct node_enroll *x, const struct net_call *net,
                               const struct tls_pair *authority, struct bytes request, bool gateway,
                               struct bytes name, struct buf *ret, struct err *e)
 {
-    char text[NAME_MAX_LEN + 1], host[TLS_HOST_MAX], uri[TLS_URI_MAX];
+    char text[NAME_MAX_LEN + 1], host[TLS_HOST_MAX], hosts[TLS_HOST_MAX + 16], uri[TLS_URI_MAX];
     tls_host_of(net_call_peer(net)->address, host);
+    snprintf(hosts, sizeof hosts, "%s%snode.invalid", host, host[0] != '\0' ? "," : "");
     tls_node_uri(x->node->cluster_id, gateway ? 0 : net_call_store(net), uri);
     const struct tls_subject subject = { .owner = gateway ? TLS_GATEWAY : TLS_NODE,
                                          .name = certificate_name(name, text),
-                                         .hosts = host,
+                                         .hosts = hosts,
                                          .uri = uri };
     return tls_sign_request(authority, request, &subject, now_s(x->node), TLS_NODE_DAYS, ret, e);
 }
