@@ -23,7 +23,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
           monitoring/region_health.c monitoring/slow.c
           web/alerts.c web/cluster.c web/decisions.c web/guard.c web/heat.c web/keys.c web/regions.c web/web.c
   TEST_USES sim_world client
-  TESTS ballast_test.c calls_test.c namespaces_test.c node_sim_test.c node_uv_test.c
+  TESTS ballast_test.c calls_test.c http_tunnel_test.c namespaces_test.c node_sim_test.c node_uv_test.c
         access/access_test.c access/attempts_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c

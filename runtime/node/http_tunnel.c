@@ -23,8 +23,10 @@
 #define DRAIN_NS (10 * UINT64_C(1000000000)) /* time for a client to read the rest of a response */
 enum {
     BUFFER_BYTES = 32 << 10,
-    DRAINING_MAX = 32, /* if more tunnels drain, the oldest one is closed */
-    /* More than the HTTP server's connections and those that drain. Only a loop that hangs lets so many gather. */
+    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response. More
+     * than the connections that the HTTP server keeps, because all of these may begin to drain at the same moment. */
+    TUNNELS_KEPT = 160,
+    /* Only a loop that hangs lets so many gather. */
     TUNNELS_MAX = 192,
 };
 
@@ -33,7 +35,6 @@ struct http_tunnel_set {
     struct tls *tls;
     atomic_uint count;          /* tunnels that are not closed; used by both threads */
     struct list open, draining; /* struct http_tunnel, the oldest first */
-    unsigned draining_count;
     bool is_closed;
     struct env_job free_job;
 };
@@ -79,8 +80,6 @@ static void close_tunnel(struct http_tunnel *t)
     if (!is_open(t))
         return;
     list_remove(&t->link);
-    if (t->drain_timer.fire != NULL) /* it was draining */
-        t->all->draining_count--;
     env_timer_stop(t->all->env, &t->drain_timer);
     atomic_fetch_sub(&t->all->count, 1);
     if (t->client.stream != NULL)
@@ -92,6 +91,12 @@ static void close_tunnel(struct http_tunnel *t)
 static void close_oldest(struct list *tunnels)
 {
     close_tunnel(container_of(tunnels->next, struct http_tunnel, link));
+}
+
+static void make_room(struct http_tunnel_set *all)
+{
+    while (atomic_load(&all->count) > TUNNELS_KEPT && !list_empty(&all->draining))
+        close_oldest(&all->draining);
 }
 
 static void drain_timer_fired(struct env_timer *timer)
@@ -106,8 +111,7 @@ static void begin_draining(struct http_tunnel *t)
     list_push_back(&all->draining, &t->link);
     t->drain_timer.fire = drain_timer_fired;
     env_timer_start(all->env, &t->drain_timer, DRAIN_NS);
-    if (++all->draining_count > DRAINING_MAX)
-        close_oldest(&all->draining);
+    make_room(all);
 }
 
 static void release_on_loop(struct env_job *job)
@@ -198,6 +202,7 @@ static void open_on_loop(struct env_job *job)
         close(t->server.fd);
         return;
     }
+    make_room(all);
     list_push_back(&all->open, &t->link);
     t->client.stream = adopt_socket(all->env, t->client.fd);
     t->server.stream = adopt_socket(all->env, t->server.fd);

@@ -1,0 +1,119 @@
+/* Tests that a tunnel passes the whole response on before it ends. The tests act as both the client and libmicrohttpd,
+ * between turns of the loop. The clients do not encrypt, which makes no difference to a tunnel. */
+#include "base/test.h"
+
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "http_tunnel.h"
+#include "tls/own_certificate.h"
+#include "uv/world.h"
+
+struct fixture {
+    struct world *world;
+    struct tls *tls;
+    struct http_tunnel_set *tunnels;
+};
+
+struct connection {
+    int client, server;
+    struct http_tunnel *tunnel;
+};
+
+static struct fixture fixture_new(void)
+{
+    struct fixture f = { 0 };
+    struct tls_directory d;
+    struct err e = { 0 };
+    char *dir = test_dir();
+    CHECK_OK(world_open(NULL, &f.world, &e), e);
+    struct env *env = world_env(f.world);
+    tls_directory_paths(dir, &d);
+    CHECK_OK(tls_directory_create(env, &d, &e), e);
+    const struct tls_config config = { .certificate = d.node,
+                                       .key = d.node,
+                                       .authority = d.authority,
+                                       .data_dir = dir,
+                                       .name = "127.0.0.1:7700" };
+    CHECK_OK(tls_open(env, /* log */ NULL, &config, &f.tls, &e), e);
+    f.tunnels = http_tunnel_set_new(env, f.tls);
+    free(dir);
+    return f;
+}
+
+static void fixture_free(struct fixture *f)
+{
+    http_tunnel_set_close(f->tunnels);
+    tls_close(f->tls);
+    world_close(f->world);
+}
+
+/* Runs enough turns of the loop to copy what was sent. */
+static void run(struct fixture *f)
+{
+    for (unsigned i = 0; i < 5; i++) {
+        env_stop(world_env(f->world));
+        world_run(f->world);
+    }
+}
+
+/* Checks that exactly `text` has arrived at `fd`; "": the end of the connection. */
+static void check_received(int fd, const char *text)
+{
+    char received[20] = "";
+    CHECK_EQ(recv(fd, received, sizeof received - 1, MSG_DONTWAIT), strlen(text));
+    CHECK_STR(received, text);
+}
+
+/* Opens a connection, and passes a request through it. */
+static struct connection ask(struct fixture *f)
+{
+    int pair[2];
+    CHECK_EQ(socketpair(AF_UNIX, SOCK_STREAM, 0, pair), 0);
+    struct connection c = { pair[0], pair[1], http_tunnel_open(f->tunnels, pair[1]) };
+    CHECK(c.tunnel != NULL);
+    CHECK_EQ(write(c.client, "request", 7), 7);
+    run(f);
+    check_received(c.server, "request");
+    return c;
+}
+
+/* Responds and closes, as libmicrohttpd does with "Connection: close". */
+static void respond(const struct connection *c)
+{
+    CHECK_EQ(write(c->server, "response", 8), 8);
+    http_tunnel_release(c->tunnel);
+    close(c->server);
+}
+
+/* The loop learns that the connections were closed before it reads their responses. */
+TEST(many_responses_at_once_all_arrive)
+{
+    struct fixture f = fixture_new();
+    struct connection c[128];
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++)
+        c[i] = ask(&f);
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++)
+        respond(&c[i]);
+    run(&f);
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++) {
+        check_received(c[i].client, "response");
+        close(c[i].client);
+    }
+    fixture_free(&f);
+}
+
+TEST(clients_that_never_close_do_not_keep_others_out)
+{
+    struct fixture f = fixture_new();
+    struct connection c[250];
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++) {
+        c[i] = ask(&f);
+        respond(&c[i]);
+    }
+    for (size_t i = 0; i < sizeof c / sizeof *c; i++)
+        close(c[i].client);
+    fixture_free(&f);
+}
+
+TEST_MAIN()
