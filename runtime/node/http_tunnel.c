@@ -3,8 +3,8 @@
  *
  *   http_tunnel_open() --> open --http_tunnel_release()--> draining --> closed --> freed
  *
- * A tunnel also closes when both sides have ended, or when the client's connection fails. It is freed when it is
- * released, and both streams are closed. */
+ * A tunnel also closes when both sides have ended and the response is written, or when the client's connection fails.
+ * It is freed when it is released, and both streams are closed. */
 #include "http_tunnel.h"
 
 #include <assert.h>
@@ -45,6 +45,7 @@ struct side {
     int fd; /* until `stream` owns it */
     struct env_stream *stream;
     bool has_ended;         /* nothing more can be read */
+    bool is_writing;        /* `write` is not done yet */
     struct env_write write; /* of `buffer`, to the other side */
     uint8_t buffer[BUFFER_BYTES];
 };
@@ -139,12 +140,19 @@ static struct env_room side_room(void *user, size_t suggested)
     return (struct env_room){ s->buffer, sizeof s->buffer };
 }
 
+/* The end of the server may be reported while its last bytes are still being written to the client. */
+static bool is_done(const struct http_tunnel *t)
+{
+    return t->client.has_ended && t->server.has_ended && !t->server.is_writing;
+}
+
 /* The bytes of a side were written to the other one. If the server has closed the connection, the client's bytes are
  * dropped: the client must still get the response, which may say why its request was not read to the end. */
 static void side_written(struct env_write *write, err_t rc)
 {
     struct side *s = container_of(write, struct side, write);
-    if (rc != ERR_OK && s == &s->tunnel->server)
+    s->is_writing = false;
+    if ((rc != ERR_OK && s == &s->tunnel->server) || is_done(s->tunnel))
         close_tunnel(s->tunnel);
     if (is_open(s->tunnel))
         env_stream_resume(s->stream);
@@ -155,7 +163,7 @@ static void side_written(struct env_write *write, err_t rc)
 static void side_ended(struct side *s, err_t rc)
 {
     s->has_ended = true;
-    if (rc != ERR_CLOSED || s->other->has_ended)
+    if (rc != ERR_CLOSED || is_done(s->tunnel))
         close_tunnel(s->tunnel);
     else
         env_stream_end(s->other->stream);
@@ -174,6 +182,7 @@ static void side_read(void *user, size_t len, err_t rc)
         atomic_store(&t->has_peer, true);
     }
     env_stream_pause(s->stream);
+    s->is_writing = true;
     env_stream_write(s->other->stream, &(struct bytes){ s->buffer, len }, 1, &s->write);
 }
 

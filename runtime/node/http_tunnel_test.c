@@ -116,4 +116,20 @@ TEST(clients_that_never_close_do_not_keep_others_out)
     fixture_free(&f);
 }
 
+/* libuv then reports the end of the socket pair right after the response, although the stream is paused. */
+TEST(a_client_that_has_ended_its_direction_gets_the_response)
+{
+    struct fixture f = fixture_new();
+    struct connection c = ask(&f);
+    CHECK_EQ(shutdown(c.client, SHUT_WR), 0);
+    run(&f);
+    check_received(c.server, "");
+    respond(&c);
+    run(&f);
+    check_received(c.client, "response");
+    check_received(c.client, "");
+    close(c.client);
+    fixture_free(&f);
+}
+
 TEST_MAIN()
