@@ -93,7 +93,8 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
                             const struct http_head *head)
 {
-    const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], NULL };
+    const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], h->pages.names[2],
+                          NULL };
     return (head->endpoint == HTTP_METRICS && !config_is_local(h->address)) ||
            web_is_own_host(http_header(c, "Host"), own);
 }

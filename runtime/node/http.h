@@ -26,7 +26,7 @@ struct node_http_pages {
     bool allow_remote; /* other machines may see the page over plain HTTP */
     /* The node's own addresses ("db1:7700"): a browser can open the page under their host names. "": none. The strings
      * must stay valid until the server is closed. */
-    const char *names[2];
+    const char *names[3];
 };
 
 /* Starts the HTTP server. Until the first node_http_publish(), /readyz says "starting". ERR_ADDRESS_IN_USE: it cannot

@@ -693,7 +693,7 @@ static err_t open_http(struct node *n, struct err *e)
     struct node_http_pages pages = { .refresh = node_overview_refresh,
                                      .user = n->overview,
                                      .allow_remote = n->config.http.allow_remote_page,
-                                     .names = { n->config.advertise_address,
+                                     .names = { n->config.address, n->config.advertise_address,
                                                 self != NULL ? self->address : "" } };
     err_t rc = node_http_open(n, n->config.http.address, &pages, &n->http, e);
     if (rc == ERR_OK)

@@ -520,7 +520,7 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
 {
     static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
     struct fixture f = fixture_new();
-    struct node_http_pages pages = { .names = { "", "" } };
+    struct node_http_pages pages = { .names = { "", "", "" } };
     struct node_http *http;
     struct buf metrics = { 0 };
     struct err e = { 0 };
