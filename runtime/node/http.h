@@ -48,9 +48,9 @@ void node_http_serve(struct node_http *http,
                      void (*ask)(void *user, struct http_call *call, uint16_t method,
                                  const char *namespace_name, struct buf *message),
                      void *user);
-/* Returns true if the client runs on this machine, or may do as much here: it uses HTTPS, and `ask` is called only if
- * it has the right to the request. */
-bool node_http_is_local(const struct http_call *call);
+/* Returns true if the client uses plain HTTP from another machine: `ask` must then call node_access_check_http(). Other
+ * clients may make the request: they run on this machine, or use HTTPS and have the right to it. */
+bool node_http_is_remote_plain(const struct http_call *call);
 /* Returns the trace id from the header `traceparent`, valid until the request is answered; empty: the header is missing
  * or malformed. */
 struct bytes node_http_trace(const struct http_call *call);

@@ -83,11 +83,9 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
 
 /* ---- Plain HTTP --------------------------------------------------------------------------- */
 
-err_t node_access_check_http(const struct node *n, bool is_local, struct err *e)
+err_t node_access_check_http(const struct node *n, struct err *e)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    if (is_local)
-        return ERR_OK;
     if (m->users.count > 0)
         return err_set(
             e, ERR_PERMISSION_DENIED,

@@ -35,6 +35,6 @@ bool http_access_is_anonymous(const struct http_caller *caller);
 MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
                                  enum http_need need, const char *namespace_name, struct err *e);
 
-/* Checks whether a client may use assertions over plain HTTP. A client on another machine may do so only if
- * allow_remote is set and there are no users. */
-err_t node_access_check_http(const struct node *n, bool is_local, struct err *e);
+/* Checks whether a client on another machine may use assertions over plain HTTP: only if allow_remote is set and there
+ * are no users. */
+err_t node_access_check_http(const struct node *n, struct err *e);

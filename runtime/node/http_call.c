@@ -315,9 +315,9 @@ bool http_call_check(struct http_call *call)
 
 /* ---- Assertions --------------------------------------------------------------------------- */
 
-bool node_http_is_local(const struct http_call *call)
+bool node_http_is_remote_plain(const struct http_call *call)
 {
-    return call->is_local || call->is_encrypted;
+    return !call->is_local && !call->is_encrypted;
 }
 
 struct bytes node_http_trace(const struct http_call *call)

@@ -221,7 +221,7 @@ static void http_ask(void *user, struct http_call *call, uint16_t method, const 
     struct storage_namespace ns;
     struct buf reply = { 0 };
     struct err e = { 0 };
-    err_t rc = node_access_check_http(a->node, node_http_is_local(call), &e);
+    err_t rc = node_http_is_remote_plain(call) ? node_access_check_http(a->node, &e) : ERR_OK;
     if (rc != ERR_OK) {
         node_put_status(&reply, 1, rc, BYTES(e.msg), 0);
         node_http_answer(call, buf_bytes(&reply));
