@@ -54,13 +54,11 @@ run 0 code_of 1 /api/cluster -H 'Host: stranger.example'
 is 403
 run 0 code_of 1 / -H 'Host: stranger.example'
 is 403
-for path in /metrics /assertions; do
-    run 0 code_of 1 $path -H 'Host: stranger.example'
-    is 403
-done
+run 0 code_of 1 /assertions -H 'Host: stranger.example'
+is 403
 run 0 code_of 1 /assertions -H 'Host: stranger.example' --json '{}'
 is 403
-run 0 code_of 1 /metrics -H 'Host: localhost'
+run 0 code_of 1 /metrics -H 'Host: proxy.example'
 is 200
 run 0 code_of 1 /api/cluster -H 'Sec-Fetch-Site: cross-site' -H 'Sec-Fetch-Mode: cors'
 is 403

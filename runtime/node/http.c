@@ -88,15 +88,13 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
  * assertions, and add new ones. In a browser on this machine it could even do what other machines may not
  * (node_access_check_http()).
  *
- * Metrics: if other machines can connect, every name is allowed. Over plain HTTP they can read the metrics anyway, and
- * over HTTPS a browser accepts only the names in the node's certificate. */
+ * Metrics: every name is allowed. They contain no keys, and a proxy on this machine may pass on any name. */
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
                             const struct http_head *head)
 {
     const char *own[] = { h->address, h->pages.names[0], h->pages.names[1], h->pages.names[2],
                           NULL };
-    return (head->endpoint == HTTP_METRICS && !config_is_local(h->address)) ||
-           web_is_own_host(http_header(c, "Host"), own);
+    return head->endpoint == HTTP_METRICS || web_is_own_host(http_header(c, "Host"), own);
 }
 
 /* Returns why a request is refused, whoever the user is; NULL: it is not. Over HTTPS a browser adds the user's password
