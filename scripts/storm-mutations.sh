@@ -36,19 +36,26 @@ link() {
 }
 
 # find_failure PROGRAM: runs seeds, ten at a time. Prints the first failure and returns 0, or returns 1 if no seed fails
-# in time. A void run is not a failure.
+# in time. A void run is not a failure, and neither is a seed that also fails without the mutation.
 find_failure() {
     local seed status void=3 ends=$((SECONDS + limit))
     for ((seed = 1; SECONDS < ends; seed += 10)); do
         status=0
         "$1" $seed "$jobs" >"$1.log" 2>&1 || status=$?
         [ $status -ne 0 ] && [ $status -ne $void ] || continue
+        status=0
+        $work/unchanged $seed "$jobs" >$work/unchanged.log 2>&1 || status=$?
+        if [ $status -ne 0 ] && [ $status -ne $void ]; then
+            echo "without a mutation: $(grep -m1 -E 'Assertion|FAILED' $work/unchanged.log)" >&2
+            continue
+        fi
         grep -m1 -E 'Assertion|FAILED' "$1.log" | cut -c1-160
         return 0
     done
     return 1
 }
 
+link $work/unchanged
 printf '| mutation | what it breaks | failure |\n|---|---|---|\n'
 found=0
 for name in "${names[@]}"; do

@@ -58,6 +58,8 @@ void storm_lanes_set(struct storm_machine *m)
         enum env_lane_kind kind = (enum env_lane_kind)i;
         sim_world_set_lane_delay(m->world, kind, calm ? 0 : d->lanes[i].late_ppm,
                                  d->lanes[i].late_max_ns);
+        if (calm) /* the stalls of an idle lane may have added up to a minute */
+            sim_world_cancel_stalls(m->world, kind);
         bool fast = calm && !d->lanes[i].lasting;
         sim_world_set_lane_time(m->world, kind, d->lanes[i].job_min_ns,
                                 fast ? MS / 20 : d->lanes[i].job_max_ns);
