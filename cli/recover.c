@@ -37,6 +37,8 @@ struct recovery {
     size_t replica_count;
     /* the greatest id, and `conf_ver` or `version`, that a store remembers; 0: their programs do not say it */
     uint64_t greatest_id, greatest_epoch;
+    /* a store has a plan from an interrupted run, and has not started again since */
+    bool awaits_restart;
     struct recover_plan plan;
     /* The plan that was confirmed, with the responses that own its keys. Its `from` and `old` must not be used: they
      * point to replicas that make_plan() has freed. */
@@ -108,6 +110,7 @@ static void free_present_plan(struct recovery *r)
     r->replicas = NULL;
     r->page_count = r->replica_count = 0;
     r->greatest_id = r->greatest_epoch = 0;
+    r->awaits_restart = false;
 }
 
 /* Reads the list of store ids in the field `name` of `v`. Returns their number. */
@@ -156,6 +159,7 @@ static struct bytes add_page(struct recovery *r, struct value *page)
     uint64_t epoch = value_get_u64(page, "greatest_epoch", 0);
     r->greatest_id = id > r->greatest_id ? id : r->greatest_id;
     r->greatest_epoch = epoch > r->greatest_epoch ? epoch : r->greatest_epoch;
+    r->awaits_restart = r->awaits_restart || value_get_bool(page, "awaits_restart", false);
     for (size_t i = 0; i < count; i++)
         add_replica(r, value_get_u64(page, "store", 0), &list->items[i]);
     return count > 0 && value_get_bool(page, "more", false)
@@ -385,6 +389,8 @@ static bool confirm(const struct recovery *r, int *code)
     if (r->plan.count > 0 && r->plan.regions[0].region == 1)
         fprintf(r->cli->err, "Region 1 has the namespaces, users and revoked certificates: their "
                              "changes after its newest write are undone. Check them afterwards.\n");
+    if (r->awaits_restart)
+        fprintf(r->cli->err, "An earlier recovery was interrupted: the nodes must start again.\n");
     if (r->plan.missing_count > 0 && !r->create_empty)
         fprintf(
             r->cli->err,
@@ -667,7 +673,7 @@ static int begin_recovery(struct recovery *r)
     int code = make_plan(r);
     if (code != CLI_OK)
         return code;
-    if (r->plan.count == 0 && r->plan.missing_count == 0)
+    if (r->plan.count == 0 && r->plan.missing_count == 0 && !r->awaits_restart)
         return cli_fail(
             r->cli, CLI_NO,
             "every region has a majority without these stores: nothing is to be recovered. "
@@ -696,7 +702,8 @@ static int run_rounds(struct recovery *r)
     int code = begin_recovery(r);
     for (int round = 0; code == CLI_OK && round < ROUNDS_MAX; round++) {
         code = check_confirmed(r);
-        if (code == CLI_OK && r->plan.count == 0) { /* nothing is left to recover */
+        if (code == CLI_OK && r->plan.count == 0 &&
+            !r->awaits_restart) { /* nothing is left to do */
             delete_old_replicas(r);
             return remove_lost_stores(r);
         }

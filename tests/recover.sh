@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests `flotilla recover` with real processes: two of three stores are lost for good, and the third one still has all
-# regions. Then, in another cluster, the only replica of some keys is lost twice.
+# regions. Then, in another cluster, the only replica of some keys is lost twice. In a third one the command is
+# interrupted.
 . "$(dirname "$0")/../scripts/gate.sh"
 gate_begin 3
 gate_write before
@@ -78,4 +79,32 @@ for lost in 2 3; do
     gate_until 'the placement driver knows the new region' is_on 1
     gate_until 'no region lacks anything' gate_is_healthy
 done
+cluster_stop || die 'a node did not exit cleanly'
+
+# The command is killed when region 1 is back, before store 4 has started again. Store 4 still has the routes of the
+# lost PD leader, and accepts no others. So the next run must start it again, although all regions have a majority.
+rm -rf "${gate_dir:?}"/*
+cluster_ports=() cluster_pids=()
+gate_config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { params = { balance = { moves_max = 0 } } },"
+gate_begin 3
+cluster_join "$gate_dir" 4 "$gate_config" && cluster_start 4 || die 'node 4 did not join'
+gate_write before
+sleep 0.5 # the last writes reach all stores
+cluster_kill 2
+cluster_kill 3
+export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[4]}
+has_started_again() { grep -q 'this node starts again' "$gate_dir/$1.log"; }
+gate_until 'stores 2 and 3 count as lost' plan_for 2,3
+"$flotilla" recover --lost 2,3 --yes "$(plan_for 2,3)" >/dev/null 2>&1 &
+first_run=$!
+while kill -0 $first_run && ! has_started_again 1; do sleep 0.01; done
+{ kill -9 $first_run && wait $first_run; } 2>/dev/null
+gate_until 'region 1 is back' "$flotilla" kv get before/00001
+has_started_again 4 || # on a busy machine the kill may come late
+    "$flotilla" recover --lost 2,3 --yes "$(plan_for 2,3)" >/dev/null 2>"$gate_dir/said" ||
+    die "the recovery was not continued: $(cat "$gate_dir/said")"
+has_started_again 4 || die 'store 4 has not started again'
+gate_read before
+"$flotilla" recover --lost 2,3 </dev/null 2>"$gate_dir/said"
+grep -q 'nothing is to be recovered' "$gate_dir/said" || die "the recovery has not ended: $(cat "$gate_dir/said")"
 gate_end

@@ -63,6 +63,7 @@ struct node {
 
     struct buf recovery; /* the plan from the command recover.plan (recover_commands.h) */
     bool recovers;       /* the node starts again to carry out this plan */
+    bool awaits_restart; /* it has received a plan after which all stores start again */
 
     struct storage *store;
     struct net_peers *peers; /* connections to other stores */

@@ -158,6 +158,7 @@ struct value *node_recovery_inspect(struct node *n, const struct value *argument
         page.after = buf_bytes(&key);
     value_put_u64(value_set(v, "store"), n->node_id);
     value_put_number(value_set(v, "starts"), (double)storage_starts(n->store)->count);
+    value_put_bool(value_set(v, "awaits_restart"), n->awaits_restart);
     put_greatest(n, v);
     value_put_number(value_set(v, "wait_ms"), (double)timestamp_wait_ms(n));
     stores = value_set(v, "stores");
@@ -345,7 +346,8 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
 {
     struct bytes text = value_get_bytes(arguments, "text", (struct bytes){ 0 });
     struct err e = { 0 };
-    err_t rc = check_start_counter(n, value_get_u64(arguments, "starts", 0), &e);
+    uint64_t planned_starts = value_get_u64(arguments, "starts", 0);
+    err_t rc = check_start_counter(n, planned_starts, &e);
     if (rc == ERR_OK && value_get_bool(arguments, "first", false))
         buf_clear(&n->recovery);
     if (rc == ERR_OK) /* checks all lines before any of them has an effect */
@@ -356,6 +358,9 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
         rc = err_set(&e, ERR_NOMEM, "no memory for the plan");
     if (rc == ERR_OK)
         rc = read_plan(text, mark_lost, n, &e);
+    /* a plan without a start counter only names the lost stores, and no restart follows it */
+    if (rc == ERR_OK && planned_starts != 0)
+        n->awaits_restart = true;
     if (rc == ERR_OK)
         reply_when_saved(n, call);
     else

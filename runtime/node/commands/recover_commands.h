@@ -8,6 +8,10 @@
  *                     next start carries out the plan
  *   recover.drop      deletes an old replica of a region that exists no more
  *
+ * Stores without a region in the plan start again too. If region 1 goes back to an earlier state, a node that still has
+ * the term and the catalog of the lost PD leader accepts no others. So recover.inspect says whether the node has
+ * received a plan and awaits its restart: then the recovery was interrupted.
+ *
  * The restart drops audit records that wait for a PD leader. So after it the node makes the record "recover", with the
  * lost stores and the sender of recover.restart.
  *
