@@ -16,7 +16,7 @@ static void check(struct env_timer *timer)
         h->fewest = unfinished;
         h->give_up_at = now + PATIENCE_NS;
     }
-    if (unfinished == 0 || now >= h->give_up_at)
+    if (unfinished == 0 || now >= h->give_up_at || now >= h->deadline)
         h->done(h);
     else
         env_timer_start(h->env, &h->timer, CHECK_NS);

@@ -9,6 +9,7 @@ struct node_handover {
     /* Set by the caller. */
     struct env *env;
     struct region_store *regions;
+    uint64_t deadline; /* env_now() at which the wait ends at the latest */
     void (*done)(struct node_handover *handover);
 
     struct env_timer timer;
@@ -16,8 +17,8 @@ struct node_handover {
     uint64_t give_up_at; /* env_now() at which the wait ends, unless `fewest` falls before */
 };
 
-/* Calls `done` when no transfer is left, or when none has ended for half a second. If the store has nothing to
- * transfer, that happens during this call. */
+/* Calls `done` when no transfer is left, when none has ended for half a second, or at the deadline. If the store has
+ * nothing to transfer, that happens during this call. */
 void node_handover_begin(struct node_handover *h);
 /* `done` is not called any more. Allowed without node_handover_begin(). */
 void node_handover_cancel(struct node_handover *h);

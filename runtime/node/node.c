@@ -180,8 +180,11 @@ void node_stop_gracefully(struct node *n)
         return;
     n->state = NODE_DRAINING;
     env_timer_start(n->env, &n->drain_timer, n->config.drain_ms * MS);
-    n->handover =
-        (struct node_handover){ .env = n->env, .regions = n->regions, .done = handed_over };
+    /* at least half of the time is left for the running requests */
+    n->handover = (struct node_handover){ .env = n->env,
+                                          .regions = n->regions,
+                                          .deadline = env_now(n->env) + n->config.drain_ms * MS / 2,
+                                          .done = handed_over };
     node_handover_begin(&n->handover);
 }
 
