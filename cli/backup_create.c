@@ -151,6 +151,7 @@ static int target_open(struct cli *cli, struct target *t)
     if (t->fd >= 0) {
         t->partial = partial;
         t->disk.fd = t->fd;
+        (void)fchmod(t->fd, 0600); /* the file may have existed; some file systems have no modes */
         return ftruncate(t->fd, 0) == 0
                    ? CLI_OK
                    : cli_fail(cli, CLI_FAILED, "could not write %s: %s", partial, strerror(errno));

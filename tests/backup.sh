@@ -52,7 +52,10 @@ run 2 "$f" backup create "$tmp/notes"
 errs 'notes.partial exists, and is no backup'
 run 0 grep -x text "$tmp/notes.partial"
 head -c 100 "$tmp/all" >"$tmp/notes.partial" # as a backup leaves it that was killed
+chmod 644 "$tmp/notes.partial"
 run 0 "$f" backup create "$tmp/notes"
+run 0 stat -c %a "$tmp/notes"
+is 600
 
 case_of 'what is not whole or not a backup'
 head -c -50 "$tmp/all" >"$tmp/cut"
