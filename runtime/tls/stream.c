@@ -25,8 +25,8 @@ enum {
     RECOGNIZE_BYTES = 3,       /* this many first bytes distinguish TLS from a frame of Flotilla */
     HANDSHAKE_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
     PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
-    /* while a stream in tls->arrivals keeps more bytes than this, nothing is read from it */
-    ARRIVAL_MAX = 4 * HANDSHAKE_ROOM,
+    /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
+    HELD_MAX = 4 * HANDSHAKE_ROOM,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a
  * handshake takes 0.2 ms of processor time, or 4 ms if the node has an RSA key of 4096 bits. */
@@ -536,9 +536,11 @@ static void deliver_decrypted(struct tls_stream *s)
  * more than PROTOCOL_MAX bytes of TLS messages wait for a peer that does not read them. */
 static void pause_or_resume_under(struct tls_stream *s)
 {
+    /* A refused stream stays open until its alert is written, which a peer can delay by not reading. */
+    bool keeps_all_bytes = list_linked(&s->arrival) || s->end_rc == ERR_PERMISSION_DENIED;
     bool should_read = (s->state == UNKNOWN || s->state == HANDSHAKE || may_deliver(s)) &&
                        s->protocol_bytes <= PROTOCOL_MAX &&
-                       !(list_linked(&s->arrival) && s->held.len > ARRIVAL_MAX);
+                       !(keeps_all_bytes && s->held.len > HELD_MAX);
     if (s->closing || should_read == s->reading)
         return;
     s->reading = should_read;

@@ -643,38 +643,74 @@ static void raw_connected(struct env_connect *connect, err_t rc, struct env_stre
     raw_send(c);
 }
 
-/* In TLS, each side can ask the other for a KeyUpdate message. A client that asks many times, and reads no responses,
- * must not fill the server's memory. */
-TEST(key_updates_for_a_client_that_does_not_read_are_limited)
+enum { SECOND = 1000000000 };
+
+/* Connects a client without a certificate to the server of `p`. After the handshake the client reads nothing. */
+static void raw_open(struct raw_client *c, struct pair *p)
 {
-    enum { UPDATES = 20000, SECOND = 1000000000 };
-    struct pair *p = pair_new();
-    struct raw_client c = { .connect.done = raw_connected };
     struct err e = { 0 };
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    c.ssl = SSL_new(context);
-    SSL_set_bio(c.ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
-    SSL_set_connect_state(c.ssl);
+    *c = (struct raw_client){ .connect.done = raw_connected, .ssl = SSL_new(context) };
+    SSL_CTX_free(context); /* c->ssl has its own reference */
+    SSL_set_bio(c->ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
+    SSL_set_connect_state(c->ssl);
     open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
     CHECK_OK(env_listen(p->server.env, "127.0.0.1:7700", accepted, p, &p->listener, &e), e);
-    CHECK_OK(env_connect(p->client.env, env_listener_address(p->listener), &c.connect, &e), e);
+    CHECK_OK(env_connect(p->client.env, env_listener_address(p->listener), &c->connect, &e), e);
     (void)sim_world_run_for(p->client.world, SECOND);
-    CHECK(SSL_is_init_finished(c.ssl));
-    /* from now on the client reads nothing */
-    env_stream_pause(c.stream);
-    for (int i = 0; i < UPDATES; i++) {
-        CHECK_EQ(SSL_key_update(c.ssl, SSL_KEY_UPDATE_REQUESTED), 1);
-        CHECK_EQ(SSL_do_handshake(c.ssl), 1);
+    CHECK(SSL_is_init_finished(c->ssl));
+    env_stream_pause(c->stream);
+}
+
+static void raw_close(struct raw_client *c, struct pair *p)
+{
+    env_stream_close(c->stream);
+    (void)sim_world_run_for(p->client.world, SECOND);
+    CHECK(c->closed);
+    SSL_free(c->ssl);
+    buf_free(&c->sent);
+}
+
+/* In TLS, each side can ask the other for a KeyUpdate message. Asks `count` times, and runs for a second. */
+static void raw_ask_for_key_updates(struct raw_client *c, struct pair *p, int count)
+{
+    for (int i = 0; i < count; i++) {
+        CHECK_EQ(SSL_key_update(c->ssl, SSL_KEY_UPDATE_REQUESTED), 1);
+        CHECK_EQ(SSL_do_handshake(c->ssl), 1);
     }
-    raw_send(&c);
+    raw_send(c);
     (void)sim_world_run_for(p->client.world, SECOND);
+}
+
+/* A client that asks many times, and reads no responses, must not fill the server's memory. */
+TEST(key_updates_for_a_client_that_does_not_read_are_limited)
+{
+    struct pair *p = pair_new();
+    struct raw_client c;
+    raw_open(&c, p);
+    raw_ask_for_key_updates(&c, p, 20000);
     CHECK(env_stream_backlog(p->server.stream) < 200000);
-    env_stream_close(c.stream);
-    (void)sim_world_run_for(p->client.world, SECOND);
-    CHECK(c.closed);
-    SSL_free(c.ssl);
-    SSL_CTX_free(context);
-    buf_free(&c.sent);
+    raw_close(&c, p);
+    pair_free(p);
+}
+
+/* After a damaged record the stream ends only when its alert is written. A client that reads nothing delays that. */
+TEST(bytes_of_a_refused_client_that_does_not_read_are_limited)
+{
+    static uint8_t zeros[4 << 20];
+    struct pair *p = pair_new();
+    struct raw_client c;
+    raw_open(&c, p);
+    for (int i = 0; i < 100 && env_stream_backlog(p->server.stream) == 0; i++)
+        raw_ask_for_key_updates(&c, p, 500);
+    CHECK(env_stream_backlog(p->server.stream) > 0);
+    struct bytes damaged = bytes_from(zeros, sizeof zeros);
+    env_stream_write(c.stream, &damaged, 1, &c.write);
+    (void)sim_world_run_for(p->client.world, 10 * (uint64_t)SECOND);
+    CHECK_CONTAINS(p->server.logged, "an encrypted connection was refused");
+    CHECK(env_stream_backlog(c.stream) > 0);
+    raw_close(&c, p);
+    CHECK(p->server.closed);
     pair_free(p);
 }
 
