@@ -10,6 +10,10 @@
 #include "limit.h"
 #include "marshal.h"
 
+/* The most values in the arguments of a request. The loop thread copies them, outside the script's memory limit, and
+ * the time for a map grows with the square of its keys. */
+enum { ARGUMENT_VALUES_MAX = 1000 };
+
 struct script_call {
     struct env_job job;       /* runs handle_call() on the loop thread */
     struct list link;         /* in host->calls; protected by host->lock */
@@ -173,6 +177,15 @@ static bool stopped(const struct script_caller *caller)
            atomic_load_explicit(&caller->stop->reason, memory_order_relaxed) != 0;
 }
 
+/* Returns the number of values in `v`, at all levels. */
+static size_t count_items(const struct value *v)
+{
+    size_t count = 0;
+    for (size_t i = 0; (v->kind == VALUE_LIST || v->kind == VALUE_MAP) && i < v->count; i++)
+        count += 1 + count_items(&v->items[i]);
+    return count;
+}
+
 err_t script_api_call(const struct script_caller *caller, const char *name, struct value *arguments,
                       struct value **ret, struct err *e)
 {
@@ -186,6 +199,11 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
         if (!empty)
             return err_set(e, ERR_INVALID_ARGUMENT, "%s: the arguments must be a table with names",
                            name);
+    }
+    if (arguments != NULL && count_items(arguments) > ARGUMENT_VALUES_MAX) {
+        value_free(arguments);
+        return err_set(e, ERR_TOO_LARGE, "%s: the arguments have more than %d values", name,
+                       (int)ARGUMENT_VALUES_MAX);
     }
     struct script_call *call = make_call(host, caller->who, name, arguments);
     if (caller->trace[0] != '\0')
