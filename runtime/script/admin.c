@@ -12,8 +12,8 @@ struct admin_work {
     struct script_task task;
     struct script_sources *sources;
     struct script_caller caller;
-    struct buf verb, result;
-    struct value *arguments;
+    struct buf verb, arguments_json, result;
+    struct value *arguments; /* parsed on the script thread, because that may take a second */
     err_t rc;
     void (*done)(void *user, err_t rc, struct bytes result_json_or_error);
     void *user;
@@ -46,7 +46,10 @@ static void verb_run(struct script_task *task)
                                                 .instructions = limits->instructions };
     struct script_state *s = NULL;
     struct err e = { 0 };
-    work->rc = script_state_open(&config, &s, &e);
+    if (work->arguments_json.len > 0)
+        work->rc = value_from_json(buf_bytes(&work->arguments_json), &work->arguments, &e);
+    if (work->rc == ERR_OK)
+        work->rc = script_state_open(&config, &s, &e);
     if (work->rc == ERR_OK) {
         s->sources = work->sources;
         s->caller = &work->caller;
@@ -57,6 +60,7 @@ static void verb_run(struct script_task *task)
     if (work->rc != ERR_OK && buf_append(&work->result, BYTES(e.msg)) != ERR_OK)
         abort();
     script_state_close(s);
+    value_free(work->arguments);
 }
 
 static void verb_done(struct script_task *task)
@@ -64,25 +68,19 @@ static void verb_done(struct script_task *task)
     struct admin_work *work = container_of(task, struct admin_work, task);
     work->done(work->user, work->rc, buf_bytes(&work->result));
     script_sources_release(work->sources);
-    value_free(work->arguments);
     buf_free(&work->verb);
+    buf_free(&work->arguments_json);
     buf_free(&work->result);
     free(work);
-}
-
-/* Runs instead of verb_run() if the arguments are no valid JSON. verb_done() then reports the parse error. */
-static void run_nothing(struct script_task *task)
-{
-    (void)task;
 }
 
 void script_admin(struct script_host *host, struct bytes verb, struct bytes arguments_json,
                   const char *who, const char *trace,
                   void (*done)(void *user, err_t rc, struct bytes result_json_or_error), void *user)
 {
-    struct err e = { 0 };
     struct admin_work *work = calloc(1, sizeof *work);
-    if (work == NULL || buf_append(&work->verb, verb) != ERR_OK)
+    if (work == NULL || buf_append(&work->verb, verb) != ERR_OK ||
+        buf_append(&work->arguments_json, arguments_json) != ERR_OK)
         abort();
     work->sources = script_sources_retain(host->active->sources);
     work->caller.host = host;
@@ -93,13 +91,6 @@ void script_admin(struct script_host *host, struct bytes verb, struct bytes argu
     work->user = user;
     work->task.run = verb_run;
     work->task.done = verb_done;
-    if (arguments_json.len > 0)
-        work->rc = value_from_json(arguments_json, &work->arguments, &e);
-    if (work->rc != ERR_OK) {
-        work->task.run = run_nothing;
-        if (buf_append(&work->result, BYTES(e.msg)) != ERR_OK)
-            abort();
-    }
     script_task_start(&work->task, host, script_host_admin_lane(host),
                       host->config.session.deadline_ms);
 }
