@@ -42,6 +42,28 @@ TEST(snapshot_damaged_file_does_not_prevent_a_start)
     cluster_free(c);
 }
 
+/* The rows that a damaged snapshot has written are deleted durably. Otherwise a crash could bring them back after a
+ * snapshot with fewer keys has replaced this one, and they would belong to no region (storm seed 2730002927). */
+TEST(snapshot_damage_deletes_its_rows_durably)
+{
+    struct cluster *c = cluster_of(230, 3, 20);
+    struct machine *f = follower(c, 1);
+    uint64_t durable;
+    struct err e = { 0 };
+    put_many(leader(c), 50);
+    run_for(c, SECOND);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k1");
+    f->isolated = false;
+    while (region_stats(f->regions)->snapshots_received == 0)
+        run_for(c, MS);
+    damage_snapshot(f);
+    machine_open(f);
+    CHECK_OK(storage_durable_batch(f->store, &durable, &e), e);
+    CHECK_EQ(durable, storage_batch(f->store));
+    cluster_free(c);
+}
+
 /* A file that has lost whole parts at its end has no wrong checksum. It is damaged all the same: the replica must not
  * serve without these rows. */
 TEST(snapshot_file_that_has_lost_its_end_is_damaged)

@@ -250,11 +250,13 @@ static err_t clear_replaced(struct region_install *i, const struct region_meta *
     return rc;
 }
 
-/* Deletes all rows in the range of the snapshot. */
+/* Deletes all rows in the range of the snapshot. If the file is damaged, makes that durable: the next snapshot may have
+ * fewer keys, and rows that a crash brought back after it would belong to no region. */
 static err_t delete_old_rows(struct region_install *i)
 {
     struct storage_range keys = region_meta_keys(&i->offer.meta);
-    return storage_delete_range(i->rs->store, &keys, &i->error);
+    err_t rc = storage_delete_range(i->rs->store, &keys, &i->error);
+    return rc == ERR_OK && i->damaged ? storage_flush(i->rs->store, &i->error) : rc;
 }
 
 /* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
