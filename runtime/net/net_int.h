@@ -92,8 +92,8 @@ struct net_conn {
     uint64_t read_at; /* env_now() of the last read */
     uint64_t now;     /* one reading of env_now() for all requests that are handled together */
     struct net_out *out, *out_last; /* output of this turn, as a list */
-    size_t unsent;                  /* response bytes that the kernel has not taken */
-    size_t expected;                /* expected response bytes of running calls */
+    size_t unsent;   /* response bytes that the kernel has not taken, with their padding (out.c) */
+    size_t expected; /* expected response bytes of running calls */
     /* Unsent bytes of the stream at the last check. While the number stays the same, the client does not read its
      * responses. Only updated while memory is short. */
     size_t checked_backlog;

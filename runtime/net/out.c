@@ -18,6 +18,7 @@ struct net_out {
     struct net_out *next;
     struct slab *slab;
     size_t len, cap, total; /* `total`: bytes of the write that begins with this piece */
+    size_t padding;         /* what this write counts for in `unsent`, beyond `total` */
     /* a large body that follows `bytes`; after it nothing can be added to the piece */
     struct buf owned;
     uint8_t bytes[];
@@ -125,9 +126,10 @@ static void written(struct env_write *write, err_t rc)
     struct net_out *o = container_of(write, struct net_out, write);
     struct net_conn *c = o->conn;
     struct net_server *s = c->server;
-    assert(c->unsent >= o->total && s->unsent >= o->total);
-    c->unsent -= o->total;
-    s->unsent -= o->total;
+    size_t counted = o->total + o->padding;
+    assert(c->unsent >= counted && s->unsent >= counted);
+    c->unsent -= counted;
+    s->unsent -= counted;
     s->stats.bytes_out += rc == ERR_OK ? o->total : 0;
     while (o != NULL) {
         struct net_out *next = o->next;
@@ -166,6 +168,17 @@ static void watch_backlog(struct net_conn *c)
     }
 }
 
+/* Counts a short write that must wait for earlier ones as a whole piece. Otherwise a peer that reads nothing, and sends
+ * one ping in each turn, would hold 146 times the memory that its limits allow. */
+static void pad_waiting_write(struct net_conn *c, struct net_out *first)
+{
+    if (first->total >= NET_OUT_FIRST || env_stream_backlog(c->stream) == 0)
+        return;
+    first->padding = NET_OUT_FIRST - first->total;
+    c->unsent += first->padding;
+    c->server->unsent += first->padding;
+}
+
 void net_out_flush(struct net_conn *c)
 {
     list_remove(&c->dirty);
@@ -186,6 +199,7 @@ void net_out_flush(struct net_conn *c)
         c->out = last->next;
         last->next = NULL;
         first->write.done = written;
+        pad_waiting_write(c, first);
         env_stream_write(c->stream, iov, n, &first->write);
     }
     c->out_last = NULL;

@@ -324,6 +324,31 @@ TEST(net_server_serves_others_while_some_do_not_read)
     finish();
 }
 
+/* The response of each turn has a buffer of its own, which is much larger than a short response. */
+TEST(net_server_counts_the_buffers_of_short_unread_responses)
+{
+    enum { REQUESTS = 1000 };
+    struct net_limits limits = usual_limits();
+    limits.backlog_max = 4u << 20;
+    limits.slow_ms = 1000000;
+    begin(31, limits);
+    struct peer p;
+    struct net_frame frame;
+    start_deaf_peer(&p, /* requests */ 1, /* size */ 3u << 20); /* more than the network takes */
+    for (uint64_t id = 3; id < 3 + REQUESTS; id++) {
+        peer_request(&p, ECHO, id, BYTES("short"));
+        sim_world_run_for(world, 10000000);
+    }
+    CHECK(f->handled < 300); /* 256 buffers of 4 KiB fill the rest of backlog_max */
+    env_stream_resume(p.stream);
+    for (uint64_t id = 1; id < 3 + REQUESTS; id++) {
+        WAIT(peer_frame(&p, &frame));
+        CHECK_EQ(frame.request_id, id);
+    }
+    peer_end(&p);
+    finish();
+}
+
 TEST(net_server_starts_requests_with_room_for_their_responses)
 {
     enum { CLIENTS = 12 };
