@@ -243,10 +243,13 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 }
 
 /* Returns how many response bytes the connection may have: unsent ones, and those that are expected for its running
- * requests. While memory is short, the limit of a client is lower. */
+ * requests. While memory is short, the limit of a client is lower. A stranger (net_int.h) gets one response at a time:
+ * otherwise anybody could use up the memory that all clients share. */
 static uint64_t backlog_max(const struct net_conn *c)
 {
     const struct net_server *s = c->server;
+    if (c->stranger && c->store == 0)
+        return 0;
     uint64_t used = s->stats.inflight_bytes + s->unsent + s->expected;
     uint64_t max = s->limits.inflight_bytes_max, room = max > used ? max - used : 0;
     return c->store == 0 && room < s->limits.backlog_max ? room : s->limits.backlog_max;

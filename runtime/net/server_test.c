@@ -1,5 +1,6 @@
 /* Limits that clients share (connections, memory), logins, and what clients are told when the server stops. The tests
  * write each frame themselves, and run in the simulator. */
+#include "net_int.h"
 #include "rpc_fixture.inc"
 #include "sim_world/world.h"
 
@@ -345,6 +346,29 @@ TEST(net_server_counts_the_buffers_of_short_unread_responses)
         WAIT(peer_frame(&p, &frame));
         CHECK_EQ(frame.request_id, id);
     }
+    peer_end(&p);
+    finish();
+}
+
+TEST(net_server_keeps_one_unread_response_for_a_stranger)
+{
+    enum { PINGS = 100000 };
+    begin(32, usual_limits());
+    struct peer p;
+    struct net_frame frame;
+    struct buf pings = { 0 };
+    peer_greet(&p, f);
+    /* the simulated stream does not encrypt */
+    container_of(f->server->conns.next, struct net_conn, link)->stranger = true;
+    env_stream_pause(p.stream);
+    for (uint64_t id = 0; id < PINGS; id++) {
+        frame = (struct net_frame){ .kind = NET_FRAME_PING, .request_id = id };
+        CHECK_EQ(net_frame_append(&pings, &frame), ERR_OK);
+    }
+    peer_send(&p, buf_bytes(&pings));
+    run_seconds(2);
+    CHECK(f->server->unsent <= NET_FRAME_HEADER);
+    buf_free(&pings);
     peer_end(&p);
     finish();
 }
