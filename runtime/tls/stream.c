@@ -27,11 +27,15 @@ enum {
     PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
     /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
     HELD_MAX = 4 * HANDSHAKE_ROOM,
+    /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. */
+    HANDSHAKES_MAX = 1024,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a
  * handshake takes 0.2 ms of processor time, or 4 ms if the node has an RSA key of 4096 bits. */
 #define BEGIN_NS UINT64_C(5000000)
 #define PAUSE_NS UINT64_C(500000)
+/* After this time an unfinished handshake is ended if another client needs its place. */
+#define SLOW_NS UINT64_C(1000000000)
 
 struct tls_stream {
     struct env_stream base;
@@ -46,10 +50,12 @@ struct tls_stream {
     size_t held_used; /* bytes of `held` that OpenSSL has read */
     /* during under_read(): received bytes in tls->room, which follow those in `held` */
     struct bytes arrived;
-    struct list link;     /* tls->streams */
-    struct list arrival;  /* tls->arrivals, during UNKNOWN */
-    struct list waiting;  /* writes during UNKNOWN and HANDSHAKE */
-    size_t waiting_bytes; /* of these writes */
+    struct list link;      /* tls->streams */
+    struct list arrival;   /* tls->arrivals, during UNKNOWN */
+    struct list handshake; /* tls->handshakes */
+    uint64_t began;        /* env_now() when it was added there */
+    struct list waiting;   /* writes during UNKNOWN and HANDSHAKE */
+    size_t waiting_bytes;  /* of these writes */
     /* Bytes of TLS messages (handshake, alerts, key updates) that are not sent yet. They are limited, because a peer
      * can request any number of key updates, and read none. */
     size_t protocol_bytes;
@@ -408,6 +414,12 @@ static void note_client(const struct tls_stream *s)
         tls_note_client(s->tls, certificate);
 }
 
+static void leave_handshakes(struct tls_stream *s)
+{
+    s->tls->handshake_count -= list_linked(&s->handshake);
+    list_remove(&s->handshake);
+}
+
 /* Continues the handshake as far as the received bytes allow. */
 static void step_handshake(struct tls_stream *s)
 {
@@ -418,6 +430,7 @@ static void step_handshake(struct tls_stream *s)
             s->tls->refusal[0] = '\0'; /* forgets why an earlier server was refused */
         send_tls_messages(s);
         s->state = OPEN;
+        leave_handshakes(s);
         note_client(s);
         send_waiting(s);
         /* If the trusted authorities have changed since the handshake began, the peer's authority may have been
@@ -613,17 +626,41 @@ static void under_read(void *user, size_t len, err_t rc)
     s->arrived = (struct bytes){ 0 };
 }
 
+/* Returns true if another handshake with a client may begin. If there are too many, ends the oldest, unless it is
+ * younger than SLOW_NS. */
+static bool make_place_for_handshake(struct tls *tls)
+{
+    struct env_peer peer;
+    if (tls->handshake_count < HANDSHAKES_MAX)
+        return true;
+    struct tls_stream *oldest = container_of(tls->handshakes.next, struct tls_stream, handshake);
+    if (env_now(tls->env) - oldest->began < SLOW_NS)
+        return false;
+    env_stream_peer(oldest->under, &peer);
+    logger_warn(tls->log, "too many handshakes are unfinished: the oldest is ended",
+                logger_text("peer", peer.address));
+    leave_handshakes(oldest);
+    oldest->end_rc = ERR_PERMISSION_DENIED;
+    /* reports `end_rc` to the user of the stream */
+    env_timer_start(tls->env, &oldest->advance_timer, 0);
+    return true;
+}
+
 /* When all clients of a node connect at the same moment, their handshakes may need seconds. So the loop does other work
  * between them. The newest clients come first, because those that have waited for long may have given up. */
 void tls_streams_begin(struct env_timer *timer)
 {
     struct tls *tls = container_of(timer, struct tls, begin);
     uint64_t until = env_now(tls->env) + BEGIN_NS;
-    while (!list_empty(&tls->arrivals)) {
+    while (!list_empty(&tls->arrivals) && make_place_for_handshake(tls)) {
         struct tls_stream *s =
             container_of(list_pop_front(&tls->arrivals), struct tls_stream, arrival);
-        if (s->end_rc == ERR_OK)
+        if (s->end_rc == ERR_OK) {
             begin_tls(s, /* accepts */ true);
+            s->began = env_now(tls->env);
+            list_push_back(&tls->handshakes, &s->handshake);
+            tls->handshake_count++;
+        }
         advance(s);
         if (env_now(tls->env) >= until)
             break;
@@ -699,6 +736,7 @@ static struct tls_stream *stream_new(struct tls *tls, struct env_stream *under)
     list_init(&s->waiting);
     list_init(&s->link);
     list_init(&s->arrival);
+    list_init(&s->handshake);
     list_push_back(&tls->streams, &s->link);
     tls->uses++;
     env_stream_start(under, &ops, s);
@@ -767,6 +805,7 @@ void tls_stream_close(struct env_stream *base)
         return;
     s->closing = true;
     list_remove(&s->arrival);
+    leave_handshakes(s);
     if (list_empty(&s->tls->arrivals))
         env_timer_stop(s->tls->env, &s->tls->begin);
     env_timer_stop(s->tls->env, &s->advance_timer);

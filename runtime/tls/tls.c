@@ -354,6 +354,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
     tls->uses = 1;
     list_init(&tls->streams);
     list_init(&tls->arrivals);
+    list_init(&tls->handshakes);
     tls->begin.fire = tls_streams_begin;
     tls->room = allocate(TLS_ROOM);
     tls->bio = tls_stream_bio();

@@ -694,6 +694,99 @@ TEST(key_updates_for_a_client_that_does_not_read_are_limited)
     pair_free(p);
 }
 
+/* One side of a connection whose handshake never ends. */
+struct stalled {
+    struct env_connect connect;
+    struct env_write write;
+    struct env_stream *stream; /* NULL: closed */
+};
+
+static struct env_room stalled_room(void *user, size_t suggested)
+{
+    static uint8_t room[64];
+    (void)user, (void)suggested;
+    return (struct env_room){ room, sizeof room };
+}
+
+static void stalled_read(void *user, size_t len, err_t rc)
+{
+    (void)rc;
+    if (len == 0)
+        env_stream_close(((struct stalled *)user)->stream);
+}
+
+static void stalled_closed(void *user)
+{
+    ((struct stalled *)user)->stream = NULL;
+}
+
+static void stalled_start(struct stalled *x, struct env_stream *stream)
+{
+    static const struct env_stream_ops ops = { stalled_room, stalled_read, stalled_closed };
+    x->stream = stream;
+    env_stream_start(stream, &ops, x);
+}
+
+/* `user` points to the next unused `struct stalled`. */
+static void stalled_accepted(void *user, struct env_stream *stream)
+{
+    struct stalled **next = user;
+    stalled_start((*next)++, stream);
+}
+
+static void stalled_connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    /* a record with only the header of a ClientHello of 128 KiB */
+    static const uint8_t header[] = { 0x16, 3, 1, 0, 4, 1, 2, 0, 0 };
+    struct stalled *x = container_of(connect, struct stalled, connect);
+    struct bytes b = bytes_from(header, sizeof header);
+    CHECK_EQ(rc, ERR_OK);
+    stalled_start(x, stream);
+    x->write.done = ignore_write;
+    env_stream_write(stream, &b, 1, &x->write);
+}
+
+static unsigned count_open(const struct stalled *all, unsigned count)
+{
+    unsigned ret = 0;
+    for (unsigned i = 0; i < count; i++)
+        ret += all[i].stream != NULL;
+    return ret;
+}
+
+/* OpenSSL allocates the memory for a message as soon as it has the header. */
+TEST(unfinished_handshakes_are_limited)
+{
+    enum { LIMIT = 1024, STALLED = LIMIT + 20 };
+    static struct stalled clients[STALLED], servers[STALLED];
+    struct stalled *next = servers;
+    struct pair *p = pair_new();
+    struct env_listener *listener;
+    struct err e = { 0 };
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
+    CHECK_OK(env_listen(p->server.env, "127.0.0.1:7701", stalled_accepted, &next, &listener, &e),
+             e);
+    for (unsigned i = 0; i < STALLED; i++) {
+        clients[i].connect.done = stalled_connected;
+        CHECK_OK(
+            env_connect(p->client.env, env_listener_address(listener), &clients[i].connect, &e), e);
+    }
+    (void)sim_world_run_for(p->client.world, SECOND / 2);
+    CHECK_EQ(count_open(servers, STALLED), STALLED); /* a slow client has a second */
+    (void)sim_world_run_for(p->client.world, 2 * (uint64_t)SECOND);
+    CHECK_EQ(count_open(servers, STALLED), LIMIT);
+    CHECK_CONTAINS(p->server.logged, "too many handshakes");
+    /* another client still gets a place */
+    open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
+    exchange_messages(p);
+    CHECK_STR(p->server.got, "from the client");
+    for (unsigned i = 0; i < STALLED; i++)
+        if (clients[i].stream != NULL)
+            env_stream_close(clients[i].stream);
+    env_listener_close(listener);
+    pair_free(p);
+}
+
 /* After a damaged record the stream ends only when its alert is written. A client that reads nothing delays that. */
 TEST(bytes_of_a_refused_client_that_does_not_read_are_limited)
 {
