@@ -398,6 +398,7 @@ bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
     peer->has_certificate = true; /* a password counts as much as a certificate with this name */
     peer->is_node = peer->is_gateway = peer->is_stranger = false;
     c->stranger = false;
+    net_server_remove_stranger(c);
     c->caller = (struct net_caller){ .peer = peer, .login = login };
     return true;
 }

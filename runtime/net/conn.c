@@ -388,9 +388,10 @@ void net_conn_hello_ended(struct net_conn *c)
     list_remove(&c->before_hello);
 }
 
-/* Subtracts a closing connection from the numbers of clients and of connections without a hello. */
+/* Subtracts a closing connection from the numbers of clients, of strangers, and of connections without a hello. */
 static void uncount_client(struct net_conn *c)
 {
+    net_server_remove_stranger(c);
     net_conn_hello_ended(c);
     c->server->clients -= c->store == 0;
 }
@@ -543,6 +544,7 @@ struct net_conn *net_conn_new(struct net_server *s, struct env_stream *stream)
     c->stream = stream;
     c->id = ++s->next_id;
     c->last_traffic = c->opened = env_now(s->env);
+    list_init(&c->among_strangers);
     list_init(&c->wheel);
     list_init(&c->dirty);
     list_init(&c->ready);

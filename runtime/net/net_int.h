@@ -37,6 +37,8 @@ enum {
     /* Limit of connections without a hello, while there are more connections than connections_max. Each of them may
      * turn out to be a store, and stores have no limit. */
     NET_HELLO_SPARE = 64,
+    /* Limit of strangers (net_conn.stranger), because each can hold more than 100 KiB of buffers. */
+    NET_STRANGERS_MAX = 1024,
     NET_TICK_MS = 100,          /* interval at which the connections' timeouts are checked */
     NET_SESSION_CHECK_MS = 200, /* interval at which the caller of a session is authorized again */
     /* bytes; a request whose response is expected to be smaller never waits for memory */
@@ -79,6 +81,7 @@ struct net_conn {
     bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
     struct list link;               /* server->conns */
     struct list before_hello;       /* server->before_hello, while the state is NET_CONN_HELLO */
+    struct list among_strangers;    /* server->strangers */
     struct list wheel;              /* server->wheel */
     struct list dirty;              /* server->dirty, while it has unwritten output */
     struct list ready;              /* server->ready, when a pause has ended */
@@ -175,6 +178,8 @@ struct net_server {
     /* connections whose hello has not arrived, the oldest first; they are also in `conns` and `clients` */
     struct list before_hello;
     uint32_t before_hello_count;
+    struct list strangers; /* open connections of clients that are strangers, the oldest first */
+    uint32_t stranger_count;
     struct list dirty, ready;
     struct list idle_calls; /* memory of ended calls, for the next ones */
     /* connections whose next request waits for memory, in the order in which they continue */
@@ -200,6 +205,10 @@ void net_server_remove_conn(struct net_conn *c);
 /* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
  * a connection without a hello. Returns false if no client is idle. */
 bool net_server_evict_idle(struct net_server *s);
+/* Adds a stranger whose hello was accepted to server->strangers. If there are too many, closes the oldest idle one. */
+void net_server_add_stranger(struct net_conn *c);
+/* Call it when a client logs in, or its connection ends. Does nothing if it is no stranger. */
+void net_server_remove_stranger(struct net_conn *c);
 /* Closes the lingering connection that has received nothing for the longest time. */
 void net_server_evict_lingering(struct net_server *s);
 /* Makes sure that, at the latest in the next turn, output is written, `ready` connections continue, and the end of a

@@ -210,6 +210,27 @@ bool net_server_evict_idle(struct net_server *s)
     return false;
 }
 
+void net_server_add_stranger(struct net_conn *c)
+{
+    struct net_server *s = c->server;
+    list_push_back(&s->strangers, &c->among_strangers);
+    if (++s->stranger_count <= NET_STRANGERS_MAX)
+        return;
+    list_for_each(node, &s->strangers) {
+        struct net_conn *oldest = container_of(node, struct net_conn, among_strangers);
+        if (is_idle(oldest, c->now)) {
+            evict(oldest);
+            return;
+        }
+    }
+}
+
+void net_server_remove_stranger(struct net_conn *c)
+{
+    c->server->stranger_count -= list_linked(&c->among_strangers);
+    list_remove(&c->among_strangers);
+}
+
 void net_server_evict_lingering(struct net_server *s)
 {
     list_for_each(node, &s->conns) {
@@ -319,6 +340,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->tick.fire = tick;
     list_init(&s->conns);
     list_init(&s->before_hello);
+    list_init(&s->strangers);
     list_init(&s->dirty);
     list_init(&s->ready);
     list_init(&s->waiting_for_memory);

@@ -373,6 +373,48 @@ TEST(net_server_keeps_one_unread_response_for_a_stranger)
     finish();
 }
 
+/* Connects `p` as a peer that encrypts, but shows no certificate. */
+static void greet_as_stranger(struct peer *p)
+{
+    peer_greet(p, f);
+    /* the simulated stream does not encrypt */
+    struct net_conn *c = container_of(f->server->conns.prev, struct net_conn, link);
+    c->stranger = true;
+    net_server_add_stranger(c);
+}
+
+TEST(net_server_replaces_the_oldest_of_too_many_strangers)
+{
+    static struct peer more[NET_STRANGERS_MAX];
+    struct peer client, logged_in, busy, oldest;
+    struct net_limits limits = usual_limits();
+    limits.hello_ms = 1000000;
+    limits.idle_ms = 1000000;
+    begin(33, limits);
+    f->server->stranger_methods[0] = LATER;
+    peer_greet(&client, f);
+    greet_as_stranger(&logged_in);
+    peer_request(&logged_in, LATER, 2, BYTES("a login"));
+    WAIT(f->held_count == 1);
+    CHECK(net_call_log_in(f->held[0], "anna", /* login */ 7));
+    answer_held(f);
+    greet_as_stranger(&busy);
+    peer_request(&busy, LATER, 2, BYTES("a login"));
+    greet_as_stranger(&oldest);
+    for (unsigned i = 0; i < NET_STRANGERS_MAX - 1; i++)
+        greet_as_stranger(&more[i]);
+    WAIT(oldest.ended);
+    CHECK_EQ(stats_of(f).idle_closed, 1);
+    CHECK(!client.ended && !logged_in.ended && !busy.ended);
+    for (unsigned i = 0; i < NET_STRANGERS_MAX - 1; i++)
+        peer_end(&more[i]);
+    peer_end(&client);
+    peer_end(&logged_in);
+    peer_end(&busy);
+    peer_end(&oldest);
+    finish();
+}
+
 TEST(net_server_starts_requests_with_room_for_their_responses)
 {
     enum { CLIENTS = 12 };
