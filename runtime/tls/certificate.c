@@ -198,7 +198,7 @@ static err_t issuer_parse(const struct tls_pair *authority, struct issuer *ret, 
 {
     BIO *from = BIO_new_mem_buf(authority->key.data, (int)authority->key.len);
     struct issuer issuer = { parse_certificate(buf_bytes(&authority->certificate)),
-                             PEM_read_bio_PrivateKey(from, NULL, NULL, NULL) };
+                             PEM_read_bio_PrivateKey(from, NULL, tls_no_passphrase, NULL) };
     BIO_free(from);
     bool is_valid = issuer.certificate != NULL && issuer.key != NULL &&
                     X509_check_private_key(issuer.certificate, issuer.key) == 1 &&

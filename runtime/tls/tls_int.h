@@ -55,8 +55,8 @@ struct tls {
     /* accepted streams whose handshake has not begun yet, the newest first; `begin` begins some of them */
     struct list arrivals;
     struct env_timer begin;
-    struct list
-        handshakes; /* accepted streams whose handshake has begun and is not done, the oldest first */
+    /* accepted streams whose handshake has begun and is not done, the oldest first */
+    struct list handshakes;
     unsigned handshake_count;
     struct tls_credentials credentials;
     struct tls_expiring expiring; /* for tls_expiring_client(); may be out of date */

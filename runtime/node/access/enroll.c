@@ -338,9 +338,9 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
 /* Makes the certificate of the store or gateway that has sent `net`.
  *
  * Its only host is the IP address from which the request comes. If a gateway could choose the host, HTTPS clients would
- * take it for a store, or for any web site. The reserved name "node.invalid" is added, because for a certificate without
- * a DNS name these clients accept the common name, which the gateway chooses. A store that joins gets the authority's
- * key, and at its first start makes a certificate with its own address and its id. */
+ * take it for a store, or for any web site. The reserved name "node.invalid" is added, because without a DNS name these
+ * clients accept the common name, which the gateway chooses. A store that joins gets the authority's key, and at its
+ * first start makes a certificate with its own address and its id. */
 static err_t sign_certificate(struct node_enroll *x, const struct net_call *net,
                               const struct tls_pair *authority, struct bytes request, bool gateway,
                               struct bytes name, struct buf *ret, struct err *e)
