@@ -194,6 +194,7 @@ case_of "on the node's port, with a certificate"
 tls="tls = { cert_file = '$tmp/store/node.crt', key_file = '$tmp/store/node.key', ca_file = '$tmp/store/ca.crt' },"
 node_new "$tmp/tls" "$tls policy = { session_deadline_ms = '60s', session_instructions = 1000000000000 }," || die 'init failed'
 node_start || die 'the node did not start'
+until_does "$f" --certs "$tmp/anna" kv put k v # until the node knows the users
 run 0 "$f" --certs "$tmp/anna" console --eval 1
 until_says $'anna\t127.0.0.1' "$f" audit list -o raw
 [ -z "${has_terminal:-}" ] || FLOTILLA_CERTS=$tmp/anna run 0 tests/console.exp "$f" ''
@@ -210,6 +211,7 @@ node_stop || failed 'the node did not stop cleanly'
 case_of "console.address = 'off' also closes the console on the port"
 node_new "$tmp/off" "$tls console = { address = 'off' }," || die 'init failed'
 node_start || die 'the node did not start'
+until_does "$f" --certs "$tmp/anna" kv put k v
 run 3 "$f" --certs "$tmp/anna" console --eval 1
 errs "console.address is 'off'"
 node_stop || failed 'the node did not stop cleanly'
