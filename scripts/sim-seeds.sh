@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs simulations: those in sim/seeds.txt, each of which has failed once; COUNT seeds, beginning with FIRST; and storms
-# (flotilla sim --storm) with seeds 1 to 20.
+# (flotilla sim --storm) with seeds 12 to 31, none of which is void.
 #
 #   scripts/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 10
 set -uo pipefail
@@ -19,5 +19,5 @@ while IFS= read -r line; do
     }
 done <sim/seeds.txt
 "$flotilla" sim --seed "$first" --seeds "$count" --jobs "${JOBS:-2}" || failed=1
-"$flotilla" sim --storm --seeds 20 --jobs "${JOBS:-2}" || failed=1
+"$flotilla" sim --storm --seed 12 --seeds 20 --jobs "${JOBS:-2}" || failed=1
 exit $failed
