@@ -5,4 +5,4 @@ add_layer(tls USES base env
   SOURCES tls.c adopt.c credentials.c stream.c certificate.c alt_names.c own_certificate.c token.c revoked.c
   TEST_USES env_contract sim_world uv
   TEST_LINKS PkgConfig::openssl
-  TESTS tls_test.c certificate_test.c own_certificate_test.c token_test.c revoked_test.c)
+  TESTS tls_test.c stream_test.c certificate_test.c own_certificate_test.c token_test.c revoked_test.c)
