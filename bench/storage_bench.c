@@ -252,7 +252,7 @@ int main(int argc, char **argv)
         perror("storage_bench: no temporary directory");
         return 1;
     }
-    /* measure() deletes the directory with all that is in it, so it must not have anybody's files */
+    /* measure() deletes the directory with all that is in it, so it must be new or empty */
     if (rmdir(dir) != 0 && errno != ENOENT) {
         fprintf(stderr, "storage_bench: --dir %s: %s: name an empty directory, or a new one\n", dir,
                 strerror(errno));

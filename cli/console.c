@@ -411,7 +411,7 @@ static int run_console(struct cli *cli, int argc, char **argv)
     if (text != NULL) {
         code = run_eval(&c, text);
     } else if (isatty(fileno(cli->in)) && isatty(fileno(cli->out))) {
-        if (is_remote(cli)) /* an empty statement, so that a user who is refused gets no prompt */
+        if (is_remote(cli)) /* an empty statement, so that a refused user gets no prompt */
             code = run_eval(&c, "");
         if (code == CLI_OK)
             code = interact(&c);
