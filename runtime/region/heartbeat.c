@@ -7,6 +7,7 @@
  *                                               compared (clock.c)
  *   a store was silent for longer than an
  *   election timeout                            regions that it led wake up and elect another leader
+ *   a request comes to a follower               it wakes up, and campaigns if its leader stays silent
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c)
  *
  * So the traffic of an idle cluster grows with its stores, not with its regions. */

@@ -226,6 +226,35 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     cluster_free(c);
 }
 
+/* A store leads a hibernating right half, and loses it: the snapshot from before the split cannot be written again. The
+ * store restarts so fast that the other replicas go on hibernating. */
+TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
+{
+    struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = follower(c, 1), *other = leader(c);
+    put_many(other, 50);
+    run_for(c, SECOND);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k1");
+    f->isolated = false;
+    while (region_stats(f->regions)->snapshots_received == 0)
+        run_for(c, MS);
+    split_at(c, 1, "k5", 20);
+    settle(c, 20, STORES_1_TO_3);
+    hand_over(c, 20, f);
+    run_for(c, 30 * SECOND);
+    CHECK(info_of(f, 20).asleep);
+    damage_snapshot(f);
+    machine_open(f);
+    CHECK_EQ(put_now(c, other, "k7", "new"), ERR_NOT_LEADER);
+    run_for(c, 10 * SECOND);
+    uint64_t elected = info_of(other, 20).leader_store;
+    CHECK(elected != 0 && elected != f->id);
+    settle(c, 20, STORES_1_TO_3);
+    compare(c, 20);
+    cluster_free(c);
+}
+
 /* A store gets a snapshot of the whole region, then applies a split, and then gets a snapshot of the right half for a
  * new peer. A crash loses all rows. At the next start there is no descriptor to open the file of the first snapshot. So
  * the split is applied again only when the store already serves. The right half must not start without its rows. */
