@@ -97,6 +97,15 @@ elections() {
     done | awk '$1 == "flotilla_elections_total" { sum += $2; nodes++ } END { print sum; exit nodes != 3 }'
 }
 
+# start_clients ADDRESS PER_SECOND SECONDS: prints the result of `handshakes`, with the times of its slowest process. A
+# process has at most 900 clients, and a client waits up to 5 s. So one process is sure to start only 150 a second.
+start_clients() {
+    local i processes=$((($2 + 149) / 150))
+    for ((i = 0; i < processes; i++)); do "$handshakes" "$1" "$tmp/user" $((($2 + i) / processes)) "$3" & done |
+        awk '{ started += $1; served += $2; failed += $5; if ($3 > p50) p50 = $3; if ($4 > p99) p99 = $4 }
+             END { print started, served, p50 + 0, p99 + 0, failed }'
+}
+
 # The cluster has only region 1, so the node that leads a region is the PD leader.
 storm() {
     local rate=${STORM_RATE:-1000} seconds=${STORM_SECONDS:-10} leader address before after started served p50 p99 failed
@@ -106,7 +115,7 @@ storm() {
     printf '\n%s new clients/s for %s s at the PD leader of three nodes\n' "$rate" "$seconds"
     # The machine's openssl.cnf chooses the key exchange, and P-384 costs far more than X25519.
     openssl s_client -connect "$address" -brief </dev/null 2>&1 | sed -n 's/^.* Temp Key:/key exchange:/p'
-    read -r started served p50 p99 failed < <("$handshakes" "$address" "$tmp/user" "$rate" "$seconds")
+    read -r started served p50 p99 failed < <(start_clients "$address" "$rate" "$seconds")
     sleep 2 # the same for an election at the end of the storm
     after=$(elections) || die 'the cluster does not answer after the storm'
     echo "started $started/s, served $served/s, p50 $p50 ms, p99 $p99 ms, failed $failed"
