@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
-# Measures this version beside the first release, in turns, each time on a new cluster of three nodes: puts and gets
-# with one region and with 64, and the time until all 64 regions accept writes again after kill -9 of a node under load.
-# Prints the medians.
+# Measures this version beside the first release, each on a cluster of three nodes: puts and gets with one region and
+# with 64, and the time until all 64 regions accept writes again after kill -9 of a node under load.
 #
-#   REPS=9 SECONDS_EACH=1 scripts/bench-release.sh [RELEASED_PROGRAM]      default: builds commit c9a489a, once
+# The speed of a shared machine changes within seconds. So both clusters run at the same time, and get the load in
+# turns: TURNS pairs of runs for each row, and that on CLUSTERS new pairs of clusters. Prints geometric means, and the
+# 95 % confidence interval of each ratio.
+#
+#   CLUSTERS=4 TURNS=8 SECONDS_EACH=1 scripts/bench-release.sh [RELEASED_PROGRAM]    default: builds commit c9a489a, once
 set -uo pipefail
 # shellcheck source=lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -14,7 +17,8 @@ loadgen=$(dirname "$current")/loadgen
 [ -n "$released" ] || build_released
 keys=64000 regions=64
 tmp=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-bench-XXXXXX")
-trap 'cluster_kill_all; rm -rf "$tmp"' EXIT
+declare -A program=([released]=$released [current]=$current) endpoint pids
+trap 'kill_clusters; rm -rf "$tmp"' EXIT
 trap 'exit 130' INT TERM
 
 # first_key N: prints the first of loadgen's keys in region N, from 0.
@@ -51,32 +55,61 @@ recovery_ms() {
     wait $!
 }
 
-# measure NAME PROGRAM: appends one result to each of the files $tmp/NAME.1 to $tmp/NAME.5.
-measure() {
-    local each=${SECONDS_EACH:-1}
-    flotilla=$2
-    cluster_run "$tmp/cluster" 3 'storage = { ballast_bytes = 0 },'
-    load get "$each" >"$tmp/ignored" # writes all keys first
-    load put "$each" >>"$tmp/$1.1"
-    load get "$each" >>"$tmp/$1.2"
-    split_keys
-    load put "$each" >>"$tmp/$1.3"
-    load get "$each" >>"$tmp/$1.4"
-    recovery_ms >>"$tmp/$1.5"
-    cluster_kill_all
-    rm -rf "$tmp/cluster"
+# start NAME: starts a new cluster of the version `released` or `current`.
+start() {
+    flotilla=${program[$1]} cluster_pids=()
+    cluster_run "$tmp/$1" 3 'storage = { ballast_bytes = 0 },'
+    endpoint[$1]=$FLOTILLA_ENDPOINT pids[$1]=${cluster_pids[*]}
+    load get 1 >/dev/null # writes all keys first
 }
 
-median() { sort -n "$1" | awk '{ value[NR] = $1 } END { print value[int((NR + 1) / 2)] }'; }
+# on NAME COMMAND...: runs the command for the cluster of that version.
+on() {
+    flotilla=${program[$1]} FLOTILLA_ENDPOINT=${endpoint[$1]}
+    read -r 'cluster_pids[1]' 'cluster_pids[2]' 'cluster_pids[3]' <<<"${pids[$1]}"
+    "${@:2}"
+    pids[$1]=${cluster_pids[*]}
+}
 
-for ((rep = 1; rep <= ${REPS:-9}; rep++)); do
-    echo "bench: pair $rep" >&2
-    measure released "$released"
-    measure current "$current"
+kill_clusters() {
+    local name
+    cluster_kill_all # of a cluster that is still starting
+    for name in "${!pids[@]}"; do
+        on "$name" cluster_kill_all
+        rm -rf "${tmp:?}/$name"
+    done
+    pids=()
+}
+
+# in_turns ROW PAIRS COMMAND...: appends the results of the command to the files $tmp/NAME.ROW. The order is A B B A.
+in_turns() {
+    local pair name
+    for ((pair = 0; pair < $2; pair++)); do
+        for name in "${order[@]}"; do on "$name" "${@:3}" >>"$tmp/$name.$1"; done
+        order=("${order[1]}" "${order[0]}")
+    done
+}
+
+order=(released current) turns=${TURNS:-8} each=${SECONDS_EACH:-1}
+for ((rep = 1; rep <= ${CLUSTERS:-4}; rep++)); do
+    echo "bench: clusters $rep" >&2
+    for name in "${order[@]}"; do start "$name"; done
+    in_turns 1 "$turns" load put "$each"
+    in_turns 2 "$turns" load get "$each"
+    for name in "${order[@]}"; do on "$name" split_keys; done
+    in_turns 3 "$turns" load put "$each"
+    in_turns 4 "$turns" load get "$each"
+    in_turns 5 1 recovery_ms
+    kill_clusters
 done
 rows=('' 'one region, puts/s' 'one region, gets/s' "$regions regions, puts/s" "$regions regions, gets/s" 'ms after kill -9')
-printf '%-20s %9s %9s %6s\n' '' released now ratio
+printf '%-20s %9s %9s %6s %14s\n' '' released now ratio '95 % interval'
 for i in 1 2 3 4 5; do
-    awk -v row="${rows[i]}" -v old="$(median "$tmp/released.$i")" -v new="$(median "$tmp/current.$i")" \
-        'BEGIN { printf "%-20s %9d %9d %6.2f\n", row, old, new, new / old }'
+    paste "$tmp/released.$i" "$tmp/current.$i" | awk -v row="${rows[i]}" '
+        { old += log($1); new += log($2); squares += log($2 / $1) ^ 2 }
+        END {
+            mean = (new - old) / NR
+            error = NR > 1 ? (2 + 4 / NR) * sqrt((squares / NR - mean ^ 2) / (NR - 1)) : 0 # 2 + 4 / NR: close to t of Student
+            printf "%-20s %9d %9d %6.2f %6.2f to %.2f\n", row, exp(old / NR), exp(new / NR), exp(mean), exp(mean - error), exp(mean + error)
+        }'
 done
