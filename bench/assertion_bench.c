@@ -2,6 +2,7 @@
  * signatures libsodium checks per second, on one core and on all.
  *
  *   assertion_bench [ENDPOINT NAMESPACE CONNECTIONS BATCH TOTAL [SUBJECTS]]
+ *   assertion_bench ENDPOINT NAMESPACE lag        are assertions in the index as soon as they are acknowledged?
  *
  *   BATCH      number of assertions in a request
  *   SUBJECTS   default: 10,000 sensors
@@ -21,7 +22,7 @@
 #include "base/digest.h"
 #include "flotilla/client.h"
 
-enum { THREADS_MAX = 64, CHECKS = 20000 };
+enum { THREADS_MAX = 64, CHECKS = 20000, LAG_PROBES = 100 };
 
 struct worker {
     pthread_t thread;
@@ -187,23 +188,69 @@ static bool choose_subjects(const char *text, struct worker *ret)
     return true;
 }
 
+/* Connects to a node, and finds the id of a namespace. Returns NULL after printing the error. */
+static struct flotilla *open_namespace(const char *endpoint, const char *name, uint32_t *ns)
+{
+    struct flotilla *db = NULL;
+    struct flotilla_error e;
+    struct flotilla_options o = { .size = sizeof o, .endpoint = endpoint };
+    if (flotilla_open(&o, &db, &e) == FLOTILLA_OK &&
+        flotilla_namespace_find(db, name, ns, &e) == FLOTILLA_OK)
+        return db;
+    fprintf(stderr, "assertion_bench: %s\n", e.message);
+    flotilla_close(db);
+    return NULL;
+}
+
+/* Submits a record, and then queries the index of its subject once. Returns true if the query has found it. */
+static bool is_indexed_at_once(struct flotilla *db, const struct worker *w,
+                               const struct flotilla_bytes *record)
+{
+    struct flotilla_assertion_filter newest = { .subject = flotilla_bytes(w->only, strlen(w->only)),
+                                                .limit = 1 };
+    struct flotilla_assertion_page page = { 0 };
+    struct flotilla_appended appended;
+    struct flotilla_error e;
+    bool found = flotilla_assertion_append(db, w->ns, record, 1, &appended, &e) == FLOTILLA_OK &&
+                 flotilla_assertion_query(db, w->ns, &newest, &page, &e) == FLOTILLA_OK &&
+                 page.count == 1 && page.items[0].stamp == appended.stamp;
+    flotilla_assertion_page_free(&page);
+    return found;
+}
+
+/* Measures the lag of the subject index. Returns the exit code: 1 if there is a lag. */
+static int measure_lag(const char *endpoint, const char *namespace)
+{
+    static struct worker probe = { .only = "probe", .count = LAG_PROBES };
+    struct flotilla *db = open_namespace(endpoint, namespace, &probe.ns);
+    unsigned late = 0;
+    if (db == NULL)
+        return 1;
+    run_all(&probe, 1, sign_records);
+    for (unsigned i = 0; i < probe.count; i++)
+        late += !is_indexed_at_once(db, &probe, &probe.records[i]);
+    flotilla_close(db);
+    printf("index lag: %u of %u acknowledged assertions were not in the next query\n", late,
+           probe.count);
+    return late > 0;
+}
+
 /* Measures how many assertions per second a running node accepts. Returns the exit code. */
 static int measure_node(char **argv)
 {
     unsigned connections = (unsigned)atoi(argv[3]), batch = (unsigned)atoi(argv[4]),
              total = (unsigned)atoi(argv[5]);
     static struct worker all[THREADS_MAX];
-    struct flotilla *db;
-    struct flotilla_error e;
-    struct flotilla_options o = { .size = sizeof o, .endpoint = argv[1] };
     uint32_t ns;
     struct worker subjects = { 0 };
     if (connections < 1 || connections > THREADS_MAX || batch < 1 || batch > 4096 ||
-        !choose_subjects(argv[6], &subjects) || flotilla_open(&o, &db, &e) != FLOTILLA_OK ||
-        flotilla_namespace_find(db, argv[2], &ns, &e) != FLOTILLA_OK) {
-        fprintf(stderr, "assertion_bench: no node, no such namespace, or invalid numbers\n");
+        !choose_subjects(argv[6], &subjects)) {
+        fprintf(stderr, "assertion_bench: invalid numbers or SUBJECTS\n");
         return 1;
     }
+    struct flotilla *db = open_namespace(argv[1], argv[2], &ns);
+    if (db == NULL)
+        return 1;
     flotilla_close(db);
     for (unsigned i = 0; i < connections; i++)
         all[i] = (struct worker){ .id = i,
@@ -241,14 +288,15 @@ static int measure_node(char **argv)
 
 int main(int argc, char **argv)
 {
-    if (digest_init() != ERR_OK || (argc != 1 && argc != 6 && argc != 7)) {
+    bool lag = argc == 4 && strcmp(argv[3], "lag") == 0;
+    if (digest_init() != ERR_OK || (argc != 1 && argc != 6 && argc != 7 && !lag)) {
         fprintf(stderr, "usage: assertion_bench [ENDPOINT NAMESPACE CONNECTIONS BATCH TOTAL "
-                        "[SUBJECTS]]\n");
+                        "[SUBJECTS]]\n       assertion_bench ENDPOINT NAMESPACE lag\n");
         return 1;
     }
     if (argc == 1) {
         measure_checks();
         return 0;
     }
-    return measure_node(argv);
+    return lag ? measure_lag(argv[1], argv[2]) : measure_node(argv);
 }

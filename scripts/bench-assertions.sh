@@ -3,6 +3,7 @@
 #   - the throughput of one node, and that of signature checks alone on the same cores
 #   - the throughput through a gateway, which checks every signature before the node checks it again
 #   - the throughput of three nodes, each with a replica
+#   - the lag of the index, under load
 #   - how much writing 10,000 assertions of one subject slows down the other shards
 #   - the size of the rows, and of their files
 #
@@ -100,5 +101,12 @@ leader=$(cluster_leader) || die 'there is no leader'
 endpoint=$cluster_host:${cluster_ports[leader]} servers=("${cluster_pids[@]}") checks=1
 measure facts 16 1 $((total / 4))
 measure facts 16 100 "$total"
+"$bench" "$endpoint" facts 16 1 "$total" >/dev/null &
+load_pid=$!
+sleep 2 # the load signs its assertions first
+"$bench" "$endpoint" facts lag
+lag_code=$?
+kill $load_pid 2>/dev/null || echo "  the load ended too early for this check: choose a greater TOTAL"
+[ $lag_code = 0 ] || die 'the index lags, or a request has failed'
 cluster_stop
 "$bench"
