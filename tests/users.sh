@@ -55,6 +55,8 @@ errs 'create that user first'
 run 0 anna user create anna
 says admin
 until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' kv get a/1 2>&1"
+eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
+run 0 grep 'no user of this cluster' "$tmp/large.err" # the node takes no large frames from her
 run 0 anna kv get a/1
 is v
 run 0 local_ kv get a/1

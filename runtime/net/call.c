@@ -109,6 +109,13 @@ static const struct env_peer *peer_of(struct net_conn *c)
     return &c->peer;
 }
 
+struct net_caller *net_call_caller(struct net_conn *c)
+{
+    if (c->caller.peer == NULL)
+        c->caller.peer = peer_of(c);
+    return &c->caller;
+}
+
 /* Refuses a request because the login of its connection is no longer valid. If no other request is running, ends the
  * connection with UNAVAILABLE, so that the client library logs in again. Otherwise the request gets SERVER_IS_BUSY, and
  * the client sends it again later. */
@@ -125,9 +132,8 @@ static bool refuse_unauthorized(struct net_conn *c, const struct net_frame *f)
 {
     struct net_server *s = c->server;
     char why[NET_WHY_MAX];
-    if (c->caller.peer == NULL)
-        c->caller.peer = peer_of(c);
-    err_t rc = s->authorize(s->authorize_user, &c->caller, f->method, f->body, why, sizeof why);
+    err_t rc =
+        s->authorize(s->authorize_user, net_call_caller(c), f->method, f->body, why, sizeof why);
     if (rc == ERR_OK)
         return false;
     s->stats.denied += rc == ERR_PERMISSION_DENIED;
@@ -159,7 +165,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
     } else if (h->internal && c->store == 0) {
         snprintf(text, sizeof text, "%s is for stores of this cluster", h->name);
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED, text, 0);
-    } else if (c->stranger && !is_for_strangers(s, f->method)) {
+    } else if (c->stranger && peer_of(c)->is_stranger && !is_for_strangers(s, f->method)) {
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED,
                        "you have shown no certificate: log in with a password (flotilla --user "
                        "NAME), or get a certificate (flotilla cert user)",

@@ -167,8 +167,11 @@ static void protocol_error(struct net_conn *c, err_t rc, struct bytes pending)
     }
     char text[160];
     if (rc == ERR_TOO_LARGE)
-        snprintf(text, sizeof text, "a frame of %llu bytes is above the limit of %u",
-                 4ull + load_u32(pending.data), (unsigned)receive_max(c));
+        snprintf(text, sizeof text, "a frame of %llu bytes is above the limit of %u%s",
+                 4ull + load_u32(pending.data), (unsigned)receive_max(c),
+                 c->stranger && c->store == 0
+                     ? " for clients that are no user of this cluster: see flotilla user create"
+                     : "");
     else if (rc == ERR_UPGRADE_REQUIRED)
         snprintf(text, sizeof text, "frame version %u is not spoken here, %u is",
                  (unsigned)pending.data[4], (unsigned)NET_FRAME_VERSION);
@@ -319,6 +322,7 @@ void net_conn_resume(struct net_conn *c, uint64_t now)
     list_remove(&c->waiting_for_memory);
     c->now = now;
     c->parsing = true;
+    net_server_update_stranger(c);
     dispatch_pending(c);
     if (c->state >= NET_CONN_LINGER)
         c->begin = c->end; /* after the final error frame, input is ignored */

@@ -249,8 +249,7 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
             c->state = NET_CONN_OPEN;
         if (h.node_id != 0)
             mark_as_store(c, &h);
-        else if (c->stranger && c->state == NET_CONN_OPEN)
-            net_server_add_stranger(c);
+        net_server_update_stranger(c);
         return;
     }
     s->stats.refused++;

@@ -75,8 +75,8 @@ struct net_conn {
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
-    /* The peer encrypts, but has neither shown a certificate nor logged in: it may only call server->stranger_methods.
-     * False for a peer that does not encrypt. */
+    /* The peer has no rights, and so gets little memory. Either it encrypts, but has neither shown a certificate nor
+     * logged in: then it may only call server->stranger_methods. Or server->has_no_rights says so. */
     bool stranger;
     bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
     struct list link;               /* server->conns */
@@ -153,6 +153,7 @@ struct net_server {
     err_t (*authorize)(void *user, struct net_caller *caller, uint16_t method, struct bytes body,
                        char *why, size_t size);
     void *authorize_user;
+    bool (*has_no_rights)(void *user, struct net_caller *caller);
     uint16_t stranger_methods[2];
     err_t (*check_store)(void *user, uint64_t store, uint64_t incarnation, struct bytes starts,
                          struct bytes address, struct err *e);
@@ -205,8 +206,9 @@ void net_server_remove_conn(struct net_conn *c);
 /* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
  * a connection without a hello. Returns false if no client is idle. */
 bool net_server_evict_idle(struct net_server *s);
-/* Adds a stranger whose hello was accepted to server->strangers. If there are too many, closes the oldest idle one. */
-void net_server_add_stranger(struct net_conn *c);
+/* Decides whether a client whose hello was accepted is a stranger now, and updates server->strangers. If there are too
+ * many, closes the oldest idle one. Does nothing for other connections. */
+void net_server_update_stranger(struct net_conn *c);
 /* Call it when a client logs in, or its connection ends. Does nothing if it is no stranger. */
 void net_server_remove_stranger(struct net_conn *c);
 /* Closes the lingering connection that has received nothing for the longest time. */
@@ -257,6 +259,8 @@ void net_hello_refuse(struct net_conn *c, err_t rc, const char *message);
 
 /* ---- call.c ---- */
 
+/* Returns who sends the requests of a connection whose hello has arrived. */
+struct net_caller *net_call_caller(struct net_conn *c);
 /* Returns the expected size of a response: the size that net_server_set_response_size() has declared, or else the mean
  * of the method's latest responses. */
 size_t net_call_expected_size(const struct net_server *s, const struct net_handler *h);

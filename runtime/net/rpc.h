@@ -44,7 +44,8 @@ struct net_caller {
     /* Set by config.authorize when it refuses a request because the login is no longer valid. The server then ends the
      * connection, so that the client logs in again. */
     bool login_ended;
-    /* Private to config.authorize, which can keep here what it knows about the caller. Both are 0 at first. */
+    /* Private to config.authorize and config.has_no_rights, which can keep here what they know about the caller. Both
+     * are 0 at first. */
     uint64_t version;
     const void *rights;
 };
@@ -91,6 +92,9 @@ struct net_server_config {
     err_t (*authorize)(void *user, struct net_caller *caller, uint16_t method, struct bytes body,
                        char *why, size_t size);
     void *authorize_user;
+    /* Returns true if a client has no rights at all, although it may have a certificate. It then has the limits of a
+     * stranger. Called with `authorize_user` whenever bytes of the client have arrived. NULL: all have rights. */
+    bool (*has_no_rights)(void *user, struct net_caller *caller);
     /* A peer that uses TLS without a certificate (env_peer.is_stranger) may call only these methods until it has logged
      * in; 0: none. */
     uint16_t stranger_methods[2];

@@ -210,7 +210,7 @@ bool net_server_evict_idle(struct net_server *s)
     return false;
 }
 
-void net_server_add_stranger(struct net_conn *c)
+static void add_stranger(struct net_conn *c)
 {
     struct net_server *s = c->server;
     list_push_back(&s->strangers, &c->among_strangers);
@@ -223,6 +223,20 @@ void net_server_add_stranger(struct net_conn *c)
             return;
         }
     }
+}
+
+void net_server_update_stranger(struct net_conn *c)
+{
+    struct net_server *s = c->server;
+    if (c->state != NET_CONN_OPEN || c->store != 0)
+        return;
+    struct net_caller *caller = net_call_caller(c);
+    c->stranger = caller->peer->is_stranger ||
+                  (s->has_no_rights != NULL && s->has_no_rights(s->authorize_user, caller));
+    if (!c->stranger)
+        net_server_remove_stranger(c);
+    else if (!list_linked(&c->among_strangers))
+        add_stranger(c);
 }
 
 void net_server_remove_stranger(struct net_conn *c)
@@ -328,6 +342,7 @@ static err_t server_new(struct env *env, struct logger *log, const struct net_se
     s->check_peer_user = config->check_peer_user;
     s->authorize = config->authorize;
     s->authorize_user = config->authorize_user;
+    s->has_no_rights = config->has_no_rights;
     memcpy(s->stranger_methods, config->stranger_methods, sizeof s->stranger_methods);
     s->check_store = config->check_store;
     s->check_store_user = config->check_store_user;

@@ -350,6 +350,16 @@ TEST(net_server_counts_the_buffers_of_short_unread_responses)
     finish();
 }
 
+/* Connects `p` as a peer that encrypts, but shows no certificate. */
+static void greet_as_stranger(struct peer *p)
+{
+    peer_greet(p, f);
+    /* the simulated stream does not encrypt */
+    struct net_conn *c = container_of(f->server->conns.prev, struct net_conn, link);
+    c->peer.is_stranger = true;
+    net_server_update_stranger(c);
+}
+
 TEST(net_server_keeps_one_unread_response_for_a_stranger)
 {
     enum { PINGS = 100000 };
@@ -357,9 +367,7 @@ TEST(net_server_keeps_one_unread_response_for_a_stranger)
     struct peer p;
     struct net_frame frame;
     struct buf pings = { 0 };
-    peer_greet(&p, f);
-    /* the simulated stream does not encrypt */
-    container_of(f->server->conns.next, struct net_conn, link)->stranger = true;
+    greet_as_stranger(&p);
     env_stream_pause(p.stream);
     for (uint64_t id = 0; id < PINGS; id++) {
         frame = (struct net_frame){ .kind = NET_FRAME_PING, .request_id = id };
@@ -373,14 +381,38 @@ TEST(net_server_keeps_one_unread_response_for_a_stranger)
     finish();
 }
 
-/* Connects `p` as a peer that encrypts, but shows no certificate. */
-static void greet_as_stranger(struct peer *p)
+/* For net_server.has_no_rights: clients have no rights while the fixture refuses ECHO. */
+static bool may_not_echo(void *user, struct net_caller *caller)
 {
-    peer_greet(p, f);
-    /* the simulated stream does not encrypt */
-    struct net_conn *c = container_of(f->server->conns.prev, struct net_conn, link);
-    c->stranger = true;
-    net_server_add_stranger(c);
+    (void)caller;
+    return ((struct fixture *)user)->forbidden == ECHO;
+}
+
+TEST(net_server_treats_a_client_as_a_stranger_while_it_has_no_rights)
+{
+    static const uint8_t large[20000];
+    struct peer p;
+    struct net_frame frame;
+    begin(34, usual_limits());
+    f->server->has_no_rights = may_not_echo;
+    f->forbidden = ECHO;
+    peer_greet(&p, f);
+    CHECK_EQ(f->server->stranger_count, 1);
+    peer_request(&p, ECHO, 2, BYTES("small"));
+    WAIT(peer_frame(&p, &frame));
+    CHECK(message_has(status_of(&frame).message, "may not do this")); /* the text of authorize() */
+    f->forbidden = 0;
+    peer_request(&p, ECHO, 3, bytes_from(large, sizeof large));
+    WAIT(peer_frame(&p, &frame));
+    CHECK_EQ(frame.body.len, sizeof large);
+    CHECK_EQ(f->server->stranger_count, 0);
+    f->forbidden = ECHO;
+    peer_request(&p, ECHO, 4, bytes_from(large, sizeof large));
+    WAIT(peer_frame(&p, &frame));
+    CHECK_EQ(frame.kind, NET_FRAME_ERROR);
+    CHECK(message_has(status_of(&frame).message, "no user of this cluster"));
+    peer_end(&p);
+    finish();
 }
 
 TEST(net_server_replaces_the_oldest_of_too_many_strangers)

@@ -627,6 +627,7 @@ static err_t open_server(struct node *n, struct err *e)
         .check_peer_user = n,
         .authorize = node_access_authorize,
         .authorize_user = n,
+        .has_no_rights = node_access_has_no_rights,
         .stranger_methods = { NET_JOIN_BY_TOKEN, NET_LOGIN },
         .check_store = handle_store_hello,
         .check_store_user = n,

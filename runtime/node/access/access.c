@@ -384,6 +384,23 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
     return is_valid ? user : &no_rights;
 }
 
+/* Like identify(), but keeps the result in `caller` until the users change. */
+static const struct pd_user *user_of(const struct pd_metadata *m, struct net_caller *caller)
+{
+    /* `version` is users_changes + 1, because 0 means that nothing has been looked up yet */
+    if (caller->version != m->users_changes + 1) {
+        caller->rights = identify(&m->users, caller);
+        caller->version = m->users_changes + 1;
+    }
+    return caller->rights;
+}
+
+bool node_access_has_no_rights(void *node, struct net_caller *caller)
+{
+    const struct pd_metadata *m = metadata_of(node);
+    return m->users.count > 0 && caller->login == 0 && user_of(m, caller) == &no_rights;
+}
+
 /* Returns true if the caller may get a console on the node's port, provided that it has the right. Over loopback and
  * with allow_remote, a client without TLS may do everything else; but it can be any user of its machine, and the Unix
  * socket admits only root and the node's user. */
@@ -418,13 +435,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     /* without users all is allowed, except to a caller that has logged in as a user who was removed since */
     if (has_no_users(n, m) && caller->login == 0)
         return ERR_OK;
-    /* `rights` is looked up again when the users have changed. `version` is users_changes + 1, because 0 means that
-     * nothing has been looked up yet. */
-    if (caller->version != m->users_changes + 1) {
-        caller->rights = identify(&m->users, caller);
-        caller->version = m->users_changes + 1;
-    }
-    const struct pd_user *user = caller->rights;
+    const struct pd_user *user = user_of(m, caller);
     if ((user->rights & PD_RIGHT_ADMIN) != 0)
         return ERR_OK;
     enum need need = need_of((enum net_method)method);

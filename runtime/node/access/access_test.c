@@ -287,6 +287,23 @@ TEST(access_of_every_method_for_every_caller)
     fixture_free(f);
 }
 
+TEST(callers_that_are_no_users_have_the_limits_of_strangers)
+{
+    struct fixture *f = fixture_new();
+    struct net_caller unknown = caller_of('1');
+    CHECK(!node_access_has_no_rights(f->node, &unknown));
+    make_users(f);
+    for (size_t i = 0; i < sizeof callers / sizeof *callers; i++) {
+        struct net_caller caller = caller_of(callers[i].letter);
+        CHECK_EQ(node_access_has_no_rights(f->node, &caller),
+                 strchr("12345", callers[i].letter) != NULL);
+    }
+    CHECK(node_access_has_no_rights(f->node, &unknown));
+    CHECK_EQ(run_command(f, "user.create", "name=stranger"), ERR_OK);
+    CHECK(!node_access_has_no_rights(f->node, &unknown));
+    fixture_free(f);
+}
+
 static FILE *open_source(const char *path)
 {
     char full[4096];
