@@ -12,7 +12,8 @@
  * 4. The unsent responses of one client may use at most half of the memory that the other connections leave free. So
  *    clients that do not read their responses always leave memory for the others.
  * 5. A client's request starts when there is room for its response. Until then the connection waits in
- *    server->waiting_for_memory. */
+ *    server->waiting_for_memory.
+ * 6. While the running requests of all connections are too many, or keep too many slabs, each client may have one. */
 #include "net_int.h"
 
 #include <assert.h>
@@ -258,6 +259,15 @@ static uint64_t backlog_max(const struct net_conn *c)
     return c->store == 0 && room < s->limits.backlog_max ? room : s->limits.backlog_max;
 }
 
+/* True if running requests hold too much memory that inflight_bytes_max does not count. Each has a state in its
+ * handler, and keeps the whole slab with its body, however small the body is. The limit leaves room for the shared
+ * slab, and for incomplete frames, which may use twice inflight_bytes_max. */
+static bool is_crowded(const struct net_server *s)
+{
+    return s->stats.inflight >= NET_REQUESTS_MAX ||
+           slab_pool_live(s->slabs) > NET_READ_SLAB + 3 * s->limits.inflight_bytes_max;
+}
+
 /* True if reading from the connection must pause. A client's connection pauses at every limit. A store's connection
  * pauses only if the store does not read its responses, because pushes arrive on it, too. At the other limits the
  * store's requests are refused (call.c). */
@@ -265,6 +275,9 @@ static bool over_limit(const struct net_conn *c)
 {
     if (c->store != 0)
         return c->unsent > backlog_max(c);
+    /* a session is read while its request runs: check_session() */
+    if (c->inflight > 0 && c->session.method == 0 && is_crowded(c->server))
+        return true;
     return c->inflight >= c->server->limits.inflight_max ||
            c->unsent + c->expected > backlog_max(c);
 }

@@ -39,6 +39,8 @@ enum {
     NET_HELLO_SPARE = 64,
     /* Limit of strangers (net_conn.stranger), because each can hold more than 100 KiB of buffers. */
     NET_STRANGERS_MAX = 1024,
+    /* With so many running requests of all connections, each client may have only one. */
+    NET_REQUESTS_MAX = 65536,
     NET_TICK_MS = 100,          /* interval at which the connections' timeouts are checked */
     NET_SESSION_CHECK_MS = 200, /* interval at which the caller of a session is authorized again */
     /* bytes; a request whose response is expected to be smaller never waits for memory */

@@ -475,4 +475,49 @@ TEST(net_server_starts_requests_with_room_for_their_responses)
     finish();
 }
 
+/* Each request has a slab of its own, because the frames between them fill the rest. */
+TEST(net_server_limits_the_slabs_that_small_requests_keep)
+{
+    enum { REQUESTS = 60 };
+    static const uint8_t filler[60000];
+    struct net_limits limits = usual_limits();
+    limits.inflight_bytes_max = limits.frame_max = 256 << 10;
+    begin(35, limits);
+    struct peer p, other;
+    struct net_frame frame;
+    peer_greet(&p, f);
+    for (uint64_t id = 2; id < 2 + REQUESTS; id++) {
+        peer_request(&p, LATER, id, BYTES("small"));
+        peer_send_frame(&p, (struct net_frame){ .kind = NET_FRAME_CANCEL,
+                                                .body = bytes_from(filler, sizeof filler) });
+    }
+    run_seconds(2);
+    CHECK(slab_pool_live(f->server->slabs) <= 4 * limits.inflight_bytes_max);
+    peer_greet(&other, f);
+    peer_request(&other, ECHO, 2, BYTES("another client is served"));
+    WAIT(peer_frame(&other, &frame));
+    CHECK_EQ(status_of(&frame).code, NO_STATUS);
+    WAIT((answer_held(f), f->handled == REQUESTS + 1)); /* none is refused */
+    peer_end(&p);
+    peer_end(&other);
+    finish();
+}
+
+TEST(net_server_runs_one_request_of_each_client_while_there_are_too_many)
+{
+    struct peer p;
+    begin(36, usual_limits());
+    peer_greet(&p, f);
+    f->server->stats.inflight += NET_REQUESTS_MAX; /* of other connections */
+    for (uint64_t id = 2; id < 6; id++)
+        peer_request(&p, LATER, id, BYTES("small"));
+    run_seconds(1);
+    CHECK_EQ(f->held_count, 1);
+    f->server->stats.inflight -= NET_REQUESTS_MAX;
+    answer_held(f);
+    WAIT(f->held_count == 3);
+    peer_end(&p);
+    finish();
+}
+
 TEST_MAIN()
