@@ -27,7 +27,8 @@ enum {
     PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
     /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
     HELD_MAX = 4 * HANDSHAKE_ROOM,
-    /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. */
+    /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. A
+     * handshake counts until the user has asked who the client is: only then can the user limit such clients itself. */
     HANDSHAKES_MAX = 1024,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a
@@ -430,7 +431,6 @@ static void step_handshake(struct tls_stream *s)
             s->tls->refusal[0] = '\0'; /* forgets why an earlier server was refused */
         send_tls_messages(s);
         s->state = OPEN;
-        leave_handshakes(s);
         note_client(s);
         send_waiting(s);
         /* If the trusted authorities have changed since the handshake began, the peer's authority may have been
@@ -818,10 +818,11 @@ void tls_stream_close(struct env_stream *base)
 
 void tls_stream_peer(struct env_stream *base, struct env_peer *ret)
 {
-    const struct tls_stream *s = stream_of(base);
+    struct tls_stream *s = stream_of(base);
     env_stream_peer(s->under, ret);
     if (s->state != OPEN)
         return;
+    leave_handshakes(s); /* see HANDSHAKES_MAX */
     X509 *certificate = SSL_get1_peer_certificate(s->ssl);
     ret->has_certificate = certificate != NULL;
     ret->is_stranger = certificate == NULL;

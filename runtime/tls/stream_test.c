@@ -215,6 +215,45 @@ TEST(unfinished_handshakes_are_limited)
     pair_free(p);
 }
 
+static void silent_connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
+{
+    CHECK_EQ(rc, ERR_OK);
+    stalled_start(container_of(connect, struct stalled, connect), stream);
+}
+
+/* After its handshake a client still has the buffers of TLS. The stream's user cannot limit it yet. */
+TEST(clients_that_say_nothing_after_their_handshake_are_limited)
+{
+    enum { LIMIT = 1024, SILENT = LIMIT + 3 };
+    static struct stalled clients[SILENT], servers[SILENT];
+    struct stalled *next = servers;
+    struct pair *p = pair_new();
+    struct env_listener *listener;
+    struct env_peer peer;
+    struct err e = { 0 };
+    open_tls(&p->server, &authority, TLS_NODE, wall_seconds(p->server.env));
+    open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
+    CHECK_OK(env_listen(p->server.env, "127.0.0.1:7701", stalled_accepted, &next, &listener, &e),
+             e);
+    for (unsigned i = 0; i < SILENT; i++) {
+        clients[i].connect.done = silent_connected;
+        CHECK_OK(
+            env_connect(p->client.env, env_listener_address(listener), &clients[i].connect, &e), e);
+        if (i == 0) { /* the oldest client is known */
+            (void)sim_world_run_for(p->client.world, SECOND);
+            env_stream_peer(servers[0].stream, &peer);
+        }
+    }
+    (void)sim_world_run_for(p->client.world, 3 * (uint64_t)SECOND);
+    CHECK_EQ(count_open(servers, SILENT), LIMIT + 1);
+    CHECK(servers[0].stream != NULL);
+    for (unsigned i = 0; i < SILENT; i++)
+        if (clients[i].stream != NULL)
+            env_stream_close(clients[i].stream);
+    env_listener_close(listener);
+    pair_free(p);
+}
+
 /* After a damaged record the stream ends only when its alert is written. A client that reads nothing delays that. */
 TEST(bytes_of_a_refused_client_that_does_not_read_are_limited)
 {

@@ -19,6 +19,9 @@
  *    bytes.
  * 2. Clients that encrypt but show no certificate (`is_stranger`). They join with a token, or log in with a password.
  *
+ * Call env_stream_peer() when a client has introduced itself. Until then the client has one of the limited places for
+ * handshakes, and is disconnected after a second if another client needs the place.
+ *
  * All functions run on the loop thread. */
 #pragma once
 

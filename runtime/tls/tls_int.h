@@ -55,7 +55,7 @@ struct tls {
     /* accepted streams whose handshake has not begun yet, the newest first; `begin` begins some of them */
     struct list arrivals;
     struct env_timer begin;
-    /* accepted streams whose handshake has begun and is not done, the oldest first */
+    /* accepted streams from the beginning of their handshake until env_stream_peer() after its end, the oldest first */
     struct list handshakes;
     unsigned handshake_count;
     struct tls_credentials credentials;
