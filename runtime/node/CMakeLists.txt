@@ -27,7 +27,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
         access/access_test.c access/attempts_test.c access/login_test.c
         assertions/assertions_test.c assertions/read_test.c
         cluster/join_test.c
-        commands/cluster_queries_test.c commands/recover_commands_test.c
+        commands/cluster_queries_test.c commands/recover_commands_test.c commands/script_api_test.c
         hashed/page_test.c
         kv/kv_test.c
         monitoring/region_health_test.c

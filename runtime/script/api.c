@@ -10,9 +10,15 @@
 #include "limit.h"
 #include "marshal.h"
 
-/* The most values in the arguments of a request. The loop thread copies them, outside the script's memory limit, and
- * the time for a map grows with the square of its keys. */
-enum { ARGUMENT_VALUES_MAX = 1000 };
+/* Limits for the requests of a remote console, whose user is not trusted with the node's memory. */
+enum {
+    /* The most values in the arguments of a request. The loop thread copies them, outside the script's memory limit,
+     * and the time for a map grows with the square of its keys. */
+    ARGUMENT_VALUES_MAX = 1000,
+    /* The most requests that still run after their scripts have ended. A user can cancel each statement at once, and
+     * begin the next one. */
+    ABANDONED_MAX = 16,
+};
 
 struct script_call {
     struct env_job job;       /* runs handle_call() on the loop thread */
@@ -153,6 +159,16 @@ void script_call_reply(struct script_call *call, err_t rc, const char *error, st
         call_free(call);
 }
 
+bool script_call_is_abandoned(const struct script_call *call)
+{
+    if (call->host == NULL)
+        return true;
+    env_lock_enter(call->host->lock);
+    bool abandoned = call->abandoned;
+    env_lock_leave(call->host->lock);
+    return abandoned;
+}
+
 void script_api_close(struct script_host *host)
 {
     while (!list_empty(&host->calls)) {
@@ -186,6 +202,31 @@ static size_t count_items(const struct value *v)
     return count;
 }
 
+static size_t count_abandoned(struct script_host *host)
+{
+    size_t count = 0;
+    env_lock_enter(host->lock);
+    list_for_each(link, &host->calls) {
+        count += container_of(link, struct script_call, link)->abandoned;
+    }
+    env_lock_leave(host->lock);
+    return count;
+}
+
+/* Checks the limits for a request of a remote console. */
+static err_t check_remote(struct script_host *host, const char *name, const struct value *arguments,
+                          struct err *e)
+{
+    if (arguments != NULL && count_items(arguments) > ARGUMENT_VALUES_MAX)
+        return err_set(e, ERR_TOO_LARGE, "%s: the arguments have more than %d values", name,
+                       (int)ARGUMENT_VALUES_MAX);
+    if (count_abandoned(host) >= ABANDONED_MAX)
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "%s: %d commands of cancelled statements still run: try again soon", name,
+                       (int)ABANDONED_MAX);
+    return ERR_OK;
+}
+
 err_t script_api_call(const struct script_caller *caller, const char *name, struct value *arguments,
                       struct value **ret, struct err *e)
 {
@@ -200,10 +241,10 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
             return err_set(e, ERR_INVALID_ARGUMENT, "%s: the arguments must be a table with names",
                            name);
     }
-    if (arguments != NULL && count_items(arguments) > ARGUMENT_VALUES_MAX) {
+    err_t rc = caller->is_remote ? check_remote(host, name, arguments, e) : ERR_OK;
+    if (rc != ERR_OK) {
         value_free(arguments);
-        return err_set(e, ERR_TOO_LARGE, "%s: the arguments have more than %d values", name,
-                       (int)ARGUMENT_VALUES_MAX);
+        return rc;
     }
     struct script_call *call = make_call(host, caller->who, name, arguments);
     if (caller->trace[0] != '\0')
@@ -232,7 +273,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
                    ? err_set(e, ERR_UNAVAILABLE,
                              "%s: the result comes later, and this script cannot wait for it", name)
                    : err_set(e, ERR_CANCELLED, "%s: cancelled while waiting for the node", name);
-    err_t rc = call->rc;
+    rc = call->rc;
     if (rc == ERR_OK) {
         *ret = call->result;
         call->result = NULL;

@@ -21,6 +21,7 @@ struct script_caller {
     char who[176];
     /* trace id of the admin request; "": none. Each request gets it as the argument `trace` */
     char trace[33];
+    bool is_remote; /* a console on the node's port (script_session_open_remote) */
 };
 
 /* Sends a request and waits for the reply. `arguments` (a map, or NULL) is taken over. On ERR_OK the caller frees

@@ -471,17 +471,20 @@ TEST(sessions_refuse_a_value_whose_padding_is_too_large)
 }
 
 /* Lua keeps the map once, but the node would get, and copy, its 100 keys for each item of the list. */
-TEST(requests_to_the_node_refuse_too_many_values)
+TEST(requests_of_remote_sessions_refuse_too_many_values)
 {
     struct err e = { 0 };
     struct fixture f = open_host(NULL, UNWATCHED);
-    struct script_session *session;
-    CHECK_OK(script_session_open(f.host, "root", &session, &e), e);
+    struct script_session *session, *local;
+    CHECK_OK(script_session_open_remote(f.host, "user:bob", &session, &e), e);
+    CHECK_OK(script_session_open(f.host, "root", &local, &e), e);
     const char *make = "map, list = {}, {} for i = 1, 100 do map['k' .. i], list[i] = 1, map end";
     CHECK_EQ(eval(&f, session, make, NULL).rc, ERR_OK);
     CHECK_EQ(eval(&f, session, "host.call('status', { x = map })", NULL).rc, ERR_OK);
     CHECK_CONTAINS(eval(&f, session, "host.call('status', { x = list })", NULL).text,
                    "status: the arguments have more than 1000 values");
+    CHECK_EQ(eval(&f, local, make, NULL).rc, ERR_OK);
+    CHECK_EQ(eval(&f, local, "host.call('status', { x = list })", NULL).rc, ERR_OK);
     close_host(&f);
 }
 

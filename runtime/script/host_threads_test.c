@@ -160,6 +160,34 @@ TEST(threads_cancel_ends_a_loop_and_a_wait)
     close_host(f);
 }
 
+/* Runs a statement until it has ended, or the node holds its request; then cancels it. */
+static struct answer eval_and_cancel(struct fixture *f, struct script_session *s, const char *text)
+{
+    struct answer a = { 0 };
+    int held_before = f->held_count;
+    script_session_eval(s, BYTES(text), NULL, 0, on_eval, &a);
+    while (!a.received && f->held_count == held_before)
+        world_run(f->world);
+    script_session_cancel(s);
+    wait_until(f, &a.received);
+    return a;
+}
+
+TEST(threads_requests_of_cancelled_remote_statements_are_limited)
+{
+    struct err e = { 0 };
+    struct fixture *f = open_host();
+    struct script_session *remote, *local = open_session(f);
+    CHECK_OK(script_session_open_remote(f->host, "user:bob", &remote, &e), e);
+    for (int i = 0; i < 16; i++)
+        CHECK_EQ(eval_and_cancel(f, remote, "tso()").rc, ERR_CANCELLED);
+    CHECK_CONTAINS(eval_and_cancel(f, remote, "tso()").text, "cancelled statements still run");
+    CHECK_EQ(eval_and_cancel(f, local, "status()").rc, ERR_OK);
+    answer_held(f);
+    CHECK_EQ(eval_and_cancel(f, remote, "status()").rc, ERR_OK);
+    close_host(f);
+}
+
 TEST(threads_deadline_ends_a_script)
 {
     struct fixture *f = open_host();

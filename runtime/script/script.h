@@ -43,6 +43,9 @@ struct script_api {
 /* Replies to a request; call it on the loop thread. `result` (NULL: nil) is taken over. If `rc` is not ERR_OK, `error`
  * is the text for the script. */
 void script_call_reply(struct script_call *call, err_t rc, const char *error, struct value *result);
+/* Returns true if no script waits for the reply any more, so that long work can end early. The request still needs its
+ * reply. Call it on the loop thread. */
+bool script_call_is_abandoned(const struct script_call *call);
 
 /* Sends a request from the loop thread as if a script had sent it. For simulations, which have no thread on which a
  * script could wait. `arguments` (a map, or NULL) is taken over. `who` names the sender. `done` is called once, perhaps
@@ -117,8 +120,8 @@ struct script_session; /* a Lua state for a console */
 MUST_USE err_t script_session_open(struct script_host *host, const char *who,
                                    struct script_session **ret, struct err *e);
 /* Opens a session for a client. Its requests have the sender "admin:<who>", so they are checked like those of the
- * client's admin verbs. It cannot take the last of the sessions_max places, and its errors do not quote the node's
- * scripts. */
+ * client's admin verbs. It cannot take the last of the sessions_max places, its errors do not quote the node's scripts,
+ * and its requests have limits (api.c). */
 MUST_USE err_t script_session_open_remote(struct script_host *host, const char *who,
                                           struct script_session **ret, struct err *e);
 struct script_answer {

@@ -137,7 +137,7 @@ static err_t make_state(struct script_session *session, const struct script_stop
         return rc;
     s->sources = session->sources;
     s->caller = &session->caller;
-    s->hides_sources = session->is_remote;
+    s->hides_sources = session->caller.is_remote;
     rc = script_state_run(s, stop, fill_globals, NULL, e);
     if (rc != ERR_OK) {
         script_state_close(s);
@@ -344,7 +344,7 @@ static err_t open_session(struct script_host *host, const char *who, bool is_rem
     session->host = host;
     session->sources = script_sources_retain(host->active->sources);
     session->caller.host = host;
-    session->is_remote = is_remote;
+    session->caller.is_remote = is_remote;
     snprintf(session->caller.who, sizeof session->caller.who, "%s:%s",
              is_remote ? "admin" : "console", who);
     list_push_back(&host->sessions, &session->link);

@@ -12,7 +12,6 @@ struct script_session {
     /* used by the session's thread; NULL until the first statement or completion */
     struct script_state *state;
     struct script_caller caller;
-    bool is_remote;               /* opened with script_session_open_remote() */
     struct buf text;              /* the last statement; error messages quote its lines */
     struct session_work *running; /* the current statement; NULL: none */
 };

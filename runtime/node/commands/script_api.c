@@ -225,6 +225,8 @@ static void scan_answered(struct node_cluster_request *request)
                  "the values exceed policy.session_memory_bytes: use a smaller limit");
     else if (!more)
         scan_end(s, ERR_OK, NULL);
+    else if (script_call_is_abandoned(s->call))
+        scan_end(s, ERR_CANCELLED, "the statement has ended");
     else if (env_now(s->node->env) >= s->deadline)
         scan_end(s, ERR_DEADLINE_EXCEEDED, "the result has too many regions: use a smaller range");
     else
