@@ -488,6 +488,28 @@ TEST(requests_of_remote_sessions_refuse_too_many_values)
     close_host(&f);
 }
 
+static void on_length(void *user, const struct script_answer *answer)
+{
+    *(size_t *)user = answer->output.len;
+}
+
+TEST(sessions_cut_long_errors_and_tracebacks)
+{
+    struct err e = { 0 };
+    struct fixture f = open_host(NULL, UNWATCHED);
+    struct script_session *session;
+    static char name[100000], text[2 * sizeof name + 100];
+    size_t len = 0;
+    CHECK_OK(script_session_open(f.host, "root", &session, &e), e);
+    memset(name, 'f', sizeof name - 1); /* the traceback has the name of the function */
+    snprintf(text, sizeof text, "function %s() error(('e'):rep(1e6)) end %s() x = 1", name, name);
+    script_session_eval(session, BYTES(text), NULL, /* budget_ms */ 0, on_length, &len);
+    while (len == 0)
+        CHECK(sim_world_turn(f.world));
+    CHECK(len > 16000 && len < 34000);
+    close_host(&f);
+}
+
 TEST(table_file_is_loaded_or_refused_with_a_reason)
 {
     struct err e = { 0 };

@@ -27,12 +27,30 @@ struct entry {
     int status;
 };
 
+/* Bytes of an error message, and of a traceback. A script chooses their length, and their copies are outside its memory
+ * limit. */
+enum { ERROR_TEXT_MAX = 16 << 10 };
+
+/* Appends a text. If `to` would get longer than ERROR_TEXT_MAX, cuts the text, and appends a note. Returns false after
+ * that, or if there is no memory. */
+static bool append_text(struct buf *to, const char *text, size_t len)
+{
+    if (to->len + len <= ERROR_TEXT_MAX)
+        return buf_append(to, bytes_from(text, len)) == ERR_OK;
+    len = ERROR_TEXT_MAX - to->len;
+    while (len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80) /* inside a character of UTF-8 */
+        len--;
+    if (buf_append(to, bytes_from(text, len)) != ERR_OK ||
+        buf_append(to, BYTES(" (the rest is omitted)")) != ERR_OK)
+        buf_clear(to);
+    return false;
+}
+
 /* Replaces the text in `to`. If there is no memory for the new text, `to` is empty afterwards. */
 static void set_text(struct buf *to, const char *text, size_t len)
 {
     buf_clear(to);
-    if (buf_append(to, bytes_from(text, len)) != ERR_OK)
-        buf_clear(to);
+    (void)append_text(to, text, len);
 }
 
 /* Copies a traceback without addresses, which differ from run to run. A line that has only the address of a C function
@@ -50,7 +68,7 @@ static void set_trace(struct buf *to, const char *trace, size_t len)
             n = (size_t)(at - line);
         bool is_c_function =
             at != NULL && n == sizeof c_function - 1 && memcmp(line, c_function, n) == 0;
-        if (!is_c_function && buf_append(to, bytes_from(line, n)) != ERR_OK)
+        if (!is_c_function && !append_text(to, line, n))
             return;
         line = next != NULL ? next : end;
     }
