@@ -29,8 +29,9 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 
 /* The right that a caller needs for the requests of a method. PD_RIGHT_ADMIN is enough for every method. */
 enum need {
-    ANYBODY,     /* none: the handler itself checks the caller */
-    SOME_USER,   /* none, but only for users; each command of NET_ADMIN is checked separately */
+    ANYBODY,   /* none: the handler itself checks the caller */
+    SOME_USER, /* none, but only for users */
+    VERB, /* the same, and PD_RIGHT_OPERATE for a large request; each command is checked separately */
     OPERATE,     /* PD_RIGHT_OPERATE */
     CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
     BACKUPS,     /* PD_RIGHT_ADMIN, because a backup has all keys */
@@ -56,8 +57,9 @@ static enum need need_of(enum net_method method)
     case NET_GET_TSO:
     case NET_GET_NAMESPACE:
     case NET_LIST_NAMESPACES:
-    case NET_ADMIN:
         return SOME_USER;
+    case NET_ADMIN:
+        return VERB;
     case NET_CREATE_NAMESPACE:
         return OPERATE;
     case NET_CONSOLE_EVAL: /* each command of a statement is checked separately */
@@ -320,6 +322,10 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
     return in.len == 0 ? ERR_OK : refuse_malformed(r);
 }
 
+/* Bytes of an admin request that every user may send: enough for the longest key as JSON. The arguments are parsed
+ * before the verb's commands are checked, and can then take a hundred times as much memory. */
+enum { SMALL_VERB_MAX = 32 << 10 };
+
 /* Checks whether a user who is no administrator may send a request. */
 static err_t check_user(const struct refusal *r, const struct pd_user *user, enum need need,
                         struct bytes body)
@@ -331,6 +337,10 @@ static err_t check_user(const struct refusal *r, const struct pd_user *user, enu
     case ANYBODY:
     case SOME_USER:
         return ERR_OK;
+    case VERB:
+        return body.len <= SMALL_VERB_MAX || (user->rights & PD_RIGHT_OPERATE) != 0
+                   ? ERR_OK
+                   : refuse_right(r, "send a command of more than 32 KiB", "operate");
     case OPERATE:
     case CONSOLE:
         return (user->rights & PD_RIGHT_OPERATE) != 0

@@ -304,6 +304,20 @@ TEST(callers_that_are_no_users_have_the_limits_of_strangers)
     fixture_free(f);
 }
 
+TEST(large_admin_requests_need_the_right_operate)
+{
+    static const uint8_t body[(32 << 10) + 1];
+    struct fixture *f = fixture_new();
+    make_users(f);
+    for (const char *letter = "aowryu"; *letter != '\0'; letter++) {
+        struct net_caller caller = caller_of(*letter);
+        CHECK_EQ(authorize(f, &caller, NET_ADMIN, bytes_from(body, sizeof body - 1)), ERR_OK);
+        CHECK_EQ(authorize(f, &caller, NET_ADMIN, bytes_from(body, sizeof body)),
+                 strchr("ao", *letter) != NULL ? ERR_OK : ERR_PERMISSION_DENIED);
+    }
+    fixture_free(f);
+}
+
 static FILE *open_source(const char *path)
 {
     char full[4096];
