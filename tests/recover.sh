@@ -8,6 +8,12 @@ gate_write before
 "$flotilla" region split before/01500 >/dev/null || die 'no split'
 sleep 0.5 # the last writes reach all stores
 
+# No replica of a healthy region is dropped, also not that of a follower.
+for i in 1 2 3; do
+    "$flotilla" -e "127.0.0.1:${cluster_ports[i]}" admin recover.drop region=1 >"$gate_dir/said" 2>&1
+    grep -q 'leads region 1' "$gate_dir/said" || die "store $i has dropped its replica: $(cat "$gate_dir/said")"
+done
+
 # Store 3 still answers, so it is not given up.
 cluster_kill 2
 "$flotilla" recover --lost 3 2>"$gate_dir/said" && die 'a store was given up that answers'

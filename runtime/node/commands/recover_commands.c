@@ -16,6 +16,8 @@
 enum {
     PAGE_REPLICAS = 500, /* replicas in one result of recover.inspect */
     PLAN_MAX = 1 << 30,  /* bytes of RECOVER */
+    /* the stores that this node knows, together with the lost ones in a part of the plan */
+    STORES_MAX = 2048,
 };
 /* first line of the file RECOVER */
 static const char file_head[] = "flotilla recovery 1\n";
@@ -194,14 +196,31 @@ void node_recovery_commit(struct node *n, const struct value *arguments, struct 
           &e);
 }
 
+/* Returns the store that leads a region, as far as the replica here knows; 0: none, or one that is lost. */
+static uint64_t living_leader(struct node *n, uint64_t region)
+{
+    struct region_info info;
+    if (region_info(n->regions, region, &info) != ERR_OK)
+        return 0;
+    const struct pd_store *s =
+        pd_metadata_find_store(node_pd_client_metadata(n->pd_client), info.leader_store);
+    return s != NULL && s->desired_state == PD_STORE_REMOVED ? 0 : info.leader_store;
+}
+
 void node_recovery_drop(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct region_info info;
     uint64_t region = value_get_u64(arguments, "region", 0);
-    /* A region that has ended has no majority, and so no leader. A leader may be the only replica of its keys. */
-    if (region_leads(n->regions, region, NULL)) {
-        script_call_reply(call, ERR_FAILED_PRECONDITION,
-                          "this store leads the region, so its replica is no old one", NULL);
+    uint64_t leader = living_leader(n, region);
+    struct err e = { 0 };
+    /* A region that has ended has no majority, and so no leader. */
+    if (leader != 0) {
+        reply(call,
+              err_set(&e, ERR_FAILED_PRECONDITION,
+                      "store %llu leads region %llu, so the replica here is no old one: flotilla "
+                      "region move takes it away",
+                      (unsigned long long)leader, (unsigned long long)region),
+              &e);
         return;
     }
     region_drop_old(n->regions, region);
@@ -265,8 +284,7 @@ static bool read_line(const char *text, struct line *ret)
     return good;
 }
 
-/* Calls `each` for every line of the plan. `each` may take over the line's memory: then it sets the line to {0}. `each`
- * NULL: only checks the plan. */
+/* Calls `each` for every line of the plan. `each` may take over the line's memory: then it sets the line to {0}. */
 static err_t read_plan(struct bytes plan, void (*each)(void *user, struct line *l), void *user,
                        struct err *e)
 {
@@ -283,8 +301,7 @@ static err_t read_plan(struct bytes plan, void (*each)(void *user, struct line *
         if (newline == NULL || !read_line(text, &line)) {
             rc = err_set(e, ERR_CORRUPTION, "the plan has an invalid line: \"%.60s\"", text);
         } else {
-            if (each != NULL)
-                each(user, &line);
+            each(user, &line);
             line_free(&line);
         }
         free(text);
@@ -342,6 +359,31 @@ static err_t check_start_counter(const struct node *n, uint64_t planned_starts, 
                      (unsigned long long)n->node_id);
 }
 
+static void count_lost(void *user, struct line *l)
+{
+    *(size_t *)user += l->lost != 0;
+}
+
+/* Checks a part of the plan: its lines, and that the node has room for it. The plan waits in memory like a request.
+ * Each lost store stays in the node's list of stores, even if there has never been such a store. */
+static err_t check_part(struct node *n, struct bytes text, struct err *e)
+{
+    size_t len = n->recovery.len + text.len;
+    size_t stores = node_pd_client_metadata(n->pd_client)->store_count;
+    /* half of PLAN_MAX leaves room for the other lines of the file */
+    if (len > config_divide_memory(&n->config).requests || len > PLAN_MAX / 2)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the plan needs more memory than this node has for requests: raise "
+                       "limits.inflight_bytes_max");
+    err_t rc = read_plan(text, count_lost, &stores, e);
+    if (rc == ERR_OK && stores > STORES_MAX)
+        return err_set(e, ERR_TOO_LARGE,
+                       "the known and the lost stores are more than %d: name only stores of this "
+                       "cluster",
+                       (int)STORES_MAX);
+    return rc;
+}
+
 void node_recovery_plan(struct node *n, const struct value *arguments, struct script_call *call)
 {
     struct bytes text = value_get_bytes(arguments, "text", (struct bytes){ 0 });
@@ -351,9 +393,7 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
     if (rc == ERR_OK && value_get_bool(arguments, "first", false))
         buf_clear(&n->recovery);
     if (rc == ERR_OK) /* checks all lines before any of them has an effect */
-        rc = read_plan(text, /* each */ NULL, /* user */ NULL, &e);
-    if (rc == ERR_OK && n->recovery.len + text.len > PLAN_MAX)
-        rc = err_set(&e, ERR_TOO_LARGE, "the plan is too long");
+        rc = check_part(n, text, &e);
     if (rc == ERR_OK && buf_append(&n->recovery, text) != ERR_OK)
         rc = err_set(&e, ERR_NOMEM, "no memory for the plan");
     if (rc == ERR_OK)

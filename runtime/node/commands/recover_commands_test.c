@@ -1,6 +1,8 @@
 /* The commands of flotilla recover on a node in virtual time. */
 #include "recover_commands.h"
 
+#include <stdio.h>
+
 #include "base/test.h"
 #include "node_int.h"
 #include "sim_world/disk.h"
@@ -17,6 +19,7 @@ struct fixture {
     struct node *node;
     bool answered; /* the last recover.plan has a response, with `rc` */
     err_t rc;
+    bool continues; /* send_plan() sends further parts of a plan */
 };
 
 static void start(struct fixture *f)
@@ -80,7 +83,7 @@ static err_t send_plan(struct fixture *f, const char *text, uint64_t starts)
 {
     struct value *arguments = value_new(VALUE_MAP);
     value_put_text(value_set(arguments, "text"), text);
-    value_put_bool(value_set(arguments, "first"), true);
+    value_put_bool(value_set(arguments, "first"), !f->continues);
     if (starts != 0)
         value_put_u64(value_set(arguments, "starts"), starts);
     f->answered = false;
@@ -127,6 +130,35 @@ TEST(recovery_refuses_a_plan_from_before_the_last_start)
     start(f);
     CHECK_EQ(send_plan(f, "lost 3\n", starts), ERR_FAILED_PRECONDITION);
     CHECK_EQ(send_plan(f, "lost 3\n", starts + 1), ERR_OK);
+    fixture_free(f);
+}
+
+TEST(recovery_limits_the_memory_of_a_plan)
+{
+    static char part[(1 << 20) + 1];
+    struct fixture *f = fixture_new();
+    f->config.limits.frame_max = 5 << 20;
+    f->config.limits.inflight_bytes_max = 10 << 20;
+    crash(f);
+    start(f);
+    snprintf(part, sizeof part, "%-*s\n", (int)sizeof part - 2, "lost 3");
+    f->continues = true;
+    for (int i = 0; i < 10; i++)
+        CHECK_EQ(send_plan(f, part, /* starts */ 0), ERR_OK);
+    CHECK_EQ(send_plan(f, part, /* starts */ 0), ERR_TOO_LARGE);
+    f->continues = false;
+    CHECK_EQ(send_plan(f, part, /* starts */ 0), ERR_OK);
+    fixture_free(f);
+}
+
+TEST(recovery_limits_the_lost_stores)
+{
+    static char plan[2048 * sizeof "lost 2049\n"];
+    struct fixture *f = fixture_new();
+    for (int store = 2, len = 0; store <= 2049; store++)
+        len += snprintf(plan + len, sizeof plan - (size_t)len, "lost %d\n", store);
+    CHECK_EQ(send_plan(f, plan, /* starts */ 0), ERR_TOO_LARGE);
+    CHECK(!is_removed(f, 2));
     fixture_free(f);
 }
 
