@@ -115,6 +115,13 @@ run 0 as reader "$url/assertions" --json @"$tmp/a.json"
 says '"error":"PERMISSION_DENIED"'
 says 'flotilla user grant reader write -n assertions'
 
+case_of 'refusals are counted'
+denied() { as admin "$url/metrics" | awk '$1 == "flotilla_requests_denied_total" { print $2 }'; }
+before=$(admin console --eval "metrics('flotilla_requests_denied_total')[1].value")
+run 0 code_of nobody "$url/" # only asks for the password
+run 0 code_of reader "$url/"
+until_does eval '[ "$(denied)" = $((before + 1)) ]'
+
 case_of 'other sites cannot use the certificate or password of a browser'
 for path in /metrics /api/regions /assertions?subject=s; do
     run 0 code_of admin "$url$path" -H 'Sec-Fetch-Site: same-site' -H 'Sec-Fetch-Mode: no-cors'
@@ -146,6 +153,19 @@ is 201
 as nobody 'http://127.0.0.1:7780/assertions?subject=large' >"$tmp/page"
 as reader "$url/assertions?subject=large" -H 'Connection: close' | cmp -s - "$tmp/page" || failed 'HTTPS has changed a response'
 [ "$(stat -c %s "$tmp/page")" -gt 1000000 ] || failed "the page is too short: $(head -c 200 "$tmp/page")"
+run 0 code_of plain "$url/assertions?namespace=missing" --json 'the body is not parsed'
+is 404
+
+case_of 'bodies that are still arriving share a limit'
+stalled=()
+for _ in {1..8}; do # together they have 8 bytes less than 16 MiB
+    exec {fd}<>/dev/tcp/127.0.0.1/7780
+    printf 'POST /assertions HTTP/1.0\r\nContent-Length: 2097152\r\n\r\n%2097151s' '' >&"$fd"
+    stalled+=("$fd")
+done
+until_says 503 code_of writer "$url/assertions" --json @"$tmp/a.json"
+for fd in "${stalled[@]}"; do exec {fd}>&-; done
+until_says 200 code_of writer "$url/assertions" --json @"$tmp/a.json"
 
 case_of 'responses that nobody reads hold back further queries'
 buffers=$(cat /proc/sys/net/ipv4/tcp_wmem)
@@ -218,6 +238,8 @@ cluster_start 1 || die 'the node did not start'
 until_says ok as nobody "$url/readyz"
 until_says 200 code_of reader "$url/assertions?subject=s"
 url=http://10.99.0.1:7780 row nobody 200 200 200 403 403 403 403 403
+run 0 code_of nobody http://10.99.0.1:7780/assertions --json 'the body is not parsed'
+is 403
 row nobody 200 200 401 401 401 401 401 401
 row admin 200 200 200 200 200 200 200 200
 

@@ -17,7 +17,6 @@
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
 #define SILENT_NS (3 * UINT64_C(1000000000))
 enum {
-    BODY_MAX = 2 << 20, /* bytes of the body of a POST request */
     /* A query holds up to so many pages while it merges the results of its shards (assertions/query.c). That is also
      * enough for the result and its JSON. */
     PAGES_PER_QUERY = 4,
@@ -281,15 +280,6 @@ static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection 
     return *call != NULL ? MHD_YES : MHD_NO;
 }
 
-/* Keeps a part of the body if it will be used. Other bodies are skipped: libmicrohttpd accepts a response only after
- * them. */
-static void add_to_body(struct http_call *call, struct bytes part)
-{
-    if (call->request.post && call->refusal.code == 0 && !call->too_long)
-        call->too_long =
-            call->body.len + part.len > BODY_MAX || buf_append(&call->body, part) != ERR_OK;
-}
-
 /* libmicrohttpd calls this several times for a request: first without data, then for each part of the body, then with
  * size 0. If the connection is suspended, it repeats the last call when the connection is resumed. */
 static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, const char *url,
@@ -305,7 +295,7 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     if (http_call_check(call)) /* before the body, so that strangers get no memory for theirs */
         return MHD_YES;
     if (*size > 0) {
-        add_to_body(call, bytes_from(data, *size));
+        http_call_add_to_body(call, bytes_from(data, *size));
         *size = 0;
         return MHD_YES;
     }

@@ -37,6 +37,9 @@ MUST_USE err_t node_http_open(struct node *node, const char *address,
                               struct err *e);
 /* Returns the configured address ("127.0.0.1:7780"). A port of 0 is replaced by the port that the system has chosen. */
 const char *node_http_address(const struct node_http *http);
+/* Returns how many requests were refused because their sender lacks the right. Not counted: those that ask the sender
+ * for a password (401). NULL is allowed. */
+uint64_t node_http_denied(const struct node_http *http);
 /* Sets what /metrics and /readyz return. Takes the text out of `metrics`, which is empty afterwards and may be filled
  * again. `not_ready`: why the node is not ready; "": it is ready. */
 void node_http_publish(struct node_http *http, struct buf *metrics, const char *not_ready);
@@ -48,9 +51,6 @@ void node_http_serve(struct node_http *http,
                      void (*ask)(void *user, struct http_call *call, uint16_t method,
                                  const char *namespace_name, struct buf *message),
                      void *user);
-/* Returns true if the client uses plain HTTP from another machine: `ask` must then call node_access_check_http(). Other
- * clients may make the request: they run on this machine, or use HTTPS and have the right to it. */
-bool node_http_is_remote_plain(const struct http_call *call);
 /* Returns the trace id from the header `traceparent`, valid until the request is answered; empty: the header is missing
  * or malformed. */
 struct bytes node_http_trace(const struct http_call *call);

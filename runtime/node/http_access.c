@@ -5,6 +5,18 @@
 #include "base/pb.h"
 #include "node_int.h"
 
+err_t http_access_find_namespace(struct node *n, const char *name, struct storage_namespace *ret,
+                                 struct err *e)
+{
+    err_t rc = node_pd_client_find_namespace(n->pd_client, BYTES(name), ret);
+    if (rc == ERR_NOT_FOUND)
+        return err_set(e, rc,
+                       "there is no such namespace: flotilla namespace create assertions --mode "
+                       "assertion makes the usual one");
+    return rc == ERR_OK ? rc
+                        : err_set(e, rc, "the namespace is not known here yet: try again soon");
+}
+
 /* ---- HTTPS -------------------------------------------------------------------------------- */
 
 void http_access_log_in(struct node *n, struct http_caller *caller)
@@ -74,8 +86,9 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
         return rc;
     if (need == HTTP_NEEDS_OPERATE)
         return check_command(n, caller, "config.show", e); /* it needs this right */
-    if (!node_pd_client_namespace_by_name(n->pd_client, BYTES(namespace_name), &ns))
-        return ERR_OK;
+    rc = http_access_find_namespace(n, namespace_name, &ns, e);
+    if (rc != ERR_OK)
+        return rc;
     return check_method(n, caller,
                         need == HTTP_NEEDS_WRITE ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
                         ns.id, e);

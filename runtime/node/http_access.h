@@ -9,6 +9,12 @@
 #include "env/env.h"
 
 struct node;
+struct storage_namespace;
+
+/* Finds the namespace of a request for /assertions. ERR_NOT_FOUND; ERR_SERVER_IS_BUSY: it may exist, but the node does
+ * not know it yet. */
+MUST_USE err_t http_access_find_namespace(struct node *n, const char *name,
+                                          struct storage_namespace *ret, struct err *e);
 
 /* What a client needs for a request over HTTPS. */
 enum http_need {
@@ -30,8 +36,8 @@ void http_access_log_in(struct node *n, struct http_caller *caller);
 /* Returns true if the caller has shown neither a certificate nor a password. */
 bool http_access_is_anonymous(const struct http_caller *caller);
 /* Checks the rights of a caller whose password, if there is one, was right. `namespace_name` is used for
- * HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; for an unknown one every user gets ERR_OK. ERR_PERMISSION_DENIED: `e` says
- * what to do; ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+ * HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; an unknown one is an error, as above. ERR_PERMISSION_DENIED: `e` says what to
+ * do; ERR_SERVER_IS_BUSY: the node does not know the users yet. */
 MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
                                  enum http_need need, const char *namespace_name, struct err *e);
 

@@ -19,6 +19,8 @@
 
 #define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
 
+enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
+
 /* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
  * was closed, so this struct may outlive the server. */
 struct http_shared {
@@ -136,6 +138,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 void http_call_end(struct http_call *call)
 {
     http_call_set_reserved(call, 0);
+    call->http->body_bytes -= call->body.len;
     call_release(call);
 }
 
@@ -261,19 +264,39 @@ static enum http_need need_of(const struct http_call *call)
     return call->endpoint == HTTP_METRICS ? HTTP_NEEDS_USER : HTTP_NEEDS_OPERATE;
 }
 
+/* Returns true if the request needs rights. Over plain HTTP only assertions do, and only for other machines. */
+static bool needs_rights(const struct http_call *call)
+{
+    return call->is_encrypted || (call->endpoint == HTTP_ASSERTIONS && !call->is_local);
+}
+
+static unsigned status_of_refusal(const struct http_call *call, err_t rc)
+{
+    if (rc != ERR_PERMISSION_DENIED)
+        return rc == ERR_NOT_FOUND ? MHD_HTTP_NOT_FOUND : MHD_HTTP_SERVICE_UNAVAILABLE;
+    bool may_send_password = call->is_encrypted && http_access_is_anonymous(&call->caller);
+    return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
+}
+
 /* Returns true if the caller has the right to the request. Otherwise hands the call back with a refusal. */
 static bool check_rights(struct http_call *call)
 {
+    struct node *n = call->http->node;
     struct err e = { 0 };
-    err_t rc =
-        http_access_check(call->http->node, &call->caller, need_of(call), call->namespace_name, &e);
+    err_t rc = call->is_encrypted
+                   ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, &e)
+                   : node_access_check_http(n, &e);
     if (rc == ERR_OK)
         return true;
-    unsigned code = rc != ERR_PERMISSION_DENIED               ? MHD_HTTP_SERVICE_UNAVAILABLE
-                    : http_access_is_anonymous(&call->caller) ? MHD_HTTP_UNAUTHORIZED
-                                                              : MHD_HTTP_FORBIDDEN;
+    unsigned code = status_of_refusal(call, rc);
+    call->http->denied += code == MHD_HTTP_FORBIDDEN;
     hand_back(call, code, rc, e.msg);
     return false;
+}
+
+uint64_t node_http_denied(const struct node_http *h)
+{
+    return h != NULL ? h->denied : 0;
 }
 
 static unsigned status_of_failed_login(err_t rc)
@@ -307,7 +330,7 @@ static void check_on_loop(struct env_job *job)
 
 bool http_call_check(struct http_call *call)
 {
-    if (!call->is_encrypted || call->was_checked)
+    if (!needs_rights(call) || call->was_checked)
         return false;
     call->was_checked = true;
     return suspend(call, CHECKING, check_on_loop);
@@ -315,9 +338,19 @@ bool http_call_check(struct http_call *call)
 
 /* ---- Assertions --------------------------------------------------------------------------- */
 
-bool node_http_is_remote_plain(const struct http_call *call)
+void http_call_add_to_body(struct http_call *call, struct bytes part)
 {
-    return !call->is_local && !call->is_encrypted;
+    struct node_http *h = call->http;
+    if (!call->request.post || call->refusal.code != 0 || call->too_long)
+        return;
+    if (h->body_bytes + part.len > h->memory.max)
+        refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_SERVER_IS_BUSY,
+               "other requests use all the memory that HTTP may have: try again soon, or raise "
+               "memory_bytes");
+    else if (call->body.len + part.len > BODY_MAX || buf_append(&call->body, part) != ERR_OK)
+        call->too_long = true;
+    else
+        h->body_bytes += part.len;
 }
 
 struct bytes node_http_trace(const struct http_call *call)
@@ -333,7 +366,7 @@ static void ask_on_loop(struct env_job *job)
     struct http_shared *shared = call->shared;
     if (shared->closed)
         call_release(call);
-    else if (!call->is_encrypted || check_rights(call))
+    else if (!needs_rights(call) || check_rights(call))
         shared->ask(shared->user, call,
                     call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
                     call->namespace_name, &call->message);

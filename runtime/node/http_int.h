@@ -27,6 +27,7 @@ enum { CONNECTIONS_MAX = 160, KEPT = 128, ASKED_MAX = 96, CROWDED = 64, TIMEOUT_
 struct node_http {
     struct env *env;
     struct node *node; /* used only on the loop */
+    uint64_t denied;   /* for node_http_denied(); used only on the loop */
     struct MHD_Daemon *daemon;
     struct http_tunnel_set *tunnels; /* NULL: the node does not encrypt */
     bool requires_https;             /* plain HTTP is only for clients over loopback */
@@ -35,6 +36,7 @@ struct node_http {
     /* Used only by the HTTP thread. In the order in which they were opened, or in which their last requests ended. */
     struct list conns;
     unsigned conn_count;
+    uint64_t body_bytes; /* of all calls, at most memory.max; used only by the HTTP thread */
     struct http_shared *shared;
     struct web *web;
     struct node_http_pages pages; /* does not change */
@@ -135,10 +137,14 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 /* Call it when the request has ended. */
 void http_call_end(struct http_call *call);
 
+/* Keeps a part of the body if it will be used; may set call->refusal or call->too_long instead. Other bodies are
+ * skipped: libmicrohttpd accepts a response only after them. */
+void http_call_add_to_body(struct http_call *call, struct bytes part);
+
 /* These three pass the call to the loop, and return true if its connection is now suspended. Otherwise, and after it is
  * resumed, call->refusal may be set. */
 
-/* Checks the password and the rights of an HTTPS client, once for a call. */
+/* Checks the password and the rights of a client that needs any, once for a call. */
 bool http_call_check(struct http_call *call);
 /* Sends call->message to the node, which sets call->reply. */
 bool http_call_ask(struct http_call *call);

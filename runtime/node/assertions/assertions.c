@@ -221,25 +221,13 @@ static void http_ask(void *user, struct http_call *call, uint16_t method, const 
     struct storage_namespace ns;
     struct buf reply = { 0 };
     struct err e = { 0 };
-    err_t rc = node_http_is_remote_plain(call) ? node_access_check_http(a->node, &e) : ERR_OK;
-    if (rc != ERR_OK) {
-        node_put_status(&reply, 1, rc, BYTES(e.msg), 0);
-        node_http_answer(call, buf_bytes(&reply));
-        buf_free(&reply);
-        return;
-    }
-    rc = node_pd_client_find_namespace(a->node->pd_client, BYTES(name), &ns);
+    err_t rc = http_access_find_namespace(a->node, name, &ns, &e);
     if (rc == ERR_OK) {
         pb_append_u64(message, 2, ns.id);
         node_assertions_ask(a, method, message, node_http_trace(call), http_answer, call);
         return;
     }
-    node_put_status(&reply, 1, rc,
-                    rc == ERR_NOT_FOUND
-                        ? BYTES("there is no such namespace: flotilla namespace create assertions "
-                                "--mode assertion makes the usual one")
-                        : BYTES("the namespace is not known here yet: try again soon"),
-                    0);
+    node_put_status(&reply, 1, rc, BYTES(e.msg), 0);
     node_http_answer(call, buf_bytes(&reply));
     buf_free(&reply);
 }

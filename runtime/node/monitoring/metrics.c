@@ -76,7 +76,7 @@ static void add_connections(const struct node *n, const struct metrics_sink *s)
             "connections closed because the client did not read its responses", v.slow_closed);
     counter(s, "flotilla_protocol_errors_total", "malformed frames received", v.protocol_errors);
     counter(s, "flotilla_requests_denied_total", "requests of users without the right to them",
-            v.denied);
+            v.denied + node_http_denied(n->http));
     gauge(s, "flotilla_requests_in_flight", "requests not answered yet", (double)v.inflight);
     gauge(s, "flotilla_requests_in_flight_bytes", "size of the requests not answered yet",
           (double)v.inflight_bytes);
