@@ -82,8 +82,7 @@ static void set_goal_for_new_region(struct storm *s, const struct storm_leader *
         sim_world_stall_lane(l->machine->world, ENV_LANE_READ, storm_random(s, SECOND, 8 * SECOND));
 }
 
-/* Proposes a split of the region at the key. Returns false if that is refused. */
-static bool propose_split(struct storm *s, const struct storm_leader *l, struct bytes key)
+bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct bytes key)
 {
     uint64_t peers[RAFT_MAX_PEERS];
     for (size_t i = 0; i < l->info.peer_count; i++)
@@ -99,7 +98,7 @@ static bool propose_split(struct storm *s, const struct storm_leader *l, struct 
  * split, and sometimes lets the new region move to other stores. */
 static void split_at(struct storm *s, const struct storm_leader *l, struct bytes key)
 {
-    if (s->leader_count >= s->draw.regions_max || !propose_split(s, l, key))
+    if (s->leader_count >= s->draw.regions_max || !storm_change_split_at(s, l, key))
         return;
     storm_fault_after_change(s, &l->info, 2 * SECOND);
     if (s->draw.moves && storm_chance(s, 500000))
@@ -117,7 +116,7 @@ bool storm_change_split(struct storm *s, const struct storm_leader *l)
 {
     char key[4 + 8] = { 0, 0, 0, 1 }; /* namespace 1, then a text of three bytes */
     storm_key_text(s->first_key + (unsigned)storm_random(s, 1, s->key_count - 1), key + 4);
-    return propose_split(s, l, bytes_from(key, 4 + 3));
+    return storm_change_split_at(s, l, bytes_from(key, 4 + 3));
 }
 
 /* Undoes the last merge: splits the region at the key where its right neighbour began. The right half is then a new

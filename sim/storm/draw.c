@@ -54,7 +54,9 @@ static void draw_region(struct storm *s, struct region_config *ret)
     ret->apply_inline_bytes = (uint32_t)random_or_zero(s, 600000, 64, 64 << 10);
     ret->tick_ms = (uint32_t)storm_random_scaled(s, 20, 100);
     ret->election_ticks = (uint32_t)storm_random(s, 5, 15);
-    ret->heartbeat_ticks = (uint32_t)storm_random(s, 1, ret->election_ticks / 3);
+    /* rarely 1: a leader that sends heartbeats in every tick never hibernates */
+    ret->heartbeat_ticks =
+        (uint32_t)storm_random(s, ret->election_ticks < 6 ? 1 : 2, ret->election_ticks / 3);
     ret->cache_bytes = small ? random_or_zero(s, 500000, 1, 64 << 10) : 0;
     ret->behind_max = random_or_zero(s, 750000, 2, 100);
     ret->copy_bytes_per_s = random_or_zero(s, 500000, 4 << 10, 64 << 20);
@@ -180,6 +182,22 @@ static void draw_damage(struct storm *s)
     storm_trace(s, "draw", "snapshot files of s%u are damaged", (unsigned)d->fragile);
 }
 
+/* Makes members catch up with appends that do not fit into one write of their log: values are large, and no small limit
+ * cuts the appends. The scenes of the run are about such members. */
+static void draw_backlogs(struct storm *s)
+{
+    struct storm_draw *d = &s->draw;
+    struct region_limits *limits = &d->region.limits;
+    d->backlogs = true;
+    d->value_max = 4 << 10;
+    d->length_ns /= 2; /* large values take the simulator more time */
+    d->scene_every_ns = storm_random(s, 3 * SECOND, 9 * SECOND);
+    d->region.cache_bytes = 0;
+    limits->append_bytes = limits->appends_max = limits->window_max = 0;
+    limits->window_bytes = 0;
+    limits->window_ticks = 1000;
+}
+
 void storm_draw(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
@@ -205,6 +223,8 @@ void storm_draw(struct storm *s)
     draw_faults(s);
     draw_services(s);
     draw_scenes(s);
+    if (s->seed % 10 == 1) /* derived from the seed, like `singles` */
+        draw_backlogs(s);
     if (storm_chance(s, 60000))
         draw_slow_snapshots(s);
     if (s->seed % 5 == 2) /* derived from the seed, like `singles`, and never together with it */

@@ -127,6 +127,7 @@ static bool open_store(struct storm_machine *m)
     config.user = m;
     config.behind_max = m->behind_max;
     bool faulty = m->io_errors_until > storm_now(s) || m->shortage_until > storm_now(s);
+    m->start_was_hindered = faulty || s->draw.fragile != 0;
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);

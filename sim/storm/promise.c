@@ -11,8 +11,9 @@ struct promise {
     raft_index acked;             /* its log reaches this index */
     /* term of the latest leader that has sent it entries or a snapshot, and so may have replaced entries of its log */
     raft_term replaced_in;
-    raft_index offered;   /* index of the last snapshot that it was offered; 0: none */
-    raft_term offered_in; /* term of the leader that offered it */
+    raft_index offered;        /* index of the last snapshot that it was offered; 0: none */
+    raft_term offered_in;      /* term of the leader that offered it */
+    struct region_epoch epoch; /* the newest one that it has named */
 };
 
 void promises_init(struct promises *p)
@@ -100,6 +101,22 @@ static void add_entries(struct promises *p, const struct raft_msg *m)
     p->offer = true;
 }
 
+/* Records the epoch of the sender. Only messages that always come from the replica itself count. Others may have the
+ * epoch of a follower that has forwarded them, or that of the request if the store has no replica. */
+static void add_epoch(struct promises *p, const struct region_message *m)
+{
+    bool is_own = m->raft.type == RAFT_MSG_APP || m->raft.type == RAFT_MSG_HEARTBEAT ||
+                  m->raft.type == RAFT_MSG_VOTE ||
+                  (m->raft.type == RAFT_MSG_APP_RESP && !m->raft.reject);
+    if (!is_own)
+        return;
+    struct region_epoch *epoch = &promise_of(p, m->raft.from)->epoch;
+    if (m->conf_ver > epoch->conf_ver)
+        epoch->conf_ver = m->conf_ver;
+    if (m->version > epoch->version)
+        epoch->version = m->version;
+}
+
 /* Records what the sender promises with a message. */
 static err_t add_message(struct promises *p, const struct raft_msg *m, struct err *e)
 {
@@ -129,8 +146,10 @@ err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
     struct region_message m;
     p->offer = p->overtaken = false;
     err_t rc = region_batch_open(&p->reader, batch, e);
-    while (rc == ERR_OK && (rc = region_batch_next(&p->reader, &m, e)) == ERR_OK)
+    while (rc == ERR_OK && (rc = region_batch_next(&p->reader, &m, e)) == ERR_OK) {
+        add_epoch(p, &m);
         rc = add_message(p, &m.raft, e);
+    }
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
@@ -154,4 +173,18 @@ err_t promises_check(const struct promises *p, const struct region_info *replica
                        (unsigned long long)replica->last, (unsigned long long)one->acked,
                        (unsigned long long)one->acked_in);
     return ERR_OK;
+}
+
+err_t promises_check_epoch(const struct promises *p, const struct region_info *replica,
+                           struct err *e)
+{
+    const struct promise *one = map_get_u64(&p->by_peer, replica->peer_id);
+    if (one == NULL ||
+        (replica->conf_ver >= one->epoch.conf_ver && replica->version >= one->epoch.version))
+        return ERR_OK;
+    return err_set(e, ERR_DATA_LOSS,
+                   "region %llu, peer %llu: it has epoch %llu.%llu, but has named %llu.%llu",
+                   (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
+                   (unsigned long long)replica->conf_ver, (unsigned long long)replica->version,
+                   (unsigned long long)one->epoch.conf_ver, (unsigned long long)one->epoch.version);
 }

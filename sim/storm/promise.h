@@ -5,6 +5,8 @@
  *   request or grant of a vote              it never returns to an older term, and has one vote in this term
  *   successful response to an append        its log reaches the acknowledged index, until the leader of a later
  *                                           term has replaced entries
+ *   append, heartbeat, request of a vote,   it never serves with an older epoch than the message has: a start first
+ *   successful response to an append        repeats the splits, merges and changes of peers that a crash has undone
  *
  * A broken promise loses a write only together with other rare events. This check finds it at once, in the state of the
  * replica, most often after a crash. A message counts as soon as it is sent, even if it never arrives. */
@@ -34,3 +36,7 @@ MUST_USE err_t promises_add(struct promises *p, struct bytes batch, struct err *
  * messages have said. */
 MUST_USE err_t promises_check(const struct promises *p, const struct region_info *replica,
                               struct err *e);
+/* Returns ERR_DATA_LOSS if the replica has an older epoch than its messages have named. That is allowed only if its
+ * store could not restore a snapshot when it started. */
+MUST_USE err_t promises_check_epoch(const struct promises *p, const struct region_info *replica,
+                                    struct err *e);

@@ -130,15 +130,6 @@ static void restart_all(struct storm *s)
     storm_machines_update(s);
 }
 
-/* Crashes one store and starts it again, while no client sends requests. */
-static void restart_one(struct storm *s)
-{
-    struct storm_machine *m = &s->machines[storm_random(s, 0, s->draw.stores - 1)];
-    storm_machine_crash(m, storm_crash_kind(m));
-    storm_machines_update(s);
-    storm_check_settles(s, "after a restart of one store");
-}
-
 /* Sets the result's virtual time, hash and number of events. */
 static void collect_result(struct storm *s)
 {
@@ -187,9 +178,11 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
         storm_lose_end(s);
     }
     check_everything(s, "after the storm");
-    if (s->draw.fragile != 0)
+    storm_scene_play_some(s);
+    for (unsigned i = 0; i < 2 && s->draw.fragile != 0; i++) /* the scene often ends early */
         undo_last_snapshot(s);
-    restart_one(s);
+    storm_scene_restart_one(s);
+    storm_check_settles(s, "after a restart of one store");
     restart_all(s);
     check_everything(s, "after a restart of all stores");
     storm_history_check(s);

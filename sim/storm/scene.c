@@ -20,6 +20,13 @@ static void run_with_clients(struct storm *s, uint64_t ns)
     storm_clients_step(s);
 }
 
+/* Runs the simulation for about `ns`, while clients send requests. */
+static void play_for(struct storm *s, uint64_t ns)
+{
+    for (uint64_t end = storm_now(s) + ns; storm_now(s) < end;)
+        run_with_clients(s, 2 * MS);
+}
+
 /* Drops all messages to the store; with `from_it_too`, also those that it sends. */
 static void cut_off(struct storm *s, const struct storm_machine *m, bool from_it_too)
 {
@@ -71,39 +78,57 @@ static unsigned count_voters(const struct region_info *info)
     return n;
 }
 
-/* Waits until the leader of the region has deleted the entry after `last`. Returns false if that has not happened after
- * `max_ns`. `leader` NULL: it is not known. */
+static uint64_t election_ns(const struct storm *s)
+{
+    return s->draw.region.election_ticks * s->draw.region.tick_ms * MS;
+}
+
+/* Makes each job of a lane take at least `ns` and at most twice that, until storm_lanes_set() is called. */
+static void slow_lane(struct storm_machine *m, enum env_lane_kind kind, uint64_t ns)
+{
+    sim_world_set_lane_time(m->world, kind, ns, 2 * ns);
+}
+
+/* Sets how many log entries of a region all stores keep for members that are behind. Also makes them apply all entries
+ * in the APPLY lane, which a scene can make slow. */
+static void keep_entries(struct storm *s, uint64_t behind_max)
+{
+    struct region_config limits = s->draw.region;
+    limits.behind_max = behind_max;
+    limits.apply_inline_bytes = 1;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (storm_machine_is_up(&s->machines[i]))
+            storm_service_set_limits(&s->machines[i], limits);
+}
+
+/* Crashes the machine, unless it is down, and waits until it is up again. Gives up after 2 s. */
+static void restart(struct storm *s, struct storm_machine *m)
+{
+    if (m->world != NULL)
+        storm_fault_crash(m, storm_random_scaled(s, 5 * MS, SECOND));
+    for (uint64_t end = storm_now(s) + 2 * SECOND; m->world == NULL && storm_now(s) < end;)
+        run_with_clients(s, 2 * MS);
+}
+
+/* Waits until the leader of the region has deleted the entry after `last`. For that its engine flushes now and then.
+ * Returns false if the entry is still there after `max_ns`. `leader` NULL: it is not known. */
 static bool wait_until_behind(struct storm *s, struct storm_machine *leader, uint64_t region,
                               raft_index last, uint64_t max_ns)
 {
     struct region_info info;
-    for (uint64_t end = storm_now(s) + max_ns; storm_now(s) < end; run_with_clients(s, 2 * MS))
+    struct err e = { 0 };
+    for (uint64_t end = storm_now(s) + max_ns; storm_now(s) < end; play_for(s, 200 * MS))
         if (leader == NULL || !find_replica(leader, region, &info) || !info.leads)
             leader = leader_except(s, region, NULL);
         else if (info.first > last + 1)
             return true;
+        else if (storage_flush(leader->storage, &e) != ERR_OK)
+            return false; /* its disk has a fault */
     return false;
 }
 
-/* ---- A leader is replaced, and leads again --------------------------------------------------- */
-
-/* Waits until a leader that is cut off has some log entries that no other member has: writes of clients, and often a
- * split. Gives up after 2 s. */
-static void add_unsent_entries(struct storm *s, struct storm_machine *m, uint64_t region)
-{
-    struct region_info info;
-    uint64_t end = storm_now(s) + 2 * SECOND, entries_wanted = storm_random(s, 2, s->draw.clients);
-    bool splits = storm_chance(s, 700000);
-    raft_index last_before = find_replica(m, region, &info) ? info.last : 0;
-    while (find_replica(m, region, &info) && info.leads &&
-           info.last < last_before + entries_wanted && storm_now(s) < end)
-        run_with_clients(s, MS / 2);
-    if (splits && find_replica(m, region, &info) && info.leads)
-        storm_change_split(s, &(struct storm_leader){ m, info });
-}
-
-/* Transfers the leadership of the region back to the store. Gives up after 5 s. */
-static void lead_again(struct storm *s, struct storm_machine *m, uint64_t region)
+/* Transfers the leadership of the region to the store. Gives up after 5 s. */
+static void transfer_to(struct storm *s, struct storm_machine *m, uint64_t region)
 {
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end;) {
         struct storm_machine *leader = leader_except(s, region, m);
@@ -114,6 +139,24 @@ static void lead_again(struct storm *s, struct storm_machine *m, uint64_t region
         for (unsigned i = 0; i < 100 && leader_except(s, region, m) != NULL; i++)
             run_with_clients(s, 2 * MS);
     }
+}
+
+/* ---- A leader is replaced, and leads again --------------------------------------------------- */
+
+/* Waits until a leader that is cut off has some log entries that no other member has: writes of clients, and often a
+ * split. Waits for writes at most half an election timeout, so that the store still leads afterwards. */
+static void add_unsent_entries(struct storm *s, struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    uint64_t end = storm_now(s) + election_ns(s) / 2;
+    uint64_t entries_wanted = storm_random(s, 2, s->draw.clients);
+    bool splits = storm_chance(s, 700000);
+    raft_index last_before = find_replica(m, region, &info) ? info.last : 0;
+    while (find_replica(m, region, &info) && info.leads &&
+           info.last < last_before + entries_wanted && storm_now(s) < end)
+        run_with_clients(s, MS / 2);
+    if (splits && find_replica(m, region, &info) && info.leads)
+        storm_change_split(s, &(struct storm_leader){ m, info });
 }
 
 /* Fails the run if the store refuses changes of the region for 4 s, although it leads the region and has applied its
@@ -132,22 +175,59 @@ static void check_accepts_changes(struct storm *s, struct storm_machine *m, uint
                (unsigned long long)region, (unsigned)m->id);
 }
 
+/* Lets a member miss some entries. Then transfers the leadership to a store that has applied these entries as a
+ * follower, and so no longer has them in memory. Returns that store. */
+static struct storm_machine *leave_behind(struct storm *s, const struct region_info *info,
+                                          struct storm_machine *leader,
+                                          const struct storm_machine *member)
+{
+    struct storm_machine *next = member_except(s, info, leader, member);
+    cut_off(s, member, /* from_it_too */ true);
+    play_for(s, storm_random_scaled(s, 10 * MS, 200 * MS));
+    if (next == NULL)
+        return leader;
+    transfer_to(s, next, info->id);
+    return next;
+}
+
+/* Connects a leader that is cut off to a member that is behind. The leader begins to read the missing entries from its
+ * log, but is cut off again before it can send them. From now on the member can reach the other stores. */
+static void meet_briefly(struct storm *s, struct storm_machine *leader,
+                         const struct storm_machine *member)
+{
+    const struct storm_draw *d = &s->draw;
+    uint64_t ns = d->region.heartbeat_ticks * d->region.tick_ms * MS + 4 * d->wire.delay_max_ns;
+    if (leader->world != NULL)
+        slow_lane(leader, ENV_LANE_READ, ns);
+    connect(s, member);
+    play_for(s, ns);
+    cut_off(s, leader, /* from_it_too */ true);
+    if (leader->world != NULL)
+        storm_lanes_set(leader);
+}
+
 /* Plays a scene: a leader is cut off with log entries that only it has. Another member becomes the leader and replaces
- * these entries. Then the old leader leads again. Sometimes a third member has not got the new entries yet. */
+ * these entries. Then the old leader leads again. Sometimes a third member has not got the new entries yet, and
+ * sometimes it also lacks older ones. */
 static void replace_leader(struct storm *s, const struct storm_leader *l)
 {
     const struct region_info info = l->info; /* its range is valid only in this turn */
     struct storm_machine *old = l->machine, *next = NULL, *third = NULL;
-    bool crashes = storm_chance(s, 500000);
-    bool misses = storm_chance(s, 500000); /* the third member gets no entries for a while */
-    bool quiet = storm_chance(s, 500000);  /* clients begin no requests until `old` leads again */
+    bool lags = storm_chance(s, 500000); /* the third member is behind from the beginning */
+    bool crashes = !lags && storm_chance(s, 500000);
+    bool misses = lags || storm_chance(s, 500000); /* it gets no entries of the next leader */
+    bool quiet = storm_chance(s, 500000); /* clients begin no requests until `old` leads again */
     if (count_voters(&info) < 3 || !storm_accepts_changes(l) ||
         !storm_clients_focus_on(s, &l->info))
         return;
+    if (lags && (third = member_except(s, &info, old, NULL)) != NULL)
+        old = leave_behind(s, &info, old, third);
     storm_trace(s, "scene", "region %llu: s%u is cut off with new entries%s",
                 (unsigned long long)info.id, (unsigned)old->id, crashes ? ", and crashes" : "");
     cut_off(s, old, /* from_it_too */ true);
     add_unsent_entries(s, old, info.id);
+    if (third != NULL)
+        meet_briefly(s, old, third);
     if (crashes && storm_machine_is_up(old)) {
         old->up_at_ns = storm_now(s) + storm_random_scaled(s, MS, 500 * MS);
         storm_machine_crash(old, storm_crash_kind(old));
@@ -164,7 +244,7 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
     /* the old leader returns, and the new one replaces its entries */
     connect(s, old);
     run_with_clients(s, storm_random_scaled(s, 10 * MS, SECOND));
-    lead_again(s, old, info.id);
+    transfer_to(s, old, info.id);
     if (third != NULL)
         connect(s, third);
     if (quiet)
@@ -173,12 +253,6 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
 }
 
 /* ---- A member is late ------------------------------------------------------------------------ */
-
-/* Makes each job of a lane take at least `ns` and at most twice that, until storm_lanes_set() is called. */
-static void slow_lane(struct storm_machine *m, enum env_lane_kind kind, uint64_t ns)
-{
-    sim_world_set_lane_time(m->world, kind, ns, 2 * ns);
-}
 
 /* Plays a scene: a member gets the log entry of a split, and is cut off before it learns that the entry is committed.
  * When the leader has deleted the entries after it, the member is connected again: it slowly applies the split, and
@@ -199,19 +273,57 @@ static void delay_member(struct storm *s, const struct storm_leader *l)
         if (!find_replica(late, info.id, &late_info) || late_info.last > info.last)
             break;
     cut_off(s, late, /* from_it_too */ false);
-    wait_until_behind(s, leader, info.id, late_info.last, 5 * SECOND);
-    if (storm_machine_is_up(late)) {
-        slow_lane(late, ENV_LANE_LOG, storm_random_scaled(s, MS, 100 * MS));
-        slow_lane(late, ENV_LANE_APPLY, storm_random_scaled(s, 100 * MS, 2 * SECOND));
+    keep_entries(s, storm_random_scaled(s, 2, 20));
+    bool is_behind = wait_until_behind(s, leader, info.id, late_info.last, 4 * SECOND);
+    if (storm_machine_is_up(leader) && storm_chance(s, 700000)) { /* the connection breaks */
+        region_store_unreachable(leader->regions, late->id);
+        storm_machine_wake(leader);
     }
     connect(s, late);
-    for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end;)
-        run_with_clients(s, 2 * MS);
+    if (!is_behind || !storm_machine_is_up(late))
+        return;
+    uint64_t log_ns = storm_random_scaled(s, MS, 10 * MS + 8 * s->draw.wire.delay_max_ns);
+    uint64_t apply_ns = storm_random_scaled(s, 200 * MS, 2 * SECOND);
+    slow_lane(late, ENV_LANE_LOG, log_ns);
+    slow_lane(late, ENV_LANE_APPLY, apply_ns);
+    sim_world_stall_lane(late->world, ENV_LANE_BULK, storm_random(s, 0, 2 * apply_ns));
+    play_for(s, election_ns(s) + 2 * apply_ns);
     if (late->world != NULL)
         storm_lanes_set(late);
 }
 
-/* ---- A crash undoes a snapshot, and merges after it ------------------------------------------- */
+/* Plays a scene: a member misses many entries, which the leader keeps. It then gets them faster than it can write
+ * them, and crashes up to three times before it has caught up. */
+static void interrupt_catch_up(struct storm *s, const struct storm_leader *l)
+{
+    const uint64_t region = l->info.id;
+    struct storm_machine *late = member_except(s, &l->info, l->machine, NULL), *leader = l->machine;
+    struct region_info ahead, behind;
+    if (late == NULL || !storm_clients_focus_on(s, &l->info))
+        return;
+    storm_trace(s, "scene", "region %llu: s%u crashes while it catches up",
+                (unsigned long long)region, (unsigned)late->id);
+    keep_entries(s, /* all */ UINT32_MAX);
+    cut_off(s, late, /* from_it_too */ true);
+    play_for(s, storm_random(s, SECOND / 2, 3 * SECOND));
+    connect(s, late);
+    s->quiet = true;
+    for (unsigned i = 0; i < 3 && find_replica(leader, region, &ahead) &&
+                         find_replica(late, region, &behind) && behind.last < ahead.last;
+         i++) {
+        raft_index crash_at = storm_random(s, behind.last + 1, ahead.last);
+        uint64_t log_ns = storm_random_scaled(s, 5 * MS, 200 * MS);
+        slow_lane(late, ENV_LANE_LOG, log_ns);
+        for (uint64_t end = storm_now(s) + 3 * SECOND;
+             storm_now(s) < end && find_replica(late, region, &behind) && behind.last < crash_at;)
+            run_with_clients(s, 2 * MS);
+        play_for(s, storm_random(s, 0, 4 * log_ns));
+        restart(s, late);
+    }
+    s->quiet = false;
+}
+
+/* ---- Merges ---------------------------------------------------------------------------------- */
 
 /* Returns the id of the region with the most keys, of those with a replica on the store; 0: none has two keys. Changes
  * which keys clients use. */
@@ -264,20 +376,59 @@ static const struct storm_leader *left_neighbour_of(struct storm *s, uint64_t re
     return NULL;
 }
 
-/* Stalls the flushes of the store, if it has applied the fence of the region. That must not happen earlier: snapshots
- * need the same lane, and a merge begins only when all members are up to date. */
-static void stall_if_fenced(struct storm_machine *m, uint64_t region)
+/* Takes steps until a merge of the region into its left neighbour has begun. Returns false if it has not after 3 s. */
+static bool begin_merge(struct storm *s, uint64_t region)
 {
-    struct region_info info;
-    if (find_replica(m, region, &info) && info.fenced)
-        sim_world_stall_lane(m->world, ENV_LANE_BULK, CUT_NS);
+    for (uint64_t end = storm_now(s) + 3 * SECOND; storm_now(s) < end;
+         run_with_clients(s, 10 * MS)) {
+        const struct storm_leader *l = left_neighbour_of(s, region);
+        if (l == NULL)
+            continue;
+        s->merged.region = 0;
+        storm_change_merge(s, l);
+        storm_machine_wake(l->machine);
+        if (s->merged.region == l->info.id)
+            return true;
+    }
+    return false;
 }
 
-/* Merges a region into its left neighbour, and keeps `m` from flushing that. Returns the id of the neighbour; 0: the
+/* Plays a scene: of three neighbours, the right one begins to merge into the middle one. A member misses that, and
+ * begins to merge the middle one into the left one. So two regions in a row are fenced. */
+static void overlap_merges(struct storm *s, const struct storm_leader *l)
+{
+    struct storm_machine *leader = l->machine;
+    uint64_t left = widest_region_on(s, leader), right = left != 0 ? split_off(s, left) : 0;
+    uint64_t middle = right != 0 ? split_off(s, left) : 0;
+    struct region_info info;
+    if (middle == 0 || (leader = leader_except(s, middle, NULL)) == NULL ||
+        !find_replica(leader, middle, &info))
+        return;
+    struct storm_machine *unaware = member_except(s, &info, leader, NULL);
+    if (unaware == NULL)
+        return;
+    storm_trace(s, "scene", "region %llu: s%u misses that its right neighbour is fenced",
+                (unsigned long long)middle, (unsigned)unaware->id);
+    transfer_to(s, unaware, left);
+    if (!begin_merge(s, right))
+        return;
+    s->muted = (struct storm_muted){ right, unaware->id };
+    if (begin_merge(s, middle))
+        play_for(s, storm_random_scaled(s, MS, SECOND));
+    s->muted = (struct storm_muted){ 0 };
+}
+
+/* ---- A crash undoes a snapshot, and merges after it ------------------------------------------- */
+
+/* Merges a region into its left neighbour. From the time at which `m` has applied the fence, its engine flushes no
+ * more, and `unaware` (NULL: no store) gets no messages of the neighbour. That must not happen earlier: snapshots need
+ * the lane of flushes, and a merge begins only when all members are up to date. Returns the id of the neighbour; 0: the
  * merge was not done in 5 s. */
-static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_machine *m)
+static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_machine *m,
+                                const struct storm_machine *unaware)
 {
     uint64_t left = 0;
+    struct region_info info;
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end;) {
         const struct storm_leader *l = left_neighbour_of(s, region);
         if (l != NULL) {
@@ -287,15 +438,69 @@ static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_m
         }
         for (unsigned i = 0; i < 25; i++) {
             run_with_clients(s, 2 * MS);
-            stall_if_fenced(m, region);
+            if (!find_replica(m, region, &info) || !info.fenced)
+                continue;
+            sim_world_stall_lane(m->world, ENV_LANE_BULK, CUT_NS);
+            if (unaware != NULL)
+                s->muted = (struct storm_muted){ left, unaware->id };
         }
         struct storm_machine *leader = leader_except(s, left, NULL);
-        struct region_info info;
         if (leader != NULL && !find_replica(leader, region, &info) &&
             leader_except(s, region, NULL) == NULL)
             return left;
     }
     return 0;
+}
+
+/* Returns true if the store is installing a snapshot that has the key. */
+static bool is_installing(struct storm_machine *m, struct bytes key)
+{
+    struct region_info info;
+    return storm_machine_is_up(m) && region_info_at(m->regions, key, &info) == ERR_UNAVAILABLE;
+}
+
+/* Merges the region into its left neighbour, which is then split again at the same key, and restarts `m`. Another
+ * member misses the merge, so it can still lead the region. If `m` has lost the rows of the region, it gets snapshots
+ * from both sides of the merge. That of the neighbour is late; it often arrives while the other one is installed. */
+static void merge_without_a_member(struct storm *s, uint64_t region, struct storm_machine *m)
+{
+    const struct storm_leader *l = left_neighbour_of(s, region);
+    if (l == NULL)
+        return;
+    struct storm_leader left = *l;
+    struct storm_machine *other = member_except(s, &left.info, m, left.machine), *leader;
+    if (left.machine == m && other != NULL) {
+        transfer_to(s, other, left.info.id);
+        left.machine = other;
+        other = member_except(s, &left.info, m, left.machine);
+    }
+    if (other == NULL || merge_into_left(s, region, m, other) == 0)
+        return;
+    struct bytes key = bytes_from(s->merged.key, s->merged.key_len); /* where the region began */
+    if (!find_replica(left.machine, left.info.id, &left.info) ||
+        !storm_change_split_at(s, &left, key))
+        return;
+    storm_machine_wake(left.machine);
+    play_for(s, storm_random(s, 4, 12) * s->draw.wire.delay_max_ns);
+    restart(s, m);
+    if (!storm_machine_is_up(m) || !storm_machine_is_up(left.machine))
+        return;
+    uint64_t late_ns = storm_random(s, 2 * election_ns(s), 4 * election_ns(s) + 2 * SECOND);
+    uint64_t end = storm_now(s) + late_ns;
+    sim_world_stall_lane(left.machine->world, ENV_LANE_BULK, late_ns);
+    slow_lane(m, ENV_LANE_BULK, storm_random_scaled(s, 2 * MS, 50 * MS));
+    s->quiet = true;
+    while (storm_now(s) < end && !is_installing(m, key))
+        run_with_clients(s, 2 * MS);
+    if (is_installing(m, key))
+        sim_world_stall_lane(m->world, ENV_LANE_LOG, storm_random(s, late_ns / 2, 2 * late_ns));
+    /* the region is fenced, so only new leaders add entries to its log */
+    for (end += 2 * late_ns; storm_now(s) < end; play_for(s, 100 * MS))
+        if ((leader = leader_except(s, region, NULL)) != NULL) {
+            (void)!region_transfer(leader->regions, region, leader == m ? other->id : m->id, NULL);
+            storm_machine_wake(leader);
+        }
+    s->quiet = false;
 }
 
 /* The member is down until it needs a snapshot of a new region. After that snapshot its engine flushes no more. The
@@ -323,13 +528,85 @@ void storm_scene_undo_snapshot(struct storm *s)
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end; run_with_clients(s, 2 * MS))
         if (find_replica(m, region, &info) && info.first > last + 1)
             break;
-    for (uint64_t n = storm_chance(s, 700000) ? 2 : 1; n > 0 && region != 0; n--)
-        region = merge_into_left(s, region, m);
+    if (storm_chance(s, 500000))
+        merge_without_a_member(s, region, m);
+    else
+        for (uint64_t n = storm_chance(s, 900000) ? 2 : 1; n > 0 && region != 0; n--)
+            region = merge_into_left(s, region, m, /* unaware */ NULL);
     run_with_clients(s, storm_random_scaled(s, MS, 500 * MS));
-    if (m->world != NULL)
-        storm_fault_crash(m, storm_random_scaled(s, 5 * MS, SECOND));
-    for (uint64_t end = storm_now(s) + 2 * SECOND; m->world == NULL && storm_now(s) < end;)
-        run_with_clients(s, 2 * MS);
+    restart(s, m);
+    s->muted = (struct storm_muted){ 0 };
+}
+
+/* ---- A member restarts while its region hibernates -------------------------------------------- */
+
+/* Returns the store of a learner of the region; NULL: it has none. */
+static struct storm_machine *learner_of(struct storm *s, const struct region_info *info)
+{
+    for (size_t i = 0; i < info->peer_count; i++)
+        if (info->peers[i].learner)
+            return &s->machines[info->peers[i].store - 1];
+    return NULL;
+}
+
+static bool hibernates(struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    return find_replica(m, region, &info) && info.leads && info.asleep;
+}
+
+/* Fails the run if a member that has just started knows no leader for long, while that leader hibernates. After five
+ * election timeouts a member without a leader must ask the others, which wakes them. */
+static void check_finds_leader(struct storm *s, struct storm_machine *m,
+                               struct storm_machine *leader, uint64_t region)
+{
+    struct region_info info;
+    for (uint64_t end = storm_now(s) + 6 * election_ns(s) + 3 * SECOND; storm_now(s) < end;
+         storm_run_for(s, 10 * MS))
+        if (!hibernates(leader, region) || !find_replica(m, region, &info) || info.leader_peer != 0)
+            return;
+    storm_fail(s, "region %llu hibernates, and store %u does not find its leader",
+               (unsigned long long)region, (unsigned)m->id);
+}
+
+void storm_scene_restart_one(struct storm *s)
+{
+    storm_leaders_find(s);
+    struct storm_leader l = s->leaders[storm_random(s, 0, s->leader_count - 1)];
+    struct storm_machine *m = &s->machines[storm_random(s, 0, s->draw.stores - 1)];
+    if (learner_of(s, &l.info) == NULL && m != l.machine) {
+        /* the first step of a move to `m` adds a learner there; that of a move away makes its voter a learner */
+        storm_change_move(s, &l, storm_stores_of(&l.info) ^ 1u << m->id);
+        storm_machine_wake(l.machine);
+    } else if (m != l.machine) {
+        m = learner_of(s, &l.info);
+    }
+    storm_run_for(s, SECOND);
+    for (uint64_t end = storm_now(s) + 6 * SECOND;
+         storm_now(s) < end && !hibernates(l.machine, l.info.id);)
+        storm_run_for(s, 100 * MS);
+    storm_machine_crash(m, storm_crash_kind(m));
+    storm_machines_update(s);
+    check_finds_leader(s, m, l.machine, l.info.id);
+}
+
+/* ---- Choosing scenes ------------------------------------------------------------------------- */
+
+void storm_scene_play_some(struct storm *s)
+{
+    static void (*const scenes[])(struct storm *, const struct storm_leader *) = {
+        replace_leader, delay_member,   interrupt_catch_up,
+        overlap_merges, replace_leader, /* again, because it has many variants */
+    };
+    for (size_t i = 0; i < sizeof scenes / sizeof *scenes; i++) {
+        if (storm_chance(s, 500000))
+            continue;
+        s->calm = false;
+        storm_leaders_find(s);
+        scenes[i](s, &s->leaders[storm_random(s, 0, s->leader_count - 1)]);
+        storm_fault_end_all(s);
+        storm_check_settles(s, "after a scene");
+    }
 }
 
 void storm_scene(struct storm *s)
@@ -342,7 +619,9 @@ void storm_scene(struct storm *s)
         return;
     }
     const struct storm_leader *l = &s->leaders[storm_random(s, 0, s->leader_count - 1)];
-    if (storm_chance(s, s->draw.late_ppm))
+    if (s->draw.backlogs)
+        interrupt_catch_up(s, l);
+    else if (storm_chance(s, s->draw.late_ppm))
         delay_member(s, l);
     else
         replace_leader(s, l);

@@ -29,6 +29,14 @@ static void transfer_all(struct storm_machine *m)
     region_store_transfer_leaders(m->regions);
 }
 
+void storm_service_set_limits(struct storm_machine *m, struct region_config limits)
+{
+    /* 0 stands for the default only when a store is opened */
+    if (limits.copy_bytes_per_s == 0)
+        limits.copy_bytes_per_s = 64 << 20;
+    region_store_change_limits(m->regions, &limits);
+}
+
 /* Gives a store other limits until it restarts. `uncommitted_bytes_max` and `copy_bytes_per_s` stay, because lower ones
  * could be too low for the values of this run. */
 static void change_limits(struct storm_machine *m)
@@ -39,15 +47,12 @@ static void change_limits(struct storm_machine *m)
     c.reads_max = (uint32_t)storm_random_scaled(s, 2, 1000);
     c.apply_inline_bytes = (uint32_t)storm_random_scaled(s, 64, 64 << 10);
     c.behind_max = storm_random_scaled(s, 2, 1000);
-    /* 0 stands for the default only when a store is opened */
-    if (c.copy_bytes_per_s == 0)
-        c.copy_bytes_per_s = 64 << 20;
     storm_trace(s, "service",
                 "s%u has other limits: %u commands, %u reads, %u bytes inline, %llu entries behind",
                 (unsigned)m->id, c.uncommitted_max, c.reads_max, c.apply_inline_bytes,
                 (unsigned long long)c.behind_max);
     s->result->counts.changes_of_limits++;
-    region_store_change_limits(m->regions, &c);
+    storm_service_set_limits(m, c);
 }
 
 void storm_service_step(struct storm *s, uint64_t step_ns)

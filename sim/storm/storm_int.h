@@ -59,6 +59,8 @@ struct storm_draw {
     bool moves;   /* false: all regions stay on all stores, so they can merge at any time */
     bool loses;   /* a store is lost after the storm (lose.c) */
     bool singles; /* regions often have a single replica */
+    /* members fall behind by more than a log segment, and get the entries in large appends */
+    bool backlogs;
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
     uint64_t fragile;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
@@ -121,6 +123,8 @@ struct storm_machine {
     uint64_t io_errors_until; /* until when its disk has errors; 0: it has had none lately */
     /* the store has stopped because of the shortage or an error of the disk, and will be restarted */
     bool stopped;
+    /* at its last start the disk had a fault, or snapshot files may have had one */
+    bool start_was_hindered;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
 };
@@ -219,6 +223,10 @@ struct storm {
     struct promises promises;
     /* [from][to]: until when messages from one store to the other are lost */
     uint64_t cut_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
+    /* the messages of this region to this store are lost, those of other regions arrive; 0: none */
+    struct storm_muted {
+        uint64_t region, store;
+    } muted;
     /* [from][to]: arrival time of the message that was sent last */
     uint64_t arrival[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
 
@@ -395,7 +403,9 @@ void storm_leaders_find(struct storm *s);
 unsigned storm_stores_of(const struct region_info *info);
 /* Changes a region, or plays a scene. */
 void storm_change_step(struct storm *s);
-/* Proposes a split of the region at one of the keys that clients use. Returns false if that is refused. */
+/* Proposes a split of the region at the key. Returns false if that is refused. */
+bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct bytes key);
+/* The same, at one of the keys that clients use. */
 bool storm_change_split(struct storm *s, const struct storm_leader *l);
 /* Takes the next step to merge the region with its right neighbour. Call storm_leaders_find() first. */
 void storm_change_merge(struct storm *s, const struct storm_leader *l);
@@ -409,6 +419,12 @@ void storm_change_delete_removed(struct storm *s);
 /* ---- scene.c ---- */
 
 void storm_scene(struct storm *s); /* plays a scene, which takes some seconds */
+/* Plays some scenes, each from and to settled regions, in the calm phase. So no other fault disturbs a scene, or hides
+ * what has gone wrong in it. */
+void storm_scene_play_some(struct storm *s);
+/* Crashes one store and starts it again, while no client sends requests. Often the store has a learner of a region
+ * that hibernates. The regions must be settled. */
+void storm_scene_restart_one(struct storm *s);
 /* Plays the scene in which a crash undoes a snapshot on the fragile store. The run must have such a store. */
 void storm_scene_undo_snapshot(struct storm *s);
 
@@ -438,6 +454,8 @@ void storm_damage_snapshots(struct storm_machine *m);
 /* Now and then pauses the writes of a random store, transfers its leaderships or changes its limits. `step_ns`: time
  * since the last call; the longer, the more likely each of these is. */
 void storm_service_step(struct storm *s, uint64_t step_ns);
+/* Changes the limits of a store until it restarts, as region_store_change_limits() does. */
+void storm_service_set_limits(struct storm_machine *m, struct region_config limits);
 /* Stops the timer that ends a pause. Call it before the machine stops. */
 void storm_service_stop(struct storm_machine *m);
 

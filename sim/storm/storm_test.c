@@ -55,11 +55,11 @@ TEST(storm_damages_and_delays_snapshot_files)
 
 /* ---- Promises -------------------------------------------------------------------------------- */
 
-/* Records that peer `m.from` has sent a message, or peer 11 if `m.from` is RAFT_NONE. Returns the result of
- * promises_add(). */
+/* Records that peer `m.from` has sent a message, or peer 11 if `m.from` is RAFT_NONE. Its epoch is 2.4. Returns the
+ * result of promises_add(). */
 static err_t send_message(struct promises *p, struct raft_msg m)
 {
-    struct region_message message = { .region_id = 7, .raft = m };
+    struct region_message message = { .region_id = 7, .conf_ver = 2, .version = 4, .raft = m };
     struct buf batch = { 0 };
     struct err e = { 0 };
     if (m.from == RAFT_NONE)
@@ -118,6 +118,26 @@ TEST(promise_of_a_log)
     CHECK_EQ(send_message(&p, append), ERR_OK);
     CHECK_EQ(check_state(&p, /* term */ 5, /* last */ 39), ERR_DATA_LOSS);
     CHECK_EQ(check_state(&p, /* term */ 6, /* last */ 39), ERR_OK);
+    promises_free(&p);
+}
+
+TEST(promise_of_an_epoch)
+{
+    struct promises p;
+    struct region_info info = { .id = 7, .peer_id = 11, .conf_ver = 2, .version = 3 };
+    promises_init(&p);
+    /* a rejection may repeat the epoch of the request */
+    struct raft_msg ack = { .type = RAFT_MSG_APP_RESP, .to = 12, .term = 5, .reject = true };
+    CHECK_EQ(send_message(&p, ack), ERR_OK);
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_OK);
+
+    ack.reject = false;
+    CHECK_EQ(send_message(&p, ack), ERR_OK);
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_DATA_LOSS);
+    info.version = 4;
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_OK);
+    info.conf_ver = 1;
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_DATA_LOSS);
     promises_free(&p);
 }
 

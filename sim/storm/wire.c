@@ -92,6 +92,25 @@ static void delay_snapshot(struct storm_machine *m, uint64_t other)
         storm_wire_cut(s, other, m->id, storm_random(s, SECOND, 6 * SECOND));
 }
 
+/* Removes the messages of one region from a valid batch. */
+static void drop_messages(struct buf *body, uint64_t region)
+{
+    struct region_batch_reader reader = { 0 };
+    struct region_message m;
+    struct buf rest = { 0 };
+    err_t rc = region_batch_open(&reader, buf_bytes(body), NULL);
+    if (rc == ERR_OK)
+        rc = region_batch_begin(&rest, reader.from_store, reader.to_store, reader.hlc);
+    while (rc == ERR_OK && (rc = region_batch_next(&reader, &m, NULL)) == ERR_OK)
+        if (m.region_id != region)
+            rc = region_batch_add(&rest, &m);
+    if (rc != ERR_NOT_FOUND || region_batch_end(&rest, &reader.status) != ERR_OK)
+        abort();
+    region_batch_reader_free(&reader);
+    buf_free(body);
+    *body = rest;
+}
+
 void storm_wire_send(void *machine, uint64_t store, struct buf *body)
 {
     struct storm_machine *m = machine;
@@ -108,18 +127,23 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
     bool lost = m->dead || storm_now(s) < s->cut_until[m->id][store] ||
                 (machine_of(s, store)->world == NULL && !draw_held(s)) ||
                 (!s->calm && storm_chance(s, s->draw.wire.loss_ppm));
-    if (lost)
+    if (lost) {
         buf_free(body);
-    else
-        send(s, m->id, store, body);
+        return;
+    }
+    if (store == s->muted.store)
+        drop_messages(body, s->muted.region);
+    send(s, m->id, store, body);
 }
 
 /* Called for each replica of a store: fails the run if the replica has broken a promise. */
 static void check_replica(void *user, const struct region_info *info)
 {
     const struct storm_machine *m = user;
+    const struct promises *p = &m->storm->promises;
     struct err e = { 0 };
-    if (promises_check(&m->storm->promises, info, &e) != ERR_OK)
+    if (promises_check(p, info, &e) != ERR_OK ||
+        (!m->start_was_hindered && promises_check_epoch(p, info, &e) != ERR_OK))
         storm_fail(m->storm, "store %u: %s", (unsigned)m->id, e.msg);
 }
 
