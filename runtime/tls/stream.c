@@ -25,6 +25,7 @@ enum {
     RECOGNIZE_BYTES = 3,       /* this many first bytes distinguish TLS from a frame of Flotilla */
     HANDSHAKE_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
     PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
+    WRITE_OVERHEAD = 512,      /* about the memory of a waiting write, without its bytes */
     /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
     HELD_MAX = 4 * HANDSHAKE_ROOM,
     /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. A
@@ -57,7 +58,7 @@ struct tls_stream {
     uint64_t began;        /* env_now() when it was added there */
     struct list waiting;   /* writes during UNKNOWN and HANDSHAKE */
     size_t waiting_bytes;  /* of these writes */
-    /* Bytes of TLS messages (handshake, alerts, key updates) that are not sent yet. They are limited, because a peer
+    /* Memory of TLS messages (handshake, alerts, key updates) that are not sent yet. It is limited, because a peer
      * can request any number of key updates, and read none. */
     size_t protocol_bytes;
     /* calls advance() in the next turn, because callbacks must not run inside a function that the user calls */
@@ -102,7 +103,7 @@ static void written(struct env_write *under, err_t rc)
     struct tls_stream *s = w->stream;
     bool was_alert = s != NULL && s->alert == w;
     if (s != NULL)
-        s->protocol_bytes -= w->bytes.len;
+        s->protocol_bytes -= w->bytes.len + WRITE_OVERHEAD;
     buf_free(&w->bytes);
     free(w);
     if (user != NULL)
@@ -148,7 +149,7 @@ static struct tls_write *send_tls_messages(struct tls_stream *s)
     struct tls_write *w = write_new(NULL);
     w->stream = s;
     w->bytes = buf_take(&s->out);
-    s->protocol_bytes += w->bytes.len;
+    s->protocol_bytes += w->bytes.len + WRITE_OVERHEAD;
     if (s->under_ended || s->closing) {
         written(&w->under, ERR_CLOSED);
         return NULL;

@@ -122,6 +122,22 @@ TEST(key_updates_for_a_client_that_does_not_read_are_limited)
     pair_free(p);
 }
 
+/* A response of 27 bytes that is written alone takes many times as much memory. */
+TEST(key_updates_that_come_one_by_one_are_limited_by_their_memory)
+{
+    struct pair *p = pair_new();
+    struct raw_client c;
+    raw_open(&c, p);
+    for (int i = 0; i < 1000 && env_stream_backlog(p->server.stream) == 0; i++)
+        raw_ask_for_key_updates(&c, p, 50);
+    for (int i = 0; i < 400; i++)
+        raw_ask_for_key_updates(&c, p, 1);
+    size_t unsent = env_stream_backlog(p->server.stream);
+    CHECK(unsent > 0 && unsent < 6000);
+    raw_close(&c, p);
+    pair_free(p);
+}
+
 /* One side of a connection whose handshake never ends. */
 struct stalled {
     struct env_connect connect;
