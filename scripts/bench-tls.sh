@@ -89,7 +89,7 @@ part_cluster() {
     done
 }
 
-# Prints how many elections the three nodes have won together.
+# Prints how many elections the three nodes have won in total.
 elections() {
     local i
     for i in 1 2 3; do

@@ -215,8 +215,8 @@ void net_server_update_stranger(struct net_conn *c);
 void net_server_remove_stranger(struct net_conn *c);
 /* Closes the lingering connection that has received nothing for the longest time. */
 void net_server_evict_lingering(struct net_server *s);
-/* Makes sure that, at the latest in the next turn, output is written, `ready` connections continue, and the end of a
- * drain is noticed. */
+/* Schedules the server's work for the next turn at the latest: it writes pending output, resumes the connections in
+ * s->ready, and checks whether a drain has ended. */
 void net_server_schedule(struct net_server *s);
 /* True if `bytes` more bytes of responses fit into the memory limit. Always true for a small response, or if there is
  * no other response. */

@@ -354,7 +354,7 @@ TEST(net_server_counts_the_buffers_of_short_unread_responses)
 static void greet_as_stranger(struct peer *p)
 {
     peer_greet(p, f);
-    /* the simulated stream does not encrypt */
+    /* only peers that encrypt become strangers, and simulated streams do not */
     struct net_conn *c = container_of(f->server->conns.prev, struct net_conn, link);
     c->peer.is_stranger = true;
     net_server_update_stranger(c);

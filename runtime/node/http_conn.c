@@ -55,9 +55,9 @@ void http_conns_accept_late(int listener)
     (void)setsockopt(listener, IPPROTO_TCP, TCP_DEFER_ACCEPT, &seconds, sizeof seconds);
 }
 
-/* Returns true if the client begins a TLS handshake, or has sent nothing yet. The latter is rare
- * (http_conns_accept_late()), and a tunnel passes plain HTTP on too. */
-static bool needs_tunnel(int fd)
+/* Returns true if the client begins a TLS handshake, or has sent nothing yet, which is rare
+ * (http_conns_accept_late()). A wrong guess is harmless: the TLS proxy (http_tunnel.h) forwards plain HTTP too. */
+static bool may_be_tls(int fd)
 {
     enum { TLS_HANDSHAKE = 0x16 }; /* the type of the first record */
     uint8_t first;
@@ -102,7 +102,7 @@ static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
     conn->fd = MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     conn->is_local = is_from_this_machine(
         h, conn->fd, MHD_get_connection_info(c, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr);
-    if (h->tunnels != NULL && needs_tunnel(conn->fd) &&
+    if (h->tunnels != NULL && may_be_tls(conn->fd) &&
         (conn->tunnel = http_tunnel_open(h->tunnels, conn->fd)) == NULL)
         shutdown(conn->fd, SHUT_RDWR);
     list_push_back(&h->conns, &conn->link);

@@ -63,8 +63,9 @@ static err_t to_backup_row(enum engine_family family, struct bytes key, struct b
     return ERR_OK;
 }
 
-/* Finds out whether versioned keys have values. Pass the keys in ascending order: the iterator only moves forward. */
-struct values {
+/* A cursor over the family `cas`, with which has_row() checks whether a versioned key has a value. It only moves
+ * forward, so look keys up in ascending order. */
+struct cas_cursor {
     const struct storage_backup *backup;
     struct bytes end;         /* of the range; NULL: unbounded */
     struct engine_iter *iter; /* over family `cas`; NULL: not open yet */
@@ -72,7 +73,7 @@ struct values {
 };
 
 /* Closes the iterator. Returns the error that has ended the iteration, if there was one. */
-static err_t values_close(struct values *v, struct err *e)
+static err_t cursor_close(struct cas_cursor *v, struct err *e)
 {
     const struct engine_ops *ops = v->backup->store->ops;
     err_t rc = v->iter != NULL ? ops->iter_error(v->iter, e) : ERR_OK;
@@ -81,34 +82,34 @@ static err_t values_close(struct values *v, struct err *e)
     return rc;
 }
 
-static void values_next(struct values *v)
+static void cursor_next(struct cas_cursor *v)
 {
     struct bytes value;
     if (!v->backup->store->ops->iter_next(v->iter, &v->key, &value))
-        v->key = (struct bytes){ 0 }; /* values_close() checks whether this was an error */
+        v->key = (struct bytes){ 0 }; /* cursor_close() checks whether this was an error */
 }
 
 /* Returns true if the iterator is at a row before `key`. */
-static bool is_before(const struct values *v, struct bytes key)
+static bool is_before(const struct cas_cursor *v, struct bytes key)
 {
     return v->key.data != NULL && bytes_compare(v->key, key) < 0;
 }
 
 /* Sets `*ret` to true if the key has a value. */
-static err_t values_find(struct values *v, struct bytes key, bool *ret, struct err *e)
+static err_t has_row(struct cas_cursor *v, struct bytes key, bool *ret, struct err *e)
 {
     enum { STEPS = 16 }; /* after so many rows another search is cheaper */
     const struct storage_backup *b = v->backup;
     for (unsigned i = 0; v->iter != NULL && i < STEPS && is_before(v, key); i++)
-        values_next(v);
+        cursor_next(v);
     if (v->iter == NULL || is_before(v, key)) {
-        err_t rc = values_close(v, e);
+        err_t rc = cursor_close(v, e);
         if (rc == ERR_OK)
             rc = b->store->ops->scan_at(b->store->engine, b->rows, ENGINE_CAS, key, v->end,
                                         &v->iter, e);
         if (rc != ERR_OK)
             return rc;
-        values_next(v);
+        cursor_next(v);
     }
     *ret = v->key.data != NULL && bytes_equal(v->key, key);
     return ERR_OK;
@@ -135,7 +136,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     struct bytes start = bounds->start, key, value;
     struct buf resume_key = { 0 };
     /* parts[1] is that of family `cas` (range.h) */
-    struct values values = { .backup = backup, .end = range->parts[1].end };
+    struct cas_cursor cursor = { .backup = backup, .end = range->parts[1].end };
     err_t rc = ERR_OK;
     *full = false;
     if (after->len > 0) { /* the smallest key after the one in `after` */
@@ -158,7 +159,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
         bool has_value = false;
         /* The tombstone of a key stays when the key is created again (layout.h). The backup then has only the value. */
         if (bounds->family == ENGINE_META)
-            rc = values_find(&values, bytes_from(key.data + 1, key.len - 1), &has_value, e);
+            rc = has_row(&cursor, bytes_from(key.data + 1, key.len - 1), &has_value, e);
         if (rc != ERR_OK || has_value)
             continue;
         rc = to_backup_row(bounds->family, key, value, &row);
@@ -176,9 +177,9 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     if (rc == ERR_OK && !*full)
         rc = ops->iter_error(iter, e); /* a corrupt block ends the iteration too */
     ops->iter_close(iter);
-    err_t values_rc = values_close(&values, rc == ERR_OK ? e : NULL);
+    err_t cursor_rc = cursor_close(&cursor, rc == ERR_OK ? e : NULL);
     buf_free(&resume_key);
-    return rc == ERR_OK ? values_rc : rc;
+    return rc == ERR_OK ? cursor_rc : rc;
 }
 
 err_t storage_backup_read(const struct storage_backup *backup, const struct storage_range *range,

@@ -133,7 +133,7 @@ bool tls_directory_can_sign(struct env *env, const struct tls_directory *d)
     return exists(env, d->authority_key);
 }
 
-bool tls_directory_is_due(struct env *env, const struct tls_directory *d)
+bool tls_directory_needs_certificate(struct env *env, const struct tls_directory *d)
 {
     X509 *own = read_certificate(env, d->node), *authority = read_certificate(env, d->authority);
     bool good = own != NULL && authority != NULL && has_time_left(own, wall_seconds(env)) &&
@@ -168,7 +168,7 @@ err_t tls_directory_renew(struct env *env, const struct tls_directory *d, const 
     snprintf(name, sizeof name, "%s", address);
     tls_host_of(address, host);
     if (!tls_directory_can_sign(env, d) ||
-        (!tls_directory_is_due(env, d) && has_names(env, d, &subject)))
+        (!tls_directory_needs_certificate(env, d) && has_names(env, d, &subject)))
         return ERR_OK;
     err_t rc = tls_directory_authority(env, d, &authority, e);
     if (rc == ERR_OK)

@@ -43,7 +43,7 @@ MUST_USE err_t tls_directory_authority(struct env *env, const struct tls_directo
 bool tls_directory_can_sign(struct env *env, const struct tls_directory *d);
 /* Returns true if this node needs a new certificate: it has none, two thirds of the old one's life are over, or the
  * authority that has signed the old one was replaced. */
-bool tls_directory_is_due(struct env *env, const struct tls_directory *d);
+bool tls_directory_needs_certificate(struct env *env, const struct tls_directory *d);
 /* Makes a new certificate for this node if one is due, or if the old one lacks one of its names: `address` as the
  * common name, by which it can be revoked; the host of `address`; and `uri` (tls_node_uri), unless that is "". Does
  * nothing on a node without the authority's key. */

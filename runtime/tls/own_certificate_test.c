@@ -65,9 +65,9 @@ TEST(a_certificate_is_renewed_after_two_thirds_of_its_life)
     (void)sim_world_run_for(f.world, 19 * DAY_NS);
     CHECK(!renew_replaces(&f));
     (void)sim_world_run_for(f.world, 2 * DAY_NS);
-    CHECK(tls_directory_is_due(f.env, &f.d));
+    CHECK(tls_directory_needs_certificate(f.env, &f.d));
     CHECK(renew_replaces(&f));
-    CHECK(!tls_directory_is_due(f.env, &f.d));
+    CHECK(!tls_directory_needs_certificate(f.env, &f.d));
     sim_world_close(f.world);
 }
 
@@ -146,7 +146,7 @@ TEST(a_gateway_signs_nothing)
                                 BYTES("a certificate"), &e),
              e);
     CHECK(!renew_replaces(&f));
-    CHECK(tls_directory_is_due(f.env, &f.d));
+    CHECK(tls_directory_needs_certificate(f.env, &f.d));
     CHECK_EQ(tls_directory_authority(f.env, &f.d, &none, &e), ERR_NOT_FOUND);
     tls_pair_free(&authority);
     sim_world_close(f.world);

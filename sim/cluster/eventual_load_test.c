@@ -170,7 +170,8 @@ static void check_and_free_load(struct load *l)
     sim_cluster_restart_soon(l->c);
     while (l->ended < l->sent)
         sim_cluster_run(l->c, 10 * MS);
-    sim_cluster_run(l->c, 20 * SECOND); /* pending writes are passed on */
+    /* time for the nodes to send the writes that they have accepted without a quorum to the leaders */
+    sim_cluster_run(l->c, 20 * SECOND);
     wait_until_equal(l->c);
     check_nothing_pending(l->c);
     unsigned rows = 0;

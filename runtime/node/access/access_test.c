@@ -252,8 +252,8 @@ static void make_users(struct fixture *f)
 
 /* ---- Tests -------------------------------------------------------------------------------- */
 
-/* Without users, a console needs a client's certificate, and callers with a gateway's certificate may send what 'G'
- * may. Everything else is allowed. `m`: index in `methods`. */
+/* The rules of a cluster without users, for methods[m]. A gateway may call only the methods that are marked 'G'. A
+ * console needs a certificate, and a caller that is not a store. Everything else is allowed. */
 static bool is_allowed_without_users(size_t m, const struct net_caller *caller)
 {
     if (caller->peer->is_gateway)

@@ -618,7 +618,7 @@ static void renew_if_due(struct env_timer *timer)
     uint64_t pd_leader = node_pd_client_leader(n->pd_client); /* 0: not known */
     env_timer_start(n->env, &x->timer, pd_leader != 0 ? RENEW_NS : FIRST_NS);
     if (x->renewing || pd_leader == 0 || tls_directory_can_sign(n->env, &x->directory) ||
-        !tls_directory_is_due(n->env, &x->directory))
+        !tls_directory_needs_certificate(n->env, &x->directory))
         return;
     err_t rc =
         pd_leader == n->node_id

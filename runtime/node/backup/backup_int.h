@@ -48,8 +48,8 @@ struct backup_cut {
     struct backup_step *waiting; /* answered when this store has completed it; NULL: none */
     struct storage_backup *rows; /* NULL: not kept yet */
     bool had_room; /* the disk has had room for writes at least once in the state CUT_KEPT */
-    /* The regions that this store led at PREPARE; once `rows` is set: at PAUSE. `last`: the last index of the region's
-     * log at that moment. */
+    /* The regions that this store leads. They are recorded at PREPARE, and again at PAUSE, when `rows` is set. `last`:
+     * the last index of the region's log when it was recorded. */
     struct backup_region {
         uint64_t id, term, last;
         struct buf start, end;

@@ -384,9 +384,9 @@ static size_t files_max(const struct node_eventual *v)
     return FILES_MAX + eventual_pending_bytes(v->pending) / REWRITE_BYTES;
 }
 
-/* Returns true if the pending writes of the oldest file must be written again, so that the file can be removed: it
- * still has stamps that were replaced later (stamp.c), or there are too many files. While stamps are replaced,
- * the second reason does not count: a write that still has its old stamp must not get into a later file. */
+/* Returns true if the pending writes of the oldest file must be copied to the current one, so that it can be removed.
+ * Normally that is when there are too many files. While pending writes get new stamps (`replaced_file` != 0, stamp.c),
+ * only the files with old stamps are copied: an old stamp in a later file would survive their removal. */
 static bool must_write_again(const struct node_eventual *v)
 {
     uint64_t first_file = eventual_pending_first_file(v->pending);
