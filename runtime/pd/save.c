@@ -335,7 +335,7 @@ static err_t make_batch(struct pd *pd, struct err *e)
     return rc;
 }
 
-/* Timer callback: repeats the last write if region 1 has refused it for now. Otherwise writes everything that has changed
+/* Timer callback: repeats the last write if region 1 refused it for now. Otherwise writes everything that has changed
  * since the last write. If nothing has changed, notifies the waiting callers. */
 static void begin_write(struct env_timer *timer)
 {
