@@ -259,15 +259,6 @@ static uint64_t backlog_max(const struct net_conn *c)
     return c->store == 0 && room < s->limits.backlog_max ? room : s->limits.backlog_max;
 }
 
-/* True if running requests hold too much memory that inflight_bytes_max does not count. Each has a state in its
- * handler, and keeps the whole slab with its body, however small the body is. The limit leaves room for the shared
- * slab, and for incomplete frames, which may use twice inflight_bytes_max. */
-static bool is_crowded(const struct net_server *s)
-{
-    return s->stats.inflight >= NET_REQUESTS_MAX ||
-           slab_pool_live(s->slabs) > NET_READ_SLAB + 3 * s->limits.inflight_bytes_max;
-}
-
 /* True if reading from the connection must pause. A client's connection pauses at every limit. A store's connection
  * pauses only if the store does not read its responses, because pushes arrive on it, too. At the other limits the
  * store's requests are refused (call.c). */
@@ -276,7 +267,7 @@ static bool over_limit(const struct net_conn *c)
     if (c->store != 0)
         return c->unsent > backlog_max(c);
     /* a session is read while its request runs: check_session() */
-    if (c->inflight > 0 && c->session.method == 0 && is_crowded(c->server))
+    if (c->inflight > 0 && c->session.method == 0 && net_server_is_crowded(c->server))
         return true;
     return c->inflight >= c->server->limits.inflight_max ||
            c->unsent + c->expected > backlog_max(c);
@@ -344,6 +335,8 @@ void net_conn_resume(struct net_conn *c, uint64_t now)
     if (c->state == NET_CONN_CLOSED)
         return;
     c->paused = c->state == NET_CONN_OPEN && (over_limit(c) || list_linked(&c->waiting_for_memory));
+    if (c->paused && net_server_is_crowded(c->server))
+        c->server->was_crowded = true;
     if (c->paused != c->reading_off) {
         c->reading_off = c->paused;
         if (c->paused)

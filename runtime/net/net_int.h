@@ -188,6 +188,7 @@ struct net_server {
     /* connections whose next request waits for memory, in the order in which they continue */
     struct list waiting_for_memory;
     bool short_of_memory; /* `waiting_for_memory` was not empty at the last tick */
+    bool was_crowded;     /* connections may be paused because of net_server_is_crowded() */
     size_t idle_call_count;
     uint64_t next_id;
     uint64_t unsent, expected; /* sums of these fields of all connections */
@@ -205,6 +206,8 @@ struct net_server {
 const struct net_handler *net_server_handler(const struct net_server *s, uint16_t method);
 /* Frees a connection. Also frees the server if net_server_close() was called and this was the last connection. */
 void net_server_remove_conn(struct net_conn *c);
+/* Returns true if running requests hold too much memory that inflight_bytes_max does not count. */
+bool net_server_is_crowded(const struct net_server *s);
 /* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
  * a connection without a hello. Returns false if no client is idle. */
 bool net_server_evict_idle(struct net_server *s);

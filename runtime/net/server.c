@@ -78,6 +78,26 @@ void net_server_memory_freed(struct net_server *s)
     }
 }
 
+/* Each running request has a state in its handler, and keeps the whole slab with its body, however small the body is.
+ * The limit leaves room for the shared slab, and for incomplete frames, which may use twice inflight_bytes_max. */
+bool net_server_is_crowded(const struct net_server *s)
+{
+    return s->stats.inflight >= NET_REQUESTS_MAX ||
+           slab_pool_live(s->slabs) > NET_READ_SLAB + 3 * s->limits.inflight_bytes_max;
+}
+
+/* Called at each tick. When the server is no longer crowded, paused clients continue. Otherwise each of them would wait
+ * for the response to its running request, which may take long. */
+static void resume_if_no_longer_crowded(struct net_server *s)
+{
+    if (!s->was_crowded || net_server_is_crowded(s))
+        return;
+    s->was_crowded = false;
+    list_for_each(node, &s->conns) {
+        net_conn_resume_soon(container_of(node, struct net_conn, link));
+    }
+}
+
 /* Called at each tick. If requests wait for memory, closes one connection: of the peers that have read nothing for
  * NET_STUCK_MS, the one with the most unsent bytes. */
 static void close_stuck_connection(struct net_server *s, uint64_t now)
@@ -165,12 +185,14 @@ static void check_conn_timeouts(void *user, struct list *node)
         net_wheel_put(&s->wheel, node, due);
 }
 
-/* Timer callback, every NET_TICK_MS: closes connections after a timeout, or because memory is short. */
+/* Timer callback, every NET_TICK_MS: closes connections after a timeout, or because memory is short, and ends
+ * pauses that are no longer needed. */
 static void tick(struct env_timer *timer)
 {
     struct net_server *s = container_of(timer, struct net_server, tick);
     net_wheel_advance(&s->wheel, env_now(s->env), check_conn_timeouts, s);
     close_stuck_connection(s, env_now(s->env));
+    resume_if_no_longer_crowded(s);
     if (!list_empty(&s->conns))
         env_timer_start(s->env, &s->tick, s->wheel.tick_ns);
 }

@@ -520,4 +520,22 @@ TEST(net_server_runs_one_request_of_each_client_while_there_are_too_many)
     finish();
 }
 
+/* The client's first request may run for long. Its other requests, pings and cancels must not wait for that. */
+TEST(net_server_reads_clients_again_when_there_are_no_longer_too_many_requests)
+{
+    struct peer p;
+    begin(37, usual_limits());
+    peer_greet(&p, f);
+    f->server->stats.inflight += NET_REQUESTS_MAX; /* of other connections */
+    peer_request(&p, LATER, 2, BYTES("slow"));
+    peer_request(&p, LATER, 3, BYTES("waits"));
+    run_seconds(1);
+    CHECK_EQ(f->held_count, 1);
+    f->server->stats.inflight -= NET_REQUESTS_MAX;
+    run_seconds(1);
+    CHECK_EQ(f->held_count, 2);
+    peer_end(&p);
+    finish();
+}
+
 TEST_MAIN()
