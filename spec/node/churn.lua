@@ -15,20 +15,25 @@ local KEYS, STORES, PAUSE_MS, WAIT_MS = 10, moves and 4 or 3, 50, 300
 
 local function any_key() return run .. '/' .. math.random(KEYS) end
 
+-- Returns the id of the key's region, and the set of the stores with its replicas; nil: there is no answer.
 local function region_of(db, key)
-  local answer = db:admin('region.at', ('{"key":"%s"}'):format(key))
-  return answer and tonumber(answer:match '"id": *"?(%d+)')
+  local answer, stores = db:admin('region.at', ('{"key":"%s"}'):format(key)), {}
+  if not answer then return nil end
+  for store in answer:gmatch '"store": *"?(%d+)' do stores[tonumber(store)] = true end
+  return tonumber(answer:match '"id": *"?(%d+)'), stores
 end
 
--- Each function returns an admin verb and its arguments. `id`: a region.
+-- Each function returns an admin verb and its arguments. `id` and `stores`: see region_of().
 local changes = {
   split = function() return 'region.split', ('{"key":"%s","wait_ms":%d}'):format(any_key(), WAIT_MS) end,
   merge = function(id) return 'region.merge', ('{"id":%d,"wait_ms":%d}'):format(id, WAIT_MS) end,
   transfer = function(id)
     return 'region.transfer_leader', ('{"id":%d,"store":%d,"wait_ms":%d}'):format(id, math.random(STORES), WAIT_MS)
   end,
-  move = function(id)
-    return 'region.move', ('{"id":%d,"from":%d,"to":%d}'):format(id, math.random(STORES), math.random(STORES))
+  move = function(id, stores)
+    local to = 1
+    while stores[to] and to < STORES do to = to + 1 end
+    return 'region.move', ('{"id":%d,"from":%d,"to":%d}'):format(id, math.random(STORES), to)
   end,
 }
 -- the more often a change is listed here, the more often it is chosen
@@ -38,9 +43,9 @@ local done = { split = 0, merge = 0, transfer = 0, move = 0 }
 -- Tries a random change. Returns false if the node does not respond.
 local function try_change(db)
   local name = names[math.random(#names)]
-  local id = region_of(db, any_key())
+  local id, stores = region_of(db, any_key())
   if not id then return false end
-  local verb, arguments = changes[name](id)
+  local verb, arguments = changes[name](id, stores)
   if db:admin(verb, arguments) then done[name] = done[name] + 1 end
   return true
 end

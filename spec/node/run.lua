@@ -139,9 +139,9 @@ local function finish()
   c = nil
 end
 
--- Runs a scenario on the present cluster or a new one, and prints its result.
-local function run_and_report(s, number)
-  local began, nodes = shell.now(), s.nodes or 3
+-- Runs a scenario on a cluster of `nodes` nodes, the present one or a new one, and prints its result.
+local function run_and_report(s, number, nodes)
+  local began = shell.now()
   if c and c.count ~= nodes then finish() end
   c = c or cluster.new(('%s/%d'):format(base, number), nodes)
   local returned, result, output = pcall(try, s, number)
@@ -161,7 +161,8 @@ local scenarios = require 'scenarios'
 for round = 1, rounds do
   if round > 1 then shuffle(scenarios) end
   for i, s in ipairs(scenarios) do
-    if s.name:find(words, 1, true) then run_and_report(s, round * 100 + i) end
+    local nodes = s.nodes or (s.with_moves and round % 2 == 0 and 4 or 3)
+    if s.name:find(words, 1, true) then run_and_report(s, round * 100 + i, nodes) end
   end
 end
 if c then finish() end

@@ -7,6 +7,7 @@
 --   proof   returns text that shows that the fault took effect; nil or false if nothing does
 --   heal    ends the fault
 --   nodes   4: a fourth node has joined and has no replicas
+--   with_moves   true: in every second round it runs with a fourth node, so that replicas move during the fault
 --   ends    true: the cluster cannot be used afterwards, so the next scenario gets a new one
 --   lasts   seconds between `begin` and `proof`; default: FAULT_S of run.lua
 --   stale_ms   the clients read values that may be this old, and the checker must find stale reads
@@ -36,6 +37,7 @@ local function clock_steps(where, seconds)
   local JUMPS = 'flotilla_clock_jumps_total'
   return {
     name = "the leader's clock steps " .. where,
+    with_moves = true,
     begin = function(c)
       c:metric_growth(c.leader, JUMPS) -- notes the value before the fault
       c:set_clock_and_disk(c.leader, seconds, 0)
@@ -73,18 +75,21 @@ return {
   },
   {
     name = 'the leader is killed',
+    with_moves = true,
     begin = function(c) c:kill(c.leader) end,
     proof = led_by_another,
     heal = function(c) c:start(c.leader) end,
   },
   {
     name = 'a follower is killed',
+    with_moves = true,
     begin = function(c) c:kill(c.other) end,
     proof = function(c) return not c:process_state(c.other) and 'it was gone' end,
     heal = function(c) c:start(c.other) end,
   },
   {
     name = 'the leader is stopped for a while, and continues',
+    with_moves = true,
     begin = function(c) c:pause(c.leader) end,
     proof = function(c) return c:process_state(c.leader) == 'T' and led_by_another(c) end, -- T: stopped
     heal = function(c) c:resume(c.leader) end,
@@ -177,6 +182,7 @@ return {
   },
   {
     name = 'the disk of all nodes is full',
+    with_moves = true,
     needs = 'disk',
     begin = function(c) c:fill_disk(--[[ free_mib ]] 24) end,
     proof = function(c)
@@ -189,6 +195,7 @@ return {
   },
   {
     name = 'the leader can open no more files',
+    with_moves = true,
     begin = function(c)
       c.files_max = c:open_files(c.leader) + 2
       c:limit_files(c.leader, c.files_max)
