@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests nodes in unusual conditions: signals while a node starts, thousands of idle clients with few file descriptors,
-# silent HTTP connections, a data directory that is a new volume, changed addresses. Everything uses loopback.
+# silent HTTP connections, a data directory that is a new volume, changed addresses, a log that is a named pipe, little
+# memory. Everything uses loopback.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 
@@ -78,6 +79,45 @@ node_start || die 'the node did not start'
 run 0 find "$tmp/n/data" -type f -perm /077
 is ''
 node_stop || failed 'the node did not stop cleanly'
+
+case_of 'a log that is a named pipe'
+log=$tmp/pipe/node.log
+node_new "$tmp/pipe" "storage = { ballast_bytes = 0 }, log = { file = '$log' }," || die 'init failed'
+rm "$log" && mkfifo "$log"
+run 1 timeout 20 "$f" start --config "$tmp/pipe/node.lua"
+errs 'a named pipe without a reader'
+exec {reader}<>"$log" # for writing too, so that this does not wait for a writer
+node_start || die 'the node did not start although the pipe has a reader'
+mv "$log" "$log.old" && mkfifo "$log" # the new pipe has no reader, so the log must stay in the old one
+kill -HUP "$pid"
+run 0 timeout 20 grep -m1 'the log was not reopened' "$log.old"
+says 'a named pipe without a reader'
+run 0 "$f" status
+node_kill
+exec {reader}>&-
+
+case_of 'more memory_bytes than the machine has, and a log in /dev/stderr'
+too_much='memory_bytes is more than this machine has'
+node_new "$tmp/large" "memory_bytes = '16TiB', storage = { ballast_bytes = 0 }, log = { file = '/dev/stderr' }," &&
+    node_start || die 'the node did not start'
+run 0 grep "$too_much" "$node_dir/log"
+node_kill
+
+# The node may exceed memory_bytes by its code, its stacks, and freed memory that malloc keeps, so the check allows twice
+# as much. A node that keeps all these values in its caches takes about 270 MiB.
+case_of 'large values with little memory'
+node_new "$tmp/small" "memory_bytes = '96MiB', storage = { ballast_bytes = 0 },
+    policy = { memory_bytes = '16MiB', session_memory_bytes = '16MiB' }," && node_start || die 'the node did not start'
+head -c 1000000 /dev/zero >"$tmp/value"
+seq 200 >"$tmp/keys"
+run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv put --timeout 60000 KEY - <"$1"' "$f" "$tmp/value"
+run 0 xargs -a "$tmp/keys" -P 16 -I KEY sh -c '"$0" kv get --timeout 60000 -o raw KEY >/dev/null' "$f"
+peak=$(awk '/^VmHWM/ { print int($2 / 1024) }' "/proc/$pid/status")
+echo "200 values of 1 MB with memory_bytes = 96 MiB: the node took $peak MiB"
+run 0 test "$peak" -lt 192
+run 1 grep "$too_much" "$node_dir/log"
+node_kill
+node_dir=$tmp/n
 
 case_of 'silent HTTP connections'
 mkdir "$tmp/n/data/wal/lost+found"
