@@ -54,7 +54,9 @@ run 1 anna user create bob
 errs 'create that user first'
 run 0 anna user create anna
 says admin
-until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' kv get a/1 2>&1"
+for i in 1 2 3 4; do # until a node knows the first user, it lets everybody in
+    until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' -e 10.99.0.1:${cluster_ports[i]} kv get a/1 2>&1"
+done
 eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
 run 0 grep 'no user of this cluster' "$tmp/large.err" # the node takes no large frames from her
 run 0 anna kv get a/1
