@@ -84,8 +84,8 @@ case_of 'a log that is a named pipe'
 log=$tmp/pipe/node.log
 node_new "$tmp/pipe" "storage = { ballast_bytes = 0 }, log = { file = '$log' }," || die 'init failed'
 rm "$log" && mkfifo "$log"
-run 1 timeout 20 "$f" start --config "$tmp/pipe/node.lua"
-errs 'a named pipe without a reader'
+run 124 timeout 3 "$f" start --config "$tmp/pipe/node.lua"
+errs 'waiting for its reader'
 exec {reader}<>"$log" # for writing too, so that this does not wait for a writer
 node_start || die 'the node did not start although the pipe has a reader'
 mv "$log" "$log.old" && mkfifo "$log" # the new pipe has no reader, so the log must stay in the old one

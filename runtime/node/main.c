@@ -69,33 +69,33 @@ static bool is_pipe(const char *path)
     return stat(path, &st) == 0 && S_ISFIFO(st.st_mode);
 }
 
-/* Returns the error for a log file that open() has refused with the errno `number`. */
-static err_t log_open_error(const char *path, int number, struct err *e)
-{
-    if (number == ENXIO && is_pipe(path))
-        return err_set(e, ERR_UNAVAILABLE, /* another start helps if the reader was late */
-                       "could not open the log \"%s\": it is a named pipe without a reader: start "
-                       "the reader first, or set log.file to a regular file",
-                       path);
-    return err_errno(e, number, "could not open the log \"%s\"", path);
-}
-
-/* Opens the log file, or opens it again after it was renamed. After an error the log goes where it went before. */
+/* Opens the log file, or opens it again after it was renamed. After an error the log goes where it went before. If the
+ * file is a named pipe without a reader, a node that starts waits for one; a node that runs must not wait. */
 static err_t log_open(struct process *p, struct err *e)
 {
-    if (p->config->log.file[0] == 0)
+    const char *path = p->config->log.file;
+    if (path[0] == 0)
         return ERR_OK;
-    /* without O_NONBLOCK, open() of a named pipe would wait for a reader */
-    const int flags = O_WRONLY | O_APPEND | O_CLOEXEC | O_NONBLOCK;
-    int fd = open(p->config->log.file, flags);
+    const int flags = O_WRONLY | O_APPEND | O_CLOEXEC;
+    int fd = open(path, flags | O_NONBLOCK);
+    if (fd < 0 && errno == ENXIO && is_pipe(path)) {
+        if (p->node != NULL)
+            return err_set(e, ERR_UNAVAILABLE,
+                           "the log \"%s\" is a named pipe without a reader: start one, and send "
+                           "SIGHUP again",
+                           path);
+        fprintf(stderr, "flotilla start: the log \"%s\" is a named pipe: waiting for its reader\n",
+                path);
+        fd = open(path, flags);
+    }
     if (fd < 0 && errno == ENOENT) {
-        fd = open(p->config->log.file, flags | O_CREAT, 0600);
+        fd = open(path, flags | O_CREAT, 0600);
         /* fchmod(), because another umask would also apply to files that RocksDB's threads create meanwhile */
         if (fd >= 0)
             fchmod(fd, 0640 & ~p->umask);
     }
     if (fd < 0)
-        return log_open_error(p->config->log.file, errno, e);
+        return err_errno(e, errno, "could not open the log \"%s\"", path);
     fcntl(fd, F_SETFL, O_APPEND); /* clears O_NONBLOCK, with which a full pipe would lose lines */
     int old = atomic_load(&p->log_fd);
     if (old <= STDERR_FILENO) { /* no log file was open so far */
