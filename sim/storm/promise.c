@@ -175,12 +175,22 @@ err_t promises_check(const struct promises *p, const struct region_info *replica
     return ERR_OK;
 }
 
+static bool is_learner(const struct region_info *replica)
+{
+    for (size_t i = 0; i < replica->peer_count; i++)
+        if (replica->peers[i].id == replica->peer_id)
+            return replica->peers[i].learner;
+    return false;
+}
+
 err_t promises_check_epoch(const struct promises *p, const struct region_info *replica,
                            struct err *e)
 {
     const struct promise *one = map_get_u64(&p->by_peer, replica->peer_id);
-    if (one == NULL ||
-        (replica->conf_ver >= one->epoch.conf_ver && replica->version >= one->epoch.version))
+    /* A learner that applies its own removal keeps the old meta on disk (region/apply_admin.c). So after a crash it may
+     * lack this one change of peers. */
+    uint64_t conf_ver = replica->conf_ver + is_learner(replica);
+    if (one == NULL || (conf_ver >= one->epoch.conf_ver && replica->version >= one->epoch.version))
         return ERR_OK;
     return err_set(e, ERR_DATA_LOSS,
                    "region %llu, peer %llu: it has epoch %llu.%llu, but has named %llu.%llu",

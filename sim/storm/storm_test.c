@@ -138,6 +138,12 @@ TEST(promise_of_an_epoch)
     CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_OK);
     info.conf_ver = 1;
     CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_DATA_LOSS);
+
+    /* a learner may lack one change of peers, its own removal */
+    info.peers[info.peer_count++] = (struct region_peer_info){ .id = 11, .learner = true };
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_OK);
+    info.conf_ver = 0;
+    CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_DATA_LOSS);
     promises_free(&p);
 }
 
