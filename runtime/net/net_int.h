@@ -211,8 +211,8 @@ bool net_server_is_crowded(const struct net_server *s);
 /* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
  * a connection without a hello. Returns false if no client is idle. */
 bool net_server_evict_idle(struct net_server *s);
-/* Decides whether a client whose hello was accepted is a stranger now, and updates server->strangers. If there are too
- * many, closes the oldest idle one. Does nothing for other connections. */
+/* Checks again whether a client is a stranger, and updates server->strangers. If there are too many strangers, closes
+ * the oldest idle one. Does nothing before the hello, and for connections of stores. */
 void net_server_update_stranger(struct net_conn *c);
 /* Call it when a client logs in, or its connection ends. Does nothing if it is no stranger. */
 void net_server_remove_stranger(struct net_conn *c);
@@ -264,7 +264,7 @@ void net_hello_refuse(struct net_conn *c, err_t rc, const char *message);
 
 /* ---- call.c ---- */
 
-/* Returns who sends the requests of a connection whose hello has arrived. */
+/* Returns the caller of a connection. Call it only after the hello. */
 struct net_caller *net_call_caller(struct net_conn *c);
 /* Returns the expected size of a response: the size that net_server_set_response_size() has declared, or else the mean
  * of the method's latest responses. */

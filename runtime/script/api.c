@@ -10,7 +10,7 @@
 #include "limit.h"
 #include "marshal.h"
 
-/* Limits for the requests of a remote console, whose user is not trusted with the node's memory. */
+/* Limits for the requests of a remote console, so that a user cannot fill the node's memory. */
 enum {
     /* The most values in the arguments of a request. The loop thread copies them, outside the script's memory limit,
      * and the time for a map grows with the square of its keys. */

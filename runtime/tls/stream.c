@@ -29,7 +29,7 @@ enum {
     /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
     HELD_MAX = 4 * HANDSHAKE_ROOM,
     /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. A
-     * handshake counts until the user has asked who the client is: only then can the user limit such clients itself. */
+     * handshake counts until tls_stream_peer() is called. From then on the layer above limits such clients. */
     HANDSHAKES_MAX = 1024,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a

@@ -29,8 +29,8 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 
 /* The right that a caller needs for the requests of a method. PD_RIGHT_ADMIN is enough for every method. */
 enum need {
-    ANYBODY,   /* none: the handler itself checks the caller */
-    SOME_USER, /* none, but only for users */
+    ANYBODY,   /* needs no right: the handler checks the caller */
+    SOME_USER, /* needs no right, but the caller must be a user */
     VERB, /* the same, and PD_RIGHT_OPERATE for a large request; each command is checked separately */
     OPERATE,     /* PD_RIGHT_OPERATE */
     CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
