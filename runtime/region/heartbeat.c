@@ -6,8 +6,7 @@
  *   no store shares regions with this one       an empty batch to some others, which answer it: so the clocks are still
  *                                               compared (clock.c)
  *   a store was silent for longer than an
- *   election timeout                            regions that it led wake up and elect another leader
- *   a request comes to a follower               it wakes up, and campaigns if its leader stays silent
+ *   election timeout, or has restarted          regions that it led wake up and elect another leader
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c)
  *
  * So the traffic of an idle cluster grows with its stores, not with its regions. */
@@ -102,9 +101,13 @@ void region_heartbeat_tick(struct region_store *rs)
     }
 }
 
-void region_heartbeat_received(struct region_store *rs, uint64_t store)
+void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t starts)
 {
     struct region_link *link = region_link_of(rs, store);
+    /* After a restart, a store campaigns in its regions, which wakes them. But it may have lost some replicas. */
+    if (starts != link->starts)
+        wake_regions_led_by(rs, store);
+    link->starts = starts;
     link->received = rs->ticks;
     link->has_received = true;
     link->lost = false;

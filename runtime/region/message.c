@@ -19,6 +19,7 @@ enum {
     BATCH_SYNCED,
     BATCH_CERTAIN,
     BATCH_ASKS_TIME,
+    BATCH_STARTS,
     BATCH_FIELDS
 };
 enum {
@@ -261,7 +262,8 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
                   pb_u64_size(BATCH_AHEAD, zigzag(status->ahead_us)) +
                   pb_u64_size(BATCH_SYNCED, status->synced) +
                   pb_fixed64_size(BATCH_CERTAIN, status->certain_hlc) +
-                  pb_u64_size(BATCH_ASKS_TIME, status->asks_time);
+                  pb_u64_size(BATCH_ASKS_TIME, status->asks_time) +
+                  pb_u64_size(BATCH_STARTS, status->starts);
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;
@@ -270,6 +272,7 @@ err_t region_batch_end(struct buf *out, const struct region_store_status *status
     pb_put_u64(&at, BATCH_SYNCED, status->synced);
     pb_put_fixed64(&at, BATCH_CERTAIN, status->certain_hlc);
     pb_put_u64(&at, BATCH_ASKS_TIME, status->asks_time);
+    pb_put_u64(&at, BATCH_STARTS, status->starts);
     out->len += size;
     return ERR_OK;
 }
@@ -562,6 +565,8 @@ static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
         r->status.certain_hlc = f->value;
     else if (f->number == BATCH_ASKS_TIME)
         r->status.asks_time = f->value != 0;
+    else if (f->number == BATCH_STARTS)
+        r->status.starts = f->value;
     return f->number >= BATCH_FIELDS || f->type == want;
 }
 

@@ -14,6 +14,7 @@ struct region_link {
     struct buf out; /* messages of this turn: one batch */
     /* rs->ticks when the last batch was sent to the other store, and when its last batch arrived */
     uint64_t sent, received;
+    uint64_t starts;   /* how often the other store was started, as its last batch has reported */
     bool has_received; /* a batch from the other store has arrived since this store started */
     /* both stores have replicas of the same region (region_heartbeat_find_stores()) */
     bool shared;
@@ -62,8 +63,9 @@ void region_heartbeat_tick(struct region_store *rs);
 /* Every second: if members of regions have changed, finds the stores that share regions with this one. If there is no
  * such store, this one compares its clock with those of region_store_set_others(). */
 void region_heartbeat_find_stores(struct region_store *rs);
-/* Notes that a batch has arrived from `store`, so that this store does not count as lost. */
-void region_heartbeat_received(struct region_store *rs, uint64_t store);
+/* Notes that a batch has arrived from `store`, so that it does not count as lost. `starts` is from the batch's status:
+ * if it shows that `store` has restarted, wakes the regions that were led there. */
+void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t starts);
 /* Returns true if the region had no request for a while. */
 bool region_is_unused(const struct region *r);
 /* Lets the region hibernate, if it is unused and nothing is in progress. */

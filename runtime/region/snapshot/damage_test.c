@@ -227,7 +227,7 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
 }
 
 /* A store leads a hibernating right half, and loses it: the snapshot from before the split cannot be written again. The
- * store restarts so fast that the other replicas go on hibernating. */
+ * store restarts so fast that it never counts as lost, and no client sends a request. */
 TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
 {
     struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
@@ -246,7 +246,6 @@ TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
     CHECK(info_of(f, 20).asleep);
     damage_snapshot(f);
     machine_open(f);
-    CHECK_EQ(put_now(c, other, "k7", "new"), ERR_NOT_LEADER);
     run_for(c, 10 * SECOND);
     uint64_t elected = info_of(other, 20).leader_store;
     CHECK(elected != 0 && elected != f->id);
