@@ -10,7 +10,7 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
           assertions/silent_shards.c assertions/write.c
           backup/backup.c backup/begin.c backup/cut.c backup/read.c backup/restore.c
           buckets/cores.c buckets/fan_out.c buckets/local_read.c buckets/sharding.c
-          cluster/join.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
+          cluster/join.c cluster/other_stores.c cluster/pd_client.c cluster/pd_service.c cluster/reports.c cluster/routes.c
           cluster/run_operators.c cluster/store_check.c cluster/stores_file.c
           commands/admin.c commands/cluster.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c

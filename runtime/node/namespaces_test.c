@@ -68,7 +68,7 @@ static void store_open(void)
                                     .samples = 16,
                                     .max_offset_ms = 500,
                                     .hlc_window_ms = 500,
-                                    .transport = { send_nothing, NULL },
+                                    .transport = { .send = send_nothing },
                                     .path = "/store",
                                     .failed = must_not_fail };
     struct err e = { 0 };

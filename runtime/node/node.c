@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/other_stores.h"
 #include "cluster/pd_client.h"
 #include "kv/backend.h"
 #include "ballast.h"
@@ -12,7 +13,6 @@
 #include "base/container.h"
 #include "config/load.h"
 #include "cluster/store_check.h"
-#include "tls/tls.h"
 
 #define MS                UINT64_C(1000000)
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
@@ -257,134 +257,7 @@ static void loop_delay_fired(struct env_timer *timer)
     node_notice_hung_disk(n);
 }
 
-/* ---- Other stores ------------------------------------------------------------------------- */
-
-/* Sends Raft messages to another store. Drops them while the disk hangs: this store could not complete any write as a
- * leader, so the other stores must elect new leaders. */
-static void send_batch(void *user, uint64_t store, struct buf *body)
-{
-    struct node *n = user;
-    if (n->disk_hangs)
-        net_peers_drop(n->peers, store, body);
-    else
-        net_peers_send(n->peers, store, NET_RAFT, body);
-}
-
-/* Handles a message from another store. Such messages get no response. */
-static err_t handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
-                         struct bytes body)
-{
-    struct node *n = user;
-    struct err e = { 0 };
-    err_t rc = node_pd_client_check_store(n->pd_client, store, incarnation, &e);
-    if (rc == ERR_OK && method == NET_RAFT)
-        rc = region_store_receive(n->regions, store, body, &e);
-    else if (rc == ERR_OK && method == NET_WAKE)
-        rc = node_pd_client_handle_wake(n->pd_client, store, body, &e);
-    else if (rc == ERR_OK)
-        rc = err_set(&e, ERR_UNIMPLEMENTED, "no push has the number %u", (unsigned)method);
-    if (rc != ERR_OK)
-        logger_warn(n->log, "a message of another store was refused", logger_u64("store", store),
-                    logger_err(&e));
-    return rc;
-}
-
-static void peer_unreachable(void *user, uint64_t store)
-{
-    struct node *n = user;
-    if (n->regions != NULL)
-        region_store_unreachable(n->regions, store);
-}
-
-/* Another store has refused this one. This node ends only after DATA_LOSS and ALREADY_EXISTS: other errors, such as
- * those about clocks or addresses, may go away. */
-static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes why)
-{
-    char text[600];
-    (void)store;
-    snprintf(text, sizeof text, "%.*s", (int)why.len, (const char *)why.data);
-    if (rc == ERR_DATA_LOSS || rc == ERR_ALREADY_EXISTS)
-        node_rejected(user, rc, text);
-}
-
-/* Checks the identity of a store that connects, and remembers its address. */
-static err_t handle_store_hello(void *user, uint64_t store, uint64_t incarnation,
-                                struct bytes encoded_starts, struct bytes address, struct err *e)
-{
-    struct node *n = user;
-    struct storage_starts starts;
-    err_t rc = node_store_check_hello(n->store_check, store, incarnation, encoded_starts, e);
-    if (rc == ERR_OK && storage_starts_decode(encoded_starts, &starts) == ERR_OK)
-        node_pd_client_store_moved(n->pd_client, store, &starts, address);
-    return rc;
-}
-
-const char *node_client_address(struct node *n, uint64_t store)
-{
-    struct net_peer_status peer;
-    const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
-    if (store == n->node_id)
-        return n->numeric;
-    if (net_peers_status(n->peers, store, &peer) && peer.reached[0] != 0)
-        return peer.reached;
-    return s != NULL && s->address[0] != 0 ? s->address : NULL;
-}
-
-static const char *address_of(void *self, uint64_t store)
-{
-    return node_client_address(self, store);
-}
-
-static uint64_t pd_leader_of(void *self)
-{
-    return node_pd_client_leader(((const struct node *)self)->pd_client);
-}
-
-/* Returns why this gateway is connected to no store, so that it can tell its clients; NULL: it is connected, or has not
- * tried yet. The text is valid until the next call. */
-static const char *why_cut_off(void *self)
-{
-    struct node *n = self;
-    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct net_peer_status peer;
-    n->cut_off[0] = '\0';
-    for (size_t i = 0; i < m->store_count; i++) {
-        const struct pd_store *s = &m->stores[i];
-        if (s->gateway || s->desired_state == PD_STORE_REMOVED ||
-            !net_peers_status(n->peers, s->id, &peer))
-            continue;
-        if (peer.state == NET_PEER_READY)
-            return NULL;
-        if (peer.why[0] != '\0')
-            snprintf(n->cut_off, sizeof n->cut_off,
-                     "this gateway is connected to no store. Its last error, with store %llu: %s",
-                     (unsigned long long)s->id, peer.why);
-    }
-    return n->cut_off[0] != '\0' ? n->cut_off : NULL;
-}
-
-static const char *last_tls_refusal(void *self)
-{
-    const struct node *n = self;
-    return n->options.tls != NULL ? tls_refusal(n->options.tls) : "";
-}
-
-static err_t open_peers(struct node *n, struct err *e)
-{
-    snprintf(n->identity, sizeof n->identity, "flotilla/%s", n->options.version);
-    uint8_t starts[STORAGE_STARTS_MAX];
-    size_t len = storage_starts_encode(storage_starts(n->store), starts);
-    struct net_peers_config c = { .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
-                                  .node_id = n->node_id,
-                                  .incarnation = storage_ident(n->store)->incarnation,
-                                  .starts = bytes_from(starts, len),
-                                  .identity = n->identity,
-                                  .unreachable = peer_unreachable,
-                                  .refused = peer_refused_us,
-                                  .tls_refusal = last_tls_refusal,
-                                  .user = n };
-    return net_peers_open(n->env, n->log, &c, &n->peers, e);
-}
+/* ---- Opening ------------------------------------------------------------------------------ */
 
 /* Returns the limits of regions that `flotilla config set` can change. */
 static struct region_config changeable_region_config(const struct config *config)
@@ -424,7 +297,7 @@ static err_t open_store(struct node *n, struct err *e)
     /* config_own_store() searches for this id: it must be that of the directory, even if the config file has another */
     n->config.init.store_id = ident->store_id;
     memcpy(n->cluster_id, ident->cluster_id, sizeof n->cluster_id);
-    rc = open_peers(n, e);
+    rc = node_stores_open(n, e);
     if (rc != ERR_OK)
         return rc;
     const struct config *config = &n->config;
@@ -434,7 +307,7 @@ static err_t open_store(struct node *n, struct err *e)
     regions_config.disk_reserve_percent = config->storage.disk_reserve_percent;
     regions_config.max_offset_ms = config->hlc.max_offset_ms;
     regions_config.hlc_window_ms = config->hlc.window_ms;
-    regions_config.transport = (struct region_transport){ .send = send_batch, .user = n };
+    regions_config.transport = node_stores_transport(n);
     regions_config.path = config->data_dir;
     regions_config.failed = store_failed;
     regions_config.user = n;
@@ -466,6 +339,16 @@ static void call_store(void *self, uint64_t store, struct net_peer_call *call)
     net_peers_call(((struct node *)self)->peers, store, call);
 }
 
+static const char *address_of(void *self, uint64_t store)
+{
+    return node_client_address(self, store);
+}
+
+static uint64_t pd_leader_of(void *self)
+{
+    return node_pd_client_leader(((const struct node *)self)->pd_client);
+}
+
 /* Returns true if the client of `call` cannot connect to the store, so that this node must forward its requests. Either
  * the client has no certificate, which stores demand with TLS; or this node knows only a host name of the store, and
  * clients connect only to IP addresses. */
@@ -494,7 +377,7 @@ static void make_handlers(struct node *n)
     n->forwards = node_forwards_new(
         &n->calls, &(struct node_forwards_config){ call_store, n, gateway, is_unreachable });
     n->calls.pd_leader = pd_leader_of;
-    n->calls.cut_off = gateway ? why_cut_off : NULL;
+    n->calls.cut_off = gateway ? node_stores_why_cut_off : NULL;
     n->calls.self = n;
     n->backend = node_backend(n);
     n->backups = node_backups_new(n);
@@ -629,9 +512,9 @@ static err_t open_server(struct node *n, struct err *e)
         .authorize_user = n,
         .has_no_rights = node_access_has_no_rights,
         .stranger_methods = { NET_JOIN_BY_TOKEN, NET_LOGIN },
-        .check_store = handle_store_hello,
+        .check_store = node_stores_handle_hello,
         .check_store_user = n,
-        .push = handle_push,
+        .push = node_stores_handle_push,
         .push_user = n,
         .clock = hlc_for_new_client,
         .clock_user = n,

@@ -160,7 +160,10 @@ err_t raft_follower_step(struct raft *r, const struct raft_msg *m)
         raft_read_answer(r, m->index, m->ctx);
         return ERR_OK;
     case RAFT_MSG_TIMEOUT_NOW:
-        raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, m->ctx);
+        if (r->ticks < r->wait_until) /* just after a restart this node must not campaign */
+            raft_vote_decline_transfer(r, m->from);
+        else
+            raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, m->ctx);
         return ERR_OK;
     default:
         return ERR_OK;

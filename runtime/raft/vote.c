@@ -175,9 +175,12 @@ void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t t
     campaign(r, kind, transfer);
 }
 
-/* Continues a leadership transfer to this node that waits until a configuration change is applied. If entries were
- * applied (`give_back` false), this node tries again to campaign. If a tick has passed (`give_back` true), it requests
- * a transfer back to the leader, because the leader accepts no proposals during a transfer. */
+void raft_vote_decline_transfer(struct raft *r, raft_id leader)
+{
+    /* in this message `from` is not the sender, but the member that is to lead */
+    raft_send(r, (struct raft_msg){ .type = RAFT_MSG_TRANSFER, .from = leader, .to = leader });
+}
+
 void raft_vote_continue_transfer(struct raft *r, bool give_back)
 {
     if (!r->takeover_pending)
@@ -186,9 +189,7 @@ void raft_vote_continue_transfer(struct raft *r, bool give_back)
     if (!give_back)
         raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, r->transfers);
     else if (r->lead != RAFT_NONE)
-        /* in this message `from` is not the sender, but the member that is to lead */
-        raft_send(r,
-                  (struct raft_msg){ .type = RAFT_MSG_TRANSFER, .from = r->lead, .to = r->lead });
+        raft_vote_decline_transfer(r, r->lead);
 }
 
 /* Counts a vote or pre-vote. When the majority is certain, this node becomes the leader, or a candidate after

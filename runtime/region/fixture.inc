@@ -115,6 +115,12 @@ static inline void transport_send(void *user, uint64_t store, struct buf *body)
     env_timer_start(to->env, &p->timer, delay);
 }
 
+static inline bool transport_is_connected(void *user, uint64_t store)
+{
+    struct machine *m = user;
+    return machine(m->cluster, store)->world != NULL;
+}
+
 /* ---- Machines ----------------------------------------------------------------------------- */
 
 static inline void must_not_fail(void *user, err_t rc, const char *why)
@@ -188,19 +194,21 @@ static inline err_t machine_open_regions(struct machine *m, struct err *e)
 {
     m->kick.fire = kicked;
     m->dead = false;
-    struct region_config config = { .uncommitted_bytes_max = 16 << 20,
-                                    .uncommitted_max = 10000,
-                                    .busy_backoff_ms = 20,
-                                    .reads_max = 1000,
-                                    .apply_inline_bytes = 64 << 10,
-                                    .samples = 16,
-                                    .max_offset_ms = 500,
-                                    .hlc_window_ms = m->hlc_window_ms != 0 ? m->hlc_window_ms : 500,
-                                    .transport = { transport_send, m },
-                                    .behind_max = m->cluster->behind_max,
-                                    .path = "/store",
-                                    .failed = must_not_fail,
-                                    .user = m };
+    struct region_config config = {
+        .uncommitted_bytes_max = 16 << 20,
+        .uncommitted_max = 10000,
+        .busy_backoff_ms = 20,
+        .reads_max = 1000,
+        .apply_inline_bytes = 64 << 10,
+        .samples = 16,
+        .max_offset_ms = 500,
+        .hlc_window_ms = m->hlc_window_ms != 0 ? m->hlc_window_ms : 500,
+        .transport = { .send = transport_send, .is_connected = transport_is_connected, .user = m },
+        .behind_max = m->cluster->behind_max,
+        .path = "/store",
+        .failed = must_not_fail,
+        .user = m
+    };
     err_t rc = region_store_open(m->env, NULL, m->store, &config, &m->regions, e);
     if (rc == ERR_OK)
         set_others(m);

@@ -1,4 +1,4 @@
-/* Changes of a region, proposed by its leader: a split, other peers, another leader.
+/* Changes of a region, proposed by its leader: a split, or other peers.
  *
  *   request with an epoch --> checked here --> an entry of the region's log --> every replica applies it, or refuses it
  *
@@ -303,24 +303,4 @@ err_t region_change_peers(struct region_store *rs, uint64_t id, struct region_ep
         return rc;
     struct region_entry *entry = change_entry(changes, n);
     return entry != NULL ? propose(r, entry, e) : err_set(e, ERR_NOMEM, "no memory for an entry");
-}
-
-/* ---- Leader ------------------------------------------------------------------------------- */
-
-err_t region_transfer(struct region_store *rs, uint64_t id, uint64_t store, struct err *e)
-{
-    struct region *r = region_find(rs, id);
-    struct region_hint hint;
-    if (r == NULL)
-        return err_set(e, ERR_REGION_NOT_FOUND, "region %llu is not here", (unsigned long long)id);
-    if (r->role != RAFT_LEADER)
-        return region_not_leader(r, &hint, e);
-    raft_id to = region_meta_peer(&r->meta, store);
-    if (to == RAFT_NONE)
-        return err_set(e, ERR_INVALID_ARGUMENT, "region %llu has no replica on store %llu",
-                       (unsigned long long)id, (unsigned long long)store);
-    region_update_time(r);
-    err_t rc = raft_transfer(r->raft, to);
-    region_schedule(r);
-    return rc == ERR_OK ? ERR_OK : err_set(e, rc, "the transfer was not started");
 }

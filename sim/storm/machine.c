@@ -122,7 +122,7 @@ static bool open_store(struct storm_machine *m)
     m->storage = NULL;
     struct region_config config = s->draw.region;
     struct err e = { 0 };
-    config.transport = (struct region_transport){ storm_wire_send, m };
+    config.transport = (struct region_transport){ .send = storm_wire_send, .user = m };
     config.failed = store_failed;
     config.user = m;
     config.behind_max = m->behind_max;

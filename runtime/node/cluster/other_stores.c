@@ -1,0 +1,133 @@
+#include "other_stores.h"
+
+#include <stdio.h>
+
+#include "node_int.h"
+#include "pd_client.h"
+#include "store_check.h"
+#include "tls/tls.h"
+
+/* Sends Raft messages to another store. Drops them while the disk hangs: this store could not complete any write as a
+ * leader, so the other stores must elect new leaders. */
+static void send_batch(void *user, uint64_t store, struct buf *body)
+{
+    struct node *n = user;
+    if (n->disk_hangs)
+        net_peers_drop(n->peers, store, body);
+    else
+        net_peers_send(n->peers, store, NET_RAFT, body);
+}
+
+static bool is_connected(void *user, uint64_t store)
+{
+    const struct node *n = user;
+    struct net_peer_status peer;
+    return net_peers_status(n->peers, store, &peer) && peer.state == NET_PEER_READY;
+}
+
+struct region_transport node_stores_transport(struct node *n)
+{
+    return (struct region_transport){ .send = send_batch, .is_connected = is_connected, .user = n };
+}
+
+err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
+                              struct bytes body)
+{
+    struct node *n = user;
+    struct err e = { 0 };
+    err_t rc = node_pd_client_check_store(n->pd_client, store, incarnation, &e);
+    if (rc == ERR_OK && method == NET_RAFT)
+        rc = region_store_receive(n->regions, store, body, &e);
+    else if (rc == ERR_OK && method == NET_WAKE)
+        rc = node_pd_client_handle_wake(n->pd_client, store, body, &e);
+    else if (rc == ERR_OK)
+        rc = err_set(&e, ERR_UNIMPLEMENTED, "no push has the number %u", (unsigned)method);
+    if (rc != ERR_OK)
+        logger_warn(n->log, "a message of another store was refused", logger_u64("store", store),
+                    logger_err(&e));
+    return rc;
+}
+
+static void peer_unreachable(void *user, uint64_t store)
+{
+    struct node *n = user;
+    if (n->regions != NULL)
+        region_store_unreachable(n->regions, store);
+}
+
+/* Another store has refused this one. This node ends only after DATA_LOSS and ALREADY_EXISTS: other errors, such as
+ * those about clocks or addresses, may go away. */
+static void peer_refused_us(void *user, uint64_t store, err_t rc, struct bytes why)
+{
+    char text[600];
+    (void)store;
+    snprintf(text, sizeof text, "%.*s", (int)why.len, (const char *)why.data);
+    if (rc == ERR_DATA_LOSS || rc == ERR_ALREADY_EXISTS)
+        node_rejected(user, rc, text);
+}
+
+err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
+                               struct bytes encoded_starts, struct bytes address, struct err *e)
+{
+    struct node *n = user;
+    struct storage_starts starts;
+    err_t rc = node_store_check_hello(n->store_check, store, incarnation, encoded_starts, e);
+    if (rc == ERR_OK && storage_starts_decode(encoded_starts, &starts) == ERR_OK)
+        node_pd_client_store_moved(n->pd_client, store, &starts, address);
+    return rc;
+}
+
+const char *node_client_address(struct node *n, uint64_t store)
+{
+    struct net_peer_status peer;
+    const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
+    if (store == n->node_id)
+        return n->numeric;
+    if (net_peers_status(n->peers, store, &peer) && peer.reached[0] != 0)
+        return peer.reached;
+    return s != NULL && s->address[0] != 0 ? s->address : NULL;
+}
+
+const char *node_stores_why_cut_off(void *self)
+{
+    struct node *n = self;
+    const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
+    struct net_peer_status peer;
+    n->cut_off[0] = '\0';
+    for (size_t i = 0; i < m->store_count; i++) {
+        const struct pd_store *s = &m->stores[i];
+        if (s->gateway || s->desired_state == PD_STORE_REMOVED ||
+            !net_peers_status(n->peers, s->id, &peer))
+            continue;
+        if (peer.state == NET_PEER_READY)
+            return NULL;
+        if (peer.why[0] != '\0')
+            snprintf(n->cut_off, sizeof n->cut_off,
+                     "this gateway is connected to no store. Its last error, with store %llu: %s",
+                     (unsigned long long)s->id, peer.why);
+    }
+    return n->cut_off[0] != '\0' ? n->cut_off : NULL;
+}
+
+static const char *last_tls_refusal(void *self)
+{
+    const struct node *n = self;
+    return n->options.tls != NULL ? tls_refusal(n->options.tls) : "";
+}
+
+err_t node_stores_open(struct node *n, struct err *e)
+{
+    snprintf(n->identity, sizeof n->identity, "flotilla/%s", n->options.version);
+    uint8_t starts[STORAGE_STARTS_MAX];
+    size_t len = storage_starts_encode(storage_starts(n->store), starts);
+    struct net_peers_config c = { .cluster_id = bytes_from(n->cluster_id, sizeof n->cluster_id),
+                                  .node_id = n->node_id,
+                                  .incarnation = storage_ident(n->store)->incarnation,
+                                  .starts = bytes_from(starts, len),
+                                  .identity = n->identity,
+                                  .unreachable = peer_unreachable,
+                                  .refused = peer_refused_us,
+                                  .tls_refusal = last_tls_refusal,
+                                  .user = n };
+    return net_peers_open(n->env, n->log, &c, &n->peers, e);
+}

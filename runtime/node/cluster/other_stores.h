@@ -1,0 +1,23 @@
+/* Connects the parts of a node to the other stores: messages of regions go out through net/peers.h, and those that
+ * arrive are checked and passed on. In the callbacks, `user` and `self` are the node. */
+#pragma once
+
+#include "base/buf.h"
+#include "base/err.h"
+#include "region/transport.h"
+
+struct node;
+
+/* Opens n->peers. Call it when the data directory is open. */
+MUST_USE err_t node_stores_open(struct node *n, struct err *e);
+/* Returns the transport for the regions of this node. */
+struct region_transport node_stores_transport(struct node *n);
+/* Checks the identity of a store that connects, and remembers its address. */
+err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
+                               struct bytes encoded_starts, struct bytes address, struct err *e);
+/* Handles a message from another store. Such messages get no response. */
+err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
+                              struct bytes body);
+/* Returns why this gateway is connected to no store, so that it can tell its clients; NULL: it is connected, or has not
+ * tried yet. The text is valid until the next call. */
+const char *node_stores_why_cut_off(void *self);

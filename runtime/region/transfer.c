@@ -1,0 +1,120 @@
+/* Leadership transfers: on request, or because this store stops or hangs.
+ *
+ * A leader accepts no writes during a transfer, for up to one election timeout. So a transfer that cannot succeed does
+ * not begin, or ends at once:
+ *
+ *   there is no connection to the target's store     the transfer does not begin
+ *   that connection breaks                           the leader ends the transfer
+ *   the target's store is stopping                   the target declines
+ *   the target has just started, and must not vote   the target declines (raft/follower.c) */
+#include "region_int.h"
+
+#include "base/container.h"
+
+static bool is_connected(const struct region_store *rs, uint64_t store)
+{
+    const struct region_transport *t = &rs->config.transport;
+    return store == rs->store_id || t->is_connected == NULL || t->is_connected(t->user, store);
+}
+
+/* Returns the target of the transfer that is under way; RAFT_NONE: there is none. */
+static raft_id transferee(const struct region *r)
+{
+    struct raft_status status;
+    if (r->role != RAFT_LEADER)
+        return RAFT_NONE;
+    raft_status(r->raft, &status);
+    return status.transferee;
+}
+
+err_t region_transfer(struct region_store *rs, uint64_t id, uint64_t store, struct err *e)
+{
+    struct region *r = region_find(rs, id);
+    struct region_hint hint;
+    if (r == NULL)
+        return err_set(e, ERR_REGION_NOT_FOUND, "region %llu is not here", (unsigned long long)id);
+    if (r->role != RAFT_LEADER)
+        return region_not_leader(r, &hint, e);
+    raft_id to = region_meta_peer(&r->meta, store);
+    if (to == RAFT_NONE)
+        return err_set(e, ERR_INVALID_ARGUMENT, "region %llu has no replica on store %llu",
+                       (unsigned long long)id, (unsigned long long)store);
+    if (!is_connected(rs, store))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "the leader of region %llu has no connection to store %llu: is it running?",
+                       (unsigned long long)id, (unsigned long long)store);
+    region_update_time(r);
+    err_t rc = raft_transfer(r->raft, to);
+    region_schedule(r);
+    return rc == ERR_OK ? ERR_OK : err_set(e, rc, "the transfer was not started");
+}
+
+/* Returns the active and connected voter with the longest log, other than this replica and `except`. Its log must reach
+ * `match_min`. RAFT_NONE: there is no such voter. */
+static raft_id best_target(const struct region *r, const struct raft_status *status,
+                           raft_index match_min, raft_id except)
+{
+    raft_id best = RAFT_NONE;
+    for (unsigned i = 0; i < status->conf.n; i++) {
+        raft_id peer = status->conf.id[i];
+        bool is_voter = status->conf.voters >> i & 1;
+        if (is_voter && peer != r->peer && peer != except && status->peers[i].heard &&
+            status->peers[i].match >= match_min &&
+            is_connected(r->rs, region_meta_store(&r->meta, peer))) {
+            best = peer;
+            match_min = status->peers[i].match;
+        }
+    }
+    return best;
+}
+
+void region_transfer_away(struct region *r, enum region_transfer_target target)
+{
+    struct raft_status status;
+    if (r->role != RAFT_LEADER || region_is_alone(r))
+        return;
+    region_update_time(r);
+    raft_status(r->raft, &status);
+    if (status.transferee != RAFT_NONE)
+        return;
+    /* `stable`: the last entry that is durable on this store */
+    raft_index match_min = target == REGION_TO_LONGER_LOG ? status.stable + 1 : 0;
+    /* the last target may have declined, so the others are tried first */
+    raft_id to = best_target(r, &status, match_min, /* except */ r->last_transferee);
+    if (to == RAFT_NONE)
+        to = best_target(r, &status, match_min, /* except */ RAFT_NONE);
+    if (to != RAFT_NONE && raft_transfer(r->raft, to) == ERR_OK)
+        r->last_transferee = to;
+}
+
+void region_transfer_cancel(struct region *r, raft_id to)
+{
+    if (transferee(r) != to)
+        return;
+    region_update_time(r);
+    (void)!raft_transfer(r->raft, r->peer); /* a transfer to the leader itself ends the other one */
+}
+
+bool region_transfer_decline(struct region *r, const struct raft_msg *m)
+{
+    if (m->type != RAFT_MSG_TIMEOUT_NOW || !r->rs->handing_over)
+        return false;
+    (void)!raft_transfer(r->raft, m->from);
+    return true;
+}
+
+void region_store_transfer_leaders(struct region_store *rs)
+{
+    list_for_each(node, &rs->regions)
+        region_transfer_away(container_of(node, struct region, node), REGION_TO_ANY_VOTER);
+}
+
+size_t region_store_hand_over(struct region_store *rs)
+{
+    size_t transfers = 0;
+    rs->handing_over = true;
+    region_store_transfer_leaders(rs);
+    list_for_each(node, &rs->regions)
+        transfers += transferee(container_of(node, struct region, node)) != RAFT_NONE;
+    return transfers;
+}

@@ -1,0 +1,107 @@
+/* Tests that a leadership transfer which cannot succeed does not keep writes waiting. */
+#include "fixture_change.inc"
+
+#define SHORT_NS (200 * MS) /* much less than an election timeout */
+
+/* Checks that `m` still leads region 1, and finishes a write soon. */
+static void check_writes_go_on(struct cluster *c, struct machine *m)
+{
+    uint64_t began = env_now(m->env);
+    run_for(c, 20 * MS);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    CHECK(env_now(m->env) - began < SHORT_NS);
+}
+
+/* Starts a transfer of region 1. */
+static err_t transfer(struct machine *from, const struct machine *to)
+{
+    env_timer_start(from->env, &from->kick, 0);
+    return region_transfer(from->regions, 1, to->id, NULL);
+}
+
+/* Returns a cluster whose stores have been running for a while. Region 1 is awake. */
+static struct cluster *busy_cluster(uint64_t seed)
+{
+    struct cluster *c = cluster_new(seed);
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
+    run_for(c, 20 * MS);
+    return c;
+}
+
+TEST(transfer_to_a_stopped_store_is_refused)
+{
+    struct cluster *c = busy_cluster(1);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    machine_crash(f, SIM_CRASH_LOSE);
+    CHECK_EQ(transfer(m, f), ERR_UNAVAILABLE);
+    check_writes_go_on(c, m);
+    cluster_free(c);
+}
+
+TEST(transfer_ends_when_the_connection_to_its_target_breaks)
+{
+    struct cluster *c = busy_cluster(2);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    CHECK_EQ(transfer(m, f), ERR_OK);
+    machine_crash(f, SIM_CRASH_LOSE);
+    region_store_unreachable(m->regions, f->id);
+    check_writes_go_on(c, m);
+    cluster_free(c);
+}
+
+TEST(transfer_is_declined_by_a_store_that_has_just_started)
+{
+    struct cluster *c = busy_cluster(3);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    restart(f, SIM_CRASH_LOSE);
+    CHECK_EQ(transfer(m, f), ERR_OK);
+    check_writes_go_on(c, m);
+    cluster_free(c);
+}
+
+TEST(transfer_is_declined_by_a_store_that_is_stopping)
+{
+    struct cluster *c = busy_cluster(4);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    CHECK_EQ(region_store_hand_over(f->regions), 0);
+    CHECK_EQ(transfer(m, f), ERR_OK);
+    check_writes_go_on(c, m);
+    cluster_free(c);
+}
+
+/* One of the two followers has just restarted, or is down. Each of them has that role once. */
+TEST(transfer_of_a_stopping_store_finds_the_follower_that_can_lead)
+{
+    for (unsigned round = 0; round < 4; round++) {
+        struct cluster *c = busy_cluster(5);
+        struct machine *m = leader(c), *first = follower(c, 1), *second = third_member(c, m, first);
+        struct machine *unfit = round % 2 ? first : second, *fit = third_member(c, m, unfit);
+        if (round < 2)
+            restart(unfit, SIM_CRASH_LOSE);
+        else
+            machine_crash(unfit, SIM_CRASH_LOSE);
+        for (uint64_t ns = 0; ns < SHORT_NS && region_store_hand_over(m->regions) > 0;
+             ns += 10 * MS) {
+            env_timer_start(m->env, &m->kick, 0);
+            run_for(c, 10 * MS);
+        }
+        CHECK_EQ(info_of(fit, 1).leader_store, fit->id);
+        cluster_free(c);
+    }
+}
+
+/* A store gets a leadership as soon as it may, one election timeout after its start, and splits the region. */
+TEST(transfer_to_a_new_store_does_not_delay_the_election_after_a_split)
+{
+    struct cluster *c = busy_cluster(6);
+    struct machine *f = follower(c, 1);
+    restart(f, SIM_CRASH_LOSE);
+    hand_over(c, 1, f);
+    split_at(c, 1, "k5", 20);
+    run_for(c, SHORT_NS);
+    CHECK_EQ(info_of(f, 20).leader_store, f->id);
+    cluster_free(c);
+}
+
+TEST_MAIN()
