@@ -45,11 +45,12 @@ TEST(heartbeat_hibernating_replica_that_was_removed_is_replaced_by_the_next_peer
     cluster_free(c);
 }
 
-/* A replica is removed while its store is isolated and the region hibernates. Then the region is merged into its
- * neighbour. So no leader of the region is left that could report the removal to the store. */
-TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
+/* Returns a cluster in which store 4 has a hibernating replica of region 20. That replica was removed while its store
+ * was isolated, and then the region was merged into its neighbour. So no leader of the region is left that could report
+ * the removal to the store. */
+static struct cluster *cluster_with_forgotten_replica(uint64_t seed)
 {
-    struct cluster *c = cluster_with_learner(811);
+    struct cluster *c = cluster_with_learner(seed);
     struct machine *f = machine(c, 4);
     change_one(c, 1, RAFT_CC_REMOVE, /* peer */ 100, /* store */ 0);
     /* store 4 keeps a replica of region 30, so it still receives heartbeats when its replica of region 20 is removed */
@@ -63,16 +64,31 @@ TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
     merge_start(c, 1, 20);
     run_for(c, 60 * SECOND);
     CHECK_EQ(info_of(leader_of(c, 1), 20).id, 0);
-    /* after a restart the other stores must still be able to report that region 20 has ended */
-    for (unsigned id = 1; id <= MEMBERS; id++)
-        restart(machine(c, id), SIM_CRASH_LOSE);
-    run_for(c, 10 * SECOND);
     CHECK(info_of(f, 20).asleep);
+    return c;
+}
+
+TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
+{
+    struct cluster *c = cluster_with_forgotten_replica(811);
+    struct machine *f = machine(c, 4);
     /* instead of an hour: the replica wakes up soon, and checks whether it is still a member */
     f->regions->config.limits.asleep_ticks = 100;
     run_for(c, 10 * SECOND);
     CHECK_EQ(info_of(f, 20).id, 0);
     CHECK_EQ(info_of(f, 30).id, 30);
+    cluster_free(c);
+}
+
+/* The restart of its former leader wakes the replica. The other stores must still know that its region has ended. */
+TEST(heartbeat_hibernating_replica_of_a_merged_region_is_deleted_after_a_restart_of_the_others)
+{
+    struct cluster *c = cluster_with_forgotten_replica(811);
+    for (unsigned id = 1; id <= MEMBERS; id++)
+        restart(machine(c, id), SIM_CRASH_LOSE);
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(info_of(machine(c, 4), 20).id, 0);
+    CHECK_EQ(info_of(machine(c, 4), 30).id, 30);
     cluster_free(c);
 }
 

@@ -336,6 +336,7 @@ static void merge_while_two_are_late(struct cluster *c, struct machine *m, struc
     f->isolated = true;
     write_and_flush(c, 20, "k4", f);
     f->isolated = false;
+    c->lost[m->id][f->id] = true; /* so that `f` does not learn of the merge before it leads */
     for (int i = 0; i < 100 && !info_of(f, 30).leads; i++) {
         if (info_of(g, 30).leads)
             (void)!region_transfer(g->regions, 30, f->id, NULL);
@@ -343,6 +344,7 @@ static void merge_while_two_are_late(struct cluster *c, struct machine *m, struc
         run_for(c, 100 * MS);
     }
     CHECK(info_of(f, 30).leads && !info_of(f, 30).fenced);
+    c->lost[m->id][f->id] = false;
 }
 
 /* The right region gets a new leader on store `f`, which has the fence in its log but has not applied it yet. Then `f`
