@@ -161,7 +161,7 @@ err_t raft_follower_step(struct raft *r, const struct raft_msg *m)
         return ERR_OK;
     case RAFT_MSG_TIMEOUT_NOW:
         if (r->ticks < r->wait_until) /* just after a restart this node must not campaign */
-            raft_vote_decline_transfer(r, m->from);
+            raft_vote_decline_transfer(r, m->from, m->ctx);
         else
             raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, m->ctx);
         return ERR_OK;

@@ -328,7 +328,9 @@ err_t raft_leader_step(struct raft *r, const struct raft_msg *m)
             raft_read_request(r, m->from, m->ctx);
         return ERR_OK;
     case RAFT_MSG_TRANSFER: /* `from` is not the sender, but the member that is to lead */
-        raft_leader_transfer(r, m->from);
+        /* `ctx`: the transfer that its target declines; 0: not sent. A later transfer must go on. */
+        if (m->ctx == 0 || m->ctx == r->transfers)
+            raft_leader_transfer(r, m->from);
         return ERR_OK;
     case RAFT_MSG_APP_RESP:
         if (found < 0)

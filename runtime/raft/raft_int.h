@@ -155,8 +155,9 @@ enum raft_campaign_kind {
 };
 /* Starts an election. `transfer`: the number of the leadership transfer that has caused it; 0: none. */
 void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t transfer);
-/* Makes `leader` end its transfer to this node. Otherwise it would accept no proposals for an election timeout. */
-void raft_vote_decline_transfer(struct raft *r, raft_id leader);
+/* Makes `leader` end its transfer to this node, which has the number `transfer`. Otherwise it would accept no proposals
+ * for an election timeout. */
+void raft_vote_decline_transfer(struct raft *r, raft_id leader, uint64_t transfer);
 /* Continues a transfer to this node that had to wait for entries to be applied. `give_back`: a tick has passed, so this
  * node declines the transfer, and the old leader stays the leader. */
 void raft_vote_continue_transfer(struct raft *r, bool give_back);

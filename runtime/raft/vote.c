@@ -175,10 +175,11 @@ void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t t
     campaign(r, kind, transfer);
 }
 
-void raft_vote_decline_transfer(struct raft *r, raft_id leader)
+void raft_vote_decline_transfer(struct raft *r, raft_id leader, uint64_t transfer)
 {
     /* in this message `from` is not the sender, but the member that is to lead */
-    raft_send(r, (struct raft_msg){ .type = RAFT_MSG_TRANSFER, .from = leader, .to = leader });
+    raft_send(r, (struct raft_msg){
+                     .type = RAFT_MSG_TRANSFER, .from = leader, .to = leader, .ctx = transfer });
 }
 
 void raft_vote_continue_transfer(struct raft *r, bool give_back)
@@ -189,7 +190,7 @@ void raft_vote_continue_transfer(struct raft *r, bool give_back)
     if (!give_back)
         raft_vote_campaign(r, RAFT_CAMPAIGN_FORCED, r->transfers);
     else if (r->lead != RAFT_NONE)
-        raft_vote_decline_transfer(r, r->lead);
+        raft_vote_decline_transfer(r, r->lead, r->transfers);
 }
 
 /* Counts a vote or pre-vote. When the majority is certain, this node becomes the leader, or a candidate after

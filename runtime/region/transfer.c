@@ -99,7 +99,13 @@ bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
     if (m->type != RAFT_MSG_TIMEOUT_NOW || !r->rs->handing_over)
         return false;
-    (void)!raft_transfer(r->raft, m->from);
+    /* The response has the term and the number of the offer, so it ends no other transfer. In this message `from` is
+     * not the sender, but the member that is to lead. */
+    region_send(r, &(struct raft_msg){ .type = RAFT_MSG_TRANSFER,
+                                       .from = m->from,
+                                       .to = m->from,
+                                       .term = m->term,
+                                       .ctx = m->ctx });
     return true;
 }
 

@@ -19,6 +19,15 @@ static err_t transfer(struct machine *from, const struct machine *to)
     return region_transfer(from->regions, 1, to->id, NULL);
 }
 
+/* Hands the leaderships of `m` over as a stopping node does, but only for a short time. */
+static void stop_leading(struct cluster *c, struct machine *m)
+{
+    for (uint64_t ns = 0; ns < SHORT_NS && region_store_hand_over(m->regions) > 0; ns += 10 * MS) {
+        env_timer_start(m->env, &m->kick, 0);
+        run_for(c, 10 * MS);
+    }
+}
+
 /* Returns a cluster whose stores have been running for a while. Region 1 is awake. */
 static struct cluster *busy_cluster(uint64_t seed)
 {
@@ -81,11 +90,48 @@ TEST(transfer_of_a_stopping_store_finds_the_follower_that_can_lead)
             restart(unfit, SIM_CRASH_LOSE);
         else
             machine_crash(unfit, SIM_CRASH_LOSE);
-        for (uint64_t ns = 0; ns < SHORT_NS && region_store_hand_over(m->regions) > 0;
-             ns += 10 * MS) {
-            env_timer_start(m->env, &m->kick, 0);
-            run_for(c, 10 * MS);
-        }
+        stop_leading(c, m);
+        CHECK_EQ(info_of(fit, 1).leader_store, fit->id);
+        cluster_free(c);
+    }
+}
+
+/* An offer from a former leader arrives late at a store that is stopping. */
+TEST(transfer_of_an_older_term_is_ignored_by_a_store_that_is_stopping)
+{
+    struct cluster *c = busy_cluster(7);
+    struct machine *old = leader(c), *m = follower(c, 1), *f = third_member(c, old, m);
+    struct region_info before = info_of(old, 1);
+    hand_over(c, 1, m);
+    machine_crash(old, SIM_CRASH_LOSE);
+    CHECK_EQ(region_store_hand_over(f->regions), 0);
+    send_message(f, old->id,
+                 &(struct region_message){ .region_id = 1,
+                                           .conf_ver = before.conf_ver,
+                                           .version = before.version,
+                                           .raft = { .type = RAFT_MSG_TIMEOUT_NOW,
+                                                     .from = before.peer_id,
+                                                     .to = info_of(f, 1).peer_id,
+                                                     .term = before.term } });
+    check_writes_go_on(c, m);
+    cluster_free(c);
+}
+
+/* The first target has just started, or is stopping. It declines when the second one has its offer already. */
+TEST(transfer_is_not_ended_by_the_target_of_an_earlier_one)
+{
+    for (unsigned round = 0; round < 2; round++) {
+        struct cluster *c = busy_cluster(10);
+        struct machine *m = leader(c), *unfit = follower(c, 1), *fit = third_member(c, m, unfit);
+        c->in_order = true;
+        if (round == 0)
+            restart(unfit, SIM_CRASH_LOSE);
+        else
+            CHECK_EQ(region_store_hand_over(unfit->regions), 0);
+        CHECK_EQ(transfer(m, unfit), ERR_OK);
+        run_for(c, MS / 10);
+        CHECK_EQ(transfer(m, fit), ERR_OK);
+        run_for(c, SHORT_NS);
         CHECK_EQ(info_of(fit, 1).leader_store, fit->id);
         cluster_free(c);
     }
