@@ -49,19 +49,19 @@ err_t region_transfer(struct region_store *rs, uint64_t id, uint64_t store, stru
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "the transfer was not started");
 }
 
-/* Returns the active and connected voter with the longest log, other than this replica and `except`. Its log must reach
- * `match_min`. RAFT_NONE: there is no such voter. */
-static raft_id best_target(const struct region *r, const struct raft_status *status,
-                           raft_index match_min, raft_id except)
+/* Returns the place in the configuration of the active and connected voter with the longest log, other than this
+ * replica and those that were tried. Its log must reach `match_min`. -1: there is no such voter. */
+static int best_target(const struct region *r, const struct raft_status *status,
+                       raft_index match_min)
 {
-    raft_id best = RAFT_NONE;
+    int best = -1;
     for (unsigned i = 0; i < status->conf.n; i++) {
         raft_id peer = status->conf.id[i];
-        bool is_voter = status->conf.voters >> i & 1;
-        if (is_voter && peer != r->peer && peer != except && status->peers[i].heard &&
+        bool is_untried_voter = (status->conf.voters & ~r->tried.places) >> i & 1;
+        if (is_untried_voter && peer != r->peer && status->peers[i].heard &&
             status->peers[i].match >= match_min &&
             is_connected(r->rs, region_meta_store(&r->meta, peer))) {
-            best = peer;
+            best = (int)i;
             match_min = status->peers[i].match;
         }
     }
@@ -79,12 +79,12 @@ void region_transfer_away(struct region *r, enum region_transfer_target target)
         return;
     /* `stable`: the last entry that is durable on this store */
     raft_index match_min = target == REGION_TO_LONGER_LOG ? status.stable + 1 : 0;
-    /* the last target may have declined, so the others are tried first */
-    raft_id to = best_target(r, &status, match_min, /* except */ r->last_transferee);
-    if (to == RAFT_NONE)
-        to = best_target(r, &status, match_min, /* except */ RAFT_NONE);
-    if (to != RAFT_NONE && raft_transfer(r->raft, to) == ERR_OK)
-        r->last_transferee = to;
+    /* A target may decline, so each voter is tried before any is tried again. */
+    if (r->tried.term != status.term || best_target(r, &status, match_min) < 0)
+        r->tried = (struct region_tried_targets){ .term = status.term };
+    int place = best_target(r, &status, match_min);
+    if (place >= 0 && raft_transfer(r->raft, status.conf.id[place]) == ERR_OK)
+        r->tried.places |= (uint16_t)(1u << place);
 }
 
 void region_transfer_cancel(struct region *r, raft_id to)

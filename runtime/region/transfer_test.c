@@ -117,6 +117,41 @@ TEST(transfer_of_an_older_term_is_ignored_by_a_store_that_is_stopping)
     cluster_free(c);
 }
 
+/* Five voters. Two of the followers are stopping too. */
+TEST(transfer_of_a_stopping_store_tries_every_voter)
+{
+    struct cluster *c = cluster_of(8, /* stores */ 5, /* behind_max */ 0);
+    for (uint64_t store = 4; store <= 5; store++) {
+        change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100 + store, store);
+        run_for(c, SECOND);
+        change_one(c, 1, RAFT_CC_VOTER, /* peer */ 100 + store, store);
+    }
+    settle(c, 1, STORES_1_TO_5);
+    struct machine *m = leader(c);
+    CHECK_EQ(region_store_hand_over(machine(c, 4)->regions), 0);
+    CHECK_EQ(region_store_hand_over(machine(c, 5)->regions), 0);
+    stop_leading(c, m);
+    CHECK(!info_of(m, 1).leads);
+    cluster_free(c);
+}
+
+/* The leader has given the region to a follower before, and got it back. The other follower lacks entries. */
+TEST(transfer_of_a_stopping_store_begins_with_the_longest_log)
+{
+    struct cluster *c = busy_cluster(9);
+    struct machine *m = leader(c);
+    region_store_transfer_leaders(m->regions);
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, SHORT_NS);
+    struct machine *fit = leader(c), *behind = third_member(c, m, fit);
+    hand_over(c, 1, m);
+    behind->isolated = true;
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    stop_leading(c, m);
+    CHECK_EQ(info_of(fit, 1).leader_store, fit->id);
+    cluster_free(c);
+}
+
 /* The first target has just started, or is stopping. It declines when the second one has its offer already. */
 TEST(transfer_is_not_ended_by_the_target_of_an_earlier_one)
 {
