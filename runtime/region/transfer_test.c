@@ -96,6 +96,34 @@ TEST(transfer_of_a_stopping_store_finds_the_follower_that_can_lead)
     }
 }
 
+/* A transfer keeps its target while the handover is repeated, and if the connection to another store breaks. */
+TEST(transfer_that_is_under_way_goes_on)
+{
+    struct cluster *c = busy_cluster(12);
+    struct machine *m = leader(c), *f = follower(c, 1), *other = third_member(c, m, f);
+    struct raft_status status;
+    CHECK_EQ(transfer(m, f), ERR_OK);
+    region_store_unreachable(m->regions, other->id);
+    for (int i = 0; i < 3; i++) {
+        raft_status(region_find(m->regions, 1)->raft, &status);
+        CHECK_EQ(status.transferee, info_of(f, 1).peer_id);
+        CHECK_EQ(region_store_hand_over(m->regions), 1);
+    }
+    cluster_free(c);
+}
+
+/* Both followers decline, so the leader tries them again. */
+TEST(transfer_of_a_stopping_store_is_repeated_after_all_have_declined)
+{
+    struct cluster *c = busy_cluster(13);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    restart(f, SIM_CRASH_LOSE);
+    restart(third_member(c, m, f), SIM_CRASH_LOSE);
+    stop_leading(c, m);
+    CHECK_EQ(region_store_hand_over(m->regions), 1);
+    cluster_free(c);
+}
+
 /* An offer from a former leader arrives late at a store that is stopping. */
 TEST(transfer_of_an_older_term_is_ignored_by_a_store_that_is_stopping)
 {
@@ -159,6 +187,7 @@ TEST(transfer_is_not_ended_by_the_target_of_an_earlier_one)
         struct cluster *c = busy_cluster(10);
         struct machine *m = leader(c), *unfit = follower(c, 1), *fit = third_member(c, m, unfit);
         c->in_order = true;
+        c->lost[unfit->id][fit->id] = true; /* so `fit` needs the vote of `m` */
         if (round == 0)
             restart(unfit, SIM_CRASH_LOSE);
         else
@@ -182,6 +211,44 @@ TEST(transfer_to_a_new_store_does_not_delay_the_election_after_a_split)
     split_at(c, 1, "k5", 20);
     run_for(c, SHORT_NS);
     CHECK_EQ(info_of(f, 20).leader_store, f->id);
+    cluster_free(c);
+}
+
+/* The replica may have promised a leader not to vote, and crashed before it wrote that leader's term. */
+TEST(transfer_right_half_without_a_term_does_not_vote_just_after_a_restart)
+{
+    struct cluster *c = busy_cluster(11);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    struct region_info left = info_of(m, 1);
+    struct region_message response;
+    const uint64_t peers[MEMBERS] = { 201, 202, 203 };
+    third_member(c, m, f)->isolated = true;
+    CHECK_EQ(region_split(m->regions, 1, epoch_of(&left), encoded("k5"), 20, peers, MEMBERS, NULL),
+             ERR_OK);
+    env_timer_start(m->env, &m->kick, 0);
+    while (info_of(m, 20).id == 0)
+        CHECK(sim_world_turn(m->world));
+    c->lost[f->id][m->id] = true; /* so no election of the right half begins a term */
+    run_for(c, SHORT_NS);
+    f->isolated = true;
+    restart(f, SIM_CRASH_LOSE);
+    c->lost[f->id][m->id] = false;
+    struct region_info right = info_of(f, 20);
+    CHECK(right.id == 20 && right.term == 0);
+    struct region_message request = { .region_id = 20,
+                                      .conf_ver = right.conf_ver,
+                                      .version = right.version,
+                                      .raft = { .type = RAFT_MSG_PREVOTE,
+                                                .from = info_of(m, 20).peer_id,
+                                                .to = right.peer_id,
+                                                .term = 1,
+                                                .index = right.last,
+                                                .log_term = right.last_term } };
+    deliver(f, m->id, &request);
+    CHECK(!is_sent_soon(f, m->id, 20, RAFT_MSG_PREVOTE_RESP, &response));
+    run_for(c, SHORT_NS);
+    deliver(f, m->id, &request);
+    CHECK(is_sent_soon(f, m->id, 20, RAFT_MSG_PREVOTE_RESP, &response));
     cluster_free(c);
 }
 
