@@ -244,7 +244,7 @@ static int measure_node(char **argv)
     uint32_t ns;
     struct worker subjects = { 0 };
     if (connections < 1 || connections > THREADS_MAX || batch < 1 || batch > 4096 ||
-        !choose_subjects(argv[6], &subjects)) {
+        total < connections * batch || !choose_subjects(argv[6], &subjects)) {
         fprintf(stderr, "assertion_bench: invalid numbers or SUBJECTS\n");
         return 1;
     }

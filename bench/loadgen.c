@@ -483,7 +483,7 @@ static const char usage[] =
     "usage: loadgen [--endpoint HOST:PORT] [--op put|get|cas|scan|mix] [--callers N] [--connections N]\n"
     "               [--seconds N] [--warm SECONDS] [--rate PER_SECOND] [--value BYTES] [--keys N]\n"
     "               [--pid SERVER,...] [--no-fill] [--brief] [--once] [--fresh] [--namespace ID] [--certs DIR]\n"
-    "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: writes are numbered, so that\n"
+    "mix is 50 % get, 40 % put, 10 % cas; a scan reads 100 rows. --rate: open loop. --once: exactly-once writes, so that\n"
     "the library can retry them. --fresh: every put has a new key (on a new cluster). --brief prints: operations per second, p50 ms,\n"
     "p99 ms, p99.9 ms, server CPU us per operation.\n";
 

@@ -43,7 +43,7 @@ struct load_batch {
     struct loader *loader;
     struct flotilla_batch *batch;
     bool on_wire;        /* sent and not answered */
-    bool numbered;       /* its rows were sent as exactly-once writes */
+    bool exactly_once;   /* its rows were sent as exactly-once writes */
     uint64_t first_sent; /* progress_now() when it was sent for the first time */
     uint64_t last_line;  /* number of the line with its last row */
     /* hashes of its keys, as a hash table with open addressing; 0: free */
@@ -154,7 +154,7 @@ static int submit(struct load_batch *b, struct flotilla_error *error)
                               .batch = b->batch,
                               .timeout_ms =
                                   passed_ms < limit_ms ? (uint32_t)(limit_ms - passed_ms) : 1 };
-    b->numbered = !l->eventual;
+    b->exactly_once = !l->eventual;
     int rc = flotilla_submit(l->cli->db, &op, batch_done, b, error);
     b->on_wire = rc == FLOTILLA_OK;
     return rc;
@@ -167,7 +167,7 @@ static bool send_again(struct load_batch *b, int code)
 {
     struct loader *l = b->loader;
     uint64_t limit_ms = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
-    if (code == FLOTILLA_MODE_MISMATCH && b->numbered) { /* the namespace is eventual */
+    if (code == FLOTILLA_MODE_MISMATCH && b->exactly_once) { /* the namespace is eventual */
         l->eventual = true;
         flotilla_set_exactly_once(l->cli->db, false);
     } else if (!l->eventual || code != FLOTILLA_UNDETERMINED ||

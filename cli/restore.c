@@ -9,7 +9,7 @@
  * 3. The temporary names depend only on the backup and the final names. So an interrupted restore that is run again
  *    continues with the same namespaces. A row that is written twice changes nothing. If the first restore still runs,
  *    it reads the new mark and stops (restore_stop_if_replaced()).
- * 4. Raw rows are numbered writes (docs/wire.md). So a request that arrives after the end of the restore changes
+ * 4. Raw rows are exactly-once writes (docs/wire.md). So a request that arrives after the end of the restore changes
  *    nothing, because its number is old. This also holds for requests of an earlier attempt: the repeated restore takes
  *    the client id of that attempt from the mark, and continues with greater numbers.
  * 5. No row of a backup replaces a newer tombstone. So a temporary namespace in which keys were deleted never gets its

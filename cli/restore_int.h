@@ -51,7 +51,7 @@ struct restore {
     /* the namespace that has the mark until the end; NULL: no namespace of this restore can have it */
     struct target *marked;
     /* The mark contains these three: the id of the backup, a random id of this process, and the client id of the
-     * numbered writes. */
+     * exactly-once writes. */
     char backup_id[17], restore_id[17];
     uint64_t client;
     /* when restore_stop_if_replaced() last read the mark, on the clock of progress_now() */

@@ -59,7 +59,7 @@ size_t flotilla_batch_size(const struct flotilla_batch *b)
     return b->wire.len;
 }
 
-bool client_batch_fits_numbered(const struct flotilla_batch *b)
+bool client_batch_fits_exactly_once(const struct flotilla_batch *b)
 {
     return b->entry_bytes + b->count * CLIENT_NUMBER_MAX <= CLIENT_BATCH_MAX - ENTRY_OVERHEAD;
 }

@@ -177,7 +177,7 @@ static struct client_op *make_part(struct client_op *from, const struct piece *p
     part->count = (uint32_t)n;
     part->attempts = from->attempts;
     part->redirects = from->redirects;
-    client_number_inherit(part, from);
+    client_once_inherit(part, from);
     part->has_trace = from->has_trace;
     memcpy(part->trace, from->trace, NET_TRACE);
     part->finish = finish_part;
@@ -415,14 +415,14 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
     split->hlc = hlc > split->hlc ? hlc : split->hlc;
     split->any_done = split->any_done || expired < op->count;
     /* make_part() has copied the refused sequence number: the part gets new numbers */
-    list_remove(&part->numbered);
+    list_remove(&part->exactly_once);
     part->seq = 0;
     part->redirects++;
     part->whole = split;
     part->id = ++f->next_id;
     part->deadline = op->deadline;
     list_remove(&op->link);
-    list_remove(&op->numbered);
+    list_remove(&op->exactly_once);
     if (split->op != op) /* frees a part, but not the operation of the whole batch */
         client_op_free(op);
     client_route(f, part);

@@ -67,12 +67,13 @@ enum {
 enum { CLIENT_NO_BACKOFF = 0 };
 
 enum client_op_flags {
-    CLIENT_WRITE = 1,     /* a write: its result is UNDETERMINED if it was sent and not answered */
-    CLIENT_NO_RETRY = 2,  /* not sent again after a refusal or a lost response */
-    CLIENT_CONTROL = 4,   /* hello, login, cancel, ping: belongs to one connection */
-    CLIENT_ONE_WAY = 8,   /* freed once it is sent: no response is awaited */
-    CLIENT_INNER = 16,    /* GetRegion, or a part of a batch: not counted in `pending` */
-    CLIENT_NUMBERED = 32, /* an exactly-once write: servers do it once, however often it is sent */
+    CLIENT_WRITE = 1,    /* a write: its result is UNDETERMINED if it was sent and not answered */
+    CLIENT_NO_RETRY = 2, /* not sent again after a refusal or a lost response */
+    CLIENT_CONTROL = 4,  /* hello, login, cancel, ping: belongs to one connection */
+    CLIENT_ONE_WAY = 8,  /* freed once it is sent: no response is awaited */
+    CLIENT_INNER = 16,   /* GetRegion, or a part of a batch: not counted in `pending` */
+    CLIENT_EXACTLY_ONCE =
+        32, /* an exactly-once write: servers do it once, however often it is sent */
     /* a write that is harmless to do twice: sent again until it is answered. Its result is UNDETERMINED if an attempt
      * was sent and not answered, and no later one has succeeded */
     CLIENT_REPEATABLE = 64,
@@ -120,11 +121,11 @@ struct client_op {
     uint32_t ns, key_at, key_len; /* the key, as a part of the body; MANY: the first key */
     uint32_t count;               /* MANY: number of writes in the batch */
     struct client_epoch region;   /* region and epoch that the context names */
-    /* NUMBERED: client id and sequence number (MANY: that of the first write); 0: not assigned yet */
+    /* EXACTLY_ONCE: client id and sequence number (MANY: that of the first write); 0: not assigned yet */
     uint64_t client, seq;
-    /* NUMBERED: node in the handle's list `numbered`, while the write has a number and no result */
-    struct list numbered;
-    bool doubtful;    /* NUMBERED: an earlier attempt may have been done */
+    /* EXACTLY_ONCE: node in the handle's list `exactly_once`, while the write has a number and no result */
+    struct list exactly_once;
+    bool doubtful;    /* EXACTLY_ONCE: an earlier attempt may have been done */
     struct bytes end; /* RANGE: end key, in the memory of the scan; NULL: none */
     bool clipped;     /* RANGE: the request ends with its region, before the scan does */
     /* Called once with the result. The library frees the operation afterwards. */
@@ -236,10 +237,10 @@ struct flotilla {
     uint64_t client_id, seq;
     pid_t pid; /* the process that uses the handle: see client_check_fork() */
     /* Exactly-once writes that have a number and no result yet, in the order of their numbers. */
-    struct list numbered;
+    struct list exactly_once;
     /* exactly-once writes without a number: they wait until the doubtful writes to their region have ended */
     struct list blocked;
-    bool in_doubt;    /* some write in `numbered` may be doubtful */
+    bool in_doubt;    /* some write in `exactly_once` may be doubtful */
     bool doubt_ended; /* a doubtful write has ended, so some writes in `blocked` may be sent */
     size_t queue_bytes_max;
 
@@ -392,33 +393,32 @@ bool client_retry(struct flotilla *f, struct client_op *op, const struct client_
  * that replaces it. NULL: no memory, and `op` was freed. */
 struct client_op *client_make_exactly_once(const struct flotilla *f, struct client_op *op);
 /* Draws a new client id in a child of fork(), which must not use the numbers of its parent. */
-void client_number_after_fork(struct flotilla *f);
+void client_once_after_fork(struct flotilla *f);
 /* Called for each request that is about to be sent. Assigns a sequence number if the request is an exactly-once write
  * that has none yet. */
-void client_number_assign(struct flotilla *f, struct client_op *op);
+void client_once_assign_seq(struct flotilla *f, struct client_op *op);
 /* Returns the lowest sequence number of the writes that have the client id `client` and no result yet; 0: there are
  * none. */
-uint64_t client_number_lowest_pending(const struct flotilla *f, uint64_t client);
+uint64_t client_once_lowest_pending(const struct flotilla *f, uint64_t client);
 /* Marks a write as doubtful: it was sent and not answered, so it may have been done, and will be
  * sent again. */
-void client_number_mark_doubtful(struct flotilla *f, struct client_op *op);
+void client_once_mark_doubtful(struct flotilla *f, struct client_op *op);
 /* If the write has no number yet and must wait for doubtful writes to its region, moves it to
  * `blocked` and returns true. */
-bool client_number_block(struct flotilla *f, struct client_op *op);
-/* Returns true if client_number_unblock() has something to do. */
-bool client_number_can_unblock(const struct flotilla *f);
+bool client_once_block(struct flotilla *f, struct client_op *op);
+/* Returns true if client_once_unblock() has something to do. */
+bool client_once_can_unblock(const struct flotilla *f);
 /* Sends the writes in `blocked` that need not wait any longer. */
-void client_number_unblock(struct flotilla *f);
+void client_once_unblock(struct flotilla *f);
 /* Copies the client id, the lowest sequence number and `doubtful` from a batch to a part of it. */
-void client_number_inherit(struct client_op *part, struct client_op *from);
+void client_once_inherit(struct client_op *part, struct client_op *from);
 /* Increases f->seen if the response has a newer stamp. */
-void client_number_note_stamp(struct flotilla *f, const struct client_op *op,
-                              const struct client_reply *reply);
+void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
+                            const struct client_reply *reply);
 /* Handles the response to an exactly-once write. True: the write will be sent again. */
-bool client_number_retry(struct flotilla *f, struct client_op *op,
-                         const struct client_reply *reply);
+bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
 /* Returns false if an earlier attempt may have done the write, and the response does not show whether it has. */
-bool client_number_settles(const struct client_op *op, const struct client_reply *reply);
+bool client_once_settles(const struct client_op *op, const struct client_reply *reply);
 
 /* ---- regions.c ---- */
 
@@ -554,7 +554,7 @@ struct bytes client_batch_bytes(const struct flotilla_batch *batch);
 uint32_t client_batch_greatest_namespace(const struct flotilla_batch *batch);
 /* Returns true if the batch is still within the server's limits when each write also has a sequence
  * number. */
-bool client_batch_fits_numbered(const struct flotilla_batch *batch);
+bool client_batch_fits_exactly_once(const struct flotilla_batch *batch);
 /* Stores the results of all writes of a batch from its response. False: the response does not fit
  * the batch. */
 bool client_batch_fill(struct flotilla_batch *batch, struct bytes response);

@@ -483,9 +483,9 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         c->silent_since = now;
     while (client_conn_can_send(c)) {
         struct client_op *op = container_of(list_pop_front(&c->queue), struct client_op, link);
-        if (client_number_block(c->f, op))
+        if (client_once_block(c->f, op))
             continue;
-        client_number_assign(c->f, op);
+        client_once_assign_seq(c->f, op);
         if (op->has_trace)
             put_trace(c, op);
         if (client_op_wire_size(op) > c->frame_max) {

@@ -35,7 +35,7 @@ static void begin_client_id(struct flotilla *f)
     f->seq = 0;
 }
 
-void client_number_after_fork(struct flotilla *f)
+void client_once_after_fork(struct flotilla *f)
 {
     if (f->client_id != 0)
         begin_client_id(f);
@@ -134,7 +134,7 @@ struct client_op *client_make_exactly_once(const struct flotilla *f, struct clie
         op = copy;
     }
     if (op != NULL)
-        op->flags |= CLIENT_NUMBERED;
+        op->flags |= CLIENT_EXACTLY_ONCE;
     return op;
 }
 
@@ -144,15 +144,15 @@ static uint64_t newest_stamp(const struct flotilla *f, const struct client_op *o
     return f->seen > op->conn->clock ? f->seen : op->conn->clock;
 }
 
-void client_number_assign(struct flotilla *f, struct client_op *op)
+void client_once_assign_seq(struct flotilla *f, struct client_op *op)
 {
-    if (!(op->flags & CLIENT_NUMBERED) || op->seq != 0)
+    if (!(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0)
         return;
     uint64_t stamp = newest_stamp(f, op);
     op->client = f->client_id;
     op->seq = (stamp > f->seq ? stamp : f->seq) + 1;
     f->seq = op->seq;
-    list_push_back(&f->numbered, &op->numbered);
+    list_push_back(&f->exactly_once, &op->exactly_once);
     if (op->keys == CLIENT_KEYS_MANY) {
         f->seq += op->count - 1; /* each write of the batch takes one number */
         number_commands(op);
@@ -161,31 +161,31 @@ void client_number_assign(struct flotilla *f, struct client_op *op)
     }
 }
 
-uint64_t client_number_lowest_pending(const struct flotilla *f, uint64_t client)
+uint64_t client_once_lowest_pending(const struct flotilla *f, uint64_t client)
 {
-    list_for_each(node, &f->numbered) {
-        const struct client_op *op = container_of(node, struct client_op, numbered);
+    list_for_each(node, &f->exactly_once) {
+        const struct client_op *op = container_of(node, struct client_op, exactly_once);
         if (op->client == client)
             return op->seq;
     }
     return 0;
 }
 
-void client_number_inherit(struct client_op *part, struct client_op *from)
+void client_once_inherit(struct client_op *part, struct client_op *from)
 {
-    part->flags |= from->flags & CLIENT_NUMBERED;
+    part->flags |= from->flags & CLIENT_EXACTLY_ONCE;
     part->client = from->client;
-    /* no write of the part has a lower number: client_number_lowest_pending() needs no more than that */
+    /* no write of the part has a lower number: client_once_lowest_pending() needs no more than that */
     part->seq = from->seq;
     part->doubtful = from->doubtful;
     /* inserts the part before `from`: the list stays in the order of the numbers */
-    if (list_linked(&from->numbered))
-        list_push_back(&from->numbered, &part->numbered);
+    if (list_linked(&from->exactly_once))
+        list_push_back(&from->exactly_once, &part->exactly_once);
 }
 
 /* ---- Doubtful writes ---- */
 
-void client_number_mark_doubtful(struct flotilla *f, struct client_op *op)
+void client_once_mark_doubtful(struct flotilla *f, struct client_op *op)
 {
     op->doubtful = f->in_doubt = true;
 }
@@ -196,8 +196,8 @@ static bool must_wait_for_doubtful(struct flotilla *f, struct client_op *op)
 {
     const struct client_region *r = client_regions_find(f, op->ns, client_op_key(op));
     bool in_doubt = false;
-    list_for_each(node, &f->numbered) {
-        struct client_op *other = container_of(node, struct client_op, numbered);
+    list_for_each(node, &f->exactly_once) {
+        struct client_op *other = container_of(node, struct client_op, exactly_once);
         if (!other->doubtful)
             continue;
         if (r == NULL || client_regions_holds(r, other->ns, client_op_key(other)))
@@ -208,23 +208,23 @@ static bool must_wait_for_doubtful(struct flotilla *f, struct client_op *op)
     return false;
 }
 
-bool client_number_block(struct flotilla *f, struct client_op *op)
+bool client_once_block(struct flotilla *f, struct client_op *op)
 {
-    if (!f->in_doubt || !(op->flags & CLIENT_NUMBERED) || op->seq != 0 ||
+    if (!f->in_doubt || !(op->flags & CLIENT_EXACTLY_ONCE) || op->seq != 0 ||
         !must_wait_for_doubtful(f, op))
         return false;
     list_push_back(&f->blocked, &op->link);
     return true;
 }
 
-bool client_number_can_unblock(const struct flotilla *f)
+bool client_once_can_unblock(const struct flotilla *f)
 {
     return f->doubt_ended && !list_empty(&f->blocked);
 }
 
-void client_number_unblock(struct flotilla *f)
+void client_once_unblock(struct flotilla *f)
 {
-    if (!client_number_can_unblock(f))
+    if (!client_once_can_unblock(f))
         return;
     struct list waiting;
     f->doubt_ended = false;
@@ -258,8 +258,8 @@ static uint64_t stamp_of(const struct client_op *op, const struct client_reply *
     }
 }
 
-void client_number_note_stamp(struct flotilla *f, const struct client_op *op,
-                              const struct client_reply *reply)
+void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
+                            const struct client_reply *reply)
 {
     flotilla_set_seen(f, stamp_of(op, reply));
 }
@@ -286,9 +286,9 @@ static bool needs_new_number(struct flotilla *f, const struct client_op *op, int
     return code == FLOTILLA_HLC_REFUSED && begin_lower_numbers(f, op);
 }
 
-bool client_number_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
+bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
 {
-    if (!(op->flags & CLIENT_NUMBERED))
+    if (!(op->flags & CLIENT_EXACTLY_ONCE))
         return false;
     /* A batch that is OK may have writes whose own result is SESSION_EXPIRED. */
     if (op->keys == CLIENT_KEYS_MANY && reply->code == FLOTILLA_OK)
@@ -296,8 +296,8 @@ bool client_number_retry(struct flotilla *f, struct client_op *op, const struct 
                client_split_expired(f, op, reply);
     if (needs_new_number(f, op, reply->code)) {
         op->redirects++;
-        op->seq = 0; /* client_number_assign() gives it a new number */
-        list_remove(&op->numbered);
+        op->seq = 0; /* client_once_assign_seq() gives it a new number */
+        list_remove(&op->exactly_once);
         list_remove(&op->link);
         client_route(f, op);
         return true;
@@ -305,7 +305,7 @@ bool client_number_retry(struct flotilla *f, struct client_op *op, const struct 
     /* After UNDETERMINED the write is sent again with the same number, after a pause. */
     if (reply->code != FLOTILLA_UNDETERMINED)
         return false;
-    client_number_mark_doubtful(f, op);
+    client_once_mark_doubtful(f, op);
     uint64_t due = client_now() + client_op_pause(f, op->attempts, CLIENT_ROUTE_LEAST_MS,
                                                   CLIENT_ROUTE_MOST_MS, reply->backoff_ms);
     if (due >= op->deadline)
@@ -315,7 +315,7 @@ bool client_number_retry(struct flotilla *f, struct client_op *op, const struct 
     return true;
 }
 
-bool client_number_settles(const struct client_op *op, const struct client_reply *reply)
+bool client_once_settles(const struct client_op *op, const struct client_reply *reply)
 {
     /* Only a response with a stamp is from the region. SESSION_EXPIRED: the region has forgotten the result. */
     return !op->doubtful || (reply->code != FLOTILLA_SESSION_EXPIRED && stamp_of(op, reply) != 0);

@@ -173,7 +173,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     list_init(&f->delayed);
     list_init(&f->asking);
     list_init(&f->names);
-    list_init(&f->numbered);
+    list_init(&f->exactly_once);
     list_init(&f->blocked);
     f->pid = getpid();
     seed_prng(f);
@@ -256,7 +256,7 @@ void client_check_fork(struct flotilla *f)
         f->conns[i]->failures = 0;
         f->conns[i]->retry_at = 0;
     }
-    client_number_after_fork(f);
+    client_once_after_fork(f);
 }
 
 void flotilla_close(struct flotilla *f)

@@ -30,7 +30,7 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
 {
     struct client_op *request = client_message_request(op, error);
     if (request != NULL && f->once && op->kind == FLOTILLA_OP_BATCH &&
-        !client_batch_fits_numbered(op->batch)) {
+        !client_batch_fits_exactly_once(op->batch)) {
         client_error(error, FLOTILLA_TOO_LARGE,
                      "the batch is too large for writes that are done exactly once, which take %d "
                      "bytes more each: commit fewer at a time",

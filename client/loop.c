@@ -67,7 +67,7 @@ int flotilla_timeout(const struct flotilla *f)
         uint64_t at = client_conn_due(f->conns[i]);
         due = at < due ? at : due;
     }
-    if (client_number_can_unblock(f))
+    if (client_once_can_unblock(f))
         due = 0;
     if (due == UINT64_MAX && !f->epoll_failed)
         return -1;
@@ -154,7 +154,7 @@ void flotilla_process(struct flotilla *f)
         client_conn_receive(c, readable, now);
     }
     client_op_tick(f, now);
-    client_number_unblock(f);
+    client_once_unblock(f);
     for (size_t i = 0; i < f->conn_count; i++)
         client_conn_send(f->conns[i], now);
     if (f->conn_count > 1 || f->epoll >= 0)

@@ -60,7 +60,7 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
     /* The body is not cleared: it may be a megabyte, and the caller writes it next. */
     memset(op, 0, sizeof *op);
     list_init(&op->link);
-    list_init(&op->numbered);
+    list_init(&op->exactly_once);
     op->method = method;
     op->flags = flags;
     op->size = NET_FRAME_HEADER + size;
@@ -69,7 +69,7 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
 
 void client_op_free(struct client_op *op)
 {
-    list_remove(&op->numbered);
+    list_remove(&op->exactly_once);
     free(op->order);
     if (op->method == NET_LOGIN) /* the body has a password */
         explicit_bzero(client_op_body(op), op->size - NET_FRAME_HEADER);
@@ -141,7 +141,7 @@ static bool is_settled(const struct client_op *op, const struct client_reply *re
     if (op->flags & CLIENT_REPEATABLE)
         return !op->unanswered || reply->code == FLOTILLA_OK ||
                reply->code == FLOTILLA_UNDETERMINED;
-    return client_number_settles(op, reply);
+    return client_once_settles(op, reply);
 }
 
 /* Delivers the result of an operation: `reply`, or UNDETERMINED if `reply` does not show whether an earlier
@@ -159,7 +159,7 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
         doubt.message = text;
         reply = &doubt;
     }
-    list_remove(&op->numbered);
+    list_remove(&op->exactly_once);
     f->doubt_ended = f->doubt_ended || op->doubtful;
     if (!(op->flags & CLIENT_INNER)) {
         f->pending--;
@@ -262,14 +262,14 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
     reply.backoff_ms = s->backoff_ms;
     if (s->number != (uint64_t)s->code) /* a code that only newer clients know */
         reply.code = unclear_code;
-    client_number_note_stamp(f, op, &reply);
+    client_once_note_stamp(f, op, &reply);
     if (reply.code != FLOTILLA_OK) {
         snprintf(text, sizeof text, "%.*s",
                  (int)(s->message.len < sizeof text ? s->message.len : sizeof text - 1),
                  (const char *)s->message.data);
         reply.message = text[0] != '\0' ? text : flotilla_code_name(reply.code);
     }
-    if (client_number_retry(f, op, &reply) ||
+    if (client_once_retry(f, op, &reply) ||
         (reply.code != FLOTILLA_OK && client_retry(f, op, &reply)))
         return;
     finish(f, op, &reply, FREE_OP);
@@ -280,7 +280,7 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
     if (op->abandoned || (op->flags & CLIENT_CONTROL)) {
         list_remove(&op->link);
         client_op_free(op);
-    } else if (whole && (op->flags & CLIENT_WRITE) && !(op->flags & CLIENT_NUMBERED)) {
+    } else if (whole && (op->flags & CLIENT_WRITE) && !(op->flags & CLIENT_EXACTLY_ONCE)) {
         client_op_fail(
             f, op, FLOTILLA_UNDETERMINED, CLIENT_NO_BACKOFF,
             "the connection was lost after the request was sent, so it may or may not have been done (%s); "
@@ -290,8 +290,8 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
         client_op_fail(f, op, FLOTILLA_UNAVAILABLE, CLIENT_NO_BACKOFF,
                        "the connection was lost (%s)", op->conn->last.message);
     } else { /* the request was not done, or may be repeated: sends it again */
-        if (whole && (op->flags & CLIENT_NUMBERED))
-            client_number_mark_doubtful(f, op);
+        if (whole && (op->flags & CLIENT_EXACTLY_ONCE))
+            client_once_mark_doubtful(f, op);
         op->unanswered = op->unanswered || whole;
         op->attempts++;
         list_remove(&op->link);

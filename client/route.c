@@ -76,13 +76,13 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
              stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->at : 0;
     size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
     /* a batch has its numbers in the contexts of its commands */
-    bool numbered = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
+    bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
     /* for the field `answered`: all writes with a lower number have a result */
-    uint64_t lowest_pending = numbered ? client_number_lowest_pending(f, op->client) : 0;
+    uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->client) : 0;
     if (region.id != 0)
         size += pb_u64_size(1, region.id) + pb_u64_size(2, region.conf_ver) +
                 pb_u64_size(3, region.version);
-    if (numbered)
+    if (exactly_once)
         size += pb_fixed64_size(8, op->client) + pb_fixed64_size(9, op->seq) +
                 pb_fixed64_size(10, lowest_pending);
     op->region = region;
@@ -100,7 +100,7 @@ static void put_context(const struct flotilla *f, struct client_op *op, struct c
     pb_put_u64(&at, 5, seen);
     pb_put_u64(&at, 6, stale_ms);
     pb_put_u64(&at, 7, at_stamp);
-    if (numbered) {
+    if (exactly_once) {
         pb_put_fixed64(&at, 8, op->client);
         pb_put_fixed64(&at, 9, op->seq);
         pb_put_fixed64(&at, 10, lowest_pending);

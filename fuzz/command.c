@@ -84,7 +84,8 @@ static void check_fields(const struct command *c, const ProtobufCMessage *m)
                    same(c->value, ns->mode) && c->restoring == !!ns->restoring);
         break;
     case COMMAND_TSO:
-        FUZZ_CHECK(c->window_ms == ((const Flotilla__Pd__TsoWindow *)(const void *)m)->window_ms);
+        FUZZ_CHECK(c->window_end_ms ==
+                   ((const Flotilla__Pd__TsoWindow *)(const void *)m)->window_ms);
         break;
     default:
         abort();
@@ -112,7 +113,7 @@ static void fuzz_body(enum command_kind kind, struct bytes body)
     FUZZ_CHECK(command_encode(&c, &again) == ERR_OK);
     FUZZ_CHECK(command_decode(kind, buf_bytes(&again), &back, &e) == ERR_OK);
     FUZZ_CHECK(bytes_equal(back.key, c.key) && bytes_equal(back.value, c.value) &&
-               back.window_ms == c.window_ms);
+               back.window_end_ms == c.window_end_ms);
     buf_free(&again);
 }
 

@@ -13,8 +13,8 @@ struct check {
     struct err *e;
 };
 
-/* TAG_MAX: maximum bytes of an encoded tag or length; NUMBER_MAX: greatest field number */
-enum { TAG_MAX = 5, NUMBER_MAX = (1 << 29) - 1 };
+/* PREFIX_BYTES_MAX: maximum bytes of an encoded tag or length; NUMBER_MAX: greatest field number */
+enum { PREFIX_BYTES_MAX = 5, NUMBER_MAX = (1 << 29) - 1 };
 enum { VARINT = 0, FIXED64 = 1, LENGTH = 2, FIXED32 = 5 }; /* wire types */
 
 static const char *name_of(const ProtobufCFieldDescriptor *field)
@@ -114,7 +114,7 @@ static err_t take_content(struct check *c, const ProtobufCMessageDescriptor *typ
 {
     uint64_t len;
     size_t before = in->len;
-    if (!take_varint(in, &len) || before - in->len > TAG_MAX)
+    if (!take_varint(in, &len) || before - in->len > PREFIX_BYTES_MAX)
         return MALFORMED(c, type, field, "its length is no varint of at most 5 bytes");
     if (len > in->len)
         return MALFORMED(c, type, field, "length %llu is beyond the end, %zu bytes are left",
@@ -184,7 +184,7 @@ static err_t check_message(struct check *c, const ProtobufCMessageDescriptor *ty
     while (in.len > 0) {
         uint64_t tag;
         size_t before = in.len;
-        if (!take_varint(&in, &tag) || before - in.len > TAG_MAX || tag >> 3 == 0 ||
+        if (!take_varint(&in, &tag) || before - in.len > PREFIX_BYTES_MAX || tag >> 3 == 0 ||
             tag >> 3 > NUMBER_MAX)
             return err_set(c->e, ERR_INVALID_ARGUMENT,
                            "malformed message %s: no tag of a field, %zu bytes before its end",

@@ -16,13 +16,13 @@ static struct tso tso_at(uint32_t count_max, uint32_t ahead_ms, uint64_t next)
 }
 
 err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t now_ms,
-                uint64_t saved_window_ms, bool first_start, uint32_t guard_ms, struct err *e)
+                uint64_t saved_end_ms, bool first_start, uint32_t guard_ms, struct err *e)
 {
-    if (saved_window_ms == 0 && !first_start)
+    if (saved_end_ms == 0 && !first_start)
         return err_set(e, ERR_DATA_LOSS,
                        "the saved window of the timestamp oracle is missing; starting without it "
                        "could repeat timestamps: give a floor above every timestamp in use");
-    *t = tso_at(count_max, ahead_ms, tso_pack(max_u64(saved_window_ms, now_ms) + guard_ms, 0));
+    *t = tso_at(count_max, ahead_ms, tso_pack(max_u64(saved_end_ms, now_ms) + guard_ms, 0));
     return ERR_OK;
 }
 
@@ -53,9 +53,9 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
         *ret = (struct tso_answer){ .kind = TSO_WAIT, .until_ms = now_ms + 1 };
         return ERR_OK;
     }
-    if (tso_physical(first) >= t->window_ms) {
+    if (tso_physical(first) >= t->window_end_ms) {
         *ret = (struct tso_answer){ .kind = TSO_WINDOW,
-                                    .window_ms = next_window(t, now_ms, tso_physical(first)) };
+                                    .window_end_ms = next_window(t, now_ms, tso_physical(first)) };
         return ERR_OK;
     }
     /* if this request fills its millisecond, `next` is now in the following millisecond */
@@ -67,11 +67,12 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
 uint64_t tso_window_wanted(const struct tso *t, uint64_t now_ms)
 {
     /* a new window is due when the saved one is less than half of ahead_ms ahead of the clock */
-    return t->window_ms >= now_ms + t->ahead_ms / 2 ? 0
-                                                    : next_window(t, now_ms, tso_physical(t->next));
+    return t->window_end_ms >= now_ms + t->ahead_ms / 2
+               ? 0
+               : next_window(t, now_ms, tso_physical(t->next));
 }
 
-void tso_window_saved(struct tso *t, uint64_t window_ms)
+void tso_window_saved(struct tso *t, uint64_t window_end_ms)
 {
-    t->window_ms = max_u64(t->window_ms, window_ms);
+    t->window_end_ms = max_u64(t->window_end_ms, window_end_ms);
 }

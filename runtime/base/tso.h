@@ -46,30 +46,29 @@ static inline uint64_t tso_pack(uint64_t physical_ms, uint32_t logical)
 }
 
 struct tso {
-    uint64_t next;      /* the lowest timestamp that may be handed out next */
-    uint64_t window_ms; /* the saved window: timestamps before this time may be handed out */
-    uint32_t count_max; /* limit of timestamps for one request */
-    uint32_t ahead_ms;  /* how far ahead of the clock a window reaches */
+    uint64_t next;          /* the lowest timestamp that may be handed out next */
+    uint64_t window_end_ms; /* the saved window: timestamps before this time may be handed out */
+    uint32_t count_max;     /* limit of timestamps for one request */
+    uint32_t ahead_ms;      /* how far ahead of the clock a window reaches */
 };
 
-/* Begins at `saved_window_ms`, the last window that was saved, or at the clock's time if that is later; `guard_ms` is
- * added, in case the clock is slow. ERR_DATA_LOSS: `saved_window_ms` is 0, so no window was saved, although this is not
+/* Begins at `saved_end_ms`, the last window that was saved, or at the clock's time if that is later; `guard_ms` is
+ * added, in case the clock is slow. ERR_DATA_LOSS: `saved_end_ms` is 0, so no window was saved, although this is not
  * the first start of the cluster. The caller must save a window before it gets the first timestamp. */
 MUST_USE err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t now_ms,
-                         uint64_t saved_window_ms, bool first_start, uint32_t guard_ms,
-                         struct err *e);
+                         uint64_t saved_end_ms, bool first_start, uint32_t guard_ms, struct err *e);
 /* Begins above `floor`, the greatest timestamp in use. This is for a cluster that has lost its saved window, but only
  * tests use it: no command offers it. */
 void tso_start_above(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t floor);
 
 enum tso_kind {
     TSO_STAMPS, /* the caller gets `count` timestamps, from `first` on */
-    TSO_WINDOW, /* save `window_ms`, call tso_window_saved(), then tso_take() again */
+    TSO_WINDOW, /* save `window_end_ms`, call tso_window_saved(), then tso_take() again */
     TSO_WAIT,   /* this millisecond is full: call tso_take() again at `until_ms` */
 };
 struct tso_answer {
     enum tso_kind kind;
-    uint64_t first, window_ms, until_ms; /* one for each kind, in this order */
+    uint64_t first, window_end_ms, until_ms; /* one for each kind, in this order */
 };
 /* Requests `count` timestamps. ERR_INVALID_ARGUMENT: `count` is 0 or above count_max. Only the
  * answer TSO_STAMPS changes `t`. */
@@ -77,5 +76,5 @@ MUST_USE err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct t
                         struct err *e);
 /* Returns the window to save now, so that no caller has to wait for it later; 0: the saved one is sufficient. */
 uint64_t tso_window_wanted(const struct tso *t, uint64_t now_ms);
-/* Call this when `window_ms` is saved durably: timestamps below it may then be handed out. */
-void tso_window_saved(struct tso *t, uint64_t window_ms);
+/* Call this when `window_end_ms` is saved durably: timestamps below it may then be handed out. */
+void tso_window_saved(struct tso *t, uint64_t window_end_ms);

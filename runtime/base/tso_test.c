@@ -4,14 +4,13 @@
 
 enum { AHEAD_MS = 3000, NO_SAVED_WINDOW = 0, NO_GUARD = 0 };
 
-static struct tso start(uint64_t now_ms, uint64_t saved_window_ms)
+static struct tso start(uint64_t now_ms, uint64_t saved_end_ms)
 {
     struct tso t;
     struct err e = { 0 };
-    bool first_start = saved_window_ms == NO_SAVED_WINDOW;
+    bool first_start = saved_end_ms == NO_SAVED_WINDOW;
     CHECK_OK(
-        tso_start(&t, TSO_COUNT_MAX, AHEAD_MS, now_ms, saved_window_ms, first_start, NO_GUARD, &e),
-        e);
+        tso_start(&t, TSO_COUNT_MAX, AHEAD_MS, now_ms, saved_end_ms, first_start, NO_GUARD, &e), e);
     return t;
 }
 
@@ -27,9 +26,9 @@ TEST(tso_first_stamps_wait_for_a_durable_window)
 {
     struct tso t = start(1000, NO_SAVED_WINDOW), before = t;
     struct tso_answer a = take(&t, /* now_ms */ 1000, /* count */ 5);
-    CHECK(a.kind == TSO_WINDOW && a.window_ms == 4000);
+    CHECK(a.kind == TSO_WINDOW && a.window_end_ms == 4000);
     CHECK(memcmp(&t, &before, sizeof t) == 0); /* only the answer TSO_STAMPS changes `t` */
-    tso_window_saved(&t, a.window_ms);
+    tso_window_saved(&t, a.window_end_ms);
     a = take(&t, 1000, 5);
     CHECK(a.kind == TSO_STAMPS);
     CHECK_EQ(a.first, tso_pack(1000, 0));
@@ -91,7 +90,7 @@ TEST(tso_window_is_requested_before_it_is_needed)
     CHECK_EQ(tso_window_wanted(&t, 2501), 5501); /* less than AHEAD_MS / 2 is left */
     tso_window_saved(&t, 5501);
     tso_window_saved(&t, 4000); /* a late result of an older save has no effect */
-    CHECK_EQ(t.window_ms, 5501);
+    CHECK_EQ(t.window_end_ms, 5501);
 }
 
 /* Each new leader begins at the end of its predecessor's window, but its own window is counted from the clock.
@@ -104,8 +103,8 @@ TEST(tso_many_leaders_do_not_get_ahead_of_the_clock)
     for (int i = 0; i < LEADERS; i++) {
         struct tso t = start(NOW_MS, saved);
         struct tso_answer a = take(&t, NOW_MS, 1);
-        CHECK(a.kind == TSO_WINDOW && a.window_ms > saved);
-        tso_window_saved(&t, saved = a.window_ms);
+        CHECK(a.kind == TSO_WINDOW && a.window_end_ms > saved);
+        tso_window_saved(&t, saved = a.window_end_ms);
         CHECK_EQ(take(&t, NOW_MS, 1).kind, TSO_STAMPS);
         CHECK_EQ(tso_window_wanted(&t, NOW_MS), 0);
     }
@@ -125,7 +124,7 @@ TEST(d46_tso_lost_window_is_an_error_until_a_floor_is_given)
     tso_start_above(&t, COUNT_MAX, AHEAD_MS, floor);
     struct tso_answer a = take(&t, NOW_MS, 1);
     CHECK_EQ(a.kind, TSO_WINDOW);
-    tso_window_saved(&t, a.window_ms);
+    tso_window_saved(&t, a.window_end_ms);
     CHECK(take(&t, NOW_MS, 1).first > floor);
     /* the first start of a cluster needs no saved window */
     first_start = true;
@@ -164,9 +163,9 @@ TEST(d45_tso_grows_under_any_clock_and_across_restarts)
             stamps++;
             break;
         case TSO_WINDOW:
-            CHECK(a.window_ms > t.window_ms);
+            CHECK(a.window_end_ms > t.window_end_ms);
             if (prng_chance(&p, 1, 2))
-                tso_window_saved(&t, saved = a.window_ms);
+                tso_window_saved(&t, saved = a.window_end_ms);
             windows++;
             break;
         case TSO_WAIT:

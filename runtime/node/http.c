@@ -220,7 +220,8 @@ static bool is_loop_silent(struct node_http *h)
 static enum MHD_Result handle_page(struct node_http *h, struct http_call *call)
 {
     const char *path = call->request.path;
-    if (call->state == GATHERING && web_is_outdated(h->web, path) && !is_loop_silent(h))
+    bool is_refreshed = call->state == ANSWERED; /* this is the second call for the request */
+    if (!is_refreshed && web_is_outdated(h->web, path) && !is_loop_silent(h))
         return http_call_refresh_page(call) ? MHD_YES : answer_refusal(call);
     struct web_response page = web_answer(h->web, path, call->arguments);
     enum MHD_Result ok = answer_page(call->connection, &page);

@@ -102,14 +102,14 @@ static uint64_t trusted_ms(const struct pd_tso *t)
 static void window_write_ended(struct region_write *w)
 {
     struct pd_tso *t = container_of(w, struct pd_tso, save);
-    uint64_t window_ms = t->saving_ms;
+    uint64_t window_end_ms = t->saving_ms;
     t->saving_ms = 0;
     t->needs_window = false;
     err_t rc = w->rc;
     if (rc == ERR_OK && region_write_result(w, 0)->rc == ERR_OK) {
-        tso_window_saved(&t->tso, window_ms);
+        tso_window_saved(&t->tso, window_end_ms);
         t->stats.windows++;
-        t->stats.window_ms = window_ms;
+        t->stats.window_end_ms = window_end_ms;
     } else {
         /* another leader may have saved a later window, so the oracle must be started again */
         t->term = 0;
@@ -126,19 +126,19 @@ static void window_write_ended(struct region_write *w)
     prove(t);
 }
 
-/* Starts to save a new window, which ends at `window_ms`. Does nothing while another window is being saved. */
-static void save_window(struct pd_tso *t, uint64_t window_ms)
+/* Starts to save a new window, which ends at `window_end_ms`. Does nothing while another window is being saved. */
+static void save_window(struct pd_tso *t, uint64_t window_end_ms)
 {
     struct err e = { 0 };
     if (t->saving_ms != 0 || t->closing)
         return;
     buf_clear(&t->body);
-    pb_append_fixed64(&t->body, 1, window_ms);
+    pb_append_fixed64(&t->body, 1, window_end_ms);
     t->body_bytes = buf_bytes(&t->body);
     err_t rc = command_decode(COMMAND_TSO, t->body_bytes, &t->command, &e);
     assert(rc == ERR_OK); /* our own bytes */
     (void)rc;
-    t->saving_ms = window_ms;
+    t->saving_ms = window_end_ms;
     t->save = (struct region_write){ .commands = &t->command,
                                      .bodies = &t->body_bytes,
                                      .count = 1,
@@ -187,7 +187,7 @@ static bool serve_one(struct pd_tso *t, struct pd_tso_request *q, uint64_t now_m
         return true;
     case TSO_WINDOW:
         t->needs_window = true;
-        save_window(t, answer.window_ms);
+        save_window(t, answer.window_end_ms);
         return false;
     case TSO_WAIT:
         t->stats.waits++;
@@ -215,10 +215,10 @@ static void serve(struct pd_tso *t)
     wait_for_next_proof(t);
     if (t->stats.stamps == t->stamps_at_renewal)
         return; /* an idle oracle saves nothing */
-    uint64_t next_window_ms = tso_window_wanted(&t->tso, now_ms);
-    if (next_window_ms != 0 && t->saving_ms == 0) {
+    uint64_t next_end_ms = tso_window_wanted(&t->tso, now_ms);
+    if (next_end_ms != 0 && t->saving_ms == 0) {
         t->stamps_at_renewal = t->stats.stamps;
-        save_window(t, next_window_ms);
+        save_window(t, next_end_ms);
     }
 }
 

@@ -60,6 +60,6 @@ struct pd_tso_stats {
     uint64_t waits;            /* how often requests had to wait for the clock */
     uint64_t waiting;          /* requests that are not answered yet */
     uint64_t last;             /* the newest timestamp given; 0: none since this node started */
-    uint64_t window_ms;        /* end of the last window that this store has saved */
+    uint64_t window_end_ms;    /* end of the last window that this store has saved */
 };
 void pd_tso_stats(const struct pd_tso *t, struct pd_tso_stats *ret);

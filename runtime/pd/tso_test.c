@@ -134,7 +134,7 @@ TEST(pd_tso_is_near_the_clock_and_within_the_saved_window)
     for (int i = 0; i < 50; i++) {
         stamp = ask_and_wait(m, 1000);
         pd_tso_stats(m->oracle, &s);
-        CHECK(tso_physical(stamp) < s.window_ms);
+        CHECK(tso_physical(stamp) < s.window_end_ms);
         sim_world_run_for(m->world, SECOND / 10);
     }
     CHECK(s.windows > 5); /* several windows of half a second in five seconds */

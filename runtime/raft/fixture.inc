@@ -82,10 +82,12 @@ static void handle_readys(struct raft *r)
     (void)sent(r, RAFT_NONE);
 }
 
-/* Passes a message to the node. Fills in the indexes of the entries in the message. */
+/* Passes a message to the node. Of its entries, at most 8, only term and type count: they get their indexes here, and
+ * no data. */
 static void step(struct raft *r, struct raft_msg m)
 {
     struct raft_ent ents[8];
+    CHECK(m.nents <= 8);
     for (uint32_t i = 0; i < m.nents; i++)
         ents[i] = (struct raft_ent){ .term = m.ents[i].term,
                                      .index = m.index + 1 + i,

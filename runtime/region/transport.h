@@ -1,5 +1,5 @@
 /* How regions send batches of messages to other stores, where region_store_receive() handles them. The node implements
- * this interface with net/peers.h, tests with a simulated network. */
+ * this interface with net/peers.h, and tests implement it with a simulated network. */
 #pragma once
 
 #include "base/buf.h"

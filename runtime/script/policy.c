@@ -235,12 +235,11 @@ static void add_note(lua_State *L, struct buf *notes)
     size_t len;
     script_sandbox_tostring(L, -1);
     const char *text = lua_tolstring(L, -1, &len);
-    lua_pop(L, 1);
-    if (notes->len + len + 2 > SCRIPT_NOTES_MAX) /* with a newline and the final NUL */
-        return;
-    if ((notes->len > 0 && buf_append(notes, BYTES("\n")) != ERR_OK) ||
-        buf_append(notes, bytes_from(text, len)) != ERR_OK)
+    bool fits = notes->len + len + 2 <= SCRIPT_NOTES_MAX; /* with a newline and the final NUL */
+    if (fits && ((notes->len > 0 && buf_append(notes, BYTES("\n")) != ERR_OK) ||
+                 buf_append(notes, bytes_from(text, len)) != ERR_OK))
         luaL_error(L, "no memory for notes");
+    lua_pop(L, 1);
 }
 
 /* Reads the notes that plan() has returned, at stack `index`: nil, one note, or a list. Only the first 100 of a list

@@ -240,8 +240,8 @@ static void check_cancel(struct script *script)
      * endless: it must be stopped, by the cancellation or by its memory limit. */
     if (script->expect != ERR_BUDGET && w.rc != script->expect && w.rc != ERR_CANCELLED)
         fail_msg("%s: %s, not %s", script->name, err_name(w.rc), err_name(script->expect));
-    if (script->expect == ERR_BUDGET && w.rc == ERR_SCRIPT)
-        fail_msg("%s: ended by an error of its own", script->name);
+    if (script->expect == ERR_BUDGET && w.rc != ERR_CANCELLED && w.rc != ERR_BUDGET)
+        fail_msg("%s: ended by itself, with %s", script->name, err_name(w.rc));
 }
 
 TEST(hostile_scripts_can_be_cancelled)

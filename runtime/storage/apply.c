@@ -613,15 +613,15 @@ static err_t apply_rename(struct apply *apply, const struct command *command,
 static void apply_tso_window(struct apply *apply, const struct command *command,
                              struct storage_result *result)
 {
-    if (command->window_ms <= apply->tso_staged) {
+    if (command->window_end_ms <= apply->tso_staged) {
         result->rc = ERR_CONFLICT;
         result->version = apply->tso_staged;
         return;
     }
     uint8_t row[9];
-    layout_tso(command->window_ms, row);
+    layout_tso(command->window_end_ms, row);
     apply->ops->put(apply->batch, ENGINE_META, BYTES(LAYOUT_TSO_KEY), bytes_from(row, sizeof row));
-    apply->tso_staged = result->version = command->window_ms;
+    apply->tso_staged = result->version = command->window_end_ms;
 }
 
 err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,

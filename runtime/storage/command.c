@@ -68,7 +68,7 @@ static const struct field fields[][FIELDS_MAX] = {
                             [2] = FIELD(FIELD_BYTES, key),
                             [3] = FIELD(FIELD_BYTES, value),
                             [4] = FIELD(FIELD_BOOL, restoring) },
-    [COMMAND_TSO] = { [1] = FIELD(FIELD_FIXED64, window_ms) },
+    [COMMAND_TSO] = { [1] = FIELD(FIELD_FIXED64, window_end_ms) },
     [COMMAND_EVENTUAL] = { [2] = FIELD(FIELD_U32, namespace_id),
                            [3] = FIELD(FIELD_BYTES, key),
                            [4] = FIELD(FIELD_BYTES, value) },
@@ -277,7 +277,7 @@ err_t command_check(const struct command *command, struct err *e)
     if (command->kind == COMMAND_NAMESPACE || command->kind == COMMAND_RENAME)
         return check_namespace(command, e);
     if (command->kind == COMMAND_TSO)
-        return command->window_ms != 0
+        return command->window_end_ms != 0
                    ? ERR_OK
                    : err_set(e, ERR_INVALID_ARGUMENT, "a TSO window is above 0");
     if (command->kind == COMMAND_EVENTUAL)

@@ -66,7 +66,7 @@ struct command {
     uint64_t stale_ms, at;
     /* Exactly-once writes only, else 0. The client will not send a write with a `seq` below `answered` again. */
     uint64_t client_id, seq, answered;
-    uint64_t window_ms; /* TSO: the new end of the window */
+    uint64_t window_end_ms; /* TSO: the new end of the window */
 };
 
 /* Decodes and checks the body of one request. ERR_TOO_LARGE: a limit is exceeded; ERR_INVALID_ARGUMENT: the body is

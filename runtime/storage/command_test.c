@@ -54,7 +54,7 @@ static struct command command_of(enum command_kind kind, const ProtobufCMessage 
         c.namespace_id = m->namespace_id, c.key = as_bytes(m->key), context = m->context;
         c.expected_version = m->expected_version, c.conditional = m->conditional;
     } else if (kind == COMMAND_TSO) {
-        c.window_ms = ((const Flotilla__Pd__TsoWindow *)(const void *)message)->window_ms;
+        c.window_end_ms = ((const Flotilla__Pd__TsoWindow *)(const void *)message)->window_ms;
     } else {
         const Flotilla__Pd__Namespace *m = (const void *)message;
         c.namespace_id = m->id, c.key = as_bytes(m->name), c.value = as_bytes(m->mode);
@@ -75,7 +75,7 @@ static bool equal(const struct command *a, const struct command *b)
            bytes_equal(a->key, b->key) && bytes_equal(a->value, b->value) &&
            a->expected_version == b->expected_version && a->conditional == b->conditional &&
            a->want_current == b->want_current && a->restoring == b->restoring &&
-           a->window_ms == b->window_ms && a->region_id == b->region_id &&
+           a->window_end_ms == b->window_end_ms && a->region_id == b->region_id &&
            a->conf_ver == b->conf_ver && a->version == b->version && a->peer_id == b->peer_id &&
            a->client_hlc == b->client_hlc && a->client_id == b->client_id && a->seq == b->seq &&
            a->answered == b->answered;
@@ -494,12 +494,12 @@ TEST(entries_of_the_first_format_are_read)
 
 TEST(a_tso_window_must_be_above_zero)
 {
-    struct command c = { .kind = COMMAND_TSO, .window_ms = 0x0102030405060708 }, back;
+    struct command c = { .kind = COMMAND_TSO, .window_end_ms = 0x0102030405060708 }, back;
     struct buf body = { 0 }, want = test_hex("090807060504030201");
     CHECK_EQ(command_encode(&c, &body), ERR_OK);
     CHECK_BYTES(buf_bytes(&body), buf_bytes(&want));
     CHECK_EQ(command_decode(COMMAND_TSO, buf_bytes(&body), &back, NULL), ERR_OK);
-    CHECK_EQ(back.window_ms, c.window_ms);
+    CHECK_EQ(back.window_end_ms, c.window_end_ms);
     /* an empty body means a window of 0; the other prefixes are malformed */
     for (size_t n = 0; n < body.len; n++)
         CHECK_EQ(command_decode(COMMAND_TSO, bytes_from(body.data, n), &back, NULL),

@@ -107,20 +107,20 @@ err_t layout_take_apply_state(struct bytes in, struct layout_apply_state *ret)
     return ERR_OK;
 }
 
-void layout_tso(uint64_t window_ms, uint8_t out[9])
+void layout_tso(uint64_t window_end_ms, uint8_t out[9])
 {
     out[0] = TSO_VERSION;
-    store_u64_be(out + 1, window_ms);
+    store_u64_be(out + 1, window_end_ms);
 }
 
-err_t layout_take_tso(struct bytes in, uint64_t *window_ms)
+err_t layout_take_tso(struct bytes in, uint64_t *window_end_ms)
 {
     uint64_t window;
     uint8_t version;
     if (!take_u8(&in, &version) || version != TSO_VERSION || !take_u64_be(&in, &window) ||
         in.len != 0)
         return ERR_CORRUPTION;
-    *window_ms = window;
+    *window_end_ms = window;
     return ERR_OK;
 }
 

@@ -6,7 +6,7 @@
  *   meta         'n' | id u32                       ->  1 u8 | length u8 | name | length u8 | mode
  *                                                       2 u8 | length u8 | name | length u32 | mode with a function
  *                                                       first byte + 128: the namespace is being restored
- *   meta         'w'                                ->  1 u8 | window_ms u64                     the TSO window
+ *   meta         'w'                                ->  1 u8 | window_end_ms u64                     the TSO window
  *   system       0 u8                               ->  1 u8 | last commit u64 | oldest readable ts u64
  *   system       key | 0 1 | ~commit u64            ->  1 u8 | removed u8 | the value            one version of a row
  *   sessions     region u64 | client u64            ->  1 u8 | floor u64 | results (session.h)
@@ -74,9 +74,9 @@ void layout_apply_state(const struct layout_apply_state *state, uint8_t out[25])
 MUST_USE err_t layout_take_apply_state(struct bytes in, struct layout_apply_state *ret);
 
 #define LAYOUT_TSO_KEY "w"
-void layout_tso(uint64_t window_ms, uint8_t out[9]);
+void layout_tso(uint64_t window_end_ms, uint8_t out[9]);
 /* Decodes the TSO window. ERR_CORRUPTION: `in` is malformed. */
-MUST_USE err_t layout_take_tso(struct bytes in, uint64_t *window_ms);
+MUST_USE err_t layout_take_tso(struct bytes in, uint64_t *window_end_ms);
 
 /* The system namespace. Rows are sorted by key, then by version, the newest first. Before them is one row with the
  * bounds of the history that is kept: the last commit, and the floor, below which reads fail. */

@@ -1,4 +1,4 @@
-/* The deduplication record of one client in one region: the first result of each numbered write.
+/* The deduplication record of one client in one region: the first result of each exactly-once write.
  * Consecutive writes with equal results form a run if they arrive in order.
  *
  *   floor 41                       42 .. 47: OK        50: OK, version 3        51: CONFLICT, version 7

@@ -1,4 +1,4 @@
-/* Deduplication of exactly-once writes: each region records which numbered writes it has applied, with their results.
+/* Deduplication of exactly-once writes: each region records which of them it has applied, with their results.
  *
  *   write 42 of client 7       is recorded: the client gets its first result again
  *                              is not recorded, and at or below the client's floor: the client gets SESSION_EXPIRED

@@ -33,7 +33,7 @@ static void regions_close(struct regions *r)
 }
 
 /* Adds an exactly-once write to an entry that is being built. */
-static void add_numbered(struct buf *entry, const struct command *c)
+static void add_exactly_once(struct buf *entry, const struct command *c)
 {
     struct buf body = { 0 };
     CHECK_EQ(command_encode(c, &body), ERR_OK);
@@ -51,7 +51,7 @@ static struct storage_result write_times(struct regions *r, uint64_t region, str
     uint32_t slot;
     CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
     for (unsigned i = 0; i < times; i++)
-        add_numbered(&entry, &c);
+        add_exactly_once(&entry, &c);
     storage_entry_end(&entry, (uint16_t)times);
     fixture_entry(&r->fixture, region, ++r->index[region], buf_bytes(&entry), apply, &slot);
     struct storage_result result = *storage_apply_result(apply, slot, times - 1, NULL);

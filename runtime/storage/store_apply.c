@@ -17,7 +17,7 @@ struct item {
     raft_index index;
     struct bytes data;
     bool has_commands;
-    bool numbered;              /* at least one command is an exactly-once write */
+    bool exactly_once;          /* at least one command is an exactly-once write */
     uint64_t right;             /* the other region of a split or a merge, else 0 */
     bool merges;                /* `right` is merged into the region; false: it is split off */
     bool limited;               /* `range` is set */
@@ -226,15 +226,15 @@ static bool is_in_range(const struct item *item, const struct command *command)
 static err_t decode_item(struct storage_apply *apply, struct item *item, struct err *e)
 {
     uint16_t count = 0;
-    uint64_t version;
+    uint64_t proposed_version; /* of the epoch */
     struct bytes in = item->data;
     item->first = apply->command_count;
     if (!item->has_commands)
         return ERR_OK;
-    err_t rc = command_take_entry(&in, &count, &item->hlc, &version, e);
+    err_t rc = command_take_entry(&in, &count, &item->hlc, &proposed_version, e);
     if (rc != ERR_OK)
         return rc;
-    if (version != item->version) {
+    if (proposed_version != item->version) {
         item->outcome = ERR_EPOCH_NOT_MATCH; /* the commands are skipped */
         item->hlc = 0;                       /* so the region's stamp stays as it is */
         return ERR_OK;
@@ -242,22 +242,22 @@ static err_t decode_item(struct storage_apply *apply, struct item *item, struct 
     if (!grow((void **)&apply->commands, &apply->command_cap, apply->command_count, count,
               sizeof apply->commands[0]))
         return err_set(e, ERR_NOMEM, "no memory to apply an entry");
-    uint32_t versioned = 0;
+    uint32_t versioned_commands = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct command_with_result *c = &apply->commands[item->first + i];
         rc = command_take(&in, &c->command, e);
         if (rc != ERR_OK)
             return rc;
         c->result = (struct storage_result){ 0 };
-        versioned += is_versioned(&c->command);
+        versioned_commands += is_versioned(&c->command);
         apply->misplaced += !is_in_range(item, &c->command);
-        item->numbered = item->numbered || c->command.client_id != 0;
+        item->exactly_once = item->exactly_once || c->command.client_id != 0;
     }
     if (in.len != 0)
         return err_set(e, ERR_CORRUPTION, "a log entry has more bytes than its commands");
     item->count = count;
     apply->command_count += count;
-    apply->versioned += versioned;
+    apply->versioned += versioned_commands;
     return ERR_OK;
 }
 
@@ -284,7 +284,8 @@ bool storage_apply_is_cached(struct storage_apply *apply)
     if (decode_items(apply, NULL) != ERR_OK)
         return true; /* storage_apply_run() will return the error */
     for (uint32_t i = 0; i < apply->count; i++)
-        if (apply->items[i].numbered && !apply_has_sessions(store->apply, apply->items[i].region))
+        if (apply->items[i].exactly_once &&
+            !apply_has_sessions(store->apply, apply->items[i].region))
             return false;
     for (uint32_t i = 0; i < apply->command_count && probes < apply->versioned; i++) {
         const struct command *command = &apply->commands[i].command;

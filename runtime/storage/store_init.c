@@ -121,7 +121,7 @@ static void put_first_region(const struct engine_ops *ops, struct engine_batch *
     layout_raft_state_key(first->region, LAYOUT_META, key);
     ops->put(batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), first->meta);
     /* A new cluster has a TSO window from the beginning, so that a missing window later shows that data was lost. */
-    layout_tso(/* window_ms */ 1, window);
+    layout_tso(/* window_end_ms */ 1, window);
     ops->put(batch, ENGINE_META, BYTES(LAYOUT_TSO_KEY), bytes_from(window, sizeof window));
 }
 

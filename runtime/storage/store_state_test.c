@@ -231,7 +231,7 @@ TEST(a_tso_window_grows_and_is_granted_once)
     uint32_t slot;
     CHECK_EQ(storage_tso_window(fixture.store), 0);
     for (unsigned i = 0; i < 5; i++) {
-        struct command tso = { .kind = COMMAND_TSO, .window_ms = windows[i] };
+        struct command tso = { .kind = COMMAND_TSO, .window_end_ms = windows[i] };
         proposal_build(&proposals[i], i + 1, 1, &tso);
         if (i == 4) { /* the last entry is applied in a batch of its own */
             CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
@@ -268,7 +268,7 @@ TEST(a_tso_window_grows_and_is_granted_once)
     fixture_reopen(&fixture);
     CHECK_EQ(storage_tso_window(fixture.store), 5000);
     apply = storage_apply_new(fixture.store);
-    struct command tso = { .kind = COMMAND_TSO, .window_ms = 4000 };
+    struct command tso = { .kind = COMMAND_TSO, .window_end_ms = 4000 };
     proposal_build(&proposals[0], 6, 1, &tso);
     CHECK_EQ(storage_apply_entry(apply, 1, &proposals[0].ent, 1, &slot), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);

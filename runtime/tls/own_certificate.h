@@ -36,7 +36,7 @@ MUST_USE err_t tls_directory_save(struct env *env, const struct tls_directory *d
                                   struct bytes node, struct err *e);
 /* Reads the authority's certificate and key; the caller frees `ret`. ERR_NOT_FOUND: one of the files is missing, for
  * example the key on a gateway. ERR_INVALID_ARGUMENT: the two do not belong together, for example because an
- * administrator has replaced only one of them yet. */
+ * administrator has so far replaced only one of them. */
 MUST_USE err_t tls_directory_authority(struct env *env, const struct tls_directory *d,
                                        struct tls_pair *ret, struct err *e);
 /* Returns true if this node has the authority's key, so that it can renew its certificate itself. */

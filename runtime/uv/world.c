@@ -448,6 +448,7 @@ void world_close(struct world *world)
     close(world->reserve_fd);
     close(world->timer_fd);
     close(world->wake_fd);
-    env_fini(&world->env); /* callbacks inside uv_run() may have started timers */
+    /* frees the heap of timers: only after uv_run(), whose callbacks may start timers */
+    env_fini(&world->env);
     free(world);
 }

@@ -86,7 +86,7 @@ static void write_next(struct run *r, struct writer *w)
                                     .timeout_ns = 60 * SECOND,
                                     .done = write_ended };
     w->running = true;
-    /* the clients from NODES on do not number their writes: eventual namespaces refuse numbered ones */
+    /* the clients from NODES on do not number their writes: eventual namespaces refuse exactly-once writes */
     sim_client_send(sim_cluster_client(r->c, p->ns == EVENTUAL ? client + NODES : client), &w->op);
 }
 
@@ -181,7 +181,7 @@ static struct run start(uint64_t seed)
     prng_seed(&r.prng, seed);
     for (unsigned i = 0; i < NODES; i++) {
         CHECK_OK(sim_cluster_start(r.c, i, &e), e);
-        sim_client_number_writes(sim_cluster_client(r.c, i), i + 1);
+        sim_client_once_writes(sim_cluster_client(r.c, i), i + 1);
     }
     sim_cluster_run(r.c, 10 * SECOND);
     create_eventual(r.c, EVENTUAL, "carts", /* restoring */ false);

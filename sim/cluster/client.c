@@ -54,11 +54,11 @@ struct sim_client {
     bool stopped;
     uint64_t next_id;
     uint64_t stamp;     /* newest stamp that an operation has returned; sent with later writes */
-    uint64_t client_id; /* for numbered writes; 0: writes are not numbered */
+    uint64_t client_id; /* for exactly-once writes; 0: it sends none */
     uint64_t last_seq;  /* last number that a write has got */
     /* the newest stamp in any response, also to HELLO; new numbers must be greater */
     uint64_t seq_above;
-    struct list numbered; /* operations in the order of their numbers */
+    struct list exactly_once; /* operations in the order of their numbers */
     struct sim_client_counts counts;
 };
 
@@ -96,7 +96,7 @@ static void op_end(struct sim_client_op *op, enum sim_client_outcome outcome)
     if (op->maybe_done && outcome == SIM_CLIENT_NOT_DONE)
         outcome = SIM_CLIENT_UNDETERMINED;
     op->client->counts.settled += op->maybe_done && outcome == SIM_CLIENT_DONE;
-    list_remove(&op->numbered);
+    list_remove(&op->exactly_once);
     list_remove(&op->link);
     env_timer_stop(op->client->env, &op->deadline);
     env_timer_stop(op->client->env, &op->pause);
@@ -124,10 +124,10 @@ static void op_retry(struct sim_client_op *op, uint64_t min_ns, uint64_t max_ns)
 }
 
 /* Called if it is unknown whether a sent operation was done, for example because the connection broke. Retries reads
- * and numbered writes; ends other writes as undetermined. */
+ * and exactly-once writes; ends other writes as undetermined. */
 static void op_retry_if_safe(struct sim_client_op *op)
 {
-    op->maybe_done = op->seq != 0; /* it is a numbered write */
+    op->maybe_done = op->seq != 0; /* it is an exactly-once write */
     if (op->maybe_done || !sim_client_kind_writes(op->kind))
         op_retry(op, 1 * MS, 20 * MS);
     else
@@ -235,7 +235,7 @@ static void assign_number(struct sim_client *c, struct sim_client_op *op)
         return;
     op->seq = (c->last_seq > c->seq_above ? c->last_seq : c->seq_above) + 1;
     c->last_seq = op->seq + (op->kind == SIM_CLIENT_BATCH ? op->count - 1 : 0);
-    list_push_back(&c->numbered, &op->numbered);
+    list_push_back(&c->exactly_once, &op->exactly_once);
 }
 
 static void send_op(struct conn *conn, struct sim_client_op *op)
@@ -251,7 +251,8 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
     };
     /* sends the lowest number that is still in use: all writes with lower numbers have ended */
     if (op->seq != 0)
-        context.answered = container_of(c->numbered.next, struct sim_client_op, numbered)->seq;
+        context.answered =
+            container_of(c->exactly_once.next, struct sim_client_op, exactly_once)->seq;
     message_encode(op, &context, &body);
     op->id = ++c->next_id;
     op->sent = true;
@@ -354,7 +355,7 @@ static void handle_status(struct conn *conn, struct sim_client_op *op,
             break;
         }
         op->seq = 0;
-        list_remove(&op->numbered);
+        list_remove(&op->exactly_once);
         op_retry(op, 0, 5 * MS);
         break;
     case ERR_UNDETERMINED:
@@ -564,7 +565,7 @@ void sim_client_send(struct sim_client *c, struct sim_client_op *op)
         op->next_endpoint = 1 + (unsigned)prng_below(&c->prng, c->count);
     op->seq = 0;
     op->maybe_done = false;
-    list_init(&op->numbered);
+    list_init(&op->exactly_once);
     op->deadline_ns = env_now(c->env) + op->timeout_ns;
     op->deadline = (struct env_timer){ .fire = op_deadline };
     op->pause = (struct env_timer){ .fire = op_pause_ended };
@@ -582,7 +583,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
     c->count = count;
     prng_seed(&c->prng, seed);
     list_init(&c->waiting);
-    list_init(&c->numbered);
+    list_init(&c->exactly_once);
     for (unsigned i = 0; i < count; i++) {
         struct conn *conn = &c->conns[i];
         conn->client = c;
@@ -596,7 +597,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
     return c;
 }
 
-void sim_client_number_writes(struct sim_client *c, uint64_t id)
+void sim_client_once_writes(struct sim_client *c, uint64_t id)
 {
     assert(id != 0);
     c->client_id = id;

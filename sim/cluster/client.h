@@ -6,8 +6,8 @@
  *                    └────────────── retried after a pause, perhaps on another server ──────────┘
  *
  * An endpoint is the index of a server. The client has at most one connection to each server, and pipelines its
- * requests. It retries a write only if the server has reported that the write was not done, or if the write is
- * numbered: the cluster applies numbered writes once. `timeout_ns` limits a request with all its retries. */
+ * requests. It retries a write only if the server has reported that the write was not done, or if it is
+ * an exactly-once write. `timeout_ns` limits a request with all its retries. */
 #pragma once
 
 #include "base/buf.h"
@@ -97,9 +97,9 @@ struct sim_client_op {
     struct env_timer deadline, pause;
     uint64_t id, deadline_ns, sent_at;
     bool sent;    /* an attempt was sent, and has no response yet */
-    uint64_t seq; /* number of a numbered write; 0: none */
-    /* in client->numbered, from the assignment of `seq` until the operation ends */
-    struct list numbered;
+    uint64_t seq; /* number of an exactly-once write; 0: none */
+    /* in client->exactly_once, from the assignment of `seq` until the operation ends */
+    struct list exactly_once;
     bool maybe_done; /* it has a number, and an earlier attempt may have been done */
     /* server for the next attempt: its endpoint + 1; 0: the one that is believed to lead */
     unsigned next_endpoint;
@@ -108,7 +108,7 @@ struct sim_client_op {
 struct sim_client_counts {
     /* drops: connections that ended; hints: leader hints that were followed */
     uint64_t requests, retries, connects, drops, hints;
-    uint64_t settled;   /* numbered writes that were undetermined and then got a result */
+    uint64_t settled;   /* exactly-once writes that were undetermined and then got a result */
     uint64_t codes[64]; /* responses by status code */
 };
 
@@ -126,7 +126,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
                                   unsigned count);
 /* Numbers the client's writes from now on, so that it can retry undetermined ones. `id` must be unique in the cluster,
  * and not 0. */
-void sim_client_number_writes(struct sim_client *c, uint64_t id);
+void sim_client_once_writes(struct sim_client *c, uint64_t id);
 /* Stops the client: pending operations never end. Afterwards crash its sim_world and close it. Free the client last,
  * because the sim_world still refers to its streams. */
 void sim_client_stop(struct sim_client *c);
@@ -134,6 +134,7 @@ void sim_client_free(struct sim_client *c); /* NULL is allowed */
 void sim_client_send(struct sim_client *c, struct sim_client_op *op);
 /* Returns the endpoint that the client believes to lead. */
 unsigned sim_client_leader(const struct sim_client *c);
+/* Makes the client send its next request to this endpoint first. */
 void sim_client_set_leader(struct sim_client *c, unsigned endpoint);
 const struct sim_client_counts *sim_client_counts(const struct sim_client *c);
 const char *sim_client_kind_name(enum sim_client_kind kind);

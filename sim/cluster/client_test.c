@@ -237,16 +237,16 @@ TEST(sim_client_reports_unanswered_writes_as_undetermined)
     }
 }
 
-/* A numbered write is retried. A successful response settles it. If the retry is refused, the first attempt may still
- * have been done. */
-TEST(sim_client_retries_an_undetermined_numbered_write)
+/* An exactly-once write is retried. A successful response settles it. If the retry is refused, the first attempt may
+ * still have been done. */
+TEST(sim_client_retries_an_undetermined_exactly_once_write)
 {
     for (int retry_refused = 0; retry_refused < 2; retry_refused++) {
         struct fixture s = fixture_new(9);
         struct request put;
         s.a->silent = true;
         s.b->refuse = retry_refused ? ERR_INVALID_ARGUMENT : ERR_OK;
-        sim_client_number_writes(s.client, /* id */ 7);
+        sim_client_once_writes(s.client, /* id */ 7);
         fixture_send(&s, &put, SIM_CLIENT_PUT, SECOND);
         fixture_run(&s, 20 * MS);
         CHECK(!put.done && s.a->requests == 1);

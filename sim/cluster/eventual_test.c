@@ -123,7 +123,7 @@ TEST(d65_eventual_namespace_refuses_versions)
     }
     check_value(c, 0, "a", NULL);
     /* from now on the client sends exactly-once writes */
-    sim_client_number_writes(sim_cluster_client(c, 0), /* id */ 7);
+    sim_client_once_writes(sim_cluster_client(c, 0), /* id */ 7);
     CHECK_EQ(put(c, 0, "a", "v"), ERR_MODE_MISMATCH);
     sim_cluster_free(c);
 }

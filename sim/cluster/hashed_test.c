@@ -194,9 +194,9 @@ TEST(hash_namespace_scans_keys_that_are_all_in_one_bucket)
     sim_cluster_free(c);
 }
 
-/* The response to a numbered write is lost, so a node sends the write again. Meanwhile the region has deleted the
+/* The response to an exactly-once write is lost, so a node sends the write again. Meanwhile the region has deleted the
  * result that it had recorded. The client must learn that the write may have been done, not that it was refused. */
-TEST(hash_namespace_does_no_numbered_write_twice)
+TEST(hash_namespace_does_no_exactly_once_write_twice)
 {
     struct sim_cluster *c = start(4);
     struct region_info info;
@@ -215,8 +215,8 @@ TEST(hash_namespace_does_no_numbered_write_twice)
     /* Two clients use the same client id. The client of `other` sends the write. A later write of the client of
      * `leader` says that all writes with lower numbers were answered, so the region deletes the result of the first
      * write. */
-    sim_client_number_writes(sim_cluster_client(c, leader), /* id */ 7);
-    sim_client_number_writes(sim_cluster_client(c, other), /* id */ 7);
+    sim_client_once_writes(sim_cluster_client(c, leader), /* id */ 7);
+    sim_client_once_writes(sim_cluster_client(c, other), /* id */ 7);
     sim_cluster_cut_link(c, leader, other); /* the request arrives, its answer does not */
     sim_client_send(sim_cluster_client(c, other), &write.op);
     sim_cluster_run(c, SECOND);
@@ -233,10 +233,10 @@ TEST(hash_namespace_does_no_numbered_write_twice)
     sim_cluster_free(c);
 }
 
-/* A numbered write arrives when its region has already done hundreds of later writes of the same client. The numbers of
- * these have gaps, because other writes of the client went to other regions. The region must not mistake the late write
- * for one that it has done and forgotten. */
-TEST(hash_namespace_does_a_late_numbered_write_behind_many_others)
+/* An exactly-once write arrives when its region has already done hundreds of later writes of the same client. The
+ * numbers of these have gaps, because other writes of the client went to other regions. The region must not mistake the
+ * late write for one that it has done and forgotten. */
+TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
 {
     enum { ROWS = 2000 };
     struct sim_cluster *c = start(6);
@@ -258,7 +258,7 @@ TEST(hash_namespace_does_a_late_numbered_write_behind_many_others)
                                  .done = call_done } };
     CHECK(leader != NO_NODE);
     check_value(c, other, "late", NULL);
-    sim_client_number_writes(client, /* id */ 7);
+    sim_client_once_writes(client, /* id */ 7);
     /* `other` cannot forward the late write to the leader */
     sim_cluster_cut_link(c, other, leader);
     sim_client_send(client, &late.op);
@@ -336,7 +336,7 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
 
 /* A client begins the numbers of its exactly-once writes at the time of the node to which it connects. Regions must
  * accept these numbers even if the node's clock is wrong. */
-TEST(hash_namespace_accepts_numbered_writes_through_nodes_whose_clocks_are_wrong)
+TEST(hash_namespace_accepts_exactly_once_writes_through_nodes_whose_clocks_are_wrong)
 {
     enum { GATEWAY = NODES };
     static const int64_t offsets_s[] = { 2, 3600, -3600 };
@@ -352,7 +352,7 @@ TEST(hash_namespace_accepts_numbered_writes_through_nodes_whose_clocks_are_wrong
         sim_cluster_run(c, 15 * SECOND);
         clients[i] =
             sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
-        sim_client_number_writes(clients[i], i + 1);
+        sim_client_once_writes(clients[i], i + 1);
         (void)ask_with(c, clients[i], SIM_CLIENT_PUT, "a");
     }
     for (unsigned i = 0; i < 6; i++)
@@ -668,7 +668,7 @@ static void write_under_changes(uint64_t seed)
     CHECK(l.writes != NULL);
     prng_seed(&l.prng, seed);
     for (unsigned i = 0; i < NODES; i++)
-        sim_client_number_writes(sim_cluster_client(l.c, i), i + 1);
+        sim_client_once_writes(sim_cluster_client(l.c, i), i + 1);
     while (l.sent < KEYS) {
         unsigned node = (unsigned)prng_below(&l.prng, NODES), until = l.sent + 50;
         change_a_region(&l);

@@ -566,6 +566,7 @@ static void send_write(struct load *l, unsigned client)
                                     .timeout_ns = 3 * SECOND,
                                     .done = write_ended };
     l->running[client]++;
+    /* client i sends to node i first, so that the writes arrive at different nodes */
     sim_client_set_leader(sim_cluster_client(l->c, client), client);
     sim_client_send(sim_cluster_client(l->c, client), &w->op);
 }

@@ -75,7 +75,7 @@ static void encode_batch(const struct sim_client_op *op, const struct message_co
         buf_clear(&request);
         buf_clear(&command);
         encode_context(&each, /* stale_ms */ 0, /* at */ 0, &request);
-        each.seq += each.seq != 0; /* in a numbered batch, each command has the next number */
+        each.seq += each.seq != 0; /* in an exactly-once batch, each command has the next number */
         encode_command(&op->commands[i], &request);
         pb_append_item(&command, command_fields[op->commands[i].kind], buf_bytes(&request));
         pb_append_item(body, 2, buf_bytes(&command));

@@ -8,9 +8,10 @@
 /* The fields of a request that come from the client's state, not from the operation. */
 struct message_context {
     uint64_t stamp;     /* writes: the newest stamp that the client has received; 0: none */
-    uint64_t client_id; /* only for numbered writes, like `answered` */
-    uint64_t seq;       /* number of the write, or of the first one in a batch; 0: not numbered */
-    uint64_t answered;  /* the client will not send a write with a lower number again */
+    uint64_t client_id; /* only for exactly-once writes, like `answered` */
+    uint64_t
+        seq; /* number of the write, or of the first one in a batch; 0: no exactly-once write */
+    uint64_t answered; /* the client will not send a write with a lower number again */
 };
 
 /* Returns the number of the method in the network protocol. */

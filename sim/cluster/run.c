@@ -71,7 +71,7 @@ static void set_up(struct run *r)
     r->cluster = sim_cluster_new(&config);
     workload_plan_random(&load, &prng);
     /* not drawn from `prng`: an additional draw would change the other choices of every seed */
-    load.numbered = (unsigned)(r->plan->seed % (CLIENTS + 1));
+    load.exactly_once = (unsigned)(r->plan->seed % (CLIENTS + 1));
     for (unsigned i = 0; i < config.nodes; i++) {
         struct err e = { 0 };
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)

@@ -428,8 +428,8 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
         env_timer_start(sim_cluster_client_env(c, s->client), &s->think,
                         prng_below(&w->prng, 2 * plan->think_ns));
     }
-    for (unsigned i = 0; i < clients && i < plan->numbered; i++)
-        sim_client_number_writes(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
+    for (unsigned i = 0; i < clients && i < plan->exactly_once; i++)
+        sim_client_once_writes(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
     slot_init(w, &w->probe, 0, w->slot_count);
     w->probe.is_probe = true;
     return w;

@@ -17,7 +17,7 @@ struct workload_plan {
     unsigned weight[SIM_CLIENT_KINDS]; /* relative frequency of each kind of operation */
     uint64_t think_ns;                 /* average pause between two operations of a slot */
     unsigned value_max; /* the padding of a value is shorter than this, in bytes; 0: no padding */
-    unsigned numbered;  /* number of clients that send numbered writes */
+    unsigned exactly_once; /* number of clients that send exactly-once writes */
 };
 
 struct workload_counts {
@@ -27,7 +27,7 @@ struct workload_counts {
     uint64_t conflicts, retries;
     uint64_t hints;   /* retries on the leader that a response has named */
     uint64_t drops;   /* connections that clients have closed after a failure */
-    uint64_t settled; /* numbered writes that were undetermined and then got a result */
+    uint64_t settled; /* exactly-once writes that were undetermined and then got a result */
 };
 
 struct workload;

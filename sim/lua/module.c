@@ -456,7 +456,7 @@ static int l_new(lua_State *L)
     for (unsigned i = 0; i < config.nodes; i++)
         sim_cluster_keep_down(r->c, i);
     for (unsigned i = 0; i < CLIENTS; i++)
-        sim_client_number_writes(sim_cluster_client(r->c, i), /* id */ i + 1);
+        sim_client_once_writes(sim_cluster_client(r->c, i), /* id */ i + 1);
     return 1;
 }
 

@@ -224,7 +224,7 @@ static err_t record_row(void *user, struct bytes key, uint64_t version, struct b
 {
     struct rows *r = user;
     if (key.len > 3)
-        return ERR_OK; /* a key of numbered.c */
+        return ERR_OK; /* a key of exactly_once.c */
     unsigned k = storm_key_number(r->storm, key);
     r->number[k] = storm_value_number(r->storm, key, value);
     r->version[k] = version;

@@ -1,5 +1,5 @@
-/* Clients. Each has one request at a time, usually to the store that leads the region of the key. A numbered write is
- * repeated until its result is known. The result of other writes may remain unknown. */
+/* Clients. Each has one request at a time, usually to the store that leads the region of the key. An exactly-once write
+ * is repeated until its result is known. The result of other writes may remain unknown. */
 #include "storm_int.h"
 
 #include <stdlib.h>
@@ -66,10 +66,10 @@ static void add_writes(struct storm_op *op)
 {
     struct storm *s = op->client->storm;
     unsigned count = storm_chance(s, 700000) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
-    /* A batch gets no sequence number, because numbered writes are repeated until they have a result. If a split has
-     * parted the keys of a batch, every try is refused. */
-    op->numbered = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
-    if (op->numbered) { /* sequence numbers must grow: takes the time, or the next number */
+    /* A batch gets no sequence number, because exactly-once writes are repeated until they have a result. If a split
+     * has parted the keys of a batch, every try is refused. */
+    op->exactly_once = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
+    if (op->exactly_once) { /* sequence numbers must grow: takes the time, or the next number */
         uint64_t us = storm_now(s) / 1000;
         op->client->seq = us > op->client->seq ? us : op->client->seq + 1;
     }

@@ -212,7 +212,7 @@ void storm_draw(struct storm *s)
     bool large = storm_chance(s, 50000); /* some values are larger than the smallest log segments */
     d->value_max = (uint32_t)storm_random_scaled(s, 16, large ? 256 << 10 : 4 << 10);
     d->think_max_ns = storm_random_scaled(s, 2 * MS, 60 * MS);
-    d->numbered_every_ns = random_or_zero(s, 700000, MS, 100 * MS);
+    d->exactly_once_every_ns = random_or_zero(s, 700000, MS, 100 * MS);
     d->system_every_ns = random_or_zero(s, 700000, 2 * MS, 200 * MS);
     d->focus_every_ns = random_or_zero(s, 600000, SECOND, 20 * SECOND);
     d->change_every_ns = storm_random_scaled(s, 8 * MS, 300 * MS);

@@ -108,8 +108,8 @@ static void add_write(const struct storm_op *op, unsigned i, enum writes_outcome
         answer.version = answer.has_version ? r->version : 0;
         answer.absent = r->rc == ERR_CONFLICT && (r->absent || r->version == 0);
     }
-    /* An undetermined numbered write was answered too: only which of its tries took effect is unknown. */
-    bool answered = outcome != WRITES_UNDETERMINED || op->numbered;
+    /* An undetermined exactly-once write was answered too: only which of its tries took effect is unknown. */
+    bool answered = outcome != WRITES_UNDETERMINED || op->exactly_once;
     if (outcome != WRITES_NOT_DONE || has_result)
         add_operation(op, &call, w->key, answered ? &answer : NULL);
 }

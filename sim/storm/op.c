@@ -15,12 +15,12 @@ void storm_op_end(struct storm_op *op)
 {
     struct storm_client *c = op->client;
     struct storm *s = c->storm;
-    /* storm_clients_step() soon sends a numbered write without a result again */
-    uint64_t pause_max_ns = op->numbered ? 50 * MS : s->draw.think_max_ns;
-    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->numbered ? MS : 1000, pause_max_ns);
+    /* storm_clients_step() soon sends an exactly-once write without a result again */
+    uint64_t pause_max_ns = op->exactly_once ? 50 * MS : s->draw.think_max_ns;
+    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->exactly_once ? MS : 1000, pause_max_ns);
     if (op->kind == STORM_SCAN)
         buf_free(&op->scan.next);
-    if (op->numbered) {
+    if (op->exactly_once) {
         op->machine = NULL;
         return;
     }
@@ -52,7 +52,8 @@ static void record_versions(struct storm_op *op)
     }
 }
 
-/* Called when a request with writes has ended: records its result. A numbered write without a result is sent again. */
+/* Called when a request with writes has ended: records its result. An exactly-once write without a result is sent
+ * again. */
 static void write_done(struct region_write *w)
 {
     struct storm_op *op = container_of(w, struct storm_op, write);
@@ -61,13 +62,13 @@ static void write_done(struct region_write *w)
         counts->acknowledged++;
         record_versions(op);
         storm_history_writes(op, WRITES_DONE);
-        op->numbered = false; /* so that it is not sent again */
+        op->exactly_once = false; /* so that it is not sent again */
     } else if (w->rc == ERR_TOO_LARGE && !op->machine->dead) {
         /* The write is too large for this store, but another store may have done it at an earlier try. */
         counts->refused++;
-        op->numbered = false;
+        op->exactly_once = false;
         storm_history_writes(op, op->tries > 1 ? WRITES_UNDETERMINED : WRITES_NOT_DONE);
-    } else if (op->numbered) {
+    } else if (op->exactly_once) {
         counts->repeated++;
     } else if (op->machine->dead || w->rc == ERR_UNDETERMINED) {
         counts->undetermined++;
@@ -209,7 +210,7 @@ void storm_ops_lost(struct storm_machine *m)
         if (op->machine != m || op->arrived)
             continue;
         env_timer_stop(m->env, &op->arrive);
-        if (op->count > 0 && !op->numbered) { /* writes that will not be sent again */
+        if (op->count > 0 && !op->exactly_once) { /* writes that will not be sent again */
             op->write = (struct region_write){ .rc = ERR_UNAVAILABLE };
             storm_history_writes(op, WRITES_NOT_DONE);
         }
@@ -220,13 +221,13 @@ void storm_ops_lost(struct storm_machine *m)
 /* ---- Writes as commands ---------------------------------------------------------------------- */
 
 /* Appends the request's Context (proto/kvrpc.proto): the newest stamp that the client has seen, and the number of a
- * numbered write. */
+ * exactly-once write. */
 static void put_context(const struct storm_op *op, struct buf *body)
 {
     const struct storm_client *c = op->client;
     struct buf context = { 0 };
     pb_append_u64(&context, /* hlc */ 5, c->hlc);
-    if (op->numbered) {
+    if (op->exactly_once) {
         pb_append_fixed64(&context, /* client_id */ 8, FIRST_CLIENT_ID + c->id);
         pb_append_fixed64(&context, /* seq */ 9, c->seq);
         /* the client has one request at a time, so all its writes with lower numbers have a result */

@@ -57,7 +57,7 @@ static void begin(struct storm *s)
         s->clients[i] = (struct storm_client){ .storm = s, .id = i };
     storm_draw(s);
     s->key_count = s->draw.keys;
-    storm_numbered_begin(s);
+    storm_exactly_once_begin(s);
     if (storm_chance(s, 250000))
         s->late_snapshot_ppm = (uint32_t)storm_random(s, 600000, 1000000);
     for (unsigned i = 0; i < s->draw.stores; i++)
@@ -82,7 +82,7 @@ static void run_storm(struct storm *s)
         if (s->draw.focus_every_ns != 0 && prng_below(&s->prng, s->draw.focus_every_ns) < step_ns)
             storm_clients_focus(s);
         storm_clients_step(s);
-        storm_numbered_step(s, step_ns);
+        storm_exactly_once_step(s, step_ns);
         storm_system_step(s, step_ns);
         if (storm_now(s) < next_check_ns)
             continue;
@@ -94,8 +94,8 @@ static void run_storm(struct storm *s)
 }
 
 /* Makes each store in turn lead all regions that have a replica on it, and waits until all requests have ended. Then
- * checks that no write of numbered.c or system.c is lost, that all keys can be read, and that replicas have the same
- * rows. `when` is part of a failure's text. */
+ * checks that no write of exactly_once.c or system.c is lost, that all keys can be read, and that replicas have the
+ * same rows. `when` is part of a failure's text. */
 static void check_everything(struct storm *s, const char *when)
 {
     storm_check_settles(s, when);
@@ -104,7 +104,7 @@ static void check_everything(struct storm *s, const char *when)
         storm_check_settles(s, when);
     }
     storm_clients_finish(s);
-    storm_numbered_finish(s);
+    storm_exactly_once_finish(s);
     storm_system_check(s);
     storm_clients_read_all(s);
     storm_check_settles(s, when);

@@ -68,7 +68,7 @@ static void print_counts(const struct storm_counts *c, FILE *out)
 {
     fprintf(out,
             "  acknowledged %" PRIu64 " refused %" PRIu64 " undetermined %" PRIu64
-            " repeated %" PRIu64 " numbered %" PRIu64 " system %" PRIu64 "\n"
+            " repeated %" PRIu64 " exactly-once %" PRIu64 " system %" PRIu64 "\n"
             "  splits %" PRIu64 " merges %" PRIu64 " snapshots %" PRIu64 " removals %" PRIu64
             " (each counted by every store)\n"
             "  crashes %" PRIu64 " stalls %" PRIu64 " cuts %" PRIu64 " shortages %" PRIu64
@@ -76,7 +76,7 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
             "  comparisons %" PRIu64 " pauses %" PRIu64 " transfers of all leaders %" PRIu64
             " changes of limits %" PRIu64 " lost stores %" PRIu64 "\n",
-            c->acknowledged, c->refused, c->undetermined, c->repeated, c->numbered,
+            c->acknowledged, c->refused, c->undetermined, c->repeated, c->exactly_once,
             c->system_writes, c->splits, c->merges, c->snapshots, c->removals, c->crashes,
             c->stalls, c->cuts, c->shortages, c->disk_errors, c->damaged_snapshots,
             c->delayed_snapshots, c->comparisons, c->pauses, c->transfers_of_all,

@@ -10,7 +10,7 @@
  *   machine.c   stores that start, stop, crash and start again
  *   wire.c      messages between stores: slow, lost, or cut off
  *   client.c    requests; op.c sends them, history.c records them
- *   numbered.c  numbered writes, several at a time, some of them sent more than once
+ *   exactly_once.c  exactly-once writes, several at a time, some of them sent more than once
  *   system.c    writes to region 1: system rows, timestamps, namespaces
  *   change.c    splits, merges, moves and transfers
  *   scene.c     sequences of events that random steps rarely cause
@@ -34,14 +34,14 @@ enum storm_verdict {
 };
 
 struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as an array */
-    /* ended requests, by their result; `repeated`: how often a numbered write had no result and was sent again */
+    /* ended requests, by their result; `repeated`: how often an exactly-once write had no result and was sent again */
     uint64_t acknowledged, refused, undetermined, repeated;
     /* sums over all stores: a split of a region with three replicas counts three times */
     uint64_t splits, merges, snapshots, removals;
     uint64_t crashes, stalls, cuts, shortages, disk_errors; /* faults */
     /* `comparisons`: how often the replicas of a region were compared; the other fields: calls of service.c */
     uint64_t comparisons, pauses, transfers_of_all, changes_of_limits;
-    uint64_t numbered;      /* writes of numbered.c that have a result */
+    uint64_t exactly_once;  /* writes of exactly_once.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */

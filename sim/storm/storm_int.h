@@ -22,7 +22,7 @@ enum {
     STORM_KEYS_MAX = 48,
     STORM_NAMES_MAX = 64, /* namespaces that a run tries to create */
     STORM_CLIENTS_MAX = 12,
-    STORM_SLOTS = 12,    /* keys of numbered.c; each has one write at a time */
+    STORM_SLOTS = 12,    /* keys of exactly_once.c; each has one write at a time */
     STORM_BATCH_MAX = 6, /* writes of one request */
     STORM_REGIONS_MAX = 64,
     STORM_LANES = 4,        /* log, apply, read, bulk */
@@ -83,12 +83,12 @@ struct storm_draw {
     } lanes[STORM_LANES];
     uint32_t disk_stall_ppm;
     uint64_t disk_stall_ns;
-    uint32_t value_max;         /* about the size of the largest value, in bytes */
-    uint64_t think_max_ns;      /* longest pause of a client between two requests */
-    uint64_t numbered_every_ns; /* mean time between two attempts of numbered.c; 0: none */
-    uint64_t system_every_ns;   /* mean time between two writes of system.c; 0: none */
-    uint64_t focus_every_ns;    /* mean time until clients choose other keys; 0: never */
-    uint64_t change_every_ns;   /* mean time between two steps of change.c */
+    uint32_t value_max;             /* about the size of the largest value, in bytes */
+    uint64_t think_max_ns;          /* longest pause of a client between two requests */
+    uint64_t exactly_once_every_ns; /* mean time between two attempts of exactly_once.c; 0: none */
+    uint64_t system_every_ns;       /* mean time between two writes of system.c; 0: none */
+    uint64_t focus_every_ns;        /* mean time until clients choose other keys; 0: never */
+    uint64_t change_every_ns;       /* mean time between two steps of change.c */
     /* probability that such a step serves the current goal (storm.goal); other steps are random */
     uint32_t goal_ppm;
     uint64_t scene_every_ns; /* mean time between two scenes (scene.c); 0: none */
@@ -149,8 +149,8 @@ struct storm_op {
     struct env_timer arrive;
     enum storm_kind kind;
     bool arrived; /* the request has arrived at the store */
-    /* the request is a numbered write that has no result yet: it is sent again until it has one */
-    bool numbered;
+    /* the request is an exactly-once write that has no result yet: it is sent again until it has one */
+    bool exactly_once;
     unsigned tries;
     uint64_t called_ns, timeout_ns;
     unsigned key, end; /* the first key; for reads also the key after the last one */
@@ -176,13 +176,13 @@ struct storm_client {
     unsigned id;
     struct storm_op *op; /* NULL: the client is idle until `wake_ns` */
     uint64_t wake_ns;
-    /* `seq`: number of its last numbered write; `hlc`: the newest stamp that it has seen */
+    /* `seq`: number of its last exactly-once write; `hlc`: the newest stamp that it has seen */
     uint64_t seq, hlc;
     /* for each versioned key: the last version that the client has seen; 0: the key had no value */
     uint64_t versions[STORM_KEYS_MAX];
 };
 
-/* A key that only numbered.c writes, one write after the other. */
+/* A key that only exactly_once.c writes, one write after the other. */
 struct storm_slot {
     char key[8];
     uint64_t seq;      /* number of the write that has no result yet; 0: none */
@@ -196,8 +196,8 @@ struct storm_system {
     struct storm_system_write *write; /* the one that is under way; NULL: none */
     uint64_t counted;                 /* acknowledged batches that raised the row "count" */
     uint64_t perhaps_counted;         /* batches that may have raised it */
-    uint64_t window_ms; /* the highest acknowledged end of a window of the timestamp oracle */
-    unsigned names;     /* namespaces that the run has tried to create */
+    uint64_t window_end_ms; /* the highest acknowledged end of a window of the timestamp oracle */
+    unsigned names;         /* namespaces that the run has tried to create */
     uint32_t namespaces[STORM_NAMES_MAX]; /* their ids; 0: the creation was not acknowledged */
 };
 
@@ -233,7 +233,7 @@ struct storm {
     struct storm_client clients[STORM_CLIENTS_MAX];
     struct list ops;
     struct storm_slot slots[STORM_SLOTS];
-    uint64_t last_seq; /* number of the newest write of numbered.c */
+    uint64_t last_seq; /* number of the newest write of exactly_once.c */
     struct storm_system system;
     /* The first key that clients use now, and how many they use. Often these are only a part of all keys, so that the
      * regions of the other keys get no requests and hibernate. */
@@ -342,7 +342,7 @@ void storm_wire_up(struct storm_machine *m);
 
 /* ---- client.c, op.c ---- */
 
-/* Starts requests of idle clients. In the calm phase clients only repeat numbered writes without a result. */
+/* Starts requests of idle clients. In the calm phase clients only repeat exactly-once writes without a result. */
 void storm_clients_step(struct storm *s);
 /* Chooses the keys that clients use from now on: all, or a few neighbours. */
 void storm_clients_focus(struct storm *s);
@@ -356,20 +356,20 @@ void storm_op_send(struct storm_op *op, struct storm_machine *to);
 void storm_op_put(struct storm_op *op, unsigned key);
 /* Adds a compare-and-swap of a versioned key. */
 void storm_op_cas(struct storm_op *op, unsigned key);
-/* Called when a request has ended: frees it. A numbered write without a result is kept, and sent again later. */
+/* Called when a request has ended: frees it. An exactly-once write without a result is kept, and sent again later. */
 void storm_op_end(struct storm_op *op);
 /* Waits until all requests of clients have ended. */
 void storm_clients_finish(struct storm *s);
 /* Reads all raw and all versioned keys. */
 void storm_clients_read_all(struct storm *s);
 
-/* ---- numbered.c ---- */
+/* ---- exactly_once.c ---- */
 
-void storm_numbered_begin(struct storm *s); /* chooses the keys */
+void storm_exactly_once_begin(struct storm *s); /* chooses the keys */
 /* Sends a write, for the first time or again, if one is due. `step_ns`: time since the last call. */
-void storm_numbered_step(struct storm *s, uint64_t step_ns);
+void storm_exactly_once_step(struct storm *s, uint64_t step_ns);
 /* Waits until all writes have a result, and checks that each of them was done once. */
-void storm_numbered_finish(struct storm *s);
+void storm_exactly_once_finish(struct storm *s);
 
 /* ---- system.c ---- */
 

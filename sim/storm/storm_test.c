@@ -126,7 +126,8 @@ TEST(promise_of_an_epoch)
     struct promises p;
     struct region_info info = { .id = 7, .peer_id = 11, .conf_ver = 2, .version = 3 };
     promises_init(&p);
-    /* a rejection may repeat the epoch of the request */
+    /* send_message() sends version 4. But a rejection may only repeat the epoch of the request that it answers, so it
+     * does not promise that the sender has that version. */
     struct raft_msg ack = { .type = RAFT_MSG_APP_RESP, .to = 12, .term = 5, .reject = true };
     CHECK_EQ(send_message(&p, ack), ERR_OK);
     CHECK_EQ(promises_check_epoch(&p, &info, NULL), ERR_OK);

@@ -33,8 +33,8 @@ static void record_success(struct storm *s, const struct storm_system_write *w)
     struct storm_system *sys = &s->system;
     s->result->counts.system_writes++;
     sys->counted += w->raises_count;
-    if (w->command.kind == COMMAND_TSO && w->command.window_ms > sys->window_ms)
-        sys->window_ms = w->command.window_ms;
+    if (w->command.kind == COMMAND_TSO && w->command.window_end_ms > sys->window_end_ms)
+        sys->window_end_ms = w->command.window_end_ms;
     if (w->command.kind == COMMAND_NAMESPACE) /* its name is the one that was tried last */
         sys->namespaces[sys->names - 1] = w->command.namespace_id;
 }
@@ -118,7 +118,7 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
 static void make_window(struct storm *s, struct storm_system_write *w)
 {
     uint64_t end_ms = storage_tso_window(w->machine->storage) + storm_random(s, 0, 5);
-    w->command = (struct command){ .kind = COMMAND_TSO, .window_ms = end_ms > 0 ? end_ms : 1 };
+    w->command = (struct command){ .kind = COMMAND_TSO, .window_end_ms = end_ms > 0 ? end_ms : 1 };
     if (command_encode(&w->command, &w->bytes) != ERR_OK)
         abort();
 }
@@ -215,9 +215,9 @@ void storm_system_check(struct storm *s)
         storm_fail(s, "%llu system batches are counted; %llu were acknowledged, %llu undetermined",
                    (unsigned long long)count, (unsigned long long)sys->counted,
                    (unsigned long long)sys->perhaps_counted);
-    if (storage_tso_window(leader->storage) < sys->window_ms)
+    if (storage_tso_window(leader->storage) < sys->window_end_ms)
         storm_fail(s, "a window of the timestamp oracle is lost: it ended at %llu, now at %llu",
-                   (unsigned long long)sys->window_ms,
+                   (unsigned long long)sys->window_end_ms,
                    (unsigned long long)storage_tso_window(leader->storage));
     check_namespaces(s, leader);
 }

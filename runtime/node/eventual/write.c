@@ -66,7 +66,7 @@ static err_t check_mode(const struct node_eventual *v, const struct command *c, 
         return err_set(
             e, ERR_MODE_MISMATCH,
             "namespace %u is eventual: it cannot promise that a write is done exactly once; use a "
-            "strong namespace, or switch numbered writes off",
+            "strong namespace, or switch exactly-once writes off",
             c->namespace_id);
     return ERR_OK;
 }

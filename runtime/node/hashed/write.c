@@ -6,7 +6,8 @@
  *                '---- refused, so not done: again, after a pause --'
  *
  * Each part is a log entry of its own. If only some parts were done, or it is not known whether one was, the request
- * ends as UNDETERMINED. A part that may have been done is repeated only if all writes of the request are numbered. */
+ * ends as UNDETERMINED. A part that may have been done is repeated only if all writes of the request are exactly-once
+ * writes. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -40,7 +41,7 @@ struct hashed_write {
     struct list parts;
     /* parts of this round that have not ended; number of earlier rounds */
     unsigned running, rounds;
-    bool numbered; /* all writes are numbered, so doubtful ones may be sent again */
+    bool exactly_once; /* all are exactly-once writes, so doubtful ones may be sent again */
     uint32_t backoff_ms;
     struct env_timer timer;
     char why[256]; /* text of the last refusal */
@@ -68,7 +69,7 @@ static void *allocate(size_t count, size_t size)
 
 /* ---- From the client's keys to the keys of the rows --------------------------------------- */
 
-/* Returns the client id under which a region remembers the result of a numbered write.
+/* Returns the client id under which a region remembers the result of an exactly-once write.
  *
  * For each client id a region remembers only the last 256 runs, and refuses older numbers. A run is a series of
  * consecutive numbers with equal results (storage/session.h). In a strong namespace runs are long. Here each region
@@ -82,7 +83,7 @@ static uint64_t region_client_id(const struct command *c)
     enum { NUMBERS = 256, IDS = 4 };
     /* the large factor makes the IDS ids very different; the first of them is the client's own id */
     uint64_t id = c->client_id ^ c->seq / NUMBERS % IDS * UINT64_C(0x9e3779b97f4a7c15);
-    /* the id 0 means "not numbered" */
+    /* the id 0 means "no exactly-once write" */
     return c->client_id == 0 || id == 0 ? c->client_id : id;
 }
 
@@ -122,9 +123,9 @@ static void make_commands(struct env_job *job)
     struct err *e = &op->request->error;
     size_t *ends = allocate(w->count, sizeof *ends), from = 0;
     err_t rc = ERR_OK;
-    op->numbered = true;
+    op->exactly_once = true;
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++) {
-        op->numbered = op->numbered && w->commands[i].client_id != 0;
+        op->exactly_once = op->exactly_once && w->commands[i].client_id != 0;
         rc = encode_command(op, i, e);
         ends[i] = op->bytes.len;
     }
@@ -219,10 +220,10 @@ static void answer_failure(struct hashed_write *op, const struct progress *p)
 
 /* ---- Rounds ------------------------------------------------------------------------------- */
 
-/* Returns true if a command with this outcome may be sent again. A numbered one is never done twice. */
+/* Returns true if a command with this outcome may be sent again. An exactly-once write is never done twice. */
 static bool may_be_repeated(const struct hashed_write *op, err_t rc)
 {
-    return rc == ERR_UNDETERMINED ? op->numbered : fan_out_may_repeat(rc);
+    return rc == ERR_UNDETERMINED ? op->exactly_once : fan_out_may_repeat(rc);
 }
 
 /* All parts of a round have ended: answers the request, or begins another round after a pause. */
@@ -288,7 +289,7 @@ static void record_result(struct hashed_write *op, uint32_t item)
     }
     /* The region has forgotten the number of the earlier attempt. The request ends as UNDETERMINED: after
      * SESSION_EXPIRED the client would send the write with a new number, and it could be done twice. */
-    op->numbered = false; /* so that it is not sent again */
+    op->exactly_once = false; /* so that it is not sent again */
     snprintf(op->why, sizeof op->why, "the region no longer remembers the write's number");
 }
 
@@ -423,7 +424,7 @@ static void write_there(struct part *p)
         .method = NET_HASHED_WRITES,
         .body = buf_bytes(&body),
         .trace = op->request->trace,
-        .deadline = op->numbered && call_deadline < op->deadline ? call_deadline : op->deadline,
+        .deadline = op->exactly_once && call_deadline < op->deadline ? call_deadline : op->deadline,
         .done = write_there_done,
     };
     net_peers_call(n->peers, p->store, &p->call);

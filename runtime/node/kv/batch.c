@@ -25,7 +25,7 @@ static err_t decode_context_and_count(struct bytes in, struct region_context *co
         if (f.type != PB_BYTES)
             continue;
         if (f.number == 1) {
-            err_t rc = kv_decode_unnumbered_context(f.bytes, context, e);
+            err_t rc = kv_decode_context_without_seq(f.bytes, context, e);
             if (rc != ERR_OK)
                 return rc;
         }

@@ -89,7 +89,7 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
                    "namespace %u does not exist: list them, or create it (1 is \"default\")", id);
 }
 
-err_t kv_decode_unnumbered_context(struct bytes in, struct region_context *ret, struct err *e)
+err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)
 {
     enum { CLIENT_ID = 8, ANSWERED = 10 }; /* first and last field of an exactly-once write */
     struct pb_field f;

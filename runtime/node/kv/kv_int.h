@@ -69,8 +69,8 @@ MUST_USE err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e);
 /* Decodes the Context of a batch or a scan: region_id 1, conf_ver 2, version 3, peer_id 4, hlc 5, stale_ms 6, at 7.
  * ERR_INVALID_ARGUMENT: it is malformed, or has a field of an exactly-once write (client_id 8, seq 9, answered 10). A
  * scan writes nothing, and in a batch these fields are in the Context of each command. */
-MUST_USE err_t kv_decode_unnumbered_context(struct bytes in, struct region_context *ret,
-                                            struct err *e);
+MUST_USE err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret,
+                                             struct err *e);
 /* Appends the Status of one command's result as field `number`. */
 void kv_put_result(struct buf *b, uint32_t number, const struct storage_result *result,
                    const struct command *command);

@@ -57,7 +57,7 @@ static err_t scan_decode(struct bytes in, struct region_scan *s, bool *has_end, 
     s->args = (struct storage_scan){ .start = { (const uint8_t *)"", 0 } };
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_BYTES) {
-            err_t rc = kv_decode_unnumbered_context(f.bytes, &s->context, e);
+            err_t rc = kv_decode_context_without_seq(f.bytes, &s->context, e);
             if (rc != ERR_OK)
                 return rc;
         } else if (f.number == 2 && f.type == PB_VARINT) {

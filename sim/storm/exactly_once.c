@@ -1,5 +1,5 @@
-/* Numbered writes, several at a time. One client sends all of them, so each region keeps their results in one record
- * (storage/sessions.h). The results arrive in any order.
+/* Exactly-once writes, several at a time. One client sends all of them, so each region keeps their results in one
+ * record (storage/sessions.h). The results arrive in any order.
  *
  *   slot 3:  write 17 ──> store 2 ──> no result
  *                     └─> store 1 ──> version 5      slot 3 continues with write 21, which expects version 5
@@ -43,14 +43,15 @@ static void take_result(struct attempt *attempt, const struct storage_result *r)
          is_repeated_result = slot->last_seq == attempt->seq;
     if ((is_first_result && r->rc != ERR_OK) ||
         (is_repeated_result && r->rc == ERR_OK && r->version != slot->version))
-        storm_fail(attempt->storm,
-                   "numbered write %llu of %s has the result %s, version %llu; the key had version "
-                   "%llu",
-                   (unsigned long long)attempt->seq, slot->key, err_name(r->rc),
-                   (unsigned long long)r->version, (unsigned long long)slot->version);
+        storm_fail(
+            attempt->storm,
+            "exactly-once write %llu of %s has the result %s, version %llu; the key had version "
+            "%llu",
+            (unsigned long long)attempt->seq, slot->key, err_name(r->rc),
+            (unsigned long long)r->version, (unsigned long long)slot->version);
     if (!is_first_result)
         return;
-    attempt->storm->result->counts.numbered++;
+    attempt->storm->result->counts.exactly_once++;
     slot->last_seq = slot->seq;
     slot->seq = 0;
     slot->version = r->version;
@@ -116,7 +117,7 @@ static void make_command(struct attempt *attempt)
         (struct command){ .kind = COMMAND_CAS,
                           .namespace_id = 1,
                           .key = BYTES(attempt->slot->key),
-                          .value = BYTES("numbered"),
+                          .value = BYTES("exactly once"),
                           .expected_version = attempt->slot->version,
                           .client_id = CLIENT_ID,
                           .seq = attempt->seq,
@@ -152,7 +153,7 @@ static void send(struct storm *s, struct storm_slot *slot)
     storm_machine_wake(m);
 }
 
-void storm_numbered_begin(struct storm *s)
+void storm_exactly_once_begin(struct storm *s)
 {
     for (unsigned i = 0; i < STORM_SLOTS; i++) {
         /* The slot's key sorts directly after a key of the other clients (client.c). So splits divide the slots among
@@ -162,9 +163,9 @@ void storm_numbered_begin(struct storm *s)
     }
 }
 
-void storm_numbered_step(struct storm *s, uint64_t step_ns)
+void storm_exactly_once_step(struct storm *s, uint64_t step_ns)
 {
-    uint64_t every_ns = s->draw.numbered_every_ns;
+    uint64_t every_ns = s->draw.exactly_once_every_ns;
     if (every_ns != 0 && prng_below(&s->prng, every_ns) < step_ns)
         send(s, &s->slots[storm_random(s, 0, STORM_SLOTS - 1)]);
 }
@@ -175,19 +176,19 @@ static void finish_write(struct storm *s, struct storm_slot *slot)
     uint64_t end = storm_now(s) + 60 * SECOND, last_seq_before = slot->last_seq;
     while (slot->last_seq == last_seq_before) {
         if (storm_now(s) > end)
-            storm_fail(s, "numbered write %llu of %s has no result although all is calm",
+            storm_fail(s, "exactly-once write %llu of %s has no result although all is calm",
                        (unsigned long long)slot->seq, slot->key);
         send(s, slot);
         storm_run_for(s, 10 * MS);
     }
 }
 
-void storm_numbered_finish(struct storm *s)
+void storm_exactly_once_finish(struct storm *s)
 {
     for (unsigned i = 0; i < STORM_SLOTS; i++)
         if (s->slots[i].seq != 0)
             finish_write(s, &s->slots[i]);
     /* one more write of each slot checks that the key still has the version of the write before */
-    for (unsigned i = 0; i < STORM_SLOTS && s->draw.numbered_every_ns != 0; i++)
+    for (unsigned i = 0; i < STORM_SLOTS && s->draw.exactly_once_every_ns != 0; i++)
         finish_write(s, &s->slots[i]);
 }
