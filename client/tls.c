@@ -19,7 +19,7 @@
 
 enum {
     RECORD = 16 * 1024,       /* bytes that are encrypted together */
-    PENDING_MAX = 256 * 1024, /* most bytes that one call of client_tls_send() encrypts */
+    PENDING_MAX = 256 * 1024, /* most bytes that are encrypted, or received, at a time */
 };
 
 struct client_tls_conn {
@@ -401,7 +401,6 @@ ssize_t client_tls_receive(struct client_conn *c, void *to, size_t room)
     const struct client_tls *t = c->f->tls;
     /* passes encrypted bytes from the socket to OpenSSL until it returns decrypted ones */
     for (;;) {
-        uint8_t bytes[RECORD];
         ssize_t ret = finish_handshake(c);
         if (ret == 1) {
             t->ERR_clear_error();
@@ -419,13 +418,14 @@ ssize_t client_tls_receive(struct client_conn *c, void *to, size_t room)
         errno = saved_errno;
         if (ret == 0 || saved_errno != EAGAIN) /* the connection has ended, or TLS has failed */
             return ret;
-        ssize_t got = recv(c->fd, bytes, sizeof bytes, MSG_DONTWAIT);
+        /* `to` holds the encrypted bytes until OpenSSL has copied them */
+        ssize_t got = recv(c->fd, to, room < PENDING_MAX ? room : PENDING_MAX, MSG_DONTWAIT);
         if (got == 0 && client_tls_is_in_handshake(c))
             snprintf(c->tls->why, sizeof c->tls->why,
                      "it closed the connection during the TLS handshake");
         if (got <= 0)
             return got;
-        if (t->BIO_write(c->tls->in, bytes, (int)got) != got) {
+        if (t->BIO_write(c->tls->in, to, (int)got) != got) {
             errno = ENOMEM;
             return -1;
         }

@@ -22,6 +22,7 @@
 
 enum {
     RECORD_MAX = 16 * 1024,    /* the most bytes of a TLS record; smaller pieces are gathered */
+    RECORD_OVERHEAD = 22,      /* bytes that TLS adds to each record */
     RECOGNIZE_BYTES = 3,       /* this many first bytes distinguish TLS from a frame of Flotilla */
     HANDSHAKE_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
     PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
@@ -165,12 +166,24 @@ static void encrypt(struct tls_stream *s, const void *data, size_t len)
         ERR_clear_error(); /* the connection has failed, which the next read reports */
 }
 
-/* Encrypts the pieces. Small ones are put together into one TLS record, because each record costs at least 22 bytes and
+/* Makes s->out large enough for the encrypted pieces, so that it is not copied while it grows. */
+static void reserve_out(struct tls_stream *s, const struct bytes *iov, unsigned n)
+{
+    size_t len = 0;
+    for (unsigned i = 0; i < n; i++)
+        len += iov[i].len;
+    size_t records_max = 2 * len / RECORD_MAX + 1; /* on average a record is at least half full */
+    if (buf_reserve(&s->out, len + records_max * RECORD_OVERHEAD) == NULL)
+        abort();
+}
+
+/* Encrypts the pieces. Small ones are put together into one TLS record, because each record costs RECORD_OVERHEAD and
  * a call of OpenSSL. */
 static void encrypt_pieces(struct tls_stream *s, const struct bytes *iov, unsigned n)
 {
     uint8_t gathered[RECORD_MAX];
     size_t len = 0;
+    reserve_out(s, iov, n);
     for (unsigned i = 0; i < n; i++) {
         if (iov[i].len > RECORD_MAX - len) {
             encrypt(s, gathered, len);
@@ -461,7 +474,7 @@ static void report_connected(struct tls_stream *s)
         s->connect = NULL;
         tls_connect_end(c, ERR_OK, &s->base);
     } else if (has_ended(s)) {
-        c->rc = s->end_rc;
+        c->rc = s->end_rc; /* under_closed() reports it */
         tls_stream_close(&s->base);
     }
 }
