@@ -70,12 +70,21 @@ cluster_ports=() cluster_pids=()
 flotilla=$released
 cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
 for i in 1 2 3 4; do cluster_start "$i" || die "node $i did not start"; done
-# Waits for the first election, which must not count as a pause.
+# Waits for the first election, which must not count as a pause. Nor must the first two seconds of the released version,
+# in which a split or a transfer keeps writes waiting for a second.
 cluster_leader >/dev/null || die 'the new cluster has no leader'
+sleep 2
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$root/build/release/lib/libflotilla.so}
 
+# leads_nothing STORE: succeeds if the store leads no region.
+leads_nothing() {
+    "$flotilla" region list -o json >"$gate_dir/regions" && ! grep -qE "\"leader\": *$1\b" "$gate_dir/regions"
+}
+
 # replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile clients write, among
-# others the rows NAME/..., and regions change.
+# others the rows NAME/..., and regions change. The released version keeps its leaderships when it stops. So while
+# $drain_first is true, the store is drained for that time, as docs/operations.md advises.
+drain_first=true
 replace() {
     local node=$2 name=$3 writer changer steady code
     rm -f "$gate_dir/stop"
@@ -87,9 +96,17 @@ replace() {
     change_regions "$name" &
     changer=$!
     sleep 1
+    if $drain_first; then
+        gate_until "store $node is draining" "$flotilla" store drain "$node"
+        gate_until "store $node leads no region" leads_nothing "$node"
+    fi
     kill -TERM "${cluster_pids[node]}"
     wait "${cluster_pids[node]}" || die "node $node did not stop cleanly"
     cluster_start "$node" || die "node $node does not start with $1"
+    if $drain_first; then
+        sleep 1
+        gate_until "store $node no longer drains" "$flotilla" store serve "$node"
+    fi
     wait $writer || exit 1
     touch "$gate_dir/stop"
     wait $steady
@@ -120,6 +137,7 @@ gate_until 'the upgrade is final' "$flotilla" cluster finalize
 "$flotilla" namespace create spread --mode hash >/dev/null || die 'no new mode after the upgrade'
 
 # The rolling restart. Now all nodes run this version, and regions are merged too.
+drain_first=false
 for node in "${order[@]}"; do
     replace "$current" "$node" "restarted$node"
     gate_until 'all regions are healthy' gate_is_healthy
