@@ -176,14 +176,15 @@ static int compare_start_keys(const void *a, const void *b)
 
 /* Finds the parts of the region's range that no newer region has, and adds them to `covered`. If the region has no
  * majority, plans to recover each part: the first one keeps the region's id, each other one gets a new id. If a region
- * without a majority has no such part, adds its replicas to plan->old. */
+ * without a majority has no such part, its replicas are outdated: adds them to plan->old, to be deleted. */
 static void plan_region(const struct known_region *k, struct ranges *covered, uint64_t *next_id,
                         struct recover_plan *plan)
 {
     const struct recover_replica *best = k->best;
     struct recover_range part;
-    bool has_first_part = false;
-    while (first_gap(covered, best->start, best->end, &part)) {
+    size_t parts = 0;
+    for (; first_gap(covered, best->start, best->end, &part); parts++) {
+        bool needs_new_id = parts > 0 && !k->has_majority;
         bool cut =
             bytes_compare(part.start, best->start) != 0 || compare_ends(part.end, best->end) != 0;
         add_range(covered, part.start, part.end);
@@ -192,18 +193,18 @@ static void plan_region(const struct known_region *k, struct ranges *covered, ui
         if (!k->has_majority)
             plan->regions[plan->count++] =
                 (struct recover_region){ .from = best,
-                                         .is_new = has_first_part,
-                                         .region = has_first_part ? *next_id : best->region,
+                                         .is_new = needs_new_id,
+                                         .region = needs_new_id ? *next_id : best->region,
                                          .store = best->store,
-                                         .peer = has_first_part ? *next_id + 1 : best->peer,
+                                         .peer = needs_new_id ? *next_id + 1 : best->peer,
                                          .start = part.start,
                                          .end = part.end,
                                          .cut = cut };
-        *next_id += has_first_part ? 2 : 0; /* one id for the region, one for its peer */
-        has_first_part = true;
+        *next_id += needs_new_id ? 2 : 0; /* one id for the region, one for its peer */
     }
-    for (size_t i = 0; !has_first_part && !k->has_majority && i < k->count; i++)
-        plan->old[plan->old_count++] = &best[i];
+    for (size_t i = 0; parts == 0 && !k->has_majority && i < k->count; i++)
+        plan->old[plan->old_count++] =
+            &k->best[i]; /* the region's other replicas follow the best one */
 }
 
 /* ---- Missing keys ------------------------------------------------------------------------- */

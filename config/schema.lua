@@ -36,7 +36,8 @@ return {
   { name = 'allow_faults', type = 'boolean', default = false,
     doc = 'Allows `flotilla fault partition`, which drops messages from this node to other stores: for tests only.' },
   { name = 'memory_bytes', type = 'size', default = '512MiB', min = '64MiB', max = '16TiB',
-    doc = 'Memory for caches, write buffers, requests and Lua together; the node divides it. Lua may use half of it.' },
+    doc = 'Memory for caches, write buffers, requests and Lua together; the node divides it. Lua may use half of it: '
+      .. 'with the default limits of Lua, give at least 256MiB.' },
   { name = 'drain_ms', type = 'duration', default = '3s', min = 0, max = 4999,
     doc = 'How long requests under way may take after SIGTERM.' },
 

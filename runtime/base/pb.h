@@ -10,7 +10,7 @@
  *   pb_append_*  appends a field to a buffer
  *
  * There are two kinds of byte fields. `bytes` fields are left out if they are empty, like numbers
- * and flags that are 0; proto3 requires that. `item` fields are written even if they are empty:
+ * and flags that are 0; that is the standard encoding of proto3. `item` fields are written even if they are empty:
  * submessages, elements of a list, members of a oneof. */
 #pragma once
 

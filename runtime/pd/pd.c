@@ -48,7 +48,7 @@ static err_t load_store(void *user, uint64_t id, struct bytes value, struct err 
 }
 
 /* Restores a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid logical
- * clock; `moved_by_admin` is its beginning, as a time of env_now(). */
+ * clock; `admin_moved_at` is its beginning, as a time of env_now(). */
 static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
 {
     uint64_t now_ms = hlc_physical(pd->system.stamp(pd->system.self));
@@ -57,7 +57,7 @@ static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
         if (f.number != PD_ROW_REGION_COOLDOWN || f.type != PB_FIXED64 || f.value <= now_ms)
             continue;
         uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
-        pd_regions_find(&pd->regions, id)->moved_by_admin =
+        pd_regions_find(&pd->regions, id)->admin_moved_at =
             env_now(pd->env) - (PD_COOLDOWN_MS - left_ms) * PD_MS;
     }
 }

@@ -134,8 +134,8 @@ bool pd_is_split_key(struct pd *pd, const struct pd_region_view *r, struct bytes
 /* Returns a region as policies see it, with its directive and operator. */
 struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region *r);
 
-/* decisions.c: adds a decision. Overwrites the newest one if that says nothing new. The result is valid until the next
- * call. */
+/* decisions.c: adds an empty decision. It replaces the previous one if that has no proposals and no new error. The
+ * result is valid until the next call. */
 struct pd_decision *pd_decisions_new(struct pd *pd, uint64_t id, const char *by);
 /* Adds a proposal, and returns its place in the decision for the next two functions. A full decision only counts the
  * proposal. */

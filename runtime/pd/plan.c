@@ -329,7 +329,7 @@ err_t pd_propose(struct pd *pd, const struct pd_proposal *p, const char *by, str
     err_t rc = handle_proposal(pd, d, p, &why);
     struct pd_region *r = pd_regions_find(&pd->regions, p->region_id);
     if (rc == ERR_OK && r != NULL && (p->kind == PD_TRANSFER_LEADER || p->kind == PD_MOVE))
-        pd_regions_moved_by_admin(&pd->regions, r, env_now(pd->env));
+        pd_regions_note_admin_move(&pd->regions, r, env_now(pd->env));
     pd_schedule_save(pd);
     return rc == ERR_OK ? rc : err_set(e, rc, "%s", why.msg);
 }

@@ -452,17 +452,17 @@ void pd_regions_restored(struct pd_regions *t)
 
 /* ---- Regions moved by administrators ------------------------------------------------------ */
 
-void pd_regions_moved_by_admin(struct pd_regions *t, struct pd_region *r, uint64_t now)
+void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now)
 {
-    r->moved_by_admin = now;
+    r->admin_moved_at = now;
     t->unsaved += r->saved; /* unless it is counted already */
     r->saved = false;
 }
 
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now)
 {
-    uint64_t since_move_ms = (now - r->moved_by_admin) / MS;
-    return r->moved_by_admin != 0 && since_move_ms < PD_COOLDOWN_MS ? PD_COOLDOWN_MS - since_move_ms
+    uint64_t since_move_ms = (now - r->admin_moved_at) / MS;
+    return r->admin_moved_at != 0 && since_move_ms < PD_COOLDOWN_MS ? PD_COOLDOWN_MS - since_move_ms
                                                                     : 0;
 }
 

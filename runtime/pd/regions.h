@@ -24,9 +24,9 @@ struct pd_region {
     void *memory;
     raft_term term;       /* of its leader's last report; 0: none in this PD session */
     uint64_t last_report; /* env_now() when its leader reported last, or when its row was read */
-    /* env_now() when an administrator moved a replica or the leader; 0: never. If that was before env_now() began at 0
-     * on this machine, the value has wrapped around, but `env_now() - moved_by_admin` is still right */
-    uint64_t moved_by_admin;
+    /* env_now() when an administrator moved a replica or the leader; 0: never. A new PD leader calculates it back from
+     * the region's row, which may underflow. So use it only as `env_now() - admin_moved_at`. */
+    uint64_t admin_moved_at;
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
     bool measured; /* its sizes were counted, not estimated */
@@ -87,7 +87,7 @@ void pd_regions_restore(struct pd_regions *t, const struct pd_report *report, ui
 void pd_regions_restored(struct pd_regions *t);
 /* Records that an administrator has moved a replica or the leader. The region's row keeps this for the next PD
  * leader. */
-void pd_regions_moved_by_admin(struct pd_regions *t, struct pd_region *r, uint64_t now);
+void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now);
 /* Returns for how many ms balance policies must still leave the region alone, because an
  * administrator has moved it; 0: they may move it. */
 uint64_t pd_regions_cooldown_ms(const struct pd_region *r, uint64_t now);

@@ -44,7 +44,7 @@ struct script_state {
     /* instructions */
     uint64_t used, budget;
     uint64_t hook_instructions; /* instructions between two calls of the hook */
-    uint64_t unchecked_bytes;   /* bytes allocated since `stop` was checked last */
+    uint64_t unchecked_bytes;   /* bytes allocated since spend() in limit.c ran last */
     bool charges_memory;        /* as in struct script_state_config */
     err_t breach;               /* the limit that was exceeded; ERR_OK: none in this run */
     const struct script_stop *stop;

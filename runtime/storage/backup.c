@@ -40,6 +40,12 @@ static bool has_client_keys(const struct range_part *part)
             part->start.data[0] == LAYOUT_TOMBSTONE);
 }
 
+/* Returns the key of the row that a tombstone belongs to: its own key without the prefix LAYOUT_TOMBSTONE. */
+static struct bytes key_of_tombstone(struct bytes key)
+{
+    return bytes_from(key.data + 1, key.len - 1);
+}
+
 /* Converts a row of the engine to one of a backup. A row of family `meta` must be a tombstone. ERR_CORRUPTION: the row
  * is malformed. */
 static err_t to_backup_row(enum engine_family family, struct bytes key, struct bytes value,
@@ -54,7 +60,7 @@ static err_t to_backup_row(enum engine_family family, struct bytes key, struct b
         ret->kind = BACKUP_DELETED;
         ret->value = (struct bytes){ 0 };
         rc = layout_take_tombstone(value, &ret->version);
-        key = bytes_from(key.data + 1, key.len - 1); /* without the prefix LAYOUT_TOMBSTONE */
+        key = key_of_tombstone(key);
     }
     if (rc != ERR_OK || key.len <= LAYOUT_KEY_HEAD)
         return ERR_CORRUPTION;
@@ -63,7 +69,7 @@ static err_t to_backup_row(enum engine_family family, struct bytes key, struct b
     return ERR_OK;
 }
 
-/* A cursor over the family `cas`, with which has_row() checks whether a versioned key has a value. It only moves
+/* A cursor over the family `cas`, with which has_cas_value() checks whether a versioned key has a value. It only moves
  * forward, so look keys up in ascending order. */
 struct cas_cursor {
     const struct storage_backup *backup;
@@ -96,7 +102,7 @@ static bool is_before(const struct cas_cursor *v, struct bytes key)
 }
 
 /* Sets `*ret` to true if the key has a value. */
-static err_t has_row(struct cas_cursor *v, struct bytes key, bool *ret, struct err *e)
+static err_t has_cas_value(struct cas_cursor *v, struct bytes key, bool *ret, struct err *e)
 {
     enum { STEPS = 16 }; /* after so many rows another search is cheaper */
     const struct storage_backup *b = v->backup;
@@ -124,6 +130,15 @@ static err_t set_after(struct buf *after, unsigned part, struct bytes key)
     return rc == ERR_OK ? buf_append(after, key) : rc;
 }
 
+/* Writes the smallest key that follows the one in `after`. */
+static err_t key_to_resume_at(const struct buf *after, struct buf *ret)
+{
+    struct bytes last_key =
+        bytes_from(after->data + 1, after->len - 1); /* follows the part's index */
+    err_t rc = buf_append(ret, last_key);
+    return rc == ERR_OK ? buf_append(ret, bytes_from("", 1)) : rc; /* a zero byte */
+}
+
 /* Appends rows of one part of the range to `rows`. Begins after the row that `after` names, or with the first row if
  * `after` is empty. When `rows` reaches `max_len` bytes, stops and sets `*full` and `after`. */
 static err_t read_part(const struct storage_backup *backup, const struct range *range,
@@ -136,13 +151,11 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     struct bytes start = bounds->start, key, value;
     struct buf resume_key = { 0 };
     /* parts[1] is that of family `cas` (range.h) */
-    struct cas_cursor cursor = { .backup = backup, .end = range->parts[1].end };
+    struct cas_cursor lookup = { .backup = backup, .end = range->parts[1].end };
     err_t rc = ERR_OK;
     *full = false;
-    if (after->len > 0) { /* the smallest key after the one in `after` */
-        rc = buf_append(&resume_key, bytes_from(after->data + 1, after->len - 1));
-        if (rc == ERR_OK)
-            rc = buf_append(&resume_key, bytes_from("", 1));
+    if (after->len > 0) {
+        rc = key_to_resume_at(after, &resume_key);
         start = buf_bytes(&resume_key);
     }
     if (rc == ERR_OK)
@@ -157,9 +170,10 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     while (rc == ERR_OK && !*full && ops->iter_next(iter, &key, &value)) {
         struct backup_row row;
         bool has_value = false;
-        /* The tombstone of a key stays when the key is created again (layout.h). The backup then has only the value. */
+        /* Rows of family `meta` are tombstones here. A tombstone stays when its key is created again (layout.h): then
+         * the backup has only the value. */
         if (bounds->family == ENGINE_META)
-            rc = has_row(&cursor, bytes_from(key.data + 1, key.len - 1), &has_value, e);
+            rc = has_cas_value(&lookup, key_of_tombstone(key), &has_value, e);
         if (rc != ERR_OK || has_value)
             continue;
         rc = to_backup_row(bounds->family, key, value, &row);
@@ -177,7 +191,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     if (rc == ERR_OK && !*full)
         rc = ops->iter_error(iter, e); /* a corrupt block ends the iteration too */
     ops->iter_close(iter);
-    err_t cursor_rc = cursor_close(&cursor, rc == ERR_OK ? e : NULL);
+    err_t cursor_rc = cursor_close(&lookup, rc == ERR_OK ? e : NULL);
     buf_free(&resume_key);
     return rc == ERR_OK ? cursor_rc : rc;
 }

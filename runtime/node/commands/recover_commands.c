@@ -215,12 +215,13 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
     struct err e = { 0 };
     /* A region that has ended has no majority, and so no leader. */
     if (leader != 0) {
-        reply(call,
-              err_set(&e, ERR_FAILED_PRECONDITION,
-                      "store %llu leads region %llu, so the replica here is no old one: flotilla "
-                      "region move takes it away",
-                      (unsigned long long)leader, (unsigned long long)region),
-              &e);
+        reply(
+            call,
+            err_set(&e, ERR_FAILED_PRECONDITION,
+                    "store %llu leads region %llu, so the replica here is in use: to take it away, "
+                    "run flotilla region move",
+                    (unsigned long long)leader, (unsigned long long)region),
+            &e);
         return;
     }
     region_drop_old(n->regions, region);

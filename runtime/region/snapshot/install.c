@@ -158,7 +158,9 @@ static void compact_run(struct env_job *job)
 static void cleanup_done(struct env_job *job)
 {
     struct region_install *i = container_of(job, struct region_install, job);
-    bool again = i->rc == ERR_DISK_FULL; /* nothing was written: try again every second */
+    /* On a full disk the record COMPACT was not logged. The installation stays, and the periodic check starts the job
+     * again. */
+    bool again = i->rc == ERR_DISK_FULL;
     if (again)
         i->rc = ERR_OK;
     if (job_ended(i) && !again)
