@@ -114,6 +114,8 @@ says 'flotilla user grant reader operate'
 run 0 as reader "$url/assertions" --json @"$tmp/a.json"
 says '"error":"PERMISSION_DENIED"'
 says 'flotilla user grant reader write -n assertions'
+run 0 as reader "$url/assertions?subject=s&namespace=assertions&namespace=other" -w '%{http_code}'
+says $'namespace is repeated: give it once"}\n400'
 
 case_of 'refusals are counted'
 denied() { as admin "$url/metrics" | awk '$1 == "flotilla_requests_denied_total" { print $2 }'; }

@@ -55,6 +55,12 @@ static void call_release(struct http_call *call)
     free(call);
 }
 
+static void refuse(struct http_call *call, unsigned code, err_t rc, const char *why)
+{
+    call->refusal.code = code;
+    err_set(&call->refusal.error, rc, "%s", why);
+}
+
 /* Adds an argument of the URL to the map `user`. */
 static enum MHD_Result add_argument(void *user, enum MHD_ValueKind kind, const char *key,
                                     size_t key_len, const char *value, size_t len)
@@ -72,10 +78,16 @@ static enum MHD_Result add_argument(void *user, enum MHD_ValueKind kind, const c
 }
 
 /* Sets call->namespace_name. A name that is too long or has a 0 byte is replaced by an empty one, which no namespace
- * has. If the name were cut off, it could be that of another namespace. */
+ * has. If the name were cut off, it could be that of another namespace. Refuses a call with several names, whose rights
+ * could not be checked. */
 static void read_namespace(struct http_call *call)
 {
     const struct value *argument = value_get(call->arguments, "namespace");
+    if (argument != NULL && argument->kind != VALUE_BYTES) {
+        refuse(call, MHD_HTTP_BAD_REQUEST, ERR_INVALID_ARGUMENT,
+               "the argument namespace is repeated: give it once");
+        return;
+    }
     struct bytes name = argument != NULL ? buf_bytes(&argument->bytes) : BYTES("assertions");
     if (name.len > 0 && name.len < sizeof call->namespace_name &&
         memchr(name.data, 0, name.len) == NULL)
@@ -128,7 +140,8 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     list_init(&call->link);
     call->arguments = value_new(VALUE_MAP);
     MHD_get_connection_values_n(c, MHD_GET_ARGUMENT_KIND, add_argument, call->arguments);
-    read_namespace(call);
+    if (head->endpoint == HTTP_ASSERTIONS)
+        read_namespace(call);
     call->request = (struct http_request){ .post = head->post,
                                            .path = (const char *)call->path.data,
                                            .arguments = call->arguments };
@@ -143,12 +156,6 @@ void http_call_end(struct http_call *call)
 }
 
 /* ---- Suspending and resuming -------------------------------------------------------------- */
-
-static void refuse(struct http_call *call, unsigned code, err_t rc, const char *why)
-{
-    call->refusal.code = code;
-    err_set(&call->refusal.error, rc, "%s", why);
-}
 
 /* Lets the loop run call->job, which must release the call. */
 static void post(struct http_call *call)
@@ -330,7 +337,7 @@ static void check_on_loop(struct env_job *job)
 
 bool http_call_check(struct http_call *call)
 {
-    if (!needs_rights(call) || call->was_checked)
+    if (!needs_rights(call) || call->was_checked || call->refusal.code != 0)
         return false;
     call->was_checked = true;
     return suspend(call, CHECKING, check_on_loop);
