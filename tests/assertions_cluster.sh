@@ -22,6 +22,15 @@ done
 [ "$(cut -f1-3 <<<"$out")" = "$(cut -f1-3 <<<"$first")" ] || failed "other id or stamp: $out, not $first"
 [ "$(cut -f4 <<<"$out")" = true ] || failed 'a repetition is a duplicate'
 
+case_of 'the first HTTP request for an unknown namespace gets 404 from every node'
+# first_answer ADDRESS: prints the status for a name that the node has not seen before
+first_answer() { curl --noproxy '*' -s -o /dev/null -w '%{http_code}' "http://$1/assertions?subject=s&namespace=n$(date +%s%N)"; }
+for i in 1 2 3; do
+    http=$(sed -n 's/^ready.* http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/$i.ready")
+    [ -n "$http" ] || die 'the node does not say where it serves HTTP' # else curl could contact another server
+    until_says 404 first_answer "$http"
+done
+
 case_of 'stamps of a shard grow, whichever nodes are asked at the same time'
 writers=()
 for i in 1 2 3 4; do

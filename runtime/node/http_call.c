@@ -16,9 +16,14 @@
 #include "base/base64.h"
 #include "base/container.h"
 #include "net/method.h"
+#include "node_int.h"
 
 #define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
 
+/* While the node cannot tell yet whether a namespace exists, a call is tried again at this interval. */
+#define RETRY_NS (20 * UINT64_C(1000000))
+
+enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
 enum { BODY_MAX = 2 << 20 }; /* bytes of the body of a POST request */
 
 /* Shared by the loop and the HTTP thread. A request that was posted to the loop may arrive there after the HTTP server
@@ -30,6 +35,8 @@ struct http_shared {
                 struct buf *message);
     void *user;
 };
+
+static void retry_fired(struct env_timer *timer);
 
 /* ---- Making and freeing ------------------------------------------------------------------- */
 
@@ -129,6 +136,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
     call->shared = h->shared;
     call->http = h;
     call->connection = c;
+    call->retry.fire = retry_fired;
     call->endpoint = head->endpoint;
     call->is_local = head->is_local;
     call->is_encrypted = head->is_encrypted;
@@ -285,20 +293,48 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
     return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
 }
 
-/* Returns true if the caller has the right to the request. Otherwise hands the call back with a refusal. */
-static bool check_rights(struct http_call *call)
+/* Checks that the caller has the right to the request. Before the node is asked, also checks that the namespace
+ * exists. ERR_SERVER_IS_BUSY: the node cannot tell yet. */
+static err_t check_access(const struct http_call *call, struct err *e)
 {
     struct node *n = call->http->node;
+    struct storage_namespace ns;
+    if (call->is_encrypted)
+        return http_access_check(n, &call->caller, need_of(call), call->namespace_name, e);
+    err_t rc = needs_rights(call) ? node_access_check_http(n, e) : ERR_OK;
+    if (rc == ERR_OK && call->state == ASKED)
+        rc = http_access_find_namespace(n, call->namespace_name, &ns, e);
+    return rc;
+}
+
+/* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the callback of
+ * node_http_serve() if it is ASKED.
+ *
+ * A node calls a namespace unknown only after its next heartbeat, because it may be new. The client library repeats a
+ * request for that; HTTP clients do not, so the call waits here. */
+static void admit(struct http_call *call)
+{
+    struct http_shared *shared = call->shared;
     struct err e = { 0 };
-    err_t rc = call->is_encrypted
-                   ? http_access_check(n, &call->caller, need_of(call), call->namespace_name, &e)
-                   : node_access_check_http(n, &e);
-    if (rc == ERR_OK)
-        return true;
-    unsigned code = status_of_refusal(call, rc);
-    call->http->denied += code == MHD_HTTP_FORBIDDEN;
-    hand_back(call, code, rc, e.msg);
-    return false;
+    err_t rc = check_access(call, &e);
+    if (rc == ERR_SERVER_IS_BUSY && call->retries++ < RETRIES_MAX) {
+        env_timer_start(call->http->env, &call->retry, RETRY_NS);
+    } else if (rc != ERR_OK) {
+        unsigned code = status_of_refusal(call, rc);
+        call->http->denied += code == MHD_HTTP_FORBIDDEN;
+        hand_back(call, code, rc, e.msg);
+    } else if (call->state == CHECKING) {
+        hand_back(call, 0, ERR_OK, "");
+    } else {
+        shared->ask(shared->user, call,
+                    call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
+                    call->namespace_name, &call->message);
+    }
+}
+
+static void retry_fired(struct env_timer *timer)
+{
+    admit(container_of(timer, struct http_call, retry));
 }
 
 uint64_t node_http_denied(const struct node_http *h)
@@ -321,8 +357,8 @@ static void logged_in(struct node_login *login, err_t rc, const char *why)
         call_release(call);
     else if (rc != ERR_OK)
         hand_back(call, status_of_failed_login(rc), rc, why);
-    else if (check_rights(call))
-        hand_back(call, 0, ERR_OK, "");
+    else
+        admit(call);
 }
 
 static void check_on_loop(struct env_job *job)
@@ -365,18 +401,15 @@ struct bytes node_http_trace(const struct http_call *call)
     return bytes_from(call->trace, call->has_trace ? NET_TRACE : 0);
 }
 
-/* Passes a request for /assertions to `ask`, the callback that node_http_serve() has set. The rights are checked again:
- * the user or the namespace may have changed while the body arrived, or while the call was queued. */
+/* The rights are checked again: the user or the namespace may have changed while the body arrived, or while the call
+ * was queued. */
 static void ask_on_loop(struct env_job *job)
 {
     struct http_call *call = container_of(job, struct http_call, job);
-    struct http_shared *shared = call->shared;
-    if (shared->closed)
+    if (call->shared->closed)
         call_release(call);
-    else if (!needs_rights(call) || check_rights(call))
-        shared->ask(shared->user, call,
-                    call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
-                    call->namespace_name, &call->message);
+    else
+        admit(call);
 }
 
 bool http_call_ask(struct http_call *call)
@@ -452,8 +485,12 @@ void http_calls_stop(struct node_http *h)
     h->closing = true;
     while (!list_empty(&h->asked)) {
         struct http_call *call = container_of(h->asked.next, struct http_call, link);
+        bool waits = env_timer_active(&call->retry);
+        env_timer_stop(h->env, &call->retry);
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
         resume(h, call);
+        if (waits) /* nothing else has the loop's reference */
+            call_release(call);
     }
     env_lock_leave(h->lock);
 }

@@ -127,7 +127,9 @@ struct http_call {
     uint8_t trace[NET_TRACE]; /* the trace id in the header `traceparent` */
 
     bool is_local, is_encrypted;
-    bool was_checked; /* http_call_check() was called */
+    bool was_checked;       /* http_call_check() was called */
+    struct env_timer retry; /* runs while the node cannot tell whether the caller has access */
+    unsigned retries;
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */
 };
