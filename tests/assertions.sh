@@ -91,6 +91,8 @@ http 400 -H "$json" -d '{"subject":"a","subject":"b"}' "$url"
 says JSON_DUPLICATE_MEMBER
 http 400 -H "$json" -d '{"colour":"red"}' "$url"
 says JSON_UNKNOWN_MEMBER
+http 400 -H "$json" -d "{\"a$(printf 'é%.0s' {1..30})\":1}" "$url" # the name is cut inside a character
+says 'éé\""}'
 http 207 -H "$json" -d "[$(cat "$tmp/a.json"),$(cat "$tmp/forged.json")]" "$url"
 says WRONG_SIGNATURE
 http 200 "$url/$id"

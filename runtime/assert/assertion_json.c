@@ -5,11 +5,23 @@
 #include <string.h>
 
 #include "base/hex.h"
+#include "base/utf8.h"
 
 static enum assertion_fault fail(struct err *e, enum assertion_fault fault, const char *member)
 {
     err_set(e, assertion_fault_code(fault), "%s: \"%s\"", assertion_fault_text(fault), member);
     return fault;
+}
+
+/* The message has only the beginning of a long name, and only whole characters. */
+static enum assertion_fault fail_unknown(struct err *e, struct bytes member)
+{
+    char name[41];
+    size_t len = member.len < sizeof name ? member.len : sizeof name - 1;
+    while (!utf8_is_valid(bytes_from(member.data, len)))
+        len--;
+    snprintf(name, sizeof name, "%.*s", (int)len, len > 0 ? (const char *)member.data : "");
+    return fail(e, ASSERTION_JSON_UNKNOWN_MEMBER, name);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
@@ -48,12 +60,8 @@ static enum assertion_fault check_members(const struct value *object, struct err
         const struct member *m = members;
         while (m < members + MEMBERS && !bytes_equal(key, BYTES(m->name)))
             m++;
-        if (m == members + MEMBERS) {
-            char name[41];
-            snprintf(name, sizeof name, "%.*s", (int)(key.len < 40 ? key.len : 40),
-                     (const char *)key.data);
-            return fail(e, ASSERTION_JSON_UNKNOWN_MEMBER, name);
-        }
+        if (m == members + MEMBERS)
+            return fail_unknown(e, key);
         if (m->kind == VALUE_NUMBER && object->items[i].kind == VALUE_U64) /* above 2^53 */
             return fail(e, ASSERTION_VALID_FROM_RANGE, m->name);
         if (m->kind != VALUE_NIL && object->items[i].kind != m->kind)
