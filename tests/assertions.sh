@@ -240,7 +240,7 @@ for question in "$asked $other get $asked" "$asked $other chain $asked" 'gate:a 
 done
 
 case_of 'assertions that do not fit into one response'
-head -c 64000 /dev/zero >"$tmp/payload"
+head -c 64000 /dev/zero | tr '\0' x >"$tmp/payload"
 ids=()
 for ((i = 0; i < 80; i++)); do
     ids+=("$("$f" assert new --key "$tmp/me.key" "large/$i" has payload --payload "$tmp/payload" -o raw | cut -f1)")

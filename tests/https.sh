@@ -158,6 +158,18 @@ as reader "$url/assertions?subject=large" -H 'Connection: close' | cmp -s - "$tm
 run 0 code_of plain "$url/assertions?namespace=missing" --json 'the body is not parsed'
 is 404
 
+case_of 'a page whose JSON grows sixfold ends early, and the next one continues it'
+object=$(head -c 60000 /dev/zero | tr '\0' '\1')
+for i in {1..7}; do run 0 admin -n assertions assert new --key "$tmp/key" escaped "p$i" "$object"; done
+for order in newest oldest; do
+    as reader "$url/assertions?subject=escaped&order=$order" >"$tmp/page"
+    [ "$(stat -c %s "$tmp/page")" -lt 2097152 ] || failed 'the JSON and its copy need more than the four pages of a query'
+    next=$(grep -o '"more":true,"next":"[0-9a-f]*' "$tmp/page" | cut -d'"' -f6)
+    as reader "$url/assertions?subject=escaped&order=$order&after=$next" >>"$tmp/page"
+    out=$(grep -o '"p[1-7]"' "$tmp/page" | tr -d '"p\n') command="two pages, $order first"
+    is "$([ $order = newest ] && echo 7654321 || echo 1234567)"
+done
+
 case_of 'bodies that are still arriving share a limit'
 stalled=()
 for _ in {1..8}; do # together they have 8 bytes less than 16 MiB

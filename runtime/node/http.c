@@ -17,9 +17,12 @@
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
 #define SILENT_NS (3 * UINT64_C(1000000000))
 enum {
-    /* A query holds up to so many pages while it merges the results of its shards (assertions/query.c). That is also
-     * enough for the result and its JSON. */
+    /* A query holds up to so many pages while it merges the results of its shards (assertions/query.c). Afterwards it
+     * holds the reply, its values and their JSON; then the JSON and libmicrohttpd's copy of it. */
     PAGES_PER_QUERY = 4,
+    /* The JSON of a page may be this much longer than the page: enough for base64. Control characters grow sixfold, so
+     * a page with many of them ends early. */
+    JSON_PERCENT = 150,
 };
 
 static const char plain_text[] = "text/plain; charset=utf-8";
@@ -160,6 +163,7 @@ static bool is_json(struct MHD_Connection *c)
 static enum MHD_Result answer_reply(struct http_call *call)
 {
     struct buf json = { 0 };
+    call->request.json_max = call->http->memory.per_query / PAGES_PER_QUERY * JSON_PERCENT / 100;
     unsigned code = http_assertions_answer(&call->request, buf_bytes(&call->reply), &json);
     buf_free(&call->reply);
     enum MHD_Result ok = answer(call->connection, code, "application/json", buf_bytes(&json));
@@ -181,9 +185,11 @@ static enum MHD_Result handle_assertions(struct http_call *call)
     if (call->too_long)
         return refuse(c, MHD_HTTP_CONTENT_TOO_LARGE, "TOO_LARGE",
                       "a request can have at most 2 MiB");
-    call->request.body = buf_bytes(&call->body);
-    unsigned code = http_assertions_make_request(&call->request, &call->message);
-    if (code != 0) /* `message` has the response for the client */
+    unsigned code =
+        http_assertions_make_request(&call->request, buf_bytes(&call->body), &call->message);
+    buf_free(
+        &call->body); /* call->body_bytes now covers the records, which are shorter than their JSON */
+    if (code != 0)    /* `message` has the response for the client */
         return answer(c, code, "application/json", buf_bytes(&call->message));
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
 }

@@ -100,10 +100,14 @@ enum assertion_fault http_assertions_add_records(struct bytes json, struct buf *
 }
 
 /* Makes an AppendAssertionRequest. Returns 0, or the HTTP status of the error in `out`. */
-static unsigned make_append(const struct http_request *r, struct buf *out)
+static unsigned make_append(struct http_request *r, struct bytes body, struct buf *out)
 {
     struct err e = { 0 };
-    enum assertion_fault f = http_assertions_add_records(r->body, out, &e);
+    size_t at = 0;
+    while (at < body.len && strchr(" \t\r\n", body.data[at]) != NULL)
+        at++;
+    r->is_list = at < body.len && body.data[at] == '[';
+    enum assertion_fault f = http_assertions_add_records(body, out, &e);
     return f == ASSERTION_NONE ? 0 : fault_response(f, e.msg, out);
 }
 
@@ -175,7 +179,7 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
         out);
 }
 
-unsigned http_assertions_make_request(const struct http_request *r, struct buf *out)
+unsigned http_assertions_make_request(struct http_request *r, struct bytes body, struct buf *out)
 {
     struct assertion_id id;
     /* a path is "/" and the id of one assertion */
@@ -183,7 +187,7 @@ unsigned http_assertions_make_request(const struct http_request *r, struct buf *
         return http_assertions_error(ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
                                      "the only argument of this request is namespace", out);
     if (r->post && r->path[0] == 0)
-        return make_append(r, out);
+        return make_append(r, body, out);
     if (r->post) {
         http_assertions_error(ERR_INVALID_ARGUMENT, "METHOD_NOT_ALLOWED",
                               "an assertion never changes: POST /assertions takes new ones", out);
@@ -260,14 +264,9 @@ static unsigned answer_append(const struct http_request *r, struct bytes in, str
         else if (result > code) /* CREATED: at least one is new */
             code = result;
     }
-    /* the response is a list only if the request was one: its first character after white space is "[" */
-    size_t at = 0;
-    while (at < r->body.len && strchr(" \t\r\n", r->body.data[at]) != NULL)
-        at++;
-    bool single = at == r->body.len || r->body.data[at] != '[';
-    if (!single && code >= 300) /* also if only the first was refused */
+    if (r->is_list && code >= 300) /* also if only the first was refused */
         code = MULTI_STATUS;
-    code = put_json(single && list->count == 1 ? &list->items[0] : list, code, out);
+    code = put_json(!r->is_list && list->count == 1 ? &list->items[0] : list, code, out);
     value_free(list);
     return code;
 }
@@ -292,20 +291,52 @@ void http_assertions_put_found(struct bytes in, struct value *map)
     value_put_u64(value_set(map, "shard"), shard);
 }
 
+/* Converts the assertions of a QueryAssertionsResponse to a list, until their JSON has `json_max` bytes. Returns false
+ * if some are left out. */
+static bool put_assertions(struct bytes in, size_t json_max, struct value *list)
+{
+    struct buf json = { 0 };
+    struct pb_field f;
+    size_t json_len = 0;
+    bool has_all = true;
+    value_put_list(list);
+    while (has_all && pb_next(&in, &f)) {
+        if (f.number != 2 || f.type != PB_BYTES)
+            continue;
+        has_all = json_len < json_max;
+        if (has_all) {
+            struct value *found = value_add(list);
+            http_assertions_put_found(f.bytes, found);
+            put_json(found, 200, &json); /* only to measure it */
+            json_len += json.len;
+        }
+    }
+    buf_free(&json);
+    return has_all;
+}
+
+/* Replaces `next` by the position after an assertion: its stamp and its id, as in put_cursor() of assertions/query.c,
+ * in hexadecimal digits. */
+static err_t put_next_after(const struct value *found, struct buf *next)
+{
+    struct bytes id = value_get_bytes(found, "id", BYTES(""));
+    buf_clear(next);
+    return buf_printf(next, "%016llx%.*s", (unsigned long long)value_get_u64(found, "stamp", 0),
+                      (int)id.len, (const char *)id.data);
+}
+
 /* Converts a QueryAssertionsResponse (assertions/query.c has its fields) to JSON, and returns the HTTP status. */
 static unsigned answer_query(const struct http_request *r, struct bytes in, struct buf *out)
 {
-    struct value *page = value_new(VALUE_MAP), *list = value_new(VALUE_LIST),
-                 *missing = value_new(VALUE_LIST);
+    struct value *page = value_new(VALUE_MAP), *missing = value_new(VALUE_LIST);
+    struct value *list = value_set(page, "assertions");
     struct buf next = { 0 };
     struct pb_field f;
     uint64_t shard, shards = 0;
-    bool more = false;
+    bool more = false, is_cut = !put_assertions(in, r->json_max, list);
     unsigned code = 200;
     while (pb_next(&in, &f)) {
-        if (f.number == 2 && f.type == PB_BYTES)
-            http_assertions_put_found(f.bytes, value_add(list));
-        else if (f.number == 3)
+        if (f.number == 3)
             more = f.value != 0;
         else if (f.number == 4 && hex_encode(f.bytes, &next) != ERR_OK)
             code = 500;
@@ -314,6 +345,11 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
         else if (f.number == 6)
             while (take_varint(&f.bytes, &shard))
                 value_put_u64(value_add(missing), shard);
+    }
+    if (is_cut) {
+        more = true;
+        if (put_next_after(&list->items[list->count - 1], &next) != ERR_OK)
+            code = 500;
     }
     /* a path is the id of one assertion: the response is that assertion, not a page */
     if (r->path[0] != 0 && list->count == 1) {
@@ -326,7 +362,6 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
                 : http_assertions_error(ERR_NOT_FOUND, "NOT_FOUND", "there is no such assertion",
                                         out);
     } else {
-        value_put_copy(value_set(page, "assertions"), list);
         value_put_bool(value_set(page, "more"), more);
         if (more)
             value_put_bytes(value_set(page, "next"), buf_bytes(&next));
@@ -335,7 +370,6 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
         code = put_json(page, code, out);
     }
     value_free(page);
-    value_free(list);
     value_free(missing);
     buf_free(&next);
     return code;

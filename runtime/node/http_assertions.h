@@ -15,12 +15,13 @@ struct http_request {
     bool post;                     /* false: GET */
     const char *path;              /* the part after "/assertions" */
     const struct value *arguments; /* those of the URL, as a map */
-    struct bytes body;
+    bool is_list;                  /* the body is a list of assertions, not a single one */
+    size_t json_max; /* bytes; a page of a query ends with the assertion that reaches it */
 };
 /* Writes the message for NET_APPEND_ASSERTION or NET_QUERY_ASSERTIONS to `out`, and returns 0. The caller still has to
  * add the id of the namespace. If the request is wrong, returns an HTTP status code, and `out` has the response to the
- * client. */
-unsigned http_assertions_make_request(const struct http_request *r, struct buf *out);
+ * client. Sets r->is_list. */
+unsigned http_assertions_make_request(struct http_request *r, struct bytes body, struct buf *out);
 /* Converts the response message to an HTTP response: returns the status code, and writes JSON to `out`. */
 unsigned http_assertions_answer(const struct http_request *r, struct bytes answer, struct buf *out);
 /* Makes the HTTP response for an error: returns the status code, and replaces the content of `out` by JSON. */

@@ -159,7 +159,7 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 void http_call_end(struct http_call *call)
 {
     http_call_set_reserved(call, 0);
-    call->http->body_bytes -= call->body.len;
+    call->http->body_bytes -= call->body_bytes;
     call_release(call);
 }
 
@@ -392,8 +392,8 @@ void http_call_add_to_body(struct http_call *call, struct bytes part)
                "memory_bytes");
     else if (call->body.len + part.len > BODY_MAX || buf_append(&call->body, part) != ERR_OK)
         call->too_long = true;
-    else
-        h->body_bytes += part.len;
+    h->body_bytes += call->body.len - call->body_bytes;
+    call->body_bytes = call->body.len;
 }
 
 struct bytes node_http_trace(const struct http_call *call)

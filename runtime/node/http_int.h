@@ -120,6 +120,7 @@ struct http_call {
     enum http_endpoint endpoint;
     struct http_request request;
     struct buf path, body, message, reply; /* `message` is for the loop, `reply` from it */
+    size_t body_bytes;                     /* its part of http->body_bytes */
     struct value *arguments;
     char namespace_name[80];
     bool too_long; /* the body is longer than BODY_MAX */
