@@ -144,6 +144,10 @@ url=http://127.0.0.1:7780 row nobody 200 200 200 200 200 200 200 200
 run 0 as nobody http://10.99.0.1:7780/healthz
 says 'use https://'
 
+case_of 'the log names a client that does not encrypt on the main port'
+run 3 "$f" kv get k
+until_says 'peer=10.99.0.1:' grep 'a hello was refused' "$tmp/1.log"
+
 case_of 'large requests and responses'
 head -c 60000 /dev/zero | tr '\0' x >"$tmp/payload"
 for i in {1..20}; do "$f" assert sign --key "$tmp/key" large p "$i" --payload "$tmp/payload" -o json | tr -d '\n' && echo; done |

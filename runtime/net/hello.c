@@ -242,6 +242,8 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         rc = ERR_UNAVAILABLE;
         snprintf(why, sizeof why, "the node is stopping");
     }
+    struct env_peer peer = { 0 };
+    env_stream_peer(c->stream, &peer); /* answer_hello() may close the stream */
     answer_hello(c, f->request_id, rc, why, h.node_id != 0);
     if (rc == ERR_OK) {
         net_conn_hello_ended(c);
@@ -256,8 +258,8 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
     struct bytes who = h.identity;
     if (who.len > IDENTITY_SHOWN)
         who.len = IDENTITY_SHOWN;
-    logger_warn(s->log, "a hello was refused", logger_bytes("identity", who),
-                logger_text("reason", why));
+    logger_warn(s->log, "a hello was refused", logger_text("peer", peer.address),
+                logger_bytes("identity", who), logger_text("reason", why));
     net_conn_linger(c);
 }
 
