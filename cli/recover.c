@@ -322,8 +322,9 @@ static void show_plan(const struct recovery *r)
         value_put_u64(value_set(row, "from_store"), region->store);
         put_newest_write(row, region->from->hlc);
         value_put_text(value_set(row, "result"),
-                       region->cut ? "recovered; newer regions have the other keys of this replica"
-                                   : "recovered");
+                       region->cut
+                           ? "to be recovered; newer regions have the other keys of this replica"
+                           : "to be recovered");
     }
     for (size_t i = 0; i < p->missing_count; i++) {
         struct value *row = value_add(&rows);
@@ -333,9 +334,9 @@ static void show_plan(const struct recovery *r)
         put_key(row, "end_key", p->missing[i].end);
         value_put_text(value_set(row, "from_store"), "");
         value_put_text(value_set(row, "newest_write"), "");
-        value_put_text(value_set(row, "result"), r->create_empty
-                                                     ? "LOST: no replica is left; new and empty"
-                                                     : "LOST: no replica is left");
+        value_put_text(value_set(row, "result"),
+                       r->create_empty ? "LOST: no replica is left; to be made new and empty"
+                                       : "LOST: no replica is left");
     }
     show(r->cli, &rows);
     fflush(r->cli->out); /* the question follows on standard error */

@@ -38,7 +38,7 @@ cluster_kill 2
 # Now both stores are lost.
 echo no | "$flotilla" recover --lost 2,3 >"$gate_dir/plan" 2>"$gate_dir/said" && die 'it did not wait for the number of the plan'
 number=$(sed -n 's/.*This is plan \([0-9a-f]*\)\..*/\1/p' "$gate_dir/said")
-[ "$(grep -c recovered "$gate_dir/plan")" -eq 2 ] || die "the plan does not have both regions: $(cat "$gate_dir/plan")"
+[ "$(grep -c 'to be recovered' "$gate_dir/plan")" -eq 2 ] || die "the plan does not have both regions: $(cat "$gate_dir/plan")"
 grep -q 'users and revoked certificates' "$gate_dir/said" || die "no warning about region 1: $(cat "$gate_dir/said")"
 "$flotilla" recover --lost 2,3 --yes "$number" >/dev/null 2>"$gate_dir/said" || die "not recovered: $(cat "$gate_dir/said")"
 gate_read before
