@@ -4,6 +4,7 @@
  *
  * If a store no longer has the rows of the backup's moment, for example after a restart, the whole file is written
  * again, with the rows of a new moment. */
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -743,6 +744,13 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
             (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->paused_us / 1000);
 }
 
+/* Returns true if `name` is no file, and looks like a stamp or a time that `backup show` prints. */
+static bool is_stamp(const char *name)
+{
+    return isdigit((unsigned char)name[0]) && name[strspn(name, "0123456789-T:.Z")] == '\0' &&
+           access(name, F_OK) != 0;
+}
+
 /* Reads the previous backup, if --since names one, and sets b->sums_key to its key: only checksums with the same key
  * can be compared. A full backup gets a random key. Returns CLI_OK, or prints an error and returns the exit code. */
 static int read_previous(struct backup *b)
@@ -752,6 +760,13 @@ static int read_previous(struct backup *b)
         return getrandom(b->sums_key, sizeof b->sums_key, 0) == sizeof b->sums_key
                    ? CLI_OK
                    : cli_fail(b->cli, CLI_FAILED, "the system has no random numbers");
+    if (is_stamp(name))
+        return cli_fail(
+            b->cli, CLI_USAGE,
+            "there is no file %s. --since needs the previous backup, not its stamp or time: only "
+            "its checksums show which keys were changed or deleted. If it is on another "
+            "machine, pipe it in: ssh HOST cat PREVIOUS | flotilla backup create FILE --since -",
+            name);
     int code = backup_chain_open_checked(b->cli, &name, 1, &b->since);
     if (code != CLI_OK)
         return code;
@@ -821,7 +836,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
 
 static const struct cli_option create_options[] = {
     { "since", 0, "PREVIOUS",
-      "write only what has changed since this backup, a full or incremental one" },
+      "write only what has changed since this backup, a full or incremental one; -: standard input" },
     { 0 },
 };
 
@@ -836,7 +851,8 @@ const struct cli_command cli_backup_commands[] = {
           "With --since keep the previous backups: a restore needs all of them, from the last full one.\n",
       .examples = "flotilla backup create monday.backup\n"
                   "flotilla backup create tuesday.backup --since monday.backup\n"
-                  "flotilla backup create - | ssh vault 'cat > monday.backup'\n",
+                  "flotilla backup create - | ssh vault 'cat > monday.backup'\n"
+                  "ssh vault cat monday.backup | flotilla backup create tuesday.backup --since -\n",
       .options = create_options,
       .least = 1,
       .most = 1,

@@ -114,6 +114,10 @@ run 0 "$f" backup show "$tmp/next" -o json
 case $out in *'"deleted": 1'*) failed 'a key that was created again counts as deleted' ;; esac
 run 2 "$f" backup create "$tmp/all" --since "$tmp/next"
 errs 'that this one needs'
+run 2 "$f" backup create "$tmp/remote" --since "$("$f" backup show "$tmp/all" | awk '$1 == "stamp" { print $2 }')"
+errs 'not its stamp'
+"$f" backup create - --since - < <(cat "$tmp/all") 2>"$tmp/err" | cat >"$tmp/remote"
+run 0 "$f" backup verify "$tmp/all" "$tmp/remote"
 run 0 "$f" region split k200
 run 0 "$f" kv delete --cas other
 run 0 "$f" -n carts kv put user:8 plums
