@@ -61,6 +61,15 @@ size_t utf8_next_visible(struct bytes in)
     return control || changes_direction ? 0 : n;
 }
 
+struct bytes utf8_cut(struct bytes in, size_t max)
+{
+    if (in.len <= max)
+        return in;
+    while (max > 0 && (in.data[max] & 0xc0) == 0x80) /* not the first byte of a character */
+        max--;
+    return bytes_from(in.data, max);
+}
+
 err_t utf8_check_text(struct bytes *text, struct err *e)
 {
     struct bytes in = *text;

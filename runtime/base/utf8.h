@@ -14,6 +14,8 @@ uint32_t utf8_point(struct bytes in);
 /* Like utf8_next(), but also returns 0 for characters that change how a terminal shows other text:
  * control characters, line separators, and those that reverse the writing direction. */
 size_t utf8_next_visible(struct bytes in);
+/* Returns the first `max` bytes of `in`, or fewer if those would end inside a character. */
+struct bytes utf8_cut(struct bytes in, size_t max);
 
 /* Checks whether a file looks like UTF-8 text, and skips a byte order mark at the beginning. ERR_INVALID_ARGUMENT: the
  * file is UTF-16, compressed, or has NUL bytes; the error text says what to do. Other invalid bytes are not found:

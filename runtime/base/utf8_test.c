@@ -78,4 +78,13 @@ TEST(utf8_check_text_accepts_a_byte_order_mark)
     CHECK_CONTAINS(e.msg, "compressed");
 }
 
+TEST(utf8_cut_keeps_whole_characters)
+{
+    struct bytes text = BYTES("a\xe2\x82\xac"
+                              "b"); /* the euro sign has three bytes */
+    static const size_t kept[] = { 0, 1, 1, 1, 4, 5, 5 };
+    for (size_t max = 0; max < sizeof kept / sizeof *kept; max++)
+        CHECK_EQ(utf8_cut(text, max).len, kept[max]);
+}
+
 TEST_MAIN()

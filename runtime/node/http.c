@@ -187,9 +187,9 @@ static enum MHD_Result handle_assertions(struct http_call *call)
                       "a request can have at most 2 MiB");
     unsigned code =
         http_assertions_make_request(&call->request, buf_bytes(&call->body), &call->message);
-    buf_free(
-        &call->body); /* call->body_bytes now covers the records, which are shorter than their JSON */
-    if (code != 0)    /* `message` has the response for the client */
+    /* call->body_bytes now covers the records, which are shorter than their JSON */
+    buf_free(&call->body);
+    if (code != 0) /* `message` has the response for the client */
         return answer(c, code, "application/json", buf_bytes(&call->message));
     return http_call_ask(call) ? MHD_YES : answer_refusal(call);
 }

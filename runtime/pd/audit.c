@@ -1,6 +1,7 @@
 #include "pd/audit.h"
 
 #include "base/pb.h"
+#include "base/utf8.h"
 
 enum { WHO_MAX = 128, FROM_MAX = 64, WHAT_MAX = 512, RESULT_MAX = 256 };
 
@@ -53,16 +54,6 @@ static err_t read_log(const struct mvcc *rows, struct audit_log *ret, struct err
 
 /* ---- Appending ---------------------------------------------------------------------------- */
 
-/* Returns the beginning of a text: at most `max` bytes, and only whole characters. */
-static struct bytes cut(struct bytes text, size_t max)
-{
-    if (text.len <= max)
-        return text;
-    while (max > 0 && (text.data[max] & 0xc0) == 0x80) /* inside a character of UTF-8 */
-        max--;
-    return bytes_from(text.data, max);
-}
-
 err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out, const struct pd_audit_record *r,
                       struct err *e)
 {
@@ -74,10 +65,10 @@ err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out, const struct
     pb_append_u64(&record, 1, log.next);
     pb_append_u64(&record, 2, r->time_ms);
     pb_append_u64(&record, 3, r->node);
-    pb_append_bytes(&record, 4, cut(r->who, WHO_MAX));
-    pb_append_bytes(&record, 5, cut(r->from, FROM_MAX));
-    pb_append_bytes(&record, 6, cut(r->what, WHAT_MAX));
-    pb_append_bytes(&record, 7, cut(r->result, RESULT_MAX));
+    pb_append_bytes(&record, 4, utf8_cut(r->who, WHO_MAX));
+    pb_append_bytes(&record, 5, utf8_cut(r->from, FROM_MAX));
+    pb_append_bytes(&record, 6, utf8_cut(r->what, WHAT_MAX));
+    pb_append_bytes(&record, 7, utf8_cut(r->result, RESULT_MAX));
     put_digest(&record, 8, &log.hash);
     pd_rows_put(out, PD_ROW_AUDIT_RECORD, log.next, buf_bytes(&record));
     log.next++;

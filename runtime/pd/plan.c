@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/utf8.h"
 #include "pd/check_proposal.h"
 
 #define SOON_NS (100 * PD_MS)
@@ -420,7 +421,9 @@ static void plan_done(void *user, const struct pd_plan *plan)
     d->rc = plan->rc;
     d->instructions = plan->instructions;
     d->elapsed_ns = plan->elapsed_ns;
-    snprintf(d->error, sizeof d->error, "%s", plan->error != NULL ? plan->error : "");
+    const char *text = plan->error != NULL ? plan->error : "";
+    struct bytes error = utf8_cut(bytes_from(text, strlen(text)), sizeof d->error - 1);
+    snprintf(d->error, sizeof d->error, "%.*s", (int)error.len, text);
     snprintf(d->notes, sizeof d->notes, "%s", plan->notes != NULL ? plan->notes : "");
     if (plan->rc != ERR_OK) {
         pd->stats.failed++;

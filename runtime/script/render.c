@@ -202,10 +202,7 @@ static struct buf cell_of(const struct value *v, size_t max)
         put_lua(&o, v, 0);
     }
     if (cell.len > max) {
-        cell.len = max - 3;
-        /* does not cut within a UTF-8 character */
-        while (cell.len > 0 && (cell.data[cell.len] & 0xC0) == 0x80)
-            cell.len--;
+        cell.len = utf8_cut(buf_bytes(&cell), max - 3).len;
         put_text(&o, "...");
     }
     if (o.rc != ERR_OK)

@@ -10,6 +10,8 @@
 #include "sandbox.h"
 #include "sources.h"
 
+#include "base/utf8.h"
+
 struct script_state *script_state_of(lua_State *L)
 {
     void *s;
@@ -37,10 +39,7 @@ static bool append_text(struct buf *to, const char *text, size_t len)
 {
     if (to->len + len <= ERROR_TEXT_MAX)
         return buf_append(to, bytes_from(text, len)) == ERR_OK;
-    len = ERROR_TEXT_MAX - to->len;
-    while (len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80) /* inside a character of UTF-8 */
-        len--;
-    if (buf_append(to, bytes_from(text, len)) != ERR_OK ||
+    if (buf_append(to, utf8_cut(bytes_from(text, len), ERROR_TEXT_MAX - to->len)) != ERR_OK ||
         buf_append(to, BYTES(" (the rest is omitted)")) != ERR_OK)
         buf_clear(to);
     return false;
