@@ -170,8 +170,9 @@ enum assertion_fault assertion_json_read(const struct value *object, struct buf 
 
 enum assertion_fault assertion_json_parse(struct bytes text, struct value **ret, struct err *e)
 {
+    enum { KEYS_MAX = 64 }; /* of one object; an assertion has far fewer */
     struct err why = { 0 };
-    err_t rc = value_from_json(text, ret, &why);
+    err_t rc = value_from_json_limited(text, KEYS_MAX, ret, &why);
     if (rc == ERR_OK)
         return ASSERTION_NONE;
     err_set(e, rc, "%s", why.msg);

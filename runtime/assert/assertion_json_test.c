@@ -93,4 +93,14 @@ TEST(assertion_json_has_a_fault_for_each_mistake)
     buf_free(&record), buf_free(&text);
 }
 
+TEST(assertion_json_refuses_an_object_with_many_members_early)
+{
+    struct buf text = { 0 }, record = { 0 };
+    for (unsigned i = 0; i < 100; i++)
+        CHECK_EQ(buf_printf(&text, "%c\"m%u\":0", i == 0 ? '{' : ',', i), ERR_OK);
+    CHECK_EQ(buf_append(&text, BYTES("}")), ERR_OK);
+    CHECK_EQ(read_text(buf_bytes(&text), &record), ASSERTION_RECORD_TOO_LONG);
+    buf_free(&text), buf_free(&record);
+}
+
 TEST_MAIN()

@@ -91,6 +91,9 @@ MUST_USE err_t value_to_json(const struct value *v, bool pretty, struct buf *ret
  * above. A whole number above 2^53 becomes a u64 if it fits. ERR_INVALID_ARGUMENT with the byte
  * offset; ERR_TOO_LARGE with the limit. The caller frees `ret`. */
 MUST_USE err_t value_from_json(struct bytes text, struct value **ret, struct err *e);
+/* The same with a lower limit for the keys of one object. The time for an object grows with the square of its keys. */
+MUST_USE err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret,
+                                       struct err *e);
 
 /* Appends the tree in a binary format (value_pack.c), for another node. Unlike JSON, it keeps the
  * kind of every number. ERR_NOMEM. */

@@ -178,7 +178,8 @@ err_t value_to_json(const struct value *v, bool pretty, struct buf *ret)
 
 struct reader {
     const uint8_t *begin, *at, *end;
-    size_t items; /* values that were read so far */
+    size_t items;    /* values that were read so far */
+    size_t keys_max; /* of one object */
     struct err *e;
 };
 
@@ -391,8 +392,8 @@ static err_t take_member(struct reader *r, struct value *map, int depth)
         return syntax_error(r, "a key must be a string");
     err_t rc = take_string(r, &key);
     size_t keys_before = map->count;
-    if (rc == ERR_OK && keys_before == VALUE_KEYS_MAX)
-        rc = too_large(r, "keys in an object", VALUE_KEYS_MAX);
+    if (rc == ERR_OK && keys_before == r->keys_max)
+        rc = too_large(r, "keys in an object", r->keys_max);
     if (rc == ERR_OK && !skip_char(r, ':'))
         rc = syntax_error(r, "no \":\" after a key");
     if (rc == ERR_OK) {
@@ -451,7 +452,16 @@ static err_t take_value(struct reader *r, struct value *ret, int depth)
 
 err_t value_from_json(struct bytes text, struct value **ret, struct err *e)
 {
-    struct reader r = { text.data, text.data, text.data + text.len, 0, e };
+    return value_from_json_limited(text, VALUE_KEYS_MAX, ret, e);
+}
+
+err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret, struct err *e)
+{
+    struct reader r = { .begin = text.data,
+                        .at = text.data,
+                        .end = text.data + text.len,
+                        .keys_max = keys_max,
+                        .e = e };
     if (text.len > VALUE_TEXT_MAX)
         return too_large(&r, "bytes of text", VALUE_TEXT_MAX);
     struct value *v = value_new(VALUE_NIL);
