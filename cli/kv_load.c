@@ -465,15 +465,16 @@ static void print_resume_command(struct loader *l, uint64_t skip, const char *na
 {
     struct cli *cli = l->cli;
     fputs("flotilla", cli->err);
-    if (strcmp(cli->endpoint, FLOTILLA_ENDPOINT_DEFAULT) != 0) {
+    /* also if it is the default address: without -e, $FLOTILLA_ENDPOINT might name another cluster */
+    if (strcmp(cli->endpoint_from, "the default") != 0) {
         fputs(" -e", cli->err);
         print_word(cli->err, cli->endpoint);
     }
-    if (cli->certs != NULL && cli->certs[0] != '\0') {
+    if (cli->certs != NULL) {
         fputs(" --certs", cli->err);
         print_word(cli->err, cli->certs);
     }
-    if (cli->user != NULL && cli->user[0] != '\0') {
+    if (cli->user != NULL) {
         fputs(" --user", cli->err);
         print_word(cli->err, cli->user);
     }

@@ -260,6 +260,8 @@ run 3 "$f" -n copy kv load "$tmp/long.jsonl"
 errs 'line 2 cannot be loaded: it has more than 4194304 bytes'
 errs "everything up to line 1 is stored; to go on when the next line is right: flotilla -e $FLOTILLA_ENDPOINT -n copy kv load --skip 1 $tmp/long.jsonl"
 errs "to go on without that line: flotilla -e $FLOTILLA_ENDPOINT -n copy kv load --skip 2 $tmp/long.jsonl"
+run 3 "$f" --user '' -n copy kv load "$tmp/long.jsonl" # an empty option overrides its environment variable
+errs "flotilla -e $FLOTILLA_ENDPOINT --user '' -n copy kv load --skip 2"
 run 0 "$f" -n copy kv get before
 run 0 "$f" -n copy kv load --skip 2 "$tmp/long.jsonl"
 run 0 "$f" -n copy kv get after
