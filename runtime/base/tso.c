@@ -19,16 +19,12 @@ err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t n
                 uint64_t saved_end_ms, bool first_start, uint32_t guard_ms, struct err *e)
 {
     if (saved_end_ms == 0 && !first_start)
-        return err_set(e, ERR_DATA_LOSS,
-                       "the saved window of the timestamp oracle is missing; starting without it "
-                       "could repeat timestamps: give a floor above every timestamp in use");
+        return err_set(
+            e, ERR_DATA_LOSS,
+            "the saved window of the timestamp oracle is missing; starting without it "
+            "could repeat timestamps: replace this store, or restore a backup into a new cluster");
     *t = tso_at(count_max, ahead_ms, tso_pack(max_u64(saved_end_ms, now_ms) + guard_ms, 0));
     return ERR_OK;
-}
-
-void tso_start_above(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t floor)
-{
-    *t = tso_at(count_max, ahead_ms, tso_pack(tso_physical(floor) + 1, 0));
 }
 
 /* Returns the next window to save: `ahead_ms` after the clock's time, or 1 ms after `needed_ms` if that is later. */

@@ -57,9 +57,6 @@ struct tso {
  * the first start of the cluster. The caller must save a window before it gets the first timestamp. */
 MUST_USE err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t now_ms,
                          uint64_t saved_end_ms, bool first_start, uint32_t guard_ms, struct err *e);
-/* Begins above `floor`, the greatest timestamp in use. This is for a cluster that has lost its saved window, but only
- * tests use it: no command offers it. */
-void tso_start_above(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t floor);
 
 enum tso_kind {
     TSO_STAMPS, /* the caller gets `count` timestamps, from `first` on */

@@ -111,7 +111,7 @@ TEST(tso_many_leaders_do_not_get_ahead_of_the_clock)
     CHECK(saved < NOW_MS + AHEAD_MS + LEADERS);
 }
 
-TEST(d46_tso_lost_window_is_an_error_until_a_floor_is_given)
+TEST(d46_tso_lost_window_is_an_error)
 {
     enum { COUNT_MAX = 10, NOW_MS = 1000, GUARD_MS = 5 };
     struct tso t;
@@ -119,13 +119,7 @@ TEST(d46_tso_lost_window_is_an_error_until_a_floor_is_given)
     bool first_start = false;
     CHECK_EQ(tso_start(&t, COUNT_MAX, AHEAD_MS, NOW_MS, NO_SAVED_WINDOW, first_start, NO_GUARD, &e),
              ERR_DATA_LOSS);
-    CHECK_CONTAINS(e.msg, "give a floor");
-    uint64_t floor = tso_pack(77777, 12);
-    tso_start_above(&t, COUNT_MAX, AHEAD_MS, floor);
-    struct tso_answer a = take(&t, NOW_MS, 1);
-    CHECK_EQ(a.kind, TSO_WINDOW);
-    tso_window_saved(&t, a.window_end_ms);
-    CHECK(take(&t, NOW_MS, 1).first > floor);
+    CHECK_CONTAINS(e.msg, "replace this store");
     /* the first start of a cluster needs no saved window */
     first_start = true;
     CHECK_OK(tso_start(&t, COUNT_MAX, AHEAD_MS, NOW_MS, NO_SAVED_WINDOW, first_start, GUARD_MS, &e),
