@@ -150,7 +150,8 @@ static char *measure_case(struct bare *bare, double seconds, struct bench_result
     bare->end_ns = start_ns + (uint64_t)(seconds * 1e9);
     for (unsigned i = 0; i < n; i++) {
         callers[i] = (struct caller){ .bare = bare, .index = i };
-        pthread_create(&callers[i].thread, NULL, run_caller, &callers[i]);
+        if (pthread_create(&callers[i].thread, NULL, run_caller, &callers[i]) != 0)
+            abort();
     }
     for (unsigned i = 0; i < n; i++) {
         pthread_join(callers[i].thread, NULL);

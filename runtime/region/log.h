@@ -86,8 +86,9 @@ struct region_log_writer {
     struct list appends; /* struct region_log_append, in the order of writing */
     struct list spare_appends;
     uint64_t appends_queued, appends_durable; /* numbers of appends since the start */
-    /* `open`: gets the queued appends as soon as the other batch is synced */
-    struct region_log_batch batches[2], *open;
+    /* Two batches take turns, and at most one is being written. `next_batch` is the other one: it is filled from
+     * `appends` when no write is running. */
+    struct region_log_batch batches[2], *next_batch;
     bool syncing; /* a batch is being written, or waits for disk space */
     /* Bytes in memory that are not durable yet. `unwritten`: appends that were given to the log; `received`: entries
      * that have arrived from leaders in this turn. */

@@ -12,11 +12,11 @@ static size_t slot_of(const struct attempts *a, struct bytes name)
 
 uint64_t attempts_wait(const struct attempts *a, struct bytes name, uint64_t now)
 {
-    /* One failure is forgotten every `forget_interval_ns`, and none is left at `all_forgotten_at`. A name may try again
-     * when at most `failures_max` - 1 are left. That many are forgotten by `allowed_forgotten_at`. */
-    uint64_t all_forgotten_at = a->forgotten_at[slot_of(a, name)],
-             allowed_forgotten_at = now + (a->failures_max - 1) * a->forget_interval_ns;
-    return all_forgotten_at > allowed_forgotten_at ? all_forgotten_at - allowed_forgotten_at : 0;
+    /* Each failure takes `forget_interval_ns` to forget. The name waits until at most `failures_max` - 1 are left. */
+    uint64_t all_forgotten_at = a->forgotten_at[slot_of(a, name)];
+    uint64_t left_ns = all_forgotten_at > now ? all_forgotten_at - now : 0;
+    uint64_t tolerated_ns = (a->failures_max - 1) * a->forget_interval_ns;
+    return left_ns > tolerated_ns ? left_ns - tolerated_ns : 0;
 }
 
 void attempts_failed(struct attempts *a, struct bytes name, uint64_t now)

@@ -494,6 +494,9 @@ static void wait_for_three_voters(const struct cluster *c)
         CHECK_EQ(region_info(node_regions(c->first.node), REGION_SYSTEM, &info), ERR_OK);
     }
     sim_world_run_for(c->home, 30 * SECOND); /* the new replicas become voters */
+    CHECK_EQ(region_info(node_regions(c->first.node), REGION_SYSTEM, &info), ERR_OK);
+    CHECK(info.peer_count == 3 && info.peers[0].voter && info.peers[1].voter &&
+          info.peers[2].voter);
 }
 
 /* A store whose disk hangs still forwards the requests of its clients, and other stores do not check these again. So it
