@@ -383,7 +383,8 @@ TEST(net_server_reads_from_stores_that_wait_for_long_responses)
     finish();
 }
 
-/* The requests of this store's clients may wait for the other store, and those of its clients for this one. */
+/* Two stores forward parts of their clients' requests to each other. If those clients use all of inflight_bytes_max on
+ * both, each store must still accept the other's parts. Otherwise neither could finish a request. */
 TEST(net_server_accepts_forwarded_parts_while_clients_have_all_the_room)
 {
     struct net_limits limits = usual_limits();

@@ -78,8 +78,9 @@ void net_server_memory_freed(struct net_server *s)
     }
 }
 
-/* Each running request has a state in its handler, and keeps the whole slab with its body, however small the body is.
- * The limit leaves room for the shared slab, and for incomplete frames, which may use twice inflight_bytes_max. */
+/* Limits two costs of a running request that inflight_bytes_max does not count: its state in the handler, and the whole
+ * slab that contains its body. Slabs may use: the shared slab, inflight_bytes_max for running requests, and twice that
+ * for incomplete frames. */
 bool net_server_is_crowded(const struct net_server *s)
 {
     return s->stats.inflight >= NET_REQUESTS_MAX ||

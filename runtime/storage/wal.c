@@ -240,8 +240,8 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
     struct wal_segment *segment = &wal->live[wal->live_count - 1];
     err_t rc = ERR_OK;
     if (batch->rc == ERR_OK && wal->end == WAL_BLOCK)
-        /* The segment is still empty. If it is too small, it is replaced: a segment without a batch would end the
-         * log. */
+        /* The segment is still empty. If it is too small, it is replaced. Going on to the next segment would be wrong:
+         * reading the log stops at an empty one. */
         rc = ensure_room(wal, segment, bytes, e);
     else if (batch->rc == ERR_OK && wal->end + bytes > segment->bytes)
         rc = rotate(wal, bytes, e);

@@ -25,9 +25,10 @@
 #define PAUSE_MIN_NS (10 * MS)
 #define PAUSE_MAX_NS (500 * MS)
 #define CHECK_NS     (5 * MS) /* interval of checks whether sent writes are applied */
-#define ROUND_NS     (5 * MS) /* pause between two rounds, until all unsent writes were looked at */
-#define WARN_NS      (60000 * MS) /* interval of warnings about refused writes */
-#define FULL_NS      (1000 * MS) /* how long deletes are sent first after a leader's disk was full */
+/* A round looks at ROUND_WRITES unsent writes at most. If some are left, the next round begins after this time. */
+#define ROUND_NS (5 * MS)
+#define WARN_NS  (60000 * MS) /* interval of warnings about refused writes */
+#define FULL_NS  (1000 * MS)  /* how long deletes are sent first after a leader's disk was full */
 /* A backup waits until the pending writes have reached their leaders. If no leader accepts a write for this long, the
  * backup is made without the remaining ones. */
 #define GIVE_UP_NS (2000 * MS)
