@@ -3,10 +3,12 @@
 # with 64, and the time until all 64 regions accept writes again after kill -9 of a node under load.
 #
 # The speed of a shared machine changes within seconds. So both clusters run at the same time, and get the load in
-# turns: TURNS pairs of runs for each row, and that on CLUSTERS new pairs of clusters. Prints geometric means, and the
-# 95 % confidence interval of each ratio.
+# turns: TURNS pairs of runs for each row and KILLS pairs of kills, and that on CLUSTERS new pairs of clusters. Prints
+# geometric means, and the 95 % confidence interval of each ratio.
 #
-#   CLUSTERS=4 TURNS=8 SECONDS_EACH=1 scripts/bench-release.sh [RELEASED_PROGRAM]    default: builds commit c9a489a, once
+#   CLUSTERS=4 TURNS=8 KILLS=5 SECONDS_EACH=1 scripts/bench-release.sh [RELEASED_PROGRAM]
+#
+# Without RELEASED_PROGRAM it builds commit c9a489a, once.
 set -uo pipefail
 # shellcheck source=lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -30,19 +32,25 @@ load() {
         --keys $keys --brief | awk '{ print $1 }'
 }
 
-# Splits the keys into regions of equal size, and lets the three stores lead them in turn.
+# Splits the keys into regions of equal size.
 split_keys() {
-    local step i id
+    local step i
     for ((step = regions / 2; step > 0; step /= 2)); do # each pass halves all regions at once
         for ((i = step; i < regions; i += 2 * step)); do first_key $i; done |
             xargs -P 8 -n 1 "$flotilla" region split >/dev/null || die 'a region was not split'
     done
-    # A transfer to the store that leads already is refused.
+    spread_leaders
+}
+
+# Lets the three stores lead the regions in turn. A transfer to the store that leads already is refused.
+spread_leaders() {
+    local id
     for id in $("$flotilla" region list -o raw | cut -f3); do echo "$id $((id % 3 + 1))"; done |
         xargs -P 8 -n 2 "$flotilla" region transfer-leader >/dev/null 2>&1
 }
 
-# Kills a node under load. Prints the milliseconds until every region has acknowledged a write.
+# Kills a node under load. Prints the milliseconds until every region has acknowledged a write. Then starts the node
+# again, and gives it its leaderships back.
 recovery_ms() {
     local i began
     for ((i = 0; i < regions; i++)); do printf '{"key_text":"%s+","value_text":"v"}\n' "$(first_key $i)"; done >"$tmp/each.jsonl"
@@ -53,6 +61,9 @@ recovery_ms() {
     "$current" kv load "$tmp/each.jsonl" >/dev/null 2>&1 || die 'a region does not accept writes'
     echo $((($(date +%s%N) - began) / 1000000))
     wait $!
+    cluster_start 2 || die 'the killed node does not start'
+    sleep 2
+    spread_leaders
 }
 
 # start NAME: starts a new cluster of the version `released` or `current`.
@@ -65,7 +76,7 @@ start() {
 
 # on NAME COMMAND...: runs the command for the cluster of that version.
 on() {
-    flotilla=${program[$1]} FLOTILLA_ENDPOINT=${endpoint[$1]}
+    flotilla=${program[$1]} FLOTILLA_ENDPOINT=${endpoint[$1]} cluster_dir=$tmp/$1
     read -r 'cluster_pids[1]' 'cluster_pids[2]' 'cluster_pids[3]' <<<"${pids[$1]}"
     "${@:2}"
     pids[$1]=${cluster_pids[*]}
@@ -99,7 +110,7 @@ for ((rep = 1; rep <= ${CLUSTERS:-4}; rep++)); do
     for name in "${order[@]}"; do on "$name" split_keys; done
     in_turns 3 "$turns" load put "$each"
     in_turns 4 "$turns" load get "$each"
-    in_turns 5 1 recovery_ms
+    in_turns 5 "${KILLS:-5}" recovery_ms
     kill_clusters
 done
 rows=('' 'one region, puts/s' 'one region, gets/s' "$regions regions, puts/s" "$regions regions, gets/s" 'ms after kill -9')
