@@ -181,6 +181,7 @@ for _ in {1..8}; do # together they have 8 bytes less than 16 MiB
     printf 'POST /assertions HTTP/1.0\r\nContent-Length: 2097152\r\n\r\n%2097151s' '' >&"$fd"
     stalled+=("$fd")
 done
+sleep 1 # for the node to read them: beside the next request, one of them would be refused instead
 until_says 503 code_of writer "$url/assertions" --json @"$tmp/a.json"
 for fd in "${stalled[@]}"; do exec {fd}>&-; done
 until_says 200 code_of writer "$url/assertions" --json @"$tmp/a.json"
