@@ -161,6 +161,9 @@ MUST_USE err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e);
 /* Finds a region by its id, or by an encoded key. False: no such region is known, or another store is the PD leader. */
 bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret);
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret);
+/* Returns true in the first two seconds of a PD session. A region that the former PD leader has not saved is unknown
+ * until its leader's first heartbeat. */
+bool pd_may_lack_regions(const struct pd *pd);
 
 enum { PD_PROPOSALS_KEPT = 16, PD_DECISIONS_KEPT = 64, PD_TEXT_MAX = 512 };
 

@@ -151,6 +151,11 @@ bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret)
     return r != NULL;
 }
 
+bool pd_may_lack_regions(const struct pd *pd)
+{
+    return env_now(pd->env) - pd->session_began < 2 * UINT64_C(1000000000);
+}
+
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret)
 {
     const struct pd_region *r = pd_is_leader(pd) ? pd_regions_find_by_key(&pd->regions, key) : NULL;

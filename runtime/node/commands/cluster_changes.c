@@ -128,7 +128,12 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     struct pd_region_view r;
     char by[48];
     struct bytes who = value_get_bytes(arguments, "who", BYTES("somebody"));
-    if (!pd_find_region(n->pd, p->region_id, &r))
+    bool is_known = pd_find_region(n->pd, p->region_id, &r);
+    if (!is_known && pd_may_lack_regions(n->pd))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "the PD leader is new, and does not know region %llu yet: try again soon",
+                       (unsigned long long)p->region_id);
+    if (!is_known)
         return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu",
                        (unsigned long long)p->region_id);
     /* pd_propose() would refuse the change too, but records a decision each time. A caller that tries again every
