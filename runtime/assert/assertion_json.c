@@ -17,9 +17,7 @@ static enum assertion_fault fail(struct err *e, enum assertion_fault fault, cons
 static enum assertion_fault fail_unknown(struct err *e, struct bytes member)
 {
     char name[41];
-    size_t len = member.len < sizeof name ? member.len : sizeof name - 1;
-    while (!utf8_is_valid(bytes_from(member.data, len)))
-        len--;
+    size_t len = utf8_cut(member, sizeof name - 1).len;
     snprintf(name, sizeof name, "%.*s", (int)len, len > 0 ? (const char *)member.data : "");
     return fail(e, ASSERTION_JSON_UNKNOWN_MEMBER, name);
 }

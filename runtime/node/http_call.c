@@ -20,7 +20,7 @@
 
 #define QUEUED_MAX_NS (10 * UINT64_C(1000000000)) /* a query that has waited longer gets 503 */
 
-/* While the node cannot tell yet whether a namespace exists, a call is tried again at this interval. */
+/* While the node does not know yet whether a namespace exists, a call is tried again at this interval. */
 #define RETRY_NS (20 * UINT64_C(1000000))
 
 enum { RETRIES_MAX = 50 };   /* then the call gets 503 */
@@ -294,7 +294,7 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
 }
 
 /* Checks that the caller has the right to the request. Before the node is asked, also checks that the namespace
- * exists. ERR_SERVER_IS_BUSY: the node cannot tell yet. */
+ * exists. ERR_SERVER_IS_BUSY: the node does not know that yet. */
 static err_t check_access(const struct http_call *call, struct err *e)
 {
     struct node *n = call->http->node;

@@ -129,7 +129,7 @@ struct http_call {
 
     bool is_local, is_encrypted;
     bool was_checked;       /* http_call_check() was called */
-    struct env_timer retry; /* runs while the node cannot tell whether the caller has access */
+    struct env_timer retry; /* runs while the node does not know whether the namespace exists */
     unsigned retries;
     struct http_caller caller;
     struct buf credentials; /* "NAME:PASSWORD", to which caller.login points */

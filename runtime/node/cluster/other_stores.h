@@ -18,6 +18,6 @@ err_t node_stores_handle_hello(void *user, uint64_t store, uint64_t incarnation,
 /* Handles a message from another store. Such messages get no response. */
 err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                               struct bytes body);
-/* Returns why this gateway is connected to no store, so that it can tell its clients; NULL: it is connected, or has not
+/* Returns why this gateway is connected to no store, for the errors of its clients; NULL: it is connected, or has not
  * tried yet. The text is valid until the next call. */
 const char *node_stores_why_cut_off(void *self);
