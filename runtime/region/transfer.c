@@ -6,6 +6,7 @@
  *   there is no connection to the target's store     the transfer does not begin
  *   that connection breaks                           the leader ends the transfer
  *   the target's store is stopping                   the target declines
+ *   its clock is wrong, or its engine hangs          the target declines: two such stores would lead in turn
  *   the target has just started, and must not vote   the target declines (raft/follower.c) */
 #include "region_int.h"
 
@@ -97,7 +98,9 @@ void region_transfer_cancel(struct region *r, raft_id to)
 
 bool region_transfer_decline(struct region *r, const struct raft_msg *m)
 {
-    if (m->type != RAFT_MSG_TIMEOUT_NOW || !r->rs->handing_over)
+    const struct region_store *rs = r->rs;
+    bool can_lead = !rs->handing_over && !rs->clock.suspect && !rs->engine_hangs;
+    if (m->type != RAFT_MSG_TIMEOUT_NOW || can_lead)
         return false;
     /* The response has the term and the number of the offer, so it ends no other transfer. In this message `from` is
      * not the sender, but the member that is to lead. */

@@ -79,6 +79,47 @@ TEST(transfer_is_declined_by_a_store_that_is_stopping)
     cluster_free(c);
 }
 
+/* Five stores share region 1. Region 20 is on three of them, and the clocks of two of these jump ahead. */
+TEST(transfer_is_declined_by_a_store_whose_clock_is_wrong)
+{
+    for (uint64_t fit = 1; fit <= MEMBERS; fit++) {
+        struct cluster *c = cluster_of(14, /* stores */ 5, /* behind_max */ 0);
+        split_at(c, 1, "k5", 20);
+        for (uint64_t store = 4; store <= 5; store++)
+            change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100 + store, store);
+        hand_over(c, 20, machine(c, fit % MEMBERS + 1));
+        run_for(c, 3 * SECOND);
+        for (uint64_t store = 1; store <= MEMBERS; store++)
+            if (store != fit)
+                sim_world_step_wall(machine(c, store)->world, (int64_t)(3600 * SECOND));
+        run_for(c, 30 * SECOND);
+        CHECK_EQ(put_now(c, machine(c, fit), "k7", "v"), ERR_OK);
+        cluster_free(c);
+    }
+}
+
+/* The engine of a follower hangs, and a little later that of the leader. */
+TEST(transfer_is_declined_by_a_store_whose_engine_hangs)
+{
+    for (uint64_t store = 1; store <= MEMBERS; store++) {
+        struct cluster *c = busy_cluster(15);
+        struct machine *m = machine(c, store % MEMBERS + 1), *fit = machine(c, store);
+        struct put p;
+        struct buf body = { 0 };
+        hand_over(c, 1, m);
+        sim_world_stall_lane(third_member(c, m, fit)->world, ENV_LANE_APPLY, 90 * SECOND);
+        put_big(c, m, 100 << 10); /* too much to be applied on the loop thread */
+        run_for(c, 3 * SECOND);
+        sim_world_stall_lane(m->world, ENV_LANE_APPLY, 90 * SECOND);
+        big_start(m, &p, &body, 100 << 10);
+        run_for(c, 60 * SECOND);
+        CHECK_EQ(put_now(c, fit, "k", "v"), ERR_OK);
+        run_for(c, 40 * SECOND);
+        buf_free(&body);
+        cluster_free(c);
+    }
+}
+
 /* One of the two followers has just restarted, or is down. Each of them has that role once. */
 TEST(transfer_of_a_stopping_store_finds_the_follower_that_can_lead)
 {
