@@ -46,7 +46,7 @@ return {
 end
 
 function cluster.new(dir, count)
-  return setmetatable({ dir = dir, count = count, pids = {}, last_metrics = {}, starts = 0 }, cluster)
+  return setmetatable({ dir = dir, count = count, pids = {}, last_metrics = {}, idle_clients = {}, starts = 0 }, cluster)
 end
 
 --- Creates and starts the cluster. If this program may mount file systems, the nodes' data is on a separate one: only
@@ -137,6 +137,22 @@ end
 
 --- Limits the number of files and connections that node i may have open.
 function cluster:limit_files(i, count) shell.run('prlimit --pid %d --nofile=%d:', self.pids[i], count) end
+
+--- Connects idle clients to node i, so that they take its free descriptors. Returns true as soon as one is refused,
+--- false if `count` clients were accepted.
+function cluster:connect_until_refused(i, count)
+  for _ = 1, count do
+    local db = flotilla.open { endpoint = endpoint(i), connect_ms = 500 }
+    if not db then return true end
+    table.insert(self.idle_clients, db)
+  end
+  return false
+end
+
+function cluster:close_idle_clients()
+  for _, db in ipairs(self.idle_clients) do db:close() end
+  self.idle_clients = {}
+end
 
 --- Creates a file that leaves only `free_mib` MiB free on the file system of all nodes. Without `free_mib`, deletes
 --- this file.

@@ -199,13 +199,14 @@ return {
     begin = function(c)
       c.files_max = c:open_files(c.leader) + 2
       c:limit_files(c.leader, c.files_max)
+      c:connect_until_refused(c.leader, c.files_max)
     end,
     proof = function(c)
       if not c:process_state(c.leader) then return 'the node has exited' end -- RocksDB fails without descriptors
-      local open = c:open_files(c.leader)
-      return open >= c.files_max - 10 and ('%d of %d were open'):format(open, c.files_max)
+      return c:connect_until_refused(c.leader, c.files_max) and ('clients were refused at a limit of %d'):format(c.files_max)
     end,
     heal = function(c)
+      c:close_idle_clients()
       if c:restart_ended() == 0 then c:limit_files(c.leader, 4096) end
     end,
   },
