@@ -35,9 +35,13 @@ run_alone() {
     local log=$1/Testing/Temporary/LastTestsFailed.log names name
     rescued=0
     names=$(sed 's/^[0-9]*://' "$log")
-    echo "== once more, alone: $(paste -sd' ' <<<"$names")"
     for name in $names; do
-        (cd "$1" && ctest -R "^${name//./\\.}\$" -LE data --no-tests=error --output-on-failure) || continue
+        if (cd "$1" && ctest -N -L data) | grep -q ": $name\$"; then
+            echo "== $name looks for lost data, so it does not run again"
+            continue
+        fi
+        echo "== once more, alone: $name"
+        (cd "$1" && ctest -R "^${name//./\\.}\$" --no-tests=error --output-on-failure) || continue
         rescued=$((rescued + 1))
         only_alone+=("$name")
     done
