@@ -286,16 +286,17 @@ bool region_compares_clocks(const struct region_store *rs)
  * clock than near it. If this store made a stamp that is too far ahead, the others would refuse its messages until
  * their time has reached that stamp.
  *
- * A store that commits all its writes alone waits only for a clear majority (compare_with_others()). Otherwise a single
- * new store whose clock is behind would stop a cluster that had one store until then. */
-static bool must_wait_for_clock(const struct region_store *rs)
+ * A store that has been the whole cluster until now does not wait for the others. Otherwise a single new store whose
+ * clock is behind would stop that cluster. */
+static bool must_wait_for_clock(struct region_store *rs)
 {
     if (rs->clock.confirmed)
         return false;
     if (rs->clock.suspect || region_compares_clocks(rs))
         return true;
-    struct region_clock_survey survey = region_offset_survey(rs, stamp_clock_ms(rs));
-    return survey.behind > survey.near && has_other_voters(rs);
+    uint64_t ms = stamp_clock_ms(rs);
+    return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near &&
+           !is_the_cluster(rs);
 }
 
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)

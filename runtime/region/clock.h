@@ -77,6 +77,9 @@ struct region_clock_survey {
     unsigned near, ahead, behind;
 };
 struct region_clock_survey region_offset_survey(const struct region_store *rs, uint64_t ms);
+/* Returns how many stores have lately reported stamps that are more than max_offset_ms behind `ms`. Unlike in
+ * region_offset_survey(), every store counts, also one that no longer shares a region with this one. */
+unsigned region_offset_count_behind(const struct region_store *rs, uint64_t ms);
 /* If at least half of the stores have stamps that are more than max_offset_ms ahead of `ms`, returns the time from
  * which the stamps of all stores must continue. That is the lowest time that the stamps of most stores do not exceed.
  * All stores compute about the same time. Returns 0 if fewer stores are ahead, or if half of the stores have sent

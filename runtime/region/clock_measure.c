@@ -129,6 +129,17 @@ struct region_clock_survey region_offset_survey(const struct region_store *rs, u
     return c;
 }
 
+unsigned region_offset_count_behind(const struct region_store *rs, uint64_t ms)
+{
+    int64_t limit_us = ((int64_t)ms - rs->config.max_offset_ms) * 1000 - steady_us(rs);
+    unsigned n = 0;
+    for (size_t i = 0; i < rs->links.count; i++) {
+        const struct region_link *link = rs->links.items[i];
+        n += has_recent_clock(rs, link) && recent_max(&link->stamp) < limit_us;
+    }
+    return n;
+}
+
 bool region_offset_is_far(const struct region_store *rs, uint64_t store)
 {
     int64_t max_offset_us = (int64_t)rs->config.max_offset_ms * 1000,
