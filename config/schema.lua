@@ -158,7 +158,8 @@ return {
 
   { name = 'hlc', type = 'table', doc = 'The hybrid logical clock, which stamps every write.', options = {
     { name = 'max_offset_ms', type = 'duration', default = '500ms', min = 1, max = '10s',
-      doc = 'A stamp that is further ahead of the clock of this machine is refused.' },
+      doc = 'A stamp that is further ahead of the clock of this machine is refused. '
+        .. 'Keep it above twice the time that a message takes from one store to another.' },
     { name = 'window_ms', type = 'duration', default = '500ms', min = '100ms', max = '1m',
       doc = 'How far ahead the upper bound of stamps is saved, so that they never go back after a crash; at most max_offset_ms.' },
   } },
