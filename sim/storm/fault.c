@@ -132,6 +132,12 @@ static void set_clock(struct storm *s, struct storm_machine *m)
     storm_trace(s, "fault", "s%u has a clock that is %.3f s off, for %.3f s", (unsigned)m->id,
                 (double)error_ns / 1e9, (double)ns / 1e9);
     storm_clock_set(m, error_ns, ns);
+    if (!slight &&
+        storm_chance(s,
+                     250000)) { /* the machine boots with this clock, and its network comes late */
+        isolate(s, m, storm_random(s, SECOND, 6 * SECOND));
+        plan_fault(s, STORM_CRASH, m, /* after_ns */ MS, /* lasts_ns */ 5 * MS);
+    }
 }
 
 /* Causes a fault on the machine, unless the machine is down. `lasts_ns` 0: the fault lasts for a random time. */

@@ -86,20 +86,12 @@ void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_
     m->io_errors_until = storm_now(m->storm) + ns;
 }
 
-void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
-{
-    if (m->world != NULL)
-        sim_world_step_wall(m->world, error_ns - m->clock_error_ns);
-    m->clock_error_ns = error_ns;
-    m->clock_until = ns != 0 ? storm_now(m->storm) + ns : 0;
-}
-
 /* Starts the machine, without its store. */
 static void boot(struct storm_machine *m)
 {
     m->world = sim_world_add(m->storm->home, m->disk);
     m->env = sim_world_env(m->world);
-    sim_world_step_wall(m->world, m->clock_error_ns);
+    storm_clock_boot(m);
     m->dead = false;
     storm_lanes_set(m);
 }
@@ -215,6 +207,7 @@ static void collect_stats(const struct storm_machine *m)
 static void prepare_stop(struct storm_machine *m)
 {
     collect_stats(m);
+    storm_clock_end_time_alone(m);
     env_timer_stop(m->env, &m->wake);
     storm_service_stop(m);
     storm_ops_lost(m);
@@ -326,6 +319,8 @@ static void start_machine(struct storm_machine *m)
 
 void storm_machines_update(struct storm *s)
 {
+    if (s->calm)
+        storm_clock_skip_ahead(s);
     for (unsigned i = 0; i < s->draw.stores; i++) {
         struct storm_machine *m = &s->machines[i];
         end_faults(m);

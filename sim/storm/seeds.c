@@ -75,12 +75,12 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             " disk errors %" PRIu64 "\n"
             "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
             "  comparisons %" PRIu64 " pauses %" PRIu64 " transfers of all leaders %" PRIu64
-            " changes of limits %" PRIu64 " lost stores %" PRIu64 "\n",
+            " changes of limits %" PRIu64 " lost stores %" PRIu64 " skips of time %" PRIu64 "\n",
             c->acknowledged, c->refused, c->undetermined, c->repeated, c->exactly_once,
             c->system_writes, c->splits, c->merges, c->snapshots, c->removals, c->crashes,
             c->stalls, c->cuts, c->shortages, c->disk_errors, c->damaged_snapshots,
             c->delayed_snapshots, c->comparisons, c->pauses, c->transfers_of_all,
-            c->changes_of_limits, c->losses);
+            c->changes_of_limits, c->losses, c->time_skips);
 }
 
 /* Prints why a run has not passed. `only_seed`: prints a summary of the run first. */

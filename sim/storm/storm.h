@@ -44,6 +44,7 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t exactly_once;  /* writes of exactly_once.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
+    uint64_t time_skips;    /* how often all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

@@ -127,6 +127,8 @@ struct storm_machine {
     bool start_was_hindered;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
+    uint64_t booted_ns;
+    bool is_alone; /* its store has received no message since `booted_ns` */
 };
 
 /* Kinds of requests. PUT and GET use raw keys, CAS and CAS_GET versioned ones. */
@@ -216,6 +218,9 @@ struct storm {
     struct sim_world *home; /* the clients' machine, which never fails */
     struct storm_draw draw;
     bool calm; /* no new requests, changes or faults are started */
+
+    /* clock.c: how far stamps are ahead of the true time, and how far all clocks were set ahead for that reason */
+    uint64_t stamps_ahead_ns, skipped_ns;
 
     struct storm_machine machines[STORM_STORES_MAX];
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
@@ -323,9 +328,18 @@ void storm_disk_fill(struct storm_machine *m, enum sim_fault kind, uint64_t room
 /* Makes disk operations of a kind fail at random, for `ns` or until the calm phase. */
 void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_t per_million,
                            uint64_t ns);
+enum sim_crash storm_crash_kind(struct storm_machine *m); /* returns a random kind */
+
+/* ---- clock.c ---- */
 /* Sets the wall clock `error_ns` ahead of the true time, for `ns`. `ns` 0: until the next call. */
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns);
-enum sim_crash storm_crash_kind(struct storm_machine *m); /* returns a random kind */
+/* Sets the wall clock of a machine that has just booted. */
+void storm_clock_boot(struct storm_machine *m);
+/* Called before a store receives a message or stops. If the store has been alone since its start, and has made stamps
+ * of the future meanwhile, notes how far ahead they are. */
+void storm_clock_end_time_alone(struct storm_machine *m);
+/* Sets all clocks ahead to the time of these stamps, if there are any. */
+void storm_clock_skip_ahead(struct storm *s);
 
 /* ---- wire.c ---- */
 

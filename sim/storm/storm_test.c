@@ -47,6 +47,12 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
     CHECK(result_of(98000860, /* traced */ false).counts.snapshots > 0);
 }
 
+/* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). */
+TEST(storm_with_stamps_of_the_future_comes_to_rest_when_their_time_has_come)
+{
+    CHECK_EQ(result_of(2724, /* traced */ false).counts.time_skips, 1);
+}
+
 TEST(storm_damages_and_delays_snapshot_files)
 {
     struct storm_counts counts = result_of(27, /* traced */ false).counts;

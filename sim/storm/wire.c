@@ -32,14 +32,16 @@ static void arrive(struct env_timer *timer)
 {
     struct message *m = container_of(timer, struct message, timer);
     struct storm *s = m->storm;
-    struct region_store *regions = machine_of(s, m->to)->regions;
+    struct storm_machine *receiver = machine_of(s, m->to);
     struct err e = { 0 };
-    if (m->reset)
-        region_store_unreachable(regions, m->from);
-    else if (storm_now(s) >= s->cut_until[m->from][m->to] &&
-             region_store_receive(regions, m->from, buf_bytes(&m->body), &e) != ERR_OK)
-        storm_fail(s, "store %u refuses a batch of store %u: %s", (unsigned)m->to,
-                   (unsigned)m->from, e.msg);
+    if (m->reset) {
+        region_store_unreachable(receiver->regions, m->from);
+    } else if (storm_now(s) >= s->cut_until[m->from][m->to]) {
+        storm_clock_end_time_alone(receiver);
+        if (region_store_receive(receiver->regions, m->from, buf_bytes(&m->body), &e) != ERR_OK)
+            storm_fail(s, "store %u refuses a batch of store %u: %s", (unsigned)m->to,
+                       (unsigned)m->from, e.msg);
+    }
     message_free(m);
 }
 

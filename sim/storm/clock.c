@@ -1,0 +1,69 @@
+/* The wall clocks of the machines.
+ *
+ * One fault has an effect that outlasts it (docs/troubleshooting.md, "Clocks"). A store starts with a clock that is far
+ * ahead, and reaches no other store. After 3 s it trusts its clock. If it has the only voter of a region, it then
+ * commits entries with stamps of the future. Other stores may refuse its messages until that time has come.
+ *
+ * A run cannot wait so long. So in this case, and in no other, it sets all clocks ahead to that time when the faults
+ * have ended. From then on the stores must pass all checks. */
+#include "storm_int.h"
+
+#include "base/hlc.h"
+
+#define TRUSTS_ITS_CLOCK_NS (3 * SECOND) /* COMPARE_NS of runtime/region/clock.c */
+
+void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
+{
+    if (m->world != NULL)
+        sim_world_step_wall(m->world, error_ns - m->clock_error_ns);
+    m->clock_error_ns = error_ns;
+    m->clock_until = ns != 0 ? storm_now(m->storm) + ns : 0;
+}
+
+void storm_clock_boot(struct storm_machine *m)
+{
+    sim_world_step_wall(m->world, (int64_t)m->storm->skipped_ns + m->clock_error_ns);
+    m->booted_ns = storm_now(m->storm);
+    m->is_alone = true;
+}
+
+/* For region_each(): sets the bool at `user` if this store has the only voter of the region. */
+static void find_only_voter(void *user, const struct region_info *info)
+{
+    bool *found = user, only = true;
+    for (unsigned i = 0; i < info->peer_count; i++) {
+        const struct region_peer_info *p = &info->peers[i];
+        only = only && (p->voter || p->outgoing) == (p->id == info->peer_id);
+    }
+    *found = *found || (only && info->peer_count > 0);
+}
+
+void storm_clock_end_time_alone(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    bool trusts_its_clock = m->is_alone && storm_now(s) - m->booted_ns >= TRUSTS_ITS_CLOCK_NS,
+         has_only_voter = false;
+    m->is_alone = false;
+    if (trusts_its_clock)
+        region_each(m->regions, find_only_voter, &has_only_voter);
+    if (!has_only_voter)
+        return;
+    uint64_t stamp_ns = hlc_physical(region_hlc_certain(m->regions)) * MS,
+             now_ns = env_wall(sim_world_env(s->home));
+    if (stamp_ns > now_ns + s->draw.region.max_offset_ms * MS + s->stamps_ahead_ns)
+        s->stamps_ahead_ns = stamp_ns - now_ns;
+}
+
+void storm_clock_skip_ahead(struct storm *s)
+{
+    if (s->stamps_ahead_ns <= s->skipped_ns)
+        return;
+    uint64_t ns = s->stamps_ahead_ns - s->skipped_ns;
+    storm_trace(s, "fault", "all clocks are set ahead by %.3f s, to the time of the newest stamps",
+                (double)ns / 1e9);
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (s->machines[i].world != NULL)
+            sim_world_step_wall(s->machines[i].world, (int64_t)ns);
+    s->skipped_ns += ns;
+    s->result->counts.time_skips++;
+}
