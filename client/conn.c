@@ -25,15 +25,15 @@
 
 enum {
     IOV_COUNT_MAX = 64,
-    READ_LEAST = 16 * 1024,   /* a buffer with less free space grows before the next read */
-    READ_FIRST = 64 * 1024,   /* size of a new buffer */
-    INPUT_KEPT = 1024 * 1024, /* a larger buffer is freed when it is empty */
-    KEEPALIVE_IDLE_S = 60,    /* the kernel probes a connection that was idle for this time */
-    KEEPALIVE_PAUSE_S = 10,   /* time between two probes */
-    KEEPALIVE_PROBES = 3,     /* number of unanswered probes that end the connection */
+    READ_SPACE_MIN = 16 * 1024, /* the input buffer grows before a read if it has less free space */
+    INPUT_INITIAL = 64 * 1024,  /* size of a new input buffer */
+    INPUT_KEPT = 1024 * 1024,   /* a larger input buffer is freed when it is empty */
+    KEEPALIVE_IDLE_S = 60,      /* the kernel probes a connection that was idle for this time */
+    KEEPALIVE_PAUSE_S = 10,     /* time between two probes */
+    KEEPALIVE_PROBES = 3,       /* number of unanswered probes that end the connection */
 };
 
-static const uint64_t ms = 1000000;
+static const uint64_t ms = 1000000; /* one millisecond in ns */
 
 /* ---- Closing ---- */
 
@@ -73,7 +73,7 @@ static void close_socket(struct client_conn *c)
 }
 
 /* Moves the requests of `wire` to `lost`, and sets `sent_whole` of each: whether it had been sent
- * completely. `server_did_none`: the server has reported that it has not done these requests, so they
+ * completely. `server_did_none`: the server has reported that it has executed none of these requests, so they
  * count as not sent. */
 static void take_unanswered(struct client_conn *c, struct list *lost, bool server_did_none)
 {
@@ -93,7 +93,7 @@ static void take_unanswered(struct client_conn *c, struct list *lost, bool serve
 }
 
 /* Closes the connection. Its requests are sent again or fail. `server_did_none`: the server has reported that it has
- * not done the unanswered requests, and will not. */
+ * not executed the unanswered requests, and never will. */
 static void drop(struct client_conn *c, uint64_t now, bool server_did_none)
 {
     bool was_ready = c->state == CLIENT_READY,
@@ -146,7 +146,7 @@ static bool resolve(struct client_conn *c)
 {
     char host[sizeof c->endpoint], port[sizeof c->endpoint];
     struct bytes name, service;
-    /* The endpoint was checked before. */
+    /* Cannot fail: the endpoint was checked when the server was added. */
     (void)!client_servers_split(BYTES(c->endpoint), &name, &service);
     snprintf(host, sizeof host, "%.*s", (int)name.len, (const char *)name.data);
     snprintf(port, sizeof port, "%.*s", (int)service.len, (const char *)service.data);
@@ -167,8 +167,8 @@ static bool resolve(struct client_conn *c)
 }
 
 /* Sets the options of a TCP socket. Firewalls and load balancers forget an idle connection after a few minutes,
- * without a message to either side. The probes of the kernel prevent this. They also end an idle connection that is
- * lost: without them, the next request would wait for its response until the deadline. */
+ * without a message to either side. TCP keepalive prevents this. It also detects that an idle connection is
+ * dead. Otherwise the next request would wait for its response until the deadline. */
 static void set_tcp_options(int fd)
 {
     const int on = 1, idle_s = KEEPALIVE_IDLE_S, pause_s = KEEPALIVE_PAUSE_S,
@@ -284,16 +284,16 @@ static void send_hello(struct client_conn *c, uint64_t now)
     uint8_t body[160], *at = body;
     pb_put_u64(&at, 1, 1); /* protocol_min */
     pb_put_u64(&at, 2, 1); /* protocol_max */
-    /* A server of another cluster refuses a hello with this id. If the options have none, the id of the last server's
-     * cluster is sent:
-     *   - to servers that responses have named: their addresses may belong to another cluster by now, which would
-     *     accept the writes
+    /* A server refuses a hello with the id of another cluster. A cluster id from the options is always sent. An id that
+     * was learned from an earlier hello response is sent only:
+     *   - to servers that are not in the options, such as the leader named in a redirect: the address may belong to
+     *     another cluster by now, which would accept our writes
      *   - to all servers, if the program uses namespace ids: a new cluster under the same addresses may give these ids
      *     to other namespaces */
     if (c->f->cluster_id_is_option ||
         (c->f->know_cluster_id && (!c->seed || c->f->uses_namespace_ids)))
         pb_put_bytes(&at, 3, bytes_from(c->f->cluster_id, sizeof c->f->cluster_id));
-    pb_put_bytes(&at, 4, BYTES(c->f->identity));
+    pb_put_bytes(&at, /* identity */ 4, BYTES(c->f->identity));
     store_peer_address(c);
     c->state = CLIENT_HELLO;
     bool encrypts = c->f->tls != NULL && strncmp(c->endpoint, "unix:", 5) != 0;
@@ -318,7 +318,7 @@ static void become_ready(struct client_conn *c)
     client_error_clear(&c->last);
 }
 
-/* Sends the name and the password, after the hello. By then TLS has checked the server's certificate. */
+/* Sends the user name and the password, after the hello. By then TLS has checked the server's certificate. */
 static void log_in(struct client_conn *c, uint64_t now)
 {
     struct bytes user = BYTES(c->f->user), password = BYTES(c->f->password);
@@ -353,7 +353,7 @@ static void log_in(struct client_conn *c, uint64_t now)
 static void handle_login(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
-    struct bytes encoded_status = client_message_bytes(frame->body, 1);
+    struct bytes encoded_status = client_message_bytes(frame->body, /* status */ 1);
     if (!client_message_valid(frame->body) || net_status_read(encoded_status, &status) != ERR_OK)
         status = (struct net_status){ .code = ERR_INTERNAL };
     if (status.code == ERR_OK) {
@@ -370,7 +370,8 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
         client_conn_drop(c, now);
 }
 
-/* Handles the response to the hello: notes the limits of the server, and then logs in, or begins to send requests. */
+/* Handles the response to the hello: stores the limits of the server, and then logs in, or begins to send requests. The
+ * field numbers are those of HelloResponse in proto/adminpb.proto. */
 static void handle_hello(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     struct net_status status = { 0 };
@@ -416,7 +417,7 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     server->inflight_max = bounded_u32(client_message_u64(frame->body, 8), 1, UINT32_MAX);
     c->f->have_server = true;
     c->takes_traces = (client_message_u64(frame->body, /* features */ 6) & NET_FEATURE_TRACES) != 0;
-    c->clock = client_message_u64(frame->body, 10);
+    c->clock = client_message_u64(frame->body, /* hlc */ 10);
     c->frame_max = server->frame_max;
     c->inflight_max = server->inflight_max;
     if (c->f->inflight_max != 0 && c->f->inflight_max < c->inflight_max)
@@ -629,7 +630,7 @@ static void handle_error(struct client_conn *c, const struct net_frame *frame, u
     if (in_hello && (status.code == ERR_PERMISSION_DENIED || status.code == ERR_UPGRADE_REQUIRED))
         drop_unusable_server(c, now);
     else
-        /* UNAVAILABLE: the node is stopping, and has not done the unanswered requests */
+        /* UNAVAILABLE: the node is stopping, and has not executed the unanswered requests */
         drop(c, now, /* server_did_none */ status.code == ERR_UNAVAILABLE);
 }
 
@@ -684,8 +685,8 @@ static void handle_frames(struct client_conn *c, uint64_t now)
         c->in_at += size;
         handle_frame(c, &frame, now);
     }
-    /* Removes the handled bytes from the buffer. If a part of a frame follows them, it is moved to the front only
-     * when they are more than half of the content. */
+    /* Removes the handled bytes from the buffer. If an incomplete frame follows them, it would have to be moved to the
+     * front. To save copying, this is done only when the handled bytes are more than half of the content. */
     if (c->in_at == c->in.len) {
         c->in_at = c->in.len = 0;
         if (c->in.cap > INPUT_KEPT)
@@ -701,7 +702,7 @@ static void handle_frames(struct client_conn *c, uint64_t now)
 static void receive(struct client_conn *c, uint64_t now)
 {
     while (c->fd >= 0) {
-        size_t want = c->in.data == NULL ? READ_FIRST : READ_LEAST;
+        size_t want = c->in.data == NULL ? INPUT_INITIAL : READ_SPACE_MIN;
         uint8_t *to =
             c->in.cap - c->in.len >= want ? c->in.data + c->in.len : buf_reserve(&c->in, want);
         if (to == NULL) {
@@ -717,7 +718,8 @@ static void receive(struct client_conn *c, uint64_t now)
         if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             return;
         if (got <= 0) {
-            /* The server has answered the hello with bytes that are no complete frame. */
+            /* The server has answered the hello with less than a frame, and the connection has ended: presumably the
+             * server speaks another protocol. */
             if (c->state == CLIENT_HELLO && c->in.len > c->in_at) {
                 refuse_unknown_protocol(c, now);
                 return;
@@ -743,8 +745,8 @@ bool client_conn_needed(const struct client_conn *c)
     return !list_empty(&c->queue) || (c->f->want_open && c == c->f->current);
 }
 
-/* Returns the time at which a ping is sent if the server owes responses and stays silent; UINT64_MAX: never. The ping
- * is useful only if there is another server to try. */
+/* Returns the time of the next ping; UINT64_MAX: none. A server is pinged if it has unanswered requests and stays
+ * silent. If the handle knows only this server, no such ping is sent: there is no other server to fail over to. */
 static uint64_t next_ping_at(const struct client_conn *c)
 {
     bool owes_responses = c->state == CLIENT_READY && c->wire_count > 0;

@@ -29,8 +29,8 @@ int flotilla_console_eval(struct flotilla *db, const char *text, const char *for
 int flotilla_console_token(struct flotilla *db, uint64_t ttl_s, bool gateway, char **token,
                            struct flotilla_error *error);
 
-/* Completes the last word of `text`. `*start` is the position where that word begins, and `*words` an array of the
- * `*count` words that can replace it, with a NULL after them. The array and its strings are one allocation, which the
- * caller frees with flotilla_free(). */
+/* Tab completion for the last word of `text`. `*start` is the position where that word begins. `*words` is a
+ * NULL-terminated array of the `*count` words that can replace it. The array and its strings are one allocation, which
+ * the caller frees with flotilla_free(). */
 int flotilla_console_complete(struct flotilla *db, const char *text, uint32_t *start, char ***words,
                               size_t *count, struct flotilla_error *error);

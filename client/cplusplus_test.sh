@@ -14,12 +14,13 @@ fi
 work=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-cplusplus-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 build() { # standard, source, more flags
-    # A library that was built with sanitizers has undefined symbols of their runtime.
+    # --allow-shlib-undefined: a library that was built with sanitizers refers to their runtime, which is not linked.
     "$compiler" -std="$1" -Wall -Wextra -Wshadow -Wpedantic -Werror -I"$here/include" "${@:3}" "$here/$2" \
         "$library" -Wl,--allow-shlib-undefined -o "$work/program"
 }
 for standard in c++11 c++20; do
     build $standard cplusplus_test.cpp
-    build $standard cplusplus_names_test.cpp -DFLOTILLA_C_NAMES -Wno-shadow # three functions have names of structs
+    # -Wno-shadow: with FLOTILLA_C_NAMES, three functions have the same names as structs.
+    build $standard cplusplus_names_test.cpp -DFLOTILLA_C_NAMES -Wno-shadow
 done
 echo "cplusplus: client.h builds as C++11 and C++20"

@@ -38,7 +38,7 @@ enum flotilla_class flotilla_error_class(int code)
     case FLOTILLA_HLC_REFUSED:
     case FLOTILLA_OVERFLOW:
         return FLOTILLA_CLASS_FINAL;
-    /* UNDETERMINED, and codes of newer servers: the caller has to find out what was done */
+    /* UNDETERMINED, and codes of newer servers: the request may or may not have been executed */
     default:
         return FLOTILLA_CLASS_UNDETERMINED;
     }

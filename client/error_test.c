@@ -4,7 +4,7 @@
 
 TEST(flotilla_code_numbers_are_those_of_the_wire)
 {
-    /* Codes from 64 on are never sent. */
+    /* Codes from 64 on are internal and never go over the wire, so the client has no names for them. */
 #define CHECK_SAME(number, name)                                                                   \
     if (number < 64)                                                                               \
         CHECK_STR(flotilla_code_name(number), #name);

@@ -10,8 +10,9 @@
  * 1. A number must be greater than the earlier numbers of its client id, than the newest stamp seen, and than the
  *    server's clock (docs/wire.md). So it is assigned after the server was chosen. The clock is in the server's hello
  *    response.
- * 2. A doubtful write ends with a response from its region, or as UNDETERMINED. Only responses from the region have a
- *    stamp. An error without a stamp says only that the last attempt was not done: an earlier one may have been.
+ * 2. Only its region knows whether a doubtful write was done, and only responses from the region have a stamp. An error
+ *    without a stamp says just that the last attempt was not done; an earlier one may have been. So a doubtful write
+ *    that ends without a stamp is UNDETERMINED.
  * 3. A region remembers the last few hundred results of a client. While a write to a region is doubtful, no new writes
  *    are sent there: their results could displace the result of the doubtful write.
  * 4. Each command of a batch has its number in its own context, so it keeps the number however the batch is split. */
@@ -24,10 +25,10 @@
 
 /* Each command of a batch has a context of CONTEXT bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The client
  * id begins at byte CLIENT_AT of the context, the sequence number at byte SEQ_AT. */
-enum { CONTEXT = CLIENT_NUMBER_MAX, CONTEXT_BODY = 18, CLIENT_AT = 3, SEQ_AT = 12 };
+enum { CONTEXT_SIZE = CLIENT_NUMBER_MAX, CONTEXT_BODY = 18, CLIENT_AT = 3, SEQ_AT = 12 };
 
-/* Draws a new client id, whose sequence numbers begin anew. */
-static void begin_client_id(struct flotilla *f)
+/* Chooses a new random client id, and resets the sequence number. */
+static void renew_client_id(struct flotilla *f)
 {
     uint64_t before = f->client_id;
     while (f->client_id == before || f->client_id == 0)
@@ -38,13 +39,13 @@ static void begin_client_id(struct flotilla *f)
 void client_once_after_fork(struct flotilla *f)
 {
     if (f->client_id != 0)
-        begin_client_id(f);
+        renew_client_id(f);
 }
 
 void flotilla_set_exactly_once(struct flotilla *f, bool on)
 {
     if (on && f->client_id == 0)
-        begin_client_id(f);
+        renew_client_id(f);
     f->once = on;
 }
 
@@ -73,10 +74,10 @@ static struct bytes body_of(struct client_op *op)
 /* Returns the encoded size that a command has with a context. */
 static size_t command_size(const struct command *c)
 {
-    return pb_item_size(c->number, CONTEXT + c->request.len);
+    return pb_item_size(c->number, CONTEXT_SIZE + c->request.len);
 }
 
-/* Returns a copy of the batch in which each command has a context with room for a number. NULL: no
+/* Returns a copy of the batch in which each command has a context with room for a sequence number. NULL: no
  * memory. */
 static struct client_op *add_contexts(struct client_op *op)
 {
@@ -84,14 +85,14 @@ static struct client_op *add_contexts(struct client_op *op)
     struct command c;
     size_t size = 0;
     while (next_command(&in, &c))
-        size += pb_item_size(2, command_size(&c));
+        size += pb_item_size(/* commands */ 2, command_size(&c));
     struct client_op *copy = client_op_new(op->method, op->flags, size, /* tail */ 0);
     if (copy == NULL)
         return NULL;
     uint8_t *at = client_op_body(copy);
     for (in = body_of(op); next_command(&in, &c);) {
         pb_put_head(&at, /* commands */ 2, command_size(&c));
-        pb_put_head(&at, c.number, CONTEXT + c.request.len);
+        pb_put_head(&at, c.number, CONTEXT_SIZE + c.request.len);
         pb_put_head(&at, /* context */ 1, CONTEXT_BODY);
         /* The fields client_id (8) and seq (9) are 0 until number_commands() sets them. */
         put_u8(&at, 8 << 3 | PB_FIXED64);
@@ -115,7 +116,7 @@ static void number_commands(struct client_op *op)
     struct bytes in = body_of(op);
     struct command c;
     for (uint64_t seq = op->seq; next_command(&in, &c); seq++) {
-        /* The request begins with its context. c.request.data has the same address, but is const. */
+        /* The request begins with its context. The expression is c.request.data without the const. */
         uint8_t *context = client_op_body(op) + (c.request.data - client_op_body(op));
         store_u64(context + CLIENT_AT, op->client);
         store_u64(context + SEQ_AT, seq);
@@ -175,7 +176,8 @@ void client_once_inherit(struct client_op *part, struct client_op *from)
 {
     part->flags |= from->flags & CLIENT_EXACTLY_ONCE;
     part->client = from->client;
-    /* no write of the part has a lower number: client_once_lowest_pending() needs no more than that */
+    /* The first write of the part may have a higher number. A lower bound is enough for
+     * client_once_lowest_pending(). */
     part->seq = from->seq;
     part->doubtful = from->doubtful;
     /* inserts the part before `from`: the list stays in the order of the numbers */
@@ -230,13 +232,14 @@ void client_once_unblock(struct flotilla *f)
     f->doubt_ended = false;
     list_init(&waiting);
     list_splice(&waiting, &f->blocked);
-    while (!list_empty(&waiting)) /* those that must still wait get back into `blocked` */
+    while (!list_empty(&waiting)) /* writes that must wait longer end up in `blocked` again */
         client_route(f, container_of(list_pop_front(&waiting), struct client_op, link));
 }
 
 /* ---- Responses ---- */
 
-/* Returns the stamp in a response, which is that of the write or of the data read; 0: the response has none. */
+/* Returns the stamp of the write, or of the data that was read; 0: the response has none. The stamp is the field `hlc`,
+ * whose number depends on the type of the response (proto/kvrpc.proto). */
 static uint64_t stamp_of(const struct client_op *op, const struct client_reply *reply)
 {
     switch (op->method) {
@@ -264,33 +267,35 @@ void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
     flotilla_set_seen(f, stamp_of(op, reply));
 }
 
-/* Called after a server has refused a number that is ahead of its clock. Returns true if the write can get a lower
- * number: the refused one came from the clock of another server, which may be wrong. The numbers of one client id must
- * grow, so this function then draws a new id, unless it has done so for another write already. */
-static bool begin_lower_numbers(struct flotilla *f, const struct client_op *op)
+/* Called after a server has refused a sequence number as ahead of its clock. The number may have come from the wrong
+ * clock of another server. Returns true if the write can get a lower number for this server. The numbers of one client
+ * id must only grow, so a lower number needs a new client id. This function chooses one, unless the id has already
+ * changed since the write got its number. */
+static bool switch_to_lower_numbers(struct flotilla *f, const struct client_op *op)
 {
     if (newest_stamp(f, op) + 1 >= op->seq)
         return false;
     if (op->client == f->client_id)
-        begin_client_id(f);
+        renew_client_id(f);
     return true;
 }
 
-/* Returns true if the write was not done, and has to be sent again with a new number. May draw a new client id. */
+/* Returns true if the write was not done, and has to be sent again with a new number. May change the client id. */
 static bool needs_new_number(struct flotilla *f, const struct client_op *op, int code)
 {
     if (op->doubtful)
         return false;
     if (code == FLOTILLA_SESSION_EXPIRED)
         return op->redirects < CLIENT_REDIRECTS_MAX;
-    return code == FLOTILLA_HLC_REFUSED && begin_lower_numbers(f, op);
+    return code == FLOTILLA_HLC_REFUSED && switch_to_lower_numbers(f, op);
 }
 
 bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply)
 {
     if (!(op->flags & CLIENT_EXACTLY_ONCE))
         return false;
-    /* A batch that is OK may have writes whose own result is SESSION_EXPIRED. */
+    /* In a batch that is OK as a whole, single writes may have the result SESSION_EXPIRED (number too old).
+     * client_split_expired() finds these writes and sends them again. */
     if (op->keys == CLIENT_KEYS_MANY && reply->code == FLOTILLA_OK)
         return needs_new_number(f, op, FLOTILLA_SESSION_EXPIRED) &&
                client_split_expired(f, op, reply);
@@ -317,6 +322,7 @@ bool client_once_retry(struct flotilla *f, struct client_op *op, const struct cl
 
 bool client_once_settles(const struct client_op *op, const struct client_reply *reply)
 {
-    /* Only a response with a stamp is from the region. SESSION_EXPIRED: the region has forgotten the result. */
+    /* Only the region knows whether an earlier attempt has done the write, and only its responses have a stamp. With
+     * SESSION_EXPIRED not even the region knows: it has forgotten the result. */
     return !op->doubtful || (reply->code != FLOTILLA_SESSION_EXPIRED && stamp_of(op, reply) != 0);
 }

@@ -19,6 +19,7 @@ struct log {
     atomic_uint count;
 };
 
+/* Reads the fields client_id, seq and answered of a kv.Context. A missing field leaves its output unchanged. */
 static void read_context(struct bytes in, uint64_t *client, uint64_t *seq, uint64_t *answered)
 {
     struct pb_field f;
@@ -66,7 +67,7 @@ static void respond_to_batch(struct fake *s, const struct net_frame *f, err_t fi
         buf_clear(&result);
         if (net_status_append(&result, i == 0 ? first : others, "", 0) != ERR_OK)
             abort();
-        pb_put_item(&at, 2, buf_bytes(&result));
+        pb_put_item(&at, /* results */ 2, buf_bytes(&result));
     }
     pb_put_u64(&at, 3, stamp);
     if (buf_append(&body, bytes_from(fields_after_status, (size_t)(at - fields_after_status))) !=
@@ -264,7 +265,8 @@ TEST(number_ahead_of_the_server_clock_is_sent_again)
     CHECK_EQ(put_to(refuse_number_twice, answer_all, &log, FLOTILLA_OK), 3);
 }
 
-/* The first sequence number comes from the clock of the first server, which may be wrong. */
+/* The first put gets its sequence number from a server whose clock is a year ahead. The second server refuses that
+ * number. The client must send the put again with a lower number and a new client id. */
 TEST(number_of_a_wrong_clock_is_replaced)
 {
     struct log log = { 0 };
@@ -335,14 +337,15 @@ static void never_answer(struct fake *s)
         record_request(s, &f);
 }
 
+/* The callback of an operation. `user` points to a counter of finished operations. */
 static void expect_ok(void *user, const struct flotilla_result *r)
 {
     CHECK_EQ(r->code, FLOTILLA_OK);
     ++*(unsigned *)user;
 }
 
-/* A region keeps a limited number of results. If new writes did not wait, their results could
- * displace that of the doubtful write. */
+/* While a write is doubtful (it may have been done, and is being retried), new writes must wait. A region remembers
+ * only a limited number of results, so the new results could displace that of the doubtful write. */
 TEST(number_new_writes_wait_for_doubtful_ones)
 {
     struct log log = { 0 };

@@ -22,7 +22,7 @@ struct row {
 };
 struct region {
     uint64_t id, conf_ver, version;
-    char start[16], end[16]; /* "": from the first key; "~": to the last one */
+    char start[16], end[16]; /* start "" and end "~" mean unbounded */
     unsigned leader;         /* index of the server that leads it */
 };
 struct fake_cluster {
@@ -39,8 +39,8 @@ struct fake_cluster {
     bool forwards, hides_hints; /* hides_hints: refusals name no leader and no regions */
     bool region_requests_fail;
     uint64_t disk_full[2]; /* ids of regions for which requests fail with DISK_FULL; 0: none */
-    /* Counters of requests and refusals. `misrouted`: requests that name the right region and epoch, and also have a
-     * key outside that region: a fault of the client. */
+    /* Counters of requests and refusals. `misrouted` counts requests that name a region with its current epoch but have
+     * a key outside that region. Such a request is a bug in the client. */
     unsigned region_requests, not_leader, epoch_not_match, misrouted, forwarded, batches;
     unsigned pages_submitted; /* pages that the test has requested with flotilla_scan_submit() */
     bool loses_responses;     /* every 13th write loses its response */
@@ -232,7 +232,7 @@ static void on_get_region(struct received_request *a)
         abort();
     char key[16];
     key_to_text(key, load_u32_be(q->key.data),
-            (ProtobufCBinaryData){ q->key.len - 4, q->key.data + 4 });
+                (ProtobufCBinaryData){ q->key.len - 4, q->key.data + 4 });
     const struct region *r = region_of(a->t, key);
     struct wire_region w;
     Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT;
@@ -306,7 +306,7 @@ static void on_get(struct received_request *a)
     flotilla__kv__raw_get_request__free_unpacked(q, NULL);
 }
 
-/* Answers with one page of at most 8 rows, which ends with the region at the latest. */
+/* Answers with one page of at most 8 rows. A page never goes beyond the end of the region. */
 static void on_scan(struct received_request *a)
 {
     Flotilla__Kv__RawScanRequest *q =
@@ -321,8 +321,9 @@ static void on_scan(struct received_request *a)
     snprintf(end, sizeof end, "%u", (unsigned)q->namespace_id + 1);
     if (q->end_case == FLOTILLA__KV__RAW_SCAN_REQUEST__END_END_KEY)
         key_to_text(end, q->namespace_id, q->end_key);
-    /* The end of a scan without an end key needs no check (""), unless the region ends within the scan's namespace,
-     * whose digit is end[0] - 1. */
+    /* admit_or_refuse() checks that the scan does not go beyond its region. A scan without an end key does so only if
+     * the region ends inside the scan's namespace, whose digit is end[0] - 1. Otherwise the end "" is given, which
+     * always passes the check. */
     bool unbounded = q->end_case != FLOTILLA__KV__RAW_SCAN_REQUEST__END_END_KEY;
     const char *checked_end =
         unbounded && region_of(a->t, keys[0])->end[0] != end[0] - 1 ? "" : end;
@@ -351,7 +352,8 @@ static void on_scan(struct received_request *a)
             rows[m.n_rows] = &row[m.n_rows];
             m.n_rows++;
         }
-        /* the region ends before the scan does, and within its namespace: the next page begins there */
+        /* If the region ends before the scan does, and inside the scan's namespace, the next page begins at the
+         * region's end. `+ 2` skips the "<namespace>:" of a key. */
         if (!m.more && stop != end && stop[0] == keys[0][0]) {
             snprintf(next, sizeof next, "%s", stop + 2);
             m.more = true;
@@ -362,7 +364,7 @@ static void on_scan(struct received_request *a)
     flotilla__kv__raw_scan_request__free_unpacked(q, NULL);
 }
 
-/* Does a command of a batch, unless it was done before. */
+/* Executes a command of a batch, unless its sequence number shows that it is a duplicate. */
 static void do_command(struct fake_cluster *t, const Flotilla__Kv__Command *c, const char *key,
                        Flotilla__Kv__CommandResult *result)
 {
@@ -484,7 +486,7 @@ static void fake_cluster_stop(struct fake_cluster *t)
 
 static struct flotilla *fake_cluster_connect(struct fake_cluster *t)
 {
-    return fake_connect(&t->s[0], 30000);
+    return fake_connect(&t->s[0], /* timeout_ms */ 30000);
 }
 
 /* ---- Changing regions ---- */

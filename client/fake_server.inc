@@ -40,8 +40,8 @@ struct fake {
     atomic_uint connections, requests, cancels, pings;
     atomic_bool stop;
     bool send_single_bytes; /* sends every response byte by byte */
-    /* The script receives GetRegion requests too. Else they are refused with UNIMPLEMENTED, and not
-     * counted. */
+    /* True: fake_request() passes GetRegion requests to the script. False: it refuses them with UNIMPLEMENTED, and does
+     * not count them in `requests`. */
     bool knows_regions;
     uint32_t inflight_max; /* in the hello response; 0: 128 */
     uint64_t clock;        /* clock in the hello response; 0: none */
@@ -126,13 +126,14 @@ __attribute__((unused)) static void fake_answer_not_leader(struct fake *s,
                                                            const char *address)
 {
     uint8_t body[256], *at = body;
-    /* Encodes a Status with its code, and a NotLeader (field 6). The code and the region take 2 bytes each. */
+    /* The body is a Status (field 1) that holds a code and, if there is an address, a NotLeader (field 6). In the
+     * sizes, `2 +` stands for a small integer field: the region id in the NotLeader, the code in the Status. */
     size_t detail_size = address != NULL ? 2 + pb_bytes_size(3, strlen(address)) : 0;
     pb_put_head(&at, 1, 2 + (address != NULL ? pb_head_size(6, detail_size) + detail_size : 0));
     pb_put_u64(&at, 1, ERR_NOT_LEADER);
     if (address != NULL) {
         pb_put_head(&at, 6, detail_size);
-        pb_put_u64(&at, 1, 9); /* region */
+        pb_put_u64(&at, /* region_id */ 1, 9);
         pb_put_bytes(&at, 3, BYTES(address));
     }
     fake_answer(s, request, bytes_from(body, (size_t)(at - body)));
@@ -182,7 +183,7 @@ __attribute__((unused)) static bool fake_request(struct fake *s, struct net_fram
             atomic_fetch_add(&s->cancels, 1);
         if (f->kind == NET_FRAME_PING) {
             atomic_fetch_add(&s->pings, 1);
-            uint8_t pong[NET_FRAME_HEADER];
+            uint8_t pong[NET_FRAME_HEADER]; /* a ping frame with method 1 is the reply to a ping */
             net_frame_encode(&(struct net_frame){ .kind = NET_FRAME_PING, .method = 1 }, pong);
             fake_send(s, bytes_from(pong, sizeof pong));
         }

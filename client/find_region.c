@@ -10,7 +10,7 @@
 
 #include "net/method.h"
 
-static const uint64_t ms = 1000000;
+static const uint64_t ms = 1000000; /* one millisecond in ns */
 
 /* Sends no GetRegion requests for the next `for_ms` milliseconds. */
 static void pause_asking(struct flotilla *f, uint64_t for_ms)
@@ -59,7 +59,7 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
     if (op == NULL)
         return false;
     uint8_t *at = client_op_body(op);
-    pb_put_head(&at, 1, encoded_key_len);
+    pb_put_head(&at, /* key */ 1, encoded_key_len);
     put_u32_be(&at, ns);
     put_bytes(&at, key);
     op->ns = ns;

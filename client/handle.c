@@ -137,6 +137,7 @@ static int connect_once(struct flotilla *f, struct flotilla_error *error)
     f->want_open = false;
     char messages[sizeof error->message] = "";
     size_t len = 0;
+    /* Succeeds if an endpoint is connected. Else the error lists why each endpoint has failed. */
     for (size_t i = 0; i < f->seed_count; i++) {
         if (f->conns[i]->state == CLIENT_READY)
             return FLOTILLA_OK;
@@ -190,8 +191,9 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     return FLOTILLA_OK;
 }
 
-/* Ends the operations of a list. This process has not sent them. `forked`: its parent may have sent them. */
-static void end_list(struct flotilla *f, struct list *waiting, bool forked)
+/* Fails all operations in `waiting`, a list of unsent operations. `forked`: this process is a child of fork(), and has
+ * inherited the operations. Its parent may send them, so the writes are UNDETERMINED. */
+static void fail_waiting(struct flotilla *f, struct list *waiting, bool forked)
 {
     while (!list_empty(waiting)) {
         struct client_op *op = container_of(waiting->next, struct client_op, link);
@@ -216,16 +218,18 @@ static void end_operations(struct flotilla *f, bool forked)
                      forked ? "the process was forked" : "the handle was closed");
         client_conn_drop(f->conns[i], client_now());
     }
-    do { /* the end of a GetRegion request queues the operations that waited for it */
+    /* One pass may not be enough: when a GetRegion request fails, the operations that waited for it enter the
+     * queues. */
+    do {
         for (size_t i = 0; i < f->conn_count; i++)
-            end_list(f, &f->conns[i]->queue, forked);
-        end_list(f, &f->delayed, forked);
-        end_list(f, &f->blocked, forked);
+            fail_waiting(f, &f->conns[i]->queue, forked);
+        fail_waiting(f, &f->delayed, forked);
+        fail_waiting(f, &f->blocked, forked);
     } while (f->pending > 0);
 }
 
 /* Replaces the epoll, which the child shares with its parent, by a new one. The descriptor keeps its number, because a
- * program that has called flotilla_loop_fd() and then daemon() still waits for that number. */
+ * program that has called flotilla_loop_fd() and then daemon() still polls that descriptor. */
 static void replace_epoll(struct flotilla *f)
 {
     int new_epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -242,7 +246,7 @@ void client_check_fork(struct flotilla *f)
     if (f->pid == getpid() || f->busy)
         return;
     f->pid = getpid();
-    /* else the child would draw the same client id and pauses as its parent */
+    /* Without a new seed, the child would choose the same client id and random pauses as its parent. */
     seed_prng(f);
     if (f->epoll >= 0)
         replace_epoll(f);
@@ -251,7 +255,7 @@ void client_check_fork(struct flotilla *f)
         f->conns[i]->watched = 0; /* the new epoll has no sockets */
     end_operations(f, /* forked */ true);
     f->busy = f->closing = false;
-    /* the servers have not failed: they may be tried at once */
+    /* Closing the connections has counted as a failure of each server. Undo this, so that there is no backoff. */
     for (size_t i = 0; i < f->conn_count; i++) {
         f->conns[i]->failures = 0;
         f->conns[i]->retry_at = 0;

@@ -48,8 +48,8 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
 int client_submit(struct flotilla *f, const struct flotilla_op *op, flotilla_done *done, void *user,
                   struct client_op **ret, struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error local_error;
+    error = error != NULL ? error : &local_error;
     client_error_clear(error);
     struct client_op *request = make_request(f, op, error);
     if (request == NULL)
@@ -71,8 +71,8 @@ int flotilla_submit(struct flotilla *f, const struct flotilla_op *op, flotilla_d
 
 /* A blocking call, and its results. */
 struct call {
-    struct client_wait wait;
-    uint64_t version, first;      /* version of the key; first of the requested timestamps */
+    struct client_wait wait; /* first member: finish_blocking() gets a pointer to it as `user` */
+    uint64_t version, first_timestamp;
     struct flotilla_value *value; /* where to copy the value; NULL: the caller does not want it */
 };
 
@@ -98,7 +98,7 @@ static void finish_blocking(void *user, const struct flotilla_result *r)
 {
     struct call *c = user;
     c->version = r->version;
-    c->first = r->first;
+    c->first_timestamp = r->first;
     bool wanted = c->value != NULL && (r->code == FLOTILLA_OK || r->code == FLOTILLA_CONFLICT);
     if (wanted && !copy_value(c->value, r) && r->code == FLOTILLA_OK)
         client_wait_end(&c->wait, FLOTILLA_RESOURCE_EXHAUSTED, CLIENT_NO_BACKOFF,
@@ -111,8 +111,8 @@ static void finish_blocking(void *user, const struct flotilla_result *r)
 static int run_blocking(struct flotilla *f, const struct flotilla_op *op, struct call *c,
                         struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error local_error;
+    error = error != NULL ? error : &local_error;
     client_error_clear(error);
     if (c->value != NULL)
         *c->value = (struct flotilla_value){ 0 };
@@ -192,7 +192,7 @@ int flotilla_get_tso(struct flotilla *f, uint32_t count, uint64_t *first,
     struct call c = { 0 };
     int rc = run_blocking(f, &op, &c, error);
     if (rc == FLOTILLA_OK)
-        *first = c.first;
+        *first = c.first_timestamp;
     return rc;
 }
 

@@ -13,7 +13,7 @@
 
 enum { EPOLL_EVENTS_MAX = 64, POLL_WITHOUT_EPOLL_MS = 5 };
 
-static const uint64_t ms = 1000000;
+static const uint64_t ms = 1000000; /* one millisecond in ns */
 
 size_t flotilla_pending(const struct flotilla *f)
 {
@@ -74,7 +74,7 @@ int flotilla_timeout(const struct flotilla *f)
     uint64_t now = client_now(), wait_ms = due <= now ? 0 : (due - now + ms - 1) / ms;
     if (f->epoll_failed && wait_ms > POLL_WITHOUT_EPOLL_MS)
         return POLL_WITHOUT_EPOLL_MS;
-    return wait_ms > 1000000 ? 1000000 : (int)wait_ms;
+    return wait_ms > 1000000 ? 1000000 : (int)wait_ms; /* capped, so that it fits into an int */
 }
 
 /* ---- The epoll ---- */
@@ -143,7 +143,7 @@ void flotilla_process(struct flotilla *f)
     /* True: epoll reports which connections may have input. False: try all of them. */
     bool use_epoll = f->epoll >= 0 && !f->epoll_failed && f->conn_count > 1;
     if (use_epoll && !f->readable)
-        poll_epoll(f, 0);
+        poll_epoll(f, /* timeout_ms */ 0);
     f->readable = false;
     uint64_t now = client_now();
     for (size_t i = 0; i < f->conn_count; i++) {

@@ -98,7 +98,7 @@ static bool is_cas_write(enum flotilla_op_kind kind)
     return kind == FLOTILLA_OP_CAS_PUT || kind == FLOTILLA_OP_CAS_DELETE;
 }
 
-/* Returns the encoded size of the fields that follow the key. */
+/* Returns the number of bytes that put_after_key() writes. */
 static size_t size_after_key(const struct flotilla_op *op)
 {
     switch (op->kind) {
@@ -114,7 +114,7 @@ static size_t size_after_key(const struct flotilla_op *op)
     }
 }
 
-/* Encodes the fields that follow the key. */
+/* Encodes the fields that follow the key. The field numbers are from proto/kvrpc.proto. */
 static void put_after_key(uint8_t **at, const struct flotilla_op *op)
 {
     if (op->kind == FLOTILLA_OP_RAW_PUT) {
@@ -135,7 +135,8 @@ static size_t body_size(const struct flotilla_op *op)
         return pb_u64_size(1, op->count);
     if (op->kind == FLOTILLA_OP_BATCH)
         return client_batch_bytes(op->batch).len;
-    return pb_u64_size(2, op->ns) + pb_bytes_size(3, op->key.len) + size_after_key(op);
+    return pb_u64_size(/* namespace_id */ 2, op->ns) + pb_bytes_size(/* key */ 3, op->key.len) +
+           size_after_key(op);
 }
 
 struct client_op *client_message_request(const struct flotilla_op *op, struct flotilla_error *error)
@@ -158,8 +159,8 @@ struct client_op *client_message_request(const struct flotilla_op *op, struct fl
     } else if (op->kind == FLOTILLA_OP_BATCH) {
         request->keys = CLIENT_KEYS_MANY;
         request->count = (uint32_t)flotilla_batch_count(op->batch);
-        /* The greatest namespace id: client_op_submit() checks whether the batch uses one above FLOTILLA_NAMESPACE.
-         * Afterwards client_split() sets `ns` to the namespace of the first key. */
+        /* For now `ns` is the greatest namespace id in the batch. From it client_op_submit() sees whether the batch
+         * uses any namespace but "default". Later client_split() sets `ns` to the namespace of the first key. */
         request->ns = client_batch_greatest_namespace(op->batch);
         put_bytes(&at, client_batch_bytes(op->batch));
     } else {

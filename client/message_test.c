@@ -20,7 +20,8 @@
         fake_answer(s, &f, buf_bytes(&packed_));                                                   \
         buf_free(&packed_);                                                                        \
     } while (0)
-/* Like CHECK(), but for the fake server's thread: CHECK() fails with a longjmp() to the thread of the test. */
+/* Like CHECK(), but for the fake server's thread. CHECK() cannot be used there: it fails with a longjmp(), which works
+ * only in the thread of the test. */
 #define EXPECT(cond)                                                                               \
     do {                                                                                           \
         if (!(cond)) {                                                                             \
@@ -176,11 +177,12 @@ TEST(flotilla_cas_calls_speak_protobuf)
     CHECK_EQ(v.version, 10);
     CHECK(v.found);
     CHECK_STR(v.data, "theirs");
-    CHECK_EQ(version, 1); /* a conflict leaves it unchanged */
+    CHECK_EQ(version, 1); /* a conflict does not set `version` */
     flotilla_value_free(&v);
     CHECK_EQ(flotilla_cas_get(db, 1, key, &v, &e), FLOTILLA_OK);
     CHECK(!v.found && v.version == 12);
-    CHECK_EQ(flotilla_cas_delete(db, 1, key, NULL, &version, NULL, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_cas_delete(db, 1, key, /* expected */ NULL, &version, /* current */ NULL, &e),
+             FLOTILLA_OK);
     CHECK_EQ(version, 13);
     CHECK_EQ(flotilla_cas_delete(db, 1, key, &seven, &version, &v, &e), FLOTILLA_CONFLICT);
     /* the key exists, but a refused delete does not return its value */
@@ -286,7 +288,7 @@ static void serve_scan(struct fake *s)
             page_rows = r->limit < 3 ? (int)r->limit : 3;
         Flotilla__Kv__Status ok = FLOTILLA__KV__STATUS__INIT;
         Flotilla__Kv__KeyValue row[3], *rows[3];
-        char keys[4][3];
+        char keys[4][3]; /* the keys of up to three rows; keys[3] is `next_key` */
         Flotilla__Kv__CasScanResponse answer = FLOTILLA__KV__CAS_SCAN_RESPONSE__INIT;
         answer.status = &ok;
         answer.rows = rows;

@@ -2,6 +2,7 @@
  * return OK for something that it has not done. Afterwards the handle must work again. */
 #include "fake_server.inc"
 
+/* The linker's --wrap redirects malloc() to __wrap_malloc(); __real_malloc() is the original. */
 void *__real_malloc(size_t size);
 void *__real_calloc(size_t n, size_t size);
 void *__real_realloc(void *memory, size_t size);
@@ -44,8 +45,8 @@ static void serve(struct fake *s)
     static const uint8_t rows[] = { 0x0a, 0, 0x12, 6, 0x0a, 1, 'k', 0x12, 1, 'v' };
     static const uint8_t name[] = { 0x0a, 0, 0x12, 6, 0x08, 9, 0x12, 2, 'n', 's' };
     static const uint8_t batch[] = { 0x0a, 0, 0x12, 2, 0x0a, 0 };
-    /* The regions before and after the key "l", as responses to GetRegion. So a batch with "k" and "m" is sent in two
-     * parts. */
+    /* Responses to GetRegion: two regions that meet at the key "l". A batch with the keys "k" and "m" is therefore sent
+     * in two parts. */
     static const uint8_t low[] = { 0x0a, 0, 0x12, 9, 8, 1, 0x1a, 5, 0, 0, 0, 1, 'l' };
     static const uint8_t high[] = { 0x0a, 0, 0x12, 11, 8, 2, 0x12, 5, 0, 0, 0, 1, 'l', 0x20, 1 };
     struct net_frame f;
@@ -69,6 +70,7 @@ static void serve(struct fake *s)
     }
 }
 
+/* The callback of flotilla_scan_submit(): stores the result code in the int at `user`. */
 static void page_arrived(void *user, const struct flotilla_result *r)
 {
     *(int *)user = r->code;
@@ -150,7 +152,8 @@ TEST(flotilla_survives_failure_of_any_allocation)
     } while (allocation_failed && n < 1000);
     /* Every allocation has failed once, and none failed in the last round. */
     CHECK(n > 15 && n < 1000);
-    /* Not every failed allocation causes an error. After some, only a name is not cached, or a read is sent again. */
+    /* Not every failed allocation causes an error. Some only cause a namespace id not to be cached, or a read to be
+     * sent again. */
     CHECK(errors >= 10);
     fake_stop(&s);
 }

@@ -19,7 +19,7 @@
 
 #include "net/method.h"
 
-static const uint64_t ms = 1000000;
+static const uint64_t ms = 1000000; /* one millisecond in ns */
 
 uint64_t client_now(void)
 {
@@ -118,8 +118,8 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
     return FLOTILLA_OK;
 }
 
-/* What happens to an operation after its result was delivered. KEEP_IN_WIRE: its deadline was over before the server
- * responded, so it stays in the connection's list `wire` until the response arrives. */
+/* What happens to an operation after its result was delivered. KEEP_IN_WIRE is for an operation that has timed out
+ * after it was sent: it stays in the connection's list `wire` until the late response arrives. */
 enum afterwards { FREE_OP, KEEP_IN_WIRE };
 
 /* Returns true if the server changes something when it carries out the operation. */
@@ -134,8 +134,8 @@ static const char *advice(const struct client_op *op)
     return op->flags & CLIENT_REPEATABLE ? "submit it again" : "read before you decide";
 }
 
-/* Returns true if the operation's result is `reply`. False: an earlier attempt of a write may have been done, and
- * `reply` does not show whether it was. */
+/* Returns true if `reply` can be delivered as the operation's result. False: an earlier attempt may have done the
+ * write, and `reply` does not show whether it has. */
 static bool is_settled(const struct client_op *op, const struct client_reply *reply)
 {
     if (op->flags & CLIENT_REPEATABLE)
@@ -230,7 +230,7 @@ static bool read_status(const struct net_frame *frame, struct net_status *ret)
     struct pb_field field;
     bool found = false;
     while (pb_next(&in, &field)) {
-        if (field.number != 1)
+        if (field.number != /* status */ 1)
             continue;
         if (found || field.type != PB_BYTES || net_status_read(field.bytes, ret) != ERR_OK)
             return false;
@@ -260,7 +260,8 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
     const struct net_status *s = &reply.status;
     reply.code = (int)s->code;
     reply.backoff_ms = s->backoff_ms;
-    if (s->number != (uint64_t)s->code) /* a code that only newer clients know */
+    /* s->number is the code as it was sent. It differs from s->code if this client is too old to know the code. */
+    if (s->number != (uint64_t)s->code)
         reply.code = unclear_code;
     client_once_note_stamp(f, op, &reply);
     if (reply.code != FLOTILLA_OK) {
@@ -289,7 +290,7 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
     } else if (whole && (op->flags & CLIENT_NO_RETRY)) {
         client_op_fail(f, op, FLOTILLA_UNAVAILABLE, CLIENT_NO_BACKOFF,
                        "the connection was lost (%s)", op->conn->last.message);
-    } else { /* the request was not done, or may be repeated: sends it again */
+    } else { /* the server has not got the whole request, or a repetition is safe: send it again */
         if (whole && (op->flags & CLIENT_EXACTLY_ONCE))
             client_once_mark_doubtful(f, op);
         op->unanswered = op->unanswered || whole;
@@ -338,7 +339,7 @@ static void expire_on_wire(struct flotilla *f, struct client_op *op, uint64_t no
 }
 
 /* Moves the expired operations of `from` to `to`. Lowers `*next_deadline` to the earliest deadline of those that
- * stay. Abandoned operations and the library's own requests (CLIENT_CONTROL) do not expire here. */
+ * stay. Skips abandoned operations, which have their result already, and control frames such as pings. */
 static void collect_expired(struct list *from, struct list *to, uint64_t now,
                             uint64_t *next_deadline)
 {
@@ -394,7 +395,7 @@ static void expire(struct flotilla *f, uint64_t now)
         expire_unsent(f, container_of(expired.next, struct client_op, link));
     for (size_t i = 0; i < f->conn_count; i++)
         expire_all_on_wire(f, f->conns[i], now, &next_deadline);
-    /* A callback may have submitted an operation with an earlier deadline. */
+    /* A callback above may have submitted an operation, and so set f->next_deadline. The earlier time is kept. */
     if (next_deadline < f->next_deadline)
         f->next_deadline = next_deadline;
 }

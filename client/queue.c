@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-enum { MESSAGE_KEPT = 480 };
+enum { MESSAGE_KEPT = 480 }; /* longer error messages are truncated to this many bytes */
 
 struct entry {
     struct list link;             /* in `running` or `completed` */
@@ -54,7 +54,8 @@ void flotilla_queue_close(struct flotilla_queue *q)
 {
     if (q == NULL)
         return;
-    while (!list_empty(&q->running)) { /* store_result() frees the entries later */
+    /* Running operations go on. When one ends, store_result() frees its entry. */
+    while (!list_empty(&q->running)) {
         struct entry *e = container_of(list_pop_front(&q->running), struct entry, link);
         e->queue = NULL;
         e->op->batch = NULL; /* the caller may free the batch now */
@@ -96,7 +97,7 @@ static void copy_result(struct entry *e, const struct flotilla_result *r)
     c->message = at + value_size;
 }
 
-/* An operation of the queue has ended: copies its result, and makes it available to flotilla_queue_next(). */
+/* The callback of every operation of a queue: copies the result, and makes it available to flotilla_queue_next(). */
 static void store_result(void *user, const struct flotilla_result *r)
 {
     struct entry *e = user;
@@ -118,8 +119,8 @@ static void store_result(void *user, const struct flotilla_result *r)
 int flotilla_queue_submit(struct flotilla_queue *q, const struct flotilla_op *op, uint64_t tag,
                           struct flotilla_error *error)
 {
-    struct flotilla_error own;
-    error = error != NULL ? error : &own;
+    struct flotilla_error local_error;
+    error = error != NULL ? error : &local_error;
     struct entry *e = calloc(1, sizeof *e);
     if (e == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for an entry");

@@ -147,6 +147,7 @@ TEST(queue_close_leaves_operations_running)
 static void answer_batch_late(struct fake *s)
 {
     struct net_frame batch, put;
+    /* a BatchResponse: Status OK, one result that is OK, stamp 77 */
     static const uint8_t one_result[] = { 0x0a, 0, 0x12, 2, 0x0a, 0, 0x18, 77 };
     if (!fake_hello(s) || !fake_request(s, &batch))
         return;
@@ -171,7 +172,8 @@ TEST(queue_that_is_closed_writes_no_results_to_its_batches)
     flotilla_queue_close(fx->q);
     fx->q = NULL;
     CHECK_EQ(flotilla_batch_result(batch, 0, NULL), FLOTILLA_INVALID_ARGUMENT);
-    /* the address sanitizer would report a result that the client writes to the freed batch */
+    /* The put below makes the server answer the batch too. The client must not write that result to the freed batch;
+     * the address sanitizer would report it. */
     flotilla_batch_free(batch);
     CHECK_EQ(flotilla_raw_put(fx->db, 1, KEY, FLOTILLA_TEXT("v"), &e), FLOTILLA_OK);
     CHECK_EQ(flotilla_pending(fx->db), 0);

@@ -3,15 +3,15 @@
  *     [start a ......... end)[start b ... end)      (not known)      [start c .................. no end
  *
  * If a cached region is outdated, the server answers EPOCH_NOT_MATCH with the current regions. If the server itself
- * lags behind, its response may have a region that is older than a cached one. Such a region is ignored if the two
- * overlap. It counts as older:
- *   with the same id       if its `conf_ver` or its `version` is lower
- *   with another id        if its `version` is lower */
+ * lags behind, it may send outdated regions. So a received region is ignored if it overlaps a cached region and is
+ * older. "Older" means:
+ *   if the ids are equal       its `conf_ver` or its `version` is lower
+ *   if the ids differ          its `version` is lower */
 #include "client_int.h"
 
 #include <stdlib.h>
 
-enum { ENCODED_MAX = 4 + CLIENT_KEY_MAX };
+enum { ENCODED_MAX = 4 + CLIENT_KEY_MAX }; /* an encoded key: the namespace id, then the key */
 
 static struct bytes start_of(const struct client_region *r)
 {
@@ -26,7 +26,7 @@ static int compare(uint32_t ns, struct bytes key, struct bytes other)
     int order = n > 0 ? memcmp(head, other.data, n) : 0;
     if (order != 0)
         return order;
-    /* `other` is only a prefix of the namespace, so it sorts first */
+    /* `other` is shorter than a namespace id (it may be empty), and is a prefix of `head`: it sorts first */
     if (other.len < 4)
         return 1;
     return bytes_compare(key, bytes_from(other.data + 4, other.len - 4));
@@ -208,7 +208,7 @@ bool client_regions_learn(struct flotilla *f, struct bytes message, struct clien
             return false;
         }
         if (leader == NULL)
-            /* probably the leader of the cached region leads its replacement too */
+            /* The response names no leader. The best guess is the leader of a region that is being replaced. */
             leader = known->leader;
     }
     struct client_region *r = region_new(&received, leader);

@@ -17,12 +17,11 @@ static struct flotilla *open_handle(void)
     return f;
 }
 
-/* Encodes a kv.Region. The keys are in namespace 1. `start` NULL: from the first key; `end` NULL: to
- * the last one. */
+/* Encodes a kv.Region. The keys are in namespace 1. A `start` or `end` of NULL means unbounded. */
 static struct bytes encode_region(uint8_t out[256], uint64_t id, const char *start, const char *end,
                                   uint64_t conf_ver, uint64_t version)
 {
-    uint8_t *at = out, key[64] = { 0, 0, 0, 1 };
+    uint8_t *at = out, key[64] = { 0, 0, 0, 1 }; /* begins with the namespace id, big-endian */
     pb_put_u64(&at, 1, id);
     if (start != NULL) {
         memcpy(key + 4, start, strlen(start));
@@ -32,9 +31,9 @@ static struct bytes encode_region(uint8_t out[256], uint64_t id, const char *sta
         memcpy(key + 4, end, strlen(end));
         pb_put_bytes(&at, 3, bytes_from(key, 4 + strlen(end)));
     } else {
-        pb_put_u64(&at, 4, 1);
+        pb_put_u64(&at, /* unbounded */ 4, 1);
     }
-    pb_put_head(&at, 5, pb_u64_size(1, conf_ver) + pb_u64_size(2, version));
+    pb_put_head(&at, /* epoch */ 5, pb_u64_size(1, conf_ver) + pb_u64_size(2, version));
     pb_put_u64(&at, 1, conf_ver);
     pb_put_u64(&at, 2, version);
     return bytes_from(out, (size_t)(at - out));
@@ -131,7 +130,8 @@ TEST(regions_that_are_malformed_are_ignored)
     CHECK(!learn(f, 0, "a", "b", 1, 1));
     CHECK(!learn(f, 1, "b", "b", 1, 1));
     CHECK(!learn(f, 1, "c", "b", 1, 1));
-    /* a message that was cut off: it may still be valid if it ends between two fields */
+    /* Every truncation of a valid message. One that ends between two fields may be valid, so the result is not
+     * checked. But the cache must never get more than this one region. */
     struct bytes good = encode_region(out, 1, "a", "b", 1, 1);
     for (size_t n = 0; n < good.len; n++) {
         client_regions_learn(f, bytes_from(out, n), NULL);
@@ -140,9 +140,9 @@ TEST(regions_that_are_malformed_are_ignored)
     /* a region that has neither an end key nor the field `unbounded` */
     CHECK(!client_regions_learn(f, bytes_from("\x08\x05", 2), NULL));
     /* a region whose start key is too long */
-    pb_put_u64(&to, 1, 3);
-    pb_put_bytes(&to, 2, bytes_from(long_key, sizeof long_key));
-    pb_put_u64(&to, 4, 1);
+    pb_put_u64(&to, /* id */ 1, 3);
+    pb_put_bytes(&to, /* start_key */ 2, bytes_from(long_key, sizeof long_key));
+    pb_put_u64(&to, /* unbounded */ 4, 1);
     CHECK(!client_regions_learn(f, bytes_from(big, (size_t)(to - big)), NULL));
     flotilla_close(f);
 }
@@ -157,7 +157,7 @@ TEST(regions_split_off_keep_the_leader_of_the_old_region)
     /* the same region again, with another leader: only the leader is updated */
     CHECK(!client_regions_learn(f, encode_region(out, 2, "m", NULL, 1, 2), f->conns[0]));
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == f->conns[0]);
-    /* older than the cached region */
+    /* an older version of the region: not even the leader is updated */
     CHECK(!client_regions_learn(f, encode_region(out, 2, "m", NULL, 1, 1), f->conns[1]));
     CHECK(client_regions_find(f, 1, BYTES("z"))->leader == f->conns[0]);
     client_regions_forget_leader(f, f->conns[0]);
@@ -181,10 +181,11 @@ TEST(regions_random_history_agrees_with_a_map_of_every_key)
             snprintf(start, sizeof start, "%02u", (unsigned)from);
             snprintf(end, sizeof end, "%02u", (unsigned)to);
             CHECK(learn(f, id, start, to < KEYS ? end : NULL, 1, ++version));
-            /* the new region replaces each older one with which it overlaps */
+            /* The new region replaces each older one with which it overlaps: if the region of key k also has a key j
+             * in [from, to), all keys of that region are cleared in `map`. */
             for (uint64_t k = 0; k < KEYS; k++)
                 for (uint64_t j = from; j < to && map[k] != 0 && map[k] != id; j++)
-                    if (map[j] == map[k]) { /* the whole region is dropped */
+                    if (map[j] == map[k]) {
                         uint64_t gone = map[k];
                         for (uint64_t i = 0; i < KEYS; i++)
                             map[i] = map[i] == gone ? 0 : map[i];

@@ -10,9 +10,9 @@
  *   no connection                   sent to the next server, at once. When all servers have failed, the request
  *                                   waits for the one whose pause ends first
  *
- * In all these cases nothing was done, so writes may be sent again too. A refused request is sent again
- * at once at most CLIENT_REDIRECTS_MAX times, then always after a pause. If the pause would end after the operation's
- * deadline, the refusal is the result. */
+ * In all these cases nothing was done, so writes may be sent again too. A request gets at most
+ * CLIENT_REDIRECTS_MAX immediate retries; every further retry follows a pause. If the pause would end after the
+ * operation's deadline, the refusal is the result. */
 #include "client_int.h"
 
 #include "net/method.h"
@@ -46,7 +46,7 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
         leader = NULL;
     struct client_region *r = region_of(f, op);
     if (r != NULL && client_op_is_eventual(f, op))
-        r->is_elsewhere = true;
+        r->is_elsewhere = true; /* a server refuses such a request only if it has no replica */
     if (r != NULL)
         r->leader = leader;
     else if (client_op_goes_to_pd(op))
@@ -56,9 +56,9 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
     return leader != NULL;
 }
 
-/* Called after UNAVAILABLE. If the server is known as the leader of the region or as the PD leader, marks this leader
- * as not known: a store with a wrong clock, for example, refuses everything, and its responses do not name the new
- * leader. */
+/* Called after UNAVAILABLE. If the refusing server is the cached leader of the region, or the cached PD leader, forgets
+ * this. Otherwise the retries could go to this server forever: a store with a wrong clock, for example, refuses
+ * everything with UNAVAILABLE and never names the new leader. */
 static void forget_leader(struct flotilla *f, struct client_op *op)
 {
     struct client_region *r = region_of(f, op);
@@ -75,8 +75,8 @@ static bool learn_regions(struct flotilla *f, struct client_op *op, const struct
     struct pb_field field;
     bool changed = false;
     while (pb_next(&in, &field))
-        if (field.number == 1 && field.type == PB_BYTES)
-            changed = client_regions_learn(f, field.bytes, NULL) || changed;
+        if (field.number == /* current */ 1 && field.type == PB_BYTES)
+            changed = client_regions_learn(f, field.bytes, /* leader */ NULL) || changed;
     /* If no region was new, the cached region of the request may be outdated all the same. It is dropped if the
      * response has no regions, or if the request was retried several times. */
     return changed || ((status->epoch_not_match.len == 0 || op->attempts >= CLIENT_REDIRECTS_MAX) &&
@@ -101,9 +101,9 @@ static bool learn_route(struct flotilla *f, struct client_op *op, const struct c
     return false;
 }
 
-/* Returns true if the server's clock is behind a stamp or sequence number in the request, and a pause may help. These
- * numbers come from the clocks of other servers. Clocks differ by less than a second unless one is wrong, so after
- * CLIENT_CLOCK_TRIES attempts a pause no longer helps. */
+/* Returns true if the server has refused a stamp or sequence number as ahead of its clock, and waiting may help. The
+ * number comes from the clock of another server. Correct clocks differ by less than a second, so this server soon
+ * catches up. If it has not after CLIENT_CLOCK_TRIES attempts, one clock is wrong, and more waiting is useless. */
 static bool clock_is_behind(const struct flotilla *f, const struct client_op *op, int code)
 {
     bool writes = client_op_writes_keys(op) || op->method == NET_APPEND_ASSERTION;

@@ -6,7 +6,8 @@
 
 #include <stdlib.h>
 
-/* Returns true if the file has the certificate of the list's signer. `path` NULL: there is no file. */
+/* Returns true if one of the certificates in the file `path` has signed the revocation list. `path` NULL: there is no
+ * file. */
 static bool has_signer(const struct client_tls *t, const char *path, X509_CRL *list)
 {
     BIO *from = path != NULL ? t->BIO_new_file(path, "r") : NULL;
@@ -63,7 +64,7 @@ int client_lists_read(const struct client_tls *t, struct client_lists *ret,
         return client_tls_refuse_file(t, path, "cannot be read", error);
     while (fault == NULL && (list = t->PEM_read_bio_X509_CRL(from, NULL, NULL, NULL)) != NULL)
         fault = add_list(t, &lists, list) ? find_fault(t, list) : "needs more memory than there is";
-    /* PEM_R_NO_START_LINE: the end of the file */
+    /* OpenSSL reports the normal end of the file as the error PEM_R_NO_START_LINE. Any other error is damage. */
     if (fault == NULL && ERR_GET_REASON(t->ERR_peek_last_error()) != PEM_R_NO_START_LINE)
         fault = "has a damaged revocation list";
     else if (fault == NULL && lists.count == 0)
@@ -91,7 +92,7 @@ static bool is_listed(const struct client_tls *t, X509 *certificate)
 {
     X509_REVOKED *entry;
     if ((t->X509_get_extension_flags(certificate) & EXFLAG_SS) != 0)
-        return false; /* a root certificate: ca_file says which ones are trusted */
+        return false; /* self-signed, so a root: only ca_file decides whether it is trusted */
     for (size_t i = 0; i < t->revoked.count; i++)
         if (t->X509_NAME_cmp(t->X509_CRL_get_issuer(t->revoked.items[i]),
                              t->X509_get_issuer_name(certificate)) == 0 &&

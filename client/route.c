@@ -7,9 +7,9 @@
  *   a placement driver request      the leader of the placement driver, if it is known
  *   any other request               the current server
  *
- * The current server is the first one in the options, until it fails, or names another server for a request whose
- * region is not cached. When all servers have failed, a request waits for the one whose pause ends first. retry.c
- * handles refusals. */
+ * The current server is the handle's default server: at first, the first one in the options. It changes when it fails,
+ * or when a request whose region is not cached is redirected to another server. When all servers have failed, a request
+ * waits for the one whose pause ends first. retry.c handles refusals. */
 #include "client_int.h"
 
 #include "net/method.h"
@@ -24,7 +24,8 @@ bool client_conn_is_usable(const struct client_conn *c)
 
 bool client_op_goes_to_pd(const struct client_op *op)
 {
-    /* every store and gateway answers GetRegion */
+    /* The PD methods have the numbers from NET_GET_TSO to just below NET_ADMIN. GetRegion is among them, but any store
+     * or gateway can answer it. */
     return op->method >= NET_GET_TSO && op->method < NET_ADMIN && op->method != NET_GET_REGION;
 }
 
@@ -44,7 +45,7 @@ bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op)
     list_for_each(node, &f->names) {
         const struct client_name *n = container_of(node, struct client_name, link);
         if (!n->is_eventual)
-            break; /* the eventual ones come first */
+            break; /* the list has all eventual namespaces at its front */
         if (n->id == op->ns)
             return true;
     }
@@ -59,7 +60,8 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
     bool is_first_try = op->attempts == 0 && op->redirects == 0;
     if (client_op_may_be_stale(f, op) && is_first_try && client_conn_is_usable(f->current))
         return f->current;
-    /* The leader may be out of reach, and does not have the pending writes of the current server. */
+    /* Any replica serves the keys of an eventual namespace, so they stay with the current server. The leader would be a
+     * worse choice: it may be unreachable, and may not yet have the writes that the current server has accepted. */
     if (r != NULL && !r->is_elsewhere && client_op_is_eventual(f, op) &&
         client_conn_is_usable(f->current))
         return f->current;
@@ -68,16 +70,16 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
 }
 
 /* Encodes the context of an operation into the space before its body: region, stamps and sequence number. `region`: the
- * region and its epoch; id 0: not known. */
+ * region and its epoch; id 0: not known. The field numbers are those of Context in proto/kvrpc.proto. */
 static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
     bool may_be_stale = client_op_may_be_stale(f, op);
     uint64_t seen = client_op_writes_keys(op) ? f->seen : 0,
              stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->at : 0;
     size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
-    /* a batch has its numbers in the contexts of its commands */
+    /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
-    /* for the field `answered`: all writes with a lower number have a result */
+    /* Sent as `answered`: tells the server that the client has the results of all writes with a lower number. */
     uint64_t lowest_pending = exactly_once ? client_once_lowest_pending(f, op->client) : 0;
     if (region.id != 0)
         size += pb_u64_size(1, region.id) + pb_u64_size(2, region.conf_ver) +
@@ -118,7 +120,8 @@ static void put_range_end(struct client_op *op, const struct client_region *r)
 {
     struct bytes end = op->end;
     op->clipped = false;
-    /* the region ends within the namespace of the scan: the first 4 bytes of its end key are the namespace */
+    /* The region limits the request only if it ends inside the scan's namespace. The first 4 bytes of a region's end
+     * key are the namespace id. */
     if (r != NULL && r->bounded && r->end_len > 4 &&
         load_u32_be(client_region_end(r).data) == op->ns) {
         struct bytes region_end = bytes_from(client_region_end(r).data + 4, r->end_len - 4);
@@ -151,7 +154,7 @@ void client_route(struct flotilla *f, struct client_op *op)
         r = client_regions_find(f, op->ns, client_op_key(op));
     client_route_to(f, op, r);
     if (op->keys != CLIENT_KEYS_NONE && (r == NULL || r->leader == NULL))
-        /* for later requests: this one is queued already, and does not wait for the region */
+        /* Looks up the region for the benefit of later requests. This request is queued already and does not wait. */
         client_request_region(f, op->ns, client_op_key(op));
 }
 

@@ -8,7 +8,7 @@
 
 /* ---- Regions that change rarely ---- */
 
-/* Writes a key such as "1:k07", where 1 is the namespace. */
+/* Writes a key such as "1:k07", which stands for the key "k07" in namespace 1. */
 static void put_key(struct flotilla *db, const char *key, const char *value)
 {
     struct flotilla_error e;
@@ -61,7 +61,7 @@ TEST(routing_asks_nothing_once_all_regions_are_cached)
     fake_cluster_stop(t);
 }
 
-/* Makes the handle know a namespace as an eventual one, as flotilla_namespace_find() does. */
+/* Adds a namespace to the handle's cache and marks it as eventual, as flotilla_namespace_find() does. */
 static void cache_as_eventual(struct flotilla *db, uint32_t ns)
 {
     struct client_name *n = calloc(1, sizeof *n);
@@ -69,6 +69,8 @@ static void cache_as_eventual(struct flotilla *db, uint32_t ns)
     list_push_front(&db->names, &n->link);
 }
 
+/* Server 0 is the current server, and server 1 leads the region. Puts to an eventual namespace must stay with server 0;
+ * the fake cluster counts them as `forwarded`. After server 0 has refused one, they must all go to the leader. */
 TEST(routing_keeps_eventual_keys_at_the_current_server_while_it_has_a_replica)
 {
     enum { PUTS = 10 };
@@ -81,7 +83,7 @@ TEST(routing_keeps_eventual_keys_at_the_current_server_while_it_has_a_replica)
         flotilla_wait(db, 1);
     for (int i = 0; i < PUTS; i++) {
         put_key(db, "2:k01", "a");
-        put_key(db, "1:k01", "a"); /* a strong namespace in the same region: at the leader */
+        put_key(db, "1:k01", "a"); /* a strong namespace, same region: goes to the leader */
     }
     pthread_mutex_lock(&t->lock);
     CHECK_EQ(t->forwarded, 1 + PUTS);
@@ -133,8 +135,8 @@ TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
     CHECK_EQ(t->batches, 4); /* one for each region */
     for (unsigned i = 0; i < 100; i++)
         CHECK_EQ(flotilla_batch_result(b, i, &version), FLOTILLA_OK);
-    /* The writes to a region are done in the order of the batch. The odd writes are all in namespace 2, which is one
-     * region. */
+    /* The writes to one region must be done in the order of the batch. The writes with an odd index are all in
+     * namespace 2, which is one region, so their versions must grow. */
     for (unsigned i = 1; i < 100; i += 2) {
         CHECK_EQ(flotilla_batch_result(b, i, &version), FLOTILLA_OK);
         CHECK(version > previous_version);
@@ -147,7 +149,7 @@ TEST(routing_batch_goes_to_each_region_and_keeps_its_order)
     fake_cluster_split(t, "1:k10");
     fake_cluster_split(t, "1:k50");
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
-    CHECK_EQ(t->batches, 14);
+    CHECK_EQ(t->batches, 14); /* 8 before, and one for each of the six regions */
     for (unsigned i = 0; i < 100; i++)
         CHECK_EQ(flotilla_batch_result(b, i, &version), FLOTILLA_OK);
     flotilla_batch_free(b);
@@ -202,7 +204,7 @@ TEST(routing_works_while_get_region_fails)
     fake_cluster_split(t, "1:k20");
     CHECK_EQ(flotilla_batch_put(b, 1, FLOTILLA_TEXT("k30"), FLOTILLA_TEXT("v")), FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_commit(db, b, &e), FLOTILLA_OK);
-    CHECK_EQ(t->batches, 12);
+    CHECK_EQ(t->batches, 12); /* 10 before, and one for each region */
     CHECK_EQ(t->epoch_not_match, 1);
     flotilla_batch_free(b);
     flotilla_close(db);
@@ -251,7 +253,8 @@ TEST(routing_stale_read_follows_the_first_redirect)
     fake_cluster_stop(t);
 }
 
-/* A store whose clock is wrong answers UNAVAILABLE, not NOT_LEADER, although another store leads its regions by now. */
+/* A store whose clock is wrong answers UNAVAILABLE, not NOT_LEADER, although another store leads its regions by now.
+ * The client must forget the cached leader and find the new one. */
 TEST(routing_leaves_a_leader_that_serves_nothing)
 {
     struct fake_cluster *t = fake_cluster_start(/* seed */ 1, FOLLOWER_REFUSES);
@@ -278,6 +281,7 @@ struct model {
     char value[3][KEYS][16];
 };
 
+/* Returns the model's value of a key such as "1:k07". */
 static char *model_at(struct model *m, const char *key)
 {
     return m->value[key[0] - '1'][(key[3] - '0') * 10 + key[4] - '0'];
@@ -386,7 +390,8 @@ static void work_while_regions_change(uint64_t seed, bool forwards)
         fake_cluster_start(seed, forwards ? FOLLOWER_FORWARDS : FOLLOWER_REFUSES);
     struct flotilla *db = fake_cluster_connect(t);
     struct model *m = calloc(1, sizeof *m);
-    /* With some seeds responses get lost. Then only exactly-once writes always end with OK. */
+    /* With some seeds responses get lost. These runs need exactly-once writes: a plain write whose response is lost
+     * would end with UNDETERMINED. */
     t->loses_responses = seed % 7 == 0;
     flotilla_set_exactly_once(db, t->loses_responses);
     char key[16], value[16];
@@ -484,6 +489,8 @@ TEST(routing_many_in_flight_while_regions_change)
     fake_cluster_stop(t);
 }
 
+/* The handle is closed while a batch waits for GetRegion, and then while a batch is split into parts. Each time the
+ * callback of the batch must be called once, with an error. */
 TEST(routing_close_ends_batch_parts_and_region_requests)
 {
     struct fake_cluster *t = fake_cluster_start(/* seed */ 5, FOLLOWER_REFUSES);

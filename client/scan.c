@@ -44,7 +44,8 @@ static bool keep_page(struct flotilla_scan *s, struct client_op *op,
         return true;
     if (buf_append(&s->response, reply->body) != ERR_OK)
         return false;
-    /* If the request was clipped to its region, the end key in its tail is that of the region. */
+    /* op->clipped: the scan goes beyond the region, so the request was sent with the region's end key in place of the
+     * scan's. That key is read back from the tail (the last field) of the request. */
     struct bytes tail = bytes_from(client_op_tail(op), op->tail_len);
     struct pb_field end;
     return !op->clipped ||
@@ -55,9 +56,11 @@ static bool keep_page(struct flotilla_scan *s, struct client_op *op,
 static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_error *error)
 {
     uint32_t limit = s->limited && s->left < s->page ? (uint32_t)s->left : s->page;
+    /* The field numbers are those of RawScanRequest and CasScanRequest in proto/kvrpc.proto. */
     size_t size = pb_u64_size(2, s->ns) + pb_bytes_size(3, s->start.len) + pb_u64_size(6, limit) +
                   pb_u64_size(7, s->keys_only);
-    /* The end key may be that of the scan or that of a region: reserve room for the longer one. */
+    /* The end key is encoded later, when the request is routed. It is that of the scan or that of a region, so there
+     * must be room for either. */
     size_t end_key_room = s->end.len > CLIENT_KEY_MAX ? s->end.len : CLIENT_KEY_MAX;
     struct client_op *op =
         client_op_new(s->method, /* flags */ 0, size, pb_bytes_size(4, end_key_room));
@@ -86,7 +89,7 @@ static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
 {
     s->begun = true;
     s->at = buf_bytes(&s->response);
-    s->more = client_message_u64(s->at, 3) != 0;
+    s->more = client_message_u64(s->at, /* more */ 3) != 0;
     struct bytes next_key = client_message_bytes(s->at, /* next_key */ 4);
     /* the region has no more rows: the next page begins where the region ends */
     if (!s->more && s->region_end.len > 0) {

@@ -2,8 +2,8 @@
  *
  *   [ from the options, ... | named by responses, ... ]
  *
- * There are at most CLIENT_CONNS_MAX. If a response names a new server when all places are taken, the new one replaces
- * an unused one that is not from the options. Responses can name servers only by a numeric address with a port: the
+ * There are at most CLIENT_CONNS_MAX. If a response names a new server when the array is full, the new server replaces
+ * an unused server that is not from the options. Responses can name servers only by a numeric address with a port: the
  * client never resolves a host name that comes from the network. */
 #include "client_int.h"
 
@@ -41,7 +41,8 @@ static struct client_conn *recycle(struct flotilla *f)
     return NULL;
 }
 
-/* Returns the server with this endpoint, and adds it if it is new. NULL: no memory, or all places are in use. */
+/* Returns the server with this endpoint, and adds it if it is new. NULL: no memory, or the array is full and no server
+ * in it can be replaced. */
 static struct client_conn *add_server(struct flotilla *f, struct bytes endpoint)
 {
     struct client_conn *c = find_server(f, endpoint);
@@ -75,7 +76,7 @@ bool client_servers_split(struct bytes endpoint, struct bytes *host, struct byte
     const uint8_t *from = endpoint.data, *end = from + endpoint.len;
     const uint8_t *colon = memchr(from, ':', endpoint.len);
     *host = endpoint;
-    *port = BYTES("7700");
+    *port = BYTES("7700"); /* the default port */
     if (endpoint.len > 0 && from[0] == '[') {
         const uint8_t *bracket = memchr(from, ']', endpoint.len);
         if (bracket == NULL || (bracket + 1 < end && bracket[1] != ':'))
@@ -92,8 +93,8 @@ bool client_servers_split(struct bytes endpoint, struct bytes *host, struct byte
     return host->len > 0;
 }
 
-/* Returns true for a number from 1 to 65,535, and for a text, which may be a name in /etc/services. Greater numbers are
- * refused here, because getaddrinfo() would take them modulo 65,536. */
+/* Accepts a number from 1 to 65,535, and any non-numeric text, which may be a name in /etc/services. Greater numbers
+ * must be refused here, because getaddrinfo() would take them modulo 65,536. */
 static bool is_valid_port(struct bytes port)
 {
     uint32_t number = 0;
@@ -204,13 +205,13 @@ struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *
     size_t at = 0;
     while (f->conns[at] != c)
         at++;
-    struct client_conn *soonest = c;
+    struct client_conn *first_to_retry = c;
     for (size_t i = 1; i <= f->conn_count; i++) {
         struct client_conn *next = f->conns[(at + i) % f->conn_count];
         if (next->state != CLIENT_OFFLINE || next->retry_at <= now)
             return next;
-        if (next->retry_at < soonest->retry_at)
-            soonest = next;
+        if (next->retry_at < first_to_retry->retry_at)
+            first_to_retry = next;
     }
-    return soonest;
+    return first_to_retry;
 }

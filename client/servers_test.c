@@ -112,7 +112,8 @@ TEST(servers_that_are_unused_make_room_for_others)
     CHECK(client_servers_from_hint(f, BYTES("127.0.0.1:2000")) == NULL);
     f->conns[9]->state = CLIENT_OFFLINE;
     CHECK(client_servers_from_hint(f, BYTES("127.0.0.1:2000")) == f->conns[9]);
-    for (size_t i = 2; i < f->conn_count; i++) /* they were never really connected */
+    /* Undoes the faked READY states before the handle is closed. */
+    for (size_t i = 2; i < f->conn_count; i++)
         f->conns[i]->state = CLIENT_OFFLINE;
     flotilla_close(f);
 }

@@ -17,7 +17,7 @@ struct leader {
     uint64_t seen, stale_ms, at; /* from the context of the last request */
 };
 
-/* Returns the key of a request, and stores the stamps in its context in `l`. */
+/* Returns the key of a request (field 3). Copies `hlc`, `stale_ms` and `at` from its context (field 1) to `l`. */
 static struct bytes read_request(struct leader *l, struct bytes body)
 {
     struct pb_field f, inner;
@@ -43,7 +43,7 @@ static void serve(struct fake *s)
         return;
     while (fake_request(s, &f)) {
         struct bytes key = read_request(l, f.body);
-        uint8_t body[32] = { 0x0a, 0 }, *at = body + 2;
+        uint8_t body[32] = { 0x0a, 0 }, *at = body + 2; /* begins with the Status OK */
         if (f.method == NET_RAW_PUT && !bytes_equal(key, BYTES(l->key))) {
             fake_answer_not_leader(s, &f, l->other->endpoint);
             continue;
@@ -97,7 +97,7 @@ TEST(a_later_write_has_a_greater_stamp_though_its_leader_is_behind)
     CHECK_EQ(flotilla_seen(db), third);
     CHECK_EQ(leader_a.seen, second);
     flotilla_close(db);
-    /* The same holds for two handles if the first one's stamp is given to the second one. */
+    /* A write through a new handle is ordered after these writes only if flotilla_set_seen() passes their stamp on. */
     struct flotilla *other = fake_connect(&b, 5000);
     leader_b.clock = CLOCK - 400 * MS;
     CHECK_EQ(flotilla_seen(other), 0);
@@ -122,7 +122,8 @@ static void scan(struct flotilla *db, bool versioned)
     flotilla_scan_close(scan);
 }
 
-/* If a write had a smaller stamp than the data on which it is based, a reader could see the write without this data. */
+/* A client reads from server a, and then writes to server b, whose clock is 400 ms behind. The write must get a greater
+ * stamp than the data that was read. Otherwise a reader could see the write without the data on which it is based. */
 TEST(a_write_has_a_greater_stamp_than_what_was_read_before_it)
 {
     struct fake a = { .scripts = { serve } }, b = { .scripts = { serve } };
@@ -172,7 +173,8 @@ TEST(stamp_slightly_ahead_of_the_server_clock_is_retried)
     struct flotilla_bytes record = FLOTILLA_TEXT("a");
     struct flotilla_appended result;
     leader.refusals_left = 3;
-    /* after three refusals the request is accepted, but this server's response has no results */
+    /* Appending an assertion is retried too. The fourth attempt is accepted. The result is INTERNAL only because this
+     * fake server sends no results for assertions. */
     CHECK_EQ(flotilla_assertion_append(db, 1, &record, 1, &result, &e), FLOTILLA_INTERNAL);
     CHECK_EQ(leader.refusals_left, 0);
     /* like a server whose clock is wrong: the client gives up after some attempts */
@@ -205,7 +207,7 @@ TEST(stamp_can_be_required_by_reads)
     leader.refusals_left = 2;
     CHECK_EQ(flotilla_get(db, 1, FLOTILLA_TEXT("a"), &value, &e), FLOTILLA_OK);
     CHECK_EQ(leader.refusals_left, 0);
-    /* A write is sent with the seen stamp only. */
+    /* A write carries the newest stamp seen, but not the read settings `stale_ms` and `at`. */
     put(db, "a");
     CHECK(leader.seen == stamp && leader.stale_ms == 0 && leader.at == 0);
     flotilla_close(db);

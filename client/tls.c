@@ -85,10 +85,12 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
     t->SSL_CTX_ctrl(c, SSL_CTRL_MODE, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER, NULL);
     t->SSL_CTX_set_verify(c, SSL_VERIFY_PEER, NULL);
     t->SSL_CTX_set_default_passwd_cb(c, no_passphrase);
+    /* SSL_CTX_use_PrivateKey_file() accepts a key of another type than the certificate (RSA versus EC). Only
+     * SSL_CTX_check_private_key() detects that mismatch. */
     if (cert != NULL && t->SSL_CTX_use_certificate_chain_file(c, cert) != 1)
         client_tls_refuse_file(t, cert, "has no certificate that can be read", error);
     else if (cert != NULL && (t->SSL_CTX_use_PrivateKey_file(c, key, SSL_FILETYPE_PEM) != 1 ||
-                              t->SSL_CTX_check_private_key(c) != 1)) /* a key of another type */
+                              t->SSL_CTX_check_private_key(c) != 1))
         client_tls_refuse_file(t, key, "has no private key of that certificate", error);
     else if (t->SSL_CTX_load_verify_file(c, ca) != 1)
         client_tls_refuse_file(t, ca, "has no certificate of an authority", error);
@@ -141,7 +143,7 @@ int client_tls_open(struct flotilla *f, const struct flotilla_options *o,
     if (paths[0] == NULL && paths[1] == NULL && paths[2] == NULL && paths[3] == NULL)
         return FLOTILLA_OK;
     /* A client that logs in with a password needs no certificate (paths[0]) and no key (paths[1]). Any other client
-     * needs both, and the certificate of the authority (paths[2]). */
+     * needs both, and also the CA certificate (paths[2]). */
     bool password_only = o->user != NULL && paths[0] == NULL && paths[1] == NULL;
     if (!password_only && (paths[0] == NULL || paths[1] == NULL || paths[2] == NULL))
         return client_error(error, FLOTILLA_INVALID_ARGUMENT,
@@ -222,9 +224,9 @@ const char *client_tls_why(const struct client_conn *c)
     return c->tls != NULL && c->tls->why[0] != '\0' ? c->tls->why : NULL;
 }
 
-/* Returns true if the server's certificate says that it is for servers (extension "extended key usage"). TLS alone also
- * accepts a certificate without this extension, so a user could pose as a node. Call this function after the
- * handshake. */
+/* Returns true if the server's certificate has the extended key usage serverAuth. OpenSSL also accepts a certificate
+ * without any extended key usage. Without this check, a user with such a certificate could pose as a node. Call this
+ * function after the handshake. */
 static bool server_is_node(const struct client_conn *c)
 {
     const struct client_tls *t = c->f->tls;
@@ -246,7 +248,8 @@ bool client_tls_has_output(const struct client_conn *c)
 
 /* Handles a failed call of an OpenSSL function, which has returned `rc`. Returns 0 if the server has ended the
  * connection. Else returns -1 and sets errno: EAGAIN if more bytes are needed, else EPROTO, with the reason in `why`.
- * Callers call ERR_clear_error() before the OpenSSL function, because the program may have left errors of its own. */
+ * Callers call ERR_clear_error() before the OpenSSL function: the embedding program may have left errors of its own in
+ * OpenSSL's error queue. */
 static ssize_t handle_error(struct client_conn *c, int rc)
 {
     const struct client_tls *t = c->f->tls;
@@ -289,8 +292,9 @@ static ssize_t handle_error(struct client_conn *c, int rc)
     return -1;
 }
 
-/* Continues the handshake, and then checks that the server's certificate is that of a node, and is not revoked, before
- * anything is sent to it. Returns 1 when the connection can be used; else the same as handle_error(). */
+/* Continues the handshake. When it is complete, checks that the server's certificate is that of a node and is not
+ * revoked. No request is sent before these checks. Returns 1 when the connection can be used; else the same as
+ * handle_error(). */
 static ssize_t finish_handshake(struct client_conn *c)
 {
     const struct client_tls *t = c->f->tls;
@@ -390,8 +394,9 @@ ssize_t client_tls_send(struct client_conn *c, const struct iovec *iov, size_t n
         }
         taken += len;
     }
-    /* All encrypted bytes count as sent, even if this fails: a write among them may have arrived, and must not be sent
-     * twice. The next call sends the rest, or reports the error. */
+    /* All bytes that were encrypted are reported as sent, even if send_encrypted() fails. A write request among them
+     * may have reached the server, so the caller must not send it again. The next call sends the rest, or reports the
+     * error. */
     (void)send_encrypted(c);
     return (ssize_t)taken;
 }
@@ -410,15 +415,15 @@ ssize_t client_tls_receive(struct client_conn *c, void *to, size_t room)
             ret = handle_error(c, rc);
         }
         int saved_errno = errno;
-        /* SSL_read() and the handshake may have produced bytes to send. An error of sending them is returned only if
-         * OpenSSL has no result of its own, but waits for more bytes (EAGAIN). */
+        /* SSL_read() and the handshake may have produced bytes to send. If sending fails, that error is returned only
+         * when OpenSSL is just waiting for more input (EAGAIN). An error or end of file from OpenSSL takes priority. */
         if (!send_encrypted(c) && errno != EAGAIN && errno != EWOULDBLOCK && ret < 0 &&
             saved_errno == EAGAIN)
             return -1;
         errno = saved_errno;
         if (ret == 0 || saved_errno != EAGAIN) /* the connection has ended, or TLS has failed */
             return ret;
-        /* `to` holds the encrypted bytes until OpenSSL has copied them */
+        /* The caller's buffer `to` is scratch space for the encrypted bytes, until BIO_write() has copied them. */
         ssize_t got = recv(c->fd, to, room < PENDING_MAX ? room : PENDING_MAX, MSG_DONTWAIT);
         if (got == 0 && client_tls_is_in_handshake(c))
             snprintf(c->tls->why, sizeof c->tls->why,
