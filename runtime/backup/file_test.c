@@ -193,7 +193,7 @@ TEST(backup_file_has_each_of_its_blocks_once)
     buf_free(&other);
 }
 
-/* Appends a block of a backup with the id 7. Its header (file.h) has 36 bytes, with the checksum at offset 32. */
+/* Appends a block that is built by hand. Its header (file.h) has 36 bytes, with the checksum at offset 32. */
 static void add_block(struct buf *file, uint32_t kind, uint32_t number, const struct buf *content)
 {
     uint8_t block[500], *at = block;
@@ -201,16 +201,17 @@ static void add_block(struct buf *file, uint32_t kind, uint32_t number, const st
         ZSTD_compress(block + 36, sizeof block - 36, content->data, content->len, /* level */ 1);
     put_bytes(&at, BYTES("FKB1"));
     put_u32(&at, kind);
-    put_u64(&at, 7);
+    put_u64(&at, /* id of the backup */ 7);
     put_u32(&at, number);
     put_u32(&at, (uint32_t)content->len);
     put_u64(&at, len);
-    put_u32(&at, 0);
+    put_u32(&at, /* checksum, filled in below */ 0);
     store_u32(block + 32, crc32c(0, bytes_from(block, 36 + len)));
     CHECK_EQ(buf_append(file, bytes_from(block, 36 + len)), ERR_OK);
 }
 
-/* Makes an empty backup without checksums of its rows. */
+/* Makes an empty backup that has only a HEAD and an END block, and no SUMS block. The numbers 1, 7 and 2 are the
+ * protobuf fields (file.c) of the format, the key and the digest. */
 static struct buf make_without_sums(uint64_t format, struct bytes sums_key)
 {
     struct buf file = { 0 }, head = { 0 }, end = { 0 };
@@ -258,10 +259,10 @@ TEST(backup_writer_refuses_rows_that_no_reader_accepts)
     struct backup_writer *w = NULL;
     struct err e = { 0 };
     CHECK_OK(backup_writer_new(write_to, &file, &head, &w, &e), e);
-    put_row(&rows, BACKUP_RAW, 7, "k", "v", 0); /* the head does not have namespace 7 */
+    put_row(&rows, BACKUP_RAW, /* ns */ 7, "k", "v", 0); /* the head has only namespace 1 */
     CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     buf_clear(&rows);
-    put_row(&rows, BACKUP_VERSIONED, 1, "k", "v", 0); /* without a version */
+    put_row(&rows, BACKUP_VERSIONED, 1, "k", "v", /* version */ 0); /* 0 is only for raw rows */
     CHECK_EQ(backup_writer_rows(w, buf_bytes(&rows), &e), ERR_CORRUPTION);
     backup_writer_free(w);
     buf_free(&file);

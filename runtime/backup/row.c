@@ -18,9 +18,9 @@ err_t backup_row_put(struct buf *ret, const struct backup_row *row)
     return ERR_OK;
 }
 
-/* Returns true if the head of a row is valid. The key and the value are read later. */
-static bool is_sound(const struct backup_row *row, uint64_t ns, uint64_t key_len,
-                     uint64_t value_len)
+/* Checks the fields that come before a row's key and value. Of `row`, only `kind` and `version` are used. */
+static bool header_is_valid(const struct backup_row *row, uint64_t ns, uint64_t key_len,
+                            uint64_t value_len)
 {
     if (ns == 0 || ns > UINT32_MAX || key_len == 0 || key_len > BACKUP_KEY_MAX ||
         value_len > BACKUP_VALUE_MAX)
@@ -42,7 +42,8 @@ bool backup_row_take(struct bytes *in, struct backup_row *ret)
         return false;
     row.kind = (enum backup_row_kind)kind;
     row.ns = (uint32_t)ns;
-    if (!is_sound(&row, ns, key_len, value_len) || !take_bytes(&rest, (size_t)key_len, &row.key) ||
+    if (!header_is_valid(&row, ns, key_len, value_len) ||
+        !take_bytes(&rest, (size_t)key_len, &row.key) ||
         !take_bytes(&rest, (size_t)value_len, &row.value))
         return false;
     *ret = row;

@@ -17,7 +17,7 @@ enum backup_row_kind {
 
 enum {
     BACKUP_KEY_MAX = 4096,
-    BACKUP_VALUE_MAX = (1 << 20) + 512, /* 512: the other fields of an eventual row */
+    BACKUP_VALUE_MAX = (1 << 20) + 512, /* 512: the metadata in a row of an eventual namespace */
 };
 
 struct backup_row {

@@ -56,8 +56,8 @@ void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct
     s->rows++;
 }
 
-/* Joins the groups of `s` into `count` groups. Returns their sums, which the caller frees. */
-static struct sum *join_groups(const struct backup_sums *s, size_t count)
+/* Merges the groups of `s` into `count` groups, a power of two. Returns their sums, which the caller frees. */
+static struct sum *merge_groups(const struct backup_sums *s, size_t count)
 {
     struct sum *sums = calloc(count, sizeof *sums);
     if (sums == NULL)
@@ -73,7 +73,7 @@ void backup_sums_put(const struct backup_sums *s, struct buf *ret)
     /* the number of groups: the least power of two that gives about 8 rows per group, or fewer */
     while (count < BACKUP_GROUPS_MAX && count < s->rows / 8)
         count *= 2;
-    struct sum *sums = join_groups(s, count);
+    struct sum *sums = merge_groups(s, count);
     uint8_t *at = buf_reserve(ret, count * BACKUP_SUM_SIZE);
     if (at == NULL)
         abort();
@@ -96,7 +96,7 @@ void backup_sums_compare(const struct backup_sums *s, struct bytes stored, struc
 {
     assert(backup_sums_are_sound(stored));
     size_t count = stored.len / BACKUP_SUM_SIZE;
-    struct sum *sums = join_groups(s, count);
+    struct sum *sums = merge_groups(s, count);
     uint8_t *bits = buf_reserve(changed, count / 8);
     if (bits == NULL)
         abort();

@@ -4,9 +4,10 @@
  * hashes of its rows.
  *
  * 1. Neither the order of the rows nor their regions matter.
- * 2. If the checksum of a group is unchanged, so are its rows, and the next backup leaves them out. Of a changed group
- *    it has all rows: an earlier row that is not among them was deleted.
- * 3. The number of groups is limited, and so is the memory. */
+ * 2. If the checksum of a group is unchanged, so are its rows, and the next backup leaves them out.
+ * 3. If the checksum has changed, the next backup has all rows of the group. A row of the earlier backup that is not
+ *    among them was deleted.
+ * 4. The number of groups is limited, and so is the memory. */
 #pragma once
 
 #include "backup/row.h"
@@ -19,14 +20,15 @@ enum {
 };
 
 struct backup_sums;
-/* Returns sums without rows. Aborts if out of memory (16 MiB). `key` is the key for the hashes: BACKUP_SUMS_KEY random
- * bytes, the same in all backups that are compared. */
+/* Returns empty sums: no row has been added yet. Aborts if out of memory (16 MiB). `key` is the key for the hashes:
+ * BACKUP_SUMS_KEY random bytes, the same in all backups that are compared. */
 struct backup_sums *backup_sums_new(struct bytes key);
 void backup_sums_free(struct backup_sums *s); /* NULL is allowed */
 /* Adds a row. `encoded` is the same row, encoded by backup_row_put(). */
 void backup_sums_add(struct backup_sums *s, const struct backup_row *row, struct bytes encoded);
-/* Appends the sums as a backup stores them: groups are joined until each has about 4 to 8 rows, or BACKUP_GROUPS_MIN
- * groups are left. With more than about 4 million rows, none are joined. */
+/* Appends the sums in the form that a backup stores. To save space, the BACKUP_GROUPS_MAX groups of `s` are merged
+ * until each has about 4 to 8 rows, or BACKUP_GROUPS_MIN groups are left. With more than about 4 million rows, no
+ * groups are merged. */
 void backup_sums_put(const struct backup_sums *s, struct buf *ret);
 /* Returns true if stored sums have a valid size. */
 bool backup_sums_are_sound(struct bytes stored);

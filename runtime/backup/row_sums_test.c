@@ -75,8 +75,8 @@ TEST(backup_sums_find_every_change)
             CHECK(is_in_changed_group || before.values[key] == after.values[key]);
         }
         CHECK(round > 0 || in_changed_groups == 0); /* round 0 changes nothing */
-        /* most rows are not in the next backup, because nothing in their groups has changed: each of the
-         * 3 * round changes brings in fewer than 40 keys on average */
+        /* The next backup must stay small. This round has made 3 * round changes. Each change adds a whole group to
+         * the backup, and a group must have fewer than 40 keys on average. */
         CHECK(round < 3 || in_changed_groups < 3 * round * 40);
         backup_sums_free(sums_before);
         backup_sums_free(sums_after);

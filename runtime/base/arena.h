@@ -3,8 +3,8 @@
  *   first chunk: often on the caller's stack     further chunks: from malloc
  *   [ used ......... | free ... ]            ->   [ used ... | free ................... ]
  *
- * Code that decodes untrusted input allocates from an arena. So the cap limits the memory, whatever sizes the input
- * names. */
+ * Code that decodes untrusted input allocates from an arena. So the cap limits the memory, whatever lengths the input
+ * declares. */
 #pragma once
 
 #include <stdbool.h>

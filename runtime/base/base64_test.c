@@ -38,14 +38,15 @@ TEST(base64_refuses_what_encoding_does_not_make)
     }
 }
 
-/* Tries all texts of four characters from `some`. If one can be decoded, encoding the result must give the same text:
- * no two texts stand for the same bytes. */
+/* Tries all texts of four characters from `alphabet`. If a text can be decoded, encoding the result must give the same
+ * text: no two texts stand for the same bytes. */
 TEST(base64_each_value_has_one_text)
 {
-    static const char some[] = "AQZgw+/=9";
+    static const char alphabet[] = "AQZgw+/=9";
     unsigned accepted = 0;
     for (unsigned n = 0; n < 9 * 9 * 9 * 9; n++) {
-        char text[5] = { some[n % 9], some[n / 9 % 9], some[n / 81 % 9], some[n / 729], '\0' };
+        char text[5] = { alphabet[n % 9], alphabet[n / 9 % 9], alphabet[n / 81 % 9],
+                         alphabet[n / 729], '\0' };
         struct buf bytes = { 0 }, again = { 0 };
         if (base64_decode(BYTES(text), &bytes) == ERR_OK) {
             CHECK_EQ(base64_encode(buf_bytes(&bytes), &again), ERR_OK);

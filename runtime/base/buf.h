@@ -33,8 +33,8 @@ static inline struct bytes bytes_from(const void *data, size_t len)
     return (struct bytes){ (const uint8_t *)data, len };
 }
 
-/* The order of keys everywhere: compares bytes like memcmp; if one is the beginning of the other,
- * the shorter one is first. Returns a negative number, 0 or a positive one. */
+/* The order of keys everywhere: lexicographic, like memcmp. A prefix comes before the longer key. Returns a negative
+ * number if `a` comes first, 0 if both are equal, else a positive number. */
 int bytes_compare(struct bytes a, struct bytes b);
 bool bytes_equal(struct bytes a, struct bytes b);
 bool bytes_starts_with(struct bytes whole, struct bytes prefix);

@@ -102,7 +102,7 @@ static inline MUST_USE bool take_bytes(struct bytes *in, size_t len, struct byte
 
 enum { VARINT_MAX = 10 }; /* bytes of the longest varint */
 
-/* The part of take_varint() for empty input and for varints of more than one byte. */
+/* The slow path of take_varint(): for empty input, and for varints of more than one byte. */
 MUST_USE bool take_long_varint(struct bytes *in, uint64_t *ret);
 /* Reads a varint in protobuf's format. False: it is cut off, has more than 10 bytes, or does not fit
  * into 64 bits. */
@@ -121,7 +121,7 @@ static inline void put_varint(uint8_t **at, uint64_t v)
         *(*at)++ = (uint8_t)(v | 0x80);
     *(*at)++ = (uint8_t)v;
 }
-/* Returns how many bytes put_varint() writes for `v`. Each of them has seven bits of `v`. */
+/* Returns how many bytes put_varint() writes for `v`. Each byte holds seven bits of `v`. */
 static inline size_t varint_size(uint64_t v)
 {
     unsigned bits = 64 - (unsigned)__builtin_clzll(v | 1);

@@ -34,7 +34,7 @@ TEST(codec_take_reads_what_put_wrote_and_refuses_truncated_input)
         bool all = take_u8(&in, &a) && take_u16_be(&in, &b) && take_u32(&in, &c) &&
                    take_u64(&in, &d) && take_bytes(&in, 2, &tail);
         CHECK_EQ(all, n == sizeof wire);
-        CHECK_EQ(d != 0, n >= 15); /* the four numbers have 15 bytes together */
+        CHECK_EQ(d != 0, n >= 15); /* `d`, the last number, ends after 15 bytes */
         if (!all)
             CHECK(tail.data == NULL);
         if (all)

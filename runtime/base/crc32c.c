@@ -1,5 +1,5 @@
-/* CRC-32C: with the instruction of SSE4.2 if the CPU has it, otherwise with eight tables. Both ways take eight bytes
- * at a time.
+/* CRC-32C: with the instruction of SSE4.2 if the CPU has it, otherwise with eight tables (slicing-by-8). Both ways take
+ * eight bytes at a time.
  *
  * A CRC is linear: the table entry of a byte is the XOR of the entries of its bits. So for each table the source
  * has only the entries of the eight bytes with a single bit set, and the compiler computes the other 248. */

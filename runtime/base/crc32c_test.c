@@ -4,7 +4,8 @@
 
 #include <jansson.h>
 
-/* The definition, computed bit by bit. Both implementations must agree with it. */
+/* Computes CRC-32C bit by bit, as a reference for crc32c() and crc32c_portable(). 0x82f63b78 is the polynomial, with
+ * its bits reversed. */
 static uint32_t by_definition(struct bytes in)
 {
     uint32_t crc = ~0u;

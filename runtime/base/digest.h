@@ -9,8 +9,8 @@ struct digest {
     uint8_t bytes[DIGEST_SIZE];
 };
 
-/* Selects the fastest code for this CPU. Call it once, when the program starts. digest.h and sign.h
- * also work without it, only slower. */
+/* Selects the fastest code for this CPU. Call it once, when the program starts. The functions of digest.h and sign.h
+ * also work without this call, only slower. */
 MUST_USE err_t digest_init(void);
 
 /* BLAKE2b-256 of `in`. */

@@ -53,7 +53,7 @@
     X(67, CLOSED) /* this process or the remote one has closed the stream */                       \
     X(68, ADDRESS_IN_USE)                                                                          \
     X(69, PANIC_MARK) /* the last run ended in a failed write; see `flotilla start --help` */      \
-    X(70, AMNESIA)    /* the store has lost the end of its log, or its cluster has refused it */   \
+    X(70, AMNESIA)    /* the store has lost its log's tail, or the cluster refuses the store */    \
     X(71, SCRIPT)     /* a script is invalid, or raised an error */                                \
     X(72, BUDGET)     /* Lua exceeded its limit of instructions or memory */                       \
     X(73, LOCKED)     /* another process holds the directory */                                    \

@@ -15,7 +15,7 @@ err_t hex_encode(struct bytes in, struct buf *ret)
     return ERR_OK;
 }
 
-/* Returns the value of a hexadecimal digit; 16: `c` is none. */
+/* Returns the value of a hexadecimal digit; 16: `c` is not such a digit. */
 static unsigned value_of(uint8_t c)
 {
     if (c >= '0' && c <= '9')

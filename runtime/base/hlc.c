@@ -96,7 +96,8 @@ void hlc_observe_stored(struct hlc *h, uint64_t stamp)
 
 uint64_t hlc_bound_wanted(const struct hlc *h, uint64_t wall_ms)
 {
-    /* If the last timestamp is ahead of the wall clock, a bound just above it is enough: the physical part hardly grows
+    /* Normally the new bound is bound_ahead_ms ahead of the wall clock. If the last timestamp is even further ahead, a
+     * bound just above that timestamp is enough: the physical part hardly grows
      * until the wall clock has caught up. A higher bound would do harm: the next run begins above the bound, so each
      * quick restart would move the timestamps further ahead, until other nodes refuse them. */
     uint64_t ahead = h->config.bound_ahead_ms, after_last_ms = hlc_physical(hlc_last(h)) + 1;

@@ -13,9 +13,9 @@
  *    has no effect. So one broken clock cannot move the clocks of the whole cluster.
  * 4. The caller passes the time of the wall clock. Nothing here reads or sets it.
  *
- * The bound. Rule 1 must also hold if the wall clock is set back while the node is down. So the
- * node saves a bound on disk and hands out no timestamp above it. The node's next run begins above
- * the saved bound. The caller saves a new bound before the old one is reached:
+ * Rule 1 must also hold if the wall clock is set back while the node is down. So the
+ * node saves an upper bound (a high-water mark) on disk and hands out no timestamp above it. The node's next run begins
+ * above the saved bound. The caller saves a new bound before the old one is reached:
  *
  *   hlc_bound_wanted() returns a bound -> the caller saves it -> hlc_bound_saved() -> hlc_now() may use it
  *
@@ -67,8 +67,9 @@ struct hlc_config {
 struct hlc {
     struct hlc_config config;
     _Atomic uint64_t last; /* packed: the greatest timestamp that was handed out or received */
-    /* in ms: the greatest of the wall clock readings of this run, config.saved_bound_ms + 1, and the timestamps that
-     * hlc_observe_stored() got. It limits how far timestamps may run ahead of the wall clock (hlc_now()). */
+    /* The high-water mark of the wall clock, in ms. config.saved_bound_ms + 1 and the timestamps passed to
+     * hlc_observe_stored() raise it too. An overflow of the logical part may move the physical part at most
+     * max_offset_ms above this mark (hlc_now()). */
     _Atomic uint64_t wall_high;
     _Atomic uint64_t bound; /* in ms: timestamps with physical <= bound may be handed out */
 };
@@ -97,8 +98,8 @@ MUST_USE err_t hlc_observe(struct hlc *h, uint64_t wall_ms, uint64_t remote);
  * ahead of the wall clock. */
 void hlc_observe_stored(struct hlc *h, uint64_t stamp);
 
-/* Returns the bound that the caller should save now; 0: none. A new bound is due as soon as the old one is
- * less than half of bound_ahead_ms ahead of the wall clock, so that hlc_now() does not fail during the save. */
+/* Returns the bound that the caller should save now; 0: none. A new bound is due when the wall clock comes
+ * within bound_ahead_ms / 2 of the old bound. That leaves time to save it before hlc_now() begins to fail. */
 uint64_t hlc_bound_wanted(const struct hlc *h, uint64_t wall_ms);
 /* Call this when the bound is saved durably: hlc_now() then hands out timestamps up to it. Do not
  * call it if the save has failed: the old bound stays valid. */
@@ -109,8 +110,8 @@ uint64_t hlc_last(const struct hlc *h);
 /* Returns how many ms the last timestamp is ahead of the wall clock; 0 if it is not. */
 uint64_t hlc_ahead(const struct hlc *h, uint64_t wall_ms);
 
-/* Contains the true time, if the wall clock is wrong by at most max_offset_ms. `latest_ms` is also at least
- * max_offset_ms above this node's last timestamp. */
+/* An interval that contains the true time, if the wall clock is wrong by at most max_offset_ms. `latest_ms` is also at
+ * least max_offset_ms above this node's last timestamp. */
 struct hlc_interval {
     uint64_t earliest_ms, latest_ms;
 };
@@ -127,8 +128,9 @@ struct hlc_jump {
     uint64_t wall_ms, steady_ms; /* the last readings of the wall clock and of the monotonic one */
 };
 enum hlc_jump_kind { HLC_JUMP_NONE, HLC_JUMP_BACKWARD, HLC_JUMP_FORWARD };
-/* Call it at least every max_offset_ms / 4. `*jump_ms` gets how much further the wall clock has moved than the
- * monotonic one since the last call. If `max_offset_ms` is 0, the result is always HLC_JUMP_NONE. */
+/* Checks for a jump since the last call. Call it at least every max_offset_ms / 4. `*jump_ms` gets the time that has
+ * passed on the wall clock minus the time that has passed on the monotonic clock. If `max_offset_ms` is 0, the result
+ * is always HLC_JUMP_NONE. */
 enum hlc_jump_kind hlc_jump_check(struct hlc_jump *j, uint64_t wall_ms, uint64_t steady_ms,
                                   uint32_t max_offset_ms, int64_t *jump_ms);
 

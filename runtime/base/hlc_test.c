@@ -128,7 +128,7 @@ TEST(hlc_vectors_jumps)
     {
         struct hlc_jump j = { 0 };
         uint32_t max_offset = bool_field(row, "check") ? 500 : 0;
-        (void)hlc_jump_check(&j, 10000, 0, max_offset, &jump);
+        (void)hlc_jump_check(&j, /* wall_ms */ 10000, /* steady_ms */ 0, max_offset, &jump);
         enum hlc_jump_kind kind =
             hlc_jump_check(&j, (uint64_t)(10000 + int_field(row, "jump_ms")), 0, max_offset, &jump);
         CHECK_EQ(kind != HLC_JUMP_FORWARD, bool_field(row, "alive"));
@@ -166,7 +166,8 @@ TEST(hlc_vectors_bound)
 
 /* ---- Rules for new timestamps ---- */
 
-/* All cases of the paper's rule, and those in which the wall clock is equal to one timestamp or to both. */
+/* Checks each case of the rule for receiving a timestamp in the HLC paper (see hlc.h). In the last three rows the wall
+ * clock equals the physical part of the last timestamp, of the remote one, or of both. */
 TEST(d41_hlc_receive_follows_the_rule_of_the_paper)
 {
     static const struct {
@@ -209,8 +210,8 @@ TEST(hlc_order_is_physical_logical_node)
     CHECK(s.physical == HLC_PHYSICAL_MAX && s.logical == 5 && s.node_id == 3);
 }
 
-/* The wall clock is set back an hour under load. Until it has caught up, the node needs more
- * timestamps than fit into one millisecond. */
+/* The wall clock is set back an hour. Before it has caught up, the node makes more timestamps than the logical part
+ * can count (65536). The timestamps must still grow: the logical part carries into the physical part. */
 TEST(hlc_grows_when_the_wall_clock_is_set_back_an_hour)
 {
     struct hlc h = new_clock(500);
@@ -250,7 +251,8 @@ TEST(d42_hlc_logical_overflow_carries_then_refuses_and_never_wraps)
     CHECK_EQ(hlc_now(&end, 5, &next), ERR_OVERFLOW);
 }
 
-/* The wall clock was set back, so timestamps in the node's own data are above it. */
+/* The wall clock was set back, so the node finds timestamps in its own data that are far ahead of the wall clock. New
+ * timestamps must be above the stored ones. */
 TEST(hlc_continues_above_timestamps_of_its_own_data)
 {
     struct hlc h = new_clock(500);
@@ -260,8 +262,8 @@ TEST(hlc_continues_above_timestamps_of_its_own_data)
     CHECK_EQ(new_stamp(&h, 1000000), hlc_pack(9000000, 9));
 }
 
-/* The clock of another node is far ahead: its timestamps are refused. When our own clock was ahead
- * and is set back, our earlier timestamps are not refused. */
+/* A timestamp from a node whose clock is far ahead must be refused. After our wall clock is set back, our own earlier
+ * timestamps are far ahead too, but they must be accepted. */
 TEST(d43_hlc_refuses_far_future_timestamps_but_not_its_own)
 {
     struct hlc h = new_clock(500);
@@ -320,7 +322,7 @@ TEST(d48_hlc_bound_is_only_an_upper_limit)
 }
 
 /* The node runs, crashes and restarts, while the wall clock jumps in both directions. Each run
- * starts with the bound that was saved last. Some saves fail. */
+ * starts with the bound that was saved last. Some saves fail. Each timestamp must be above all earlier ones. */
 TEST(hlc_grows_across_restarts_with_any_clock)
 {
     struct prng p;

@@ -7,8 +7,9 @@ err_t jump_hash(uint64_t key, uint32_t buckets, uint32_t *ret)
 {
     if (buckets == 0)
         return ERR_INVALID_ARGUMENT;
-    /* Imagine that buckets are added one by one. Now and then the key moves, always to the newest bucket. Each round
-     * computes `jump`, the bucket to which the key moves next. The loop ends when that bucket does not exist. */
+    /* Imagine that buckets are added one by one. Now and then the key moves, always to the newest bucket. Each
+     * iteration computes `jump`, the bucket to which the key moves next. The loop ends when that bucket does not exist.
+     * The constants are the paper's: `key` is the state of a linear congruential random number generator. */
     int64_t bucket, jump = 0;
     do {
         bucket = jump;

@@ -45,7 +45,8 @@ TEST(jump_hash_passes_the_vectors)
     json_decref(root);
 }
 
-/* The keys are multiples of 2^64 / golden ratio, so they are spread evenly. */
+/* When 10 buckets become 11, about 1/11 of the keys must move, and only to the new bucket. The keys are multiples of
+ * 2^64 / golden ratio, so they are spread evenly. */
 TEST(jump_hash_moves_as_few_keys_as_possible)
 {
     unsigned moved = 0;

@@ -1,10 +1,11 @@
 /* Formats lines, limits repeated ones, and keeps the last ones in a ring buffer; all without locks.
  *
- * Limits: a hash table has a counter for each kind of line. The counter is one number, second << 32
- * | lines in that second, so counting needs a single compare-and-swap.
+ * Rate limit: a hash table has a counter for each kind of line. A counter is one 64-bit number: the upper half is a
+ * second of the wall clock, the lower half the number of lines in that second. So counting needs a single
+ * compare-and-swap.
  *
- * Ring: line n has the position n % size, with a sequence number (2n + 1 while the line is being
- * written, 2n + 2 after that). A reader copies the line, then checks that the sequence number is still the
+ * Ring: line n has the position n % size. Each position is a seqlock: it has a sequence number (2n + 1 while the line
+ * is being written, 2n + 2 after that). A reader copies the line, then checks that the sequence number is still the
  * same. The text is copied in atomic words, so it is no data race if a writer overwrites the line meanwhile. */
 #include "base/logger.h"
 
@@ -20,10 +21,11 @@ enum {
     KINDS = 256,       /* kinds of lines with their own counter; a power of two */
     PROBES = 8,        /* table positions that are tried before two kinds share a counter */
     RESERVE = 32,      /* bytes kept for truncated=true and the end of the line */
-    MESSAGE_MAX = 512, /* bytes; each may need up to six in the line */
-    RING_WORDS = (LOGGER_RING_LINE_MAX + 8) / 8, /* one for the length, then the text */
+    MESSAGE_MAX = 512, /* bytes; escaping may turn each byte into six */
+    RING_WORDS = (LOGGER_RING_LINE_MAX + 8) / 8, /* 8-byte words: the length, then the text */
 };
 
+/* The rate limit's counter for one kind of line (see kind_hash()). */
 struct kind {
     _Atomic uint64_t hash;         /* 0: the position is free */
     _Atomic uint64_t state;        /* second << 32 | lines of this kind in that second */
@@ -85,7 +87,7 @@ PRINTF_LIKE(2, 3) static void put_format(struct line *line, const char *fmt, ...
     put(line, text, (size_t)len);
 }
 
-/* Writes the first character of `in` as it must look inside quotes. Returns how many bytes it has in `in`. */
+/* Writes the first character of `in`, escaped for a quoted value. Returns how many bytes of `in` it has consumed. */
 static size_t put_char(struct line *line, struct bytes in, enum content content)
 {
     uint8_t c = in.data[0];
@@ -93,7 +95,8 @@ static size_t put_char(struct line *line, struct bytes in, enum content content)
     const char *slash = line->json ? "\\\\" : "\\";
     if (c == '"' || c == '\\') {
         if (c == '\\' && content == CONTENT_BYTES && line->json)
-            /* twice, so that a JSON parser returns two backslashes: a single one would begin the \xNN of a byte */
+            /* Write the escaped backslash twice, here and below. After JSON parsing, a single backslash would look
+             * like the start of a \xNN escape. */
             put_text(line, "\\\\");
         put_format(line, "\\%c", c);
     } else if (c == '\n' || c == '\t' || c == '\r') {
@@ -218,9 +221,9 @@ static void put_time(struct line *line, uint64_t wall_ns)
 {
     uint64_t ms = wall_ns / 1000000, s = ms / 1000;
     uint64_t day = s / 86400, of_day = s % 86400;
-    /* Years begin on 1 March here, so that a leap day is the last day of a year.
-     * z: days since 0000-03-01; era: period of 400 years; doe, yoe: day and year in the era;
-     * doy: day in the year; mp: month, 0 for March */
+    /* Howard Hinnant's algorithm civil_from_days(). Years begin on 1 March here, so that a leap day is the last day of
+     * a year. z: days since 0000-03-01; era: period of 400 years; doe, yoe: day and year in the era; doy: day in the
+     * year; mp: month, 0 for March */
     uint64_t z = day + 719468, era = z / 146097, doe = z % 146097;
     uint64_t yoe = (doe - doe / 1460 + doe / 36524 - doe / 146096) / 365;
     uint64_t doy = doe - (365 * yoe + yoe / 4 - yoe / 100), mp = (5 * doy + 2) / 153;
@@ -234,7 +237,7 @@ static void put_time(struct line *line, uint64_t wall_ns)
                line->json ? "\"" : "");
 }
 
-/* ---- Limits for repeated lines ---- */
+/* ---- Rate limit for repeated lines ---- */
 
 static uint64_t hash_more(uint64_t hash, const void *data, size_t len)
 {
@@ -266,12 +269,12 @@ static uint64_t kind_hash(enum logger_level level, const char *message,
     return hash == 0 ? 1 : hash;
 }
 
-/* Returns the counter for the kind of line with this `hash`. A new kind that finds no free position in PROBES tries
- * takes over a counter that has no lines in this second and no suppressed lines to report. If there is no such counter,
- * two kinds share one: then more lines are suppressed, never fewer. */
+/* Returns the rate limit's counter for the kind of line with this `hash`. Searches PROBES positions of the table. If
+ * other kinds need all of them, two kinds share a counter: then more lines are suppressed, never fewer. */
 static struct kind *kind_find(struct logger *l, uint64_t hash, const char *message, uint32_t second)
 {
-    /* the kind's own counter, or a free one; a failed exchange sets `present_hash` to the hash of the faster thread */
+    /* Find the kind's own counter, or claim a free one. If another thread claims it first, the failed exchange sets
+     * `present_hash` to that thread's hash, which may be the same as ours. */
     for (size_t i = 0; i < PROBES; i++) {
         struct kind *k = &l->kinds[(hash + i) % KINDS];
         uint64_t present_hash = atomic_load(&k->hash);
@@ -281,7 +284,8 @@ static struct kind *kind_find(struct logger *l, uint64_t hash, const char *messa
             continue;
         return k;
     }
-    /* a counter that another kind no longer needs; `state` is second << 32 | lines in that second */
+    /* Take over an idle counter of another kind: it has no lines in this second, and no suppressed lines to report.
+     * The upper half of `state` is a second, the lower half the number of lines in that second. */
     for (size_t i = 0; i < PROBES; i++) {
         struct kind *k = &l->kinds[(hash + i) % KINDS];
         uint64_t present_hash = atomic_load(&k->hash), state = atomic_load(&k->state);
@@ -316,7 +320,7 @@ static bool admit(struct logger *l, struct kind *kind, uint32_t second, uint32_t
 
 /* ---- Ring buffer with the latest lines ---- */
 
-/* Keeps a line for logger_recent(). The top of this file explains the sequence numbers. */
+/* Keeps a line for logger_recent(). `seq` is a seqlock: 2n + 1 while line n is being written, 2n + 2 afterwards. */
 static void ring_put(struct logger *l, const char *text, size_t len)
 {
     uint64_t n = atomic_fetch_add(&l->ring_head, 1);
@@ -436,15 +440,15 @@ static void emit(struct logger *l, uint64_t wall_ns, enum logger_level level, co
     if (msg.len > MESSAGE_MAX)
         msg.len = MESSAGE_MAX;
     put_pair(&line, "msg", msg, CONTENT_TEXT);
-    bool whole = l->name == NULL || add_field(&line, logger_text("node", l->name));
+    bool all_fit = l->name == NULL || add_field(&line, logger_text("node", l->name));
     if (suppressed > 0)
-        whole &= add_field(&line, logger_u64("suppressed", suppressed));
+        all_fit &= add_field(&line, logger_u64("suppressed", suppressed));
     for (const struct logger_field *f = fields + 1; f->kind != LOGGER_FIELD_END; f++)
-        whole &= add_field(&line, *f);
+        all_fit &= add_field(&line, *f);
     line.max = sizeof line.text; /* the end of the line may use the RESERVE */
-    if (!whole)
-        whole = add_field(&line, logger_bool("truncated", true));
-    assert(whole && !line.full); /* RESERVE has room for truncated=true */
+    if (!all_fit)
+        all_fit = add_field(&line, logger_bool("truncated", true));
+    assert(all_fit && !line.full); /* RESERVE has room for truncated=true */
     put_text(&line, line.json ? "}\n" : "\n");
     if (l->ring != NULL)
         ring_put(l, line.text, line.len - 1);
@@ -476,7 +480,8 @@ void logger_tick(struct logger *l)
     for (size_t i = 0; i < KINDS; i++) {
         struct kind *k = &l->kinds[i];
         uint64_t state = atomic_load(&k->state);
-        /* nothing to report: no line was suppressed, the second is not over, or another thread reports it */
+        /* The upper half of `state` is a second, the lower half the number of lines in that second. Skip the counter
+         * if no line was suppressed, if its second is not over, or if another thread has just changed it. */
         if ((uint32_t)state <= l->config.burst || (uint32_t)(state >> 32) == second ||
             !atomic_compare_exchange_strong(&k->state, &state, (uint64_t)second << 32))
             continue;

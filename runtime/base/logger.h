@@ -7,9 +7,9 @@
  * A line is built on the caller's stack and passed to `write` in one piece, with its newline. Any
  * thread may log. No lock is taken, so a thread with idle priority never makes the event loop wait.
  *
- * Repeated lines are limited: only `burst` lines of one kind are written in a second. Lines are of one kind if they
- * have the same level, message, and values of the fields marked with logger_each(). The first line of that kind in a
- * later second has suppressed=N: N lines were left out. If no such line follows, logger_tick() reports N.
+ * Repeated lines are rate-limited: only `burst` lines of one kind are written in a second. Lines are of one kind if
+ * they have the same level, message, and values of the fields marked with logger_each(). The first line of that kind in
+ * a later second has suppressed=N: N lines were left out. If no such line follows, logger_tick() reports N.
  *
  * The last lines are kept in memory for the console.
  *
@@ -37,7 +37,7 @@ struct logger_config {
     /* gets one complete line; several threads may call it at the same time */
     void (*write)(void *user, struct bytes line);
     void *user;
-    const char *name; /* not NULL: every line has node=<name>; copied */
+    const char *name; /* if set, every line has node=<name>; copied; may be NULL */
     unsigned burst;   /* how many lines of one kind are written in a second; 0: no limit */
     unsigned ring;    /* how many lines are kept for logger_recent(); 0: none */
 };
@@ -99,7 +99,7 @@ static inline struct logger_field logger_err(const struct err *e)
 {
     return (struct logger_field){ LOGGER_FIELD_ERR, .key = "error", .err = e };
 }
-/* Marks a field: lines with different values of this field are limited separately (logger_config.burst). */
+/* Marks a field so that each of its values has its own rate limit (logger_config.burst), for example one per store. */
 static inline struct logger_field logger_each(struct logger_field field)
 {
     field.each = true;
@@ -125,15 +125,16 @@ bool logger_on(const struct logger *l, enum logger_level level);
  * last has the kind LOGGER_FIELD_END. */
 void logger_write(struct logger *l, enum logger_level level, const char *message,
                   const struct logger_field *fields);
-/* Logs how many lines of each kind were suppressed, unless a later line of that kind has said so. Call it about once a
- * second. Any thread. */
+/* Logs how many lines the rate limit has suppressed, for each kind of line whose number is not reported yet. Call it
+ * about once a second. Any thread. */
 void logger_tick(struct logger *l);
 /* Calls `each` for the last lines, at most `lines`, oldest first, without their newlines. Any
  * thread. Lines that are being overwritten at that moment are left out. */
 void logger_recent(const struct logger *l, unsigned lines,
                    void (*each)(void *user, struct bytes line), void *user);
 
-/* `message` must be a literal. */
+/* `message` must be a literal. The first field is a placeholder: `##__VA_ARGS__` needs a comma before it, which it
+ * removes if the call has no fields. */
 #define LOGGER_WRITE(l, level, message, ...)                                                       \
     do {                                                                                           \
         if (logger_on(l, level))                                                                   \

@@ -168,7 +168,7 @@ TEST(logger_levels_at_run_time)
 
 TEST(logger_long_lines_lose_fields_and_stay_well_formed)
 {
-    /* `big` never fits. `medium` has twice its length when escaped, so it fits only once. */
+    /* `big` is longer than a line. Escaped, `medium` has about 3000 bytes, so a line has room for one copy, not two. */
     static char big[6000], medium[1500];
     memset(big, 'x', sizeof big - 1);
     memset(medium, '\n', sizeof medium - 1);
@@ -188,7 +188,8 @@ TEST(logger_long_lines_lose_fields_and_stay_well_formed)
     close_logger(l, &w);
 }
 
-/* Found by fuzzing: a name that was too long lost its closing quote. */
+/* The node's name and the message are longer than a line. The name must be left out completely: if it were cut off,
+ * it would lose its closing quote. */
 TEST(logger_long_names_and_messages_leave_the_line_well_formed)
 {
     static char name[6000];
@@ -272,7 +273,7 @@ TEST(logger_too_many_kinds_of_lines_are_still_limited)
     close_logger(l, &w);
 }
 
-/* Appends the value of the field "i", which is the last one of the line. */
+/* Callback of logger_recent(): appends the value of the line's last field, "i", to the fixture's output. */
 static void collect_number(void *user, struct bytes line)
 {
     struct fixture *w = user;
@@ -325,6 +326,7 @@ static void *log_many_lines(void *user)
     return NULL;
 }
 
+/* Callback of logger_recent(). log_many_lines() logs equal values for a and b, so a != b means a torn line. */
 static void check_line_is_whole(void *user, struct bytes line)
 {
     (void)user;
@@ -350,7 +352,8 @@ TEST(logger_threads_write_whole_lines_and_the_limit_holds)
         logger_recent(l, 8, check_line_is_whole, NULL);
     for (size_t i = 0; i < 4; i++)
         pthread_join(t[i], NULL);
-    /* `burst` lines of each of the 1 + 5 kinds */
+    /* the clock stands still, so 100 lines (`burst`) pass for "from a thread", and 100 for each of the 5 values of `a`
+     * in "limited" */
     CHECK_EQ(atomic_load(&lines_written), 100 + 5 * 100);
     logger_free(l);
 }

@@ -44,9 +44,10 @@ static size_t find(const struct map *m, const struct map_entry *want)
     if (m->cap == 0)
         return SIZE_MAX;
     size_t slot = want->hash & (m->cap - 1);
-    for (size_t d = 0;; d++, slot = (slot + 1) & (m->cap - 1)) {
+    for (size_t probe_distance = 0;; probe_distance++, slot = (slot + 1) & (m->cap - 1)) {
         const struct map_entry *e = &m->entries[slot];
-        if (e->value == NULL || distance(m, slot) < d)
+        /* Robin Hood rule: insert() would have put the wanted key here, displacing an entry with a smaller distance */
+        if (e->value == NULL || distance(m, slot) < probe_distance)
             return SIZE_MAX;
         if (same_key(e, want))
             return slot;
@@ -57,7 +58,7 @@ static size_t find(const struct map *m, const struct map_entry *want)
 static void insert(struct map *m, struct map_entry entry)
 {
     size_t slot = entry.hash & (m->cap - 1);
-    for (size_t d = 0;; d++, slot = (slot + 1) & (m->cap - 1)) {
+    for (size_t probe_distance = 0;; probe_distance++, slot = (slot + 1) & (m->cap - 1)) {
         struct map_entry *e = &m->entries[slot];
         if (e->value == NULL) {
             *e = entry;
@@ -65,12 +66,12 @@ static void insert(struct map *m, struct map_entry entry)
             return;
         }
         size_t present_distance = distance(m, slot);
-        if (present_distance < d) {
+        if (present_distance < probe_distance) {
             /* the entry here is nearer to its home slot, so it moves on, and `entry` takes this slot */
             struct map_entry displaced = *e;
             *e = entry;
             entry = displaced;
-            d = present_distance;
+            probe_distance = present_distance;
         }
     }
 }
@@ -97,7 +98,7 @@ static err_t put(struct map *m, struct map_entry entry, void **old)
         before = m->entries[slot].value;
         m->entries[slot] = entry;
     } else {
-        /* the table is at most 7/8 full */
+        /* keep the table at most 7/8 full */
         if (m->count + 1 > m->cap / 8 * 7 && grow(m) != ERR_OK)
             return ERR_NOMEM;
         insert(m, entry);

@@ -37,7 +37,7 @@ void map_clear(struct map *m);
 void *map_get(const struct map *m, struct bytes key);
 void *map_get_u64(const struct map *m, uint64_t key);
 /* Sets the value of `key`. `*old` gets the value that was replaced, or NULL; `old` may be NULL.
- * From then on the entry borrows `key`, also if it borrowed an equal key before. On ERR_NOMEM
+ * If the entry exists, its key pointer is replaced too: from then on it borrows the new `key`. On ERR_NOMEM
  * nothing has changed. */
 MUST_USE err_t map_put(struct map *m, struct bytes key, void *value, void **old);
 MUST_USE err_t map_put_u64(struct map *m, uint64_t key, void *value, void **old);
@@ -48,7 +48,7 @@ void *map_remove_u64(struct map *m, uint64_t key);
 /* Returns the first entry at or after slot `*cursor`, and sets the cursor to the slot after it.
  * Begin with 0. NULL: there are no more. */
 struct map_entry *map_next(const struct map *m, size_t *cursor);
-/* The body must not add or remove entries. */
+/* The body must not add or remove entries. The outer loop runs once, only to declare the cursor. */
 #define map_for_each(entry, m)                                                                     \
     for (size_t entry##_cursor = 0, entry##_once = 1; entry##_once; entry##_once = 0)              \
         for (struct map_entry * entry; (entry = map_next((m), &entry##_cursor)) != NULL;)

@@ -18,7 +18,7 @@ TEST(xxh3_passes_the_vectors)
     json_t *root = json_load_file(path, JSON_DECODE_INT_AS_REAL, NULL), *row;
     CHECK(root != NULL);
     static uint8_t in[8192];
-    /* the input for which the vectors were made */
+    /* generate the pseudo-random input of the vectors: each vector is the hash of a prefix of `in` */
     uint64_t gen = 2654435761;
     for (size_t i = 0; i < sizeof in; i++) {
         in[i] = (uint8_t)(gen >> 56);

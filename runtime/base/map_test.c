@@ -24,7 +24,7 @@ TEST(map_agrees_with_an_array_under_random_puts_and_removes)
         for (int step = 0; step < 60000; step++) {
             size_t i = prng_below(&p, KEYS);
             void *value = &names[prng_below(&p, KEYS)];
-            /* for 10,000 steps most are puts, then for 10,000 most are removes */
+            /* phases of 10,000 steps alternate between 60% and 30% puts, so that the map grows and shrinks */
             if (prng_chance(&p, step / 10000 % 2 == 0 ? 6 : 3, 10)) {
                 void *old = &m; /* not NULL, to show that the put sets it */
                 CHECK_EQ(byte_keys ? map_put(&m, name(i), value, &old)

@@ -46,7 +46,7 @@ size_t nearest_distance(const char *a, const char *b)
 }
 
 /* True if `word` has at least three letters, and `whole` begins with it. */
-static bool is_beginning(const char *word, const char *whole)
+static bool is_prefix(const char *word, const char *whole)
 {
     size_t len = strlen(word);
     return len >= 3 && strncasecmp(word, whole, len) == 0;
@@ -66,7 +66,7 @@ const char *nearest(const char *word, const char *const *words, size_t count)
         }
     }
     for (size_t i = 0; best == NULL && i < count; i++)
-        if (is_beginning(word, words[i]) || is_beginning(words[i], word))
+        if (is_prefix(word, words[i]) || is_prefix(words[i], word))
             best = words[i];
     return best;
 }

@@ -4,16 +4,16 @@
 
 #include <stdlib.h>
 
-/* NUMBER_MAX: the highest field number. HEAD_MAX: the greatest length of a tag and the varint after it. SHORT_MAX: the
- * greatest length of a varint of 32 bits. */
-enum { NUMBER_MAX = (1 << 29) - 1, HEAD_MAX = 2 * VARINT_MAX, SHORT_MAX = 5 };
+/* NUMBER_MAX: the highest field number. HEAD_MAX: the most bytes of a tag and the varint after it. SHORT_MAX: the
+ * most bytes of a varint that holds 32 bits. */
+enum { NUMBER_MAX = (1 << 29) - 1, HEAD_MAX = 2 * VARINT_MAX, VARINT32_MAX = 5 };
 
 /* Reads a tag or a length: a varint of at most five bytes. A longer one is refused, because decoders disagree about its
  * value. */
 static bool take_short_varint(struct bytes *in, uint64_t *ret)
 {
     size_t before = in->len;
-    return take_varint(in, ret) && before - in->len <= SHORT_MAX;
+    return take_varint(in, ret) && before - in->len <= VARINT32_MAX;
 }
 
 /* Reads the content of a field after its tag. */
@@ -35,7 +35,7 @@ static bool take_content(struct bytes *in, struct pb_field *f)
         f->value = fixed32;
         return true;
     }
-    return false; /* an unknown type, or a group: proto3 has none */
+    return false; /* an unknown wire type, or a group, which only proto2 has */
 }
 
 bool pb_next(struct bytes *in, struct pb_field *ret)

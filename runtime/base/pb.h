@@ -74,8 +74,8 @@ void pb_put_head(uint8_t **at, uint32_t number, size_t len);
 
 /* ---- Appending to a buffer ---- */
 
-/* These functions abort if out of memory, so they are not for the client library. In a node, the memory for responses
- * is limited before the responses are built. */
+/* These functions abort if out of memory, so they are not for the client library. A node may use them, because it
+ * limits the memory for responses before it builds them. */
 void pb_append_u64(struct buf *b, uint32_t number, uint64_t v);
 void pb_append_fixed64(struct buf *b, uint32_t number, uint64_t v);
 void pb_append_bytes(struct buf *b, uint32_t number, struct bytes v);

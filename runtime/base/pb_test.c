@@ -8,8 +8,8 @@
 
 enum { ROUNDS = 20000, FIELDS = 6, TEXT_MAX = 300 };
 
-/* Draws a random field. The content of a byte field is the beginning of `text`. */
-static void draw_field(struct prng *p, struct pb_field *f, const uint8_t text[TEXT_MAX])
+/* Makes a random field. The content of a byte field is a prefix of `text`. */
+static void make_random_field(struct prng *p, struct pb_field *f, const uint8_t text[TEXT_MAX])
 {
     static const enum pb_type types[] = { PB_VARINT, PB_FIXED64, PB_BYTES };
     /* a field number of 1 to 29 bits, so that tags have every length */
@@ -59,25 +59,25 @@ TEST(pb_reads_what_it_writes_and_its_sizes_are_right)
 {
     struct prng p;
     uint8_t text[TEXT_MAX], wire[TEXT_MAX + 2 * VARINT_MAX];
-    struct buf whole = { 0 };
+    struct buf message = { 0 };
     prng_seed(&p, 7);
     prng_fill(&p, text, sizeof text);
     for (int round = 0; round < ROUNDS; round++) {
         struct pb_field f[FIELDS], have;
         bool item[FIELDS];
-        buf_clear(&whole);
+        buf_clear(&message);
         for (int i = 0; i < FIELDS; i++) {
-            draw_field(&p, &f[i], text);
+            make_random_field(&p, &f[i], text);
             item[i] = prng_chance(&p, 1, 2);
             uint8_t *at = wire;
-            size_t before = whole.len;
+            size_t before = message.len;
             put(&at, &f[i], item[i]);
-            append(&whole, &f[i], item[i]);
+            append(&message, &f[i], item[i]);
             CHECK_EQ(at - wire, size_of(&f[i], item[i]));
-            CHECK_BYTES(bytes_from(whole.data + before, whole.len - before),
+            CHECK_BYTES(bytes_from(message.data + before, message.len - before),
                         bytes_from(wire, (size_t)(at - wire)));
         }
-        struct bytes in = buf_bytes(&whole);
+        struct bytes in = buf_bytes(&message);
         for (int i = 0; i < FIELDS; i++) {
             if (size_of(&f[i], item[i]) == 0)
                 continue; /* left out, because it is zero or empty */
@@ -88,7 +88,7 @@ TEST(pb_reads_what_it_writes_and_its_sizes_are_right)
         }
         CHECK(!pb_next(&in, &have) && in.len == 0);
     }
-    buf_free(&whole);
+    buf_free(&message);
 }
 
 TEST(pb_writes_empty_items)

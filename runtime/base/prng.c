@@ -55,8 +55,8 @@ uint64_t prng_below(struct prng *p, uint64_t n)
     assert(n > 0);
     unsigned __int128 product = (unsigned __int128)prng_u64(p) * n;
     if ((uint64_t)product < n) {
-        uint64_t unfair = -n % n; /* 2^64 mod n */
-        while ((uint64_t)product < unfair)
+        uint64_t reject_below = -n % n; /* 2^64 mod n */
+        while ((uint64_t)product < reject_below)
             product = (unsigned __int128)prng_u64(p) * n;
     }
     return (uint64_t)(product >> 64);
@@ -76,7 +76,7 @@ bool prng_chance(struct prng *p, uint64_t num, uint64_t den)
 
 double prng_unit(struct prng *p)
 {
-    return (double)(prng_u64(p) >> 11) * 0x1p-53;
+    return (double)(prng_u64(p) >> 11) * 0x1p-53; /* 53 random bits: the precision of a double */
 }
 
 void prng_fill(struct prng *p, void *out, size_t len)

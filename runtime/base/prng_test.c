@@ -51,8 +51,8 @@ TEST(prng_below_is_uniform)
     CHECK(chi < 22.5);
 }
 
-/* If prng_below() always used its first random number x, it would return floor(x * 3 / 4) for n = 3 * 2^62. Half of
- * these results are multiples of three, instead of a third. */
+/* With n = 3 * 2^62, a third of the results must be multiples of three. Without its rejection sampling, prng_below()
+ * would return floor(x * 3 / 4) for a random 64-bit x, and half of the results would be multiples of three. */
 TEST(prng_below_has_no_bias)
 {
     struct prng p;

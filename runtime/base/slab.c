@@ -74,8 +74,8 @@ size_t slab_pool_live(const struct slab_pool *pool)
     return atomic_load_explicit(&pool->live_bytes, memory_order_acquire);
 }
 
-/* Takes a free slab of size class `order` from the stack `idle`. If that is empty, it first gets all slabs of the stack
- * `returned`. NULL: there is no free slab. */
+/* Takes a free slab of size class `order` from the stack `idle`. An empty `idle` is first refilled with all slabs of
+ * `returned`, the stack to which any thread pushes the slabs that it releases. NULL: there is no free slab. */
 static struct slab *take_idle(struct slab_pool *pool, uint32_t order)
 {
     if (pool->idle[order] == NULL)
@@ -133,7 +133,7 @@ static void return_to_pool(struct slab *slab)
         while (!atomic_compare_exchange_weak(&pool->returned[slab->order], &slab->next, slab))
             continue;
     }
-    /* last, because the pool may be freed as soon as no slab is in use */
+    /* This must be the last access to the pool: its thread may free it as soon as live_bytes is 0. */
     atomic_fetch_sub_explicit(&pool->live_bytes, cap, memory_order_release);
 }
 

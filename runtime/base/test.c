@@ -19,7 +19,7 @@ static int remove_one(const char *path, const struct stat *st, int flag, struct 
 static void remove_dirs(void)
 {
     for (size_t i = 0; i < dir_count; i++) {
-        nftw(dirs[i], remove_one, 16, FTW_DEPTH | FTW_PHYS);
+        nftw(dirs[i], remove_one, /* nopenfd */ 16, FTW_DEPTH | FTW_PHYS);
         free(dirs[i]);
     }
     dir_count = 0;
@@ -93,7 +93,7 @@ void test_abort(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    flockfile(stderr); /* as one line, even if other threads print at the same time */
+    flockfile(stderr); /* so that other threads do not print into this line */
     vfprintf(stderr, format, args);
     fputc('\n', stderr);
     va_end(args);
@@ -107,7 +107,7 @@ int test_main(int argc, char **argv)
     for (struct test_case *c = test_cases; c != NULL && count < CASES_MAX; c = c->next)
         if (argc < 2 || strstr(c->name, argv[1]) != NULL)
             run[count++] = (struct CMUnitTest){ .name = c->name, .test_func = c->run };
-    /* the list begins with the last test of the file, so it is reversed */
+    /* `test_cases` begins with the last test of the file: reverse `run` to get the file's order */
     for (size_t i = 0; i < count / 2; i++) {
         struct CMUnitTest t = run[i];
         run[i] = run[count - 1 - i];

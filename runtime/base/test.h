@@ -5,8 +5,8 @@
  *     TEST_MAIN()
  *
  * TEST() registers a test, which cmocka runs. A failed CHECK_*() prints what it has compared. `program NAME` runs only
- * the tests whose name contains NAME. A test whose name begins with d45_ is for trap D45
- * (docs/internals/traps.md). */
+ * the tests whose name contains NAME. A prefix like d45_ in a test's name refers to entry D45 in
+ * docs/internals/traps.md, a list of known pitfalls. */
 #pragma once
 
 #include <setjmp.h>
@@ -26,7 +26,7 @@ struct test_case {
     void (*run)(void **state);
     struct test_case *next;
 };
-/* The list of all tests, the last one first. The product itself has no mutable globals. */
+/* The list of all tests, the last one first. Only test programs may have a mutable global like this one. */
 extern struct test_case *test_cases;
 
 #define TEST(name)                                                                                 \
@@ -84,8 +84,8 @@ extern struct test_case *test_cases;
             test_fail_bytes(__FILE__, __LINE__, #have, have_, want_);                              \
     } while (0)
 
-/* THREAD_CHECK() and THREAD_OK() are for threads that a test starts. A failed CHECK() would jump to the stack of the
- * main thread; these print the position and abort. */
+/* THREAD_CHECK() and THREAD_OK() are for threads that a test starts. CHECK() does not work there: on failure it calls
+ * longjmp() to the stack of the main thread. These macros print file and line, and abort. */
 #define THREAD_CHECK(cond)                                                                         \
     do {                                                                                           \
         if (!(cond))                                                                               \

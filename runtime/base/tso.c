@@ -27,7 +27,8 @@ err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t n
     return ERR_OK;
 }
 
-/* Returns the next window to save: `ahead_ms` after the clock's time, or 1 ms after `needed_ms` if that is later. */
+/* Returns the end of the next window to save: `ahead_ms` after the clock's time, or 1 ms after `needed_ms` if that is
+ * later. `needed_ms` is the physical part of the next timestamp, which the window must include. */
 static uint64_t next_window(const struct tso *t, uint64_t now_ms, uint64_t needed_ms)
 {
     return max_u64(now_ms + t->ahead_ms, needed_ms + 1);
@@ -43,8 +44,9 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
     /* all timestamps of a request must have the same millisecond */
     if (tso_logical(first) + count > TSO_COUNT_MAX)
         first = tso_pack(tso_physical(first) + 1, 0);
-    /* The clock's millisecond has too few timestamps left, so the caller waits for the next millisecond. If the clock
-     * was set back, `first` is further ahead of the clock, and nobody waits. */
+    /* If `first` is the start of the clock's next millisecond, the current one has too few timestamps left: the caller
+     * waits for the next. If `first` is further ahead (the clock was set back), the caller does not wait, because that
+     * could take hours. */
     if (tso_logical(first) == 0 && tso_physical(first) == now_ms + 1) {
         *ret = (struct tso_answer){ .kind = TSO_WAIT, .until_ms = now_ms + 1 };
         return ERR_OK;

@@ -52,9 +52,10 @@ struct tso {
     uint32_t ahead_ms;      /* how far ahead of the clock a window reaches */
 };
 
-/* Begins at `saved_end_ms`, the last window that was saved, or at the clock's time if that is later; `guard_ms` is
- * added, in case the clock is slow. ERR_DATA_LOSS: `saved_end_ms` is 0, so no window was saved, although this is not
- * the first start of the cluster. The caller must save a window before it gets the first timestamp. */
+/* Initialises the oracle. Its timestamps begin at max(saved_end_ms, now_ms) + guard_ms. `saved_end_ms` is the end of
+ * the last window that was saved; 0: none. `guard_ms` is a margin, in case the clock is slow. The caller must save a
+ * window before it gets the first timestamp. ERR_DATA_LOSS: no window was saved, although this is not the first start
+ * of the cluster. */
 MUST_USE err_t tso_start(struct tso *t, uint32_t count_max, uint32_t ahead_ms, uint64_t now_ms,
                          uint64_t saved_end_ms, bool first_start, uint32_t guard_ms, struct err *e);
 
@@ -65,7 +66,7 @@ enum tso_kind {
 };
 struct tso_answer {
     enum tso_kind kind;
-    uint64_t first, window_end_ms, until_ms; /* one for each kind, in this order */
+    uint64_t first, window_end_ms, until_ms; /* only the one that `kind` names above is set */
 };
 /* Requests `count` timestamps. ERR_INVALID_ARGUMENT: `count` is 0 or above count_max. Only the
  * answer TSO_STAMPS changes `t`. */

@@ -93,9 +93,9 @@ TEST(tso_window_is_requested_before_it_is_needed)
     CHECK_EQ(t.window_end_ms, 5501);
 }
 
-/* Each new leader begins at the end of its predecessor's window, but its own window is counted from the clock.
- * Otherwise each leader would move the timestamps further ahead of the clock. `flotilla recover` waits until the clock
- * has passed the timestamps of lost stores, and expects these to be at most one window ahead. */
+/* The leader changes 100 times while the clock stands still. Each new leader begins at the end of its predecessor's
+ * window. That must move the window by only 1 ms, not by AHEAD_MS. `flotilla recover` relies on this: it waits until
+ * the clock has passed the timestamps of lost stores, and expects them to be at most one window ahead of the clock. */
 TEST(tso_many_leaders_do_not_get_ahead_of_the_clock)
 {
     enum { NOW_MS = 1000, LEADERS = 100 };

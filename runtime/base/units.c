@@ -91,8 +91,8 @@ static void print_exactly(uint64_t number, const struct unit *units, char out[UN
                  units->name);
 }
 
-/* Prints the number in the largest unit that is not greater than it, with one decimal place. Numbers in the smallest
- * unit (B or ns) are whole. */
+/* Prints the number in the largest unit that is not greater than it, with one decimal place. The smallest
+ * unit (B or ns) gets no decimal place. */
 static void print_rounded(uint64_t number, const struct unit *units, char out[UNITS_TEXT_MAX])
 {
     while (units->size > 1 && number < units->size)

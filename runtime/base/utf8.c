@@ -18,7 +18,7 @@ size_t utf8_next(struct bytes in)
     for (size_t i = 1; i < n; i++)
         if ((b[i] & 0xc0) != 0x80) /* not a continuation byte, 10xxxxxx */
             return 0;
-    /* overlong, or a surrogate, or above U+10FFFF */
+    /* refuse overlong forms (e0, f0), surrogates (ed), and code points above U+10FFFF (f4) */
     if ((b[0] == 0xe0 && b[1] < 0xa0) || (b[0] == 0xed && b[1] > 0x9f) ||
         (b[0] == 0xf0 && b[1] < 0x90) || (b[0] == 0xf4 && b[1] > 0x8f))
         return 0;
@@ -41,6 +41,7 @@ uint32_t utf8_point(struct bytes in)
 {
     const uint8_t *b = in.data;
     size_t n = utf8_next(in);
+    /* the first byte of an n-byte character holds 7 - n bits of the code point, each further byte 6 */
     uint32_t point = n == 1 ? b[0] : b[0] & (0x7fu >> n);
     for (size_t i = 1; i < n; i++)
         point = point << 6 | (b[i] & 0x3f);
@@ -50,11 +51,12 @@ uint32_t utf8_point(struct bytes in)
 size_t utf8_next_visible(struct bytes in)
 {
     if (in.len > 0 && in.data[0] >= 0x20 && in.data[0] < 0x7f)
-        return 1; /* most characters are in this range, so it is checked first */
+        return 1; /* fast path: printable ASCII */
     size_t n = utf8_next(in);
     if (n == 0)
         return 0;
     uint32_t c = utf8_point(in);
+    /* the C0 and C1 control characters, DEL, and the line and paragraph separators */
     bool control = c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x2028 || c == 0x2029;
     bool changes_direction = c == 0x061c || c == 0x200e || c == 0x200f ||
                              (c >= 0x202a && c <= 0x202e) || (c >= 0x2066 && c <= 0x2069);

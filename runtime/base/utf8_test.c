@@ -1,7 +1,7 @@
 #include "base/test.h"
 #include "base/utf8.h"
 
-/* Encodes `c` in `n` bytes, even if that is not its valid length. */
+/* Encodes `c` in `n` bytes, even if UTF-8 requires fewer (an overlong form). */
 static struct bytes encode(uint32_t c, size_t n, uint8_t out[4])
 {
     static const uint8_t lead[] = { 0, 0, 0xc0, 0xe0, 0xf0 };

@@ -53,7 +53,7 @@ struct value *value_add(struct value *list);
 struct value *value_set(struct value *map, const char *key);
 /* Like value_set(), for a key that is not text. */
 struct value *value_set_bytes(struct value *map, struct bytes key);
-/* These set a key of a map to a new value. `x` is copied. */
+/* These functions set a key of a map to a new value. `x` is copied. */
 void value_set_bool(struct value *map, const char *key, bool x);
 void value_set_number(struct value *map, const char *key, double x);
 void value_set_u64(struct value *map, const char *key, uint64_t x);
@@ -70,11 +70,11 @@ void value_put_map(struct value *v);
 void value_put_copy(struct value *v, const struct value *from); /* a copy of the whole tree */
 /* Returns the value of `key`. NULL: `map` has no such key, is not a map, or is NULL. */
 const struct value *value_get(const struct value *map, const char *key);
-/* These return `otherwise` if the key is missing or its value has another kind. */
+/* The value_get_*() functions return `otherwise` if the key is missing or its value has another kind. */
 struct bytes value_get_bytes(const struct value *map, const char *key, struct bytes otherwise);
 double value_get_number(const struct value *map, const char *key, double otherwise);
-/* Also accepts two other kinds, because JSON has no u64: a VALUE_NUMBER that is whole and at most 2^53, and decimal
- * text. */
+/* Accepts a VALUE_U64. Because JSON has no u64, it also accepts decimal text, and a VALUE_NUMBER that is an integer
+ * from 0 to 2^53. */
 uint64_t value_get_u64(const struct value *map, const char *key, uint64_t otherwise);
 bool value_get_bool(const struct value *map, const char *key, bool otherwise);
 
@@ -91,7 +91,8 @@ MUST_USE err_t value_to_json(const struct value *v, bool pretty, struct buf *ret
  * above. A whole number above 2^53 becomes a u64 if it fits. ERR_INVALID_ARGUMENT with the byte
  * offset; ERR_TOO_LARGE with the limit. The caller frees `ret`. */
 MUST_USE err_t value_from_json(struct bytes text, struct value **ret, struct err *e);
-/* The same with a lower limit for the keys of one object. The time for an object grows with the square of its keys. */
+/* Like value_from_json(), but an object may have only `keys_max` keys. A lower limit saves CPU time: parsing an
+ * object takes time quadratic in its number of keys. */
 MUST_USE err_t value_from_json_limited(struct bytes text, size_t keys_max, struct value **ret,
                                        struct err *e);
 
