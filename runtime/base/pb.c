@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-/* NUMBER_MAX: the highest field number. HEAD_MAX: the most bytes of a tag and the varint after it. SHORT_MAX: the
+/* NUMBER_MAX: the highest field number. HEAD_MAX: the most bytes of a tag and the varint after it. VARINT32_MAX: the
  * most bytes of a varint that holds 32 bits. */
 enum { NUMBER_MAX = (1 << 29) - 1, HEAD_MAX = 2 * VARINT_MAX, VARINT32_MAX = 5 };
 
