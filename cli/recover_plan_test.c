@@ -44,7 +44,7 @@ TEST(recover_plan_takes_the_most_advanced_log)
     check_region(&p.regions[0], /* region */ 1, /* store */ 4, "", "");
     CHECK(p.unsettled == 0 && p.missing_count == 0 && p.epoch == UINT64_C(1) << 32);
     recover_plan_free(&p);
-    /* the next recovery has greater epochs */
+    /* a replica has the epoch that an earlier recovery has set: the plan's epoch must be greater */
     all[0].conf_ver = UINT64_C(1) << 32;
     recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.epoch, UINT64_C(2) << 32);
@@ -70,7 +70,7 @@ TEST(recover_plan_leaves_regions_alone_that_can_elect_a_leader)
     recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK(p.unsettled == 0 && p.count == 1);
     recover_plan_free(&p);
-    /* region 7 still has its leader, which has just lost its followers */
+    /* region 7 has a leader but no majority: the region is unsettled until that leader steps down */
     all[2].leads = true;
     recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.unsettled, 1);
@@ -102,13 +102,14 @@ TEST(recover_plan_counts_only_the_newest_voters)
 }
 
 /* Region 12 was split off region 1 while store 3 was down. It has a leader on store 4 and a second voter on store 3.
- * This voter gets no rows while the old replica of region 1 on store 3 has these keys, so store 3 does not list it. The
- * recovery of region 1 must not wait until region 12 shows a majority. */
+ * That voter stays uninitialized, because the old replica of region 1 on store 3 still covers its keys. Stores do not
+ * list uninitialized replicas, so the list never shows a majority of region 12. The recovery of region 1 must not wait
+ * for one. */
 TEST(recover_plan_does_not_wait_for_voters_without_rows)
 {
     struct recover_plan p;
     struct recover_replica all[] = { replica(3, 1, 3, "", "", 40), replica(4, 12, 4, "66", "", 9) };
-    all[1].leads = true; /* at first this leader may still be about to step down */
+    all[1].leads = true; /* without `has_quorum`, this leader may be about to step down */
     recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.unsettled, 1);
     recover_plan_free(&p);
@@ -119,7 +120,8 @@ TEST(recover_plan_does_not_wait_for_voters_without_rows)
     recover_plan_free(&p);
 }
 
-/* Store 4 has applied a split that store 1 has missed. Clients have written to the right half after the split. */
+/* Store 4 has applied a split that store 1 has missed. Clients have written to the right half, region 12, after
+ * the split. So its keys must come from store 4, not from the old replica of region 1 on store 1. */
 TEST(recover_plan_prefers_newer_regions)
 {
     struct recover_plan p;
@@ -180,7 +182,8 @@ TEST(recover_plan_is_quick_with_many_regions)
     struct recover_plan p;
     for (unsigned i = 0; i <= REGIONS; i++)
         snprintf(keys[i], KEY, "%08u", i);
-    for (unsigned i = 0; i < REGIONS; i++) /* the keys ascend, versions and ids do not */
+    /* The keys ascend, but versions and ids do not: the prime 7919 shuffles the ids. */
+    for (unsigned i = 0; i < REGIONS; i++)
         all[i] = replica(1, 1 + i * 7919ul % REGIONS, 1 + i % 13, i == 0 ? "" : keys[i],
                          i + 1 == REGIONS ? "" : keys[i + 1], 50);
     recover_plan_make(all, REGIONS, /* greatest_id */ 0, /* fill_store */ 0, &p);
@@ -209,7 +212,7 @@ TEST(recover_plan_names_missing_keys)
     CHECK_EQ(p.count, 4);
     CHECK(p.regions[1].from == NULL && p.regions[1].store == 4);   /* `fill_store`, not store 1 */
     CHECK(recover_plan_number(&p, &(uint64_t){ 2 }, 1) != number); /* the plan has changed */
-    /* an earlier recovery has given this id to a peer, which is lost or removed now */
+    /* An earlier recovery has given the id `removed` to a peer that is gone now. New regions must get greater ids. */
     uint64_t removed = p.regions[3].peer;
     recover_plan_free(&p);
     recover_plan_make(all, 2, /* greatest_id */ removed, /* fill_store */ 4, &p);

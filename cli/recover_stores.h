@@ -9,12 +9,12 @@ enum { RECOVER_LOST_MAX = 4096 };
 struct recover_store {
     uint64_t id;
     char address[128];
-    double starts;  /* its start counter */
+    double starts;  /* how often the store has started */
     struct cli cli; /* the connection to its node; `db` NULL: not connected */
 };
 struct recover_stores {
     uint64_t lost[RECOVER_LOST_MAX];
-    bool lost_known[RECOVER_LOST_MAX]; /* the store is in the list of some node */
+    bool lost_known[RECOVER_LOST_MAX]; /* [i]: some node has lost[i] in its list of stores */
     size_t lost_count;
     struct recover_store **left; /* the stores that are left; adding one does not move the others */
     size_t count;                /* number of stores in `left` */
@@ -27,7 +27,7 @@ struct recover_store *recover_stores_find(const struct recover_stores *s, uint64
 uint64_t recover_stores_lowest(const struct recover_stores *s);
 /* Adds the stores in a node's list to `s->left`, except those that are lost, removed or already there. Sets
  * `lost_known` for the lost ones in the list. Call it with the lists of all nodes, because one node's list may lack the
- * newest stores. Returns the first store in the list that is connected to the node, although the user has named it as
- * lost; 0: there is none. */
+ * newest stores. Returns the id of the first store that the user has named as lost, but that the list shows as
+ * connected; 0: there is none. */
 uint64_t recover_stores_add(struct recover_stores *s, const struct value *list);
 void recover_stores_free(struct recover_stores *s); /* closes the connections */

@@ -10,8 +10,8 @@
  *    continues with the same namespaces. A row that is written twice changes nothing. If the first restore still runs,
  *    it reads the new mark and stops (restore_stop_if_replaced()).
  * 4. Raw rows are exactly-once writes (docs/wire.md). So a request that arrives after the end of the restore changes
- *    nothing, because its number is old. This also holds for requests of an earlier attempt: the repeated restore takes
- *    the client id of that attempt from the mark, and continues with greater numbers.
+ *    nothing: its sequence number is old. This also holds for requests of an earlier attempt: the repeated restore
+ *    takes the client id of that attempt from the mark, and continues with greater numbers.
  * 5. No row of a backup replaces a newer tombstone. So a temporary namespace in which keys were deleted never gets its
  *    final name: the next attempt fills another one (replace_incomplete()). */
 #include <inttypes.h>
@@ -112,14 +112,14 @@ static int get_mark(struct restore *r)
     return rc == FLOTILLA_OK ? wait_for_request(r, /* may_cancel */ true) : rc;
 }
 
-/* Returns true if a request for the mark has ended with `code` because the shard function of the namespace fails for
- * this key. A function need not accept all keys, and such a namespace never has the mark. */
+/* `code`: the result of a request for the mark. Returns true if it means that the namespace's shard function fails for
+ * the mark's key. That is no error: a shard function need not accept all keys. The namespace then has no mark. */
 static bool refuses_mark(const struct target *t, int code)
 {
     return code == FLOTILLA_INVALID_ARGUMENT && t->source->function.len > 0;
 }
 
-/* Sets the mark. Its value has the three ids of struct restore, and `state`: how far the restore is. */
+/* Sets the mark. `state`: a text that says how far the restore is. read_mark() parses the value. */
 static void set_mark(struct restore *r, const char *state)
 {
     struct flotilla_error error;
@@ -239,7 +239,7 @@ static bool default_has_rows(struct restore *r)
     return any;
 }
 
-#define ALL_WRITTEN "has all rows"
+#define ALL_WRITTEN "has all rows" /* the state in the mark when only the renaming is left */
 
 /* Reads the mark. If an earlier attempt to restore this backup has set it, returns true, and takes r->client and
  * r->all_written from it. Fails if the mark belongs to another backup. */
@@ -257,7 +257,8 @@ static bool read_mark(struct restore *r)
                            "another backup was partly restored into the namespace \"default\": "
                            "finish that restore first");
     r->all_written = is_this_backup && strstr(mark, ALL_WRITTEN) != NULL;
-    const char *ids = strrchr(mark, '('); /* the mark of an earlier build lacks the second id */
+    /* The mark ends with "(RESTORE_ID CLIENT_ID)". An older version of flotilla writes no client id. */
+    const char *ids = strrchr(mark, '(');
     if (is_this_backup && ids != NULL && sscanf(ids, "(%*16s %16" SCNx64 ")", &client) == 1)
         r->client = client;
     return is_this_backup;
@@ -317,7 +318,8 @@ static const struct flotilla_namespace *find_namespace(const struct flotilla_nam
     return NULL;
 }
 
-/* Returns the target with the temporary name of its next generation. */
+/* Returns a copy of the target with the next generation, and so with another temporary name. A new generation replaces
+ * a temporary namespace in which keys were deleted (replace_incomplete()). */
 static struct target next_generation(const struct restore *r, struct target t)
 {
     t.generation++;
@@ -446,7 +448,8 @@ static void remove_mark(struct restore *r, const struct target *t)
         r->code = cli_error(r->cli, &error);
 }
 
-/* Fails if keys stay deleted in temporary namespaces. Creates their next generations, for the next attempt. */
+/* Fails if somebody has deleted keys in a temporary namespace: their tombstones are newer than the backup, so these
+ * keys cannot be restored there. Creates a replacement for each such namespace, which the next attempt fills. */
 static void replace_incomplete(struct restore *r)
 {
     bool any = false;
@@ -467,8 +470,8 @@ static void replace_incomplete(struct restore *r)
 }
 
 /* Gives the new namespaces their final names, and removes the mark: from a new namespace before it gets its name, from
- * "default" at the very end. Returns false after an error, or if Ctrl-C was pressed before the first change. A later
- * Ctrl-C has no effect. */
+ * "default" at the very end. Returns false after an error, or if Ctrl-C was pressed before this function has changed
+ * anything. A later Ctrl-C has no effect. */
 static bool finish(struct restore *r)
 {
     struct buf body = { 0 };
@@ -484,7 +487,7 @@ static bool finish(struct restore *r)
         struct bytes name = BYTES(t->name), temporary_name = BYTES(t->temporary_name);
         if (is_default(t))
             continue;
-        /* an earlier attempt with --namespace may have set its mark in another namespace than this attempt */
+        /* Any continued namespace may have a mark: an earlier attempt with --namespace may have set it there. */
         if (r->code == CLI_OK && has_raw_keys(t) && (t == r->marked || t->continued))
             remove_mark(r, t);
         pb_append_head(&body, 1, /* RestoreEndRequest.namespaces */
@@ -520,8 +523,8 @@ static void remove_late_mark(const struct restore *r)
 /* ---- flotilla restore --------------------------------------------------------------------- */
 
 /* Reads the files once before anything is written. Otherwise a damaged file could end the restore when "default" has
- * some rows already, and then no other backup can be restored into it. A pipe is not checked, because it can be read
- * only once. */
+ * some rows already, and no other backup could be restored into "default". A pipe is not checked, because it can be
+ * read only once. */
 static int check_files(struct restore *r)
 {
     if (!backup_chain_is_repeatable(r->chain))

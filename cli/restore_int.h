@@ -19,7 +19,7 @@ struct target {
     uint32_t source_id, id;            /* its numbers in the backup and in the cluster */
     bool continued;                    /* an earlier attempt has created it */
     char name[65], temporary_name[65]; /* its final and its temporary name */
-    /* number of earlier temporary namespaces, which were left because keys were deleted in them */
+    /* number of its earlier temporary namespaces, which were abandoned because keys were deleted in them */
     unsigned generation;
     /* number of keys that have a value in the backup, but were deleted in this cluster, and stay deleted */
     uint64_t stay_deleted;
@@ -33,8 +33,8 @@ struct batch {
     uint32_t rows;
     struct {
         struct target *target;
-        uint64_t version; /* 0: the row is a raw or a deleted key */
-    } sent[BATCH_ROWS];
+        uint64_t version;  /* 0: the row is a raw or a deleted key */
+    } sent[BATCH_ROWS];    /* one entry for each row in `body` */
     uint64_t first_number; /* sequence number of its first row */
     uint64_t answered;     /* all rows with lower sequence numbers have been answered */
     bool busy;             /* it was sent and has no result yet, or waits to be sent again */
@@ -85,8 +85,9 @@ static inline bool may_continue(const struct restore *r)
     return r->code == CLI_OK && !backup_chain_interrupted(r->chain);
 }
 
-/* Ends this restore if another restore has changed or removed the mark. Without this check, a process that was paused
- * for a while could write rows after the other restore has ended, into namespaces that programs use already. */
+/* Ends this restore if another restore has changed or removed the mark (the raw key BACKUP_MARK, which names the
+ * running restore). Without this check, a process that was paused for a while could write rows after the other restore
+ * has ended, into namespaces that programs use already. */
 void restore_stop_if_replaced(struct restore *r);
 
 /* Reads the files to their ends. Writes their rows, unless an earlier attempt has written all of them, and waits until

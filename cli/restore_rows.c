@@ -124,7 +124,8 @@ static void send_filling_batch(struct restore *r)
     flotilla_process(r->cli->db);
 }
 
-/* Chooses the first sequence number of the batch that is being filled, and sets its field `answered`. */
+/* Chooses the first sequence number of the batch that is being filled. Sets its field `answered` to the lowest sequence
+ * number that still has no response. */
 static void number_batch(struct restore *r)
 {
     struct batch *b = r->filling;
@@ -159,7 +160,10 @@ static struct target *target_of(const struct restore *r, uint32_t source_id)
 }
 
 /* Adds a row to the batch that is being filled: a raw row as the command raw_put (field 1), any other as a RestoredRow
- * (field 12). Their fields: context 1, namespace 2, key 3; then value 4, or version 4, value 5, deleted 6. */
+ * (ROW_FIELD). The protobuf field numbers are:
+ *
+ *   raw_put:      context 1, namespace 2, key 3, value 4
+ *   RestoredRow:  namespace 2, key 3, version 4, value 5, deleted 6 */
 static void add_row(struct restore *r, const struct backup_row *row, struct target *t)
 {
     enum { CONTEXT_BYTES = 3 * 9 }; /* three fixed64 fields, each with a tag of one byte */
@@ -185,6 +189,7 @@ static void add_row(struct restore *r, const struct backup_row *row, struct targ
     }
     b->sent[b->rows].target = t;
     b->sent[b->rows].version = row->kind == BACKUP_VERSIONED ? row->version : 0;
+    /* field 2 of the batch: one command */
     pb_append_head(&b->body, 2, pb_item_size(raw ? 1 : ROW_FIELD, to->len));
     pb_append_item(&b->body, raw ? 1 : ROW_FIELD, buf_bytes(to));
     b->rows++;

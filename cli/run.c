@@ -10,7 +10,7 @@
 #include "cli.h"
 #include "text.h"
 
-enum { COMMANDS_MAX = 128, NAME_MAX_ = 64 };
+enum { COMMANDS_MAX = 128, NAME_BYTES_MAX = 64 };
 
 static const struct cli_option globals[] = {
     { "endpoint", 'e', "ADDRESS",
@@ -156,7 +156,7 @@ static int print_unknown_command(struct cli *cli, const char *word)
     size_t count = 0;
     const struct cli_command *c;
     const char *names[COMMANDS_MAX], *by_second_word = NULL;
-    char nouns[COMMANDS_MAX][NAME_MAX_];
+    char nouns[COMMANDS_MAX][NAME_BYTES_MAX];
     for (size_t i = 0; i < COMMANDS_MAX && (c = cli_command_at(i)) != NULL; i++) {
         snprintf(nouns[i], sizeof nouns[i], "%.*s", (int)strcspn(c->name, " "), c->name);
         names[count++] = nouns[i];
@@ -199,12 +199,12 @@ static int print_unknown_subcommand(struct cli *cli, const char *group, const ch
 /* What getopt_long() returns for an option: GLOBAL_FIRST + i for the long name of global option `i`, COMMAND_FIRST + i
  * for the long name of the command's option `i`, and the letter for a short option. LONG_MAX_: the most
  * options that a command and `globals` have together. */
-enum { GLOBAL_FIRST = 1000, COMMAND_FIRST = 2000, LONG_MAX_ = 40 };
+enum { GLOBAL_FIRST = 1000, COMMAND_FIRST = 2000, LONG_OPTIONS_MAX = 40 };
 
 /* The options in the form that getopt_long() needs. */
 struct parser {
-    struct option longs[LONG_MAX_];
-    char shorts[2 * LONG_MAX_];
+    struct option longs[LONG_OPTIONS_MAX];
+    char shorts[2 * LONG_OPTIONS_MAX];
     size_t count;
 };
 
@@ -248,9 +248,9 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
                          cli->command != NULL && cli->command->most != 0
                              ? "; an argument that begins with - stands after --"
                              : "");
-    char name[NAME_MAX_];
+    char name[NAME_BYTES_MAX];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);
-    const char *names[LONG_MAX_];
+    const char *names[LONG_OPTIONS_MAX];
     for (size_t i = 0; i < p->count; i++) {
         names[i] = p->longs[i].name;
         /* the option exists, so the mistake is the "=" after it */
@@ -328,7 +328,8 @@ bool cli_accepts(const struct cli_command *c, const char *global)
     return true;
 }
 
-/* Parses options: with the mode ":" all of them, with "+:" only those before the command. Sets `*help` if --help is one
+/* Parses options. `mode` is the beginning of getopt's option string: ":" parses all options, "+:" only those before the
+ * command's name. Sets `*help` if --help is one
  * of them. Returns -1 to continue, or an exit code to end the program with. */
 static int parse_options(struct cli *cli, int argc, char **argv, const char *mode, bool *help)
 {
@@ -417,7 +418,7 @@ int cli_main(struct cli *cli, int argc, char **argv)
     }
     int name_words = 1; /* number of words in the command's name */
     if (is_group(words[0]) && cli_command_find(words[0]) == NULL) {
-        char name[NAME_MAX_];
+        char name[NAME_BYTES_MAX];
         bool asks_for_help =
             rest > 1 && (strcmp(words[1], "--help") == 0 || strcmp(words[1], "-h") == 0);
         if (asks_for_help || (help && rest == 1)) {

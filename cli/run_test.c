@@ -229,7 +229,7 @@ TEST(cli_error_names_the_endpoint_without_a_server)
     CHECK_CONTAINS(err_text, "flotilla kv get: ");
     CHECK_CONTAINS(err_text, a.text);
     CHECK_CONTAINS(err_text, "the endpoint comes from --endpoint; -e names another one");
-    /* without -e, the error names the variable */
+    /* without -e, the error names the environment variable */
     setenv("FLOTILLA_ENDPOINT", "unix:/nonexistent/socket", 1);
     CHECK_EQ(cli_run("kv get k"), CLI_UNREACHABLE);
     CHECK_CONTAINS(err_text, "$FLOTILLA_ENDPOINT");

@@ -10,7 +10,11 @@
 #include "base/utf8.h"
 #include "script/script.h"
 
-enum { PAGE_ROWS = 1000, COLUMNS_MAX = 16, NAMES_MAX = 64 };
+enum {
+    PAGE_ROWS = 1000, /* rows of a table that are aligned and printed together */
+    COLUMNS_MAX = 16, /* most columns that a table prints */
+    NAMES_MAX = 64    /* most field names that add_columns() collects */
+};
 
 /* Ends the program if memory has run out. */
 static void exit_unless_ok(err_t rc)
@@ -112,8 +116,8 @@ struct columns {
     size_t count;
 };
 
-/* Adds the new field names of a row to `columns`, each behind the name that precedes it in the row. False: there are
- * too many names. */
+/* Adds the field names of a row that `columns` lacks. A new name is inserted after the name that precedes it in the
+ * row, which keeps the row's order. False: there are too many names. */
 static bool add_columns(struct columns *columns, const struct value *row)
 {
     size_t insert_at = 0;
@@ -136,8 +140,8 @@ static bool add_columns(struct columns *columns, const struct value *row)
 }
 
 /* Gives all rows the same fields. A row may lack some, because Lua drops fields that are nil, for example the leader of
- * a region that has none. Returns `rows` if no field is missing, if some rows are not maps, or if there are too many
- * fields; else `copy`, which the caller clears. */
+ * a region that has none. Builds the completed rows in `copy`, which the caller clears, and returns `copy`. Returns
+ * `rows` instead if no field is missing, if some rows are not maps, or if there are too many fields. */
 static const struct value *add_missing_fields(const struct value *rows, struct value *copy)
 {
     struct columns columns = { .count = 0 };
@@ -155,7 +159,7 @@ static const struct value *add_missing_fields(const struct value *rows, struct v
         struct value *row = value_add(copy);
         value_put_map(row);
         for (size_t k = 0; k < columns.count; k++)
-            (void)value_set_bytes(row, columns.names[k]);
+            (void)value_set_bytes(row, columns.names[k]); /* adds the field as nil */
         for (size_t i = 0; i < from->count; i++)
             value_put_copy(value_set_bytes(row, buf_bytes(&from->keys[i])), &from->items[i]);
     }
@@ -164,8 +168,8 @@ static const struct value *add_missing_fields(const struct value *rows, struct v
 
 /* ---- Tables ---- */
 
-/* Appends one cell of a table, or with `raw` one value of the raw format, which escapes nothing. `cut` as for
- * print_table(). */
+/* Appends one cell of a table, or with `raw` one value of the raw format, which escapes nothing. `cut`: the
+ * most bytes of a text that a cell shows; 0: all. */
 static void append_cell(const struct value *v, enum cli_coding coding, size_t cut, bool raw,
                         struct buf *out)
 {
@@ -200,8 +204,8 @@ static void append_cell(const struct value *v, enum cli_coding coding, size_t cu
     }
 }
 
-/* Returns the rank of a column: a table begins with ids and names, and ends with long texts. Columns of the same rank
- * keep the order of the row, which is alphabetical if the row comes from Lua. */
+/* Returns the rank of a column; lower ranks are printed first. A table begins with ids and names, and ends with long
+ * texts. Columns of the same rank keep the order of the row, which is alphabetical if the row comes from Lua. */
 static int column_rank(struct bytes name)
 {
     static const char *const first[] = { "id",  "name",   "verb",      "call",
@@ -253,7 +257,7 @@ static void print_table_line(struct cli *cli, const struct value *row, bool name
     for (size_t i = 0; i < n; i++) {
         size_t from = line.len;
         if (names)
-            text_escape(buf_bytes(&row->keys[order[i]]), 0, &line);
+            text_escape(buf_bytes(&row->keys[order[i]]), /* max */ 0, &line);
         else
             append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &line);
         if (i + 1 < n) {
@@ -273,7 +277,7 @@ static void update_widths(const struct cli *cli, const struct value *row, enum c
     size_t order[COLUMNS_MAX], n = order_columns(cli, row, order);
     for (size_t i = 0; i < n; i++) {
         struct buf b = { 0 };
-        text_escape(buf_bytes(&row->keys[order[i]]), 0, &b);
+        text_escape(buf_bytes(&row->keys[order[i]]), /* max */ 0, &b);
         size_t name_width = text_width(buf_bytes(&b));
         buf_clear(&b);
         append_cell(&row->items[order[i]], coding, cut, /* raw */ false, &b);
@@ -337,7 +341,7 @@ static void print_map(struct cli *cli, const struct value *map)
     size_t widest = 0;
     for (size_t i = 0; i < map->count; i++) {
         struct buf name = { 0 };
-        text_escape(buf_bytes(&map->keys[i]), 0, &name);
+        text_escape(buf_bytes(&map->keys[i]), /* max */ 0, &name);
         size_t width = text_width(buf_bytes(&name));
         widest = width > widest ? width : widest;
         buf_free(&name);
@@ -345,7 +349,7 @@ static void print_map(struct cli *cli, const struct value *map)
     for (size_t i = 0; i < map->count; i++) {
         const struct value *v = &map->items[i];
         struct buf line = { 0 };
-        text_escape(buf_bytes(&map->keys[i]), 0, &line);
+        text_escape(buf_bytes(&map->keys[i]), /* max */ 0, &line);
         bool is_table = v->kind == VALUE_LIST && v->count > 0 && v->items[0].kind == VALUE_MAP;
         if (!is_table) {
             pad(&line, 0, widest);
@@ -461,7 +465,7 @@ static void flush_page(struct show_rows *rows)
 
 struct value *show_rows_add(struct show_rows *rows)
 {
-    /* the caller has filled the earlier rows by now; only a table collects them for a page */
+    /* The caller has filled the earlier rows by now, so they can be printed. A table waits until its page is full. */
     if (rows->cli->format != CLI_TABLE || rows->page.count == PAGE_ROWS)
         flush_page(rows);
     rows->count++;

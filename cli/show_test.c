@@ -52,7 +52,7 @@ TEST(show_tables_align_their_columns)
     CHECK_STR(show_as(CLI_TABLE, "null"), "");
 }
 
-/* Lua drops fields that are nil, so some rows lack a field. */
+/* Rows from Lua lack the fields that are nil. The other values of such a row must stay in their columns. */
 TEST(show_rows_without_a_field_keep_their_columns)
 {
     const char *rows = "[{\"id\":1,\"writes\":5},"

@@ -1,5 +1,5 @@
 /* flotilla sim: runs simulated nodes in virtual time, with faults that are drawn from a seed. With --storm it runs only
- * the stores of nodes, and changes their regions all the time. */
+ * stores instead of whole nodes, and splits, merges and moves their regions all the time. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -130,7 +130,8 @@ static int run_sim(struct cli *cli, int argc, char **argv)
     plan.first.seconds = seconds != 0 ? seconds : minutes * 60;
     plan.count = seeds;
     plan.jobs = (unsigned)jobs;
-    plan.repeat_every = seeds > 1 ? 10 : 0; /* every tenth seed runs twice, to compare the hashes */
+    /* every tenth seed runs twice, to check that the simulation is deterministic */
+    plan.repeat_every = seeds > 1 ? 10 : 0;
     return cli_given(cli, "storm") != NULL ? run_storm(cli, &plan) : seeds_run(&plan, cli->out);
 }
 

@@ -146,7 +146,7 @@ void text_encode(struct bytes in, enum cli_coding coding, struct buf *out)
     else if (coding == CLI_BASE64)
         exit_unless_ok(base64_encode(in, out));
     else
-        text_escape(in, 0, out);
+        text_escape(in, /* max */ 0, out);
 }
 
 /* Returns true if the month of this date has such a day. timegm() would take 30 February for 2 March. */
@@ -184,7 +184,8 @@ bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret)
             *ret = hlc_pack(n, 0);
             return true;
         }
-        /* read as a stamp, the number is more than a day in the future; read as a timestamp, it is not */
+        /* The number is a TSO timestamp if it is more than a day in the future when read as a stamp, but not when read
+         * as a TSO timestamp. */
         bool is_from_tso = hlc_physical(n) > now_ms + DAY_MS && n >> ORACLE_BITS <= now_ms + DAY_MS;
         *ret = is_from_tso ? hlc_pack(n >> ORACLE_BITS, 0) : n;
         return true;

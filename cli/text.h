@@ -27,11 +27,12 @@ void text_escape(struct bytes in, size_t max, struct buf *out);
 void text_print(FILE *out, struct bytes text);
 /* Appends bytes in a coding. CLI_TEXT: like text_escape() without a limit. */
 void text_encode(struct bytes in, enum cli_coding coding, struct buf *out);
-/* Parses a stamp that a write has returned, a timestamp of `flotilla tso`, a time in UTC as `flotilla tso` shows it, or
- * milliseconds since 1970. Returns each of them as a stamp. False: the text is none of these.
+/* Converts text to a stamp, a value of the hybrid logical clock. The text may be a stamp that a write has returned, a
+ * TSO timestamp (`flotilla tso`), a time in UTC as `flotilla tso` shows it, or milliseconds since 1970. False: it is
+ * none of these.
  *
- * The counter of a stamp has 16 bits, that of a timestamp 18. So a timestamp that is read as a stamp is in the far
- * future: this tells them apart. `now_ms`: the present time. */
+ * The logical counter of a stamp has 16 bits, that of a TSO timestamp 18. So a TSO timestamp that is read as a stamp
+ * is far after `now_ms`, the present time. This tells the two apart. */
 bool text_stamp(const char *text, uint64_t now_ms, uint64_t *ret);
 /* Returns the width of UTF-8 text on a terminal, in columns. */
 size_t text_width(struct bytes text);

@@ -12,6 +12,7 @@ static struct buf text_escaped(struct bytes in, size_t max)
     return b;
 }
 
+/* Checks that text_escape() turns the `len` bytes at `in` into `want`. `max`: where it cuts them; 0: nowhere. */
 #define CHECK_ESCAPED(in, len, max, want)                                                          \
     do {                                                                                           \
         struct buf b_ = text_escaped(bytes_from(in, len), max);                                    \

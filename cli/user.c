@@ -6,8 +6,8 @@
 #include "show.h"
 #include "text.h"
 
-/* Runs `user grant` and `user revoke`. Only rights to keys have a namespace. If -n was given with another right, the
- * namespace is sent too, so that the node refuses the command. */
+/* Runs `user grant` and `user revoke`. Only the rights `read` and `write` have a namespace. With another right, -n
+ * is a mistake. The namespace is sent anyway in this case, so that the node reports the mistake. */
 static int run_grant_or_revoke(struct cli *cli, int argc, char **argv)
 {
     struct value arguments = { 0 };
@@ -75,6 +75,7 @@ static int run_audit_list(struct cli *cli, int argc, char **argv)
     enum { PAGE = 500 };
     const char *limit_text = cli_given(cli, "limit"), *before_text = cli_given(cli, "before");
     struct value arguments = { 0 }, *all = NULL, *page = NULL;
+    /* `left`: records still to fetch. `before`: only records with a lower number are fetched; 0: no such bound. */
     uint64_t left = 20, before = 0;
     bool more = true;
     int code = CLI_OK;

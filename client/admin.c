@@ -23,13 +23,13 @@ static void finish_exchange(struct client_op *op, const struct client_reply *rep
         client_wait_end(&x->wait,
                         op->flags & CLIENT_WRITE ? FLOTILLA_UNDETERMINED
                                                  : FLOTILLA_RESOURCE_EXHAUSTED,
-                        0, "no memory for the answer");
+                        /* backoff_ms */ 0, "no memory for the answer");
         return;
     }
     client_wait_end(&x->wait, reply->code, reply->backoff_ms, reply->message);
 }
 
-/* A text field of a request. */
+/* A text field of a request. `number` is its protobuf field number. */
 struct text_field {
     uint32_t number;
     struct bytes text;
@@ -72,6 +72,7 @@ static struct client_op *request_with_numbers(uint16_t method, unsigned flags,
     return op;
 }
 
+/* Like request_with_numbers(), for a request that has only text fields. */
 static struct client_op *new_request(uint16_t method, unsigned flags,
                                      const struct text_field *fields, size_t n,
                                      struct flotilla_error *error)
@@ -114,13 +115,13 @@ static void cache_namespace(struct flotilla *f, const char *name,
     n->id = ns->id;
     n->is_eventual = strcmp(ns->mode, "eventual") == 0 || strcmp(ns->mode, "eventual+merge") == 0;
     snprintf(n->name, sizeof n->name, "%s", name);
-    if (n->is_eventual)
+    if (n->is_eventual) /* first in the list: client_op_is_eventual() stops at any other mode */
         list_push_front(&f->names, &n->link);
     else
         list_push_back(&f->names, &n->link);
 }
 
-/* Decodes a Namespace. */
+/* Decodes a Namespace: 1 id, 2 name, 3 mode. */
 static struct flotilla_namespace namespace_of(struct bytes message)
 {
     struct flotilla_namespace ns = { .id = (uint32_t)client_message_u64(message, 1) };
@@ -302,6 +303,8 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
     if (f->busy)
         return client_error(error, FLOTILLA_FAILED_PRECONDITION, "a callback must not wait");
     struct exchange x = { 0 };
+    /* A ConsoleEvalRequest: 1 text, 2 format, 3 budget_ms. Its response: 2 output, 3 incomplete, 4 elapsed_us,
+     * 5 instructions. */
     struct text_field fields[] = { { 1, BYTES(text) }, { 2, BYTES(format) } };
     struct client_op *op =
         request_with_numbers(NET_CONSOLE_EVAL, CLIENT_WRITE | CLIENT_NO_RETRY, fields, 2,

@@ -1,4 +1,5 @@
-/* Submits and finds assertions. A record is an encoded and signed assertion. This file neither decodes records nor
+/* Submits and finds assertions: signed statements that never change. A record is an encoded assertion with its
+ * signature. This file neither decodes records nor
  * checks them. */
 #include "client_int.h"
 
@@ -9,7 +10,7 @@
 
 /* ---- Submitting assertions ---- */
 
-/* A submission of `count` records, and where their results go. */
+/* The state of a flotilla_assertion_append() call: `results` gets one result for each of the `count` records. */
 struct append {
     struct client_wait wait;
     struct flotilla *f;
@@ -61,8 +62,8 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
         if (f.number == 2 && f.type == PB_BYTES && i < a->count) {
             struct flotilla_appended *r = &a->results[i++];
             read_result(f.bytes, r);
-            /* The record is valid (no fault), but the last attempt has not stored it. An earlier attempt without an
-             * answer may still do so. */
+            /* The record is valid (no fault), but the last attempt has not stored it. An earlier attempt got no
+             * response and may store it, so the result is unknown. */
             if (op->unanswered && r->code != FLOTILLA_OK && r->fault == 0)
                 r->code = FLOTILLA_UNDETERMINED;
             flotilla_set_seen(a->f, r->stamp);
@@ -108,7 +109,7 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
 
 /* ---- Finding assertions ---- */
 
-/* A query, and the page for its results. */
+/* The state of a flotilla_assertion_query() call: `page` gets the results. */
 struct search {
     struct client_wait wait;
     struct flotilla *f;
@@ -158,7 +159,7 @@ static void read_page(struct bytes in, struct flotilla_assertion_page *page)
             page->next = to_public(f.bytes);
         else if (f.number == 5)
             page->shards = (uint32_t)f.value;
-        else if (f.number == 6)
+        else if (f.number == 6) /* the missing shards, as packed varints */
             while (take_varint(&f.bytes, &shard))
                 page->missing[page->missing_count++] = (uint32_t)shard;
     }

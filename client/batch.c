@@ -7,10 +7,13 @@
 
 enum { COMMAND_PUT = 1, COMMAND_DELETE = 2, COMMAND_CAS = 3, COMMAND_CAS_DELETE = 4 };
 
-/* The server writes a batch as one log entry, whose size is limited. ENTRY_OVERHEAD: size of the entry's header, and of
- * the space that the server reserves in addition (LOCAL_OVERHEAD in region/log.c). ENTRY_COMMAND_HEADER: size of the
- * header that each command has in the entry. COUNT_MAX: writes of a batch. */
-enum { ENTRY_OVERHEAD = 24 + 64, ENTRY_COMMAND_HEADER = 8, COUNT_MAX = 65535 };
+/* The server writes a batch as one log entry, whose size is limited. */
+enum {
+    /* bytes of the entry's header, plus those that the server reserves (LOCAL_OVERHEAD in region/log.c) */
+    ENTRY_OVERHEAD = 24 + 64,
+    ENTRY_COMMAND_HEADER = 8, /* bytes of the header that each command has in the entry */
+    COUNT_MAX = 65535         /* most writes in a batch */
+};
 
 /* The result of one write. */
 struct outcome {
@@ -23,7 +26,7 @@ struct flotilla_batch {
     /* size of the log entry that the server will write, without ENTRY_OVERHEAD */
     size_t entry_bytes;
     size_t count;         /* number of writes */
-    uint32_t greatest_ns; /* of the namespace ids in the writes */
+    uint32_t greatest_ns; /* the greatest namespace id in the writes */
     struct outcome *outcomes;
     size_t outcome_count, outcome_cap; /* outcome_count: number of results; 0 before a commit */
 };
@@ -134,7 +137,8 @@ static int add_command(struct flotilla_batch *b, const struct command *c)
     pb_put_bytes(&at, 3, c->key);
     if (c->conditional) /* only a CasDeleteRequest: `conditional` is its field 4, and `expected` its field 5 */
         pb_put_u64(&at, 4, 1);
-    /* `expected` comes first: in a CasRequest it is field 4, and the value is field 5. Empty fields are not written. */
+    /* Fields are written in the order of their numbers: in a CasRequest `expected` is 4, and the value is 5. A field
+     * that is 0 or empty is not written, so this also works for the kinds of write that lack one. */
     pb_put_u64(&at, c->expected_field, c->expected);
     pb_put_bytes(&at, c->value_field, c->value);
     assert(at == end);
@@ -203,6 +207,7 @@ static bool read_outcome(struct bytes in, struct outcome *ret)
     struct bytes encoded_status = client_message_bytes(in, 1);
     if (encoded_status.data == NULL || net_status_read(encoded_status, &status) != ERR_OK)
         return false;
+    /* `number` is the code as the server sent it. It differs from `code` if this library does not know it. */
     ret->code = status.number == (uint64_t)status.code ? (int)status.code : FLOTILLA_UNDETERMINED;
     /* SESSION_EXPIRED: the region no longer remembers this sequence number, so an earlier attempt
      * may have done the write. */
@@ -236,7 +241,7 @@ bool client_batch_fill(struct flotilla_batch *b, struct bytes response)
     if (b == NULL)
         return true;
     b->outcome_count = b->count;
-    return store_results(b, NULL, b->count, response);
+    return store_results(b, /* order */ NULL, b->count, response);
 }
 
 void client_batch_fill_all(struct flotilla_batch *b, int code)

@@ -4,10 +4,12 @@
  *   parts     [ put a | put b ]   [ put x | put y ]       each is sent to its region, and retried alone
  *   order       0       2           1       3             position of each write in the batch
  *
- * The operation of the whole batch is in no list, and ends with the last of its parts. If a region splits before it has
- * done its part, the part is split again. Each write has its own result. The result of the batch is OK if all parts are
- * OK, and the first error if certainly no part was done. Otherwise it is UNDETERMINED: the caller has to check which
- * writes were done before it repeats any. */
+ * Only the parts are queued and sent. The operation of the whole batch ends with the last of them. If a region splits
+ * before it has done its part, the part is split again.
+ *
+ * Each write has its own result. The result of the batch is OK if all parts are OK. It is the first error if it is
+ * certain that no part was done. Otherwise it is UNDETERMINED: the caller has to check which writes were done before it
+ * repeats any. */
 #include "client_int.h"
 
 #include <stdio.h>
@@ -257,7 +259,7 @@ static bool split_into_parts(struct flotilla *f, struct client_op *op)
     list_for_each(node, &parts)
         split->parts++;
     uint64_t deadline = op->deadline;
-    op->doubtful = false; /* the parts have taken over this mark */
+    op->doubtful = false; /* make_part() has copied this flag to the parts */
     if (split->op != op)  /* frees a part, but not the operation of the whole batch */
         client_op_free(op);
     while (!list_empty(&parts)) {
@@ -298,19 +300,20 @@ static enum where find_regions(struct flotilla *f, struct client_op *op, struct 
 bool client_split(struct flotilla *f, struct client_op *op)
 {
     struct command unknown;
-    op->conn = f->current; /* named by the error if the deadline ends before a server is chosen */
+    /* If the batch times out before a server is chosen, the error message names this server. */
+    op->conn = f->current;
     if (op->key_len == 0)
         set_routing_key(op);
     if (f->ask_paused && f->region_count == 0)
-        return false; /* no region is known, and no server can name one now */
+        return false; /* no region is cached, and GetRegion is paused after a failure */
     switch (find_regions(f, op, &unknown)) {
     case ONE_REGION:
         return false;
     case NOT_KNOWN:
         list_push_back(&f->asking, &op->link);
         if (client_request_region(f, unknown.ns, unknown.key))
-            return true; /* the batch is routed again after the response */
-        list_remove(&op->link);
+            return true;        /* the batch is routed again after the response */
+        list_remove(&op->link); /* GetRegion cannot be sent now: uses the cached regions */
         if (f->region_count == 0)
             return false;
         break; /* the commands of unknown regions become one part */
@@ -363,8 +366,9 @@ static int by_key(const void *a, const void *b)
     return order != 0 ? order : x->index < y->index ? -1 : x->index > y->index;
 }
 
-/* Creates a request that repeats the `n` commands whose sequence numbers were refused. NULL: there is no memory, or a
- * later command of the batch may have written one of their keys: the repetition would replace the newer value. */
+/* Creates a request that repeats the `n` commands whose sequence numbers were refused. Returns NULL if there is no
+ * memory. Also returns NULL if a later command of the batch may have written one of their keys, because the repetition
+ * would replace that newer value. */
 static struct client_op *make_part_of_expired(struct client_op *op, struct bytes response, size_t n)
 {
     struct command_result *all = malloc(op->count * sizeof *all);
@@ -373,13 +377,13 @@ static struct client_op *make_part_of_expired(struct client_op *op, struct bytes
     struct pb_field field;
     bool good = all != NULL && pieces != NULL;
     for (size_t i = 0, k = 0; good && pb_next(&response, &field);) {
-        if (field.number != 2)
+        if (field.number != 2) /* not a CommandResult */
             continue;
         all[i] =
             (struct command_result){ .index = (uint32_t)i, .expired = is_expired(field.bytes) };
         good = next_command(&in, &all[i].command);
         if (all[i].expired)
-            pieces[k++] = (struct piece){ NULL, all[i].command.encoded, (uint32_t)i };
+            pieces[k++] = (struct piece){ /* region */ NULL, all[i].command.encoded, (uint32_t)i };
         i++;
     }
     if (good)
@@ -414,7 +418,8 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
     (void)!client_batch_fill_part(split->op->batch, op->order, op->count, reply->body);
     split->hlc = hlc > split->hlc ? hlc : split->hlc;
     split->any_done = split->any_done || expired < op->count;
-    /* make_part() has copied the refused sequence number: the part gets new numbers */
+    /* make_part() has copied the refused sequence number. Clears it, so that the part gets new numbers when it is
+     * sent. */
     list_remove(&part->exactly_once);
     part->seq = 0;
     part->redirects++;

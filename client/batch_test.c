@@ -7,14 +7,14 @@
 #include "storage/command.h"
 
 /* Sizes of a log entry's parts (storage/command.h). KEPT_FREE: LOCAL_OVERHEAD of region/log.c. */
-enum { ENTRY_HEADER = 24, COMMAND_HEADER = 8, KEPT_FREE = 64 };
+enum { ENTRY_HEADER = 24, COMMAND_HEADER = 8, RESERVED_BYTES = 64 };
 
 /* Returns the size of the log entry that a server writes for the batch. */
 static size_t entry_size(const struct flotilla_batch *batch)
 {
     struct bytes in = client_batch_bytes(batch);
     struct pb_field item, command;
-    size_t size = ENTRY_HEADER + KEPT_FREE;
+    size_t size = ENTRY_HEADER + RESERVED_BYTES;
     while (pb_next(&in, &item)) {
         CHECK(pb_next(&item.bytes, &command));
         size += COMMAND_HEADER + command.bytes.len;

@@ -11,7 +11,7 @@ typedef void flotilla_answered(void *user, int code, const char *message,
                                struct flotilla_bytes body);
 
 /* Sends a request that any server can answer. The library repeats it until it is answered, or `timeout_ms` have passed
- * (0: the timeout of the handle). So a second execution must change nothing. If the function returns an error, `done`
+ * (0: the timeout of the handle). So the request must be idempotent. If the function returns an error, `done`
  * is not called. */
 int flotilla_call(struct flotilla *db, uint16_t method, struct flotilla_bytes body,
                   uint32_t timeout_ms, flotilla_answered *done, void *user,

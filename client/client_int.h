@@ -45,21 +45,21 @@ enum {
     /* after this much silence, a server that owes a response gets a ping */
     CLIENT_SILENT_MS = 2000,
     CLIENT_REDIRECTS_MAX = 3, /* how often a refused request is sent again without a pause */
-    /* arguments of client_op_pause() while a region has no leader, or servers disagree about the leader */
+    /* range of the backoff (client_op_pause()) while a region has no leader, or servers disagree about the leader */
     CLIENT_ROUTE_LEAST_MS = 20,
     CLIENT_ROUTE_MOST_MS = 200,
     CLIENT_KEY_MAX = 4096,
     CLIENT_VALUE_MAX = 1024 * 1024,
     CLIENT_CONTEXT_MAX = 80, /* bytes of a request's context: region, stamps, sequence number */
     CLIENT_NUMBER_MAX = 20,  /* bytes that a sequence number adds to each write of a batch */
-    /* Number of retries while a server's clock is behind the newest stamp that the handle has seen. They take about two
-     * seconds in all. */
+    /* Number of retries while a server's hybrid logical clock is behind the newest stamp that the handle has seen. They
+     * take about two seconds in all. */
     CLIENT_CLOCK_TRIES = 10,
     /* number of cached regions; a full cache is emptied */
     CLIENT_REGIONS_MAX = 65536,
     /* time without GetRegion requests after one has failed */
     CLIENT_ASK_FAILED_MS = 1000,
-    /* the same after a server has answered that it does not support GetRegion */
+    /* time without GetRegion requests after a server has answered that it does not support them */
     CLIENT_ASK_UNSUPPORTED_MS = 60000,
 };
 
@@ -72,9 +72,9 @@ enum client_op_flags {
     CLIENT_CONTROL = 4,  /* hello, login, cancel, ping: belongs to one connection */
     CLIENT_ONE_WAY = 8,  /* freed once it is sent: no response is awaited */
     CLIENT_INNER = 16,   /* GetRegion, or a part of a batch: not counted in `pending` */
-    CLIENT_EXACTLY_ONCE =
-        32, /* an exactly-once write: servers do it once, however often it is sent */
-    /* a write that is harmless to do twice: sent again until it is answered. Its result is UNDETERMINED if an attempt
+    /* an exactly-once write: servers do it once, however often it is sent */
+    CLIENT_EXACTLY_ONCE = 32,
+    /* an idempotent write: sent again until it is answered. Its result is UNDETERMINED if an attempt
      * was sent and not answered, and no later one has succeeded */
     CLIENT_REPEATABLE = 64,
 };
@@ -104,8 +104,8 @@ struct client_reply {
 struct client_op {
     /* node in `queue` or `wire` of a connection, or in `delayed`, `asking` or `blocked` of the handle */
     struct list link;
-    struct client_conn *conn; /* the server that was chosen last */
-    uint64_t id, deadline, not_before;
+    struct client_conn *conn;          /* the server that was chosen last */
+    uint64_t id, deadline, not_before; /* not_before: in `delayed`, when its pause ends */
     /* attempts: retries after a pause or a lost connection; redirects: immediate retries after a refusal */
     unsigned flags, attempts, redirects;
     uint16_t method;
@@ -118,7 +118,8 @@ struct client_op {
     uint32_t context_len, tail_len;
     uint32_t trace_len; /* size of the trace id after the tail; 0: there is none */
     enum client_keys keys;
-    uint32_t ns, key_at, key_len; /* the key, as a part of the body; MANY: the first key */
+    /* Below, MANY and RANGE mark the fields for those values of `keys`, and EXACTLY_ONCE those for that flag. */
+    uint32_t ns, key_at, key_len; /* the key: offset and length in the body; MANY: the first key */
     uint32_t count;               /* MANY: number of writes in the batch */
     struct client_epoch region;   /* region and epoch that the context names */
     /* EXACTLY_ONCE: client id and sequence number (MANY: that of the first write); 0: not assigned yet */
@@ -127,7 +128,7 @@ struct client_op {
     struct list exactly_once;
     bool doubtful;    /* EXACTLY_ONCE: an earlier attempt may have been done */
     struct bytes end; /* RANGE: end key, in the memory of the scan; NULL: none */
-    bool clipped;     /* RANGE: the request ends with its region, before the scan does */
+    bool clipped;     /* RANGE: the request covers only the keys up to its region's end */
     /* Called once with the result. The library frees the operation afterwards. */
     void (*finish)(struct client_op *op, const struct client_reply *reply);
     void *user;
@@ -184,7 +185,7 @@ struct client_conn {
     char endpoint[CLIENT_ENDPOINT_MAX + 1];
     char peer[64]; /* numeric address of the last connection; "" for a Unix socket */
     bool seed;     /* from the options: never removed */
-    /* the last attempt has failed for a lasting reason: another cluster or protocol, a refused login */
+    /* the last attempt to connect has failed for a permanent reason: another cluster or protocol, a refused login */
     bool refused;
     enum client_state state;
     bool logs_in; /* in CLIENT_HELLO: the hello was answered, and a login was sent */
@@ -238,7 +239,8 @@ struct flotilla {
     pid_t pid; /* the process that uses the handle: see client_check_fork() */
     /* Exactly-once writes that have a number and no result yet, in the order of their numbers. */
     struct list exactly_once;
-    /* exactly-once writes without a number: they wait until the doubtful writes to their region have ended */
+    /* Exactly-once writes without a number. They wait until the doubtful writes to their region have ended. A write is
+     * doubtful if an attempt got no response, and so may have been done. */
     struct list blocked;
     bool in_doubt;    /* some write in `exactly_once` may be doubtful */
     bool doubt_ended; /* a doubtful write has ended, so some writes in `blocked` may be sent */
@@ -257,14 +259,14 @@ struct flotilla {
     uint64_t ask_again_at;
     int epoll;         /* epoll of all sockets; -1: not needed yet (loop.c) */
     bool epoll_failed; /* the epoll has failed: poll all sockets every few milliseconds */
-    bool readable;     /* the epoll was polled: `readable` of each connection is up to date */
+    bool readable;     /* epoll_wait() was called: `readable` of each connection is up to date */
 
     struct flotilla_server server; /* from the last hello response */
     bool have_server;
     /* operations that wait for the end of a pause */
     struct list delayed;
     size_t pending, pending_bytes; /* operations without a result, and the size of their requests */
-    /* The next deadline, and the next end of a pause in `delayed`. They may be too early, never too late. */
+    /* The next deadline, and the next end of a pause in `delayed`. Both are lower bounds of the real times. */
     uint64_t next_deadline, next_delayed;
     uint64_t next_id;
     bool want_open; /* connect although there is no request: flotilla_open() is waiting */
@@ -277,9 +279,9 @@ struct flotilla {
 
 /* ---- handle.c ---- */
 
-/* Does nothing, unless a child of fork() uses the handle for the first time. Then it ends the child's copies of the
- * parent's operations, and closes the child's copies of the sockets: if both processes used a connection, each would
- * get responses for the other. */
+/* If a child of fork() uses the handle for the first time, ends the child's copies of the parent's operations, and
+ * closes the child's copies of the sockets. Otherwise both processes would use the same connections, and each would get
+ * responses for the other. */
 void client_check_fork(struct flotilla *f);
 
 /* ---- op.c ---- */
@@ -343,8 +345,8 @@ bool client_servers_split(struct bytes endpoint, struct bytes *host, struct byte
 /* Returns the server at an address that a response has named, and adds it to the handle if it is
  * new. NULL: the address is not numeric, or there is no room for another server. */
 struct client_conn *client_servers_from_hint(struct flotilla *f, struct bytes address);
-/* Returns the server to try after `c`: the next one that may be tried now. If none may, the one
- * whose pause ends first. */
+/* Returns the server to try after `c`: the next one that is not in its backoff after a failure. If all are, returns the
+ * one whose backoff ends first. */
 struct client_conn *client_servers_next(struct flotilla *f, struct client_conn *c, uint64_t now);
 void client_servers_free(struct flotilla *f);
 
@@ -362,8 +364,9 @@ void client_route_to(struct flotilla *f, struct client_op *op, const struct clie
 void client_route_lost(struct flotilla *f, struct client_conn *c, bool idle, uint64_t now);
 /* If `c` is the current server, makes the next one the current server. */
 void client_route_try_next(struct flotilla *f, struct client_conn *c, uint64_t now);
-/* Called when c->refused was set. If it is set for all servers of the options, ends all waiting operations with the
- * error of `c`. After PERMISSION_DENIED, servers that cannot be reached count as if they had refused too. */
+/* Called when the server `c` has refused the connection for a permanent reason (c->refused). If all servers of the
+ * options have refused, ends all waiting operations with the error of `c`. After PERMISSION_DENIED, servers that cannot
+ * be reached count as if they had refused too. */
 void client_route_refused(struct flotilla *f, struct client_conn *c);
 
 /* Encodes the context of an operation again: region, staleness, sequence number. The operation must
@@ -417,7 +420,8 @@ void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
                             const struct client_reply *reply);
 /* Handles the response to an exactly-once write. True: the write will be sent again. */
 bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
-/* Returns false if an earlier attempt may have done the write, and the response does not show whether it has. */
+/* Returns true if the response is the definite result of the write. False: an earlier attempt may have done the write,
+ * and the response does not show whether it has. */
 bool client_once_settles(const struct client_op *op, const struct client_reply *reply);
 
 /* ---- regions.c ---- */
@@ -426,7 +430,8 @@ struct client_region {
     struct client_epoch epoch;
     struct client_conn *leader; /* NULL: not known */
     bool bounded;               /* it has an end key */
-    /* a server has redirected a request for an eventual namespace, because it has no replica */
+    /* Eventual namespaces: a server has redirected a request, because it has no replica of this region. So requests go
+     * to the leader, not to the current server. */
     bool is_elsewhere;
     uint32_t start_len, end_len;
     uint8_t keys[]; /* start key, then end key, each with its namespace (u32_be) in front */
@@ -461,7 +466,8 @@ void client_ask_tick(struct flotilla *f, uint64_t now);
  * later. False: the caller sends the whole batch, because all keys are in one region or no server can name their
  * regions now. */
 bool client_split(struct flotilla *f, struct client_op *op);
-/* Handles the response to an exactly-once batch that is not doubtful. If the numbers of some writes were refused as too
+/* Handles the response to an exactly-once batch that no earlier attempt can have done (not `doubtful`). If the sequence
+ * numbers of some writes were refused as too
  * old, sends these writes again with new numbers. Returns false if there are no such writes, or they cannot be sent
  * again. (In a namespace of mode `hash`, a server may refuse some numbers of a batch and accept the others: it splits
  * the batch, and each region checks the numbers in its part.) */

@@ -8,7 +8,7 @@
 #define KEY   FLOTILLA_TEXT("key")
 #define VALUE FLOTILLA_TEXT("value")
 
-/* ---- Scripts of the server ---- */
+/* ---- Scripts of the fake server: each serves one connection, which is closed when the script returns ---- */
 
 static void serve_ok(struct fake *s)
 {
@@ -26,7 +26,8 @@ static void receive_one_and_close(struct fake *s)
         fake_request(s, &f);
 }
 
-/* A node that is stopping reports to its clients that it has not carried out the unanswered requests. */
+/* Receives a request, and acts like a node that is stopping: sends an error frame, which tells the client that its
+ * unanswered requests were not done. */
 static void receive_one_and_stop_the_node(struct fake *s)
 {
     struct net_frame f, farewell = { .kind = NET_FRAME_ERROR };
@@ -67,7 +68,7 @@ static void answer_busy_twice(struct fake *s)
         return;
     for (int n = 0; fake_request(s, &f); n++)
         if (n < 2)
-            fake_answer_status(s, &f, ERR_SERVER_IS_BUSY, "full", 30);
+            fake_answer_status(s, &f, ERR_SERVER_IS_BUSY, "full", /* backoff_ms */ 30);
         else
             fake_answer(s, &f, OK_RESPONSE);
 }
@@ -78,7 +79,7 @@ static void always_busy(struct fake *s)
     if (!fake_hello(s))
         return;
     while (fake_request(s, &f))
-        fake_answer_status(s, &f, ERR_SERVER_IS_BUSY, "full", 50);
+        fake_answer_status(s, &f, ERR_SERVER_IS_BUSY, "full", /* backoff_ms */ 50);
 }
 
 static int put(struct flotilla *db, struct flotilla_error *e)
@@ -113,7 +114,7 @@ TEST(d51_write_without_an_answer_is_undetermined_and_not_sent_again)
 }
 
 /* Answers all requests, and stores the trace id of the last one in `user`; "": it has none. */
-static void keep_traces(struct fake *s)
+static void record_trace_ids(struct fake *s)
 {
     struct net_frame f;
     if (!fake_hello(s))
@@ -130,7 +131,7 @@ TEST(flotilla_trace_ids_are_sent_only_to_servers_that_take_them)
     /* first a server that takes no trace ids, then one that does */
     for (uint64_t features = 0; features <= NET_FEATURE_TRACES; features += NET_FEATURE_TRACES) {
         char trace[NET_TRACE_TEXT] = "?";
-        struct fake s = { .scripts = { keep_traces }, .features = features, .user = trace };
+        struct fake s = { .scripts = { record_trace_ids }, .features = features, .user = trace };
         struct flotilla_error e;
         fake_start(&s);
         struct flotilla *db = fake_connect(&s, 10000);
@@ -209,7 +210,7 @@ TEST(flotilla_busy_is_the_result_when_no_time_is_left)
     CHECK_EQ(put(db, &e), FLOTILLA_SERVER_IS_BUSY);
     CHECK_EQ(e.backoff_ms, 50);
     CHECK_STR(e.message, "full");
-    /* The deadline is 2,000 ms, and each pause takes at least 50. */
+    /* The deadline is 2,000 ms, and each pause takes at least 50 ms. So there are at most 40 retries. */
     CHECK(atomic_load(&s.requests) >= 2 && atomic_load(&s.requests) <= 41);
     flotilla_close(db);
     fake_stop(&s);
@@ -240,8 +241,8 @@ static int append(struct flotilla *db, struct flotilla_error *e)
     return flotilla_assertion_append(db, FLOTILLA_NAMESPACE, &record, 1, &result, e);
 }
 
-/* Assertions are sent again until there is an answer, because storing one twice is harmless. If none comes, they may be
- * stored all the same. */
+/* Assertions are sent again until there is an answer, because storing one twice is harmless. If no answer comes, the
+ * server may still have stored them, so the result must be UNDETERMINED. */
 TEST(flotilla_assertions_without_an_answer_are_undetermined)
 {
     struct fake s = { .scripts = { never_answer, receive_one_and_close, always_busy } };
@@ -302,8 +303,8 @@ TEST(flotilla_every_error_code_is_returned_and_only_refusals_are_retried)
         enum flotilla_class class = flotilla_error_class((int)code);
         bool retried = class == FLOTILLA_CLASS_RETRY_SAME || class == FLOTILLA_CLASS_RETRY_ROUTE;
         struct flotilla *db = fake_connect(&s, 20000);
-        /* Unknown codes leave the write undetermined. So does a CONFLICT without details, which is
-         * not a valid response. */
+        /* Unknown codes leave the write undetermined. So does CONFLICT here: the fake server sends it without the
+         * details of the conflict, which is not a valid response. */
         bool known = err_is_wire(code) && code != FLOTILLA_CONFLICT;
         int want = retried ? FLOTILLA_OK : known ? (int)code : FLOTILLA_UNDETERMINED;
         CHECK_EQ(put(db, &e), want);
@@ -331,7 +332,7 @@ static void send_malformed_responses(struct fake *s)
         return;
     for (unsigned n = 0; fake_request(s, &f); n++) {
         unsigned i = n / 2 % BAD_BODIES;
-        /* not strlen(), because the bodies contain NULs */
+        /* the length of bad_bodies[i]; strlen() would be wrong, because some bodies contain NULs */
         size_t len = i == 0 ? 0 : i == 3 ? 4 : i == 1 || i == 4 ? 2 : 3;
         fake_answer(s, &f, bytes_from(bad_bodies[i], len));
     }
@@ -455,7 +456,7 @@ TEST(flotilla_open_error_names_the_cause)
     CHECK_EQ(open_and_fail("no.such.host.invalid:1", NULL, &e), FLOTILLA_UNAVAILABLE);
 }
 
-/* A caller that forgets to set `size` gets the other options nevertheless. */
+/* A caller forgets to set the field `size` of the options, or sets it wrongly. The other options must still apply. */
 TEST(flotilla_open_reads_options_without_a_size)
 {
     struct flotilla *db;
@@ -502,7 +503,7 @@ TEST(flotilla_server_returns_the_hello_response)
     fake_stop(&s);
 }
 
-/* Load balancers forget a connection that was idle for some minutes, often four. */
+/* Load balancers drop a connection that was idle for some minutes, often four. TCP keepalive must begin earlier. */
 TEST(flotilla_idle_connections_are_probed_by_the_kernel)
 {
     struct fake s = { .scripts = { serve_ok } };
@@ -548,7 +549,7 @@ struct tally {
     unsigned resubmit;
 };
 
-/* Counts the result of an operation. Submits another operation, `resubmit` times in all. */
+/* Called with the result of an operation: counts it in the tally. The first `resubmit` calls also submit a get. */
 static void count_result(void *user, const struct flotilla_result *r)
 {
     struct tally *t = user;
@@ -708,7 +709,7 @@ TEST(flotilla_read_only_admin_command_is_never_undetermined)
 
 /* ---- fork() ---- */
 
-static void keep_code(void *user, const struct flotilla_result *r)
+static void store_result_code(void *user, const struct flotilla_result *r)
 {
     *(int *)user = r->code;
 }
@@ -723,14 +724,14 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
     struct flotilla_op op = { .kind = FLOTILLA_OP_RAW_PUT, .ns = 1, .key = KEY, .value = VALUE };
     CHECK_EQ(put(db, &e), FLOTILLA_OK);
     /* This put is still pending at the fork(). `code` is -1 until it has a result. */
-    CHECK_EQ(flotilla_submit(db, &op, keep_code, &code, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_submit(db, &op, store_result_code, &code, &e), FLOTILLA_OK);
     struct pollfd p = { .fd = flotilla_loop_fd(db), .events = POLLIN };
     pid_t child = fork();
     if (child == 0) {
         /* The first call in the child ends its copy of the pending put. */
         bool good = put(db, &e) == FLOTILLA_OK && code == FLOTILLA_UNDETERMINED;
         /* the descriptor for event loops still has the same number, and works */
-        good = good && flotilla_submit(db, &op, keep_code, &code, &e) == FLOTILLA_OK;
+        good = good && flotilla_submit(db, &op, store_result_code, &code, &e) == FLOTILLA_OK;
         flotilla_process(db); /* sends it */
         good = good && poll(&p, 1, 5000) == 1 && p.revents == POLLIN;
         flotilla_close(db);
@@ -740,7 +741,8 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
     while (code == -1)
         flotilla_wait(db, -1);
     CHECK_EQ(code, FLOTILLA_OK);
-    flotilla_close(db); /* the server serves one connection at a time: now that of the child */
+    /* The server serves one connection at a time. So the child gets its responses only after this close. */
+    flotilla_close(db);
     CHECK_EQ(waitpid(child, &status, 0), child);
     CHECK_EQ(status, 0);
     CHECK_EQ(atomic_load(&s.connections), 2);
@@ -749,8 +751,8 @@ TEST(flotilla_child_of_fork_makes_its_own_connection)
     fake_stop(&s);
 }
 
-/* A closed socket stays in the epoll while a child has a copy of it, unless the client removes it. An event loop
- * would then be woken forever. */
+/* The client closes a lost connection while a child process has a copy of its socket. In this case close() does not
+ * remove the socket from the epoll, so the client must remove it. Otherwise the event loop would be woken forever. */
 TEST(flotilla_lost_connection_is_not_reported_again_while_a_child_has_it)
 {
     struct fake s = { .scripts = { receive_one_and_close, serve_ok } };

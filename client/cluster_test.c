@@ -392,7 +392,7 @@ static void serve_another_cluster(struct fake *s)
         fake_answer(s, &f, OK_RESPONSE);
 }
 
-/* The address in a redirect may belong to a node of another cluster by now. */
+/* A redirect names an address that now belongs to a node of another cluster. That node must get no request. */
 TEST(cluster_redirect_to_another_cluster_is_not_followed)
 {
     struct cluster *cluster = start(answer_not_leader, serve_another_cluster, NULL);
@@ -426,7 +426,8 @@ static void replace_cluster_after_one_batch(struct fake *s)
         serve_another_cluster(s);
 }
 
-/* The new cluster may have given the same id to another namespace. */
+/* The client uses the id of a created namespace, and then another cluster takes over the address. The client must not
+ * write there, because the new cluster may have given this id to another namespace. */
 TEST(cluster_that_was_replaced_gets_no_keys_of_created_namespaces)
 {
     enum { ORDERS = 5 };
@@ -460,7 +461,8 @@ TEST(cluster_that_was_replaced_gets_no_batch_for_created_namespaces)
     stop(cluster);
 }
 
-/* The namespace "default" has the same id in all clusters. */
+/* The namespace "default" has the same id in all clusters. So a client that uses no other namespace may go on when
+ * another cluster takes over the address. */
 TEST(cluster_that_was_replaced_gets_keys_of_the_default_namespace)
 {
     struct cluster *cluster = start(replace_cluster_after_one_request, NULL, NULL);
@@ -490,6 +492,7 @@ static void serve_all_but_timestamps(struct fake *s)
 /* Answers requests for timestamps. The response to any other request is empty, which is malformed. */
 static void serve_only_timestamps(struct fake *s)
 {
+    /* the status OK, and the timestamp 0x0807060504030201 as a fixed64 in field 2 */
     static const uint8_t tso_response[] = { 0x0a, 0, 0x11, 1, 2, 3, 4, 5, 6, 7, 8 };
     struct net_frame f;
     if (!fake_hello(s))
@@ -518,15 +521,16 @@ TEST(cluster_placement_driver_has_a_leader_of_its_own)
     stop(cluster);
 }
 
-/* For a key of a hash namespace, a node answers GetRegion with itself as the leader. If all clients asked the PD
- * leader, it would get all of their requests. */
+/* The client must send GetRegion to its current server, even if it knows the PD leader. For a key of a hash namespace,
+ * a node answers GetRegion with itself as the leader. So if all clients asked the PD leader, they would send all
+ * requests for such keys to that one node. */
 TEST(cluster_regions_are_requested_from_the_current_server)
 {
     struct cluster *cluster = start(serve_all_but_timestamps, serve_only_timestamps, NULL);
     struct flotilla_error e;
     uint64_t first = 0;
     cluster->s[0].user = cluster->s[1].endpoint;
-    cluster->s[1].knows_regions = true; /* so that it counts these requests */
+    cluster->s[1].knows_regions = true; /* so that it counts GetRegion requests too */
     struct flotilla *db = open_connected(cluster, 10000);
     CHECK_EQ(flotilla_get_tso(db, 1, &first, &e), FLOTILLA_OK);
     CHECK_EQ(put(db, &e), FLOTILLA_OK); /* followed by a GetRegion request */
@@ -557,7 +561,8 @@ TEST(cluster_redirects_in_a_circle_are_followed_with_pauses)
     struct flotilla *db = open_connected(cluster, /* timeout_ms */ 1000);
     CHECK_EQ(put(db, &e), FLOTILLA_NOT_LEADER);
     /* The first three redirects are followed at once, so four requests are sent without a pause. The first four pauses
-     * are at least 10, 20, 40 and 80 ms, and all later ones more than 100 ms. */
+     * are at least 10, 20, 40 and 80 ms, and all later ones more than 100 ms. At most 9 of the later ones fit into the
+     * timeout. */
     CHECK(requests(cluster, 0) + requests(cluster, 1) >= 5);
     CHECK(requests(cluster, 0) + requests(cluster, 1) <= 4 + 4 + 9);
     flotilla_close(db);
