@@ -31,8 +31,8 @@ struct worker {
     const char *only;       /* subject of all assertions; NULL: sensor:0 to sensor:9999 */
     uint32_t shards;        /* number of shards of the namespace; 0: subjects may be in any shard */
     uint32_t avoided_shard; /* if `shards` is not 0: no subject is in this shard */
-    /* `batch`: records in a request; `count`: all records of the worker; `refused`: how many of them were refused,
-     * already stored or wrongly signed */
+    /* `batch`: number of records in one request. `count`: number of `records`. `refused`: number of records that were
+     * refused, already stored or wrongly signed. */
     unsigned id, batch, count, refused;
     struct flotilla_bytes *records;
     double *ms; /* duration of each batch */
@@ -52,7 +52,7 @@ static struct flotilla_bytes make_record(const struct worker *w, unsigned i,
 {
     char subject[64], object[64];
     struct buf record = { 0 };
-    unsigned sensor = w->id * 7919 + i; /* each worker begins at another sensor */
+    unsigned sensor = w->id * 7919 + i; /* a large prime: workers begin at different sensors */
     do
         snprintf(subject, sizeof subject, "sensor:%u", sensor++ % 10000);
     while (w->shards != 0 && assertion_row_bucket(BYTES(subject), w->shards) == w->avoided_shard);
@@ -218,7 +218,8 @@ static bool is_indexed_at_once(struct flotilla *db, const struct worker *w,
     return found;
 }
 
-/* Measures the lag of the subject index. Returns the exit code: 1 if there is a lag. */
+/* Counts the assertions that are missing from the subject index right after they are acknowledged. Returns the exit
+ * code: 1 if any is missing. */
 static int measure_lag(const char *endpoint, const char *namespace)
 {
     static struct worker probe = { .only = "probe", .count = LAG_PROBES };

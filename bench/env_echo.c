@@ -1,4 +1,4 @@
-/* Two echo servers, one with env (runtime/env) and one with libuv alone. Their difference is the cost of env.
+/* Two echo servers, one with env (runtime/env) and one with libuv alone. Comparing them shows the overhead of env.
  *
  *   env_echo env|uv PORT        runs until SIGTERM; use any client that sends 64-byte messages
  *
@@ -72,7 +72,7 @@ static void on_accept(void *user, struct env_stream *stream)
     env_stream_start(stream, &conn_ops, c);
 }
 
-/* Prints the number and the duration of the event loop's turns, and ends the program. */
+/* SIGTERM handler: prints the number and the duration of the event loop's iterations (turns), and exits. */
 static void on_term(void *user, int signum)
 {
     (void)signum;

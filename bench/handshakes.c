@@ -24,11 +24,12 @@
 #define TIMEOUT_NS (5 * SECOND)
 enum { CLIENTS_MAX = 900 }; /* below the usual limit of 1,024 open files */
 
+/* The settings and counters of the whole benchmark. */
 struct storm {
     struct env *env;
     const char *address;
     uint64_t per_second;
-    uint64_t start_ns, end_ns; /* env_now() between which clients start */
+    uint64_t start_ns, end_ns; /* clients start between these two env_now() times */
     struct buf get;            /* the request of every client */
     struct env_timer tick;
     uint64_t started, running, failed;
@@ -75,6 +76,7 @@ static void start_client(struct storm *s)
 static void start_due(struct env_timer *timer)
 {
     struct storm *s = container_of(timer, struct storm, tick);
+    /* due = elapsed seconds * per_second. The division by 10^9 is split in two to avoid overflow. */
     uint64_t now = env_now(s->env), due = (now - s->start_ns) / 1000 * s->per_second / 1000000;
     while (now < s->end_ns && s->started < due && s->running < CLIENTS_MAX)
         start_client(s);

@@ -10,7 +10,7 @@ static unsigned bucket_of(uint64_t ns)
     return (shift + 1) * LATENCIES_SUB + (unsigned)(ns >> shift) - LATENCIES_SUB;
 }
 
-/* Returns the upper end of a bucket. */
+/* Returns the upper bound of bucket `b` in ns. This is the inverse of bucket_of(). */
 static uint64_t bucket_end(unsigned b)
 {
     if (b < LATENCIES_SUB)

@@ -63,7 +63,7 @@ int main(int argc, char **argv)
     check(error);
     for (size_t i = 0; i < count; i++) {
         uint64_t bytes = 0;
-        rocksdb_compact_range_cf(db, families[i], NULL, 0, NULL, 0);
+        rocksdb_compact_range_cf(db, families[i], NULL, 0, NULL, 0); /* no bounds: all keys */
         rocksdb_property_int_cf(db, families[i], "rocksdb.live-sst-files-size", &bytes);
         disk += bytes;
         live += row_bytes(db, families[i]);

@@ -39,6 +39,7 @@ static const char *const kind_names[KINDS] = { "put", "get", "cas", "scan" };
 
 struct load;
 
+/* A simulated user. It has at most one operation in flight, which `kind`, `key` and `scan` describe. */
 struct caller {
     struct load *load;
     struct flotilla *db;
@@ -60,7 +61,7 @@ struct load {
     bool brief, fill, once, fresh; /* options, see the usage text */
     struct flotilla *db[CONNECTIONS_MAX]; /* the connections */
     struct caller *all;                   /* the callers */
-    uint32_t *versions;                   /* last known version of each versioned key */
+    uint32_t *versions;                   /* last known version of each CAS key */
     uint8_t *values;                      /* random bytes: see VALUES_SIZE */
     uint64_t fresh_keys;                  /* number of fresh keys that were written (--fresh) */
     uint64_t random;                      /* state of random_u64() */
@@ -94,8 +95,8 @@ static void key_text(char out[KEY_SIZE + 1], enum kind kind, uint32_t key)
     snprintf(out, KEY_SIZE + 1, kind == CAS ? "version:%010u" : "k%015u", (unsigned)key);
 }
 
-/* Makes the key of the n-th put with --fresh. These keys are not in order. They never repeat, because the factor and
- * 10^15 have no common divisor. */
+/* Makes the key of the n-th put with --fresh. The multiplication scatters the keys, so that they are not written in
+ * order. No key repeats, because the multiplier is coprime to the modulus 10^15. */
 static void fresh_text(char out[KEY_SIZE + 1], uint64_t n)
 {
     snprintf(out, KEY_SIZE + 1, "f%015" PRIu64, n * 2654435761u % 1000000000000000u);
@@ -109,7 +110,7 @@ static struct flotilla_bytes random_value(struct load *l)
 static void start_op(struct caller *c, uint64_t start_ns);
 
 /* Counts the rows that a scan has received, and closes it. Returns false if there are fewer than SCAN_ROWS. */
-static bool read_rows(struct caller *c)
+static bool finish_scan(struct caller *c)
 {
     struct flotilla_row row;
     struct flotilla_error e;
@@ -136,7 +137,7 @@ static void op_done(void *user, const struct flotilla_result *r)
                  flotilla_code_name(r->code), r->message);
     l->conflicts += r->code == FLOTILLA_CONFLICT;
     if (c->kind == SCAN)
-        l->misses += !read_rows(c);
+        l->misses += !finish_scan(c);
     else if (c->kind == GET && ok)
         l->misses += !r->found;
     if (c->kind == CAS && ok)
@@ -186,7 +187,8 @@ static void start_op(struct caller *c, uint64_t start_ns)
     /* a scan begins early enough to find SCAN_ROWS rows */
     c->key =
         (uint32_t)((random_u64(l) >> 32) % (c->kind == SCAN ? l->keys - SCAN_ROWS + 1 : l->keys));
-    if (c->kind == CAS) /* each caller has its own keys, so callers never conflict */
+    /* To avoid CAS conflicts, caller i uses only the keys with key % l->callers == i. */
+    if (c->kind == CAS)
         c->key = c->key / l->callers * l->callers + (unsigned)(c - l->all);
     c->start_ns = start_ns;
     if (submit(c, &e) == FLOTILLA_OK)
@@ -199,8 +201,8 @@ static void start_op(struct caller *c, uint64_t start_ns)
     l->free_callers[l->free_count++] = c;
 }
 
-/* Open loop: starts the operations that are due. Returns in how many nanoseconds the next one is due; -1: it is due
- * already, but no caller is free. */
+/* Open loop: starts the operations that are due. Returns the nanoseconds until the next operation is due, or -1 if
+ * it is overdue because no caller is free. */
 static int64_t start_due(struct load *l)
 {
     uint64_t now = now_ns(), step = (uint64_t)(1e9 / l->rate);
@@ -280,7 +282,7 @@ static bool open_all(struct load *l)
 }
 
 /* Makes the key of the marker row. fill() writes this row last, so a run that finds it need not fill the namespace
- * again. Any other row may come from a run that only did puts. */
+ * again. Finding an ordinary row would prove nothing: a run of random puts may have written it. */
 static void marker_key(char out[KEY_SIZE + 1], const struct load *l)
 {
     snprintf(out, KEY_SIZE + 1, "filled:%u", l->keys);
@@ -327,7 +329,7 @@ static bool fill(struct load *l)
     return ok;
 }
 
-/* Reads the current versions of all versioned keys into l->versions: earlier runs may have written these keys. */
+/* Reads the current versions of all CAS keys into l->versions: earlier runs may have written these keys. */
 static bool read_versions(struct load *l)
 {
     struct flotilla_range range = { .start = FLOTILLA_TEXT("version:"),
@@ -361,7 +363,8 @@ static double cpu_seconds(pid_t pid)
     size_t n = fread(text, 1, sizeof text - 1, f);
     fclose(f);
     text[n] = '\0';
-    const char *at = strrchr(text, ')'); /* the process name may contain any character */
+    /* skips field 2, "(process name)"; the name itself may contain spaces and ')' */
+    const char *at = strrchr(text, ')');
     /* reads utime and stime, fields 14 and 15, which are in clock ticks */
     if (at != NULL &&
         sscanf(at + 1, " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %lu %lu", &user, &system) != 2)
@@ -492,7 +495,7 @@ static bool set_op(struct load *l, const char *op)
 {
     static const struct {
         const char *name;
-        unsigned percent[KINDS];
+        unsigned percent[KINDS]; /* put, get, cas, scan */
     } ops[] = { { "put", { 100 } },
                 { "get", { 0, 100 } },
                 { "cas", { 0, 0, 100 } },

@@ -9,7 +9,8 @@
 #include "net/rpc.h"
 #include "uv/world.h"
 
-/* The response to a get: an empty Status, `found`, and 128 bytes of data. */
+/* The response to a get, as protobuf: an empty Status (2 bytes), found = true (2 bytes), the tag and length of the
+ * value (3 bytes), and the value (128 zero bytes). */
 static uint8_t get_response[2 + 2 + 3 + 128] = { 0x0a, 0, 0x10, 1, 0x1a, 0x80, 0x01 };
 
 static void answer_put(void *user, struct net_call *call)

@@ -3,7 +3,7 @@
  *   pd_bench [REGIONS [STORES]]     default: 100,000 regions with three replicas each, on 50 stores
  *
  *   heartbeats   reports of new regions, and of known ones
- *   save         writing all new regions to region 1, then one that has changed
+ *   save         saving all new regions in region 1 (the PD's storage), then saving one changed region
  *   metadata     sending all routes and stores to a new store
  *   policy       making a view of the cluster, and running the built-in policy on it
  *   load         start of the next PD leader
@@ -68,7 +68,7 @@ static bool leads(void *self, raft_term *term)
     return true;
 }
 
-/* Starts a write of the PD leader. It takes 1 ms; then finish_write() ends it. */
+/* Starts a write of the PD leader. The timer calls finish_write() after 1 ms of simulated time. */
 static void write_rows(void *self, struct pd_write *w)
 {
     struct bench *b = self;
@@ -101,7 +101,7 @@ static uint64_t stamp(void *self)
     return hlc_pack(env_wall(b->env) / 1000000, 0);
 }
 
-/* Accepts every stamp. */
+/* A node would advance its hybrid logical clock past the stamp `seen`. The benchmark ignores it. */
 static err_t observe(void *self, uint64_t seen, struct err *e)
 {
     (void)self, (void)seen, (void)e;
@@ -133,7 +133,7 @@ static void start_pd(struct bench *b)
 /* ---- Stores ---- */
 
 /* Returns the id of the region with the i-th range of keys. Ids and keys have different orders, as in a real cluster,
- * where a region gets its id when a split creates it. */
+ * where a region gets its id when a split creates it. Multiplying by the prime 7919 shuffles the ids. */
 static uint64_t region_id(const struct bench *b, size_t i)
 {
     return i * 7919 % b->regions + 1;
@@ -143,6 +143,7 @@ static uint64_t region_id(const struct bench *b, size_t i)
 static void put_region(const struct bench *b, size_t i, uint64_t version, struct buf *out)
 {
     char start_key[KEY_SIZE + 1], end_key[KEY_SIZE + 1];
+    /* The peers of region i get the ids 4i + 1 to 4i + 3. The first peer is the leader. */
     struct pd_report r = { .term = 1, .peer = 4 * i + 1 };
     snprintf(start_key, sizeof start_key, "%016zu", i);
     snprintf(end_key, sizeof end_key, "%016zu", i + 1);
@@ -237,8 +238,9 @@ static void send_all_metadata(struct bench *b)
 
 /* ---- Measurements ---- */
 
-/* Runs until the PD leader has written nothing for 4 simulated seconds. Returns its CPU seconds. Sets `*longest_pause`
- * to the CPU seconds of the longest step: for so long the event loop of a node would be blocked. */
+/* Runs the simulation in steps of 2 ms, until the PD leader has written nothing for 2,000 steps. Returns the CPU
+ * seconds of the PD leader. Sets `*longest_pause` to the CPU seconds of the slowest step, during which the event loop
+ * of a real node would be blocked. */
 static double run_until_saved(struct bench *b, double *longest_pause)
 {
     double sum = 0;
@@ -294,7 +296,7 @@ static void run_policy(struct bench *b)
     for (int i = 0; i < RUNS; i++)
         check_ok(pd_get_view(b->pd, &view, &e), &e);
     print_row("a view", (cpu_seconds() - t) * 1e3 / RUNS, "ms");
-    /* pd_repair() changes the stores, so it gets a copy */
+    /* pd_repair() modifies its array of stores, so pass a copy */
     struct pd_store_view *stores = malloc(view.store_count * sizeof *stores);
     if (stores == NULL)
         abort();

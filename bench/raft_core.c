@@ -3,7 +3,9 @@
  *
  *   raft_core [SECONDS]      CPU time of each measurement (default 2)
  *
- *   one      entries committed per second, with one in each call of raft_propose()
+ * The rows of the output:
+ *
+ *   one      entries committed per second, with one entry in each call of raft_propose()
  *   batch    the same with 64 in each call
  *   idle     memory of an idle member after raft_trim()
  *   ticks    10,000 idle groups of three members: every member gets every tick
@@ -23,12 +25,12 @@
 enum {
     MEMBERS = 3,
     PAYLOAD = 128,
-    RING = 1 << 15, /* entries that a member's log can have */
+    RING = 1 << 15, /* capacity of a member's log, a ring buffer, in entries */
     KEEP = 5000,    /* entries that stay when the log is compacted */
     BATCH = 64,
     GROUPS = 10000,
     HEARTBEAT = 3,
-    WHEEL = 64 /* slots of the timer wheel, one for each tick; enough for every deadline */
+    WHEEL = 64 /* slots of the timer wheel, one per tick; no deadline is further away */
 };
 
 /* An entry of a member's log. */
@@ -97,7 +99,7 @@ static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, u
     return n;
 }
 
-/* There are no snapshots: every member gets the entries before the log is compacted. */
+/* Offers no snapshot. None is needed: every member receives each entry before compaction removes it. */
 static bool log_snapshot(void *ctx, raft_id to, struct raft_snap *ret)
 {
     (void)ctx, (void)to, (void)ret;
@@ -169,7 +171,7 @@ static void run_until_idle(struct group *g)
     }
 }
 
-/* Opens a group and has its first member elected. `payloads`: the members store the data of log entries. */
+/* Opens a group and makes its first member the leader. `payloads`: the members store the data of log entries. */
 static void group_open(struct group *g, uint64_t seed, bool payloads)
 {
     struct raft_conf conf = { .n = MEMBERS, .voters = (1u << MEMBERS) - 1 };
@@ -248,8 +250,10 @@ static void measure_commits(unsigned batch, double seconds)
 }
 
 /* Adds a member to the timer wheel, in the slot of its deadline. As in a node, raft_tick() is not called for each tick,
- * but only when this slot is reached or the member gets a message. A heartbeat postpones a follower's deadline, but
- * leaves the follower in its slot. So when the slot is reached, most followers in it only move to a later one. */
+ * but only when this slot is reached or the member gets a message.
+ *
+ * A heartbeat postpones a follower's deadline without moving the follower in the wheel. So most followers have nothing
+ * to do when their slot is reached, and are just added again with the new deadline. */
 static void wheel_add(struct member *m, struct member *wheel[WHEEL])
 {
     uint32_t deadline = raft_deadline(m->r);
@@ -287,7 +291,7 @@ static void wheel_run(struct group *groups, double seconds, const char *name)
             wheel_add(m, wheel);
             woken++;
         }
-        /* while all groups sleep, the clock is read rarely, because a read takes longer than a tick */
+        /* If all groups sleep, reading the clock costs more than a tick. Read it rarely, or it distorts the result. */
         if (woken > 0 || ticks % 1000000 == 0)
             now = cpu_seconds();
     }
@@ -318,7 +322,7 @@ static void measure_idle(double seconds)
     }
     printf("idle   %10zu bytes a member of a group of three, at most\n", bytes);
 
-    /* The first ticks are not measured: in them every member allocates again the memory that raft_trim() has freed. */
+    /* Warm-up, not measured: gives every member HEARTBEAT ticks, so that it reallocates what raft_trim() has freed. */
     for (unsigned i = 0; i < GROUPS * MEMBERS * HEARTBEAT; i++) {
         raft_tick(groups[i / MEMBERS % GROUPS].m[i % MEMBERS].r, 1);
         run_until_idle(&groups[i / MEMBERS % GROUPS]);

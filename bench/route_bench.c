@@ -5,8 +5,8 @@
  *   catalog   saves, reads and applies all routes; then saves and applies a change of one
  *   store     encodes and decodes the rows of the catalog
  *   memory    memory of the lookup table, per route
- *   lookups   a reader enters the table, finds the route of a random key of 20 bytes, and leaves: one reader; two
- *             readers; two readers while a writer replaces the table
+ *   lookups   finds the routes of random keys of 20 bytes, each in its own read-side critical section. Measured with
+ *             one reader, with two readers, and with two readers while a writer keeps replacing the table
  *
  * All times are CPU time of the working thread, so that other load on the machine does not distort them. Lookups are
  * per reader and second of CPU time. */

@@ -17,6 +17,7 @@
 
 enum { CHUNK_SIZE = 1 << 20, VALUE_SIZE = 100, KEY_SIZE = 4 + 8, OTHER_REGION = 2 };
 
+/* The keys of the region that is moved: everything from the start of namespace 1. */
 static const struct storage_range range = { .start = { (const uint8_t *)"\0\0\0\1", 4 },
                                             .end_unbounded = true };
 
@@ -36,7 +37,7 @@ struct other {
     pthread_t thread;
     _Atomic bool done;
     raft_index index;
-    uint64_t us[1 << 16]; /* ring of its latest latencies, in microseconds */
+    uint64_t us[1 << 16]; /* ring buffer of the latest apply latencies, in microseconds */
     size_t count;
 };
 

@@ -1,4 +1,5 @@
-/* Measures the built-in policies on views of growing size. They run on the SCRIPT lane, as in a node. There are four
+/* Measures the built-in Lua scheduling policies on cluster views of growing size. A plan is one run of the policies on
+ * a view. Plans run on the SCRIPT lane (a worker thread), as in a node. There are four
  * stores; every region has three healthy replicas and a few sampled keys.
  *
  * The columns of the output:
@@ -85,8 +86,8 @@ static void measure(struct bench *b, struct world *world, size_t regions)
            sort_for_median_us(b->round_trip_ns), b->instructions);
 }
 
-/* Makes the regions, and fills `samples` and `peers`, to which they point. The region at index i has replicas on all
- * stores but i % STORES + 1; the next store leads it. */
+/* Makes the regions, and fills `samples` and `peers`, to which they point. The region at index i has a replica on every
+ * store except store i % STORES + 1. Its leader is on the store after that one. */
 static struct pd_region_view *make_regions(struct bytes *samples, struct pd_peer_view *peers)
 {
     static const char *const keys[SAMPLES] = { "a", "b", "c", "d" };

@@ -1,4 +1,4 @@
-/* Compares the storage library ("ours") with plain RocksDB calls that are as durable ("bare").
+/* Compares the storage library ("ours") with plain RocksDB calls of the same durability ("bare").
  *
  *   storage_bench [--seconds N] [--reps N] [--dir DIR] [--only TEXT]
  *
@@ -39,6 +39,7 @@ static const struct bench_case cases[] = {
 
 void bench_key(uint32_t number, uint8_t out[BENCH_KEY_SIZE])
 {
+    /* the key is a multiplicative hash of the number, as 16 hex digits */
     uint64_t x = (number + 1) * 0x9e3779b97f4a7c15u;
     x ^= x >> 29;
     for (int i = 0; i < BENCH_KEY_SIZE; i++)
@@ -101,7 +102,7 @@ void bench_samples_finish(struct bench_samples *samples, unsigned n, struct benc
     free(all.ns);
 }
 
-/* ---- A measurement: a process on a new directory ---- */
+/* ---- One measurement, in a child process and a new directory ---- */
 
 static int remove_one(const char *path, const struct stat *st, int flag, struct FTW *ftw)
 {
@@ -176,7 +177,7 @@ static double figure_of(const struct bench_result *r, enum figure figure)
     }
 }
 
-/* Prints three lines of the table: the medians of each side, and those of the ratios. */
+/* Prints three lines of the table: the medians of ours, of bare, and of the ratios ours / bare. */
 static void print_row(const struct bench_case *what, const struct bench_result *ours,
                       const struct bench_result *bare, int reps)
 {
@@ -252,7 +253,8 @@ int main(int argc, char **argv)
         perror("storage_bench: no temporary directory");
         return 1;
     }
-    /* measure() deletes the directory with all that is in it, so it must be new or empty */
+    /* measure() deletes `dir` recursively. To protect the user's files, refuse a directory that is not empty: rmdir()
+     * fails on it. */
     if (rmdir(dir) != 0 && errno != ENOENT) {
         fprintf(stderr, "storage_bench: --dir %s: %s: name an empty directory, or a new one\n", dir,
                 strerror(errno));

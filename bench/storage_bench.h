@@ -2,7 +2,7 @@
  *
  *   storage_bench.c   measures both sides in turn, and prints a table
  *   storage_ours.c    side "ours": the storage library
- *   storage_rocks.c   side "bare": plain RocksDB C calls that are as durable */
+ *   storage_rocks.c   side "bare": plain RocksDB C calls with the same durability */
 #pragma once
 
 #include <stdbool.h>
@@ -45,6 +45,7 @@ bench_side bench_ours, bench_rocks;
 
 /* ---- Workload ---- */
 
+/* xorshift64. `*state` must not be 0. */
 static inline uint64_t bench_random(uint64_t *state)
 {
     uint64_t x = *state;

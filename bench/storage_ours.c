@@ -26,7 +26,7 @@ struct ours {
     err_t maintain_rc; /* result of maintain(); valid when its thread has ended */
 };
 
-/* Frees log segments and prepares new ones, as a node does in its lanes. */
+/* A background thread: every 200 ms it frees old log segments and preallocates new ones, as a node does. */
 static void *maintain(void *argument)
 {
     struct ours *ours = argument;
@@ -58,8 +58,8 @@ static uint8_t *put_bytes(uint8_t *to, uint8_t field, const uint8_t *from, size_
     return to + len;
 }
 
-/* Encodes a RawPutRequest or CasRequest (proto/kvrpc.proto), and returns its length. A field begins with its number,
- * shifted by 3. */
+/* Encodes a RawPutRequest or CasRequest (proto/kvrpc.proto), and returns its length. `n << 3` is the protobuf tag of
+ * the varint field number n. */
 static size_t encode(const struct bench_case *spec, const uint8_t *key, uint64_t expected,
                      const uint8_t *value, uint8_t out[BODY_MAX])
 {
@@ -77,6 +77,7 @@ static size_t encode(const struct bench_case *spec, const uint8_t *key, uint64_t
 
 /* ---- Turns: batches of operations with one sync ---- */
 
+/* A batch of operations that share one log entry and one sync, like the writes in one turn of a node's event loop. */
 struct turn {
     struct storage_records *records;
     struct storage_apply *apply;
@@ -86,8 +87,8 @@ struct turn {
     uint64_t start_ns;
 };
 
-/* Fills a turn with `count` requests, from key number `first` on. Each request is decoded, as in a node, and its bytes
- * are copied to the log entry. */
+/* Fills a turn (a batch) with `count` requests for consecutive keys, starting at key number `first`. Each request is
+ * decoded, as in a node, and its bytes are copied to the log entry. */
 static err_t fill_turn(struct ours *ours, struct turn *turn, uint32_t first, uint32_t count,
                        uint64_t *random)
 {
@@ -176,8 +177,8 @@ static err_t write_all_keys(struct ours *ours, struct err *e)
     return rc;
 }
 
-/* Runs turns in one thread until the end of the measurement. Each turn is filled, logged and applied before the next
- * one begins. */
+/* Writes batches (turns) until the measurement ends, without pipelining: this thread fills, logs and applies each batch
+ * before it begins the next one. */
 static err_t run_turns(struct ours *ours, struct bench_result *ret, struct err *e)
 {
     struct turn *turn = turn_new(ours);
@@ -237,8 +238,8 @@ static void *apply_lane(void *argument)
     return NULL;
 }
 
-/* Runs turns until the end of the measurement. This thread fills and logs them, and apply_lane() applies them
- * meanwhile. */
+/* Writes batches (turns) in a pipeline until the measurement ends. This thread fills and logs a batch, while the thread
+ * apply_lane() applies earlier ones. */
 static err_t run_lanes(struct ours *ours, struct bench_result *ret, struct err *e)
 {
     struct lanes lanes = { .ours = ours,
@@ -335,7 +336,7 @@ static void *run_caller(void *argument)
 /* Runs all callers until the end of the measurement, each in a thread of its own. */
 static err_t run_callers(struct ours *ours, struct bench_result *ret, struct err *e)
 {
-    static struct caller callers[BENCH_THREADS_MAX]; /* can be static: a process measures once */
+    static struct caller callers[BENCH_THREADS_MAX]; /* safe: called only once per process */
     struct bench_samples samples[BENCH_THREADS_MAX];
     unsigned n = ours->spec->threads;
     err_t rc = ERR_OK;

@@ -28,8 +28,8 @@ struct caller {
     pthread_t thread;
 };
 
-/* Returns options with the sizes of the storage library's memtables, cache and blocks (runtime/storage/engine_rocks.c).
- * The others keep RocksDB's defaults, such as concurrent writes to a memtable. */
+/* Returns RocksDB options with the same memtable, cache and block sizes as the storage library uses
+ * (runtime/storage/engine_rocks.c). Options not set here, such as concurrent memtable writes, keep their defaults. */
 static rocksdb_options_t *options_new(void)
 {
     rocksdb_options_t *options = rocksdb_options_create();
@@ -54,7 +54,7 @@ static rocksdb_options_t *options_new(void)
     return options;
 }
 
-static uint64_t load_u64(const char *in)
+static uint64_t load_u64_be(const char *in)
 {
     uint64_t n = 0;
     for (int i = 0; i < 8; i++)
@@ -62,7 +62,7 @@ static uint64_t load_u64(const char *in)
     return n;
 }
 
-static void store_u64(uint64_t n, uint8_t *out)
+static void store_u64_be(uint64_t n, uint8_t *out)
 {
     for (int i = 0; i < 8; i++)
         out[i] = (uint8_t)(n >> (56 - 8 * i));
@@ -85,10 +85,10 @@ static void add_operation(struct bare *bare, rocksdb_writebatch_t *batch, uint32
     rocksdb_pinnableslice_t *slice =
         rocksdb_get_pinned(bare->db, bare->read_options, (char *)key, BENCH_KEY_SIZE, error);
     if (slice != NULL) {
-        version = load_u64(rocksdb_pinnableslice_value(slice, &len));
+        version = load_u64_be(rocksdb_pinnableslice_value(slice, &len));
         rocksdb_pinnableslice_destroy(slice);
     }
-    store_u64(version + 1, record);
+    store_u64_be(version + 1, record);
     rocksdb_writebatch_put(batch, (char *)key, BENCH_KEY_SIZE, (char *)record, sizeof record);
 }
 

@@ -23,7 +23,7 @@ int admin_call(struct cli *cli, const char *verb, const struct value *arguments,
     char *text;
     int code = CLI_OK;
     if (value_to_json(arguments, /* pretty */ false, &json) != ERR_OK ||
-        buf_append(&json, bytes_from("", 1)) != ERR_OK) {
+        buf_append(&json, /* terminating NUL */ bytes_from("", 1)) != ERR_OK) {
         code = cli_fail(cli, CLI_FAILED, "the arguments are too large");
     } else if (flotilla_admin(cli->db, verb, (char *)json.data, &text, &error) != FLOTILLA_OK) {
         /* cli_error() returns CLI_FAILED for these errors, but a refused admin command exits with CLI_NO */
@@ -82,8 +82,8 @@ static const struct value *next_page_after(struct value *answer)
                                                                : NULL;
 }
 
-/* Does the same as admin_run() for region.list and catalog.show, whose responses have only one page of the rows.
- * Fetches pages until it has `limit` rows (0: all), and prints them together. */
+/* Like admin_run(), but for the paginated verbs region.list and catalog.show. Fetches pages until it has `limit` rows
+ * (0: all), and prints them together. */
 static int run_pages(struct cli *cli, const char *verb, struct value *arguments, uint64_t limit)
 {
     struct value *all = NULL, *page = NULL;
@@ -135,9 +135,9 @@ static void to_lua_name(struct bytes from, char ret[32])
     ret[n] = 0;
 }
 
-/* Prints a note if the argument KEY may have been copied from `region list`. That command prints the key k5 of
- * namespace 1 as 1:k5, but as an argument 1:k5 is a key that begins with "1:". Prints nothing if -n is given, because
- * the note recommends this option. */
+/* Warns if the argument KEY looks as if it was copied from the output of `region list`. There, "1:k5" means the key k5
+ * in namespace 1. As an argument, "1:k5" is taken literally as the key. The warning recommends the option -n, so it is
+ * omitted if -n was given. */
 static void warn_about_copied_key(struct cli *cli, const char *key)
 {
     struct flotilla_namespace *all;
@@ -196,9 +196,9 @@ int admin_run_command(struct cli *cli, int argc, char **argv)
     return has_pages ? run_pages(cli, verb, &arguments, limit) : admin_run(cli, verb, &arguments);
 }
 
-/* Returns false if `text` is a number that would change as JSON: 1e3 becomes 1000, and 5.0 becomes 5. Such an argument
- * is sent as text, because it may be a key. `json`: the parsed `text`. */
-static bool keeps_its_text(const struct value *json, const char *text)
+/* Returns false if `text` is a number whose spelling changes in a round trip through JSON: 1e3 becomes 1000, and 5.0
+ * becomes 5. The caller then sends it as a string, because it may be a key. `json` is the parsed `text`. */
+static bool keeps_spelling(const struct value *json, const char *text)
 {
     struct buf again = { 0 };
     bool same =
@@ -208,8 +208,8 @@ static bool keeps_its_text(const struct value *json, const char *text)
     return same;
 }
 
-/* Adds the argument `word`, which should be NAME=VALUE. A VALUE is sent as JSON if it is valid JSON and
- * keeps_its_text(), otherwise as text. False: an error was printed. */
+/* Adds the argument `word`, which should be NAME=VALUE. VALUE is sent as JSON if it is valid JSON, otherwise as a
+ * string. A number that JSON would respell (1e3) is also sent as a string. False: an error was printed. */
 static bool add_argument(struct cli *cli, struct value *arguments, const char *word)
 {
     const char *equals = strchr(word, '=');
@@ -221,7 +221,7 @@ static bool add_argument(struct cli *cli, struct value *arguments, const char *w
     struct err e = { 0 };
     struct value *to = value_set_bytes(arguments, bytes_from(word, (size_t)(equals - word)));
     if (value_from_json(BYTES(equals + 1), &json, &e) == ERR_OK) {
-        if (keeps_its_text(json, equals + 1))
+        if (keeps_spelling(json, equals + 1))
             value_put_copy(to, json);
         else
             value_put_text(to, equals + 1);
@@ -292,6 +292,7 @@ static const struct cli_option catalog_options[] = {
     { 0 },
 };
 
+/* The common fields of all commands that only run a verb on the node. */
 #define VERB .formats = true, .connects = true, .run = admin_run_command
 const struct cli_command cli_admin_commands[] = {
     { .name = "status",
@@ -350,7 +351,8 @@ const struct cli_command cli_admin_commands[] = {
       VERB },
     { .name = "store undrain",
       .alias = "store serve",
-      /* the verb's old name: nodes of version 0.1 know no other. The `verb` fields below are old names too. */
+      /* Sends the verb's old name, because nodes of version 0.1 know only that name. The same holds for the other
+       * `verb` fields below. */
       .verb = "store.serve",
       .arguments = "ID",
       .summary = "end the drain of a store",

@@ -55,7 +55,8 @@ static void put_appended(struct value *map, const struct flotilla_appended *r)
 /* Prints why a submission has failed, and returns the exit code. */
 static int fail_append(struct cli *cli, const struct flotilla_error *error)
 {
-    /* cli_error() would warn against repeating a doubtful write. Repeating an assertion is harmless. */
+    /* If the outcome is unknown, cli_error() would warn against a retry. Avoid that warning: submitting an assertion is
+     * idempotent. */
     return error->code == FLOTILLA_UNDETERMINED
                ? cli_fail(cli, CLI_UNDETERMINED, "%s", error->message)
                : cli_error(cli, error);
@@ -127,9 +128,10 @@ static void verify_record(struct verdicts *v, const struct value *object)
     buf_free(&record);
 }
 
-/* Returns the list of assertions in a response to GET /assertions. NULL: the document is no such response, which
- * includes a document with an unknown member. Otherwise a forged assertion with an added empty list `assertions` would
- * pass the check. */
+/* If `parsed` is a response to GET /assertions, returns its list of assertions; otherwise NULL.
+ *
+ * A document with an unknown member does not count as a response. If it did, a forger could add `"assertions": []` to a
+ * forged assertion, and only that empty list would be verified. */
 static const struct value *list_of_page(const struct value *parsed)
 {
     static const char *const names[] = { "assertions", "more", "next", "shards", "missing" };
@@ -204,8 +206,9 @@ static int verify_list(struct cli *cli, struct verdicts *v, struct bytes text, s
     return CLI_OK;
 }
 
-/* Checks a list, or a response with a list, that is too long for value_from_json(). `head`: the text up to and
- * including the list's "[". Without the list's elements, the text must still be such a document. */
+/* Checks a list, or a response with a list, that is too long for value_from_json(). `head` is the start of `text`, up
+ * to and including the list's "[". First verifies the elements one by one. Then parses the text without the elements,
+ * to check that what surrounds them is a valid list or response. */
 static int verify_long_document(struct cli *cli, struct verdicts *v, struct bytes text,
                                 const char *head)
 {

@@ -12,8 +12,8 @@
 #include "text.h"
 
 enum { CHAIN_MAX = 10000, IDS_AT_ONCE = 256 };
-/* Time limit of each further page of a query once a shard has not answered, unless --timeout is given. A node waits for
- * such a shard until the limit. */
+/* The node waits for an unreachable shard until the request times out. So once a shard has failed to answer, the
+ * remaining pages of the query use this short timeout, unless --timeout is given. */
 enum { INCOMPLETE_PAGE_MS = 1000 };
 
 /* The output of a command: one row for each assertion. */
@@ -92,6 +92,7 @@ static void add_row(struct listing *out, const struct flotilla_assertion_found *
         assertion_id_print(&id, id_text);
         units_print_time(has_valid_from ? a->valid_from_ms : (int64_t)hlc_physical(item->stamp),
                          time);
+        /* without a valid-from time, shows the time of submission in parentheses */
         snprintf(since, sizeof since, has_valid_from ? "%s" : "(%s)", time);
         value_put_bytes(value_set(row, "subject"), a->subject);
         value_put_bytes(value_set(row, "predicate"), a->predicate);
@@ -119,8 +120,9 @@ static void add_row(struct listing *out, const struct flotilla_assertion_found *
     out->shown++;
 }
 
-/* Ends the output. If assertions were refused, or `missing` of `shards` shards did not answer, prints an error. Returns
- * the exit code; `code` is the one so far. */
+/* Ends the output. `code` is the exit code so far, `shards` the number of shards, and `missing` the number of those
+ * that did not answer. Prints an error if shards are missing or bad assertions were left out. Returns the final exit
+ * code. */
 static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, int code)
 {
     show_rows_end(&out->rows);
@@ -136,7 +138,7 @@ static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, i
     return code;
 }
 
-/* Refuses an empty subject or predicate, with which a query would select all of them. NULL is allowed. */
+/* Refuses an empty subject or predicate, because a query treats an empty one as "any". NULL (not given) is allowed. */
 static int check_not_empty(struct cli *cli, const char *subject, const char *predicate)
 {
     if (subject != NULL && subject[0] == '\0')
@@ -176,7 +178,7 @@ static int run_query(struct cli *cli, int argc, char **argv)
     struct listing out = { .cli = cli };
     struct flotilla_assertion_page page = { 0 }, previous = { 0 };
     struct flotilla_error error;
-    uint32_t missing = 0;    /* shards that did not answer: the highest number of all pages */
+    uint32_t missing = 0;    /* number of shards that did not answer; maximum over the pages */
     bool over_limit = false; /* there are more assertions than `limit` */
     show_rows_begin(&out.rows, cli, CLI_TEXT, /* cut */ 80);
     do {
@@ -226,7 +228,8 @@ struct fetched {
     /* the requested ids for which no assertion has arrived */
     struct assertion_id *unknown;
     size_t unknown_count, unknown_cap;
-    /* `missing` of `shards` shards did not answer a request; `missing` 0: all have answered */
+    /* `missing`: number of shards that did not answer a request. `shards`: their total, set only if some are
+     * missing. */
     uint32_t shards, missing;
     bool truncated; /* the chain has more than CHAIN_MAX ids; the others are left out */
 };
@@ -237,7 +240,7 @@ static int compare_newest_first(const void *a, const void *b)
     return x->stamp == y->stamp ? 0 : x->stamp < y->stamp ? 1 : -1;
 }
 
-/* Takes over the page, because c->items points into its memory. */
+/* Appends a page to c->pages, which now owns it. The page must stay allocated, because c->items will point into it. */
 static void keep_page(struct fetched *c, const struct flotilla_assertion_page *page)
 {
     c->pages = realloc(c->pages, (c->page_count + 1) * sizeof *c->pages);
@@ -381,11 +384,11 @@ static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
     return code;
 }
 
-/* Returns how many ids to request at once. Each is looked up in every shard, so with very many
- * shards a request for many ids would take longer than its deadline. */
+/* Returns how many ids to put into one request. The node looks up each id in every shard. With very many shards, fewer
+ * ids are sent, or the request would miss its deadline. */
 static size_t ids_at_once(const struct fetched *c)
 {
-    /* limit for the lookups of one request */
+    /* upper limit for ids * shards in one request */
     enum { LOOKUPS = 1 << 18 };
     /* before the first response the number of shards is not known: assumes the maximum */
     uint32_t shards =
@@ -463,6 +466,7 @@ static int run_get(struct cli *cli, int argc, char **argv)
 static int run_chain(struct cli *cli, int argc, char **argv)
 {
     struct fetched c = { 0 };
+    /* the arguments are either SUBJECT PREDICATE or one ID */
     int code =
         argc == 2 ? add_newest(cli, &c, argv[0], argv[1]) : add_id_arguments(cli, &c, argc, argv);
     if (code == CLI_OK)

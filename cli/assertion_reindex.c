@@ -8,7 +8,8 @@ struct totals {
     uint64_t assertions, bytes;
 };
 
-/* Runs the verb until the node names no further page, or a page fails. Returns the exit code. */
+/* Runs the admin verb assertion.reindex once per page, until a response has no `next` cursor or a call fails. Returns
+ * the exit code. */
 static int reindex_pages(struct cli *cli, struct progress *progress, struct totals *totals)
 {
     struct value arguments = { 0 };

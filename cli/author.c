@@ -68,7 +68,7 @@ bool author_read_key(struct cli *cli, const char *path, struct sign_key *ret, in
             close(fd);
         return false;
     }
-    bool is_private = (st.st_mode & 077) == 0;
+    bool is_private = (st.st_mode & 077) == 0; /* no permissions for group and others */
     ssize_t len = is_private ? read(fd, text, KEY_TEXT_MAX) : 0;
     close(fd);
     if (!is_private) {

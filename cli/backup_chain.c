@@ -166,7 +166,8 @@ void backup_chain_close(struct backup_chain *c)
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
-/* Returns true if a later file has the group of this row. Then the row is out of date. */
+/* Returns true if a later incremental backup replaces this row. Rows are hashed into groups, and an incremental backup
+ * replaces every group that has changed as a whole (backup/row_sums.h). */
 static bool is_replaced(const struct backup_chain *c, const struct backup_row *row)
 {
     for (int i = c->current + 1; i < c->count; i++)
@@ -196,7 +197,9 @@ int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end)
         }
         return CLI_OK;
     }
-    *rows = in; /* nothing replaces rows of the last file, so they need no copy in `kept` */
+    /* Rows of the last file are returned as they are, because no later file can replace them. For an earlier file, the
+     * rows that are still current are copied to `kept` and returned from there. */
+    *rows = in;
     buf_clear(&c->kept);
     while (backup_row_take(&in, &row)) {
         if (is_replaced(c, &row))
@@ -222,7 +225,7 @@ static void add_sums(struct backup_sums *sums, struct bytes rows)
 /* Compares the checksums of the rows that were read with those in the last file. */
 static int check_sums(const struct backup_chain *c, const struct backup_sums *sums)
 {
-    struct buf changed = { 0 };
+    struct buf changed = { 0 }; /* bitmap of the groups of rows whose checksums differ */
     bool same = true;
     backup_sums_compare(sums, backup_chain_sums(c), &changed);
     for (size_t i = 0; i < changed.len; i++)
@@ -240,7 +243,8 @@ int backup_chain_check(struct backup_chain *c)
     struct bytes rows;
     bool end = false;
     int code = CLI_OK;
-    /* only several files have their rows compared with the checksums */
+    /* If there are several files, their combined rows must match the checksums in the last file. A single file needs no
+     * such comparison. */
     struct backup_sums *sums =
         c->count > 1 ? backup_sums_new(backup_chain_head(c)->sums_key) : NULL;
     progress_begin(&progress, c->cli->err, backup_chain_size(c));

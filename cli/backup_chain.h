@@ -4,8 +4,8 @@
  *   tuesday     incremental   the groups of rows (backup/row_sums.h) that have changed since monday
  *   wednesday   incremental   the groups of rows that have changed since tuesday
  *
- * The rows of a group come from the last file that has the group. The head and the checksums are those of the last
- * file. */
+ * Each group of rows is read from the newest file that contains it. The head (the backup's header) and the checksums
+ * are read from the newest file of all. */
 #pragma once
 
 #include "backup_int.h"
@@ -28,7 +28,7 @@ bool backup_chain_is_repeatable(const struct backup_chain *c);
 /* Makes backup_chain_rows() begin again with the first file. Returns like backup_chain_open(). */
 int backup_chain_rewind(struct backup_chain *c);
 /* Reads the next rows, without those that a later file replaces. `*rows` may be empty, and is valid until the next
- * call. Sets `*end` if all files are read and are whole. Returns like backup_chain_open(). */
+ * call. Sets `*end` when all files have been read and found intact. Returns like backup_chain_open(). */
 int backup_chain_rows(struct backup_chain *c, struct bytes *rows, bool *end);
 
 /* The head of the last file. Valid until the files are rewound or closed. */

@@ -2,8 +2,8 @@
  *
  *   BackupBegin --> BackupRead, several at the same time --rows--> "FILE.partial" --complete, synced--> "FILE"
  *
- * If a store no longer has the rows of the backup's moment, for example after a restart, the whole file is written
- * again, with the rows of a new moment. */
+ * The backup shows the cluster at one moment: the stores keep their rows as of that moment while the command reads
+ * them. If a store loses these rows, for example by a restart, the command starts over with a new moment. */
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +29,7 @@ enum {
     REQUESTS = 6,     /* how many requests for rows run at the same time */
     BEGIN_MS = 60000, /* time limit of BackupBegin */
     READ_MS = 20000,  /* time limit of a request for rows */
-    /* keep_alive() sends a request to a store that has received none for this time */
+    /* after this long without a request to a store, keep_alive() sends it one */
     KEEP_ALIVE_MS = 30000,
     ATTEMPTS = 5, /* how often the command tries to write the file */
     STORES_MAX = 1024,
@@ -40,7 +40,7 @@ enum {
 /* The file into which the backup is written. */
 struct target {
     const char *name; /* "-": standard output */
-    /* the path "FILE.partial"; NULL: the file is not open, has its final name, or is standard output */
+    /* The path "FILE.partial". NULL before the file is opened, after it is renamed, and for standard output. */
     char *partial;
     int fd;                                   /* -1: not open */
     struct backup_disk disk;                  /* used if `partial` is set */
@@ -57,7 +57,7 @@ static err_t write_target(void *user, struct bytes bytes, struct err *e)
             return rc;
     }
     while (bytes.len > 0) {
-        if (*t->interrupted) /* Ctrl-C may have ended the last write() early, without EINTR */
+        if (*t->interrupted) /* Ctrl-C may cause a short write() instead of EINTR */
             return err_set(e, ERR_CANCELLED, "interrupted: there is no backup");
         ssize_t n = write(t->fd, bytes.data, bytes.len);
         if (n < 0 && errno == EINTR)
@@ -69,7 +69,7 @@ static err_t write_target(void *user, struct bytes bytes, struct err *e)
     return ERR_OK;
 }
 
-/* Returns true if a backup may get this name: there is no such file, or the file is empty or a backup. */
+/* Returns true if it is safe to write to the path `name`: the file does not exist, is empty, or is itself a backup. */
 static bool may_replace(const char *name)
 {
     char magic[4] = ""; /* the first bytes of a backup are "FKB1" */
@@ -142,7 +142,7 @@ static int target_open(struct cli *cli, struct target *t)
     }
     if (asprintf(&partial, "%s.partial", t->name) < 0)
         abort();
-    /* a backup that was killed may have left this file */
+    /* A killed backup may have left "FILE.partial" behind. Overwrite it only if it is empty or looks like a backup. */
     if (access(partial, F_OK) == 0 && !may_replace(partial)) {
         int code = refuse_other_file(cli, partial);
         free(partial);
@@ -163,7 +163,8 @@ static int target_open(struct cli *cli, struct target *t)
     return code;
 }
 
-/* Syncs the complete file, and renames it from "FILE.partial" to "FILE". */
+/* Syncs the complete file, renames it from "FILE.partial" to "FILE", and syncs its folder to make the rename durable.
+ * Does nothing for standard output. */
 static err_t target_finish(struct target *t, struct err *e)
 {
     if (t->partial == NULL)
@@ -205,7 +206,8 @@ struct part {
     uint32_t regions, next_region; /* number of regions; index of the next one to read */
     uint64_t last_request;         /* time of the last request to the store, from progress_now() */
     bool missing; /* the store did not answer, but the other stores have all regions */
-    /* number of this store's pending writes that the backup lacks, because no leader has accepted them */
+    /* Number of writes to eventual namespaces that this store has accepted, but no region leader has. The backup lacks
+     * them. */
     uint64_t left_out;
     /* one of these writes, as an example for the user: its namespace (4 bytes, big-endian) and key */
     struct bytes left_out_key;
@@ -219,7 +221,7 @@ struct row_request {
     struct backup *backup;
     struct part *part;
     uint32_t region; /* index of the region in `part` */
-    /* where the next request continues in the region; empty: it begins another region */
+    /* cursor: the next request continues the region after this position; empty: it starts on a new region */
     struct buf after;
     bool busy; /* sent and not answered */
 };
@@ -247,7 +249,7 @@ struct backup {
     /* the backup lacks namespaces, because their restore has not ended */
     bool has_unfinished_restore;
     bool warned_of_lost_namespace; /* has_namespace() has warned about a lost namespace */
-    /* id of the last row's namespace, and whether the backup has that namespace */
+    /* cache for has_namespace(): the id of its last call, and the result */
     uint32_t last_namespace;
     bool has_last_namespace;
     struct row_request requests[REQUESTS];
@@ -257,7 +259,7 @@ struct backup {
     struct buf changed;
     /* NULL while an incremental backup reads all rows for the first time, to find out what has changed */
     struct backup_writer *writer;
-    /* copy of the rows that filter_rows() keeps, if it removes others */
+    /* output buffer of filter_rows(); used only if some rows of a response are dropped */
     struct buf kept;
     int code;             /* CLI_OK, or the exit code */
     bool read_failed;     /* a request for rows has failed; another attempt may succeed */
@@ -335,8 +337,9 @@ static void decode_begin_response(struct backup *b, struct bytes in)
                 b->head.namespace_count++;
             } else {
                 b->has_unfinished_restore = true;
-                cli_fail(b->cli, 0, "the backup lacks \"%.*s\": its restore has not ended",
-                         (int)ns->name.len, (const char *)ns->name.data);
+                cli_fail(b->cli, /* warning only */ 0,
+                         "the backup lacks \"%.*s\": its restore has not ended", (int)ns->name.len,
+                         (const char *)ns->name.data);
             }
         } else if (f.number == 6 && b->part_count < STORES_MAX)
             b->parts[b->part_count++] = decode_part(f.bytes);
@@ -374,15 +377,16 @@ static const struct backup_namespace *namespace_of(const struct backup *b, uint3
     return NULL;
 }
 
-/* Prints a warning if the backup lacks pending writes of a store. */
+/* Warns if the backup lacks writes to eventual namespaces that the store has accepted, but no region leader has. */
 static void warn_about_left_out(const struct backup *b, const struct part *p)
 {
     struct buf key = { 0 };
+    /* left_out_key: the namespace id (4 bytes), then the key */
     if (p->left_out == 0 || p->left_out_key.len < 4)
         return;
     const struct backup_namespace *ns = namespace_of(b, load_u32_be(p->left_out_key.data));
     text_escape(bytes_from(p->left_out_key.data + 4, p->left_out_key.len - 4), /* max */ 100, &key);
-    cli_fail(b->cli, 0,
+    cli_fail(b->cli, /* warning only */ 0,
              "store %" PRIu64
              " has accepted writes to eventual namespaces that their regions refuse, so the backup "
              "lacks them: %" PRIu64
@@ -404,7 +408,7 @@ static void warn_about_missing_writes(const struct backup *b)
         has_eventual = has_eventual || bytes_equal(b->namespaces[i].mode, BYTES("eventual"));
     for (size_t i = 0; i < b->part_count && has_eventual; i++)
         if (b->parts[i].missing)
-            cli_fail(b->cli, 0,
+            cli_fail(b->cli, /* warning only */ 0,
                      "store %" PRIu64
                      " does not answer: writes to eventual namespaces that only it "
                      "has are missing",
@@ -415,8 +419,9 @@ static void warn_about_missing_writes(const struct backup *b)
 
 /* ---- Rows --------------------------------------------------------------------------------- */
 
-/* Returns true if the backup has the namespace. It lacks namespaces that are still being restored, and
- * namespaces that `flotilla recover` has lost, although regions may still have their keys. */
+/* Returns true if the backup includes the namespace `id`. Regions may hold rows of two kinds of namespaces that it
+ * excludes: those that are still being restored, and those lost in `flotilla recover`. Warns once about a lost one,
+ * unless an unfinished restore may explain the unknown id. */
 static bool has_namespace(struct backup *b, uint32_t id)
 {
     if (id == b->last_namespace) /* most rows are of the same namespace as the row before */
@@ -426,16 +431,16 @@ static bool has_namespace(struct backup *b, uint32_t id)
     if (!b->has_last_namespace && !b->has_unfinished_restore && !b->warned_of_lost_namespace) {
         b->warned_of_lost_namespace = true;
         cli_fail(
-            b->cli, 0,
+            b->cli, /* warning only */ 0,
             "the backup lacks the keys of namespace %u, which the cluster has lost in a recovery",
             id);
     }
     return b->has_last_namespace;
 }
 
-/* Removes from `*rows` what is not written: rows of namespaces that the backup lacks, and in an incremental backup also
- * rows of unchanged groups (backup/row_sums.h). Adds all rows of the backup's namespaces to the checksums, unless
- * b->has_sums is set.
+/* Drops from `*rows` the rows that do not belong in the file: rows of excluded namespaces and, in an incremental
+ * backup, rows of unchanged groups (backup/row_sums.h). Copies rows only if some are dropped. In the first pass over
+ * the cluster (b->has_sums is false), also adds every row of an included namespace to the checksums.
  * ERR_FAILED_PRECONDITION: a restore into the namespace "default" has not ended, so the backup would lack rows. */
 static err_t filter_rows(struct backup *b, struct bytes *rows, struct err *e)
 {
@@ -465,10 +470,11 @@ static err_t filter_rows(struct backup *b, struct bytes *rows, struct err *e)
         if (copied.len > 0 && buf_append(&b->kept, copied) != ERR_OK)
             abort();
     }
-    /* bytes that are left in `in` are malformed: then `*rows` stays as it is */
+    /* Bytes left over in `in` are a malformed row. In that case leave `*rows` unfiltered, so that the writer sees the
+     * malformed row and reports it. */
     if (has_skipped && in.len == 0)
         *rows = buf_bytes(&b->kept);
-    return ERR_OK; /* the writer reports malformed rows */
+    return ERR_OK;
 }
 
 static void send_next_request(struct row_request *q);
@@ -563,9 +569,9 @@ static void ignore_response(void *user, int code, const char *message, struct fl
     (void)user, (void)code, (void)message, (void)body;
 }
 
-/* Sends a small request to each store that has received none for KEEP_ALIVE_MS. After two minutes without a request a
- * store deletes the rows that it keeps for the backup, and choose_region() may ignore a store for that long, because it
- * prefers the stores with the most unread regions. */
+/* Sends a minimal request to each store that has received none for KEEP_ALIVE_MS. A store deletes the rows that it
+ * keeps for the backup after two minutes without a request. Normal reading does not prevent that: choose_region()
+ * prefers the stores with the most unread regions, so another store can go unasked for longer. */
 static void keep_alive(struct backup *b)
 {
     for (size_t i = 0; i < b->part_count; i++) {
@@ -574,8 +580,8 @@ static void keep_alive(struct backup *b)
         if (p->regions == 0 || progress_now() - p->last_request < KEEP_ALIVE_MS)
             continue;
         p->last_request = progress_now();
-        pb_append_fixed64(&body, 1, b->id);
-        pb_append_u64(&body, 2, p->store);
+        pb_append_fixed64(&body, /* id */ 1, b->id);
+        pb_append_u64(&body, /* store */ 2, p->store);
         pb_append_u64(&body, 5, 1); /* bytes_max: as few rows as possible */
         (void)flotilla_call(b->cli->db, NET_BACKUP_READ, flotilla_bytes(body.data, body.len),
                             READ_MS, ignore_response, NULL, NULL);
@@ -601,8 +607,9 @@ static void wait_for_answers(struct backup *b)
 static void end_backup_on_stores(struct backup *b)
 {
     struct buf body = { 0 };
+    /* After Ctrl-C, exit at once without telling the stores. They delete the rows by themselves after two minutes. */
     if (b->id == 0 || *b->interrupted)
-        return; /* after Ctrl-C the command ends at once, and the stores delete the rows after two minutes */
+        return;
     pb_append_fixed64(&body, 1, b->id);
     if (flotilla_call(b->cli->db, NET_BACKUP_END, flotilla_bytes(body.data, body.len),
                       /* ms */ 2000, ignore_response, NULL, NULL) == FLOTILLA_OK)
@@ -621,7 +628,8 @@ static void attempt_reset(struct backup *b)
     buf_clear(&b->changed);
     b->answered = b->read_failed = b->has_unfinished_restore = b->warned_of_lost_namespace =
         b->has_last_namespace = false;
-    b->last_namespace = 0; /* the namespace of the system: a backup has none of its rows */
+    /* The cache of has_namespace() starts with a true entry: namespace 0, the system's, is never in a backup. */
+    b->last_namespace = 0;
     b->id = 0;
     b->part_count = 0;
     b->head = (struct backup_head){ 0 };
@@ -696,6 +704,7 @@ static void attempt(struct backup *b)
     b->head.sums_key = bytes_from(b->sums_key, sizeof b->sums_key);
     b->head.users = buf_bytes(&b->settings.users);
     b->head.scripts = buf_bytes(&b->settings.scripts);
+    /* An incremental backup reads all rows twice: first to find the changes, then to write them. */
     bool has_all_rows = (b->since == NULL || find_changes(b)) && begin_file(b) && read_rows(b);
     end_backup_on_stores(b);
     if (!has_all_rows)
@@ -709,7 +718,7 @@ static void attempt(struct backup *b)
 
 /* Empties the file for another attempt. `attempts`: how many have failed. False: no further attempt is possible, and an
  * error was printed. */
-static bool begin_again(struct backup *b, int attempts)
+static bool prepare_retry(struct backup *b, int attempts)
 {
     if (b->target.partial == NULL || attempts >= ATTEMPTS) {
         b->code = cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
@@ -719,7 +728,8 @@ static bool begin_again(struct backup *b, int attempts)
                                : "");
         return false;
     }
-    cli_fail(b->cli, 0, "%s\nthe backup begins again, with the state of now", b->read_error);
+    cli_fail(b->cli, /* warning only */ 0, "%s\nthe backup begins again, with the state of now",
+             b->read_error);
     if (ftruncate(b->target.fd, 0) == 0 && lseek(b->target.fd, 0, SEEK_SET) == 0)
         return true;
     b->code =
@@ -744,15 +754,16 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
             (double)backup_writer_bytes(b->writer) / (1 << 20), (double)b->paused_us / 1000);
 }
 
-/* Returns true if `name` is no file, and looks like a stamp or a time that `backup show` prints. */
+/* Returns true if `name` looks like a stamp or time from `backup show`, and no file has that name. */
 static bool is_stamp(const char *name)
 {
     return isdigit((unsigned char)name[0]) && name[strspn(name, "0123456789-T:.Z")] == '\0' &&
            access(name, F_OK) != 0;
 }
 
-/* Reads the previous backup, if --since names one, and sets b->sums_key to its key: only checksums with the same key
- * can be compared. A full backup gets a random key. Returns CLI_OK, or prints an error and returns the exit code. */
+/* Sets b->sums_key, the hash key of the checksums. With --since, reads the previous backup and reuses its key, because
+ * only checksums with the same key can be compared. A full backup gets a random key. Returns CLI_OK, or prints an error
+ * and returns the exit code. */
 static int read_previous(struct backup *b)
 {
     char *name = (char *)(uintptr_t)cli_given(b->cli, "since"); /* casts `const` away */
@@ -804,7 +815,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
     progress_begin(&b->progress, cli->err, /* total */ 0);
     for (int attempts = 1; b->code == CLI_OK && !*b->interrupted; attempts++) {
         attempt(b);
-        if (!b->read_failed || b->code != CLI_OK || *b->interrupted || !begin_again(b, attempts))
+        if (!b->read_failed || b->code != CLI_OK || *b->interrupted || !prepare_retry(b, attempts))
             break;
     }
     uint64_t elapsed_ms = progress_end(&b->progress);
@@ -812,7 +823,7 @@ static int run_create(struct cli *cli, int argc, char **argv)
         b->code = cli_fail(cli, CLI_INTERRUPTED, "interrupted: there is no backup");
     if (b->code == CLI_OK)
         print_summary(b, elapsed_ms);
-    /* ends the requests that still run, because they point to `b` */
+    /* Requests in flight point to `b`. Close the connection to end them before `b` is freed. */
     if (cli->db != NULL && flotilla_pending(cli->db) > 0) {
         flotilla_close(cli->db);
         cli->db = NULL;

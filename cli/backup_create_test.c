@@ -9,7 +9,7 @@
 #include "base/test.h"
 
 /* Two backups write to "a.partial". The second one opens the file, but the first one renames it before the second one
- * has locked it. */
+ * has locked it. The second lock must then fail with ESTALE, or that backup would overwrite the finished file. */
 TEST(backup_does_not_write_into_the_finished_file_of_another_backup)
 {
     char folder[] = "/tmp/flotilla-backup-XXXXXX", partial[64], whole[64];
@@ -31,7 +31,7 @@ TEST(backup_leaves_the_reserve_of_a_store_free)
 {
     struct err e = { 0 };
     FILE *file = tmpfile();
-    /* 98 % and the margin of 2 %: the whole disk must stay free */
+    /* The store's reserve (98 %) plus the fixed margin (2 %) is the whole disk, so any write must be refused. */
     struct backup_disk disk = { .fd = fileno(file), .store = 3, .reserve_percent = 98 };
     CHECK_EQ(backup_disk_check(&disk, "monday", /* len */ 100, &e), ERR_DISK_FULL);
     CHECK(strstr(e.msg, "store 3, which needs the last 100 %") != NULL);

@@ -1,4 +1,4 @@
-/* How far a backup may fill its disk. A store may use the same disk. It refuses writes when less than
+/* How far a backup may fill its disk. A store may use the same disk, and a store refuses writes when less than
  * storage.disk_reserve_percent is free, and stops if it finds no space to compact its data.
  *
  * The data directory of a store may not be visible here, for example in a container. So its disk is recognised by the
@@ -12,7 +12,7 @@
 #include "progress.h"
 
 enum {
-    RESERVE_MIN_PERCENT = 5, /* a store is taken to need at least this much of its disk */
+    RESERVE_MIN_PERCENT = 5, /* lower bound for the reserve that a store is assumed to need */
     MARGIN_PERCENT = 2,      /* stays free on the disk of a store, in addition to its reserve */
     OTHER_PERCENT = 5,       /* stays free on any other disk, but no more than OTHER_MAX_BYTES */
     ASK_INTERVAL_MS = 3000,  /* least time between two questions to the cluster */
@@ -32,7 +32,7 @@ static struct space space_of(int fd)
                            (uint64_t)disk.f_bavail * disk.f_frsize };
 }
 
-/* Returns how many percent stay free on the disk of a store. */
+/* Returns the percentage of the disk that the backup must leave free if a store uses the same disk. */
 static unsigned store_free_percent(const struct backup_disk *disk)
 {
     return (disk->reserve_percent > RESERVE_MIN_PERCENT ? disk->reserve_percent
@@ -69,7 +69,7 @@ void backup_disk_update(const struct cli *cli, struct backup_disk *disk)
     if (disk->store != 0 || (disk->asked_at != 0 && now - disk->asked_at < ASK_INTERVAL_MS))
         return;
     struct space space = space_of(disk->fd);
-    /* while a store would have enough space, it does not matter whether one uses this disk */
+    /* No need to ask while the free space exceeds what a store on this disk would need. */
     if (space.available > space.total / 100 * store_free_percent(disk) || space.total == 0)
         return;
     disk->asked_at = now;

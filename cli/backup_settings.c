@@ -20,9 +20,11 @@ enum {
 
 /* ---- Reading users and scripts from the cluster ---- */
 
-/* Returns true if an admin command has failed with an error that will pass, such as UNAVAILABLE while the PD leader
- * changes. If the command's script on the node has received such an error, the command fails with INVALID_ARGUMENT, and
- * its message begins with the name of the error. In this case sets error->code to the error that the script got. */
+/* Returns true if an admin command has failed with a transient error, such as UNAVAILABLE while the PD leader changes.
+ *
+ * If the error occurs inside the command's Lua script, it arrives wrapped: the code is INVALID_ARGUMENT, and the
+ * message begins with the real code ("UNAVAILABLE: ..."). This function unwraps it by setting error->code to the real
+ * code. */
 static bool is_temporary(struct flotilla_error *error)
 {
     static const int codes[] = { FLOTILLA_UNAVAILABLE, FLOTILLA_SERVER_IS_BUSY, FLOTILLA_NOT_LEADER,
@@ -55,9 +57,9 @@ static int run_with_retries(const struct cli *cli, const char *verb, char **text
     return FLOTILLA_OK;
 }
 
-/* Runs an admin command, and appends its result to `ret`. The backup can be made without the result. So this function
- * only prints a note, and returns CLI_OK, if the user has no right to the command, the node does not know the command,
- * or the result is too large. `what` names the result in the note. */
+/* Runs an admin command, and appends its result to `ret`. The result is optional for a backup. So if the user lacks the
+ * permission, the node does not know the command, or the result is too large, this function only prints a warning and
+ * returns CLI_OK. `what` names the result in the warning. */
 static int append_admin_result(struct cli *cli, const char *verb, const char *what, struct buf *ret)
 {
     struct flotilla_error error;
@@ -65,12 +67,12 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
     if (run_with_retries(cli, verb, &text, &error) != FLOTILLA_OK) {
         if (error.code != FLOTILLA_PERMISSION_DENIED && error.code != FLOTILLA_INVALID_ARGUMENT)
             return cli_error(cli, &error);
-        cli_fail(cli, 0, "the backup has no %s: %s", what, error.message);
+        cli_fail(cli, /* warning only */ 0, "the backup has no %s: %s", what, error.message);
         return CLI_OK;
     }
     if (strlen(text) > VALUE_TEXT_MAX)
-        cli_fail(cli, 0, "the backup has no %s: they have more than %d MiB", what,
-                 VALUE_TEXT_MAX >> 20);
+        cli_fail(cli, /* warning only */ 0, "the backup has no %s: they have more than %d MiB",
+                 what, VALUE_TEXT_MAX >> 20);
     else if (buf_append(ret, BYTES(text)) != ERR_OK)
         abort();
     flotilla_free(text);
@@ -160,8 +162,8 @@ int backup_restore_users(struct cli *cli, const struct backup_head *head)
     return CLI_OK;
 }
 
-/* Returns true if a script's name is a path within the folder, like "lib/args.lua", and no part of it begins with a
- * dot. */
+/* Guards against path traversal. Returns true if a script's name is a relative path, like "lib/args.lua", in which no
+ * component is empty or begins with a dot. */
 static bool is_safe_path(struct bytes name)
 {
     bool at_part_start = true; /* the next byte is the first one of a part of the path */

@@ -8,8 +8,9 @@
 struct backup_settings {
     struct buf users, scripts;
 };
-/* Reads the users of the cluster, and the scripts of the connected node. Leaves out what this command may not read, or
- * what is too large, and prints a note about it. Returns CLI_OK, or prints an error and returns the exit code. */
+/* Reads the users of the cluster, and the scripts of the connected node. Leaves out users or scripts, with a
+ * warning, if the caller has no permission to read them or they are too large. Returns CLI_OK, or prints an error and
+ * returns the exit code. */
 int backup_settings_read(struct cli *cli, struct backup_settings *ret);
 void backup_settings_free(struct backup_settings *s);
 

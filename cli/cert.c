@@ -4,8 +4,8 @@
  *   cert node AUTHORITY DIR   ca.crt  node.crt  node.key      for a node, whose config names them in `tls`
  *   cert user AUTHORITY DIR   ca.crt  user.crt  user.key      for a user, who runs flotilla --certs DIR
  *
- * In a cluster that makes its own certificates each store has the authority. On the machine of a store
- * `cert user DIR` is enough. */
+ * If a cluster makes its own certificates, each store has a copy of the authority (the CA). On the machine of such a
+ * store, `cert user DIR` works without the argument AUTHORITY. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -44,8 +44,8 @@ struct new_file {
     const struct buf *text;
 };
 
-/* Creates the files, and the directory if it does not exist. If one cannot be created, removes the others again: they
- * would not belong to the files that were there before. */
+/* Creates the files, and the directory if it does not exist. If a file cannot be created, removes those that this
+ * call has created. Otherwise a new key could be left next to an old certificate that does not match it. */
 static int create_files(struct cli *cli, const char *dir, const struct new_file *files,
                         size_t count)
 {
@@ -68,8 +68,8 @@ static int create_files(struct cli *cli, const char *dir, const struct new_file 
 
 /* Reads a file of the authority in the directory `dir`. `hint_if_missing`: advice that is appended to the error if
  * there is no such file. */
-static int read_file(struct cli *cli, const char *dir, const char *name,
-                     const char *hint_if_missing, struct buf *ret)
+static int read_authority_file(struct cli *cli, const char *dir, const char *name,
+                               const char *hint_if_missing, struct buf *ret)
 {
     char path[4096];
     snprintf(path, sizeof path, "%s/%s", dir, name);
@@ -146,13 +146,15 @@ static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
     int code;
     if (!parse_days(cli, DAYS, &days, &code))
         return code;
-    code = read_file(cli, authority_dir, "ca.crt",
-                     "; make an authority: flotilla cert authority DIR", &authority.certificate);
+    code = read_authority_file(cli, authority_dir, "ca.crt",
+                               "; make an authority: flotilla cert authority DIR",
+                               &authority.certificate);
     if (code == CLI_OK)
-        code = read_file(cli, authority_dir, "ca.key",
-                         "; the key is on every store, but not on gateways, or where flotilla cert "
-                         "authority has made it",
-                         &authority.key);
+        code = read_authority_file(
+            cli, authority_dir, "ca.key",
+            "; the key is on every store, but not on gateways, or where flotilla cert "
+            "authority has made it",
+            &authority.key);
     const struct tls_subject subject = { .owner = owner,
                                          .name = certificate_name(cli, dir),
                                          .hosts = cli_given(cli, "hosts") };

@@ -28,7 +28,8 @@ local function fresh_key()
   return ('f%015d'):format(tonumber(fresh * 2654435761ULL % 1000000000000000ULL))
 end
 
--- Every value is a part of these random bytes, so that values do not compress.
+-- Every value is a slice of `pool`, so that values do not compress. The pool holds the random bytes twice, so that a
+-- slice can start near their end.
 local bytes = {}
 for i = 1, 65536 do bytes[i] = string.char(math.random(0, 255)) end
 local pool = table.concat(bytes) .. table.concat(bytes)
@@ -52,7 +53,7 @@ local ops = {
   end,
 }
 
--- Histogram of latencies in microseconds: 64 buckets for each power of two.
+-- Histogram of latencies: bucket i counts those from 2^(i/64) to 2^((i+1)/64) microseconds.
 local buckets, count, measuring, stopping = {}, 0, false, false
 for i = 0, 64 * 40 do buckets[i] = 0 end
 -- Returns a percentile in milliseconds.
