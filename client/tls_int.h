@@ -83,16 +83,17 @@ struct client_tls {
     } files[TLS_FILES];
 };
 
-/* Sets `error` to the path of a file, its fault (`what`) and OpenSSL's reason. Returns INVALID_ARGUMENT. */
+/* Reports a file that cannot be used: the message in `error` has its path, what is wrong with it (`what`) and OpenSSL's
+ * reason. Returns INVALID_ARGUMENT. */
 int client_tls_refuse_file(const struct client_tls *t, const char *path, const char *what,
                            struct flotilla_error *error);
 
 /* ---- revoked.c ---- */
 
 /* Reads the file of revocation lists, if the options name one. INVALID_ARGUMENT: the file is missing or damaged, or has
- * a list that no authority of this client has signed. Without a file, or after an error, `ret` is unchanged. */
+ * a list whose signer is neither in ca_file nor in cert_file. Without a file, or after an error, `ret` is unchanged. */
 int client_lists_read(const struct client_tls *t, struct client_lists *ret,
                       struct flotilla_error *error);
 void client_lists_free(const struct client_tls *t, struct client_lists *lists);
-/* Returns true if a list has the certificate of the server, or of an authority between the server and the root. */
+/* Returns true if the server's certificate, or an intermediate one in its chain, is on a revocation list. */
 bool client_tls_server_is_revoked(const struct client_tls *t, const SSL *ssl);

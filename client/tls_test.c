@@ -64,7 +64,7 @@ static void write_revocation_list(const char *dir, bool revoked)
         BIO_free(from);
     }
     X509_CRL *list = X509_CRL_new();
-    ASN1_TIME *yesterday = ASN1_TIME_adj(NULL, time(NULL), -1, 0);
+    ASN1_TIME *yesterday = ASN1_TIME_adj(NULL, time(NULL), /* days */ -1, /* seconds */ 0);
     X509_CRL_set_version(list, X509_CRL_VERSION_2);
     X509_CRL_set_issuer_name(list, X509_get_subject_name(certificates[0]));
     X509_CRL_set1_lastUpdate(list, yesterday);
@@ -89,7 +89,8 @@ static void write_revocation_list(const char *dir, bool revoked)
     EVP_PKEY_free(key);
 }
 
-/* Completes the TLS handshake with the node's certificate, but answers no requests. */
+/* A script for the fake server: completes the TLS handshake with the node's certificate, but answers no requests. Waits
+ * until the client closes the connection or the test stops the server. */
 static void encrypt_and_be_silent(struct fake *s)
 {
     const char *dir = s->user;
@@ -220,7 +221,8 @@ static void remove_key_usage(const char *dir)
     EVP_PKEY_free(key);
 }
 
-/* For nodes, a certificate without an extended key usage is that of a user. OpenSSL accepts it for a server too. */
+/* The server shows a certificate without an extended key usage. Nodes treat such a certificate as a user's, but OpenSSL
+ * accepts it for a server too. The client must refuse it, or a user could pose as a node. */
 TEST(flotilla_tls_refuses_a_server_with_the_certificate_of_a_user)
 {
     char *dir = make_certificate_files();

@@ -17,8 +17,8 @@ return {
   -- cluster.join. `flotilla start` makes the directory of a gateway if it is missing.
   role = 'store',
 
-  -- Where the node listens: 'ip:port' or 'name:port', IPv6 in brackets, port 0 for any free one. With an address
-  -- that other machines reach, the cluster makes its certificates itself, unless tls or allow_remote is set.
+  -- Where the node listens: 'ip:port' or 'name:port', IPv6 in brackets, port 0 for any free one. If other machines
+  -- can reach the address, the cluster uses TLS with certificates that it makes, unless tls or allow_remote is set.
   address = '127.0.0.1:7700',
   -- The address at which clients and other nodes reach this node. Empty: the same as `address`. Set it if `address` is
   -- '0.0.0.0:7700' or the node is behind a port mapping. Set it to a host name if the IP address may change.
@@ -57,8 +57,8 @@ return {
 
   -- The stores of the cluster.
   cluster = {
-    -- Empty: a node that runs alone. Else the same list on every node, at most 16, with the init.store_id and address
-    -- of each:
+    -- The init.store_id and address of each store, at most 16. The list must be the same on every node. It is empty
+    -- for a node that runs alone. For example:
     --   { id = 1, address = '127.0.0.1:7701' },
     --   { id = 2, address = '127.0.0.1:7702' },
     --   { id = 3, address = '127.0.0.1:7703' },
@@ -83,9 +83,11 @@ return {
     idle_s = '1h',
   },
 
-  -- A web page that shows the cluster; metrics and health: /metrics, /healthz, /readyz. Without a password.
+  -- The HTTP server: a web page that shows the cluster, and /metrics, /healthz and /readyz. Over loopback it needs no
+  -- password.
   http = {
-    -- Empty: off. A node that encrypts also serves HTTPS there, with its users; other machines must use it.
+    -- Empty: off. A node with TLS also serves HTTPS at this address. Other machines must use HTTPS, with a certificate
+    -- or the password of a user, unless the next options allow plain HTTP.
     address = '127.0.0.1:7780',
     -- true lets other machines read metrics and health over plain HTTP, without a user.
     allow_remote = false,
@@ -99,7 +101,7 @@ return {
     level = 'info',
     -- logfmt or json; both write one record per line.
     format = 'logfmt',
-    -- Empty: standard error. The node opens a file again at SIGHUP, for log rotation.
+    -- Empty: standard error. The node reopens the file at SIGHUP, for log rotation.
     file = '',
   },
 

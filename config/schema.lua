@@ -20,8 +20,8 @@
 --   min, max  the least and the greatest allowed value
 --   live      true: `flotilla config set` changes it while the node runs
 --
--- An option is declared here alone: the build makes its field in struct config and its default from this file
--- (runtime/config/generate_options.c). config/node.lua shows it to users; a test compares the two.
+-- Options are declared only here: the build generates their fields in struct config and their defaults from this file
+-- (runtime/config/generate_options.c). config/node.lua shows them to users; a test checks that both files agree.
 return {
   { name = 'data_dir', type = 'path', default = 'data',
     doc = 'The directory of all data: identity, log, RocksDB, console socket. `flotilla init` makes it.' },

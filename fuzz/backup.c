@@ -1,7 +1,7 @@
 /* Files of backups. The first byte of the input chooses what the rest is: a file, rows, or the contents of blocks.
  * Blocks get correct headers and checksums here, because the reader would refuse them otherwise before it decodes the
- * contents. If the reader accepts a file, the file must have a correct end, and rows that can be encoded and decoded
- * again. */
+ * contents. If the reader accepts a file, it must have read the whole input and counted the rows correctly, and the
+ * rows must survive encoding and decoding again. */
 #include "backup/file.h"
 
 #include <zstd.h>
@@ -79,7 +79,8 @@ static void add_block(struct buf *file, uint32_t kind, uint32_t number, struct b
     uint8_t block[36 + ZSTD_COMPRESSBOUND(65536)], *at = block;
     if (content.len > 65536)
         content.len = 65536;
-    size_t len = ZSTD_compress(block + 36, sizeof block - 36, content.data, content.len, 1);
+    size_t len =
+        ZSTD_compress(block + 36, sizeof block - 36, content.data, content.len, /* level */ 1);
     put_bytes(&at, BYTES("FKB1"));
     put_u32(&at, kind);
     put_u64(&at, /* id of the backup */ 7);
@@ -87,7 +88,7 @@ static void add_block(struct buf *file, uint32_t kind, uint32_t number, struct b
     put_u32(&at, (uint32_t)content.len);
     put_u64(&at, len);
     put_u32(&at, 0); /* the checksum, which is computed with zeros in its place */
-    store_u32(block + 32, crc32c(0, bytes_from(block, 36 + len)));
+    store_u32(block + /* offset of the checksum */ 32, crc32c(0, bytes_from(block, 36 + len)));
     FUZZ_CHECK(buf_append(file, bytes_from(block, 36 + len)) == ERR_OK);
 }
 

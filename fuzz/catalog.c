@@ -1,5 +1,6 @@
-/* Encodings of the route catalog. The first byte of the input chooses what the rest is: a route, a small record or the
- * key of a route, a delta, or a snapshot. If it can be decoded, encoding it again must give the same bytes. */
+/* Encodings of the route catalog. The first byte of the input chooses what the rest is: (0) a route, (1) a metadata
+ * record or the key of a route, (2) a delta, (3) a snapshot. If it can be decoded, encoding it again must give the same
+ * bytes. */
 #include "catalog/catalog.h"
 #include "fuzz.h"
 
@@ -7,6 +8,7 @@
  * bytes in memory and 5 in the input, which is 8 per byte. */
 enum { MEMORY_PER_BYTE = 64 };
 
+/* Checks that encoding the decoded input again has given the same bytes. */
 static void check_same(const struct buf *again, struct bytes in)
 {
     FUZZ_CHECK(bytes_equal(buf_bytes(again), in));
@@ -32,7 +34,8 @@ static void fuzz_route(struct bytes in)
     buf_free(&again);
 }
 
-/* Decodes the input as each kind of small record, and as the key of a route. */
+/* Decodes the input as each metadata record of the catalog (version, next route id, identity), and as the key of a
+ * route. */
 static void fuzz_records(struct bytes in)
 {
     uint8_t number[RECORD_NUMBER_SIZE], encoded[RECORD_IDENTITY_SIZE], key[RECORD_ROUTE_KEY_SIZE];
@@ -62,7 +65,7 @@ static void fuzz_delta(struct bytes in)
     struct buf again = { 0 };
     arena_init(&arena, 64 + MEMORY_PER_BYTE * in.len, NULL, 0);
     err_t rc = catalog_delta_decode(in, &arena, &d, &e);
-    FUZZ_CHECK(!arena.refused);
+    FUZZ_CHECK(!arena.refused); /* the decoder has stayed within the memory limit */
     FUZZ_CHECK(rc == ERR_OK || e.msg[0] != '\0');
     if (rc == ERR_OK) {
         FUZZ_CHECK(catalog_delta_encode(&d, &again, &e) == ERR_OK);

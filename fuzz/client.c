@@ -138,8 +138,8 @@ static struct flotilla *submit_all(unsigned end_counts[OPS], struct flotilla_bat
                                         .lazy = true };
     FUZZ_CHECK(flotilla_open(&options, &db, &e) == 0);
     struct flotilla_bytes key = FLOTILLA_TEXT("k"), value = FLOTILLA_TEXT("v");
-    FUZZ_CHECK(flotilla_batch_put(batch, 1, key, value) == 0);
-    FUZZ_CHECK(flotilla_batch_cas_put(batch, 1, key, 3, value) == 0);
+    FUZZ_CHECK(flotilla_batch_put(batch, /* ns */ 1, key, value) == 0);
+    FUZZ_CHECK(flotilla_batch_cas_put(batch, /* ns */ 1, key, /* expected */ 3, value) == 0);
     for (unsigned i = 0; i < OPS; i++) {
         struct flotilla_op op = { .kind = (enum flotilla_op_kind)i,
                                   .ns = 1,
@@ -155,7 +155,7 @@ static struct flotilla *submit_all(unsigned end_counts[OPS], struct flotilla_bat
     return db;
 }
 
-/* Reads the results of the two writes of the batch, and of two more that it does not have. */
+/* Reads the results of the batch's two writes, and of two indexes beyond its end. Each must be a known code. */
 static void check_batch(const struct flotilla_batch *batch)
 {
     uint64_t version;
@@ -174,14 +174,14 @@ static void send_responses(struct flotilla *db, struct server *s, uint8_t flags,
     struct bytes body;
     uint8_t which, len;
     read_requests(s);
-    /* answers the hello, after which the client sends its requests */
+    /* flag 1: answer the hello, after which the client sends its requests */
     if (flags & 1 && s->count > 0) {
         send_response(s, 0, bytes_from(hello, sizeof hello));
         flotilla_process(db);
         flotilla_process(db);
         read_requests(s);
     }
-    if (!(flags & 2)) { /* the input is not put into frames */
+    if (!(flags & 2)) { /* without flag 2, the input is not put into frames */
         send_all(s, in);
         return;
     }
@@ -206,11 +206,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(s.fd >= 0);
     flotilla_process(db);
     send_responses(db, &s, data[0], bytes_from(data + 1, len - 1));
-    for (int i = 0; i < 4; i++)
+    for (int i = 0; i < 4; i++) /* the client handles the responses */
         flotilla_process(db);
     shutdown(s.fd, SHUT_RDWR);
     close(s.fd);
-    for (int i = 0; i < 2; i++)
+    for (int i = 0; i < 2; i++) /* the client notices the closed connection */
         flotilla_process(db);
     flotilla_close(db);
     for (unsigned i = 0; i < OPS; i++)

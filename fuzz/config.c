@@ -12,7 +12,8 @@
 #include "fuzz.h"
 #include "config/config.h"
 
-/* Each option that the scanner finds must have a line number, and config_lines_find() must find the option too. */
+/* Each option that the scanner finds must have a line number, and config_lines_find() must find the option too.
+ * `before` is the line of an earlier setting of the same option, or 0. */
 static void fuzz_lines(struct bytes text)
 {
     struct config_lines lines;

@@ -1,6 +1,6 @@
-/* Lines typed at the console. The first byte chooses: run the line with one of three output formats, or complete it.
- * The rest of the input is the line. A run must end within the limits, with a result or an error, and the session must
- * stay usable. The machine is simulated. */
+/* Lines typed at the console. The first byte chooses: run the line with one of three output formats, or tab-complete
+ * it. The rest of the input is the line. A run must end within the limits, with a result or an error, and the session
+ * must stay usable. The machine is simulated. */
 #include "fuzz.h"
 #include "script/script.h"
 #include "sim_world/world.h"
@@ -58,7 +58,7 @@ static void wait_for(struct sim_world *world, const struct answer *a)
         FUZZ_CHECK(sim_world_turn(world));
 }
 
-/* Evaluates the line, or completes it if `mode` is 3. */
+/* `mode` 0 to 2: evaluates the line, with one of the output formats. `mode` 3: asks for its tab completions. */
 static void run_line(struct sim_world *world, struct script_session *session, unsigned mode,
                      struct bytes line)
 {
@@ -87,7 +87,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (len == 0)
         return 0;
     struct err e = { 0 };
-    struct sim_world *world = sim_world_new(1, NULL);
+    struct sim_world *world = sim_world_new(/* seed */ 1, NULL);
     struct script_host *host = NULL;
     struct script_session *session = NULL;
     const struct script_config config = {

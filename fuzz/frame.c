@@ -62,8 +62,8 @@ static void fuzz_status(struct bytes in)
     FUZZ_CHECK(rc == ERR_OK);
     Flotilla__Kv__Status *m = flotilla__kv__status__unpack(NULL, in.len, in.data);
     FUZZ_CHECK(m != NULL && bytes_equal(s.message, bytes_from(m->message.data, m->message.len)));
-    /* If the code needs more than 32 bits, protobuf-c keeps only the lowest 32, and these may be a known code. Even
-     * then `s.code` must be ERR_INTERNAL. */
+    /* An unknown code must become ERR_INTERNAL. A code of more than 32 bits is unknown, but protobuf-c truncates it to
+     * 32 bits, which may look like a known code. Comparing with `s.number`, the full value, detects that. */
     bool known = s.number == m->code && err_is_wire(m->code);
     FUZZ_CHECK(s.code == (known ? (err_t)m->code : ERR_INTERNAL));
     flotilla__kv__status__free_unpacked(m, NULL);

@@ -26,6 +26,7 @@ static inline void frames_hello_of_store(struct buf *out, struct bytes cluster, 
                                          uint64_t incarnation)
 {
     struct buf body = { 0 };
+    /* the second arguments are the field numbers in HelloRequest */
     pb_append_u64(&body, 1, 1); /* protocol_min */
     pb_append_u64(&body, 2, 1); /* protocol_max */
     pb_append_bytes(&body, 3, cluster);

@@ -3,9 +3,11 @@
 #include "fuzz.h"
 #include "sim_check/linear.h"
 
+/* These keep the linearizability check fast: longer histories are not checked, and BUDGET limits its search. */
 enum { OPS_MAX = 64, BUDGET = 500 };
 
-/* Returns the verdict on a history. It must be LINEAR_NO if and only if at least one register has this verdict. */
+/* Returns the verdict of the linearizability check. The check treats each key as a register with a verdict of its own:
+ * the whole history must get LINEAR_NO if and only if at least one register does. */
 static enum linear_verdict check_verdict(const struct history *h)
 {
     struct linear_report report;

@@ -70,7 +70,8 @@ struct mutant {
     size_t len;
 };
 
-/* Replaces `cut` bytes at `at` by `with`. Truncates the result to INPUTS_MUTANT_MAX bytes. */
+/* Removes `cut` bytes at offset `at`, and inserts the bytes `with` there. Truncates the result to INPUTS_MUTANT_MAX
+ * bytes. */
 static void splice(struct mutant *m, size_t at, size_t cut, struct bytes with)
 {
     size_t room = sizeof m->data - at;

@@ -2,8 +2,8 @@
  * mutants. A mutant is a file of the corpus after a few random changes.
  *
  * Input i depends only on the corpus, the seed and i, not on the code under test, the compiler, the machine or the
- * time. So a commit always gets the same result, and a number identifies a mutant. libFuzzer does not guarantee this,
- * so it runs separately (docs/internals/decisions/0003). */
+ * time. So a commit always gets the same result, and a number identifies a mutant. libFuzzer is not reproducible in
+ * this way, so it is not part of the unit tests (docs/internals/decisions/0003). */
 #pragma once
 
 #include "base/buf.h"

@@ -24,7 +24,7 @@ static void fuzz_batch(struct bytes in)
     struct buf again = { 0 };
     arena_init(&arena, 64 + MEMORY_PER_BYTE * in.len, NULL, 0);
     err_t rc = mvcc_batch_decode(in, &arena, &b, &e);
-    FUZZ_CHECK(!arena.refused);
+    FUZZ_CHECK(!arena.refused); /* the decoder has stayed within the memory limit */
     FUZZ_CHECK(rc == ERR_OK || e.msg[0] != '\0');
     FUZZ_CHECK(mvcc_batch_check(in, &e) == rc);
     if (rc == ERR_OK) {

@@ -76,11 +76,12 @@ static void add_request(struct client *client, const struct method *method, stru
 
 /* ---- Checks ---- */
 
-/* Field 1 of every response is its Status. An absent Status means OK. */
+/* Returns the status code of a response of any type. Every response has its Status as the first field, so it can be
+ * read as a RawPutResponse. An absent Status means OK. */
 static unsigned code_of(const ProtobufCMessage *response)
 {
-    const Flotilla__Kv__RawPutResponse *first_field = (const void *)response;
-    return first_field->status == NULL ? 0 : first_field->status->code;
+    const Flotilla__Kv__RawPutResponse *as_put = (const void *)response;
+    return as_put->status == NULL ? 0 : as_put->status->code;
 }
 
 /* Checks that a response belongs to a request, is the only one to it, and has the right type. If the request's body was
@@ -105,10 +106,12 @@ static void check_response(struct client *client, const struct net_frame *f)
     unsigned code = code_of(m);
     FUZZ_CHECK(code == 0 || err_is_wire(code));
     FUZZ_CHECK(code != ERR_INTERNAL && code != ERR_DATA_LOSS);
-    /* The node must refuse a body that is no protobuf message of any type. decode_check() recognises such a body by
-     * decoding it as a message type without fields, because it accepts unknown fields. A field with the wrong wire type
-     * is no error: the node may ignore it, as other protobuf implementations do. */
-    struct decode_limits loose = { DECODE_DEPTH_MAX, UINT32_MAX, UINT32_MAX };
+    /* The node must refuse a body that is not well-formed protobuf. To detect such a body, decode it as
+     * ListNamespacesRequest, which has no fields: all fields are then unknown ones, and only their syntax is checked.
+     * The request's real type would be too strict. With it a field of the wrong wire type is an error, but the node may
+     * ignore such a field, as other protobuf implementations do. */
+    struct decode_limits loose = { DECODE_DEPTH_MAX, /* unknown */ UINT32_MAX,
+                                   /* items */ UINT32_MAX };
     if (decode_check(&flotilla__pd__list_namespaces_request__descriptor, client->requests[i].body,
                      loose, NULL) != ERR_OK)
         FUZZ_CHECK(code != 0);
@@ -159,6 +162,7 @@ static void run_requests(struct sim_world *client_machine, struct node *node, st
     frames_hello(&p->out);
     uint8_t which, len;
     struct bytes body;
+    /* + 2: leaves room for the put and the get */
     while (client.count + 2 < REQUESTS_MAX && take_u8(&in, &which) && take_u8(&in, &len)) {
         bool whole = take_bytes(&in, len < in.len ? len : in.len, &body);
         FUZZ_CHECK(whole);
@@ -184,8 +188,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct config config;
     struct node *node = NULL;
     enum node_exit code;
-    struct sim_disk *disk = sim_disk_new(1);
-    struct sim_world *client_machine = sim_world_new(1, NULL),
+    struct sim_disk *disk = sim_disk_new(/* seed */ 1);
+    struct sim_world *client_machine = sim_world_new(/* seed */ 1, /* disk */ NULL),
                      *node_machine = sim_world_add(client_machine, disk);
     config_defaults(&config);
     snprintf(config.data_dir, sizeof config.data_dir, "/data");

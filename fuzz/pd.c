@@ -31,7 +31,7 @@ struct fixture {
     uint64_t stamp;
 };
 
-/* The next functions are those of struct pd_system (runtime/pd/system.h), which connect the PD to its store. Here the
+/* The next functions are stubs for struct pd_system (runtime/pd/system.h), the PD's interface to its store. Here the
  * store always leads, its clock accepts every stamp, and its list of namespaces never changes. */
 static bool leads(void *self, raft_term *term)
 {
@@ -85,8 +85,8 @@ static uint64_t namespaces(void *self, uint64_t known, uint32_t number, struct b
     return 2;
 }
 
-/* Sends the input as a heartbeat to a PD leader, then to its successor. Both must keep working, and the successor
- * must be able to load the rows that the first PD leader has written. */
+/* Sends the input as a heartbeat to a PD leader. Then closes it, and does the same with a second PD leader on the same
+ * rows. Both must keep working, and the second must be able to load the rows that the first has written. */
 static void fuzz_heartbeat(struct bytes in)
 {
     struct fixture f = { .timer.fire = finish_write, .world = sim_world_new(1, NULL) };
@@ -106,7 +106,7 @@ static void fuzz_heartbeat(struct bytes in)
                                 .namespaces = namespaces,
                                 .self = &f };
     for (int session = 0; session < 2; session++) {
-        struct pd *pd = pd_new(f.env, NULL, &system, NULL, &config);
+        struct pd *pd = pd_new(f.env, /* log */ NULL, &system, /* policy */ NULL, &config);
         struct buf out = { 0 };
         struct err e = { 0 };
         struct pd_response response;

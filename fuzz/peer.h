@@ -11,7 +11,7 @@ struct peer {
     struct env_stream *stream;
     struct env_connect connect;
     struct env_write write;
-    uint8_t room[4096];
+    uint8_t room[4096]; /* the stream reads into this buffer */
 };
 
 struct peer *peer_new(void);

@@ -29,7 +29,7 @@ struct fake_store {
     struct env_write write;
     struct buf in, out;
     unsigned connections;
-    uint8_t room[4096];
+    uint8_t room[4096]; /* the stream reads into this buffer */
 };
 
 static struct env_room fake_store_room(void *user, size_t suggested)
@@ -67,7 +67,8 @@ static void append_frame(struct fake_store *fake, struct net_frame f)
 /* Appends a correct response to the hello of the store under test. */
 static void append_hello(struct fake_store *fake)
 {
-    uint8_t body[64] = "\x0a\0\x10\x01\x1a\x10"; /* OK, `protocol` 1, the head of `cluster_id` */
+    uint8_t body[64] =
+        "\x0a\0\x10\x01\x1a\x10"; /* OK, `protocol` 1, tag and length of `cluster_id` */
     memcpy(body + 6, cluster, 16);
     memcpy(body + 22, "\x20\x05\x38\x80\x80\x04", 6); /* `node_id` 5, `frame_max` 64 KiB */
     append_frame(fake, (struct net_frame){
@@ -75,8 +76,8 @@ static void append_hello(struct fake_store *fake)
 }
 
 /* Appends the responses that the input lists. Request id 0 is the hello, 1 to CALLS are the calls, and CALLS + 1 does
- * not exist. The byte `kind` chooses one of the six kinds of frames, most often a response. From 0xf0 on, it also
- * replaces the method ECHO by a wrong one. */
+ * not exist. The byte `kind` chooses one of the six kinds of frames, most often a response. If `kind` is 0xf0 or
+ * more, the frame also gets a wrong method instead of ECHO. */
 static void append_responses(struct fake_store *fake)
 {
     struct bytes in = fake->input, body;
@@ -121,7 +122,7 @@ struct test_call {
     unsigned done;
 };
 
-/* Checks the result of a call, which must be the only one. */
+/* Called when a call ends. Checks its result, and that the call has not ended before. */
 static void test_call_done(struct net_peer_call *call, err_t rc, struct bytes body)
 {
     struct test_call *a = container_of(call, struct test_call, call);
@@ -158,7 +159,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     if (len == 0)
         return 0;
-    struct sim_world *world = sim_world_new(len, NULL);
+    struct sim_world *world = sim_world_new(/* seed */ len, /* disk */ NULL);
     struct sim_net net = sim_world_net_default();
     net.segment_max = 300;
     sim_world_set_net(world, &net);
@@ -198,7 +199,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(net_peers_status(peers, STORE, &s));
     /* the handshake has succeeded, has failed, or is still under way */
     FUZZ_CHECK(s.connected + s.lost > 0 || s.state == NET_PEER_HELLO);
-    FUZZ_CHECK(unreachable_count == (s.lost > 0));
+    FUZZ_CHECK(unreachable_count == (s.lost > 0)); /* a loss is reported exactly once */
+    /* calls may be pending only while there is a connection */
     FUZZ_CHECK(s.calls <= CALLS &&
                (s.state == NET_PEER_READY || s.state == NET_PEER_HELLO || s.calls == 0));
     check_sent(buf_bytes(&fake_store->in), /* handshake_done */ s.connected > 0);

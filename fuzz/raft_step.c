@@ -40,8 +40,8 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
     f->last = ents[n - 1].index;
 }
 
-/* Returns how many of the entries from `lo` to `hi` - 1 fit into `max` bytes, and sets `*bytes` to their size. Both
- * numbers are made up, because no payload is stored here. */
+/* Raft asks how many of the entries from `lo` to `hi` - 1 fit into `max` bytes, and for their size (`*bytes`). No
+ * payload is stored here, so both answers are arbitrary: the formulas only make them vary. */
 static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, uint64_t *bytes)
 {
     FUZZ_CHECK(lo < hi);
@@ -50,8 +50,8 @@ static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max, u
     return lo % 7 == 0 ? 1 : (uint32_t)(hi - lo);
 }
 
-/* Returns a configuration with four voters. Bit 0 makes it joint, bits 0 and 1 joint with `auto_leave`, and bit 2
- * invalid. */
+/* Returns a configuration with four voters. Bit 0 of `bits` makes it a joint configuration. If bit 1 is set too, it has
+ * `auto_leave`. Bit 2 makes it invalid. */
 static struct raft_conf conf_of(uint8_t bits)
 {
     struct raft_conf c = { 0 };
@@ -84,7 +84,7 @@ static uint64_t near_value(struct input *in, uint64_t target)
     uint8_t b = next_byte(in);
     if (b < 200) /* from target - 3 to target + 3, but not below 0 */
         return target + b % 7 < 3 ? 0 : target + b % 7 - 3;
-    if (b < 230)
+    if (b < 230) /* from 0 to 29 */
         return b - 200;
     return b == 255 ? UINT64_MAX : UINT64_MAX - b;
 }
@@ -142,8 +142,9 @@ static void run_storage_threads(struct fixture *f, unsigned n)
     }
 }
 
-/* Handles a Ready as raft.h requires. In asynchronous mode, its messages to the storage threads contain the responses
- * that these threads send when they have finished. Keeps the responses to this member for run_storage_threads(). */
+/* Handles a Ready as raft.h requires. In asynchronous mode a Ready has messages for the storage threads, and each
+ * carries the responses to send when its work is done. There are no such threads here: the responses that are addressed
+ * to this member (id 1) are queued, and run_storage_threads() delivers them later. */
 static void handle_ready(struct fixture *f, struct input *in)
 {
     if (!raft_has_ready(f->r))
@@ -165,7 +166,8 @@ static void handle_ready(struct fixture *f, struct input *in)
             }
     }
     uint8_t how = next_byte(in);
-    /* sometimes changes the configuration at each committed entry, whatever the entry contains */
+    /* In one of four cases, applies a configuration change for each committed entry, whatever the entry contains. Bits
+     * of `how`: 2 is the number of changes, 3 and 4 are the kind, 5 to 7 choose the member. */
     for (raft_index i = rd->committed.lo; how % 4 == 0 && i < rd->committed.hi; i++) {
         struct raft_cc cc = { .n = (uint8_t)(how >> 2 & 1),
                               .change = { { (enum raft_cc_kind)(how >> 3 & 3), 2 + (how >> 5) } } };
@@ -195,7 +197,7 @@ static void run_operation(struct fixture *f, struct input *in)
         break;
     }
     case 3:
-        (void)!raft_read_index(f->r, kind);
+        (void)!raft_read_index(f->r, /* ctx */ kind);
         break;
     case 4:
         (void)!raft_campaign(f->r);
@@ -246,7 +248,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
                                { .last = 7, .term = 2 } };
     struct raft_boot boot = { .hs = { .term = 3, .commit = 4 }, .runs = runs, .nruns = 3 };
     unsigned flags = next_byte(&in), second_byte = next_byte(&in);
-    flags |= (second_byte & 3) << 8;
+    flags |= (second_byte & 3) << 8; /* bits 8 and 9 of the flags */
     boot.restarted = second_byte & 4;
     struct fixture f = { .async = flags & RAFT_ASYNC };
     if (flags & RAFT_LEASE_READ) /* leases need CHECK_QUORUM */

@@ -19,8 +19,9 @@
 #include "fuzz.h"
 #include "inputs.h"
 
-/* An input takes milliseconds. After so many seconds it must be in an endless loop, and the child process is ended. */
-enum { INPUT_S = 60 };
+/* Time limit of one input, in seconds; then SIGALRM ends the child process. An input normally takes milliseconds, so
+ * one that reaches the limit is in an endless loop. */
+enum { INPUT_TIMEOUT_S = 60 };
 
 static uint64_t env_number(const char *name, uint64_t default_value)
 {
@@ -43,7 +44,7 @@ static void run(const struct inputs *inputs, uint64_t count, volatile uint64_t *
     for (uint64_t i = 0; i < count; i++) {
         struct bytes in = inputs_get(inputs, i);
         *current = i;
-        alarm(INPUT_S);
+        alarm(INPUT_TIMEOUT_S);
         LLVMFuzzerTestOneInput(in.data, in.len);
         free((void *)(uintptr_t)in.data);
     }
@@ -51,8 +52,8 @@ static void run(const struct inputs *inputs, uint64_t count, volatile uint64_t *
     *current = count;
 }
 
-/* Writes the input to a file, and prints a command that repeats the finding. The command contains the input, so a log
- * of the run is enough. */
+/* Writes the failing input `i` to a file, and prints a command that reproduces the failure. The command contains the
+ * input in base64, so it works also for somebody who has only the log of the run. */
 static void report_finding(const struct inputs *inputs, uint64_t i, const char *program)
 {
     char name[64], path[256];

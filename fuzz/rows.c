@@ -31,7 +31,8 @@ static struct digest digest_of_range(struct storage *store, const struct storage
     return ret;
 }
 
-/* Exports all rows of the range, deletes them, and imports them again in small chunks. */
+/* Exports all rows of the range, deletes them, and imports them again in small chunks. The digest of the range must be
+ * the same afterwards. */
 static void export_and_import(struct storage *store, const struct storage_range *range)
 {
     struct digest before = digest_of_range(store, range), after;
@@ -82,11 +83,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
     if (len == 0)
         return 0;
-    struct sim_disk *disk = sim_disk_new(1);
-    struct sim_world *world = sim_world_new(1, disk);
+    struct sim_disk *disk = sim_disk_new(/* seed */ 1);
+    struct sim_world *world = sim_world_new(/* seed */ 1, disk);
     struct storage *store = open_store(sim_world_env(world));
     struct storage_range range = { .end_unbounded = true };
-    if (data[0] % 2 == 1) /* only namespace 1 */
+    if (data[0] % 2 == 1) /* only namespace 1: keys begin with its id, in 4 big-endian bytes */
         range = (struct storage_range){ .start = bytes_from("\0\0\0\1", 4),
                                         .end = bytes_from("\0\0\0\2", 4) };
     struct bytes chunk = fuzz_copy(bytes_from(data + 1, len - 1));

@@ -96,7 +96,7 @@ int flotilla_assertion_sign(const struct flotilla_key *key, const struct flotill
     memcpy(key_copy.secret, key->secret, sizeof key_copy.secret);
     enum assertion_fault fault = assertion_sign(&a, &key_copy, &out);
     sign_key_wipe(&key_copy);
-    if (fault == ASSERTION_NONE && buf_reserve(&out, 1) == NULL)
+    if (fault == ASSERTION_NONE && buf_reserve(&out, 1) == NULL) /* room for the NUL below */
         fault = ASSERTION_NO_MEMORY;
     if (fault != ASSERTION_NONE) {
         buf_free(&out);

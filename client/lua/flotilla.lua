@@ -133,7 +133,7 @@ local function text(what, s, level)
 end
 
 -- Returns the C struct for a Lua string. It points to the bytes of the string, so the caller must keep the string.
-local function bytes(what, s) return bytes_t(text(what, s, 4), #s) end
+local function bytes(what, s) return bytes_t(text(what, s, --[[ error level ]] 4), #s) end
 
 -- Does nothing. Called with the strings that a C function has just used: without a use after the C call, the garbage
 -- collector could free them before or during it.
@@ -162,7 +162,7 @@ local function u32(what, v, level)
   if v ~= nil and (type(v) ~= 'number' or not (v >= 0 and v <= 2 ^ 32 - 1)) then
     error(('%s must be a whole number below 2^32, not %s'):format(what, tostring(v)), level or 3)
   end
-  return math.ceil(v or 0) -- not down: 0 often stands for a default
+  return math.ceil(v or 0) -- rounding down could give 0, which often selects a default
 end
 
 -- Converts `v` to a uint64_t. Raises an error if it is no whole number.
@@ -206,7 +206,8 @@ local function error_from(e) return new_error(e.code, ffi.string(e.message), ton
 --
 -- A scan or queue must be closed before its handle, also if the garbage collector closes them. So its finalizer refers
 -- to the cdata of the handle: LuaJIT keeps what a finalizer refers to until the finalizer has run. But when the Lua
--- state ends, finalizers run in any order. Then scans and queues whose handle is closed already are not closed.
+-- state ends, finalizers run in any order. So the finalizer of a scan or queue skips the C close function if the handle
+-- is closed already.
 
 local function close_handle(box)
   if box[0] ~= nil then
@@ -215,13 +216,13 @@ local function close_handle(box)
   end
 end
 
--- Returns a box (a C array with one element) with `pointer`, a scan or queue of the C type `what`. Also returns a
--- function that closes it with `close`, then calls `after` (may be nil); the garbage collector calls this function too.
--- `handle`: the box of its handle. If the handle is closed already, only `after` is called.
-local function new_box(what, pointer, close, handle, after)
-  local box = ffi.new(what .. '[1]', { pointer })
+-- Puts `pointer`, a scan or queue, into a box: a C array with one element. Returns the box and its finalizer, which
+-- both the method close() and the garbage collector call. The finalizer calls `close` with the pointer, unless the
+-- handle is closed already. In both cases it then calls `after` (may be nil).
+local function new_box(c_type, pointer, close, handle_box, after)
+  local box = ffi.new(c_type .. '[1]', { pointer })
   local function finalize(b)
-    if b[0] ~= nil and handle[0] ~= nil then close(b[0]) end
+    if b[0] ~= nil and handle_box[0] ~= nil then close(b[0]) end
     b[0] = nil
     if after then after() end
   end
@@ -232,7 +233,7 @@ local handle_index = {}
 local handle_meta = { __index = handle_index }
 
 -- Returns a handle object for the namespace with the id `ns`. Objects for several namespaces may use the same C handle:
--- `shared` has what they have in common.
+-- `shared` holds that C handle, its error struct and its open scans and queues.
 local function handle_of(shared, ns) return setmetatable({ shared = shared, ns = ns }, handle_meta) end
 
 -- Returns the C handle of a handle object. Raises an error if it is closed.
@@ -255,7 +256,7 @@ local OPEN_OPTIONS = {
 --- explains them.
 function flotilla.open(options)
   local o, e, ret = ffi.new 'flotilla_options_t', ffi.new 'flotilla_error_t', ffi.new 'flotilla_t *[1]'
-  options = options_of('open', options, OPEN_OPTIONS, 3)
+  options = options_of('open', options, OPEN_OPTIONS, --[[ error level ]] 3)
   o.size = ffi.sizeof(o)
   o.endpoint = options.endpoint
   o.cluster_id = options.cluster_id
@@ -347,7 +348,7 @@ function handle_index:append_assertions(records)
     local r = results[i - 1]
     ret[i] = r.code == OK
       and { id = ffi.string(r.id, 33), stamp = r.stamp, shard = r.shard, duplicate = r.duplicate }
-      or { error = new_error(r.code, ffi.string(r.message), 0) }
+      or { error = new_error(r.code, ffi.string(r.message), --[[ backoff_ms ]] 0) }
     if r.fault ~= 0 then ret[i].error.fault = r.fault end
   end
   return ret
@@ -362,7 +363,7 @@ local QUERY = {
 --- page) and `missing`, a list of shards that did not answer.
 function handle_index:find_assertions(query)
   local e, q, page = self.shared.error, ffi.new 'flotilla_assertion_filter_t', ffi.new 'flotilla_assertion_page_t'
-  query = options_of('find_assertions', query, QUERY, 3)
+  query = options_of('find_assertions', query, QUERY, --[[ error level ]] 3)
   -- for the C function, an empty subject or predicate would select all of them
   if query.subject == '' then error('the subject is empty', 2) end
   if query.predicate == '' then error('the predicate is empty', 2) end
@@ -465,7 +466,7 @@ end
 --- and an error.
 function scan_index:next()
   if self.box[0] == nil then
-    -- without an error it would look as if there were no more rows
+    -- The scan is closed. If db:close() has closed it, return an error: a plain nil would mean "no more rows".
     return nil, self.interrupted and new_error(CANCELLED, 'the handle was closed during the scan', 0) or nil
   end
   local e = self.shared.error
@@ -492,7 +493,7 @@ end
 local function bounds_of(range)
   local from, to, prefix = range.from, range.to, range.prefix
   if prefix ~= nil then
-    local first, after_prefix = text('prefix', prefix, 5), key_after_prefix(prefix)
+    local first, after_prefix = text('prefix', prefix, --[[ error level ]] 5), key_after_prefix(prefix)
     if not from or from < first then from = first end
     if after_prefix and (not to or to > after_prefix) then to = after_prefix end
     if to and from > to then from = to end -- no key lies between them: an empty range
@@ -505,14 +506,14 @@ local VERSIONED = true
 -- Opens a scan. `c_scan`: the C function, lib.flotilla_scan or, if `versioned` is set, lib.flotilla_cas_scan.
 local function begin_scan(self, c_scan, range, versioned)
   local r, e, ret = ffi.new 'flotilla_range_t', self.shared.error, ffi.new 'flotilla_scan_t *[1]'
-  range = options_of('scan', range, SCAN_OPTIONS, 4)
+  range = options_of('scan', range, SCAN_OPTIONS, --[[ error level ]] 4)
   local from, to = bounds_of(range)
   if from then r.start = bytes('from', from) end
   if to then r.end_ = bytes('to', to) end
   local limit = range.limit or 0
   if limit == math.huge then limit = 0 end -- no limit
-  r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, 4)
-  r.page = u32('page', range.page, 4)
+  r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, --[[ error level ]] 4)
+  r.page = u32('page', range.page, --[[ error level ]] 4)
   r.keys_only = range.keys_only or false
   local rc = c_scan(c_handle(self), self.ns, r, ret, e)
   keep_until_here(from, to)
@@ -547,7 +548,8 @@ function handle_index:cas_scan(range) return rows_of(begin_scan(self, lib.flotil
 
 --- Begins a scan of raw keys, for results that do not fit into memory: scan:next(), scan:close().
 function handle_index:open_scan(range)
-  local scan, err = begin_scan(self, lib.flotilla_scan, range) -- no tail call: errors name the line of the caller
+  -- Not a tail call: that would drop this stack frame, and errors about arguments would name the wrong line.
+  local scan, err = begin_scan(self, lib.flotilla_scan, range)
   return scan, err
 end
 
@@ -558,14 +560,14 @@ end
 
 -- ---- Batches --------------------------------------------------------------------------------------------------
 
--- The field `wire` of a batch is its C batch. The name must stay: programs for the first release may use the field.
+-- The field `wire` of a batch is its C batch. Do not rename it: programs written for version 0.1.0 may use it.
 local batch_index = {}
 local batch_meta = { __index = batch_index }
 
--- Makes the garbage collector free the C batch `c_batch`. When the Lua state ends, finalizers run in any order, so a
--- queue may still use the batch: then release_batch() frees it later. Returns a table that the finalizer and
--- release_batch() share; `queued` counts the operations of queues that use the batch. The finalizer must not refer to
--- `c_batch`, or the collector would never free it.
+-- Gives `c_batch` a finalizer that frees it. Returns its reference count: a table in which `queued` is the number of
+-- queue operations that use the batch. The count is needed when the Lua state ends, because finalizers then run in any
+-- order. If a queue still uses the batch, the finalizer leaves the freeing to release_batch().
+-- The finalizer must not capture `c_batch`, or the garbage collector would never collect it.
 local function free_when_unused(c_batch)
   local use = { queued = 0, finalized = false }
   ffi.gc(c_batch, function(batch)
@@ -755,7 +757,7 @@ end
 
 --- Submits a batch of db:batch(). Do not use the batch until its result was fetched.
 function queue_index:batch(batch, tag)
-  return submit(self, 'batch', tag, op_t { batch = batch.wire }, nil, nil, batch)
+  return submit(self, 'batch', tag, op_t { batch = batch.wire }, --[[ key ]] nil, --[[ value ]] nil, batch)
 end
 
 function queue_index:tso(count, tag) return submit(self, 'tso', tag, op_t { count = tso_count(count) }) end
@@ -764,7 +766,8 @@ function queue_index:pending()
   return self.box[0] ~= nil and tonumber(lib.flotilla_queue_pending(self.box[0])) or 0
 end
 
--- Converts a completed operation of a queue to the table that queue:next() returns.
+-- Converts `c`, a flotilla_completion_t, to the table that queue:next() returns. `entry`: the tag and the kind that
+-- submit() has saved for the operation.
 local function result_of(c, entry, batch)
   local done = { tag = entry.tag, kind = entry.kind }
   local value = c.found and string_of(c.value) or nil

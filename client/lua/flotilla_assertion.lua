@@ -49,11 +49,13 @@ end
 
 local STATEMENT = { subject = true, predicate = true, object = true, payload = true, supersedes = true, valid_from_ms = true }
 
--- Returns true for a whole number that is exact. The FFI would also convert a fraction or a boolean to an integer.
+-- Returns true for cdata, and for a whole number that a double holds exactly. Without this check the FFI would silently
+-- convert a fraction or a boolean to an integer.
 local function is_whole(v) return type(v) == 'cdata' or type(v) == 'number' and v % 1 == 0 and math.abs(v) <= 2 ^ 53 end
 
 --- Signs a statement and returns its record. Fields: subject, predicate, object, payload,
---- supersedes (a list of ids), valid_from_ms. Other fields raise an error: what is signed can never be changed.
+--- supersedes (a list of ids), valid_from_ms. An unknown field raises an error, because a signed record that lacks a
+--- misspelt field could never be corrected.
 function key_index:sign(statement)
   local s, e, record = ffi.new 'flotilla_statement_t', ffi.new 'flotilla_error_t', ffi.new 'flotilla_value_t'
   for field in pairs(statement) do

@@ -34,7 +34,7 @@ static void on_timer(uv_timer_t *timer)
     process_handle(uv);
 }
 
-/* Keeps the loop alive while operations are pending, and only then. */
+/* Keeps uv_run() from returning while operations are pending. With none pending, the loop may end. */
 static void update_loop_ref(struct flotilla_uv *uv)
 {
     if (flotilla_pending(uv->db) > 0)
@@ -51,7 +51,7 @@ static void set_timer(struct flotilla_uv *uv)
     if (timeout_ms < 0)
         uv_timer_stop(&uv->timer);
     else
-        uv_timer_start(&uv->timer, on_timer, (uint64_t)timeout_ms, 0);
+        uv_timer_start(&uv->timer, on_timer, (uint64_t)timeout_ms, /* repeat */ 0);
 }
 
 /* Sends and receives what is possible now, and sets the timer for the next time. */
@@ -110,7 +110,7 @@ void flotilla_uv_wake(struct flotilla_uv *uv)
     if (uv->timer_is_due)
         return;
     uv->timer_is_due = true;
-    uv_timer_start(&uv->timer, on_timer, 0, 0);
+    uv_timer_start(&uv->timer, on_timer, /* timeout */ 0, /* repeat */ 0);
 }
 
 int flotilla_uv_submit(struct flotilla_uv *uv, const struct flotilla_op *op, flotilla_done *done,

@@ -43,11 +43,13 @@ static void answer_not_leader(struct fake *s)
         fake_answer_not_leader(s, &f, s->user);
 }
 
+/* A loop with its handle, and the counts of the test. */
 struct work {
     uv_loop_t loop;
     struct flotilla *db;
     struct flotilla_uv *uv;
-    /* `left`: how many operations the callbacks have yet to submit */
+    /* `left`: operations that the callbacks have yet to submit; `done`: results; `ok`: results with FLOTILLA_OK;
+     * `stopped`: calls of stopped() */
     unsigned left, done, ok, stopped;
 };
 

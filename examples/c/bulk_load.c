@@ -4,7 +4,7 @@
  *
  * A batch is one request and one log entry on the server, so its rows share one sync. While one batch waits for the
  * disk, others are sent. If the outcome of a batch is UNDETERMINED, this program sends it again. That is safe only
- * because it puts the same values again; the library cannot know this. */
+ * because these puts are idempotent. The library cannot know this, so it does not retry by itself. */
 #include <flotilla/client.h>
 
 #include <stdio.h>
@@ -29,6 +29,7 @@ struct load {
     char failure[600];
 };
 
+/* flotilla_wait() calls this when a batch has its result. run() then sends the slot again. */
 static void batch_done(void *user, const struct flotilla_result *result)
 {
     struct slot *slot = user;
@@ -88,7 +89,7 @@ static int run(struct load *load, struct flotilla_error *error)
             if (code != FLOTILLA_OK)
                 return code;
         }
-        flotilla_wait(load->db, -1);
+        flotilla_wait(load->db, /* timeout_ms */ -1);
     } while (load->failure[0] == '\0' && load->done < load->total);
     return FLOTILLA_OK;
 }

@@ -4,8 +4,8 @@
  *     ./counter 127.0.0.1:7700 visits 100
  *
  * After an UNDETERMINED write the program must not just add one again, because that could count twice: the write may
- * still be done. So it sends the same write again. The two writes expect the same version, so at most one of them is
- * done. Each value has a unique tag beside the number. It shows whether the key has the value that this program wrote.
+ * still take effect. So it sends the same write again. The two writes expect the same version, so at most one of them
+ * succeeds. Each value has a unique tag beside the number, by which the program recognises its own write in the key.
  * If another process has written the key meanwhile, the program cannot know whether its own write was done before, and
  * stops with an error. All this is unnecessary with flotilla_set_exactly_once(). */
 #include <flotilla/client.h>
@@ -25,9 +25,9 @@ static enum outcome swap(struct flotilla *db, struct flotilla_bytes key, uint64_
 {
     bool doubtful = false; /* an earlier try may have been done */
     for (;;) {
-        struct flotilla_value now;
+        struct flotilla_value current;
         int code = flotilla_cas_put(db, FLOTILLA_NAMESPACE, key, expected, FLOTILLA_TEXT(text),
-                                    NULL, NULL, error);
+                                    /* version */ NULL, /* current */ NULL, error);
         if (code == FLOTILLA_OK)
             return ADDED;
         if (code == FLOTILLA_CONFLICT && !doubtful)
@@ -37,11 +37,11 @@ static enum outcome swap(struct flotilla *db, struct flotilla_bytes key, uint64_
         /* The write may have been done, by this try or an earlier one: the value shows it. If the key is untouched,
          * the loop sends the write again. */
         doubtful = true;
-        if (flotilla_cas_get(db, FLOTILLA_NAMESPACE, key, &now, error) != FLOTILLA_OK)
+        if (flotilla_cas_get(db, FLOTILLA_NAMESPACE, key, &current, error) != FLOTILLA_OK)
             return FAILED;
-        bool ours = now.found && strcmp(now.data, text) == 0;
-        bool untouched = expected == (now.found ? now.version : 0);
-        flotilla_value_free(&now);
+        bool ours = current.found && strcmp(current.data, text) == 0;
+        bool untouched = expected == (current.found ? current.version : 0);
+        flotilla_value_free(&current);
         if (ours)
             return ADDED;
         if (!untouched) {
@@ -59,12 +59,12 @@ static enum outcome add_one(struct flotilla *db, struct flotilla_bytes key, unsi
                             struct flotilla_error *error)
 {
     char text[64];
-    struct flotilla_value now;
-    if (flotilla_cas_get(db, FLOTILLA_NAMESPACE, key, &now, error) != FLOTILLA_OK)
+    struct flotilla_value current;
+    if (flotilla_cas_get(db, FLOTILLA_NAMESPACE, key, &current, error) != FLOTILLA_OK)
         return FAILED;
-    unsigned long long count = now.found ? strtoull(now.data, NULL, 10) : 0;
-    uint64_t expected = now.found ? now.version : 0;
-    flotilla_value_free(&now);
+    unsigned long long count = current.found ? strtoull(current.data, NULL, 10) : 0;
+    uint64_t expected = current.found ? current.version : 0;
+    flotilla_value_free(&current);
     snprintf(text, sizeof text, "%llu %d.%lu", count + 1, (int)getpid(), n);
     return swap(db, key, expected, text, error);
 }

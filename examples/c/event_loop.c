@@ -11,13 +11,15 @@ enum { WINDOW = 64 }; /* writes in flight at a time */
 
 struct program {
     struct flotilla_uv *uv;
-    /* `begun`, `ended` and `failed` count writes; `count`: how many writes to make */
+    /* `begun`, `ended` and `failed` count writes; `count`: how many writes to make; `ticks`: calls of tick() */
     unsigned begun, ended, failed, count, ticks;
     uv_timer_t timer;
 };
 
 static void begin_write(struct program *p);
 
+/* The loop calls this with the result of a write. Begins the next write. After the last result it stops the timer, so
+ * that the loop ends. */
 static void done(void *user, const struct flotilla_result *r)
 {
     struct program *p = user;
@@ -71,7 +73,7 @@ int main(int argc, char **argv)
     }
     uv_timer_init(loop, &p.timer);
     p.timer.data = &p;
-    uv_timer_start(&p.timer, tick, 1, 1);
+    uv_timer_start(&p.timer, tick, /* timeout_ms */ 1, /* repeat_ms */ 1);
     for (unsigned i = 0; i < WINDOW && p.begun < p.count; i++)
         begin_write(&p);
     uv_run(loop, UV_RUN_DEFAULT);

@@ -1,6 +1,6 @@
 -- Builds a small knowledge base: signs some thousand statements about countries, time zones and leap seconds, and
--- submits them in the order in which they became true. Each UTC offset of a zone supersedes the one before, so they are
--- a chain of assertions. A query at an old stamp shows only what had been submitted by then.
+-- submits them in the order in which they became true. Each UTC offset of a zone supersedes the zone's previous offset.
+-- A query at an old stamp shows only what had been submitted by then.
 --
 --   flotilla assert keygen me.key
 --   luajit knowledge.lua me.key                  $FLOTILLA_ENDPOINT names the node, as for flotilla itself

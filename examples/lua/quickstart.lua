@@ -8,7 +8,7 @@ local db = assert(flotilla.open { endpoint = arg[1] })
 assert(db:put('greeting', 'hello'))
 print('greeting = ' .. assert(db:get 'greeting'))
 
--- Two people want the same seat: the version decides, and the second one gets an error with the name of the first.
+-- Two people want the same seat. The first compare-and-swap wins. The second gets CONFLICT, with the winner's value.
 local version = assert(db:cas_put('seat', 0, 'ada')) -- version 0: the key must not exist
 local _, err = db:cas_put('seat', 0, 'bob')
 if err and err.code == 'CONFLICT' then print(('bob is too late: %s has it'):format(err.value)) end

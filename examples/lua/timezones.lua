@@ -30,7 +30,8 @@ local DAY = 86400
 
 -- Returns the number of days from 1970-01-01 to a date of the Gregorian calendar.
 local function days(year, month, day)
-  -- Counts years from March, so that a leap day is the last day of its year.
+  -- Counts years from March, so that a leap day is the last day of its year. (153 * month - 457) / 5 is the number of
+  -- days from March 1 to the first of `month`. Subtracting 719469 makes 1970-01-01 day 0.
   if month <= 2 then year, month = year - 1, month + 12 end
   return 365 * year + math.floor(year / 4) - math.floor(year / 100) + math.floor(year / 400)
     + math.floor((153 * month - 457) / 5) + day - 719469
@@ -52,6 +53,7 @@ local WEEKDAYS = { 'Thursday', 'Friday', 'Saturday', 'Sunday', 'Monday', 'Tuesda
 local function day_of(year, month, text)
   if text:match '^%d+$' then return days(year, month, tonumber(text)) end
   local weekday, sign, number = text:match '^(%a+)([<>])=(%d+)$'
+  -- WEEKDAYS begins with the weekday of day 0, so day d falls on `weekday` if d % 7 == weekday.
   weekday = index_of(WEEKDAYS, weekday or text:match '^last(%a+)$') - 1
   local limit = number and days(year, month, tonumber(number)) or days(year, month + 1, 1) - 1
   if sign == '>' then return limit + (weekday - limit) % 7 end
@@ -73,8 +75,8 @@ local function utc(moment, offset, save)
   return moment.at - offset - (moment.clock == 's' and 0 or save)
 end
 
--- Returns { at, clock }: a date and time as seconds since 1970, and the clock that shows them, as in read_time(). The
--- month, the day and the time may be nil.
+-- Returns { at, clock }. `at`: the date and time as seconds since 1970, not yet converted to UTC. `clock`: whether that
+-- is standard time ('s'), UTC ('u') or local time (''). The month, the day and the time may be nil.
 local function moment(year, month, day, time)
   local seconds, clock = read_time(time or '0')
   return { at = day_of(tonumber(year), index_of(MONTHS, month or 'January'), day or '1') * DAY + seconds, clock = clock }

@@ -17,12 +17,12 @@ local by_keys = {
   },
 }
 
--- lua/lib/round.lua explains the parts of a plan.
+-- The standard parts of a plan, which lua/lib/round.lua explains, but with a loop of its own instead of round:splits().
 function by_keys.plan(view, params, state)
   local round = rounds.begin(view, params, state)
-  round:steps()
+  round:steps() -- continues the moves that are under way
   round:repairs()
-  round:hand_over()
+  round:hand_over() -- takes leadership from stores that drain, are lost or are nearly full
   for region in view:regions { moving = false } do
     local split_key = region.middle_key
     if region.keys > params.max_keys and split_key then
@@ -30,8 +30,8 @@ function by_keys.plan(view, params, state)
         reason = ('%.0f keys, over max_keys %.0f'):format(region.keys, params.max_keys) })
     end
   end
-  round:relief()
-  round:spread()
+  round:relief() -- moves replicas away from nearly full disks
+  round:spread() -- separates replicas of a region that share a zone or a host
   round:replicas()
   round:leaders()
   return round:answer()

@@ -19,8 +19,8 @@ local home_zone = {
   },
 }
 
--- Returns the store to which leadership of the region should go: of the stores in `zone` with a live voter of the
--- region, the one with the least load as a leader; nil: there is none.
+-- Returns the store that should become the region's leader, or nil. Candidates are the stores in `zone` with a live
+-- voter of the region. The candidate with the least leader load (`lead`) wins.
 local function next_leader(region, stores, zone)
   local best
   for _, peer in ipairs(region.peers) do
@@ -48,12 +48,12 @@ end
 -- lua/lib/round.lua explains the parts of a plan.
 function home_zone.plan(view, params, state)
   local round = rounds.begin(view, params, state)
-  round:steps()
+  round:steps() -- continues the moves that are under way
   round:repairs()
-  round:hand_over()
+  round:hand_over() -- takes leadership from stores that drain, are lost or are nearly full
   round:splits()
-  round:relief()
-  round:spread()
+  round:relief() -- moves replicas away from nearly full disks
+  round:spread() -- separates replicas of a region that share a zone or a host
   round:replicas()
   lead_at_home(round, params.zone)
   return round:answer()

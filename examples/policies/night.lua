@@ -29,13 +29,13 @@ end
 -- lua/lib/round.lua explains the parts of a plan.
 function night.plan(view, params, state)
   local round = rounds.begin(view, params, state)
-  round:steps()
+  round:steps() -- continues the moves that are under way
   round:repairs()
-  round:hand_over()
+  round:hand_over() -- takes leadership from stores that drain, are lost or are nearly full
   round:splits()
-  round:relief()
+  round:relief() -- moves replicas away from nearly full disks
   if night.is_now(view.now, params) then
-    round:spread()
+    round:spread() -- separates replicas of a region that share a zone or a host
     round:replicas()
   end
   round:leaders()

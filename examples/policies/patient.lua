@@ -1,5 +1,5 @@
 -- Splits a region only if it was too large in several plans in a row. An example of a policy that keeps state between
--- plans, and over a reload of the scripts.
+-- plans (runs of the policy), and across a reload of the scripts.
 
 local rounds = require 'lib.round'
 local split = require 'split'
@@ -16,6 +16,7 @@ local patient = {
 }
 
 -- Splits regions that were too large in `patience` plans in a row. round.state.seen counts these plans for each region.
+-- round:take() adds a proposal; if it gets nil instead, it only notes `why` the region is not split.
 local function patient_splits(round, params)
   local limits, seen, seen_before = values_of(split.params), {}, round.state.seen
   for region in round.view:regions { larger = limits.max_bytes, moving = false } do
@@ -35,12 +36,12 @@ end
 -- lua/lib/round.lua explains the parts of a plan.
 function patient.plan(view, params, state)
   local round = rounds.begin(view, params, state)
-  round:steps()
+  round:steps() -- continues the moves that are under way
   round:repairs()
-  round:hand_over()
+  round:hand_over() -- takes leadership from stores that drain, are lost or are nearly full
   patient_splits(round, params)
-  round:relief()
-  round:spread()
+  round:relief() -- moves replicas away from nearly full disks
+  round:spread() -- separates replicas of a region that share a zone or a host
   round:replicas()
   round:leaders()
   return round:answer()

@@ -12,14 +12,14 @@
  * fork(). A child process may use a handle of its parent, unless fork() was called in a callback of this handle. The
  * child makes its own connections. In the child, the first call ends the operations that the parent had not finished:
  * writes with UNDETERMINED, others with CANCELLED. The parent still gets their results. flotilla_loop_fd() returns the
- * same number in the child, but an outer epoll has to register it again there.
+ * same number in the child, but if the program watches it with its own epoll, the child must register it again.
  *
  * Clusters. The options name some nodes of a cluster. The handle learns from responses which region has a key and which
  * node leads it, caches that, and sends each request to the leader. Callers notice regions only with batches whose keys
  * are in several of them (see Batches). If a node cannot serve a request:
  *
- *     no connection           the next node is tried without a pause. When all nodes have failed, there are pauses,
- *                             which grow and are partly random
+ *     no connection           the next node is tried without a pause. When all nodes have failed, the handle
+ *                             retries with a growing backoff and jitter
  *     not the leader          the node names the leader, and the request is sent there. The first three redirects of a
  *                             request are followed at once, later ones after pauses that grow from about 20 to 300 ms.
  *                             The leader must have a numeric address and belong to the same cluster
@@ -226,9 +226,10 @@ FLOTILLA_API void flotilla_set_seen(struct flotilla *db, uint64_t stamp);
 /* Switches exactly-once writes on or off. Such a write has a sequence number, and the cluster does it once, however
  * often it is sent. So the library sends an unanswered write again until its deadline, and returns the result of the
  * attempt that reached the region first. A CONFLICT has no current value if the key has changed since that attempt.
- * UNDETERMINED becomes rare: it means that no response has shown whether the write was done (docs/wire.md). The numbers
- * take about 20 bytes for each write of a batch, so a batch that is nearly full may be TOO_LARGE when it is committed.
- * Each region that gets such writes keeps a row for the handle. */
+ * UNDETERMINED becomes rare: it means that no response has shown whether the write was done (docs/wire.md).
+ *
+ * Costs: the sequence numbers take about 20 bytes for each write of a batch, so a batch that is nearly full may be
+ * TOO_LARGE when it is committed. Each region that gets such writes stores one row to remember the handle's results. */
 FLOTILLA_API void flotilla_set_exactly_once(struct flotilla *db, bool on);
 
 /* Gives the following calls a trace id, which the logs of the cluster show. `traceparent`: the value of the HTTP header
@@ -251,9 +252,9 @@ FLOTILLA_API int flotilla_server(const struct flotilla *db, struct flotilla_serv
 /* ---- Namespaces ---- */
 
 /* Every key is in a namespace, and calls name the namespace by its id. The namespace "default" always exists; this is
- * its id. The other ids may differ in another cluster, also in one that was restored from a backup. So after the first
- * call with such an id, a handle connects only to the same cluster: nodes of another one, under the same addresses,
- * give FAILED_PRECONDITION. Then open a new handle and find the ids again. */
+ * its id. The other ids may differ in another cluster, also in one that was restored from a backup. So once a call has
+ * used one of those ids, the handle is bound to its cluster. If nodes of another cluster answer at the same addresses,
+ * calls return FAILED_PRECONDITION. Then open a new handle and find the ids again. */
 #define FLOTILLA_NAMESPACE 1u
 
 struct flotilla_namespace {
@@ -403,9 +404,9 @@ struct flotilla_appended {
     char message[160];
 };
 /* Submits signed records, at most 4,096 and 4 MiB at once, and sets `results`, one for each record. Each record is
- * stored or refused by itself. An assertion may be submitted any number of times, so the library repeats the request
+ * stored or refused by itself. Submitting an assertion is idempotent, so the library repeats the request
  * until it is answered. If the call has failed, submit all records again later. If only some records have failed,
- * submit those again, but not records with a `fault`: they are wrong themselves. */
+ * submit those again. A record with a `fault` is invalid: do not submit it again. */
 FLOTILLA_API int flotilla_assertion_append(struct flotilla *db, uint32_t ns,
                                            const struct flotilla_bytes *records, size_t count,
                                            struct flotilla_appended *results,
@@ -505,7 +506,8 @@ FLOTILLA_API int flotilla_scan_submit(struct flotilla_scan *scan, flotilla_done 
                                       struct flotilla_error *error);
 /* Returns the number of operations without a result. */
 FLOTILLA_API size_t flotilla_pending(const struct flotilla *db);
-/* Return the arguments for poll(). Call all three functions again after every flotilla_submit() and flotilla_process().
+/* These three functions return the arguments for poll(). Call all of them again after every flotilla_submit() and
+ * flotilla_process().
  *
  *     flotilla_fd()           the socket, or an epoll if there are several servers. Each new connection has another
  *                             socket. -1: there is none now, so only wait for the timeout
@@ -515,7 +517,8 @@ FLOTILLA_API int flotilla_fd(const struct flotilla *db);
 FLOTILLA_API short flotilla_events(const struct flotilla *db);
 FLOTILLA_API int flotilla_timeout(const struct flotilla *db);
 /* For event loops that need a descriptor that never changes: returns an epoll, which is open as long as the handle. It
- * becomes readable when a socket has work for flotilla_process(); flotilla_timeout() is needed too. From now on
+ * becomes readable when a socket has work for flotilla_process(). The loop still needs a timer for
+ * flotilla_timeout(). From now on
  * flotilla_fd() returns the same epoll. -1: the kernel has no descriptor left. */
 FLOTILLA_API int flotilla_loop_fd(struct flotilla *db);
 /* Does everything that is possible without waiting: connects, sends, receives, and ends operations
