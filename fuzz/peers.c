@@ -67,8 +67,8 @@ static void append_frame(struct fake_store *fake, struct net_frame f)
 /* Appends a correct response to the hello of the store under test. */
 static void append_hello(struct fake_store *fake)
 {
-    uint8_t body[64] =
-        "\x0a\0\x10\x01\x1a\x10"; /* OK, `protocol` 1, tag and length of `cluster_id` */
+    /* OK, `protocol` 1, tag and length of `cluster_id` */
+    uint8_t body[64] = "\x0a\0\x10\x01\x1a\x10";
     memcpy(body + 6, cluster, 16);
     memcpy(body + 22, "\x20\x05\x38\x80\x80\x04", 6); /* `node_id` 5, `frame_max` 64 KiB */
     append_frame(fake, (struct net_frame){

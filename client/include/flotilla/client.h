@@ -518,8 +518,7 @@ FLOTILLA_API short flotilla_events(const struct flotilla *db);
 FLOTILLA_API int flotilla_timeout(const struct flotilla *db);
 /* For event loops that need a descriptor that never changes: returns an epoll, which is open as long as the handle. It
  * becomes readable when a socket has work for flotilla_process(). The loop still needs a timer for
- * flotilla_timeout(). From now on
- * flotilla_fd() returns the same epoll. -1: the kernel has no descriptor left. */
+ * flotilla_timeout(). From now on flotilla_fd() returns the same epoll. -1: the kernel has no descriptor left. */
 FLOTILLA_API int flotilla_loop_fd(struct flotilla *db);
 /* Does everything that is possible without waiting: connects, sends, receives, and ends operations
  * that have a result or whose deadline is over. */
