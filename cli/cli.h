@@ -21,8 +21,8 @@
  * exit codes (node/main.h). */
 enum cli_exit {
     CLI_OK = 0,
-    /* the answer is no: key not found, conflict, failed check or script, or an admin command that was refused for its
-     * arguments or the state of the cluster */
+    /* A negative result: key not found, conflict, or a failed check or script. Also an admin command that was refused
+     * because of its arguments or the state of the cluster. */
     CLI_NO = 1,
     CLI_USAGE = 2, /* a mistake in the command line or the config */
     /* refused, or a local failure; nothing was written, except by commands that write in parts, such as kv load */
@@ -46,7 +46,7 @@ struct cli;
 struct cli_command {
     const char *name;  /* one or two words: "tso", "kv put"; NULL ends a list */
     const char *alias; /* older name of the command, which is still accepted; may be NULL */
-    /* the verb that the command runs on the node (admin.c); NULL: the one with the name of the command */
+    /* the admin verb that the command runs on the node (admin.c); NULL: the verb is named like the command */
     const char *verb;
     const char *arguments; /* placeholders of the arguments in help texts: "KEY VALUE|-" */
     const char *summary;   /* one line of help */
@@ -65,14 +65,14 @@ struct cli_command {
 enum { CLI_OPTIONS_MAX = 16 };
 struct cli {
     const struct cli_command *command;
-    const char *endpoint; /* -e, else $FLOTILLA_ENDPOINT, else the default */
+    const char *endpoint; /* --endpoint, else $FLOTILLA_ENDPOINT, else the default */
     /* where the endpoint was set, for messages: "--endpoint", "$FLOTILLA_ENDPOINT" or "the
      * default" */
     const char *endpoint_from;
     const char *certs;          /* --certs, else $FLOTILLA_CERTS; NULL or "": not encrypted */
     const char *user;           /* --user, else $FLOTILLA_USER; NULL or "": no password is used */
     const char *password_file;  /* --password-file; NULL: $FLOTILLA_PASSWORD or the terminal */
-    const char *namespace_name; /* -n, else "default" */
+    const char *namespace_name; /* --namespace, else "default" */
     bool namespace_given;
     enum cli_format format;
     bool format_given;

@@ -18,10 +18,10 @@ static bool read_text(const char *path, struct buf *ret)
     size_t n = 1;
     bool ok = true;
     while (ok && n > 0 && ret->len <= CONFIG_TEXT_MAX) {
-        uint8_t *room = buf_reserve(ret, BLOCK);
-        n = room != NULL ? fread(room, 1, BLOCK, f) : 0;
+        uint8_t *dest = buf_reserve(ret, BLOCK);
+        n = dest != NULL ? fread(dest, 1, BLOCK, f) : 0;
         ret->len += n;
-        ok = room != NULL && !ferror(f);
+        ok = dest != NULL && !ferror(f);
     }
     int saved_errno = errno;
     fclose(f);
@@ -81,7 +81,7 @@ static void add_options(struct show_rows *rows, const char *path, const struct v
                            *default_value = value_get(o, "default");
         bool is_list = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("list"));
         bool is_values = bytes_equal(value_get_bytes(o, "type", BYTES("")), BYTES("values"));
-        /* a group has no row of its own */
+        /* a group of options, such as "log", gets no row: only its members do */
         if (inner != NULL && !is_list) {
             add_options(rows, full_name, inner);
             continue;
@@ -95,7 +95,7 @@ static void add_options(struct show_rows *rows, const char *path, const struct v
         else
             value_put_text(value_set(row, "default"), "");
         value_put_bytes(value_set(row, "doc"), doc);
-        /* the options of a list's elements follow, as NAME[].OPTION */
+        /* add a row, named NAME[].OPTION, for each option that an element of the list has */
         if (is_list) {
             snprintf(full_name + strlen(full_name), sizeof full_name - strlen(full_name), "[]");
             add_options(rows, full_name, inner);

@@ -10,8 +10,8 @@
 #include "cli.h"
 #include "password.h"
 
-/* Returns true if a command of this program has run a verb that the node's scripts (lua/admin.lua) lack. `flotilla
- * admin` does not count: its user has typed the name of the verb, probably with a mistake. */
+/* Returns true if `error` says that the node's lua/admin.lua lacks the admin verb that the command needs. Always false
+ * for `flotilla admin VERB`: there the user types the verb, so an unknown verb is probably a typo. */
 static bool is_verb_missing(const struct cli *cli, const struct flotilla_error *error)
 {
     return cli->command != NULL && strcmp(cli->command->name, "admin") != 0 &&
@@ -63,7 +63,8 @@ static void use_certs(const struct cli *cli, struct certs *paths, struct flotill
     options->key_file = paths->key;
     options->ca_file = paths->ca;
     snprintf(paths->crl, sizeof paths->crl, "%s/ca.crl", cli->certs);
-    /* the revocation list is optional, but one that may exist and cannot be read must not be ignored */
+    /* The revocation list is optional. Leave it out only if the file certainly does not exist: an unreadable list must
+     * cause an error. */
     if (access(paths->crl, F_OK) == 0 || errno != ENOENT)
         options->crl_file = paths->crl;
 }
@@ -97,9 +98,9 @@ static int open_handle(struct cli *cli, const struct flotilla_options *options,
     int rc = flotilla_open(options, &cli->db, error);
     for (uint32_t waited = 0; rc == FLOTILLA_UNAVAILABLE && waited < cli->wait_ms;
          waited += PAUSE_MS) {
-        if (interrupted == NULL) { /* only after the first attempt */
+        if (interrupted == NULL) { /* first retry: print the notice once */
             interrupted = cli->catch_interrupts(/* and_sigterm */ false);
-            cli_fail(cli, 0, "%s\nwaiting for %u s until a node answers", error->message,
+            cli_fail(cli, /* code */ 0, "%s\nwaiting for %u s until a node answers", error->message,
                      (cli->wait_ms + 999) / 1000);
         }
         if (*interrupted)
@@ -121,7 +122,8 @@ int cli_connect(struct cli *cli)
         .endpoint = cli->endpoint,
         .identity = "flotilla-cli",
         .timeout_ms = cli->timeout_ms,
-        /* --timeout may be long for slow calls, but a node that accepts no connection within CONNECT_MS is dead */
+        /* At most CONNECT_MS, even with a long --timeout: a node that needs longer to accept a connection is taken to
+         * be down. */
         .connect_ms = cli->timeout_ms < CONNECT_MS ? cli->timeout_ms : CONNECT_MS,
     };
     struct certs paths;

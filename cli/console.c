@@ -21,7 +21,7 @@
 #include "input.h"
 #include "text.h"
 
-/* practically no limit for a call: the node limits how long a statement runs */
+/* Default timeout of a call. It is practically infinite, because the node itself limits how long a statement runs. */
 enum { TIMEOUT_MS = 24 * 3600 * 1000 };
 enum { LINE_MAX_BYTES = 1 << 20 }; /* the node refuses statements with more bytes */
 
@@ -33,6 +33,7 @@ struct console {
     volatile sig_atomic_t *interrupted;
 };
 
+/* indexed by enum cli_format */
 static const char *const formats[] = { "table", "json", "lua" };
 
 static void append(struct buf *b, struct bytes text)
@@ -79,9 +80,9 @@ static enum outcome run_statement(struct console *c, int *code)
     if (output.text != NULL)
         print_text(cli->out, output.text, output.len);
     fflush(cli->out);
-    /* Only a response of the node has a number of instructions. With such a number, DEADLINE_EXCEEDED means that the
-     * statement has reached its time limit on the node, and the session continues. Without it, the node did not
-     * respond. */
+    /* DEADLINE_EXCEEDED has two causes. Either the statement has reached its time limit on the node, and the session
+     * continues. Or the node did not respond, and the session is lost. The count of executed Lua instructions tells
+     * them apart: only a response sets it. */
     bool answered = output.instructions > 0;
     if (rc == FLOTILLA_UNDETERMINED || rc == FLOTILLA_UNAVAILABLE ||
         (rc == FLOTILLA_DEADLINE_EXCEEDED && !answered)) {
@@ -165,7 +166,8 @@ static uint32_t statement_timeout_ms(const struct cli *cli)
 }
 
 /* Asks the node for the possible completions of the last word in `line`, and returns them. `line` ends at the cursor.
- * The node also gets the earlier lines of the statement. `*start`: offset of the word in `line`. */
+ * The node also gets the earlier lines of the statement. `*start`: offset of the word in `line`. The line editor calls
+ * this function when TAB is pressed. */
 static char **complete(void *user, const char *line, size_t *start, size_t *count)
 {
     struct console *c = user;
@@ -206,8 +208,8 @@ static char *history_path(void)
     return n >= 0 ? path : NULL;
 }
 
-/* Adds a statement to the history, with its lines joined into one. If it has "--", the lines stay separate, because a
- * comment would extend over all that follows in the joined line. */
+/* Adds a statement to the history, with its lines joined into one. If the statement contains "--", its lines stay
+ * separate: in a joined line, a Lua comment would hide all the code after it. */
 static void add_to_history(struct editor *ed, struct buf *statement)
 {
     append(statement, bytes_from("", 1));
@@ -326,9 +328,9 @@ static int run_eval(struct console *c, const char *text)
 
 /* ---- The command ---- */
 
-/* Checks that the open console belongs to the node `expected`, which has named the path of its socket. If that node
- * runs on another machine, the same path on this machine may be the socket of a different node. If expected->node_id is
- * 0, the user has named the socket, so any node is right. */
+/* Checks that the Unix socket that cli->db has opened belongs to `expected`, the node that told us the socket's path.
+ * If that node runs on another machine, the same path on this machine may be the socket of a different node.
+ * expected->node_id == 0 means that the user gave the path: then any node is accepted. */
 static int check_node(struct cli *cli, const struct flotilla_server *expected)
 {
     struct flotilla_server opened;
@@ -354,7 +356,7 @@ static bool is_remote(struct cli *cli)
  * lost connection could run on another node. Returns CLI_OK, or prints an error and returns the exit code. */
 static int open_port(struct cli *cli)
 {
-    static char first[512]; /* cli->endpoint is used until the program ends */
+    static char first[512]; /* static, because cli->endpoint keeps pointing to it */
     snprintf(first, sizeof first, "%.*s", (int)strcspn(cli->endpoint, ","), cli->endpoint);
     cli->endpoint = first;
     int code = cli_connect(cli);
@@ -372,7 +374,8 @@ static int open_socket(struct cli *cli)
         return code;
     struct flotilla_error error;
     struct flotilla_server expected = { .node_id = 0 };
-    if (cli->db != NULL) /* cli_console_endpoint() has got the path of the socket from this node */
+    /* If cli_console_endpoint() has asked a node for the socket's path, remember that node for check_node(). */
+    if (cli->db != NULL)
         (void)flotilla_server(cli->db, &expected);
     struct flotilla_options options = {
         .size = sizeof options,
@@ -411,7 +414,8 @@ static int run_console(struct cli *cli, int argc, char **argv)
     if (text != NULL) {
         code = run_eval(&c, text);
     } else if (isatty(fileno(cli->in)) && isatty(fileno(cli->out))) {
-        if (is_remote(cli)) /* an empty statement, so that a refused user gets no prompt */
+        /* Run an empty statement first, so that a user without permission gets an error instead of a prompt. */
+        if (is_remote(cli))
             code = run_eval(&c, "");
         if (code == CLI_OK)
             code = interact(&c);

@@ -48,8 +48,8 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
     return code == CLI_OK && !load_run(&d->load, seconds, d->cli->out) ? CLI_INTERRUPTED : code;
 }
 
-/* Writes for some seconds, then kills the first PD leader while the writes continue. With one or two nodes nothing is
- * killed, because no majority would be left. */
+/* Writes for `seconds`, then kills the PD leader and restarts it while the writes continue. With one or two nodes
+ * nothing is killed, because no majority would be left. */
 static int fail_over(struct demo *d, unsigned seconds)
 {
     struct cluster *c = &d->cluster;
@@ -76,7 +76,7 @@ static bool wait_until_replicated(struct demo *d, double *regions)
     for (unsigned tries = 0; tries < 300 && !*d->load.interrupted; tries++) {
         if (cluster_is_whole(&d->cluster, regions))
             return true;
-        (void)flotilla_wait(d->db, 100);
+        (void)flotilla_wait(d->db, /* ms */ 100);
     }
     return false;
 }

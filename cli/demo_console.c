@@ -56,6 +56,7 @@ int demo_command(struct cli *cli, const struct cluster *c, const char *line)
 
 /* ---- Load ---- */
 
+/* Runs the command `load SECONDS`: writes for that long, then checks that no acknowledged write was lost. */
 static void write_and_verify(struct cli *cli, struct load *load, unsigned seconds)
 {
     load_begin(load);
@@ -94,7 +95,7 @@ static void add_node(struct cli *cli, struct cluster *c)
         return;
     fprintf(cli->out, "store %llu has joined: it gets its share now, see store list\n",
             (unsigned long long)c->nodes[c->count - 1].store);
-    /* the new node is on side 0, and must not reach the other sides */
+    /* During a network partition the new node is on side 0: cut it off from the nodes on other sides. */
     if (cluster_is_partitioned(c))
         cluster_partition(cli, c);
 }
@@ -144,15 +145,15 @@ static bool set_sides(const char *text, struct cluster *c)
     unsigned side = 1, sides[CLUSTER_NODES_MAX] = { 0 };
     bool has_two_sides = false;
     while (*text != '\0') {
-        char *number_end = NULL; /* stays NULL unless the number of a store begins here */
-        int i =
+        char *number_end = NULL; /* end of the store id at `text`; NULL: no id begins there */
+        int node =
             isdigit((unsigned char)*text) ? cluster_find(c, strtoul(text, &number_end, 10)) : -1;
-        if (number_end != NULL && (i < 0 || sides[i] != 0))
+        if (number_end != NULL && (node < 0 || sides[node] != 0))
             return false; /* no such store, or it is named twice */
         if (number_end == NULL && strchr("|, \t\n", *text) == NULL)
             return false;
         if (number_end != NULL)
-            sides[i] = side;
+            sides[node] = side;
         side += *text == '|';
         text = number_end != NULL ? number_end : text + 1;
     }

@@ -17,11 +17,11 @@ uint64_t load_now_ns(void)
 
 bool load_counter_check_read(struct load_counter *c, uint64_t version)
 {
-    bool doubtful_was_done = c->in_doubt && version == c->version + 1;
-    bool right = version == c->version || doubtful_was_done;
+    bool doubtful_write_applied = c->in_doubt && version == c->version + 1;
+    bool right = version == c->version || doubtful_write_applied;
     c->version = version;
-    /* a doubtful write that has not been done yet may still be done later */
-    c->in_doubt = c->in_doubt && !doubtful_was_done;
+    /* If the write with the unknown result is not visible yet, it may be applied later, so it stays in doubt. */
+    c->in_doubt = c->in_doubt && !doubtful_write_applied;
     return right;
 }
 
@@ -104,7 +104,7 @@ static void begin_next_write(struct load_caller *c)
             return;
         c->key = l->next_key++;
         snprintf(key, sizeof key, "demo/%08llu", (unsigned long long)c->key);
-        memcpy(value, key, strlen(key)); /* verify_done() expects the key in its value */
+        memcpy(value, key, strlen(key)); /* verify_done() checks this prefix of the value */
     }
     op.key = flotilla_bytes(key, strlen(key));
     op.value = flotilla_bytes(value, is_counter ? strlen(value) : sizeof value);
@@ -172,7 +172,8 @@ static void verify_done(void *user, const struct flotilla_result *r)
     verify_next(c);
 }
 
-/* Reads the last key below l->next_key whose write was acknowledged, and lowers l->next_key to it. */
+/* Starts the read of the next key to verify; verify_done() gets the result. All callers share l->next_key as a cursor
+ * that moves down to 0. Keys whose write was not acknowledged are skipped. */
 static void verify_next(struct load_caller *c)
 {
     struct load *l = c->load;

@@ -14,8 +14,8 @@ enum {
 
 /* A versioned key that only one caller writes. So the caller knows which version the key must have. */
 struct load_counter {
-    uint64_t version; /* after the last acknowledged write */
-    bool in_doubt;    /* the result of a later write is unknown */
+    uint64_t version; /* the key's version after the last write that is known to be applied */
+    bool in_doubt;    /* a write got no response, so the version may be one higher */
 };
 /* Checks the version that a read has returned, and stores it in `c`. False: a write was lost or done twice. */
 bool load_counter_check_read(struct load_counter *c, uint64_t version);
@@ -29,7 +29,7 @@ struct load_caller {
     struct load *load;
     unsigned number;             /* its index in load.callers */
     uint64_t key;                /* number of the key that it writes or verifies */
-    struct load_counter counter; /* its value is the same number as its version */
+    struct load_counter counter; /* the counter's key stores its own version as its value */
 };
 
 struct load {
@@ -40,7 +40,7 @@ struct load {
     uint64_t next_key;     /* number of the next new key; load_verify() counts it down to 0 */
     bool running;          /* callers begin new operations */
     uint64_t ack_count, undetermined, refused; /* how many writes had this result */
-    /* time of the last acknowledgement; longest time between two of them since the last printed line */
+    /* time of the last acknowledgement; longest gap between acknowledgements since load_run() last printed a line */
     uint64_t last_ack_ns, longest_pause_ns;
     /* what load_verify() has found; `wrong` also counts writes with a wrong result */
     uint64_t verified, missing, wrong;
@@ -50,13 +50,14 @@ struct load {
 void load_open(struct load *l, struct flotilla *db, volatile sig_atomic_t *interrupted);
 void load_close(struct load *l);
 /* Begins LOAD_CALLERS operations; each is followed by another until load_end(). Operations make
- * progress only during load_run() and load_sleep(), so the program must wait with these functions.
- * Otherwise its own pauses would look like pauses of the cluster. */
+ * progress only during load_run() and load_sleep(), so the program must use these functions whenever it waits. A plain
+ * sleep would stall the load, which would look like a pause of the cluster. */
 void load_begin(struct load *l);
 /* Waits `seconds` while the load runs, and prints a line every second. False: interrupted by
  * Ctrl-C. */
 bool load_run(struct load *l, unsigned seconds, FILE *out);
-/* Waits `ms` milliseconds while the load runs. `load` is a struct load: the function fits cluster.sleep_ms. */
+/* Waits `ms` milliseconds while the load runs. `load` points to a struct load. It is a void pointer so that the
+ * function can be the callback cluster.sleep_ms. */
 void load_sleep(void *load, unsigned ms);
 /* Ends the load: waits for the results of all running operations. */
 void load_end(struct load *l);

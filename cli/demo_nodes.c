@@ -100,7 +100,7 @@ static pid_t spawn(const struct cluster *c, unsigned i, const char *command)
     pid_t parent = getpid(), pid = fork();
     if (pid != 0)
         return pid;
-    setpgid(0, 0); /* Ctrl-C reaches only the parent process, which then stops the nodes */
+    setpgid(0, 0); /* own process group: Ctrl-C reaches only the parent, which stops the nodes */
     prctl(PR_SET_PDEATHSIG, SIGTERM); /* if the parent process is killed, the node stops too */
     if (getppid() != parent)
         _exit(127); /* the parent has exited already */
@@ -124,8 +124,8 @@ static void print_output(struct cli *cli, const struct cluster *c, unsigned i)
     fclose(f);
 }
 
-/* Makes the kernel remove child processes when they exit, so that this program need not call waitpid(). For a process
- * with much memory that call can take seconds. Meanwhile the demo could not send its load, and would show a pause that
+/* Makes the kernel reap child processes when they exit, so that this program need not call waitpid(). For a child
+ * with much memory, waitpid() can take seconds. Meanwhile the demo could not send its load, and would show a pause that
  * the cluster did not cause. */
 static void let_kernel_reap_children(void)
 {
@@ -133,8 +133,8 @@ static void let_kernel_reap_children(void)
     sigaction(SIGCHLD, &no_zombies, NULL);
 }
 
-/* Returns true if a child process has exited. The kernel has then removed it (let_kernel_reap_children()), so kill()
- * fails. */
+/* Returns true if a child process has exited. Children leave no zombies (let_kernel_reap_children()), so kill() with
+ * signal 0 fails as soon as the child is gone. */
 static bool has_exited(pid_t pid)
 {
     return kill(pid, 0) != 0;
@@ -163,7 +163,7 @@ int cluster_make(struct cli *cli, struct cluster *c, unsigned count, unsigned zo
         c->nodes[i].store = i + 1;
     }
     for (unsigned i = 0; i < count; i++) {
-        int status = 0, code = write_config(cli, c, i, NULL);
+        int status = 0, code = write_config(cli, c, i, /* join */ NULL);
         if (code != CLI_OK)
             return code;
         pid_t pid = spawn(c, i, "init");
@@ -297,12 +297,12 @@ int cluster_add(struct cli *cli, struct cluster *c)
     c->nodes[i] = (struct cluster_node){ .port = ports[0], .http_port = ports[1] };
     int code = write_config(cli, c, i, join);
     pid_t pid = code == CLI_OK ? spawn(c, i, "init") : -1;
-    while (pid > 0 && !has_exited(pid)) /* `init` gives up after 30 s */
+    while (pid > 0 && !has_exited(pid)) /* no timeout: `init` itself gives up after 30 s */
         sleep_ms(c, 20);
     if (code == CLI_OK)
         code = cluster_start(cli, c, i); /* fails if `init` has not created the directory */
     if (code != CLI_OK) {
-        cluster_end(c, i, SIGKILL); /* the node may run, but is not ready */
+        cluster_end(c, i, SIGKILL); /* the process may be running without being ready */
         return code;
     }
     struct value *status = run_verb(c, i, "status", NULL);
@@ -376,5 +376,5 @@ void cluster_finish(struct cluster *c, bool keep)
     for (unsigned i = 0; i < c->count; i++)
         cluster_end(c, i, SIGTERM);
     if (!keep && c->dir[0] != 0)
-        nftw(c->dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+        nftw(c->dir, remove_one, /* max open fds */ 16, FTW_DEPTH | FTW_PHYS);
 }

@@ -16,7 +16,8 @@ enum { CLUSTER_NODES_MAX = 7 };
 
 struct cluster_node {
     pid_t pid; /* process id; 0: the node is not running */
-    /* id of its store: the index of the node plus 1; the cluster chooses the id of a node that is added later */
+    /* Id of its store. For the initial nodes it is the node's index plus 1. For a node that is added later, the cluster
+     * chooses it. */
     uint64_t store;
     unsigned port, http_port;
     /* its side of a network partition: nodes on different sides get no messages from each other */
@@ -26,7 +27,8 @@ struct cluster {
     char dir[256], program[256]; /* directory of the cluster; path of this program */
     unsigned count, zones;
     struct cluster_node nodes[CLUSTER_NODES_MAX];
-    /* Called to wait `ms` milliseconds; NULL: nanosleep(). The demo continues to send its load in this function. */
+    /* Called to wait `ms` milliseconds; NULL: nanosleep(). The demo sets it to load_sleep(), so that its load keeps
+     * running during waits. */
     void (*sleep_ms)(void *user, unsigned ms);
     void *user;
 };

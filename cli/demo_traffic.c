@@ -10,7 +10,7 @@
 
 enum { CALLERS = 32, KEYS = 128 * CALLERS, VALUE = 1024, TIMEOUT_MS = 3000 };
 
-/* Sends one request at a time, for its own keys. */
+/* A simulated client. It sends one request at a time, for keys that no other caller uses. */
 struct caller {
     struct traffic *traffic;
     unsigned number; /* of this caller */
@@ -25,7 +25,7 @@ struct traffic {
     /* The thread of the traffic writes these numbers, and traffic_report() reads them. */
     atomic_ullong reads, writes, failed; /* requests since the last report */
     atomic_ullong wrong; /* results that show a lost or repeated write, since traffic_new() */
-    /* time of the last successful response; longest time between two of them since the last report */
+    /* time of the last successful response; longest gap between such responses since the last report */
     atomic_ullong last_ack_ns, longest_pause_ns;
     uint64_t reported_ns; /* time of the last report */
 
@@ -57,13 +57,13 @@ static unsigned draw_key(struct traffic *t)
 
 static void begin_next_op(struct caller *c);
 
-/* Adds 1 to `what`, which is t->reads or t->writes. Updates t->longest_pause_ns. */
-static void count_ack(struct traffic *t, atomic_ullong *what)
+/* Adds 1 to `counter`, which is t->reads or t->writes. Updates t->longest_pause_ns. */
+static void count_ack(struct traffic *t, atomic_ullong *counter)
 {
     uint64_t now = load_now_ns(), last = atomic_exchange(&t->last_ack_ns, now);
     if (last != 0 && now - last > atomic_load(&t->longest_pause_ns))
         atomic_store(&t->longest_pause_ns, now - last);
-    atomic_fetch_add(what, 1);
+    atomic_fetch_add(counter, 1);
 }
 
 static void read_done(void *user, const struct flotilla_result *r)
@@ -98,7 +98,8 @@ static void begin_next_op(struct caller *c)
     char key[32];
     if (atomic_load(&t->stop))
         return;
-    /* each group of CALLERS keys has one key of each caller, and the drawn key only selects the group */
+    /* A caller may use only the keys with key % CALLERS == c->number. So round the drawn key down to a multiple of
+     * CALLERS, and add the caller's number. */
     c->key = draw_key(t) / CALLERS * CALLERS + c->number;
     snprintf(key, sizeof key, "load/%04u", c->key);
     bool is_write = prng_chance(&t->prng, 1, 2);
@@ -117,7 +118,8 @@ static void *run_traffic(void *user)
         t->callers[i] = (struct caller){ t, /* number */ i, /* key */ i };
         begin_next_op(&t->callers[i]);
     }
-    while (flotilla_pending(t->db) > 0) /* until all requests are answered */
+    /* Each result starts the caller's next request, so this loop ends only after t->stop is set. */
+    while (flotilla_pending(t->db) > 0)
         (void)flotilla_wait(t->db, 50);
     return NULL;
 }

@@ -5,8 +5,8 @@
  *             spreads the parts over the stores
  *
  * The traffic has its own thread and handle, so that it continues while the prompt waits for input. Several callers
- * send requests at the same time. Each key belongs to one of them, so the caller knows which version the key must
- * have. */
+ * (simulated clients) send requests at the same time. Each key is used by only one caller, so that caller knows which
+ * version the key must have. */
 #pragma once
 
 #include "demo_nodes.h"

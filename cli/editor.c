@@ -1,4 +1,4 @@
-/* A line editor that uses libedit. While a line is read, Ctrl-C is a key and sends no signal. */
+/* A line editor that uses libedit. While a line is read, Ctrl-C is read as an ordinary key and raises no SIGINT. */
 #include "editor.h"
 
 #include <errno.h>
@@ -49,8 +49,10 @@ static unsigned char discard_line(EditLine *el, int key)
     return CC_EOF; /* el_gets() returns, and editor_read() checks `dropped` */
 }
 
-/* Reads one character for libedit. Ctrl-C sends a signal if it is pressed before editor_read() has changed the settings
- * of the terminal. The signal is treated like the key. */
+/* Called by libedit to read one character. Returns 1, 0 at the end of the input, or -1 for an error.
+ *
+ * A Ctrl-C that is pressed before editor_read() has put the terminal into raw mode still raises SIGINT. This function
+ * turns that signal into the character Ctrl-C, so both cases discard the line. */
 static int read_char(EditLine *el, wchar_t *ret)
 {
     struct editor *ed = editor_of(el);
@@ -97,11 +99,11 @@ static size_t common_length(char **words, size_t count)
         n = k;
     }
     while (n > 0 && ((unsigned char)words[0][n] & 0xc0) == 0x80)
-        n--; /* do not cut a character in two */
+        n--; /* a UTF-8 continuation byte: do not cut a character in two */
     return n;
 }
 
-/* Prints the possible completions in columns. */
+/* Prints the possible completions in as many columns as fit into 78 characters, with 2 spaces between them. */
 static void print_completions(struct editor *ed, char **words, size_t count)
 {
     size_t widest = 0, columns;
@@ -153,7 +155,7 @@ static unsigned char complete(EditLine *el, int key)
 
 /* ---- History ---- */
 
-/* Creates the folders in which the file will be. */
+/* Creates the parent directories of `file`, like mkdir -p. */
 static void make_folders(const char *file)
 {
     char *path = strdup(file);
@@ -174,8 +176,9 @@ static void load_history(struct editor *ed)
     FILE *f = path != NULL ? fopen(path, "r") : NULL, *encoded = f != NULL ? tmpfile() : NULL;
     char *line = NULL, name[32];
     size_t cap = 0, lines = 0;
-    /* A file with the header has escapes, which libedit decodes: it reads `encoded`, a copy without CR. In a file
-     * without the header each line is a statement as it was typed. */
+    /* A file with the header contains libedit's escapes, so libedit must load it. It is first copied to the temporary
+     * file `encoded`, without CR characters. In a file without the header, each line is a plain statement and is added
+     * directly. */
     bool has_header = false;
     if (encoded != NULL)
         flock(fileno(f), LOCK_EX);
@@ -217,7 +220,8 @@ static void open_history(struct editor *ed)
 static void append_history(const char *path, const char *statement)
 {
     HistEvent event;
-    History *one = history_init(); /* has only this statement */
+    /* libedit can save only a whole history, so make a temporary one with just this statement */
+    History *one = history_init();
     make_folders(path);
     /* statements may have secret values, so only the user may read the file */
     mode_t old = umask(077);
@@ -243,7 +247,7 @@ void editor_add_to_history(struct editor *ed, const char *statement)
     if (ed->history == NULL || statement[0] == '\0')
         return;
     history(ed->history, &event, H_ENTER, statement);
-    /* written now and not at the end, because closing the terminal ends the program without warning */
+    /* Write to the file now, not in editor_close(): closing the terminal ends the program without warning. */
     if (ed->config.history != NULL)
         append_history(ed->config.history, statement);
 }
@@ -274,7 +278,7 @@ struct editor *editor_open(const struct editor_config *config)
     el_set(ed->el, EL_BIND, "^C", "console-drop", NULL);
     el_set(ed->el, EL_BIND, "^I", "console-complete", NULL);
     el_set(ed->el, EL_BIND, "^R", "em-inc-search-prev", NULL);
-    el_set(ed->el, EL_SETTY, "-d", "-isig", NULL); /* while a line is read, Ctrl-C is a key */
+    el_set(ed->el, EL_SETTY, "-d", "-isig", NULL); /* no SIGINT for Ctrl-C while a line is read */
     return ed;
 }
 
@@ -283,7 +287,7 @@ enum editor_event editor_read(struct editor *ed, const char *prompt, const char 
     int len = 0;
     snprintf(ed->prompt, sizeof ed->prompt, "%s", prompt);
     ed->dropped = false;
-    /* Changes the settings of the terminal before the prompt is printed: users may type as soon as they see it. */
+    /* Put the terminal into raw mode before the prompt is printed: users may type as soon as they see the prompt. */
     el_set(ed->el, EL_PREP_TERM, 1);
     const char *text = el_gets(ed->el, &len);
     if (ed->dropped) {

@@ -28,7 +28,7 @@ static int name_and_arguments_width(const struct cli_command *c)
 
 static void print_summary(FILE *out, const struct cli_command *c)
 {
-    int pad = 34 - name_and_arguments_width(c);
+    int pad = 34 - name_and_arguments_width(c); /* aligns the summaries in one column */
     fprintf(out, "  %s %s%*s  %s\n", c->name, c->arguments, pad > 0 ? pad : 0, "", c->summary);
 }
 
@@ -40,8 +40,8 @@ static bool has_option(const struct cli_command *c, const char *name)
     return false;
 }
 
-/* Prints a list of options. `only_for`: NULL, or the command for which global options are printed. An option is
- * left out if the command does not accept it, or has its own option of the same name. */
+/* Prints the options of the list `o`. `only_for` NULL: all of them. Otherwise `o` is the list of global options, and an
+ * option is left out if the command `only_for` does not accept it, or has its own option of the same name. */
 static void print_options(FILE *out, const struct cli_option *o, const struct cli_command *only_for)
 {
     for (; o != NULL && o->name != NULL; o++) {
@@ -74,7 +74,7 @@ void cli_help_command(FILE *out, const struct cli_command *c)
     if (c->alias != NULL)
         fprintf(out, "\nalias: flotilla %s\n", c->alias);
     fprintf(out, "\noptions:\n");
-    print_options(out, c->options, NULL);
+    print_options(out, c->options, /* only_for */ NULL);
     print_options(out, cli_global_options(), c);
     fprintf(out, "\nexamples:\n");
     for (const char *at = c->examples; *at != '\0';) {
@@ -109,7 +109,7 @@ void cli_help_all(FILE *out)
     for (size_t i = 0; (c = cli_command_at(i)) != NULL; i++)
         print_summary(out, c);
     fprintf(out, "\noptions, before or after the command:\n");
-    print_options(out, cli_global_options(), NULL);
+    print_options(out, cli_global_options(), /* only_for */ NULL);
     fprintf(out, "\nexit codes (those of start: flotilla start --help):\n");
     for (size_t i = 0; i < sizeof exit_codes / sizeof exit_codes[0]; i++)
         fprintf(out, "  %3d  %s\n", exit_codes[i].code, exit_codes[i].meaning);

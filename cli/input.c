@@ -11,7 +11,7 @@
 
 #include "base/utf8.h"
 
-enum { STEP = 64 << 10 };
+enum { READ_BYTES = 64 << 10 };
 
 /* Reads more input into the buffer. Returns INPUT_LINE if bytes were read or the input has ended: the caller must then
  * search the buffer again. Otherwise returns INPUT_WAIT or INPUT_FAILED. */
@@ -26,12 +26,12 @@ static enum input_state read_more(struct input *in, struct err *e)
         in->searched -= in->at;
         in->at = 0;
     }
-    uint8_t *room = buf_reserve(&in->data, STEP);
-    if (room == NULL) {
+    uint8_t *dest = buf_reserve(&in->data, READ_BYTES);
+    if (dest == NULL) {
         err_set(e, ERR_NOMEM, "out of memory");
         return INPUT_FAILED;
     }
-    ssize_t n = read(in->fd, room, STEP);
+    ssize_t n = read(in->fd, dest, READ_BYTES);
     if (n < 0 && (errno == EINTR || errno == EAGAIN))
         return INPUT_WAIT;
     if (n < 0) {
@@ -63,22 +63,22 @@ enum input_state input_line(struct input *in, struct bytes *ret, struct err *e)
     for (;;) {
         size_t len = in->data.len;
         const uint8_t *from = in->data.data + in->searched;
-        const uint8_t *end = len > in->searched ? memchr(from, '\n', len - in->searched) : NULL;
+        const uint8_t *newline = len > in->searched ? memchr(from, '\n', len - in->searched) : NULL;
         /* without a newline, `line_end` and `next` are the end of the buffer */
-        size_t line_end = end != NULL ? in->searched + (size_t)(end - from) : len;
-        size_t next = end != NULL ? line_end + 1 : len;
+        size_t line_end = newline != NULL ? in->searched + (size_t)(newline - from) : len;
+        size_t next = newline != NULL ? line_end + 1 : len;
         if (in->too_long) { /* skips the rest of a line that was refused */
             in->at = in->searched = next;
-            in->too_long = end == NULL;
+            in->too_long = newline == NULL;
         } else if (line_end - in->at > in->line_max) {
             in->at = in->searched = next;
-            in->too_long = end == NULL;
+            in->too_long = newline == NULL;
             err_set(e, ERR_TOO_LARGE, "it has more than %zu bytes", in->line_max);
             return INPUT_FAILED;
-        } else if (end != NULL || (in->ended && len > in->at)) {
+        } else if (newline != NULL || (in->ended && len > in->at)) {
             return return_line(in, line_end, next, ret, e);
         }
-        if (end != NULL)
+        if (newline != NULL)
             continue;
         if (in->ended)
             return INPUT_END;

@@ -9,10 +9,10 @@ struct input {
     int fd; /* borrowed */
     /* maximum length in bytes; a longer line is refused before it has been read completely */
     size_t line_max;
-    struct buf data;     /* bytes that were read; the first `at` ones were returned already */
+    struct buf data;     /* bytes that were read; those before offset `at` were returned already */
     size_t at, searched; /* `searched`: there is no line end between `at` and this offset */
     bool too_long;       /* a line was refused, and its rest is being skipped */
-    bool ended;
+    bool ended;          /* read() has reported the end of the input */
 };
 
 enum input_state {

@@ -29,8 +29,9 @@ err_t jsonl_write(struct bytes key, struct bytes value, bool versioned, uint64_t
 
 /* ---- Reading ---- */
 
-/* Reads the field `name`, which is base64 (text if `is_text`), or the field `text_name`, which is always text.
- * `*ret_is_text`: the line has `text_name`. */
+/* Reads the key or the value of a line into `ret`. The line must have exactly one of two fields: `name` (such as "key")
+ * or `text_name` ("key_text"). The field `name` is base64, unless `is_text` is set. The field `text_name` is always
+ * text. Sets `*ret_is_text` to true if the line has `text_name`. */
 static err_t read_field(const struct value *line, const char *name, const char *text_name,
                         bool is_text, struct buf *ret, bool *ret_is_text, struct err *e)
 {
@@ -91,7 +92,7 @@ err_t jsonl_read(struct bytes text, bool is_text, struct jsonl_row *ret, struct 
     err_t rc = value_from_json(text, &line, e);
     if (rc != ERR_OK)
         return rc;
-    /* for {"base64":"..."} value_from_json() returns bytes, not a map */
+    /* Not every JSON object becomes a map: value_from_json() decodes {"base64":"..."} to a byte string. */
     if (line->kind != VALUE_MAP)
         rc = err_set(e, ERR_INVALID_ARGUMENT, "it has neither key nor value");
     if (rc == ERR_OK)
@@ -120,7 +121,8 @@ void jsonl_row_free(struct jsonl_row *row)
 
 /* ---- Guessing: base64, or text that is also valid base64? ---- */
 
-/* The greatest rating of one field, so that a long value does not outweigh all others. */
+/* The rating of one field (rate_base64()) is clamped to +-RATING_MAX, so that one long value does not outweigh all
+ * other fields. */
 enum { RATING_MAX = 20 };
 
 /* Returns true if the text is UTF-8 and has only visible characters. */
@@ -138,9 +140,9 @@ static int class_of(uint8_t c)
     return isupper(c) ? 0 : islower(c) ? 1 : isdigit(c) ? 2 : 3;
 }
 
-/* Returns how much more likely `coded` is base64 than text: a sum of rounded logarithms, negative
- * for text. In base64 capitals, small letters and digits alternate at random; in text they come in
- * runs. */
+/* Rates whether `coded` is base64 (positive) or plain text (negative). The rating is a rough log-likelihood ratio. In
+ * base64, capitals, small letters and digits alternate at random; in text they come in runs. `decoded`: the result of
+ * decoding `coded` as base64. */
 static int rate_base64(struct bytes coded, struct bytes decoded)
 {
     /* pairs[class of a character][class of the next one]: greater than 0 if this pair is typical of base64 */
@@ -157,22 +159,22 @@ static int rate_base64(struct bytes coded, struct bytes decoded)
         uint8_t c = coded.data[i], before = i > 0 ? coded.data[i - 1] : 0;
         count[class_of(c)]++;
         if (before == c && (c == 'A' || c == '/'))
-            sum += 2; /* the base64 of bytes 0x00 or 0xff */
+            sum += 2; /* "AA" and "//" are the base64 of runs of 0x00 and 0xff */
         else if (i > 0)
             sum += pairs[class_of(before)][class_of(c)];
     }
-    /* base64 has both capitals and small letters, unless it is short */
+    /* No capitals, or no small letters: a sign of text. It weighs more the longer the field is. */
     if (count[0] == 0 || count[1] == 0)
         sum -= (int)(count[0] + count[1] + count[2]) / 2;
-    /* text hardly ever decodes to readable text, so this is base64 */
+    /* A readable result of decoding is a strong sign of base64: plain text almost always decodes to garbage. */
     if (count[0] > 0 && is_readable(decoded))
         sum += (int)(coded.len < RATING_MAX ? coded.len / 4 * 6 : RATING_MAX * 2);
     return sum > RATING_MAX ? RATING_MAX : sum < -RATING_MAX ? -RATING_MAX : sum;
 }
 
 /* Returns true if the text looks like a hexadecimal checksum, such as MD5, SHA-1 or SHA-256. The base64 of random bytes
- * looks like one only once in 2^64 cases. The base64 of small numbers is mostly "AAAA"; no digit of a checksum is so
- * frequent. */
+ * passes this test only once in 2^64 cases. The base64 of small numbers is mostly "A", which is a hex digit too. To
+ * exclude it, the text must have many different digits, and no digit may fill more than half of it. */
 static bool is_checksum(struct bytes text)
 {
     size_t count[16] = { 0 }, different_digits = 0, highest_count = 0, letters = 0, capitals = 0;
@@ -182,7 +184,7 @@ static bool is_checksum(struct bytes text)
             return false;
         letters += isalpha(c) != 0;
         capitals += isupper(c) != 0;
-        /* `c | 32` is the small letter */
+        /* `c | 32` converts an ASCII letter to lower case */
         size_t n = ++count[isdigit(c) ? c - '0' : (c | 32) - 'a' + 10];
         different_digits += n == 1;
         highest_count = n > highest_count ? n : highest_count;
@@ -208,7 +210,8 @@ static err_t is_dumped(const struct jsonl_row *row, struct bytes line, bool *ret
 static int rate_field(bool is_text, const struct buf *text, const struct buf *decoded)
 {
     if (is_text)
-        /* whoever writes "key_text" or "value_text" knows the format of jsonl.h, so "key" and "value" are base64 */
+        /* A sign of base64: an author who uses "key_text" or "value_text" knows the format of jsonl.h, and so would
+         * not put plain text into "key" or "value". */
         return RATING_MAX;
     return decoded == NULL ? -RATING_MAX : rate_base64(buf_bytes(text), buf_bytes(decoded));
 }
@@ -255,17 +258,17 @@ err_t jsonl_guess_add(struct jsonl_guess *guess, struct bytes line)
 }
 
 /* If all keys look like hexadecimal checksums, a file is taken for a dump only if it has at least this many keys, and
- * all of them ascend. A dump sorts the keys by their decoded bytes, which puts letters before digits; sorted text has
- * digits before letters. A few keys may have both orders by chance. */
+ * all of them ascend by their decoded bytes. That order tells a dump from sorted text: it puts letters before digits,
+ * while text order puts digits first. With fewer keys, the two orders could agree by chance. */
 enum { ORDERED_CHECKSUMS = 16 };
 
 enum jsonl_coding jsonl_guess_coding(const struct jsonl_guess *guess)
 {
-    /* In a dump the keys ascend. In a file made of several dumps, a key is lower than the one before it only where the
-     * next dump begins. In unsorted text about every second key is lower than the one before it. */
+    /* In a dump the keys ascend. Up to 1 in 8 keys may be out of order all the same, because the file may be several
+     * dumps joined together. In unsorted text about every second key is out of order. */
     bool is_dump = !guess->differs_from_dump && guess->out_of_order <= guess->rows / 8;
-    /* Checksums prove text, because base64 of other keys never looks like them. The only exception is a dump: its keys
-     * may be checksums that were loaded as base64. */
+    /* If all keys look like hexadecimal checksums, they are text: real base64 practically never looks so. The exception
+     * is a dump. If checksums were once loaded as base64, their dump shows the same checksums again. */
     if (guess->keys > 0 && guess->checksums == guess->keys) {
         if (!is_dump)
             return JSONL_TEXT;

@@ -7,10 +7,10 @@
  * `kv dump` writes only the first two forms, because keys and values can have any bytes. A line may also mix "key" with
  * "value_text", or "key_text" with "value", and it may have a version.
  *
- * Other programs write text into "key" and "value". Some text is valid base64 too: "abcd", or any hexadecimal checksum.
- * So struct jsonl_guess finds out whether a file has base64 or text. A dump has base64. It has no header, but is
- * recognised by its lines, which are written exactly as above, and by its keys, which ascend. If the lines do not show
- * whether they have base64 or text, the user has to say it (kv load --text or --base64). */
+ * Files from other programs may have plain text in "key" and "value". Some text is valid base64 too: "abcd", or any
+ * hexadecimal checksum. So struct jsonl_guess guesses whether a file has base64 or text. A dump always has base64. A
+ * dump has no header, so it is recognised by two signs: its lines are formatted exactly as above, and its keys ascend.
+ * If the guess is unsure, the user has to choose (kv load --text or --base64). */
 #pragma once
 
 #include "base/buf.h"
@@ -38,7 +38,7 @@ void jsonl_row_free(struct jsonl_row *row); /* {0} is allowed */
 struct jsonl_guess {
     struct buf last[2];  /* the last raw key, the last versioned key */
     size_t rows;         /* lines with "key" or "value" */
-    size_t out_of_order; /* number of keys that are not greater than the last one of their kind */
+    size_t out_of_order; /* keys that were not greater than the previous key in `last` */
     /* number of lines with "key", and how many of these keys are hexadecimal checksums */
     size_t keys, checksums;
     bool differs_from_dump; /* some line differs from what kv dump writes */

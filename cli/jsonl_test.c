@@ -123,8 +123,8 @@ TEST(jsonl_guess_tells_text_from_base64)
         /* Base64 that another program has written. */
         { { "{\"key\": \"azE=\", \"value\": \"djE=\"}" }, JSONL_BASE64 },
         { { "{\"value\":\"name\",\"key\":\"dXNlcjoxMjM0\"}" }, JSONL_BASE64 },
-        /* All keys are hexadecimal checksums. They are text if the lines or the order of the keys cannot be those of
-         * a dump. Otherwise it is unsure: so few keys may have the order of a dump by chance. */
+        /* All keys are hexadecimal checksums. If the format of the lines or the order of the keys rules out a dump, the
+         * guess is text. Otherwise it is unsure, because one or two keys may be in a dump's order by chance. */
         { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"abcd\"}",
             "{\"key\":\"d41d8cd98f00b204e9800998ecf8427e\",\"value\":\"none\"}" },
           JSONL_TEXT },
@@ -133,8 +133,8 @@ TEST(jsonl_guess_tells_text_from_base64)
           JSONL_UNSURE },
         { { "{\"key\":\"900150983cd24fb0d6963f7d28e17f72\",\"value\":\"\"}" }, JSONL_UNSURE },
         { { "{\"key\": \"900150983CD24FB0D6963F7D28E17F72\", \"value\": \"a b\"}" }, JSONL_TEXT },
-        /* Text that may be base64 too. The file is no dump: it has spaces, its fields or keys have another order, or a
-         * key is not valid base64. */
+        /* Text that may be base64 too, in files that are not dumps: the first has spaces, the second has its fields in
+         * another order, the third has keys that do not ascend, the fourth has a key that is not valid base64. */
         { { "{\"key\": \"user\", \"value\": \"name\"}" }, JSONL_UNSURE },
         { { "{\"value\":\"true\",\"key\":\"user/123\"}" }, JSONL_UNSURE },
         { { "{\"key\":\"user\",\"value\":\"name\"}", "{\"key\":\"city\",\"value\":\"Rome\"}" },
@@ -154,7 +154,8 @@ static int compare_keys(const void *a, const void *b)
     return memcmp(a, b, 12);
 }
 
-/* Short dumps are the hardest to recognise: the base64 of three bytes may be four small letters. */
+/* Random dumps of up to 10 short rows must all be guessed as base64. Short dumps are the hardest case: the base64 of
+ * three bytes may be four small letters, which look like a word. */
 TEST(jsonl_guess_reads_every_dump_as_base64)
 {
     struct prng prng;
@@ -183,7 +184,7 @@ TEST(jsonl_guess_reads_every_dump_as_base64)
     }
 }
 
-/* Compares two checksums of 32 digits as text. `a` and `b` are the 24 bytes to which the digits decode as base64. */
+/* Compares two keys of 24 bytes by their base64 text. In these tests that text is a checksum of 32 hex digits. */
 static int compare_as_text(const void *a, const void *b)
 {
     struct buf text[2] = { 0 };

@@ -56,13 +56,13 @@ static int read_arguments(struct cli *cli, int argc, char **argv, struct kv_argu
     return code;
 }
 
-/* Applies --stale and --at, which allow any replica to answer. False: an error was printed, and `*code` is the exit
- * code. */
+/* Sets the options --stale and --at on cli->db. Both allow a read from any replica, not only from the leader. False: an
+ * error was printed, and `*code` is the exit code. */
 static bool apply_staleness(struct cli *cli, int *code)
 {
     const char *stale = cli_given(cli, "stale"), *at = cli_given(cli, "at");
     uint64_t ms = 0, stamp = 0;
-    if (stale != NULL && !cli_number(cli, "--stale", stale, 3600000, &ms, code))
+    if (stale != NULL && !cli_number(cli, "--stale", stale, /* 1 hour */ 3600000, &ms, code))
         return false;
     if (at != NULL && !text_stamp(at, (uint64_t)time(NULL) * 1000, &stamp)) {
         *code = cli_usage(
@@ -107,8 +107,8 @@ static int run_put(struct cli *cli, int argc, char **argv)
 
 /* ---- get ---- */
 
-/* Prints a value in the format of -o. `coding`: how the formats `table` and `raw` write it. With CLI_TEXT, `table`
- * escapes bytes that are no text, and `raw` writes the exact bytes. */
+/* Prints a value in the output format that -o selects. `coding` (text, hex or base64) applies only to the formats
+ * `table` and `raw`. With CLI_TEXT, `table` escapes unprintable bytes, and `raw` writes the exact bytes. */
 static void show_value(struct cli *cli, enum cli_coding coding, struct bytes value)
 {
     struct value v = { 0 };
@@ -317,7 +317,8 @@ static int print_range(struct cli *cli, enum cli_coding coding, bool cas, bool k
 {
     struct flotilla_scan *scan;
     struct flotilla_error error;
-    range->limit = limit == 0 ? 0 : limit + 1; /* the additional row shows that there are more */
+    /* Request one extra row, to find out whether the range has more than `limit` rows. */
+    range->limit = limit == 0 ? 0 : limit + 1;
     range->keys_only = keys_only;
     if ((cas ? flotilla_cas_scan : flotilla_scan)(cli->db, cli->ns, range, &scan, &error) !=
         FLOTILLA_OK)

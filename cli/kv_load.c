@@ -2,14 +2,14 @@
  *
  *      file --lines--> the batch that is being filled --if it is full, or no line comes for a moment--> the cluster
  *
- * 1. Up to 4 batches are unanswered at one time. The rows of a batch are applied in order, but a batch may overtake
- *    an earlier one, because the library repeats requests that a busy server has refused. So a row waits until no
- *    unanswered batch has its key. Of several rows with the same raw key the last one is stored.
+ * 1. Up to 4 batches are in flight. The rows of a batch are applied in order, but a batch may overtake an earlier
+ *    one, because the library retries requests that a busy server has refused. So a row waits until no batch in
+ *    flight has its key. This ensures that of several rows with the same raw key the last one wins.
  * 2. All lines up to `done_line` are stored or refused: --skip with this number resumes the load.
  * 3. Writes have sequence numbers (flotilla_set_exactly_once()): the cluster does each one once, however often it is
  *    sent. So the library can repeat an unanswered batch for BATCH_MS, and the load continues when a node stops or the
- *    leader changes. An eventual namespace refuses such writes. Its batches have no sequence numbers, and send_again()
- *    repeats those whose result is unknown.
+ *    leader changes. An eventual namespace refuses writes with sequence numbers. Its batches are sent without
+ *    them, and send_again() repeats a batch whose result is unknown.
  * 4. The first lines are kept in memory until it is known whether "key" and "value" are base64 or text (jsonl.h). */
 #include <errno.h>
 #include <fcntl.h>
@@ -30,7 +30,7 @@ enum {
     BATCHES = 4,
     BATCH_ROWS = 500,
     BATCH_BYTES = 512 << 10,
-    KEY_HASHES = 2048,
+    KEY_HASHES = 2048, /* slots in load_batch.key_hashes */
 };
 enum {
     BATCH_MS = 60000, /* time limit of a batch, unless --timeout is given */
@@ -42,7 +42,7 @@ struct loader;
 struct load_batch {
     struct loader *loader;
     struct flotilla_batch *batch;
-    bool on_wire;        /* sent and not answered */
+    bool in_flight;      /* sent and not answered */
     bool exactly_once;   /* its rows were sent as exactly-once writes */
     uint64_t first_sent; /* progress_now() when it was sent for the first time */
     uint64_t last_line;  /* number of the line with its last row */
@@ -54,20 +54,20 @@ struct load_batch {
 struct loader {
     struct cli *cli;
     struct load_batch batches[BATCHES];
-    struct load_batch *filling;
+    struct load_batch *filling; /* the batch that gets the next rows; NULL: none is chosen yet */
     struct input input;
     bool cas;            /* --cas: write all rows as versioned keys */
     bool text;           /* "key" and "value" are text, not base64 */
     bool base64;         /* --base64 was given, or the command that resumes the load needs it */
     bool coding_unknown; /* it is not known yet whether "key" and "value" are text or base64 */
     struct jsonl_guess guess;
-    /* while `coding_unknown`: the lines after line number `line`, each with a newline */
+    /* Lines that are held back while `coding_unknown` is set, each with a newline. They follow line number `line`. */
     struct buf kept;
     size_t kept_lines;
     int quiet_ms;              /* time since the last input or response */
     uint64_t line;             /* number of the last line that was read and is not in `kept` */
     uint64_t bad_line;         /* number of the line that is not a valid row; 0: none */
-    bool first_line_is_no_row; /* so the file is probably no dump */
+    bool first_line_is_no_row; /* line 1 is invalid: the file is probably not a dump */
     uint64_t done_rows;        /* number of rows that are durable */
     /* all lines up to this one are durable, or counted in `conflicts` or `refused` */
     uint64_t done_line;
@@ -75,9 +75,9 @@ struct loader {
     uint64_t failed_line; /* lowest line number in the failed batches; 0: none */
     uint64_t conflicts;   /* number of versioned keys that existed already, and were not changed */
     uint64_t refused;     /* number of rows that the node has refused */
-    bool eventual;        /* the namespace does not take exactly-once writes */
+    bool eventual;        /* the namespace is eventual: no exactly-once writes */
     bool closing;         /* the handle is being closed: nothing is sent again */
-    bool is_ambiguous;    /* the load has ended: the user must give --text or --base64 */
+    bool is_ambiguous;    /* the guess was unsure: the user must give --text or --base64 */
     int code;             /* CLI_OK, or the exit code */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
@@ -85,10 +85,11 @@ struct loader {
 
 /* ---- Batches ---- */
 
-/* Returns the hash of a row's key, which is never 0. Raw and versioned keys have different hashes. */
+/* Returns the hash of a row's key, which is never 0. The hash is FNV-1a, with different seeds for raw and versioned
+ * (`cas`) keys, because they are separate key spaces. */
 static uint64_t key_hash(const struct jsonl_row *row, bool cas)
 {
-    uint64_t h = cas ? 0x9ae16a3b2f90404full : 0xcbf29ce484222325ull; /* FNV-1a, then mixed */
+    uint64_t h = cas ? 0x9ae16a3b2f90404full : 0xcbf29ce484222325ull; /* seed */
     for (size_t i = 0; i < row->key.len; i++)
         h = (h ^ row->key.data[i]) * 0x100000001b3ull;
     h ^= h >> 32;
@@ -117,7 +118,7 @@ static void advance_done_line(struct loader *l, uint64_t answered_line)
 {
     uint64_t line = answered_line > l->done_line ? answered_line : l->done_line;
     for (int i = 0; i < BATCHES; i++)
-        if (l->batches[i].on_wire && l->batches[i].lines[0] <= line)
+        if (l->batches[i].in_flight && l->batches[i].lines[0] <= line)
             line = l->batches[i].lines[0] - 1;
     if (l->failed_line != 0 && l->failed_line <= line)
         line = l->failed_line - 1;
@@ -156,23 +157,25 @@ static int submit(struct load_batch *b, struct flotilla_error *error)
                                   passed_ms < limit_ms ? (uint32_t)(limit_ms - passed_ms) : 1 };
     b->exactly_once = !l->eventual;
     int rc = flotilla_submit(l->cli->db, &op, batch_done, b, error);
-    b->on_wire = rc == FLOTILLA_OK;
+    b->in_flight = rc == FLOTILLA_OK;
     return rc;
 }
 
-/* Sends a batch again after the error `code`, if that may help. False: it was not sent. In an eventual namespace the
- * rows may be written twice. The second write has a newer stamp, so it replaces what another client has written to
- * these keys in between. */
+/* Sends a batch again after the error `code`, if that may help. False: it was not sent.
+ *
+ * In an eventual namespace a retry may write the rows twice. The second write has a newer stamp, so it overwrites what
+ * another client has written to these keys in between. */
 static bool send_again(struct load_batch *b, int code)
 {
     struct loader *l = b->loader;
     uint64_t limit_ms = l->cli->timeout_ms != 0 ? l->cli->timeout_ms : BATCH_MS;
-    if (code == FLOTILLA_MODE_MISMATCH && b->exactly_once) { /* the namespace is eventual */
+    if (code == FLOTILLA_MODE_MISMATCH && b->exactly_once) {
+        /* the namespace turns out to be eventual: retry without sequence numbers */
         l->eventual = true;
         flotilla_set_exactly_once(l->cli->db, false);
     } else if (!l->eventual || code != FLOTILLA_UNDETERMINED ||
                progress_now() - b->first_sent >= limit_ms) {
-        /* only a batch of an eventual namespace whose result is unknown is repeated, within its time limit */
+        /* Any other retry needs all three: an eventual namespace, an unknown result, and time left. */
         return false;
     }
     return !l->closing && submit(b, NULL) == FLOTILLA_OK;
@@ -186,12 +189,12 @@ static void batch_done(void *user, const struct flotilla_result *result)
     struct loader *l = b->loader;
     if (result->code != FLOTILLA_OK && send_again(b, result->code))
         return;
-    b->on_wire = false;
+    b->in_flight = false;
     if (result->code == FLOTILLA_OK) {
         count_results(l, b);
         advance_done_line(l, b->last_line);
     } else if (l->failed_line == 0 || b->lines[0] < l->failed_line) {
-        /* no batch with earlier lines has failed */
+        /* The batch has failed. Report that only if no batch with earlier lines has failed already. */
         l->failed_line = b->lines[0];
         struct flotilla_error error = { .code = result->code };
         snprintf(error.message, sizeof error.message, "lines %" PRIu64 " to %" PRIu64 ": %s",
@@ -240,7 +243,7 @@ static struct load_batch *batch_to_fill(struct loader *l)
 {
     while (l->filling == NULL && l->code == CLI_OK && !*l->interrupted) {
         for (int i = 0; i < BATCHES && l->filling == NULL; i++)
-            if (!l->batches[i].on_wire && flotilla_batch_count(l->batches[i].batch) == 0)
+            if (!l->batches[i].in_flight && flotilla_batch_count(l->batches[i].batch) == 0)
                 l->filling = &l->batches[i];
         if (l->filling == NULL)
             wait_briefly(l);
@@ -259,14 +262,14 @@ static int add_to_batch(struct loader *l, const struct jsonl_row *row, bool cas)
                : flotilla_batch_put(batch, l->cli->ns, key, value);
 }
 
-/* Adds a row to the batch that is being filled, and sends the batch when it is full. Waits first if an unanswered batch
- * has the same key. */
+/* Adds a row to the batch that is being filled, and sends the batch when it is full. If a batch in flight
+ * has the same key, first waits for all batches, so that this row cannot overtake the older one. */
 static void add_row(struct loader *l, const struct jsonl_row *row)
 {
     bool cas = l->cas || row->versioned;
     uint64_t hash = key_hash(row, cas);
     for (int i = 0; i < BATCHES; i++)
-        if (l->batches[i].on_wire && has_key(&l->batches[i], hash)) {
+        if (l->batches[i].in_flight && has_key(&l->batches[i], hash)) {
             wait_for_batches(l);
             break;
         }
@@ -354,7 +357,8 @@ static void decide_coding(struct loader *l)
         return;
     }
     l->text = coding == JSONL_TEXT;
-    /* base64 that looks like text: a resumed load sees only the remaining lines, and may guess wrongly */
+    /* If the base64 looks like text, put --base64 into the printed resume command. A resumed load sees only the
+     * remaining lines, so it might guess wrongly. */
     l->base64 = coding == JSONL_BASE64 && (l->guess.base64_rating < 0 || l->guess.checksums > 0);
     if (l->text || l->base64)
         fprintf(l->cli->err, "flotilla kv load: \"key\" and \"value\" are taken as %s\n",
@@ -427,7 +431,7 @@ static void read_dump(struct loader *l, uint64_t skip)
                                l->line + 1, e.msg);
             return;
         }
-        /* the length of a refused line is not known */
+        /* input_line() does not report the length of a line that it refuses, so count the maximum for it */
         l->bytes += state == INPUT_LINE ? text.len + 1 : JSONL_LINE_MAX;
         if (l->line < skip)
             l->line++;
@@ -465,7 +469,8 @@ static void print_resume_command(struct loader *l, uint64_t skip, const char *na
 {
     struct cli *cli = l->cli;
     fputs("flotilla", cli->err);
-    /* also if it is the default address: without -e, $FLOTILLA_ENDPOINT might name another cluster */
+    /* Print -e whenever the user has set the endpoint, even to the default address. Without -e, the resumed load might
+     * get another cluster from $FLOTILLA_ENDPOINT. */
     if (strcmp(cli->endpoint_from, "the default") != 0) {
         fputs(" -e", cli->err);
         print_word(cli->err, cli->endpoint);
@@ -539,7 +544,7 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
 {
     struct stat st;
     struct loader *l = calloc(1, sizeof *l);
-    /* cli_namespace() waits for a node as long as a batch would */
+    /* if no node answers, cli_namespace() keeps trying to connect for the time limit of a batch */
     cli->wait_ms = cli->timeout_ms != 0 ? cli->timeout_ms : BATCH_MS;
     int code = cli_namespace(cli);
     if (l == NULL || code != CLI_OK) {
@@ -564,22 +569,23 @@ static int load_dump(struct cli *cli, const char *name, int fd, uint64_t skip)
     /* the last batch is sent even after an invalid line, so that all rows before that line are stored */
     if (l->failed_line == 0)
         send_batch(l);
-    /* `unsent`: the last batch was not sent */
-    bool was_interrupted = *l->interrupted, unsent = l->filling != NULL;
+    bool was_interrupted = *l->interrupted, has_unsent_batch = l->filling != NULL;
     /* after Ctrl-C the load still waits for the unanswered batches; a second Ctrl-C ends this wait */
     *l->interrupted = 0;
     wait_for_batches(l);
-    /* closing the handle ends its operations, with a result for each batch */
+    /* Batches are still in flight if Ctrl-C has ended that wait. flotilla_close() ends them, and calls batch_done() for
+     * each. */
     if (flotilla_pending(cli->db) > 0) {
         l->closing = true;
         flotilla_close(cli->db);
         cli->db = NULL;
         was_interrupted = true;
     }
-    /* all rows before the invalid line are answered, but `done_line` may be lower: blank lines are in no batch */
-    if (l->bad_line != 0 && l->failed_line == 0 && !unsent)
+    /* If the load stopped at an invalid line and all batches succeeded, every line before that line is done. Set
+     * `done_line` explicitly: it may lag behind, for example because blank lines are in no batch. */
+    if (l->bad_line != 0 && l->failed_line == 0 && !has_unsent_batch)
         l->done_line = l->bad_line - 1;
-    /* the prompt of `flotilla demo`, which may run this command, checks the flag too */
+    /* Restore the Ctrl-C flag: this command may run inside the prompt of `flotilla demo`, which checks it too. */
     *l->interrupted = was_interrupted;
     uint64_t ms = progress_end(&l->progress);
     if (l->code == CLI_OK && was_interrupted)

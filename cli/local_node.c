@@ -1,8 +1,8 @@
 /* flotilla cluster token, and how commands find the data directory and the console of the node on this machine:
  *
- *   1. --config FILE               this config has their paths
- *   2. /etc/flotilla/node.lua      has their paths; it is not read if an endpoint was given
- *   3. the node at the endpoint    returns the path of its console, which by default is in the data directory */
+ *   1. from the config that --config names
+ *   2. else from /etc/flotilla/node.lua, unless an endpoint was given
+ *   3. else by asking the node at the endpoint for its console socket, which by default is in the data directory */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -19,7 +19,7 @@ static const char default_config[] = LOCAL_NODE_CONFIG;
 static bool find_config(struct cli *cli, struct config *ret, int *code)
 {
     const char *path = cli_given(cli, "config");
-    /* an endpoint may belong to a node that has another config */
+    /* If the user gave an endpoint, ignore the default config: it may describe a different node. */
     bool endpoint_given = strcmp(cli->endpoint_from, "the default") != 0;
     if (path == NULL && (endpoint_given || access(default_config, R_OK) != 0))
         return false;
@@ -97,7 +97,8 @@ static int run_token(struct cli *cli, int argc, char **argv)
                                         .endpoint = endpoint,
                                         .identity = "flotilla-cli",
                                         .timeout_ms = cli->timeout_ms };
-    /* local_node_console() may have connected to the endpoint; a token is requested over the console */
+    /* local_node_console() may have connected to the node's port. Close that connection: the token is requested over
+     * the console socket. */
     flotilla_close(cli->db);
     cli->db = NULL;
     if (flotilla_open(&options, &cli->db, &error) != FLOTILLA_OK) {

@@ -14,8 +14,9 @@ static void on_interrupt(int signal_number)
     interrupted = 1;
 }
 
-/* From now on Ctrl-C sets the returned flag instead of ending the process. `and_sigterm`: so do SIGTERM and SIGHUP. If
- * SIGHUP is ignored already, it stays ignored: nohup has started the program, which must survive the terminal. */
+/* From now on Ctrl-C sets the returned flag instead of ending the process. With `and_sigterm`, SIGTERM and SIGHUP do
+ * the same. If SIGHUP is ignored already, it stays ignored: under nohup the program must keep running when the terminal
+ * closes. */
 static volatile sig_atomic_t *catch_interrupts(bool and_sigterm)
 {
     /* without SA_RESTART: a signal interrupts system calls that wait */

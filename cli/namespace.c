@@ -48,7 +48,8 @@ static int create_with_options(struct cli *cli, const char *name, const char *mo
                    ? read_merge_function(cli, function, &text, &code)
                    : author_read_file(cli, function, SCRIPT_SHARD_TEXT_MAX, &text, &code);
     if (good && function != NULL && text.len == 0) {
-        /* the node would create the namespace without a function, which cannot be added later */
+        /* Refuse an empty file. The node would take it for "no function", and a function cannot be added to the
+         * namespace later. */
         code = cli_usage(cli, "%s is empty: it must return the %s function", function, kind);
         good = false;
     }
@@ -115,7 +116,8 @@ static void put_listed(struct value *row, const struct value *ns)
     static const char *const names[] = { "id", "name", "mode", "replicas", "restoring" };
     value_put_map(row);
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        /* earlier versions send no `replicas`; only a namespace that is being restored has `restoring` */
+        /* A field may be missing: nodes of earlier versions send no `replicas`, and only a namespace that is being
+         * restored has `restoring`. */
         if (value_get(ns, names[i]) != NULL)
             value_put_copy(value_set(row, names[i]), value_get(ns, names[i]));
 }

@@ -18,8 +18,9 @@ static int read_config(struct cli *cli, struct config *ret)
     return config_file_read(cli, path, ret);
 }
 
-/* Sets config->join_token from --token. With "-" the token comes from standard input: other users of the machine can
- * see the arguments of a program, and with the token they could get the authority's key. */
+/* Sets config->join_token from --token. With "-" the token is read from standard input. That is safer: other users of
+ * the machine can see a program's arguments, and with the token they could get the key of the cluster's certificate
+ * authority. */
 static int read_token(struct cli *cli, struct config *config)
 {
     const char *token = cli_given(cli, "token");
@@ -46,6 +47,7 @@ static int set_join(struct cli *cli, const char *list, struct config *config)
     out[0] = '\0';
     for (const char *at = list; *at != '\0' && used < size;) {
         size_t len = strcspn(at, ",");
+        /* an IPv6 address without a port, such as "[::1]", has colons but ends with ']' */
         bool lacks_port = len > 0 && (memchr(at, ':', len) == NULL || at[len - 1] == ']');
         used += (size_t)snprintf(out + used, size - used, "%.*s%s%s", (int)len, at,
                                  lacks_port ? DEFAULT_PORT : "", at[len] == ',' ? "," : "");
@@ -54,8 +56,9 @@ static int set_join(struct cli *cli, const char *list, struct config *config)
     return used < size ? CLI_OK : cli_usage(cli, "the nodes to join: at most %zu bytes", size - 1);
 }
 
-/* Refuses a store that would use up its token to join other machines, which could never reach it. The config of the
- * package has such an address until it is edited. `path`: of the config. */
+/* Refuses to join a cluster on other machines with a token if this store's own address is local, such as 127.0.0.1. The
+ * other nodes could never reach the store, and the single-use token would be wasted. The config that the package
+ * installs has a local address until it is edited. `path`: the config file, for the message. */
 static int check_reachable(struct cli *cli, const char *path, const struct config *config)
 {
     char first[CONFIG_ADDRESS_MAX];

@@ -35,9 +35,9 @@ static int read_file(struct cli *cli, const char *path, char ret[PASSWORD_MAX + 
 {
     /* room for CR LF, and for one byte more, which shows that the password is too long */
     char text[PASSWORD_MAX + 3];
-    bool is_input = strcmp(path, "-") == 0;
-    const char *what = is_input ? "standard input" : path;
-    int fd = is_input ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
+    bool is_stdin = strcmp(path, "-") == 0;
+    const char *what = is_stdin ? "standard input" : path;
+    int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     size_t len = 0;
     ssize_t got = fd < 0 ? -1 : 1;
     while (got > 0 && len < sizeof text) {
@@ -63,8 +63,8 @@ static bool wait_for_line(int terminal, int signals)
     return poll(p, 2, -1) > 0 && p[1].revents == 0;
 }
 
-/* Asks for a password on the terminal, which does not show what is typed. Signals are blocked meanwhile: Ctrl-C ends
- * the program only after the terminal shows typed text again. */
+/* Asks for a password on the terminal, with echo turned off. Signals are blocked meanwhile, so that Ctrl-C ends the
+ * program only after echo is restored. */
 static int ask_for_password(struct cli *cli, int terminal, const char *prompt,
                             char ret[PASSWORD_MAX + 1])
 {
@@ -117,7 +117,7 @@ int password_to_log_in(struct cli *cli, char ret[PASSWORD_MAX + 1])
         return read_file(cli, cli->password_file, ret);
     if (text != NULL && text[0] != '\0')
         return copy_password(cli, "$FLOTILLA_PASSWORD", text, strlen(text), ret);
-    /* not standard input, which may have the value for kv put */
+    /* Ask on /dev/tty, because standard input may carry data, such as the value for kv put. */
     int terminal = open("/dev/tty", O_RDWR | O_CLOEXEC);
     if (terminal < 0)
         return cli_fail(cli, CLI_USAGE,

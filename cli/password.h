@@ -5,8 +5,8 @@
 #include "cli.h"
 
 /* Reads the password for --user: from --password-file, else from $FLOTILLA_PASSWORD, else from the terminal. Returns
- * CLI_OK, or prints an error and returns the exit code. The caller wipes `ret`, here and below. */
+ * CLI_OK, or prints an error and returns the exit code. The caller must wipe `ret` after use. */
 int password_to_log_in(struct cli *cli, char ret[PASSWORD_MAX + 1]);
 /* Reads a new password from `file` ("-": standard input). `file` NULL: reads it from standard input, or asks for it
- * twice if standard input is a terminal. Returns like password_to_log_in(). */
+ * twice if standard input is a terminal. Returns like password_to_log_in(). The caller must wipe `ret` after use. */
 int password_to_set(struct cli *cli, const char *file, char ret[PASSWORD_MAX + 1]);

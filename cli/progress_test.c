@@ -14,7 +14,7 @@ TEST(progress_line_shows_rows_rate_and_time_left)
     progress_line(/* bytes */ 1 << 20, /* total */ 1 << 20, /* rows */ 1000, /* elapsed_ms */ 2000,
                   /* width */ 120, line, sizeof line);
     CHECK_CONTAINS(line, "[##############################]");
-    /* the file has grown since its size was read */
+    /* more bytes than `total`, as when the file grows during the load: the bar stays full */
     progress_line(/* bytes */ 2 << 20, /* total */ 1 << 20, /* rows */ 1000, /* elapsed_ms */ 2000,
                   /* width */ 120, line, sizeof line);
     CHECK_CONTAINS(line, "[##############################]");

@@ -35,17 +35,18 @@ struct recovery {
     size_t page_count;
     struct recover_replica *replicas;
     size_t replica_count;
-    /* the greatest id, and `conf_ver` or `version`, that a store remembers; 0: their programs do not say it */
+    /* The greatest id, and the greatest `conf_ver` or `version`, that any store remembers. 0: the nodes run an older
+     * program that does not report them. */
     uint64_t greatest_id, greatest_epoch;
     /* a store has a plan from an interrupted run, and has not started again since */
     bool awaits_restart;
     struct recover_plan plan;
-    /* The plan that was confirmed, with the responses that own its keys. Its `from` and `old` must not be used: they
-     * point to replicas that make_plan() has freed. */
+    /* The plan that the user has confirmed. `confirmed_pages` own its keys. Do not use its regions[].from or old[]:
+     * they point to replicas that make_plan() has freed. */
     struct recover_plan confirmed;
     struct value **confirmed_pages;
     size_t confirmed_page_count;
-    unsigned total_waited_ms; /* by make_plan(), in all its calls */
+    unsigned total_waited_ms; /* time that make_plan() has waited, summed over all its calls */
     bool create_empty;        /* make empty regions for keys of which no replica is left */
 };
 
@@ -80,7 +81,7 @@ static struct value *run_verb(struct cli *cli, const char *verb, const struct va
     return answer;
 }
 
-/* Returns a number that came as JSON, where numbers above 2^53 are text. */
+/* Returns the integer in a JSON value. The value is a number, or a string for integers above 2^53. */
 static uint64_t number_of(const struct value *v)
 {
     struct value map = { 0 }; /* value_get_u64() reads both forms, but only from a map */
@@ -245,9 +246,9 @@ static int connect_store(struct recovery *r, struct recover_store *s)
                           (unsigned long long)s->id, (unsigned long long)answering_store);
 }
 
-/* Requests the list of stores from every store that is left, and then from each further store in these lists. All must
- * answer, because any store may have the best replica of a region. Fails if a lost store is connected to one of
- * them. */
+/* Requests the list of stores from every store that is left. Stores that these lists reveal are appended to r->stores,
+ * so the loop asks them too. All must answer, because any store may have the best replica of a region. Fails if one of
+ * them is still connected to a store that the user has named as lost. */
 static int fetch_all_store_lists(struct recovery *r)
 {
     uint64_t unused;
@@ -277,7 +278,8 @@ static int find_stores(struct recovery *r)
 
 /* ---- 2. The plan -------------------------------------------------------------------------- */
 
-/* Sets the column `name` to a key as `region list` shows it: NAMESPACE:KEY. */
+/* Sets the column `name` to a key as `region list` shows it: NAMESPACE:KEY. `hex`: the encoded key in hexadecimal; its
+ * first 4 bytes are the namespace id. */
 static void put_key(struct value *row, const char *name, struct bytes hex)
 {
     struct buf key = { 0 }, text = { 0 };
@@ -297,7 +299,7 @@ static void put_key(struct value *row, const char *name, struct bytes hex)
 static void put_newest_write(struct value *row, uint64_t hlc)
 {
     char text[40] = "";
-    time_t s = (time_t)((hlc >> 16) / 1000);
+    time_t s = (time_t)((hlc >> 16) / 1000); /* the upper 48 bits are Unix time in ms */
     struct tm tm;
     gmtime_r(&s, &tm);
     if (hlc != 0)
@@ -339,7 +341,7 @@ static void show_plan(const struct recovery *r)
                                        : "LOST: no replica is left");
     }
     show(r->cli, &rows);
-    fflush(r->cli->out); /* the question follows on standard error */
+    fflush(r->cli->out); /* the plan must appear before the question of confirm() */
     value_put_nil(&rows);
 }
 
@@ -351,7 +353,7 @@ static int make_plan(struct recovery *r)
         int code = fetch_all_replicas(r);
         if (code != CLI_OK)
             return code;
-        /* after STEP_DOWN_MS every leader without a majority has stepped down */
+        /* A replica that still leads after STEP_DOWN_MS has a quorum: otherwise it would have stepped down. */
         for (size_t i = 0; i < r->replica_count; i++)
             r->replicas[i].has_quorum = r->replicas[i].leads && r->total_waited_ms >= STEP_DOWN_MS;
         recover_plan_make(r->replicas, r->replica_count, r->greatest_id,
@@ -487,9 +489,9 @@ static void add_region(struct buf *out, const struct recover_plan *plan,
     add_text(out, "\n");
 }
 
-/* Sends the part of the plan in `text` to a node, and empties `text`. `first`: the node drops all parts that it had
- * before. `starts`: the node's start counter when the plan was made. If the node has started again since, it refuses
- * the plan, which may be out of date. `starts` 0: the node does not check this. */
+/* Sends the part of the plan in `text` to a node, and empties `text`. `first`: this is the first part, so the node
+ * drops any parts that it received earlier. `starts`: the node's start counter when the plan was made. If the node has
+ * started again since, it refuses the plan, which may be out of date. `starts` 0: the node does not check this. */
 static int send_part(struct recover_store *s, struct buf *text, bool first, double starts)
 {
     struct value arguments = { 0 };
@@ -623,8 +625,9 @@ static int remove_lost_stores(struct recovery *r)
     return CLI_OK;
 }
 
-/* If region 1 is to be recovered, waits until all timestamps that the lost stores may have given are in the past.
- * Without this wait, the next leader of region 1 could give lower ones. */
+/* If region 1 is to be recovered, waits until all timestamps that the lost stores may have issued are in the past. The
+ * leader of region 1 runs the timestamp oracle (TSO). Without this wait, the next leader could issue timestamps that
+ * are lower than earlier ones. */
 static void wait_for_timestamps(struct recovery *r)
 {
     struct value nothing = { 0 };
@@ -655,7 +658,7 @@ static int keep_confirmed_and_plan_again(struct recovery *r)
     return make_plan(r);
 }
 
-/* Fails if the present plan goes beyond the one that the user has confirmed (recover_plan_is_within()). */
+/* Fails if the present plan recovers or loses keys that the confirmed plan did not (recover_plan_is_within()). */
 static int check_confirmed(const struct recovery *r)
 {
     return recover_plan_is_within(&r->plan, &r->confirmed)
@@ -684,8 +687,8 @@ static int begin_recovery(struct recovery *r)
         return code;
     /* a lost store may have come back while the user was reading the plan */
     code = fetch_all_store_lists(r);
-    /* From here on the lost stores must not come back, because replicas that are left commit entries without a
-     * majority. */
+    /* Make every node refuse the lost stores. They must never come back from here on, because the surviving replicas
+     * are about to commit entries without a majority. */
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
         code = send_lost_stores(r, r->stores.left[i], /* starts */ 0);
     /* if region 1 is not in the plan, it has a majority, and its PD leader can remove stores */
@@ -697,7 +700,7 @@ static int begin_recovery(struct recovery *r)
 }
 
 /* Recovers regions until none is left to recover. That may take several rounds: when logs are applied or nodes start
- * again, further regions may turn out to need it. */
+ * again, further regions may turn out to need recovery. */
 static int run_rounds(struct recovery *r)
 {
     int code = begin_recovery(r);

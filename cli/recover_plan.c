@@ -5,12 +5,13 @@
 
 #include "base/crc32c.h"
 
-/* New ids are so far above the known ones that the placement driver has not allocated them. */
+/* New ids begin this far above the greatest known id. The gap skips ids that the placement driver may have allocated
+ * but that no surviving store has seen. */
 #define IDS_SKIPPED (UINT64_C(1) << 20)
 
 /* ---- Keys --------------------------------------------------------------------------------- */
 
-/* Returns true if a range with the end key `end` has no keys from `key` on. */
+/* Returns true if the exclusive end key `end` is at or before `key`. end.data NULL: the range has no end. */
 static bool ends_before(struct bytes end, struct bytes key)
 {
     return end.data != NULL && bytes_compare(end, key) <= 0;
@@ -89,8 +90,8 @@ static bool has_replica(const struct group *g, uint64_t store)
     return false;
 }
 
-/* Returns true if more than half of the voters are left. Without voters there is nothing to check: only a joint
- * configuration has outgoing voters. */
+/* Returns true if more than half of the voters are left. Also returns true for an empty list: the list of outgoing
+ * voters is empty unless the configuration is joint. */
 static bool has_majority(const struct group *g, const uint64_t *voter_stores, unsigned voter_count)
 {
     unsigned left = 0;
@@ -101,8 +102,10 @@ static bool has_majority(const struct group *g, const uint64_t *voter_stores, un
 
 /* Returns true if the region has a majority, so that it has a leader or can elect one. The replicas may have different
  * configurations, because some lag behind. Only the newest configuration counts: a replica with an older one lacks
- * committed entries, so the others do not vote for it. A leader, which is the first replica of the group, proves a
- * majority only if `has_quorum` is set: one that has just lost its majority still leads for a moment. */
+ * committed entries, so the others do not vote for it.
+ *
+ * If there is a leader, it is g->items[0]. Leading proves a majority only if `has_quorum` is set, because a leader that
+ * has just lost its majority still leads for a moment. */
 static bool region_has_majority(const struct group *g)
 {
     if (g->items[0].has_quorum)
@@ -133,7 +136,8 @@ static int compare_replicas(const void *a, const void *b)
 
 /* A region of which at least one replica is left. */
 struct known_region {
-    const struct recover_replica *best; /* the first of `count` replicas of the region */
+    /* the region's `count` replicas in the order of compare_replicas(), so best[0] is the best to recover from */
+    const struct recover_replica *best;
     size_t count;
     bool has_majority;
 };
@@ -203,8 +207,7 @@ static void plan_region(const struct known_region *k, struct ranges *covered, ui
         *next_id += needs_new_id ? 2 : 0; /* one id for the region, one for its peer */
     }
     for (size_t i = 0; parts == 0 && !k->has_majority && i < k->count; i++)
-        plan->old[plan->old_count++] =
-            &k->best[i]; /* the region's other replicas follow the best one */
+        plan->old[plan->old_count++] = &k->best[i]; /* `best` points to all k->count replicas */
 }
 
 /* ---- Missing keys ------------------------------------------------------------------------- */
@@ -250,7 +253,7 @@ static void fill_missing(uint64_t next_id, uint64_t store, struct recover_plan *
 
 void recover_plan_raise_epoch(struct recover_plan *plan, uint64_t known)
 {
-    /* the upper half counts recoveries (region/lost_majority.h) */
+    /* The upper 32 bits of an epoch count recoveries (region/lost_majority.h). Add 1 to them, and clear the rest. */
     if (plan->epoch <= known)
         plan->epoch = ((known >> 32) + 1) << 32;
 }
@@ -279,7 +282,7 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     for (size_t i = 0; i < n; i++)
         plan_region(&known[i], &covered, &next_id, ret);
     find_missing(&covered, ret);
-    /* the lowest keys are those of region 1 */
+    /* Region 1 begins at the empty key, so it is lost if the first missing range begins there. */
     ret->system_lost = ret->missing_count > 0 && ret->missing[0].start.len == 0;
     if (fill_store != 0 && !ret->system_lost)
         fill_missing(next_id, fill_store, ret);
@@ -333,7 +336,7 @@ static uint32_t crc_add_u64(uint32_t crc, uint64_t x)
     return crc32c(crc, bytes_from(&x, sizeof x));
 }
 
-/* Adds a range to a checksum: both keys, each after its length. The length of the end key is counted from 1, because 0
+/* Adds a range to a checksum: both keys, each after its length. For the end key it adds the length plus 1, because 0
  * stands for a range without an end key. */
 static uint32_t crc_add_range(uint32_t crc, struct bytes start, struct bytes end)
 {

@@ -28,8 +28,9 @@ struct recover_replica {
     uint64_t conf_ver, version;
     struct bytes start, end; /* borrowed; end.data NULL: no end */
     bool leads;
-    /* The replica still leads, although every leader without a majority has had time to step down. So it has a
-     * majority, even if the list of replicas does not show one: uninitialized replicas vote, but are not listed. */
+    /* True if the replica still leads after a leader without a majority would have stepped down. That proves that it
+     * has a majority. Counting the listed replicas may not show this majority: uninitialized replicas vote, but are not
+     * listed. */
     bool has_quorum;
     uint64_t last, last_term; /* the last log entry */
     uint64_t applied, hlc;    /* `hlc`: stamp of its newest write */
@@ -41,8 +42,8 @@ struct recover_replica {
 struct recover_region {
     /* The replica whose rows the region gets; NULL: the region begins empty. */
     const struct recover_replica *from;
-    /* The region gets a new id: it begins empty, or an old region becomes several ones (rule 2) and this is not the
-     * first of them. */
+    /* True if the region gets a new id. Either it begins empty, or it is the second or a later piece of an old region
+     * that is cut into several (rule 2 at the top of this file). */
     bool is_new;
     uint64_t region, store, peer;
     struct bytes start, end; /* as in struct recover_replica */
@@ -70,16 +71,17 @@ struct recover_plan {
 /* Makes a plan. `replicas`: all replicas on the stores that are left, at least one. This function sorts them, and they
  * must outlive the plan. `greatest_id`: the greatest id that any of these stores remembers (region_greatest_id()); 0:
  * not known. `fill_store`: the store that gets new, empty regions for the missing keys; 0: no such regions. Two
- * recoveries at the same time must pass the same store, or there would be two regions with the same keys. So choose it
- * by something that does not change, such as the lowest id. */
+ * recoveries that run at the same time must pass the same `fill_store`, or they would create two regions with the same
+ * keys. So choose it deterministically, for example the store with the lowest id. */
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
                        uint64_t fill_store, struct recover_plan *ret);
 /* Makes the plan's epoch greater than `known`, a `conf_ver` or `version`. recover_plan_make() does so for all replicas.
- * Call it for the regions that the placement driver knows too: they may have no replica left, and the placement driver
- * ignores a region unless its version is greater than that of the former region with its keys. */
+ * Also call it with the epochs of the regions that the placement driver knows, because some of them may have no replica
+ * left. The placement driver ignores a new region unless its version is greater than that of the region that had its
+ * keys before. */
 void recover_plan_raise_epoch(struct recover_plan *plan, uint64_t known);
-/* Returns true if a later plan does not go beyond the confirmed one: it recovers no other keys, and no other keys are
- * missing. */
+/* Returns true if `plan` stays within `confirmed`: every key that it recovers is recovered by `confirmed` too, and
+ * every key that it lists as missing is missing in `confirmed` too. */
 bool recover_plan_is_within(const struct recover_plan *plan, const struct recover_plan *confirmed);
 void recover_plan_free(struct recover_plan *plan); /* {0} is allowed */
 /* Returns a checksum of the lost stores and the plan: the chosen replicas, their last log entries and the missing
