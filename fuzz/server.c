@@ -39,7 +39,7 @@ static void echo(void *user, struct net_call *call)
     net_call_reply_bytes(call, net_call_body(call));
 }
 
-/* Keeps the call until reply_to_held_calls() responds to it. */
+/* The handler of LATER. Keeps the call until reply_to_held_calls() responds to it. */
 static void hold_call(void *user, struct net_call *call)
 {
     struct server_state *s = user;
@@ -58,6 +58,7 @@ static err_t handle_push(void *user, uint64_t store, uint64_t incarnation, uint1
     /* The input may contain the hello of any store, but the server must refuse its own id, 7. */
     FUZZ_CHECK(store != 0 && store != 7);
     s->pushes++;
+    /* The condition is arbitrary: it lets the fuzzer reach both results. */
     return method % 7 == 6 || (body.len > 0 && body.data[0] == 0xff) ? ERR_CORRUPTION : ERR_OK;
 }
 
@@ -131,7 +132,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     if (data[0] & 2)
         frames_repair(p->out.data + input_start, p->out.len - input_start);
     peer_connect(p, env, net_server_address(server));
-    /* There are several rounds, because the server handles only inflight_max requests at a time. */
+    /* Responds to the held calls repeatedly, because the server accepts only inflight_max requests at a time. */
     for (int i = 0; i < 8; i++) {
         sim_world_run_for(world, 50 * MS);
         if (!reply_late || i >= 2)
@@ -147,7 +148,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 
     struct net_stats stats;
     net_server_stats(server, &stats);
-    /* after the hello of a client, no push may reach the handler */
+    /* Only stores may push. If the hello was that of a client, handle_push() must not have been called. */
     FUZZ_CHECK(stats.pushes == server_state.pushes &&
                (server_state.pushes == 0 || !hello || as_store));
     FUZZ_CHECK(stats.accepted == 1 && stats.connections == 0);

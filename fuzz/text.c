@@ -1,5 +1,6 @@
-/* The encodings of runtime/base, and the logger. The first byte chooses one of them. Decoding an input and encoding the
- * result must lead back to the same text or value. The logger must write exactly one line for any input. */
+/* Fuzzes the encodings of runtime/base, and the logger. The first byte of the input chooses one of them. Decoding an
+ * input and encoding the result must lead back to the same text or value. The logger must write exactly one line for
+ * any input. */
 #include "base/base64.h"
 #include "base/codec.h"
 #include "base/hex.h"
@@ -55,8 +56,8 @@ static void fuzz_varint(struct bytes in)
     }
 }
 
-/* Parses the text as a size, as a duration and as a stamp. Printing the result and parsing it again must not change it.
- * Also looks for the word that is most similar to the text. */
+/* Parses the text as a size, as a duration and as a stamp (hybrid logical clock). Each result must survive a round
+ * trip through printing. Also passes the text to nearest(), which suggests a word for a misspelled one. */
 static void fuzz_units_and_stamps(const char *text)
 {
     uint64_t v, again;
@@ -80,7 +81,7 @@ static void fuzz_units_and_stamps(const char *text)
     FUZZ_CHECK(near == NULL || nearest_distance(near, near) == 0);
 }
 
-/* Parses the input as JSON, and prints its value. Parsing and printing this text again must not change it. */
+/* Parses the input as JSON, and prints its value. Parsing and printing the output must give the same output again. */
 static void fuzz_json(struct bytes in)
 {
     struct value *v = NULL, *again = NULL;
@@ -105,6 +106,7 @@ static uint64_t wall(void *user)
     return 1767323045678000000;
 }
 
+/* The logger's `write` callback. Checks that it gets one line of valid UTF-8, and appends it to the buffer `user`. */
 static void check_line(void *user, struct bytes line)
 {
     struct buf *out = user;

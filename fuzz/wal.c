@@ -3,12 +3,12 @@
  *   0  decodes the input as headers and as records
  *   1  opens a log whose segment contains the input as it is
  *   2  opens a log whose batches contain the input, with correct checksums, as a later version or a bug may write it
- *   3  opens the store of a single node. Its log has the batches of test 2 after those that the store has written
- *   4  the same with the store of a cluster's node
+ *   3  opens the store of a single node. Its log has the store's own batches, then batches as in test 2
+ *   4  like test 3, with the store of a cluster's node
  *
- * Opening must succeed, or return a code and a text; no assertion may fail. A log that opens must accept a write, and
- * open again. A single node's store that opens must serve reads and writes. A cluster's store that opens must list its
- * regions and return their entries. */
+ * Opening must succeed, or return an error with a message; no assertion may fail. A log that opens must accept a write,
+ * and open again. A single node's store that opens must serve reads and writes. A cluster's store that opens must list
+ * its regions and return their entries. */
 #include "base/crc32c.h"
 #include "fuzz.h"
 #include "sim_world/disk.h"
@@ -64,8 +64,9 @@ static uint32_t batch_seed(struct sim_disk *disk, const char *path)
     return wal_format_seed(&header);
 }
 
-/* The input is a list of chunks: length u16 | bytes. Writes each chunk as a batch with a correct header and checksum,
- * from `offset` on. `number` is that of the first batch. Returns how many batches it has written. */
+/* Reads `in` as a list of chunks, each a 16-bit length and so many bytes. Writes each chunk to the segment `path` as a
+ * batch with a correct header and checksum. The first batch begins at `offset` and gets `number`. Returns how many
+ * batches it has written. */
 static unsigned write_batches(struct sim_disk *disk, const char *path, uint64_t offset,
                               uint64_t number, struct bytes in)
 {
@@ -93,6 +94,7 @@ static unsigned write_batches(struct sim_disk *disk, const char *path, uint64_t 
             break;
         FUZZ_CHECK(sim_disk_overwrite(disk, path, offset, bytes_from(whole, header.length)) ==
                    ERR_OK);
+        /* each batch is padded to whole blocks */
         offset += (header.length + WAL_BLOCK - 1) / WAL_BLOCK * WAL_BLOCK;
         in = bytes_from(in.data + len, in.len - len);
         count++;
@@ -162,7 +164,7 @@ static uint64_t find_end(struct sim_disk *disk, const char *path, uint64_t *numb
 {
     struct buf all = { 0 };
     struct wal_batch_header header;
-    uint64_t offset = WAL_BLOCK;
+    uint64_t offset = WAL_BLOCK; /* the first block has the segment's header */
     uint32_t seed = batch_seed(disk, path);
     *number = 1;
     FUZZ_CHECK(sim_disk_read_file(disk, path, &all) == ERR_OK && all.len == SEGMENT);
@@ -203,9 +205,10 @@ static err_t check_region(void *user, const struct storage_region_state *state, 
     FUZZ_CHECK(state->removed_peer != NULL || state->applied <= state->last);
     FUZZ_CHECK(state->nruns == 0 ? state->base == state->last
                                  : state->runs[state->nruns - 1].last == state->last);
-    raft_index before = state->base;
-    for (uint32_t i = 0; i < state->nruns; before = state->runs[i++].last)
-        FUZZ_CHECK(state->runs[i].last > before);
+    /* `runs` divides the log into ranges of entries with the same term and kind. None may be empty. */
+    raft_index previous_last = state->base;
+    for (uint32_t i = 0; i < state->nruns; previous_last = state->runs[i++].last)
+        FUZZ_CHECK(state->runs[i].last > previous_last);
     for (raft_index lo = state->base + 1; lo <= state->last; lo += n) {
         buf_clear(&bytes);
         FUZZ_CHECK(storage_entries(visited_regions->store, state->region, lo, state->last + 1,
@@ -228,7 +231,7 @@ static void check_regions(struct storage *store)
     struct storage_records *records = storage_records_new(store);
     struct raft_hs hs = { .term = UINT64_MAX, .vote = 1 };
     struct raft_ent ent = { .term = UINT64_MAX, .index = visited_regions.last + 1 };
-    /* appends one entry, unless there is no region or no free index */
+    /* appends one entry, unless there is no region or the entry's index would be too large */
     uint32_t count = visited_regions.regions > 0 && visited_regions.last < UINT64_MAX - 1 ? 1 : 0;
     FUZZ_CHECK(storage_records_append(records, visited_regions.region, hs, &ent, count) == ERR_OK);
     FUZZ_CHECK(storage_sync(store, records, &e) == ERR_OK);
@@ -247,13 +250,14 @@ static void check_store(struct storage *store)
         FUZZ_CHECK(storage_scan(store, &scan, check_row, NULL, &more, &got, &e) == ERR_OK);
         buf_clear(&got);
     }
-    FUZZ_CHECK(storage_put_raw(store, 1, BYTES("after"), BYTES("v"), &e) == ERR_OK);
-    FUZZ_CHECK(storage_get_raw(store, 1, BYTES("after"), &got, &e) == ERR_OK && got.len == 1);
+    FUZZ_CHECK(storage_put_raw(store, /* ns */ 1, BYTES("after"), BYTES("v"), &e) == ERR_OK);
+    FUZZ_CHECK(storage_get_raw(store, /* ns */ 1, BYTES("after"), &got, &e) == ERR_OK &&
+               got.len == 1);
     buf_free(&got);
 }
 
 /* Writes the input to the log of a new store, as batches after those that the store has written itself. Then opens the
- * store. `single_node`: the store is that of a single node, which does not use Raft; else that of a cluster's node. */
+ * store: as a single node without Raft if `single_node` is set, else as a node of a cluster. */
 static void fuzz_store(struct bytes in, bool single_node)
 {
     struct err e = { 0 };

@@ -104,8 +104,9 @@ end
 -- The node allows 4 MiB of JSON in a response. This limit is lower, because json_size() only estimates.
 local ANSWER_BYTES = 3 * 1024 * 1024
 
--- Estimates the size of a region or route in JSON. A key is written as base64, or as text with control characters like
--- \u0001. To save time, every character of long keys counts as a control character, so the estimate may be too high.
+-- Estimates the size of a region or route in JSON. A key is written either as base64 (4/3 of its size), or as text, in
+-- which a control character takes 5 more bytes (\u0001). To save time, long keys are not scanned: all their bytes are
+-- taken for control characters. So the estimate may be too high.
 local function json_size(row)
   local keys = (row.start_key or '') .. (row.end_key or '')
   local controls = #keys
@@ -125,7 +126,7 @@ local function gather_pages(after, limit, page_of, convert)
       if bytes > ANSWER_BYTES and #rows > 0 then return rows end
       rows[#rows + 1] = convert(row)
     end
-    -- there is nothing more, or the node has sent an earlier page again
+    -- stops if the page is empty, if its last row ends the key space, or if the node has sent an earlier page again
     if not end_key or (after and start_key <= after) then return rows end
     after = start_key
   end
@@ -138,7 +139,7 @@ local function encoded_key(text)
   number = tonumber(number)
   if not number then return text end
   local bytes = {}
-  for i = 4, 1, -1 do
+  for i = 4, 1, -1 do -- the number of the namespace: four bytes, big-endian
     bytes[i] = string.char(number % 256)
     number = math.floor(number / 256)
   end

@@ -77,8 +77,8 @@ local function assertions(host)
   return api
 end
 
--- Returns the regions after a start key. If a response cannot have all of them, the second result says how to get the
--- next ones.
+-- Returns the regions after a start key. If they do not all fit into one response, the second result tells the user how
+-- to get the next ones.
 local function regions(host, after)
   local rows = admin.regions({ after = after, limit = 1000 }, host, function(region) return region end)
   local last = rows[#rows]
@@ -120,8 +120,8 @@ local function help(topic)
   return #rows > 0 and rows or admin.help(topic)
 end
 
--- Returns a host whose errors have only the message of the node. Lua puts the position of the caller before an error of
--- host.call; here the caller is pcall, which has no position.
+-- Wraps `host` so that its errors have only the node's message, without "file:line:". Lua prefixes an error of
+-- host.call with the file and line of its caller. The wrapper calls it through pcall, which has neither.
 local function without_positions(host)
   return {
     call = function(name, arguments)
@@ -132,7 +132,7 @@ local function without_positions(host)
   }
 end
 
--- Returns the globals of a session besides those of the sandbox.
+-- Returns the globals that a console session has in addition to the standard ones of the Lua sandbox.
 function console.globals(node)
   local host = without_positions(node)
   return {
@@ -180,7 +180,7 @@ local function complete_arguments(line, prefix, words)
 end
 
 -- If the line ends inside help '...', adds to `words` the verbs that begin with the text after the quote. Returns the
--- offset of this text in the line; nil: the line does not end so.
+-- offset of this text in the line, or nil if the line does not end inside help '...'.
 local function complete_help_topic(line, words)
   local prefix = line:match("help%s*%(?%s*['\"]([%w_.]*)$")
   if not prefix then return nil end
@@ -192,9 +192,9 @@ end
 
 --- Completes the last word of a line.
 ---@param line string     up to the cursor
----@param globals table   the session's
+---@param globals table   the globals of the session
 ---@return integer start  offset at which the last word begins
----@return string[] words what it may become
+---@return string[] words the possible completions
 function console.complete(line, globals)
   local words = {}
   local start = complete_help_topic(line, words)

@@ -1,4 +1,4 @@
--- Merges two neighbouring regions that are small and have little load. Regions become so when
+-- Merges two neighbouring regions that are small and have little load. Such regions arise when
 -- their rows are deleted, or when the load for which they were split has ended.
 --
 --   stores 1 2 3 [ 7 ....... )[ 12 ....... ) stores 2 3 4
@@ -8,7 +8,7 @@
 --   2. One store gets the leadership of both regions.
 --   3. The left region merges with the right one, and keeps its id.
 --
--- Two rules keep regions from being split and merged in turn. The merged region has at most a fraction of the size and
+-- Two rules keep regions from being split and merged forever. The merged region has at most a fraction of the size and
 -- load at which it would be split. And neither of the two regions was split within the last cooldown_ms.
 --
 -- After a change of its range, a region has only an estimated size until it is measured. Until then it is not merged.
@@ -57,17 +57,17 @@ local function why_not(region, stores, params)
   end
 end
 
--- Chooses the next replica of `region` to move to a store of its neighbour `other`. Of several moves, takes the one
--- after which the replica shares its zone and host with the fewest others. Returns nil if no replica has to move; nil
--- and the reason if none can move now.
+-- Two regions can merge only if their replicas are on the same stores. Returns the next move of a replica of `region`
+-- to a store of its neighbour `other`. Prefers the move after which the replica shares its zone and host with the
+-- fewest other replicas. Returns nil if no replica has to move; nil and the reason if none can move now.
 local function next_move(region, other, stores)
   local best, why
   for _, peer in ipairs(region.peers) do
-    -- false if this replica stays, because the neighbour has one on the same store
-    local others = not has_replica_on(other, peer.store) and placement.others(stores, region, peer.store)
-    for _, target in ipairs(others and other.peers or {}) do
+    -- The stores of the region's other replicas; false if this replica need not move, which skips the loop below.
+    local remaining_stores = not has_replica_on(other, peer.store) and placement.others(stores, region, peer.store)
+    for _, target in ipairs(remaining_stores and other.peers or {}) do
       local store = stores.by_id[target.store]
-      local crowd = placement.crowd(stores, store, others)
+      local crowd = placement.crowd(stores, store, remaining_stores)
       if not has_replica_on(region, store.id) and (not best or crowd < best.crowd) then
         if store.closed or region.bytes > store.room or placement.is_busy(stores, store) then
           why = ('store %s gets no replicas now'):format(tostring(store.id))
@@ -87,12 +87,12 @@ end
 ---@param params table
 ---@param limits table          those of split.lua: max_bytes, max_ops
 ---@return table? proposal      a merge, or the move or leader transfer before it; its `region` is one of the two
----@return string? why          nothing is proposed; nil if the two are too large to merge
+---@return string? why          the reason, if there is no proposal; nil if the two have too much data or load
 function merge.decide(left, right, stores, params, limits)
   local bytes, ops = left.bytes + right.bytes, 0
   for _, region in ipairs { left, right } do ops = ops + region.reads_per_s + region.writes_per_s end
   if bytes > params.bytes * limits.max_bytes or ops > params.ops * limits.max_ops then return nil end
-  -- a namespace begins where the right region begins: regions are not merged across this border
+  -- A start key that is only a namespace number is the start of that namespace. Regions are not merged across it.
   if #right.start_key <= NAMESPACE_BYTES then return nil, 'a namespace ends with it' end
   local obstacle = why_not(left, stores, params) or why_not(right, stores, params)
   if obstacle then return nil, ('with region %s it would be small, but %s'):format(tostring(right.id), obstacle) end

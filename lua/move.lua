@@ -46,13 +46,15 @@ end
 
 local function step(kind, from, to, reason) return { kind = kind, from = from, to = to, reason = reason } end
 
--- Returns what must happen before the new replica `to` can become a voter: the step `add`, or `cancel` if its store
--- cannot have it. Returns nil if it can become a voter now; nil and the reason if it has to wait. `to` is nil until the
--- replica is added.
+-- Checks whether the new replica `to` can become a voter. `to` is nil until the replica is added. Returns:
+--   the step `add`      the replica does not exist yet
+--   the step `cancel`   its store cannot take it
+--   nil and a reason    it has to wait
+--   nil                 it can become a voter now
 local function step_before_voting(region, to, stores)
   local name, store = 'store ' .. tostring(region.to), stores.by_id[region.to]
   local obstacle = not store and 'unknown' or store.closed
-  -- waits, because the store may be healthy: a new PD leader has no heartbeat from it yet
+  -- The store is up, and only its heartbeat is missing, as after a change of the PD leader. So wait, do not cancel.
   if obstacle and store and store.reopens then return nil, ('%s is %s'):format(name, obstacle) end
   if obstacle then return step('cancel', nil, nil, ('%s is %s'):format(name, obstacle)) end
   if not to and region.bytes > store.room then return step('cancel', nil, nil, name .. ' has no room for it any more') end
@@ -89,7 +91,7 @@ end
 ---@param region kv.Region      with a directive
 ---@param stores kv.Standing[]  placement.stores(view, ...)
 ---@param params table          patience_ms; with `silent_ms` also unreachable_ms
----@param waited_ms number      since its last step
+---@param waited_ms number      time since the directive's last step
 ---@param silent_ms? number     for how long the new replica has not answered the region's leader; nil: not known
 ---@return table? step          add, swap, remove, transfer_leader or cancel
 ---@return string? why          the reason to wait
@@ -97,8 +99,8 @@ function move.step(region, stores, params, waited_ms, silent_ms)
   local obstacle = placement.leaderless(stores, region)
   local why, proposal = obstacle, nil
   if not obstacle then proposal, why = next_step(region, stores) end
-  -- Cancels the directive if the region's leader stays silent: the number of directives is limited, for each store and
-  -- for the cluster, so this one could block others for good.
+  -- Cancels the directive if the region's leader has not reported for a long time. Only a limited number of directives
+  -- may run, per store and per cluster, so a stuck one could block others forever.
   if region.reported_ms >= stores.params.max_down_ms then
     return step('cancel', nil, nil, ('its leader does not report for %.0f s'):format(region.reported_ms / 1000))
   end
@@ -106,8 +108,8 @@ function move.step(region, stores, params, waited_ms, silent_ms)
   if not obstacle and silent_ms and silent_ms >= params.unreachable_ms then
     return step('cancel', nil, nil, ('store %s has not answered the leader for %.0f s'):format(tostring(region.to), silent_ms / 1000))
   end
-  -- Cancels a directive without progress, even if there is a next step. Each plan has proposed that step, but the
-  -- placement driver refuses it, or the leader cannot carry it out.
+  -- Cancels a directive that has made no progress for too long, even if there is a next step. Earlier plans have
+  -- proposed that step in vain: the placement driver refuses it, or the leader cannot carry it out.
   if waited_ms > params.patience_ms and not region.busy and not (proposal and proposal.kind == 'cancel') then
     return step('cancel', nil, nil, ('no step for %.0f s: %s'):format(waited_ms / 1000, why or proposal.reason))
   end

@@ -1,10 +1,10 @@
 -- Chooses the key at which a region is split.
 --
---   too large   the key in the middle of its bytes. After a split it is not known at first, so the next split waits
---   too busy    the middle one of the sampled keys, which are some of those that are read and written
+--   too large   at the middle key, which halves its bytes. Right after a split this key is not known, so it waits
+--   too busy    at the median of a sample of the keys that are read and written
 --
--- If this key is still not known settle_ms after the last split, the region is split at the other of the two keys. The
--- key must be strictly inside the region, or one half would be empty.
+-- If the key for the one case is still not known settle_ms after the last split, the key for the other case is used.
+-- The key must be strictly inside the region, or one half would be empty.
 
 local split = {
   api = 1,
@@ -23,8 +23,8 @@ local function is_inside(region, key)
   return key ~= nil and key > region.start_key and (region.end_key == keys.INF or key < region.end_key)
 end
 
--- Returns the middle one of the sampled keys. If it is not strictly inside the region, returns the nearest one that is,
--- or nil.
+-- Returns the median of the sampled keys. If it is not strictly inside the region, returns the nearest sample that is
+-- inside, or nil.
 local function middle_sample(region)
   local samples = region.samples
   local n = #samples

@@ -9,7 +9,7 @@
 #include "base/utf8.h"
 
 struct check {
-    struct decode_limits left; /* the limits, less what was found so far */
+    struct decode_limits left; /* how much of each limit is still unused */
     struct err *e;
 };
 
@@ -95,7 +95,7 @@ static err_t check_packed_list(struct check *c, const ProtobufCMessageDescriptor
 static err_t check_message(struct check *c, const ProtobufCMessageDescriptor *type,
                            struct bytes in);
 
-/* Checks the contents of a field that has a length. Those of a `bytes` field are always valid. */
+/* Checks the contents of a length-delimited field. A `bytes` field may contain anything. */
 static err_t check_content(struct check *c, const ProtobufCMessageDescriptor *type,
                            const ProtobufCFieldDescriptor *field, struct bytes content)
 {
@@ -140,8 +140,8 @@ static err_t check_unknown_field(struct check *c, const ProtobufCMessageDescript
     return ERR_OK;
 }
 
-/* Checks the value of a field that the type has, and removes it from `in`. If the field is a message and no list,
- * marks it in `seen`, and refuses it the second time. */
+/* Checks the value of a field that the type has, and removes it from `in`. A submessage that is not `repeated` may
+ * appear only once: the bitmap `seen` records which of them have appeared. */
 static err_t check_known_field(struct check *c, const ProtobufCMessageDescriptor *type,
                                const ProtobufCFieldDescriptor *field, unsigned wire,
                                struct bytes *in, uint64_t *seen)
@@ -182,7 +182,7 @@ static err_t check_message(struct check *c, const ProtobufCMessageDescriptor *ty
         return err_set(c->e, ERR_TOO_LARGE, "malformed message %s: nested too deeply", type->name);
     c->left.depth--;
     while (in.len > 0) {
-        uint64_t tag;
+        uint64_t tag; /* field number << 3 | wire type */
         size_t before = in.len;
         if (!take_varint(&in, &tag) || before - in.len > PREFIX_BYTES_MAX || tag >> 3 == 0 ||
             tag >> 3 > NUMBER_MAX)
@@ -218,7 +218,8 @@ err_t decode_message(const ProtobufCMessageDescriptor *type, struct bytes in,
     if (rc != ERR_OK)
         return rc;
     ProtobufCAllocator allocator = { arena_allocator_alloc, arena_allocator_free, arena };
-    /* cleared, to show whether the arena refuses memory for this message; an earlier refusal is restored below */
+    /* arena->refused stays set after any failed allocation. Clear it for this call, to learn whether this message runs
+     * out of memory. */
     bool refused_before = arena->refused;
     arena->refused = false;
     ProtobufCMessage *m = protobuf_c_message_unpack(type, &allocator, in.len, in.data);

@@ -8,7 +8,7 @@
  *   - overlong tags, field numbers 0 or above 2^29 - 1, groups, unknown wire types
  *   - lengths beyond the end; varints that are incomplete or above 64 bits
  *   - a known field with the wrong wire type
- *   - a message field that is no list, but appears twice: the specification merges the two messages, but protobuf-c
+ *   - a submessage that appears twice but is not `repeated`: the specification merges the two, but protobuf-c
  *     loses some values of the first one
  *   - a `string` that is not UTF-8 or contains a NUL. No message of Flotilla has a `string`: texts are `bytes`
  *   - more list items, more unknown fields, or deeper nesting than the limits allow
@@ -42,7 +42,7 @@ struct decode_limits {
  * field ("flotilla.kv.CasRequest.key: ..."). ERR_TOO_LARGE: it exceeds a limit. */
 MUST_USE err_t decode_check(const ProtobufCMessageDescriptor *type, struct bytes in,
                             struct decode_limits limits, struct err *e);
-/* Checks a message and decodes it into `arena`. `ret` is valid until the arena is reset, and needs no free of its own.
+/* Checks a message and decodes it into `arena`. `*ret` is valid until the arena is reset; do not free it.
  * Errors are those of decode_check(), and ERR_RESOURCE_EXHAUSTED: the message needs more memory than the arena may
  * use. */
 MUST_USE err_t decode_message(const ProtobufCMessageDescriptor *type, struct bytes in,

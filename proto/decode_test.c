@@ -14,7 +14,7 @@ enum { CAP = 1 << 20 };
 
 static const struct decode_limits few_items = { DECODE_DEPTH_MAX, DECODE_UNKNOWN_MAX, 512 };
 
-/* Decodes a message into an arena of CAP bytes and encodes it again, to `again` (may be NULL). */
+/* Decodes a message into an arena of CAP bytes. If `again` is not NULL, appends the re-encoded message to it. */
 static err_t decode(const ProtobufCMessageDescriptor *type, struct bytes in,
                     struct decode_limits limits, struct buf *again, struct err *e)
 {
@@ -62,7 +62,8 @@ TEST(decode_of_malformed_messages_has_the_listed_results)
         } else if (strcmp(expect, "accept") == 0 && !is_refused_only_by_us(name)) {
             if (rc != ERR_OK)
                 fail_msg("%s: refused: %s", name, e.msg);
-            /* "accept unk=0 re=089601": `re` is the message after protobuf-c has decoded and encoded it */
+            /* The row records the result of protobuf-c, such as "accept unk=0 re=089601". The hex digits after "re="
+             * are the message as protobuf-c encodes it again. */
             const char *seen = json_string_value(json_object_get(row, "protobuf_c_1_4_1"));
             struct buf want = test_hex(strstr(seen, "re=") + 3);
             CHECK_BYTES(buf_bytes(&again), buf_bytes(&want));
@@ -106,8 +107,9 @@ TEST(decode_error_names_field_and_cause)
     buf_free(&in);
 }
 
-/* A list of empty messages takes forty times as much memory as its encoded form. The limits refuse
- * it before anything is allocated. With higher limits the arena refuses it, and nothing leaks,
+/* Decodes messages of a million tiny fields, which take up to forty times as much memory as their encoded form. The
+ * default limits must refuse them before anything is allocated. Without limits on their number, the arena must refuse
+ * them. Nothing may leak,
  * which the address sanitizer checks. */
 TEST(decode_memory_stays_below_the_limit_for_any_input)
 {
@@ -131,8 +133,8 @@ TEST(decode_memory_stays_below_the_limit_for_any_input)
     buf_free(&in);
 }
 
-/* Encodes a Rec with `n` messages `next` inside each other. The length of each is written before it, so the innermost
- * one is encoded first, at the end of the buffer. */
+/* Encodes a Rec whose field `next` is nested `n` levels deep. Each level begins with the length of all inner levels, so
+ * the buffer is filled backwards, from the innermost level. 0x0a is the tag of `next`. */
 static void nest(struct buf *out, unsigned n)
 {
     uint8_t *all = malloc(8 * n + 8), *at = all + 8 * n + 8;

@@ -1,5 +1,5 @@
-/* golden.txt has the encoded form of every message, one in a line. Other versions of Flotilla read these messages, so a
- * line may change only by a new field, which makes it longer.
+/* golden.txt has the encoded form of every message, one per line. Other versions of Flotilla read these messages, so
+ * the only change allowed to a line is the addition of a new field.
  *
  * Each message is filled from its descriptor, so that number, type and name of every field influence the bytes:
  *
@@ -263,8 +263,8 @@ static bool is_in_proto_all(const ProtobufCMessageDescriptor *type)
     return false;
 }
 
-/* Returns how many levels of messages `type` has, itself included; 0: a message contains itself. `path`: the `n`
- * messages around this one. */
+/* Returns the nesting depth of `type`, itself included; 0: a message contains itself. path[0] to path[n - 1] are the
+ * types that enclose this one. */
 static unsigned depth_of(const ProtobufCMessageDescriptor *type,
                          const ProtobufCMessageDescriptor **path, unsigned n)
 {

@@ -12,7 +12,7 @@ end
 
 local function is_less(a, b)
   if a.negative ~= b.negative then return a.negative end
-  if a.negative then a, b = b, a end
+  if a.negative then a, b = b, a end -- of two negative numbers, the greater magnitude is less
   if #a.whole ~= #b.whole then return #a.whole < #b.whole end
   if a.whole ~= b.whole then return a.whole < b.whole end
   return a.part < b.part

@@ -28,7 +28,7 @@ function answer:add(region, proposal, why_not)
   return true
 end
 
--- Adds a note. Of notes that differ only in their numbers, text() shows the first, and how many more there are.
+-- Adds a note. Notes that differ only in their numbers are grouped: text() shows the first and a count of the others.
 function answer:note(region, why)
   local pattern = why:gsub('%d[%d.]*', '#')
   local similar = self.alike[pattern]

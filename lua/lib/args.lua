@@ -21,7 +21,7 @@ local function to_text(x)
   if type(x) == 'number' or type(x) == 'boolean' or to_u64(x) then return tostring(x) end
 end
 
--- The types, as error messages describe them.
+-- How error messages describe each type.
 local described = {
   string = 'text', bytes = 'text', boolean = 'true or false', number = 'a number', integer = 'a whole number',
   u64 = 'a whole number', ids = 'whole numbers with commas between them',

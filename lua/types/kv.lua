@@ -1,5 +1,5 @@
 ---@meta
--- What a policy sees, for editors (LuaLS). Nothing here is loaded by a node.
+-- Type annotations of the policy API, for editors (LuaLS). A node does not load this file.
 
 ---@class kv.U64 a 64-bit id, version or stamp. Equal values are the same object, so == and table keys work
 ---@operator add(kv.U64|number): kv.U64
@@ -34,8 +34,8 @@ keys = {}
 ---@field next? kv.U64 id of the right neighbour, which begins at `end_key`
 ---@field reads_per_s number
 ---@field writes_per_s number
----@field reads number counted by the leader's store since its node started
----@field writes number counted by the leader's store since its node started
+---@field reads number total reads that the leader's store has counted since its node started
+---@field writes number total writes that the leader's store has counted since its node started
 ---@field samples string[] some of the keys that were read or written lately, sorted
 ---@field middle_key? string half of the region's bytes are before this key; nil: not known
 ---@field leader? kv.U64 id of the store that leads the region; nil: not known
@@ -94,7 +94,7 @@ keys = {}
 ---@field store_count number
 ---@field region_count number
 ---@field session_ms number since this store became the PD leader
----@field cluster_version number what the stores may use; it grows when an upgrade is finalized
+---@field cluster_version number decides which features the stores may use; it grows when an upgrade is finalized
 local view = {}
 
 ---@return fun(): kv.Store?

@@ -168,7 +168,8 @@ static enum assertion_fault take_head(struct bytes *in, struct assertion *a)
 {
     struct bytes prefix, author;
     uint64_t valid_from;
-    /* other data is ASSERTION_UNKNOWN_FORMAT, even if it is shorter than the prefix */
+    /* Compares the prefix before checking the length, so that short input of another format gives UNKNOWN_FORMAT and
+     * not TRUNCATED. */
     size_t have = in->len < ASSERTION_PREFIX_SIZE ? in->len : ASSERTION_PREFIX_SIZE;
     if (have > 0 && memcmp(in->data, ASSERTION_PREFIX, have) != 0)
         return ASSERTION_UNKNOWN_FORMAT;

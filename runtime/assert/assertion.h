@@ -8,7 +8,7 @@
  *
  * Numbers are little-endian.
  *
- * 1. A statement has exactly one encoding, and so one id: lengths are fixed-size, superseded ids ascend, and nothing
+ * 1. A statement has exactly one encoding, and so one id: lengths are not varints, superseded ids ascend, and nothing
  *    may follow the last part.
  * 2. The signature is Ed25519 over the content. The content begins with its purpose ("flotilla-assertion-1"), so that a
  *    signature which the author has made for something else is never valid for an assertion.
@@ -129,8 +129,9 @@ bool assertion_id_parse(struct bytes text, struct assertion_id *ret);
 /* Sorts ids and removes repeated ones, as `supersedes` requires. Returns how many are left. */
 size_t assertion_id_sort(struct assertion_id *ids, size_t count);
 
-/* Returns the field `from` of a query, for the stamp `at` that a user has named. In this field 0 means "any stamp".
- * Every assertion has a stamp above 1, so 1 selects what the user means by 0. */
+/* Converts the stamp `at` that a user has given to QueryAssertionsRequest.from. A user's 0 cannot be sent as it is,
+ * because 0 means "no bound" in that field. It is sent as 1, which selects the same: every assertion has a stamp above
+ * 1. */
 static inline uint64_t assertion_query_from(uint64_t at)
 {
     return at > 0 ? at : 1;

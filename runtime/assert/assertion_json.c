@@ -13,7 +13,7 @@ static enum assertion_fault fail(struct err *e, enum assertion_fault fault, cons
     return fault;
 }
 
-/* The message has only the beginning of a long name, and only whole characters. */
+/* Reports an unknown member. The message truncates a long name, at the boundary of a UTF-8 character. */
 static enum assertion_fault fail_unknown(struct err *e, struct bytes member)
 {
     char name[41];
@@ -60,7 +60,8 @@ static enum assertion_fault check_members(const struct value *object, struct err
             m++;
         if (m == members + MEMBERS)
             return fail_unknown(e, key);
-        if (m->kind == VALUE_NUMBER && object->items[i].kind == VALUE_U64) /* above 2^53 */
+        /* The only number is valid_from_ms. An integer above 2^53 is parsed as VALUE_U64. */
+        if (m->kind == VALUE_NUMBER && object->items[i].kind == VALUE_U64)
             return fail(e, ASSERTION_VALID_FROM_RANGE, m->name);
         if (m->kind != VALUE_NIL && object->items[i].kind != m->kind)
             return fail(e, ASSERTION_JSON_WRONG_TYPE, m->name);

@@ -17,8 +17,8 @@
  * assertion_verify() does. On a fault `ret` is unchanged, and `e` (NULL is allowed) has the details. */
 enum assertion_fault assertion_json_read(const struct value *object, struct buf *ret,
                                          struct err *e);
-/* Parses a text that should have one JSON object, or a list of them; the caller checks which. `*ret` is the parsed
- * value, as from value_from_json(); the caller frees it. */
+/* Parses JSON text into `*ret`, which the caller frees. The caller must check that the value is one object or a list of
+ * objects. */
 enum assertion_fault assertion_json_parse(struct bytes text, struct value **ret, struct err *e);
 /* Adds the members of a decoded assertion to a map. */
 void assertion_json_write(const struct assertion *a, struct value *map);

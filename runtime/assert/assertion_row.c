@@ -29,7 +29,7 @@ uint16_t assertion_row_bucket(struct bytes subject, uint32_t buckets)
     return (uint16_t)bucket;
 }
 
-/* Writes the first fields of a row's key. Returns the place after them. */
+/* Writes the bucket and the kind, with which every row key begins. Returns a pointer to the byte after them. */
 static uint8_t *begin_key(struct assertion_row_key *ret, uint16_t bucket, uint8_t kind)
 {
     uint8_t *at = ret->data;

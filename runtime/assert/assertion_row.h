@@ -4,10 +4,10 @@
  *   raw         bucket u16 | 's' | subject | 0 | ~stamp u64 | id    ->  nothing                  newest first
  *   raw         bucket u16 | 'p' | predicate | 0 | ~stamp u64 | id  ->  nothing                  newest first
  *
- * Numbers are big-endian. The bucket is a hash (jump consistent hash) of the subject or, if the namespace has a shard
- * function, of the text that the function returns. All rows of an assertion begin with the same bucket, so one region
- * has them, and one log entry writes them. A 0 byte ends the subject or predicate, which cannot contain one. So a
- * search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
+ * Numbers are big-endian. The bucket (in requests: the shard) is a jump consistent hash of the subject or, if the
+ * namespace has a shard function, of the text that the function returns. All rows of an assertion begin with the same
+ * bucket, so one region has them, and one log entry writes them. A 0 byte ends the subject or predicate, which cannot
+ * contain one. So a search for "a" does not find "a:b". The id distinguishes rows with equal stamps.
  *
  * An assertion exists if it has a versioned row, which is never replaced. The raw rows are indexes. An index row is
  * valid only if it has the same stamp as the versioned row: if an assertion is submitted twice at the same time, both

@@ -26,7 +26,7 @@ TEST(assertion_row_buckets_never_change)
     CHECK_EQ(assertion_row_bucket(BYTES("x"), 1), 0);
 }
 
-/* 100,000 subjects spread evenly. Chi-square with 63 degrees of freedom is below 103.4
+/* 100,000 subjects must spread evenly. For a uniform hash, chi-square with 63 degrees of freedom is below 103.4
  * in 99.9 % of cases. */
 TEST(assertion_row_buckets_have_even_loads)
 {
@@ -82,7 +82,7 @@ TEST(assertion_row_index_sorts_by_time)
     }
 }
 
-/* Returns the chi-square statistic of many subjects over the buckets. For an even hash its mean is `buckets` - 1. */
+/* Returns the chi-square statistic of many subjects over the buckets. For a uniform hash its mean is `buckets` - 1. */
 static double chi_square(uint32_t buckets)
 {
     enum { SUBJECTS = 100000 };
@@ -102,7 +102,7 @@ static double chi_square(uint32_t buckets)
     return sum;
 }
 
-/* An even hash exceeds each of these limits for one of a thousand sets of subjects. */
+/* The limits are those of a chi-square test: a uniform hash exceeds each with a probability of about 0.1 %. */
 TEST(assertion_row_buckets_have_equal_shares_of_similar_subjects)
 {
     CHECK(chi_square(8) < 24.3);

@@ -113,7 +113,7 @@ TEST(d69_assertion_has_no_second_encoding)
     buf_free(&record);
 }
 
-/* Whichever bit is changed, the record cannot be decoded, or the signature is wrong. */
+/* Flips every seventh bit of a record, one at a time. Each time, either decoding or verifying the record must fail. */
 TEST(d69_assertion_with_a_changed_bit_is_refused)
 {
     struct buf record = full_record();
@@ -232,7 +232,7 @@ TEST(assertion_id_has_one_text)
     assertion_id_print(&id, text);
     CHECK(assertion_id_parse(BYTES(text), &got) && memcmp(&id, &got, sizeof id) == 0);
     CHECK(!assertion_id_parse(bytes_from(text, 64), &got));
-    text[2] = 'A';
+    text[2] = 'A'; /* an upper-case digit */
     CHECK(!assertion_id_parse(BYTES(text), &got));
     text[2] = 'a', text[1] = '2';
     CHECK(!assertion_id_parse(BYTES(text), &got)); /* an unknown hash function */

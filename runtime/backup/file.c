@@ -38,7 +38,8 @@ struct contents {
 
 static struct bytes copy_text(struct buf *texts, struct bytes text)
 {
-    /* contents_copy() has reserved memory for all texts, so this does not move the earlier ones */
+    /* contents_copy() has reserved memory for all texts, so the buffer is not reallocated, and earlier copies stay
+     * valid */
     struct bytes kept = bytes_from(texts->data + texts->len, text.len);
     if (text.len > 0 && buf_append(texts, text) != ERR_OK)
         abort();
@@ -117,7 +118,8 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
 
 /* ---- Messages ---- */
 
-/* Field numbers: 1 format, 2 stamp, 3 created_ms, 4 cluster, 5 program, 6 namespaces { 1 id, 2 name, 3 mode,
+/* Encodes the content of the HEAD block. Field numbers: 1 format, 2 stamp, 3 created_ms, 4 cluster, 5 program, 6
+ * namespaces { 1 id, 2 name, 3 mode,
  * 4 function, 5 replicas }, 7 sums_key, 8 since, 9 since_stamp, 10 changed, 11 users, 12 scripts */
 static void put_head(struct buf *b, const struct backup_head *head)
 {
@@ -179,7 +181,8 @@ static bool take_namespace(struct bytes in, struct backup_namespace *ret)
            ret->mode.len > 0;
 }
 
-/* Reads the head; its texts point into `in`. `namespaces` has room for BACKUP_NAMESPACES_MAX. */
+/* Reads the head (put_head() lists the field numbers); its texts point into `in`. `namespaces` has room for
+ * BACKUP_NAMESPACES_MAX. */
 static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
                        struct backup_head *ret, struct err *e)
 {
@@ -228,7 +231,8 @@ static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
     return sound ? ERR_OK : err_set(e, ERR_CORRUPTION, "the head is malformed");
 }
 
-/* Field numbers: 1 rows, 2 digest, 3 namespaces { 1 id, 2 raw, 3 versioned, 4 deleted, 5 bytes } */
+/* Encodes the content of the END block. Field numbers: 1 rows, 2 digest, 3 namespaces { 1 id, 2 raw, 3 versioned, 4
+ * deleted, 5 bytes } */
 static void put_end(struct buf *b, const struct contents *c)
 {
     struct digest_state all = c->digest; /* a copy, because digest_end() changes it */
@@ -456,7 +460,7 @@ static err_t read_block(struct backup_reader *r, struct header *ret, struct err 
     buf_clear(&r->block);
     err_t rc = read_bytes(r, HEADER_BYTES, &got, e);
     if (rc == ERR_OK && got < HEADER_BYTES) {
-        /* a file that begins as a backup does was cut off; any other one is no backup */
+        /* If the file begins with the magic, it is a truncated backup. Otherwise it is not a backup at all. */
         bool has_magic = got >= sizeof magic && memcmp(r->block.data, magic, sizeof magic) == 0;
         return r->has_head || has_magic ? truncated_error(r, e)
                                         : err_set(e, ERR_INVALID_ARGUMENT,
@@ -518,7 +522,7 @@ const struct backup_head *backup_reader_head(const struct backup_reader *r)
     return &r->contents.head;
 }
 
-/* Checks that the last block fits what was read, and that no bytes follow it. */
+/* Checks that the row counts and the digest in the END block match what was read, and that no bytes follow it. */
 static err_t check_end(struct backup_reader *r, struct err *e)
 {
     struct buf want = { 0 };
@@ -557,7 +561,8 @@ err_t backup_reader_rows(struct backup_reader *r, struct bytes *rows, bool *end,
 {
     struct header h;
     err_t rc = read_block(r, &h, e);
-    /* in a file with a key for checksums, END comes only after SUMS, and read_sums() reads it into `h` */
+    /* read_sums() also reads the END block that follows SUMS, and sets `h` to its header. END without SUMS before it is
+     * valid only in format 1, which has no `sums_key`. */
     if (rc == ERR_OK && h.kind == BLOCK_SUMS)
         rc = read_sums(r, &h, e);
     else if (rc == ERR_OK && h.kind == BLOCK_END && r->contents.head.sums_key.len > 0)

@@ -8,8 +8,8 @@
  * covers the header, with zeros in place of the checksum, and the compressed content. Blocks are numbered from 0, and
  * have the random id of the backup, so a block that is missing, repeated or from another file is noticed.
  *
- * An incremental backup has only the groups of rows (row_sums.h) that have changed since the previous backup. Of each
- * such group it has all rows, which replace those of the previous backup.
+ * Rows are divided into groups, each with a checksum (row_sums.h). An incremental backup has only the groups that have
+ * changed since the previous backup. It has all rows of these groups, and they replace the rows of the previous backup.
  *
  * HEAD and END are protobuf messages (file.c has their fields); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the
@@ -56,8 +56,8 @@ struct backup_head {
 /* ---- Writing ---- */
 
 struct backup_writer;
-/* Writes the head. `write` gets the bytes of the file in order. After an error of a function below, the writer can only
- * be freed. */
+/* Creates a writer, and writes the head. The writer passes the bytes of the file to `write`, in order. After any of its
+ * functions has failed, the writer can only be freed. */
 MUST_USE err_t backup_writer_new(err_t (*write)(void *user, struct bytes bytes, struct err *e),
                                  void *user, const struct backup_head *head,
                                  struct backup_writer **ret, struct err *e);
@@ -74,13 +74,14 @@ void backup_writer_free(struct backup_writer *w);            /* NULL is allowed 
 /* ---- Reading ---- */
 
 struct backup_reader;
-/* Reads the head. `read` reads up to `len` bytes, and sets `*got` to their number; 0: the file has ended.
- * ERR_INVALID_ARGUMENT: this is no backup; ERR_UPGRADE_REQUIRED: it is one of a later format; ERR_CORRUPTION and
- * ERR_DATA_LOSS as below. */
+/* Creates a reader, and reads the head. `read` reads up to `len` bytes, and sets `*got` to their number; 0: the file
+ * has ended. ERR_INVALID_ARGUMENT: this is no backup; ERR_UPGRADE_REQUIRED: it is one of a later format; ERR_CORRUPTION
+ * and ERR_DATA_LOSS as for backup_reader_rows(). */
 MUST_USE err_t backup_reader_new(err_t (*read)(void *user, void *to, size_t len, size_t *got,
                                                struct err *e),
                                  void *user, struct backup_reader **ret, struct err *e);
-/* Returns the head, valid until the reader is freed. Its namespaces count only the rows that were read so far. */
+/* Returns the head, valid until the reader is freed. The row counts of its namespaces cover only the rows read so
+ * far. */
 const struct backup_head *backup_reader_head(const struct backup_reader *r);
 /* Reads the next block of rows, which is valid until this function is called again. After the last block, a further
  * call returns no rows: it checks that the file is whole, and sets `*end`. ERR_DATA_LOSS: the file ends too early;
