@@ -36,11 +36,11 @@ static void put_text(struct writer *w, const char *text)
  * UTF-8 becomes U+FFFD. */
 static void put_string(struct writer *w, struct bytes s)
 {
-    /* pairs: a character, and the letter of its escape */
+    /* Pairs of a character and the letter of its escape, for example a newline and 'n'. */
     static const char escapes[] = "\"\"\\\\\bb\ff\nn\rr\tt";
     char escape[8];
     put(w, "\"", 1);
-    /* the bytes from `from` to `i` need no escape, and are not written yet */
+    /* the bytes in [from, i) need no escape, and are not written yet */
     size_t from = 0, i = 0;
     while (i < s.len) {
         struct bytes rest = bytes_from(s.data + i, s.len - i);
@@ -49,7 +49,7 @@ static void put_string(struct writer *w, struct bytes s)
             i += n;
             continue;
         }
-        n = utf8_next(rest);
+        n = utf8_next(rest); /* 0: not UTF-8 */
         const char *pair = NULL;
         for (size_t k = 0; k + 1 < sizeof escapes - 1; k += 2)
             if (n > 0 && (uint8_t)escapes[k] == s.data[i])
@@ -143,6 +143,7 @@ static void put_value(struct writer *w, const struct value *v, int depth)
         put_number(w, v->number);
         return;
     case VALUE_U64:
+        /* Above 2^53 it is written as a string, because many JSON parsers would round it to a double. */
         snprintf(text, sizeof text, v->u64 > (uint64_t)WHOLE_MAX ? "\"%llu\"" : "%llu",
                  (unsigned long long)v->u64);
         put_text(w, text);
@@ -223,7 +224,7 @@ static bool take_word(struct reader *r, const char *word)
 static void append(struct buf *out, const void *data, size_t len)
 {
     if (buf_append(out, bytes_from(data, len)) != ERR_OK)
-        abort(); /* little memory is needed, because the text is limited to VALUE_TEXT_MAX */
+        abort(); /* out of memory. Large input cannot cause this: VALUE_TEXT_MAX limits it. */
 }
 
 /* Reads the four hexadecimal digits of a \u escape. False: they are not there. */
@@ -249,6 +250,7 @@ static void append_utf8(struct buf *out, uint32_t point)
 {
     uint8_t s[4];
     size_t n = point < 0x80 ? 1 : point < 0x800 ? 2 : point < 0x10000 ? 3 : 4;
+    /* lead[n]: the high bits of the first byte of an n-byte sequence */
     static const uint8_t lead[] = { 0, 0, 0xC0, 0xE0, 0xF0 };
     for (size_t i = n; i-- > 1; point >>= 6)
         s[i] = (uint8_t)(0x80 | (point & 0x3F));
@@ -344,7 +346,7 @@ static err_t take_number(struct reader *r, struct value *ret)
     memcpy(text, from, len);
     text[len] = '\0';
     uint64_t u;
-    /* Converts the digits directly, because a double would round, for example 2^53 + 1. */
+    /* A whole number above 2^53 becomes a u64, because a double would round it. */
     if (whole && units_decimal(bytes_from(text, len), &u) && u > (uint64_t)WHOLE_MAX) {
         value_put_u64(ret, u);
         return ERR_OK;

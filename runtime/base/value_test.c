@@ -57,7 +57,7 @@ TEST(value_u64_keeps_every_bit)
         value_put_u64(value_set(map, "id"), edges[i]);
         CHECK_EQ(value_to_json(map, /* pretty */ false, &out), ERR_OK);
         CHECK_OK(value_from_json(buf_bytes(&out), &back, &e), e);
-        CHECK_EQ(value_get_u64(back, "id", 7), edges[i]);
+        CHECK_EQ(value_get_u64(back, "id", /* default */ 7), edges[i]);
         value_free(map);
         value_free(back);
         buf_free(&out);
@@ -74,8 +74,8 @@ TEST(value_u64_keeps_every_bit)
     value_free(v);
 }
 
-/* Each `text` is parsed, and its value is written as `again`. A whole VALUE_NUMBER above 2^53 is written with a decimal
- * point, because without one it would be parsed as a VALUE_U64. */
+/* Parsing `text` and writing the value back must give `again`. A whole VALUE_NUMBER above 2^53 is written with a
+ * decimal point, because without one it would be parsed as a VALUE_U64. */
 TEST(value_json_numbers_keep_their_kind_above_2_53)
 {
     static const struct {

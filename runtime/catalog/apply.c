@@ -1,7 +1,7 @@
 /* Applies a snapshot or a delta of the catalog to the engine: checks it, then replaces the engine's table.
  *
- *   snapshot   its routes                                                     --> table
- *   delta      the old routes that it does not change, and those that it puts --> table, whose hash is checked
+ * From a snapshot, the new table gets the snapshot's routes. From a delta, it gets the old routes that the delta does
+ * not change, plus the routes that the delta puts. The result must have the hash that the delta names.
  *
  * A snapshot is checked, and its table built, without the engine's lock. The version is checked again under the lock,
  * because another thread may have applied a newer one. A delta is small, and is applied completely under the lock. */
@@ -213,8 +213,8 @@ static err_t apply_delta(struct catalog_engine *en, const struct catalog_delta *
     err_t rc = check_identity(&old->identity, &delta->identity, &newer, e);
     if (rc != ERR_OK || !newer)
         return rc;
-    /* At version 0, merge_routes() drops routes that were never saved. At any other version, no delta fits a table that
-     * has such routes. */
+    /* The table must be exactly one version behind the delta. It must also have no ephemeral routes (routes that were
+     * never saved in the catalog), except at version 0, where merge_routes() drops them. */
     if (old->identity.version != delta->identity.version - 1 ||
         (old->ephemeral && old->identity.version > 0))
         return catalog_error(e, ERR_CATALOG_VERSION_MISMATCH,

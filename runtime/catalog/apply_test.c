@@ -8,7 +8,7 @@ static struct engine_fixture new_engine(void)
     return engine_fixture_new((struct catalog_engine_config){ .default_route = true });
 }
 
-/* Checks that the engine is still as engine_at_version_2() made it, with one route from ["a", "b") to group 5. */
+/* Checks that the engine is still as engine_at_version_2() made it: its only route maps ["a", "b") to group 5. */
 static void check_untouched(struct engine_fixture *g)
 {
     CHECK_EQ(catalog_engine_version(g->engine), 2);
@@ -100,7 +100,7 @@ TEST(the_same_version_changes_nothing)
     struct engine_fixture g = engine_at_version_2();
     struct route r = catalog_fixture_route(1, "a", "b", 5);
     struct err e = { 0 };
-    /* the load shows if the table is replaced: a new one would have load 0 */
+    /* Gives the route a load of 1. If the snapshot replaced the table, the load would go back to 0. */
     catalog_engine_record_access(g.reader, BYTES("a"));
     CHECK_OK(engine_fixture_apply(&g, 2, &r, 1, &e), e);
     struct route have;
@@ -186,14 +186,14 @@ TEST(a_snapshot_with_equal_starts_or_an_early_unbounded_route_is_refused)
     struct route equal[] = { catalog_fixture_route(3, "a", "b", 1),
                              catalog_fixture_route(4, "a", "c", 1) };
     check_refused(equal, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
-    struct route open[] = { catalog_fixture_route(4, "c", "d", 1),
-                            catalog_fixture_route(3, "a", NULL, 1) };
-    check_refused(open, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
+    struct route unbounded[] = { catalog_fixture_route(4, "c", "d", 1),
+                                 catalog_fixture_route(3, "a", NULL, 1) };
+    check_refused(unbounded, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
 }
 
 /* ---- Integrity alarms ---- */
 
-/* the incarnations of two catalogs */
+/* The incarnations of two catalogs: random ids, which each catalog gets at its first save. */
 static const struct catalog_id this_catalog = { { 1 } }, other_catalog = { { 2 } };
 
 static struct catalog_identity identity_of(uint64_t version, const struct catalog_id *id,
@@ -278,7 +278,8 @@ TEST(d58_a_delta_whose_result_has_another_hash_raises_an_alarm)
     d = (struct catalog_delta){ .removed = &unknown_id, .removed_count = 1 };
     d.identity = identity_of(3, &this_catalog, NULL, 0);
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_INTEGRITY);
-    uint64_t removed_and_put = 2; /* a delta must not do both to one route */
+    /* This delta both removes and puts route 2, which is not allowed. */
+    uint64_t removed_and_put = 2;
     d = (struct catalog_delta){
         .removed = &removed_and_put, .removed_count = 1, .put = &r[1], .put_count = 1
     };
@@ -308,8 +309,8 @@ TEST(d57_a_delta_is_checked_like_a_snapshot)
     engine_fixture_free(&g);
 }
 
-/* An engine without a callback for hot routes splits a hot route itself, only in its own table. Then no delta fits
- * this table, and the engine needs a snapshot. */
+/* An engine without a callback for hot routes splits a hot route itself, in its own table but not in the catalog. The
+ * table now differs from the catalog, so the engine must refuse the next delta. It must still accept a snapshot. */
 TEST(d56_after_a_split_that_no_catalog_knows_a_delta_asks_for_a_snapshot)
 {
     struct engine_fixture g = engine_fixture_new((struct catalog_engine_config){ .threshold = 1 });

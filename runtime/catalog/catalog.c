@@ -108,7 +108,7 @@ static err_t check_row(const struct scan *scan, uint64_t id, uint64_t record_id,
     return ERR_OK;
 }
 
-/* Decodes and checks the route in a row, and adds it to the list. */
+/* Called for each route row that is read. Decodes and checks the route, and adds it to scan->list. */
 static err_t add_row(void *user, struct bytes key, struct bytes value, struct err *e)
 {
     struct scan *scan = user;

@@ -1,16 +1,16 @@
 /* The durable, versioned catalog of routes. Here "the store" is the MVCC store (mvcc.h) that has the catalog's rows and
  * their history.
  *
- *   save(expected, routes)      checks all routes, then writes the changed ones in one batch, together with the new
- *                               version, the next free route id and the identity row (record.h). If two savers expect
- *                               the same version, one succeeds; the other gets ERR_CATALOG_VERSION_MISMATCH and
- *                               changes nothing
- *   snapshot                    version and routes at one time; also at a time in the past, as long as the store keeps
- *                               that history
+ * A save is a compare-and-swap on the version. It checks all routes, then writes the changed ones in one batch,
+ * together with the new version, the next free route id and the identity row (record.h). If two savers expect the same
+ * version, one succeeds; the other gets ERR_CATALOG_VERSION_MISMATCH and changes nothing.
+ *
+ * A snapshot has the version and the routes as of one timestamp. This timestamp may be in the past, as long as the
+ * store keeps that history.
  *
  * Gaps between routes are allowed. Overlaps are refused before anything is written, because the routing engine would
- * not accept them; catalog_plan_part() is an exception. catalog_next_route_id() never returns an id that a route has
- * had, even if the route was removed.
+ * not accept them. Only catalog_plan_part() leaves this to its caller. catalog_next_route_id() never returns an id that
+ * a route has had, even if the route was removed.
  *
  * The catalog may be stale, so it only helps to find a region. The region itself decides whether it has a key.
  *
@@ -50,8 +50,8 @@ MUST_USE err_t catalog_snapshot_at(const struct catalog *c, uint64_t ts,
  * ERR_NOT_FOUND: there is no such version yet; ERR_CATALOG_HISTORY_TRIMMED: the history of this version was deleted. */
 MUST_USE err_t catalog_ts_of(const struct catalog *c, uint64_t version, uint64_t *ret,
                              struct err *e);
-/* Returns the id for the next new route: the stored counter; without one, the smallest id above those of all stored
- * routes; 1 for an empty catalog. */
+/* Returns the id for the next new route, which is the value of a stored counter. If no counter is stored, returns the
+ * highest id of the stored routes plus 1, or 1 for an empty catalog. */
 MUST_USE err_t catalog_next_route_id(const struct catalog *c, uint64_t *ret, struct err *e);
 /* Like catalog_next_route_id(), as of the timestamp `ts`. */
 MUST_USE err_t catalog_next_route_id_at(const struct catalog *c, uint64_t ts, uint64_t *ret,

@@ -29,7 +29,7 @@ struct catalog_fixture {
     struct buf last_batch; /* the one that was applied last, encoded */
 };
 
-/* Calls a hook if it is set, and removes it. */
+/* Calls a hook if it is set. Clears the hook first, so that it runs only once. */
 static void catalog_fixture_hook(void (**hook)(void *user), void *user)
 {
     void (*run)(void *) = *hook;

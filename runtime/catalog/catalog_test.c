@@ -29,7 +29,7 @@ static void write_under_own_key(struct catalog_fixture *r, const struct route *r
 /* Checks that catalog_snapshot() fails with `want`, and leaves its result unchanged. */
 static void check_snapshot_fails(struct catalog_fixture *r, err_t want)
 {
-    struct catalog_snapshot s = { .read_ts = 77 };
+    struct catalog_snapshot s = { .read_ts = 77 }; /* a sentinel */
     struct err e = { 0 };
     CHECK_EQ(catalog_snapshot(&r->catalog, &s, &e), want);
     CHECK_CONTAINS(e.msg, catalog_error_text(want));
@@ -68,7 +68,7 @@ TEST(the_version_is_read_without_other_rows)
     struct catalog_fixture *r = catalog_fixture_new();
     uint64_t version = 99;
     CHECK_EQ(catalog_version(&r->catalog, &version, NULL), ERR_OK);
-    CHECK_EQ(version, 0); /* the row does not exist */
+    CHECK_EQ(version, 0); /* the version row does not exist yet */
     struct route route = catalog_fixture_route(1, "a", NULL, 1);
     save(r, 0, &route, 1);
     r->gets = r->scans = 0;
@@ -83,7 +83,7 @@ TEST(a_damaged_version_row_is_reported)
 {
     struct catalog_fixture *r = catalog_fixture_new();
     uint64_t version = 99;
-    struct bytes bad = BYTES("12345678"); /* a byte is missing */
+    struct bytes bad = BYTES("12345678"); /* a valid record has 9 bytes */
     catalog_fixture_write(r->mem, record_version_key(), &bad);
     CHECK_EQ(catalog_version(&r->catalog, &version, NULL), ERR_CATALOG_INVALID_VERSION_RECORD);
     CHECK_EQ(version, 99);
@@ -112,7 +112,7 @@ TEST(a_snapshot_is_sorted_and_consistent)
     CHECK(catalog_fixture_same(&s.routes.items[1], &routes[2]));
     CHECK(catalog_fixture_same(&s.routes.items[2], &routes[0]));
     catalog_snapshot_free(&s);
-    catalog_snapshot_free(&s);
+    catalog_snapshot_free(&s); /* freeing twice is allowed */
     catalog_snapshot_free(NULL);
     catalog_fixture_free(r);
 }

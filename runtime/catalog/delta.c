@@ -6,7 +6,7 @@
 /* HEAD_SIZE: the format, the identity, and the number of removed ids */
 enum { FORMAT = 1, HEAD_SIZE = 1 + PIECES_IDENTITY_SIZE + 4 };
 
-/* Appends everything before the routes: the identity, the removed ids, and the number of routes. */
+/* Appends everything before the routes: the format, the identity, the removed ids, and the number of routes. */
 static err_t append_head(const struct catalog_delta *d, struct buf *out)
 {
     size_t size = HEAD_SIZE + 8 * d->removed_count + 4;

@@ -45,7 +45,7 @@ TEST(delta_round_trip_and_every_truncation)
     arena_free(&arena);
 }
 
-/* Checks the result of encoding a delta and, if that succeeds, of decoding its bytes. */
+/* Checks that encoding `d` returns `encode_rc`. If that is ERR_OK, decoding the bytes must return `decode_rc`. */
 static void check_refused(const struct catalog_delta *d, err_t encode_rc, err_t decode_rc)
 {
     struct catalog_delta back;

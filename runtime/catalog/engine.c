@@ -86,7 +86,7 @@ bool catalog_reader_publish(struct catalog_reader *r, struct catalog_table *tabl
 
 struct catalog_table *catalog_reader_enter(struct catalog_reader *r)
 {
-    if (r->depth++ > 0)
+    if (r->depth++ > 0) /* a nested call */
         return atomic_load_explicit(&r->hazard, memory_order_relaxed);
     struct catalog_table *table;
     do
@@ -178,8 +178,8 @@ static err_t copy_routes(const struct catalog_table *t, struct bytes start, cons
                          struct route_list *ret, struct err *e)
 {
     struct route_list list = { 0 };
-    for (size_t place = catalog_table_seek(t, start); place < t->count; place++) {
-        const struct route *r = &t->routes[place];
+    for (size_t index = catalog_table_seek(t, start); index < t->count; index++) {
+        const struct route *r = &t->routes[index];
         if (end != NULL && bytes_compare(r->start, *end) >= 0)
             break;
         /* catalog_engine_update_route() can add overlapping routes, so even a later one may end before `start` */
@@ -269,20 +269,20 @@ static bool swap_routes(struct catalog_engine *en, const struct route *routes, s
 
 /* Returns the index at which `r` belongs in `routes`: after all routes that start at or before it. But if
  * config.replace_equal is set and a route has the same range, returns that route's index, and sets `*replaces`. */
-static size_t place_for(const struct catalog_engine *en, const struct route *routes, size_t count,
+static size_t index_for(const struct catalog_engine *en, const struct route *routes, size_t count,
                         const struct route *r, bool *replaces)
 {
-    size_t place = 0;
+    size_t index = 0;
     *replaces = false;
-    for (; place < count && bytes_compare(routes[place].start, r->start) <= 0; place++) {
-        const struct route *there = &routes[place];
+    for (; index < count && bytes_compare(routes[index].start, r->start) <= 0; index++) {
+        const struct route *there = &routes[index];
         if (en->config.replace_equal && bytes_equal(there->start, r->start) &&
             there->end_unbounded == r->end_unbounded && bytes_equal(there->end, r->end)) {
             *replaces = true;
-            return place;
+            return index;
         }
     }
-    return place;
+    return index;
 }
 
 err_t catalog_engine_update_route(struct catalog_engine *en, struct bytes start,
@@ -296,14 +296,14 @@ err_t catalog_engine_update_route(struct catalog_engine *en, struct bytes start,
         return catalog_error(e, ERR_CATALOG_INVALID_ROUTE_RANGE,
                              "it ends where it starts, or before");
     env_lock_enter(en->lock);
-    size_t count = catalog_engine_current(en)->count, place;
+    size_t count = catalog_engine_current(en)->count, index;
     struct route *routes = copy_current_routes(catalog_engine_current(en), /* spare */ 1);
     bool replaces, done = false;
     if (routes != NULL) {
-        place = place_for(en, routes, count, &r, &replaces);
+        index = index_for(en, routes, count, &r, &replaces);
         if (!replaces)
-            memmove(routes + place + 1, routes + place, (count++ - place) * sizeof *routes);
-        routes[place] = r;
+            memmove(routes + index + 1, routes + index, (count++ - index) * sizeof *routes);
+        routes[index] = r;
         done = swap_routes(en, routes, count);
     }
     free(routes);
@@ -325,16 +325,16 @@ static void split_hot_route(struct catalog_engine *en, const struct catalog_tabl
         buf_append(&split_key, bytes_from("", 1)) == ERR_OK &&
         bytes_compare(buf_bytes(&split_key), r->end) < 0)
         routes = copy_current_routes(t, /* spare */ 1);
-    size_t place = (size_t)(r - t->routes);
+    size_t index = (size_t)(r - t->routes);
     if (routes != NULL) {
-        memmove(routes + place + 1, routes + place, (t->count - place) * sizeof *routes);
-        struct route *left = &routes[place], *right = left + 1;
+        memmove(routes + index + 1, routes + index, (t->count - index) * sizeof *routes);
+        struct route *left = &routes[index], *right = left + 1;
         *left = *right =
             (struct route){ .group_id = r->group_id, .start = r->start, .end = r->end };
         left->end = right->start = buf_bytes(&split_key);
     }
+    /* If the route is not split, its load restarts at 0. The split is tried again when the route is hot again. */
     if (routes == NULL || !swap_routes(en, routes, t->count + 1))
-        /* the route was not split; the next try is when it is hot again */
         catalog_table_reset_load(t, r);
     free(routes);
     buf_free(&split_key);
@@ -352,6 +352,7 @@ static void handle_hot_route(struct catalog_engine *en, struct bytes key)
     if (still_hot && en->config.hot == NULL) {
         split_hot_route(en, t, r);
     } else if (still_hot) {
+        /* The callback gets a deep copy, because the table may be freed once the lock is released. */
         hot = with_load(t, r);
         notify = route_clone(&hot, &hot) == ERR_OK;
         catalog_table_reset_load(t, r);

@@ -21,9 +21,10 @@ struct catalog_engine;
 struct catalog_reader;
 
 struct catalog_engine_config {
-    /* true: the engine begins with one route, by which group 1 has all keys; false: it begins without routes */
+    /* true: the engine begins with one route, which maps all keys to group 1; false: it begins without routes */
     bool default_route;
-    /* number of accesses at which a route is hot; 0: accesses are only counted. Nodes do not use hot routes. */
+    /* The number of accesses at which a route is hot. 0: accesses are counted, but no route becomes hot. Flotilla's
+     * nodes do not use this feature. */
     uint64_t threshold;
     /* Called when a route is hot, on the thread whose access has reached the threshold. r->load is the number of
      * accesses; the engine counts from 0 again. NULL: the engine splits the route in its own table. The catalog does
@@ -59,8 +60,8 @@ MUST_USE err_t catalog_engine_get_route(struct catalog_reader *r, struct bytes k
 MUST_USE err_t catalog_engine_get_intersecting(struct catalog_reader *r, struct bytes start,
                                                const struct bytes *end, struct route_list *ret,
                                                struct err *e);
-/* Counts an access to the route of `key`. At the threshold the route is hot (catalog_engine_config). Does nothing if no
- * route has the key. */
+/* Counts an access to the route of `key`. When the count reaches the threshold, the route is hot: see `hot` in
+ * catalog_engine_config. Does nothing if no route has the key. */
 void catalog_engine_record_access(struct catalog_reader *r, struct bytes key);
 
 /* ---- Functions for any thread, without a reader ---- */
@@ -71,8 +72,8 @@ MUST_USE err_t catalog_engine_copy_routes(struct catalog_engine *en, struct rout
 /* Return the version, or the whole identity, of the catalog that was applied last. */
 uint64_t catalog_engine_version(struct catalog_engine *en);
 void catalog_engine_identity(struct catalog_engine *en, struct catalog_identity *ret);
-/* Returns 1, 2, 3 ... Each new engine begins again at 1, so these numbers must not be stored or sent. Used only by
- * tests. */
+/* Returns the next value of a counter in memory: 1, 2, 3 ... Each new engine begins again at 1, so these numbers must
+ * not be stored or sent. Used only by tests. */
 uint64_t catalog_engine_next_timestamp_volatile(struct catalog_engine *en);
 
 /* Applies a snapshot if it is newer than the table; all loads become 0. The snapshot's routes may be in any order.

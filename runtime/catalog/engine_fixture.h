@@ -16,7 +16,7 @@ struct engine_fixture {
 
 static struct engine_fixture engine_fixture_new(struct catalog_engine_config config)
 {
-    struct engine_fixture g = { .world = sim_world_new(1, NULL) };
+    struct engine_fixture g = { .world = sim_world_new(/* seed */ 1, NULL) };
     struct err e = { 0 };
     g.env = sim_world_env(g.world);
     CHECK_OK(catalog_engine_new(g.env, &config, &g.engine, &e), e);

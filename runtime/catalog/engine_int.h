@@ -31,8 +31,8 @@ struct catalog_table *catalog_engine_current(struct catalog_engine *en);
 void catalog_engine_swap(struct catalog_engine *en, struct catalog_table *table);
 
 /* The two halves of catalog_engine_apply(). catalog_engine_prepare() makes a table from a snapshot, without the lock.
- * `*ret` NULL: the engine already has that version. catalog_engine_commit() takes over the table, checks under the lock
- * that it is still newer than the current one, and makes it the current one. */
+ * `*ret` NULL: the engine already has that version. catalog_engine_commit() takes ownership of the table. Under the
+ * lock, it makes the table the current one if it is still newer, and otherwise frees it. */
 MUST_USE err_t catalog_engine_prepare(struct catalog_engine *en,
                                       const struct catalog_snapshot *snapshot,
                                       struct catalog_table **ret, struct err *e);

@@ -84,9 +84,10 @@ TEST(get_route_is_a_deep_copy)
     struct route r;
     engine_fixture_update(&g, "b", "d", 1);
     CHECK_EQ(catalog_engine_get_route(g.reader, BYTES("c"), &r, NULL), ERR_OK);
+    /* changing the copy's start key must not change the engine's route */
     ((uint8_t *)(uintptr_t)r.start.data)[0] = 'x';
     CHECK_EQ(engine_fixture_group(&g, "c"), 1);
-    engine_fixture_update(&g, "m", NULL, 2); /* this replaces the table */
+    engine_fixture_update(&g, "m", NULL, 2); /* frees the old table; the copy must stay valid */
     CHECK_BYTES(r.end, BYTES("d"));
     route_free(&r);
     engine_fixture_free(&g);
@@ -97,10 +98,10 @@ TEST(get_route_is_a_deep_copy)
 /* Returns a random key. Many keys have a long common prefix, and some are prefixes of others. */
 static struct bytes random_key(struct prng *p, uint8_t out[24])
 {
-    size_t shared = (size_t[]){ 0, 3, 8, 12 }[prng_below(p, 4)];
-    memset(out, 'p', shared);
-    size_t len = shared + prng_below(p, 10);
-    for (size_t i = shared; i < len; i++)
+    size_t prefix_len = (size_t[]){ 0, 3, 8, 12 }[prng_below(p, 4)];
+    memset(out, 'p', prefix_len);
+    size_t len = prefix_len + prng_below(p, 10);
+    for (size_t i = prefix_len; i < len; i++)
         out[i] = (uint8_t[]){ 0, 1, 'p', 0xff }[prng_below(p, 4)];
     return bytes_from(out, len);
 }
@@ -154,11 +155,11 @@ TEST(the_search_agrees_with_a_linear_search)
                 want_id = route_contains(&routes[k], key) ? routes[k].id : want_id;
             const struct route *found = catalog_table_find(t, key);
             CHECK_EQ(found == NULL ? 0 : found->id, want_id);
-            size_t place = catalog_table_seek(t, key);
-            /* `place` is the first route that ends after the key */
-            CHECK(place == count || routes[place].end_unbounded ||
-                  bytes_compare(routes[place].end, key) > 0);
-            CHECK(place == 0 || bytes_compare(routes[place - 1].end, key) <= 0);
+            size_t index = catalog_table_seek(t, key);
+            /* `index` is the first route that ends after the key */
+            CHECK(index == count || routes[index].end_unbounded ||
+                  bytes_compare(routes[index].end, key) > 0);
+            CHECK(index == 0 || bytes_compare(routes[index - 1].end, key) <= 0);
             hits += want_id > 0;
             misses += want_id == 0;
         }
@@ -209,6 +210,7 @@ TEST(returned_routes_are_deep_copies_with_loads)
              ERR_OK);
     check_route(&intersecting.items[0], "b", "d", 1, 7);
     check_route(&all.items[0], "b", "d", 1, 7);
+    /* changing the start keys of the copies must not change the engine's route */
     ((uint8_t *)(uintptr_t)intersecting.items[0].start.data)[0] = 'x';
     ((uint8_t *)(uintptr_t)all.items[0].start.data)[0] = 'x';
     CHECK_EQ(engine_fixture_group(&g, "b"), 1);
@@ -224,7 +226,7 @@ TEST(update_route_keeps_the_order_of_starts)
     engine_fixture_update(&g, "", "c", 1);
     engine_fixture_update(&g, "c", "m", 2);
     access_repeatedly(&g, "d", 4);
-    /* a second route with the same range is added, and lookups find this one */
+    /* a second route with the same range is added, and lookups find the newer route */
     engine_fixture_update(&g, "c", "m", 9);
     struct route_list list = routes_with_loads(&g);
     CHECK_EQ(list.count, 4);
@@ -335,7 +337,7 @@ TEST(a_hot_route_of_one_key_is_not_split_and_its_counter_restarts)
     CHECK_EQ(catalog_engine_update_route(g.engine, BYTES("a"), &end, 1, NULL), ERR_OK);
     engine_fixture_update(&g, "b", NULL, 2);
     access_repeatedly(&g, "a", 3);
-    /* a route without an end key is not split either: only the fourth access is left in its counter */
+    /* A route without an end key is not split either. The third access resets its counter, so the fourth makes it 1. */
     access_repeatedly(&g, "z", 4);
     struct route_list list = routes_with_loads(&g);
     CHECK_EQ(list.count, 2);
@@ -414,7 +416,7 @@ TEST(d44_volatile_timestamps_grow_and_restart_with_every_engine)
     for (uint64_t i = 1; i < 100; i++)
         CHECK_EQ(catalog_engine_next_timestamp_volatile(g.engine), i);
     engine_fixture_free(&g);
-    /* a new engine begins at 1 again, so the name of the function has "volatile" */
+    /* the counter is not persistent: a new engine begins at 1 again */
     g = engine_fixture_new((struct catalog_engine_config){ 0 });
     CHECK_EQ(catalog_engine_next_timestamp_volatile(g.engine), 1);
     engine_fixture_free(&g);
@@ -470,8 +472,8 @@ TEST(a_reader_tries_again_if_the_table_is_replaced_while_it_enters)
     struct err e = { 0 };
     struct route two = catalog_fixture_route(1, "a", "b", 2);
     struct catalog_table *seen = catalog_engine_current(g.engine);
-    /* The steps of catalog_reader_enter(), one by one: the reader has loaded the address `seen`, but not published it
-     * yet. So the swap frees that table. */
+    /* Simulates a race inside catalog_reader_enter(). The reader has loaded the address `seen`, but has not published
+     * it as its hazard pointer yet. Now a writer replaces that table and frees it, so publishing must fail. */
     CHECK_OK(engine_fixture_apply(&g, 2, &two, 1, &e), e);
     CHECK_EQ(count_tables(&g), 1);
     CHECK(!catalog_reader_publish(g.reader, seen));

@@ -90,7 +90,7 @@ static void check_whole(const struct catalog_table *t)
         THREAD_CHECK(catalog_table_at(t, i)->group_id == version);
 }
 
-/* Checks in each round that the current table is complete, and that versions never decrease. */
+/* Reads the current table again and again. Each table must be complete, and the versions must never decrease. */
 static void *read_whole_tables(void *user)
 {
     struct thread_test *s = user;
@@ -114,7 +114,7 @@ static void *read_whole_tables(void *user)
     return NULL;
 }
 
-/* Keeps references to the tables of the last eight rounds, and checks that the oldest one is still complete. */
+/* Keeps references to the last eight tables that it has read, and checks that the oldest one is still complete. */
 static void *hold_references(void *user)
 {
     struct thread_test *s = user;
@@ -194,7 +194,7 @@ TEST(one_split_however_many_reach_the_threshold_at_once)
         add_route(&s, "a", "z");
         run_threads(accessing_threads, THREADS, &s);
         CHECK_EQ(catalog_engine_copy_routes(s.engine, &list, NULL), ERR_OK);
-        /* the two halves are not split again: fewer accesses are left than the threshold */
+        /* The threshold is more than half of all accesses, so too few are left for a second split. */
         CHECK_EQ(list.count, 2);
         CHECK_BYTES(list.items[1].start, bytes_from("a\0", 2));
         route_list_free(&list);
@@ -202,6 +202,8 @@ TEST(one_split_however_many_reach_the_threshold_at_once)
     }
 }
 
+/* The threshold is more than half of all accesses, so it is reached only once. Several threads may see that at the same
+ * time, but only one of them may call on_hot(). */
 TEST(d56_a_hot_route_is_reported_once_for_each_threshold)
 {
     struct thread_test s;

@@ -1,5 +1,5 @@
-/* Gives an engine its first catalog: loads the stored one, or creates it. Nodes do not use this: their placement driver
- * saves the catalog (pd/save.c). */
+/* Gives an engine its first catalog: loads the stored one, or creates it. Flotilla's own nodes do not use this: their
+ * placement driver saves the catalog (pd/save.c). */
 #pragma once
 
 #include "catalog/catalog.h"

@@ -59,8 +59,9 @@ TEST(ensure_keeps_the_states_of_routes)
     catalog_snapshot_free(&s);
     /* again, with NULL for the result */
     CHECK_OK(catalog_ensure(&first->catalog, g.engine, NULL, &e), e);
-    /* The engine has version 1 of `first`. Its route is saved in the empty catalog `second`, also as version 1,
-     * with the fence but with a new id. The engine does not apply it, because version 1 now has two contents. */
+    /* The engine now has version 1 of `first`. With the empty catalog `second`, catalog_ensure() saves the engine's
+     * route there, also as version 1. The saved route keeps its state, but gets a new id. So the two versions 1 differ,
+     * and the engine refuses to apply the one of `second`. */
     CHECK_EQ(catalog_ensure(&second->catalog, g.engine, &s, &e), ERR_CATALOG_INTEGRITY);
     CHECK_EQ(catalog_snapshot(&second->catalog, &s, &e), ERR_OK);
     CHECK_EQ(s.routes.items[0].id, 1);

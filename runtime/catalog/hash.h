@@ -1,9 +1,11 @@
 /* The hash of a catalog's content. It is a sum over the routes, so a save only subtracts old routes and adds new ones.
  *
- *   hash(routes) = hash of no routes + sum over routes of BLAKE2b-256(record), as four numbers of 64 bits, modulo 2^64
+ *   hash(routes) = catalog_hash_empty() + sum over routes of BLAKE2b-256(the encoded route)
  *
- * It does not depend on the order of routes. It detects mixed up, lost or damaged routes. It does not protect against
- * deliberate collisions: whoever can choose routes can change the catalog anyway. */
+ * Two hashes are added as four separate 64-bit words, each modulo 2^64.
+ *
+ * The hash does not depend on the order of routes. It detects mixed up, lost or damaged routes. It does not protect
+ * against deliberate collisions: whoever can choose routes can change the catalog anyway. */
 #pragma once
 
 #include "base/digest.h"

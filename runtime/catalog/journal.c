@@ -1,4 +1,4 @@
-/* The journal is a ring of encoded deltas. Their versions are contiguous, so a delta's version determines its place. */
+/* The journal is a ring of encoded deltas. Their versions are contiguous, so a delta's version determines its slot. */
 #include "catalog/journal.h"
 
 #include <assert.h>
@@ -32,10 +32,10 @@ struct catalog_journal *catalog_journal_new(const struct catalog_journal_config 
     return j;
 }
 
-/* Returns the entry at `place`; 0 is the oldest delta. */
-static struct entry *entry_at(const struct catalog_journal *j, size_t place)
+/* Returns the entry at `offset`; 0 is the oldest delta. */
+static struct entry *entry_at(const struct catalog_journal *j, size_t offset)
 {
-    return &j->ring[(j->first + place) % j->config.deltas_max];
+    return &j->ring[(j->first + offset) % j->config.deltas_max];
 }
 
 /* Drops the oldest delta, so the floor is one version higher. */
@@ -51,8 +51,8 @@ static void drop_oldest(struct catalog_journal *j)
 
 void catalog_journal_reset(struct catalog_journal *j, const struct catalog_identity *head)
 {
-    struct catalog_identity new_head =
-        *head; /* a copy, because `head` may point into the journal */
+    /* a copy, because `head` may point into the journal */
+    struct catalog_identity new_head = *head;
     while (j->count > 0)
         drop_oldest(j);
     j->floor = j->head = new_head;
@@ -105,8 +105,8 @@ err_t catalog_journal_add(struct catalog_journal *j, const struct catalog_delta 
 static const struct catalog_identity *identity_of(const struct catalog_journal *j, uint64_t version)
 {
     assert(version >= j->floor.version && version <= j->head.version);
-    uint64_t place = version - j->floor.version;
-    return place == 0 ? &j->floor : &entry_at(j, place - 1)->identity;
+    uint64_t offset = version - j->floor.version;
+    return offset == 0 ? &j->floor : &entry_at(j, offset - 1)->identity;
 }
 
 err_t catalog_journal_resume(const struct catalog_journal *j, const struct catalog_identity *cursor,

@@ -2,11 +2,16 @@
  * reader is a node with a copy of the catalog.
  *
  *   floor                                   head
- *     5  --delta--> 6 --delta--> 7 --delta--> 8          a cursor is the identity of the reader's version
+ *     5  --delta--> 6 --delta--> 7 --delta--> 8
  *
- *   cursor 8             nothing to do                   cursor 4    below the floor: a whole snapshot
- *   cursor 5, 6 or 7     the deltas from there           cursor 9    refused: this catalog is behind its reader
- *   same version, other hash; other incarnation          integrity alarm
+ * A reader's cursor is the identity (record.h) of the version that it has. In this example, a reader gets:
+ *
+ *   cursor 4 or lower    a whole snapshot
+ *   cursor 5, 6 or 7     the deltas from there
+ *   cursor 8             nothing
+ *   cursor 9 or higher   an error: this catalog is behind its reader
+ *
+ * A cursor with another incarnation, or with another hash for the same version, gets ERR_CATALOG_INTEGRITY.
  *
  * Only contiguous deltas are accepted, so no reader can miss a change. */
 #pragma once
@@ -23,7 +28,7 @@ struct catalog_journal_config {
 /* aborts if memory runs out */
 struct catalog_journal *catalog_journal_new(const struct catalog_journal_config *config);
 void catalog_journal_free(struct catalog_journal *j); /* NULL is allowed */
-/* Drops all deltas and continues from `head`, the current version. Used when a PD session begins. */
+/* Drops all deltas and continues from `head`, the current version. Used when a store becomes the PD leader. */
 void catalog_journal_reset(struct catalog_journal *j, const struct catalog_identity *head);
 /* Adds the delta that follows the newest version. ERR_CATALOG_INTEGRITY: the delta follows another version, or belongs
  * to another catalog; nothing has changed. */

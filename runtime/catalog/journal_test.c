@@ -47,7 +47,7 @@ static struct catalog_journal *journal_5_to_8(void)
     return j;
 }
 
-/* Checks that catalog_journal_resume() returns `want`, and that it decides `how` if `want` is ERR_OK. */
+/* Checks that catalog_journal_resume() returns `want`. If `want` is ERR_OK, its decision must be `how`. */
 static void check_resume(struct catalog_journal *j, const struct catalog_identity *cursor,
                          err_t want, enum catalog_resume how)
 {
@@ -149,7 +149,7 @@ TEST(journal_is_bounded_in_bytes)
     catalog_journal_free(j);
 }
 
-/* The reader comes back after every seventh version, and needs only deltas to reach the head. */
+/* The reader catches up only at every seventh version. Each time, deltas alone must bring it to the newest version. */
 TEST(d59_a_reader_that_was_away_follows_to_the_head)
 {
     struct catalog_journal *j = catalog_journal_new(

@@ -76,7 +76,7 @@ err_t record_version_decode(struct bytes in, uint64_t *ret, struct err *e)
 
 void record_next_route_id_encode(uint64_t id, uint8_t out[RECORD_NUMBER_SIZE])
 {
-    record_version_encode(id, out);
+    record_version_encode(id, out); /* both rows have the same encoding */
 }
 
 err_t record_next_route_id_decode(struct bytes in, uint64_t *ret, struct err *e)

@@ -7,7 +7,7 @@
  *   !dist|route| id be64       a route's record (route.h). These keys sort like the ids
  *
  * The identity row changes in the same atomic write as the version. It says which catalog this is and which content the
- * version has, so that two contents of one version are detected. */
+ * version has. So a reader can detect that two copies have the same version but different routes. */
 #pragma once
 
 #include "base/digest.h"
@@ -23,7 +23,7 @@ struct bytes record_route_prefix(void);
 struct bytes record_route_prefix_end(void);
 
 void record_route_key(uint64_t id, uint8_t out[RECORD_ROUTE_KEY_SIZE]);
-/* Returns true if the key begins with the prefix. The rest is not checked. */
+/* Returns true if the key begins with record_route_prefix(). The rest of the key is not checked. */
 bool record_is_route_key(struct bytes key);
 /* Sets `*ret` to the id in the key of a route. False: the key has another prefix or another length. */
 MUST_USE bool record_route_id_from_key(struct bytes key, uint64_t *ret);
@@ -37,7 +37,7 @@ MUST_USE err_t record_next_route_id_decode(struct bytes in, uint64_t *ret, struc
 struct catalog_id {
     uint8_t bytes[16];
 };
-/* Identifies one version of a catalog. Sent and stored with it. */
+/* Identifies one version of a catalog. It is stored in the identity row, and sent with every snapshot and delta. */
 struct catalog_identity {
     uint64_t version; /* 0: the catalog was never saved, and the other fields are zero */
     struct catalog_id incarnation;

@@ -39,7 +39,7 @@ TEST(route_id_from_key_requires_the_prefix_and_8_bytes)
     CHECK(!record_route_id_from_key(bytes_from(key, RECORD_ROUTE_KEY_SIZE + 1), &id));
     for (size_t n = 0; n < RECORD_ROUTE_KEY_SIZE; n++)
         CHECK(!record_route_id_from_key(bytes_from(key, n), &id));
-    key[3] = 'X';
+    key[3] = 'X'; /* damages the prefix */
     CHECK(!record_route_id_from_key(bytes_from(key, RECORD_ROUTE_KEY_SIZE), &id));
     CHECK_EQ(id, 5);
 }
@@ -105,7 +105,7 @@ TEST(malformed_numbers_are_refused)
     check_number("0100000000000001", bad_version, bad_id);   /* a byte too few */
     check_number("020000000000000001", bad_version, bad_id); /* an unknown codec */
     check_number("000000000000000001", bad_version, bad_id);
-    check_number("010000000000000000", ERR_OK, bad_id); /* a version may be 0, an id not */
+    check_number("010000000000000000", ERR_OK, bad_id); /* 0 is valid only as a version */
 }
 
 TEST(record_identity_round_trip_and_damage)

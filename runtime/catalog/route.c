@@ -145,7 +145,7 @@ err_t route_next_id(const struct route *routes, size_t count, uint64_t *ret, str
     return ERR_OK;
 }
 
-/* ---- Records ---- */
+/* ---- Records: encoded routes (the format is in route.h) ---- */
 
 size_t route_encoded_size(const struct route *r)
 {
@@ -341,7 +341,8 @@ static int by_range(const void *a, const void *b)
 
 void route_list_sort(struct route_list *list)
 {
-    size_t i = 1; /* first finds out if the list is already sorted, as most are */
+    /* Most lists are already sorted, so this is checked first. */
+    size_t i = 1;
     while (i < list->count && route_compare(&list->items[i - 1], &list->items[i]) <= 0)
         i++;
     if (i < list->count)

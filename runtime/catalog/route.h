@@ -5,7 +5,8 @@
  * An end key is greater than the start key. Only the flag `end_unbounded` says that a route has no end key; an empty
  * `end` does not.
  *
- * The record of a route; the first line has offsets in bytes, and be64 is a big-endian number of 8 bytes:
+ * A route's "record" is its encoded form, shown below. The first line has offsets in bytes. be64 is a big-endian number
+ * of 8 bytes. The byte after the start key says whether an end key follows.
  *
  *   0       1          9          17      18          26          34
  *   | codec | route id | group id | state | parent id | start len | start | 0               no end
@@ -16,7 +17,7 @@
 #include "base/buf.h"
 #include "base/digest.h"
 
-/* The numbers are stored and sent. Clusters use only the first two states
+/* These numbers are stored and sent, so they must not change. Clusters use only the first two states
  * (docs/internals/decisions/0006-states-of-routes.md). */
 enum route_state {
     ROUTE_ACTIVE = 0,
@@ -40,7 +41,7 @@ struct route {
 const char *route_state_name(enum route_state state);
 /* Returns ERR_OK if a route in this state accepts the request. ERR_WRITE_FENCED: the request is a write, and may be
  * tried again later. ERR_UNAVAILABLE: the route's data is still being copied, or the state is unknown. Regions do not
- * ask this function: they decide by their own log. */
+ * call this function: each region decides by the state that its own Raft log has set. */
 MUST_USE err_t route_state_admits(enum route_state state, bool write);
 
 /* True if `key` lies in the range. */
@@ -65,7 +66,8 @@ int route_compare(const struct route *a, const struct route *b);
 MUST_USE err_t route_next_id(const struct route *routes, size_t count, uint64_t *ret,
                              struct err *e);
 
-/* Appends the record. Returns the error of route_check() for an invalid route. On an error `out` is unchanged. */
+/* Appends the route's record, that is, its encoded form. Returns the error of route_check() for an invalid route. On an
+ * error `out` is unchanged. */
 MUST_USE err_t route_encode(const struct route *r, struct buf *out, struct err *e);
 /* Writes the record of a valid route (see route_check()). `out` must have room for route_encoded_size() bytes. Returns
  * the end of the record. */

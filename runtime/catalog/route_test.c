@@ -139,6 +139,7 @@ static void check_fails_with_byte(size_t at, uint8_t to, err_t want)
 
 TEST(other_codecs_flags_and_lengths_are_invalid_records)
 {
+    /* offsets in the record `fenced_hex`; the two lengths are big-endian numbers of 8 bytes */
     enum { CODEC = 0, START_LEN = 26, END_FLAG = 35, END_LEN = 36 };
     check_fails_with_byte(CODEC, 0, ERR_CATALOG_INVALID_ROUTE_RECORD);
     check_fails_with_byte(CODEC, 2, ERR_CATALOG_INVALID_ROUTE_RECORD);
@@ -194,7 +195,7 @@ TEST(a_start_key_must_be_less_than_the_end_key)
     CHECK_CONTAINS(e.msg, "catalog route range is invalid");
     CHECK_CONTAINS(e.msg, "[\"m\", \"m\")");
     CHECK_EQ(route_check(&reversed, &e), ERR_CATALOG_INVALID_ROUTE_RANGE);
-    /* the last byte of the record is the end key; the start key is "a" */
+    /* The record's last byte is its end key. These checks make it equal to the start key "a", then less than it. */
     check_fails_with_byte(sizeof fenced_hex / 2 - 1, 'a', ERR_CATALOG_INVALID_ROUTE_RANGE);
     check_fails_with_byte(sizeof fenced_hex / 2 - 1, 'A', ERR_CATALOG_INVALID_ROUTE_RANGE);
 }
@@ -325,9 +326,9 @@ TEST(route_check_order_names_both_ranges)
     struct route same[] = { catalog_fixture_route(1, "a", "b", 1),
                             catalog_fixture_route(2, "a", "z", 1) };
     CHECK_EQ(route_check_order(same, 2, &e), ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
-    struct route open[] = { catalog_fixture_route(1, "a", NULL, 1),
-                            catalog_fixture_route(2, "m", "z", 1) };
-    CHECK_EQ(route_check_order(open, 2, &e), ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
+    struct route unbounded[] = { catalog_fixture_route(1, "a", NULL, 1),
+                                 catalog_fixture_route(2, "m", "z", 1) };
+    CHECK_EQ(route_check_order(unbounded, 2, &e), ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
     CHECK_CONTAINS(e.msg, "end of keys");
 }
 
@@ -401,18 +402,18 @@ TEST(states_have_fixed_numbers_and_names)
 
 TEST(a_fence_refuses_writes_but_not_reads)
 {
-    CHECK_EQ(route_state_admits(ROUTE_WRITE_FENCED, true), ERR_WRITE_FENCED);
-    CHECK_EQ(route_state_admits(ROUTE_WRITE_FENCED, false), ERR_OK);
-    CHECK_EQ(route_state_admits(ROUTE_ACTIVE, true), ERR_OK);
-    CHECK_EQ(route_state_admits(ROUTE_ACTIVE, false), ERR_OK);
+    CHECK_EQ(route_state_admits(ROUTE_WRITE_FENCED, /* write */ true), ERR_WRITE_FENCED);
+    CHECK_EQ(route_state_admits(ROUTE_WRITE_FENCED, /* write */ false), ERR_OK);
+    CHECK_EQ(route_state_admits(ROUTE_ACTIVE, /* write */ true), ERR_OK);
+    CHECK_EQ(route_state_admits(ROUTE_ACTIVE, /* write */ false), ERR_OK);
 }
 
 TEST(a_source_serves_and_a_target_does_not_yet)
 {
-    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_SOURCE, false), ERR_OK);
-    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_TARGET, false), ERR_UNAVAILABLE);
-    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_TARGET, true), ERR_UNAVAILABLE);
-    CHECK_EQ(route_state_admits((enum route_state)9, false), ERR_UNAVAILABLE);
+    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_SOURCE, /* write */ false), ERR_OK);
+    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_TARGET, /* write */ false), ERR_UNAVAILABLE);
+    CHECK_EQ(route_state_admits(ROUTE_MIGRATING_TARGET, /* write */ true), ERR_UNAVAILABLE);
+    CHECK_EQ(route_state_admits((enum route_state)9, /* write */ false), ERR_UNAVAILABLE);
 }
 
 TEST(every_field_but_the_load_is_encoded)

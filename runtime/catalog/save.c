@@ -15,7 +15,7 @@
 #include "catalog/hash.h"
 #include "catalog_int.h"
 
-enum { META_ROWS = 3 };
+enum { META_ROWS = 3 }; /* the version, the next route id and the identity */
 
 struct save {
     const struct catalog *c;
@@ -56,7 +56,7 @@ static err_t check_and_copy(const struct route *routes, size_t count, struct rou
     return ERR_OK;
 }
 
-/* Checks that the stored version is `expected`, and that there is a next version and a next timestamp. */
+/* Checks that the stored version is `expected`, and that neither the next version nor the next timestamp overflows. */
 static err_t check_version(struct save *s, uint64_t expected, struct err *e)
 {
     uint64_t version;
@@ -140,7 +140,8 @@ static void plan_put(struct save *s, const struct route *r)
     m->key = route_key(&p->memory, r->id);
     size_t size = route_encoded_size(r);
     uint8_t *record = arena_alloc(&p->memory, size);
-    if (record != NULL) /* if it is NULL, memory.refused is set, which fill_plan() checks */
+    /* If the allocation failed, the arena has set its flag `refused`, and fill_plan() reports the error. */
+    if (record != NULL)
         route_put(r, record);
     m->value = bytes_from(record, size);
     catalog_hash_add(&p->identity.hash, r);
@@ -231,8 +232,9 @@ static void make_identity(struct save *s)
         identity->incarnation = s->c->first_incarnation;
 }
 
-/* Puts all routes into the delta of the first version, because its readers have none yet. plan_difference() has left
- * out routes that were stored already: a store can have some even before the first save. */
+/* Puts all routes into the delta of the first version, because its readers have no routes yet. The result of
+ * plan_difference() is not enough: a store can have route rows even before the first save, and plan_difference() leaves
+ * out those that do not change. */
 static void put_all_routes(struct save *s)
 {
     struct catalog_plan *p = s->plan;
@@ -385,7 +387,7 @@ err_t catalog_save(const struct catalog *c, uint64_t expected, const struct rout
     rc = catalog_write_error(&plan, c->store->apply(c->store->self, &plan.batch, e), e);
     if (rc == ERR_OK && ret != NULL) {
         *ret = (struct catalog_snapshot){ .identity = plan.identity, .routes = plan.routes };
-        plan.routes = (struct route_list){ 0 };
+        plan.routes = (struct route_list){ 0 }; /* `ret` owns them now */
     }
     catalog_plan_free(&plan);
     return rc;

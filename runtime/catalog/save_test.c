@@ -152,9 +152,9 @@ TEST(d57_overlaps_are_refused_before_anything_is_written)
     struct route same_start[] = { catalog_fixture_route(1, "a", "b", 1),
                                   catalog_fixture_route(2, "a", "c", 1) };
     check_refused(r, 1, same_start, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
-    struct route open[] = { catalog_fixture_route(1, "a", NULL, 1),
-                            catalog_fixture_route(2, "b", "c", 1) };
-    check_refused(r, 1, open, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
+    struct route unbounded[] = { catalog_fixture_route(1, "a", NULL, 1),
+                                 catalog_fixture_route(2, "b", "c", 1) };
+    check_refused(r, 1, unbounded, 2, ERR_ENGINE_SNAPSHOT_ROUTE_ORDER);
     catalog_fixture_free(r);
 }
 
@@ -244,8 +244,8 @@ TEST(the_last_timestamp_has_no_successor)
     reset_three_routes();
     commit_at_last_timestamp(r);
     check_refused(r, 0, three_routes, 3, ERR_CATALOG_VERSION_OVERFLOW);
-    check_refused(r, 1, three_routes, 3,
-                  ERR_CATALOG_VERSION_MISMATCH); /* the version is checked first */
+    /* a wrong version is reported before the overflow */
+    check_refused(r, /* expected */ 1, three_routes, 3, ERR_CATALOG_VERSION_MISMATCH);
     catalog_fixture_free(r);
 }
 
@@ -254,13 +254,13 @@ TEST(another_write_may_take_the_last_timestamp_while_planning)
     struct catalog_fixture *r = catalog_fixture_new();
     struct err e = { 0 };
     reset_three_routes();
-    /* while the save reads the routes: it writes nothing */
+    /* Another write commits at UINT64_MAX while the save reads the routes. The save must fail without writing. */
     r->before_scan = commit_at_last_timestamp;
     r->user = r;
     CHECK_EQ(catalog_save(&r->catalog, 0, three_routes, 3, NULL, &e), ERR_CATALOG_VERSION_OVERFLOW);
     CHECK_EQ(r->applies, 0);
     catalog_fixture_free(r);
-    /* between the plan and its write: the store refuses the batch */
+    /* Now the other write commits after the plan is made and before it is written. The store refuses the batch. */
     r = catalog_fixture_new();
     r->before_apply = commit_at_last_timestamp;
     r->user = r;
@@ -311,6 +311,7 @@ TEST(unchanged_rows_are_not_rewritten)
     CHECK(!find_route_mutation(&p.batch, 2)->remove);
     CHECK(find_route_mutation(&p.batch, 3)->remove);
     CHECK(!find_route_mutation(&p.batch, 4)->remove);
+    /* version 2 and next route id 5, each as a codec byte of 1 and a big-endian number */
     CHECK_BYTES(find_mutation(&p.batch, record_version_key())->value,
                 bytes_from("\1\0\0\0\0\0\0\0\2", 9));
     CHECK_BYTES(find_mutation(&p.batch, record_next_route_id_key())->value,
@@ -582,8 +583,9 @@ TEST(d58_a_hundred_random_saves)
     catalog_fixture_free(r);
 }
 
-/* Each round changes, removes and adds some of the routes 1 to 30. Saving only these must give the same catalog as
- * saving all routes. A part may also put routes that did not change, and remove routes that do not exist. */
+/* Each version changes, removes or adds some of the routes 1 to 30. One catalog saves only these routes, with
+ * catalog_plan_part(). A second catalog saves all routes. Both must be equal afterwards. Sometimes the partial save
+ * also puts a route that did not change, or removes one that does not exist, which must do no harm. */
 TEST(a_part_that_is_saved_leads_to_the_same_catalog_as_the_whole)
 {
     struct catalog_fixture *parts = catalog_fixture_new(), *whole = catalog_fixture_new();
@@ -633,7 +635,7 @@ TEST(a_part_that_is_saved_leads_to_the_same_catalog_as_the_whole)
         catalog_snapshot_free(&from_whole);
         catalog_plan_free(&plan);
     }
-    /* the first save (expected version 0) cannot be a part */
+    /* catalog_plan_part() cannot make the first save (expected version 0) */
     CHECK_EQ(catalog_plan_part(&parts->catalog, 0, NULL, 0, NULL, 0, NULL, &e),
              ERR_CATALOG_VERSION_MISMATCH);
     catalog_fixture_free(parts);

@@ -7,6 +7,7 @@
 #include "catalog/hash.h"
 #include "pieces.h"
 
+/* HEAD_SIZE: the format, the identity, the read timestamp, and the number of routes */
 enum { FORMAT = 1, HEAD_SIZE = 1 + PIECES_IDENTITY_SIZE + 8 + 4 };
 
 void catalog_snapshot_free(struct catalog_snapshot *s)

@@ -82,6 +82,7 @@ struct catalog_table *catalog_table_new(const struct route *routes, size_t count
     if (t == NULL)
         return NULL;
     *t = (struct catalog_table){ .identity = *identity, .count = count, .bytes = bytes };
+    /* one block of memory: the struct, then the routes, heads, loads and keys */
     t->routes = (struct route *)(t + 1);
     t->heads = (uint64_t *)(t->routes + count);
     t->loads = (_Atomic uint64_t *)(t->heads + count);
@@ -99,8 +100,8 @@ void catalog_table_free(struct catalog_table *t)
 
 /* ---- Searching ---- */
 
-/* Returns the index of the last route in [low, high) that starts at or before `key`; there must be one. Compares heads,
- * and whole keys only if their heads are equal. */
+/* Returns the index of the last route in [low, high) that starts at or before `key`; there must be one. The binary
+ * search compares 8 bytes of each key as a number (head_of()). It compares whole keys only if these bytes are equal. */
 static size_t last_start_up_to(const struct catalog_table *t, struct bytes key, size_t low,
                                size_t high)
 {
@@ -117,14 +118,14 @@ static size_t last_start_up_to(const struct catalog_table *t, struct bytes key, 
 }
 
 /* Returns the index of the last route that starts at or before `key`; the number of routes if there is none. */
-static size_t place_of(const struct catalog_table *t, struct bytes key)
+static size_t floor_index(const struct catalog_table *t, struct bytes key)
 {
     if (t->count == 0 || bytes_compare(key, t->routes[0].start) < 0)
         return t->count;
     if (t->count == 1)
         return 0;
-    /* All start keys but the first one begin with the same bytes, and t->heads has only the bytes after these. So the
-     * first bytes of `key` are compared here. If they differ, `key` is before all these start keys, or after them. */
+    /* All start keys except the first have a common prefix of t->shared bytes, which t->heads leaves out. So `key` is
+     * compared with that prefix here. If it is less, the answer is the first route; if greater, the last route. */
     struct bytes shared = bytes_from(t->routes[1].start.data, t->shared);
     int order =
         bytes_compare(bytes_from(key.data, key.len < t->shared ? key.len : t->shared), shared);
@@ -135,14 +136,14 @@ static size_t place_of(const struct catalog_table *t, struct bytes key)
 
 const struct route *catalog_table_find(const struct catalog_table *t, struct bytes key)
 {
-    size_t place = place_of(t, key);
-    if (place == t->count)
+    size_t index = floor_index(t, key);
+    if (index == t->count)
         return NULL;
-    const struct route *r = &t->routes[place];
-    /* `key` is less than the start of the next route. If this route ends there, both bounds point to the same copy in
-     * the table. So comparing the pointers is enough, and the bytes of the end key, which are probably not in the
-     * processor's cache, are not read. */
-    if (r->end_unbounded || (place + 1 < t->count && r[1].start.data == r->end.data))
+    const struct route *r = &t->routes[index];
+    /* `key` is less than the start of the next route. So if `r` ends exactly there, `r` has the key. The table stores
+     * such a shared bound only once, so comparing the two pointers detects this case. That saves reading the end key,
+     * which would probably be a cache miss. */
+    if (r->end_unbounded || (index + 1 < t->count && r[1].start.data == r->end.data))
         return r;
     return bytes_compare(key, r->end) < 0 ? r : NULL;
 }
@@ -154,15 +155,16 @@ static bool ends_after(const struct route *r, struct bytes start)
 
 size_t catalog_table_seek(const struct catalog_table *t, struct bytes start)
 {
-    size_t place = 0; /* if routes overlap, even the first one can end after `start` */
+    /* Binary search works only for disjoint routes. If routes overlap, the loop below checks them from the first. */
+    size_t index = 0;
     if (t->disjoint) {
-        place = place_of(t, start);
-        if (place == t->count)
-            place = 0; /* all starts are greater than `start` */
+        index = floor_index(t, start);
+        if (index == t->count)
+            index = 0; /* all starts are greater than `start` */
     }
-    while (place < t->count && !ends_after(&t->routes[place], start))
-        place++;
-    return place;
+    while (index < t->count && !ends_after(&t->routes[index], start))
+        index++;
+    return index;
 }
 
 /* ---- Access to routes and counters ---- */
@@ -172,10 +174,10 @@ size_t catalog_table_count(const struct catalog_table *t)
     return t->count;
 }
 
-const struct route *catalog_table_at(const struct catalog_table *t, size_t place)
+const struct route *catalog_table_at(const struct catalog_table *t, size_t index)
 {
-    assert(place < t->count);
-    return &t->routes[place];
+    assert(index < t->count);
+    return &t->routes[index];
 }
 
 const struct catalog_identity *catalog_table_identity(const struct catalog_table *t)

@@ -29,8 +29,9 @@ uint64_t catalog_table_load(const struct catalog_table *t, const struct route *r
 /* Returns the size of the table in bytes. */
 size_t catalog_table_bytes(const struct catalog_table *t);
 
-/* Adds a reference, so that the table stays valid after catalog_reader_leave(): for requests that need one version over
- * several turns. The caller must already have the table from a reader, or have another reference. */
+/* Adds a reference, so that the table stays valid after catalog_reader_leave(). This is for requests that need the same
+ * version over several iterations of the event loop. The caller must already have the table from a reader, or have
+ * another reference. */
 void catalog_table_ref(struct catalog_table *t);
 /* Removes a reference. Any thread may call this. If the table was replaced, the engine frees it later
  * (catalog_engine_reclaim()). NULL is allowed. */
