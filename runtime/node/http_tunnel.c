@@ -23,10 +23,10 @@
 #define DRAIN_NS (10 * UINT64_C(1000000000)) /* time for a client to read the rest of a response */
 enum {
     BUFFER_BYTES = 32 << 10,
-    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response. More
-     * than the connections that the HTTP server keeps, because all of these may begin to drain at the same moment. */
+    /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response.
+     * The value is above the HTTP server's connection limit, because all its connections may begin to drain at once. */
     TUNNELS_KEPT = 160,
-    /* Only a loop that hangs lets so many gather. */
+    /* http_tunnel_open() refuses more. This is only reached if the loop hangs, and so closes no tunnels. */
     TUNNELS_MAX = 192,
 };
 
@@ -67,7 +67,7 @@ static void unreference(struct http_tunnel *t)
 {
     if (--t->references > 0)
         return;
-    explicit_bzero(t->client.buffer, sizeof t->client.buffer); /* it may have a password */
+    explicit_bzero(t->client.buffer, sizeof t->client.buffer); /* it may contain a password */
     free(t);
 }
 
@@ -140,14 +140,15 @@ static struct env_room side_room(void *user, size_t suggested)
     return (struct env_room){ s->buffer, sizeof s->buffer };
 }
 
-/* The end of the server may be reported while its last bytes are still being written to the client. */
+/* Also checks `is_writing`: the server's EOF may be reported while its last bytes are being written to the client. */
 static bool is_done(const struct http_tunnel *t)
 {
     return t->client.has_ended && t->server.has_ended && !t->server.is_writing;
 }
 
-/* The bytes of a side were written to the other one. If the server has closed the connection, the client's bytes are
- * dropped: the client must still get the response, which may say why its request was not read to the end. */
+/* Called when the write of a side's bytes to the other side has ended. A failed write to the client closes the tunnel.
+ * A failed write to the server only drops the bytes: the client must still get the response, which may say why its
+ * request was not read to the end. */
 static void side_written(struct env_write *write, err_t rc)
 {
     struct side *s = container_of(write, struct side, write);
@@ -158,7 +159,7 @@ static void side_written(struct env_write *write, err_t rc)
         env_stream_resume(s->stream);
 }
 
-/* Passes the end of a side on to the other one, which may still send. Any other `rc` than ERR_CLOSED, for example after
+/* Passes the EOF of a side on to the other side, which may still send. An `rc` other than ERR_CLOSED, for example after
  * the client's certificate was revoked, closes the tunnel. */
 static void side_ended(struct side *s, err_t rc)
 {

@@ -4,8 +4,8 @@
  *                             loop                              HTTP thread
  *
  * libmicrohttpd accepts every connection. If the client encrypts, http_tunnel_open() takes the TCP socket away from it,
- * and puts one end of a socket pair under the same file descriptor. So its limits of time and of connections hold for
- * handshakes too, and certificates are renewed and revoked as on the node's main port. */
+ * and puts one end of a socket pair under the same file descriptor. So libmicrohttpd's timeouts and connection limit
+ * also apply to TLS handshakes, and certificates are renewed and revoked as on the node's main port. */
 #pragma once
 
 #include "env/env.h"

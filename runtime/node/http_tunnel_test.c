@@ -86,7 +86,8 @@ static void respond(const struct connection *c)
     close(c->server);
 }
 
-/* The loop learns that the connections were closed before it reads their responses. */
+/* The server responds on many connections and closes them, all before the loop runs again. So the tunnels begin to
+ * drain before they have read their responses. Every client must still get its response. */
 TEST(many_responses_at_once_all_arrive)
 {
     struct fixture f = fixture_new();
@@ -116,7 +117,8 @@ TEST(clients_that_never_close_do_not_keep_others_out)
     fixture_free(&f);
 }
 
-/* libuv then reports the end of the socket pair right after the response, although the stream is paused. */
+/* The client half-closes its connection after the request. In this case libuv reports the server's EOF right after the
+ * response, although the stream is paused. The tunnel must write the response before it closes. */
 TEST(a_client_that_has_ended_its_direction_gets_the_response)
 {
     struct fixture f = fixture_new();

@@ -19,7 +19,7 @@ enum { GATEWAY_SEGMENT = 1 << 20 }; /* bytes of a log segment of a gateway */
 struct storage_config node_storage_config(const struct node_options *o)
 {
     struct config_memory memory = config_divide_memory(o->config);
-    /* the log of a gateway has no entries, only an upper bound of the gateway's stamps */
+    /* A gateway needs only a small log: it holds no entries, only an upper bound of the gateway's HLC stamps. */
     bool gateway = config_is_gateway(o->config);
     return (struct storage_config){
         .path = o->config->data_dir,
@@ -129,7 +129,7 @@ static err_t make_directories(struct env *env, const char *path, struct err *e)
     char part[CONFIG_PATH_MAX], parent[CONFIG_PATH_MAX];
     err_t rc = ERR_OK;
     snprintf(parent, sizeof parent, "%s", path[0] == '/' ? "/" : ".");
-    /* each round adds one component to `part`, and makes that directory */
+    /* each iteration adds one path component to `part`, and makes that directory */
     for (size_t len = 0; rc == ERR_OK && path[len] != '\0';) {
         len += strspn(path + len, "/");
         len += strcspn(path + len, "/");

@@ -90,7 +90,8 @@ static err_t log_open(struct process *p, struct err *e)
     }
     if (fd < 0 && errno == ENOENT) {
         fd = open(path, flags | O_CREAT, 0600);
-        /* fchmod(), because another umask would also apply to files that RocksDB's threads create meanwhile */
+        /* The umask is 077, so fchmod() sets the mode. Changing the umask for this open() would be wrong: it would also
+         * apply to files that RocksDB's threads create meanwhile. */
         if (fd >= 0)
             fchmod(fd, 0640 & ~p->umask);
     }
@@ -354,7 +355,8 @@ static err_t open_tls(struct process *p, struct err *e)
     };
     rc = tls_open(p->env, p->log, &config, &p->tls, e);
     if (rc != ERR_OK)
-        /* Another start may help: perhaps another program writes the files later, or has replaced only some of them. */
+        /* With this code the process exits with NODE_EXIT_FAILED, and a service manager restarts it. That may help:
+         * another program may write the certificate files later, or may have replaced only some of them so far. */
         e->code = ERR_UNAVAILABLE;
     return rc;
 }
@@ -369,7 +371,7 @@ static err_t check_encryption(const struct process *p, struct err *e)
         logger_warn(p->log, "the config is not secure", logger_text("reason", config_warning(c)));
     if (p->renews_certificates && tls_expires(p->tls) < (int64_t)(env_wall(p->env) / 1000000000))
         return err_set(
-            e, ERR_UNAVAILABLE, /* another start helps if the clock of the machine was wrong */
+            e, ERR_UNAVAILABLE, /* a restart helps if the clock of the machine was wrong */
             "this node's certificate has expired, and it has no key of the authority to "
             "make another one. First check the clock of this machine. A gateway: remove \"%s\", and "
             "run flotilla init with a new token. A store: copy tls/ca.key from another store",
@@ -475,7 +477,7 @@ static int with_world(const struct config *config, int (*body)(struct process *p
                          .code = NODE_EXIT_FAILED };
     p.config = &p.own;
     /* Other users of the machine must not read RocksDB's files, which contain keys and the hashes of passwords. The
-     * directory db/ may be open to these users, because it can be a volume of its own. */
+     * mode of the directory db/ is not enough protection: db/ can be a separate volume that is open to all users. */
     p.umask = umask(077);
     if (config_check(config, &e) != ERR_OK ||
         (config->join_token[0] != 0 && tls_token_read(config->join_token, &token, &e) != ERR_OK))
@@ -498,8 +500,10 @@ static int with_world(const struct config *config, int (*body)(struct process *p
                              &e);
     tls_close(p.tls);
     world_close(p.world);
+    /* A recovery (recover_commands.h) wants the node to be reopened, but a signal has requested the end of the process.
+     * The next start continues the recovery. */
     if (code == START_AGAIN && p.must_end)
-        code = NODE_EXIT_CLEAN; /* the next start continues the recovery (recover_commands.h) */
+        code = NODE_EXIT_CLEAN;
     logger_free(p.log);
     if (atomic_load(&p.log_fd) > STDERR_FILENO)
         close(atomic_load(&p.log_fd));
@@ -625,7 +629,7 @@ int node_main(const struct config *config, FILE *ready)
                    ? node_init_main(config, stderr)
                    : NODE_EXIT_CLEAN;
     if (code == NODE_EXIT_STORE && gateway_directory_is_missing(config))
-        code = NODE_EXIT_FAILED; /* the cluster was not found: another start may find it */
+        code = NODE_EXIT_FAILED; /* the cluster was not found: a restart may find it */
     if (code == NODE_EXIT_CLEAN)
         code = with_world(config, run, ready);
     while (code == START_AGAIN) {

@@ -15,7 +15,8 @@ enum node_exit {
      * PANIC since a write error */
     NODE_EXIT_STORE = 3,
     NODE_EXIT_ADDRESS = 4, /* an address is in use */
-    /* a write or a sync has failed while the node ran. Except after a shortage, the store now has the file PANIC */
+    /* a write or a sync has failed while the node ran. The store now has the file PANIC, unless the cause was a
+     * shortage of disk space, file descriptors or memory */
     NODE_EXIT_WRITE_ERROR = 5,
 };
 

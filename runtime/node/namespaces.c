@@ -43,7 +43,7 @@ struct node_namespaces {
 
 /* ---- Creating ----------------------------------------------------------------------------- */
 
-/* Checks that all stores know what `version` has introduced. */
+/* Checks that all stores support the cluster version `version`. */
 static err_t check_cluster_version(struct node_namespaces *n, uint32_t version,
                                    struct node_namespace_create *c)
 {
@@ -131,8 +131,8 @@ static void count_one(void *user, const struct storage_namespace *ns)
     ++*(unsigned *)user;
 }
 
-/* The proposal of a namespace has ended. Proposes the namespace again if another one has its id, or if region 1 has
- * changed. Otherwise ends the request, and creates the next namespace. */
+/* The proposal of a namespace has ended. Proposes it again if another namespace has its id, or if the epoch of region 1
+ * has changed. Otherwise ends the request, and creates the next namespace. */
 static void create_written(struct region_write *w)
 {
     struct node_namespaces *n = container_of(w, struct node_namespaces, write);
@@ -183,7 +183,7 @@ static void put_mode(struct node_namespaces *n, struct bytes function)
         (function.len > 0 &&
          (buf_append(&mode, BYTES("\n")) != ERR_OK || buf_append(&mode, function) != ERR_OK)))
         abort(); /* no memory for a short text */
-    pb_append_bytes(&n->body, 3, buf_bytes(&mode));
+    pb_append_bytes(&n->body, /* mode */ 3, buf_bytes(&mode));
     buf_free(&mode);
 }
 
@@ -213,10 +213,10 @@ static void create_next(struct node_namespaces *n)
         }
         n->id = next_id(n);
         buf_clear(&n->body);
-        pb_append_u64(&n->body, 1, n->id);
-        pb_append_bytes(&n->body, 2, c->name);
+        pb_append_u64(&n->body, /* id */ 1, n->id);
+        pb_append_bytes(&n->body, /* name */ 2, c->name);
         put_mode(n, c->function);
-        pb_append_u64(&n->body, 4, c->restoring);
+        pb_append_u64(&n->body, /* restoring */ 4, c->restoring);
         n->body_bytes = buf_bytes(&n->body);
         rc = command_decode(COMMAND_NAMESPACE, n->body_bytes, &n->command, &c->error);
         if (rc != ERR_OK) {
@@ -252,7 +252,7 @@ void node_namespaces_create(struct node_namespaces *n, struct node_namespace_cre
 
 /* ---- Requests ----------------------------------------------------------------------------- */
 
-/* Appends a namespace as field `number`. */
+/* Appends a namespace as field `number`: a message with the fields 1 id, 2 name, 3 mode. */
 static void put_namespace(struct buf *b, uint32_t number, const struct storage_namespace *ns)
 {
     struct bytes name = BYTES(ns->name), mode = BYTES(ns->mode);
@@ -278,7 +278,7 @@ static bool read_two_fields(struct bytes in, struct bytes *first, struct bytes *
     return in.len == 0;
 }
 
-/* A request that reads namespaces. It waits for the proof that this store leads region 1. */
+/* A request that reads namespaces. It waits for a read barrier, which proves that this store leads region 1. */
 struct read_op {
     struct region_barrier barrier;
     struct node_call call;
@@ -321,7 +321,7 @@ static struct read_op *read_new(const struct method *m, struct net_call *net,
 
 static void read_fail(struct read_op *op, err_t rc, const char *why)
 {
-    node_call_fail(&op->call, rc, why, 0);
+    node_call_fail(&op->call, rc, why, /* backoff_ms */ 0);
     buf_free(&op->name);
     free(op);
 }
@@ -331,7 +331,7 @@ static void answer_get(struct read_op *op, struct buf *reply)
     struct storage_namespace ns;
     if (storage_namespace_find(op->owner->store, buf_bytes(&op->name), &ns) != ERR_OK) {
         node_call_fail(&op->call, ERR_NOT_FOUND, "there is no namespace of that name: create it",
-                       0);
+                       /* backoff_ms */ 0);
         return;
     }
     node_put_status(reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
@@ -389,7 +389,8 @@ static void handle_list(void *user, struct net_call *net)
     const struct method *m = user;
     struct read_op *op = read_new(m, net, answer_list);
     struct bytes body = net_call_body(net);
-    struct pb_field unknown; /* the request has no fields yet */
+    /* The request defines no fields. The loop skips unknown ones, and stops early if the body is malformed. */
+    struct pb_field unknown;
     while (pb_next(&body, &unknown))
         continue;
     if (body.len != 0) {
@@ -429,7 +430,8 @@ static void handle_create(void *user, struct net_call *net)
     op->create.deadline = net_call_deadline(net);
     op->create.done = create_done;
     if (!read_two_fields(net_call_body(net), &op->create.name, &op->create.mode)) {
-        node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+        node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed",
+                       /* backoff_ms */ 0);
         free(op);
         return;
     }

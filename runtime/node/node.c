@@ -18,7 +18,7 @@
 #define PUBLISH_NS        (1000 * MS)  /* interval at which the HTTP thread gets new metrics */
 #define COUNT_PROBLEMS_NS (10000 * MS) /* interval at which the regions with problems are counted */
 #define LOOP_DELAY_NS     (100 * MS)   /* interval of the timer that measures the loop's delay */
-#define LINGER_NS         (100 * MS)   /* for clients to read the final error frame */
+#define LINGER_NS         (100 * MS)   /* time for clients to read the final error frame */
 enum {
     TSO_WAITING_MAX = 65536, /* requests for timestamps that may wait */
     SLOW_READER_MS = 30000,  /* until a client that does not read its responses is disconnected */
@@ -107,7 +107,8 @@ static void store_failed(void *user, err_t rc, const char *why)
 }
 
 /* Called when all requests are answered. Sends connected clients a final error frame, and gives them a moment to read
- * it. The frame says that requests without a response were not done; without it their result would be UNDETERMINED. */
+ * it. The frame says that requests without a response were not executed. Without the frame, a client would have to
+ * treat their result as UNDETERMINED. */
 static void drained(void *user)
 {
     struct node *n = user;
@@ -152,7 +153,7 @@ void node_rejected(struct node *n, err_t rc, const char *why)
     n->removed = removed;
     n->outdated = rc == ERR_DATA_LOSS;
     if (removed && n->state == NODE_SERVING) {
-        /* a client that has removed this store through this node still gets its response */
+        /* The command that removed this store may be running on this node. The drain lets it send its response. */
         node_stop_gracefully(n);
         return;
     }
@@ -180,7 +181,7 @@ void node_stop_gracefully(struct node *n)
         return;
     n->state = NODE_DRAINING;
     env_timer_start(n->env, &n->drain_timer, n->config.drain_ms * MS);
-    /* at least half of the time is left for the running requests */
+    /* The transfer of leaderships gets at most half of drain_ms. The rest is for the running requests. */
     n->handover = (struct node_handover){ .env = n->env,
                                           .regions = n->regions,
                                           .deadline = env_now(n->env) + n->config.drain_ms * MS / 2,
@@ -229,7 +230,7 @@ static void count_region_problems(struct node *n)
     n->problems_counted = now;
 }
 
-/* Does the work of each second. Passes the metrics and the readiness to the HTTP thread. */
+/* Fires once a second. Runs the periodic tasks, and passes the metrics and the readiness to the HTTP thread. */
 static void publish_fired(struct env_timer *timer)
 {
     struct node *n = container_of(timer, struct node, publish_timer);
@@ -246,7 +247,7 @@ static void publish_fired(struct env_timer *timer)
     env_timer_start(n->env, &n->publish_timer, PUBLISH_NS);
 }
 
-/* Measures how late this timer fires, because all work of the loop is as late. Also looks for a hung disk. */
+/* Measures the lag of the event loop: how late this timer fires. Also checks for a hung disk. */
 static void loop_delay_fired(struct env_timer *timer)
 {
     struct node *n = container_of(timer, struct node, loop_delay_timer);
@@ -294,7 +295,7 @@ static err_t open_store(struct node *n, struct err *e)
         return rc;
     const struct storage_ident *ident = storage_ident(n->store);
     n->node_id = ident->store_id;
-    /* config_own_store() searches for this id: it must be that of the directory, even if the config file has another */
+    /* The store id in the data directory overrides the id in the config file, because config_own_store() uses it. */
     n->config.init.store_id = ident->store_id;
     memcpy(n->cluster_id, ident->cluster_id, sizeof n->cluster_id);
     rc = node_stores_open(n, e);
@@ -422,9 +423,9 @@ static void make_handlers(struct node *n)
     h[5] = node_logins_handler(n->logins);
 }
 
-/* Returns the stamp above which a new client numbers its exactly-once writes. A region refuses numbers that are ahead
- * of its clock, so the stamp must not come from a clock that may be wrong. If it is too low, the client gets a better
- * one with its first response. */
+/* Returns the HLC stamp that a new client gets when it connects. The client gives its exactly-once writes sequence
+ * numbers above this stamp. A region refuses numbers that are ahead of its own clock, so the stamp must not come from a
+ * clock that may be wrong. A stamp that is too low does no harm: the first response gives the client a newer one. */
 static uint64_t hlc_for_new_client(void *user)
 {
     const struct node *n = user;
@@ -432,8 +433,8 @@ static uint64_t hlc_for_new_client(void *user)
                                          : region_hlc_certain(n->regions);
 }
 
-/* Sets the address at which other nodes connect, and the numeric one for clients: from the config, else the address on
- * which the node listens. */
+/* Sets n->advertised, at which other nodes connect, and n->numeric, the same with an IP address, for clients. Uses the
+ * advertised address of the config. If the config has none, uses the address on which the node listens. */
 static void advertise(struct node *n)
 {
     const char *configured = config_advertised_address(&n->config);
@@ -469,8 +470,9 @@ static err_t check_peer(void *user, const struct env_peer *peer, uint64_t store,
     const struct node *n = user;
     const struct pd_store *known =
         pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
-    /* `known` without an incarnation may be the gateway itself. If it has connected before with the certificate of a
-     * store, or with none, this node lists it as a store until the PD leader sends the next list. */
+    /* An entry with incarnation 0 is no reason to refuse, because it may be this gateway itself. If a gateway has
+     * connected before with a store's certificate, or with none, this node lists it as a store until the PD leader
+     * sends the next list. */
     if (peer->is_gateway && known != NULL && known->incarnation != 0)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "you say that you are store %llu, and your certificate is that of a "
@@ -588,10 +590,10 @@ static err_t open_http(struct node *n, struct err *e)
     return rc;
 }
 
-/* Chooses the exit code for a store that could not be opened. After NODE_EXIT_STORE service managers do not restart the
- * node. After a shortage a restart helps. After a failed write a restart does no harm: if there is damage, the next
- * start finds the file PANIC. */
-static enum node_exit exit_of_store(const struct node *n, err_t rc)
+/* Chooses the exit code for a store that could not be opened. Service managers do not restart the node after
+ * NODE_EXIT_STORE, so two cases get other codes. After a shortage (disk space, descriptors, memory) a restart may help.
+ * After a failed write a restart does no harm: if there is damage, the next start finds the file PANIC. */
+static enum node_exit store_exit_code(const struct node *n, err_t rc)
 {
     if (err_is_shortage(rc))
         return NODE_EXIT_FAILED;
@@ -601,7 +603,7 @@ static enum node_exit exit_of_store(const struct node *n, err_t rc)
 }
 
 /* Chooses the exit code when the server, the console or HTTP could not listen. */
-static enum node_exit exit_of_address(err_t rc)
+static enum node_exit listen_exit_code(err_t rc)
 {
     return err_is_shortage(rc) ? NODE_EXIT_FAILED : NODE_EXIT_ADDRESS;
 }
@@ -619,7 +621,7 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
     if (rc != ERR_OK)
         return rc;
     if ((rc = open_store(n, e)) != ERR_OK) {
-        *code = exit_of_store(n, rc);
+        *code = store_exit_code(n, rc);
         return err_wrap(e, rc, "could not open the store in \"%s\"", n->config.data_dir);
     }
     bool gateway = config_is_gateway(&n->config);
@@ -636,7 +638,7 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
                       n->config.storage.disk_reserve_percent);
     make_handlers(n);
     if ((rc = open_server(n, e)) != ERR_OK) {
-        *code = exit_of_address(rc);
+        *code = listen_exit_code(rc);
         if (rc == ERR_ADDRESS_IN_USE)
             return err_wrap(e, rc,
                             "address %s is in use: is a node running already? Stop it, or set "
@@ -650,12 +652,12 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
             return rc; /* the error already says that it is about scripts */
         }
         if ((rc = open_console(n, e)) != ERR_OK) {
-            *code = exit_of_address(rc);
+            *code = listen_exit_code(rc);
             return err_wrap(e, rc, "could not open the console");
         }
     }
     if (n->config.http.address[0] != 0 && (rc = open_http(n, e)) != ERR_OK) {
-        *code = rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : exit_of_address(rc);
+        *code = rc == ERR_INVALID_ARGUMENT ? NODE_EXIT_USAGE : listen_exit_code(rc);
         return rc;
     }
     *code = NODE_EXIT_CLEAN;

@@ -29,13 +29,13 @@ struct node_options {
     const struct engine_ops *engine;
     const struct config *config; /* copied */
     const char *version;         /* "0.1.0"; must outlive the node */
-    /* 0: a share of memory_bytes. Simulations set a small size, so that the log is shortened often. */
+    /* 0: a share of memory_bytes. Simulations set a small size, so that the log is truncated often. */
     uint64_t memtable_bytes;
     const struct region_limits *limits; /* NULL: the defaults. Simulations choose random limits */
     /* how many files the process may open (RLIMIT_NOFILE); 0: no limit */
     uint64_t descriptors;
     struct tls *tls; /* encrypts the connections of `env`; NULL: they are not encrypted */
-    /* This many threads work for assertions, and as many others for hash namespaces. 0: one each */
+    /* size of each of two thread pools: one for assertion namespaces, one for hash namespaces. 0: one thread each */
     unsigned cores;
     /* Replaces the host name in a listener's address by its IP address (world_numeric_address), because clients connect
      * only to IP addresses. NULL: the address is used unchanged. */

@@ -42,7 +42,7 @@ enum node_state { NODE_OPENING, NODE_SERVING, NODE_DRAINING, NODE_DRAINED, NODE_
 enum {
     NODE_HANDLERS = KV_HANDLERS + NODE_NAMESPACE_HANDLERS + NODE_PD_SERVICE_HANDLERS +
                     NODE_ASSERTION_HANDLERS + NODE_BACKUP_HANDLERS + NODE_ENROLL_HANDLERS +
-                    NODE_CONSOLE_HANDLERS + 6
+                    NODE_CONSOLE_HANDLERS + 6 /* the single handlers in make_handlers() */
 };
 
 struct node {
@@ -108,7 +108,7 @@ struct node {
     char advertised[CONFIG_ADDRESS_MAX]; /* where other stores connect; may have a host name */
     /* `advertised` with an IP address instead of the host name, for clients; "": the name cannot be resolved */
     char numeric[128];
-    char cut_off[400]; /* the last result of calls.cut_off() */
+    char cut_off[400]; /* the last result of calls.cut_off(): why a gateway reaches no store */
 
     struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;
@@ -136,7 +136,8 @@ MUST_USE err_t node_change_option(struct node *n, const char *name, const char *
                                   struct err *e);
 
 /* Checks a peer that connects, if this node has certificates. `is_node`: the peer says that it is a node.
- * PERMISSION_DENIED: it says so without a node's certificate, or runs on another machine and does not encrypt. With
+ * PERMISSION_DENIED: the peer claims to be a node and has no node's certificate, or the peer runs on another machine
+ * and does not encrypt. With
  * allow_remote all peers are accepted. */
 err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is_node,
                       struct err *e);

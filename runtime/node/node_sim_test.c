@@ -104,7 +104,8 @@ static void read_answer(struct op *op, struct bytes in)
     }
 }
 
-/* Handles the frames that have arrived completely. */
+/* Handles the frames that have arrived completely. A response answers the request with its id. An error frame is the
+ * node's last frame, and answers all unanswered requests. */
 static void client_read(void *user, size_t len, err_t rc)
 {
     struct client *c = user;
@@ -199,16 +200,16 @@ static struct op *client_ask(struct client *c, struct op what)
     snprintf(key, sizeof key, "k%02u", what.key);
     struct bytes value = bytes_from(&what.number, 8);
     if (what.kind == OP_TSO) {
-        pb_append_u64(&body, 1, STAMPS);
+        pb_append_u64(&body, /* count */ 1, STAMPS);
     } else {
-        pb_append_u64(&body, 2, 1); /* the namespace "default" */
-        pb_append_bytes(&body, 3, BYTES(key));
+        pb_append_u64(&body, /* namespace */ 2, 1); /* 1 is the namespace "default" */
+        pb_append_bytes(&body, /* key */ 3, BYTES(key));
     }
     if (what.kind == OP_PUT)
-        pb_append_bytes(&body, 4, value);
+        pb_append_bytes(&body, /* value */ 4, value);
     if (what.kind == OP_CAS) {
-        pb_append_u64(&body, 4, what.version);
-        pb_append_bytes(&body, 5, value);
+        pb_append_u64(&body, /* expected version */ 4, what.version);
+        pb_append_bytes(&body, /* value */ 5, value);
     }
     CHECK(c->count < OPS);
     struct op *op = &c->ops[c->count++];
@@ -347,7 +348,7 @@ static void run_check_values(struct run *r)
 }
 
 /* Updates the expected state after a write. If there was no response, both the old and the new value are possible. */
-static void settle_raw(struct run *r, struct key *k)
+static void update_expected_raw(struct run *r, struct key *k)
 {
     struct op *op = k->raw_op;
     k->raw_op = NULL;
@@ -363,8 +364,8 @@ static void settle_raw(struct run *r, struct key *k)
     }
 }
 
-/* Does the same as settle_raw() for a versioned write. */
-static void settle_cas(struct run *r, struct key *k)
+/* Does the same as update_expected_raw() for a versioned write. */
+static void update_expected_cas(struct run *r, struct key *k)
 {
     struct op *op = k->cas_op;
     k->cas_op = NULL;
@@ -391,7 +392,7 @@ static void start_random_write(struct run *r)
     if (prng_chance(&r->prng, 1, 2)) {
         if (k->cas_op != NULL && !k->cas_op->answered)
             return;
-        settle_cas(r, k);
+        update_expected_cas(r, k);
         k->cas_op = client_ask(r->client, (struct op){ .kind = OP_CAS,
                                                        .key = i,
                                                        .version = k->version,
@@ -400,7 +401,7 @@ static void start_random_write(struct run *r)
     }
     if (k->raw_op != NULL && !k->raw_op->answered)
         return;
-    settle_raw(r, k);
+    update_expected_raw(r, k);
     bool delete = prng_chance(&r->prng, 1, 4);
     k->raw_op = client_ask(r->client, (struct op){ .kind = delete ? OP_DELETE : OP_PUT,
                                                    .key = i,
@@ -418,7 +419,8 @@ static void run_write(struct run *r)
             start_random_write(r);
         if (!turn(r))
             break;
-        /* After the last request the disk may never reach its stop. So the loop then ends after some random turns. */
+        /* After the last request, the disk may never get to the operation at which it stops. So leave the loop anyway,
+         * with a chance of about 1 in 7 in each iteration. */
         if (c->count == OPS && sim_world_true_now(r->machine) % 7 == 0)
             break;
     }
@@ -435,8 +437,8 @@ static void run_crash(struct run *r)
         if (!turn(r))
             break;
     for (unsigned i = 0; i < KEYS; i++) {
-        settle_raw(r, &r->keys[i]);
-        settle_cas(r, &r->keys[i]);
+        update_expected_raw(r, &r->keys[i]);
+        update_expected_cas(r, &r->keys[i]);
     }
     run_disconnect(r);
     node_abandon(r->node);
@@ -488,7 +490,7 @@ TEST(node_survives_crashes_at_random_disk_operations)
         }
         run_boot(r);
         run_check_values(r);
-        /* the second time unanswered writes must have the same result as the first time */
+        /* The first check has seen whether each unanswered write took effect. A second check must see the same. */
         run_check_values(r);
         node_close(r->node);
         sim_world_close(r->machine);
@@ -518,7 +520,7 @@ TEST(node_timestamps_grow_across_restarts_and_a_clock_set_back_by_an_hour)
                 sim_world_step_wall(r->machine, -(int64_t)(3600 * SECOND));
         }
         run_disconnect(r);
-        if (round % 2 == 0) { /* crashes and clean stops in turn */
+        if (round % 2 == 0) { /* crashes and clean stops alternate */
             sim_world_crash(r->machine, SIM_CRASH_LOSE);
             node_abandon(r->node);
         } else {
@@ -554,7 +556,7 @@ TEST(node_answers_running_requests_before_it_exits)
     for (unsigned i = 0; i < KEYS; i++) {
         CHECK(r->keys[i].raw_op->answered); /* no result is unknown: each was done or refused */
         CHECK(r->keys[i].raw_op->code == 0 || r->keys[i].raw_op->code == ERR_UNAVAILABLE);
-        settle_raw(r, &r->keys[i]);
+        update_expected_raw(r, &r->keys[i]);
     }
     CHECK(r->acknowledged > 0);
     run_disconnect(r);
@@ -627,8 +629,9 @@ TEST(node_announces_the_address_of_the_store_that_its_directory_has)
     run_free(r);
 }
 
-/* During an upgrade, a PD leader of the first release may send merges. They could lose writes, because stores of that
- * release can take a finished merge for a failed one. */
+/* During an upgrade, a PD leader of the first release may send merge operators. The store must refuse them until the
+ * cluster has PD_VERSION_MERGE. Otherwise writes could be lost, because stores of the first release can mistake a
+ * finished merge for a failed one. */
 TEST(node_merges_regions_only_if_the_version_of_the_cluster_allows_it)
 {
     struct run *r = run_new(/* seed */ 82);
@@ -676,8 +679,8 @@ TEST(node_that_cannot_start_for_a_shortage_may_be_restarted)
     sim_world_close(r->machine);
     for (unsigned i = 0; i < sizeof shortages / sizeof shortages[0]; i++) {
         uint64_t faults_so_far = 0;
-        /* The nth start meets the shortage at the nth call that can meet it. The loop ends when a start has fewer
-         * calls. */
+        /* Each iteration starts the node, and injects the fault into the nth disk call that can have it. The loop ends
+         * when no fault was injected, because a start makes fewer than `nth` such calls. */
         for (uint64_t nth = 1; sim_disk_fault_count(r->disk, shortages[i]) == faults_so_far;
              nth++, faults_so_far++) {
             struct err e = { 0 };
@@ -704,6 +707,7 @@ struct test_case *test_cases;
 int main(int argc, char **argv)
 {
     if (argc == 4 && strcmp(argv[1], "--seeds") == 0) {
+        /* runs only the test whose name contains "survives" */
         char name[] = "survives", *run[] = { argv[0], name, NULL };
         first_seed = strtoull(argv[2], NULL, 0);
         seeds = strtoull(argv[3], NULL, 0);

@@ -9,7 +9,7 @@ struct node_tso {
     struct node_calls *calls;
     struct node_method *counts; /* counts the requests */
     struct pd_tso *oracle;
-    struct tso_op *pool; /* answered requests, whose memory is used again; linked by `next` */
+    struct tso_op *pool; /* free list of answered requests; linked by `next` */
     unsigned pooled;     /* length of `pool` */
 };
 
@@ -39,12 +39,12 @@ static void send_stamps(struct pd_tso_request *q)
 {
     struct tso_op *op = container_of(q, struct tso_op, request);
     if (q->rc != ERR_OK) {
-        node_call_refuse_system(&op->call, q->rc, q->error.msg, 0, &q->hint);
+        node_call_refuse_system(&op->call, q->rc, q->error.msg, /* backoff_ms */ 0, &q->hint);
     } else {
         struct buf reply = { 0 };
         node_put_status(&reply, 1, ERR_OK, (struct bytes){ 0 }, 0);
-        pb_append_fixed64(&reply, 2, q->first);
-        pb_append_u64(&reply, 3, q->count);
+        pb_append_fixed64(&reply, /* first */ 2, q->first);
+        pb_append_u64(&reply, /* count */ 3, q->count);
         node_call_reply(&op->call, ERR_OK, &reply);
         buf_free(&reply);
     }
@@ -70,7 +70,8 @@ static void handle_get_tso(void *user, struct net_call *net)
         if (f.number == 1 && f.type == PB_VARINT)
             count = f.value;
     if (in.len != 0) {
-        node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
+        node_call_fail(&op->call, ERR_INVALID_ARGUMENT, "the request is malformed",
+                       /* backoff_ms */ 0);
         op_release(op);
         return;
     }

@@ -10,7 +10,7 @@
 
 #define NOT_RECEIVED "this node has not received the list of users yet: nothing was done, try again"
 
-/* The rights of callers that are no users: nodes and local clients may do everything, all others nothing. */
+/* The rights of callers that are not users: nodes and local clients may do everything, all others nothing. */
 static const struct pd_user all_rights = { .rights = PD_RIGHT_ADMIN }, no_rights = { 0 };
 
 static const struct pd_metadata *metadata_of(const struct node *n)
@@ -31,7 +31,9 @@ static bool has_no_users(const struct node *n, const struct pd_metadata *m)
 enum need {
     ANYBODY,   /* needs no right: the handler checks the caller */
     SOME_USER, /* needs no right, but the caller must be a user */
-    VERB, /* the same, and PD_RIGHT_OPERATE for a large request; each command is checked separately */
+    /* an admin verb: any user may send it, but a large request needs PD_RIGHT_OPERATE. The commands that the verb runs
+     * are checked separately */
+    VERB,
     OPERATE,     /* PD_RIGHT_OPERATE */
     CONSOLE,     /* PD_RIGHT_OPERATE, because statements use the node's CPU and memory */
     BACKUPS,     /* PD_RIGHT_ADMIN, because a backup has all keys */
@@ -109,7 +111,7 @@ static enum need need_of(enum net_method method)
 /* Returns true if stores accept a method from a gateway. A gateway checks the rights of its clients, and forwards what
  * they may do. Stores refuse the methods with which a gateway could become or replace a store, and those that a gateway
  * carries out itself. */
-static bool is_for_gateways(enum net_method method)
+static bool is_accepted_from_gateway(enum net_method method)
 {
     switch (method) {
     case NET_CREATE_TOKEN: /* a store that joins with a token gets the authority's key */
@@ -177,7 +179,7 @@ static const char *namespace_name(const struct node *n, uint32_t id)
     return ns != NULL ? ns->name : "?";
 }
 
-/* Refuses a caller that is no user. The error message says why, and what to do. */
+/* Refuses a caller that is not a user. The error message says why, and what to do. */
 static err_t refuse_non_user(const struct refusal *r, const struct net_caller *caller)
 {
     const struct env_peer *peer = caller->peer;
@@ -322,16 +324,17 @@ static err_t check_route(const struct refusal *r, const struct pd_user *user, st
     return in.len == 0 ? ERR_OK : refuse_malformed(r);
 }
 
-/* Bytes of an admin request that every user may send: enough for the longest key as JSON. The arguments are parsed
- * before the verb's commands are checked, and can then take a hundred times as much memory. */
+/* Size limit of an admin request from a user without PD_RIGHT_OPERATE. It is enough for the longest key as JSON. The
+ * limit is needed because the arguments are parsed before the rights for the verb's commands are checked, and parsed
+ * arguments can take a hundred times as much memory as their text. */
 enum { SMALL_VERB_MAX = 32 << 10 };
 
-/* Checks whether a user who is no administrator may send a request. */
+/* Checks whether a user who is not an administrator may send a request. */
 static err_t check_user(const struct refusal *r, const struct pd_user *user, enum need need,
                         struct bytes body)
 {
     struct target t;
-    /* the highest field that read_target() reads */
+    /* the highest field that read_target() reads: 2 namespace, 3 key, 4 and 5 the end of a range */
     uint32_t last_field = need == READ_RANGE ? 5 : need == READ_KEY || need == WRITE_KEY ? 3 : 2;
     switch (need) {
     case ANYBODY:
@@ -376,7 +379,7 @@ static bool is_local(const struct env_peer *p)
     return !p->has_certificate && (p->has_credentials || config_is_local(p->address));
 }
 
-/* Returns the caller's user. For a caller that is no user, returns all_rights or no_rights. */
+/* Returns the caller's user. For a caller that is not a user, returns all_rights or no_rights. */
 static const struct pd_user *identify(const struct pd_users *users, const struct net_caller *c)
 {
     /* A store or gateway also forwards requests of its clients. If it runs an earlier version, it does not check their
@@ -388,8 +391,8 @@ static const struct pd_user *identify(const struct pd_users *users, const struct
     if (c->login == 0 && (c->peer->is_node || is_local(c->peer)))
         return &all_rights;
     const struct pd_user *user = pd_users_find(users, BYTES(c->peer->name));
-    /* A caller with `login` 0 has not used a password. For the others, `login` identifies the password, which must
-     * still be the user's. */
+    /* `login` is the id of the password with which the caller has logged in; 0: it has used no password. A login is
+     * valid only while the user still has that password. */
     bool is_valid = user != NULL && (c->login == 0 || c->login == pd_user_password_id(user));
     return is_valid ? user : &no_rights;
 }
@@ -411,9 +414,9 @@ bool node_access_has_no_rights(void *node, struct net_caller *caller)
     return m->users.count > 0 && caller->login == 0 && user_of(m, caller) == &no_rights;
 }
 
-/* Returns true if the caller may get a console on the node's port, provided that it has the right. Over loopback and
- * with allow_remote, a client without TLS may do everything else; but it can be any user of its machine, and the Unix
- * socket admits only root and the node's user. */
+/* Returns true if the caller may get a console on the node's port, provided that it has the right. A client without TLS
+ * gets none, although over loopback or with allow_remote it may do everything else. Such a client can be any OS user of
+ * its machine, so it would bypass the rule of the console's Unix socket, which admits only root and the node's user. */
 static bool may_ask_for_console(const struct net_caller *c)
 {
     return c->peer->has_certificate && !c->peer->is_gateway && c->store == 0;
@@ -427,7 +430,7 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     /* A client with a gateway's certificate has no rights if there are users (identify()). If there are none, it has
      * only the rights of a gateway: otherwise a stolen certificate would be enough to create the first user. */
     bool is_gateway = caller->peer->is_gateway && (caller->store != 0 || has_no_users(n, m));
-    if (is_gateway && !is_for_gateways((enum net_method)method)) {
+    if (is_gateway && !is_accepted_from_gateway((enum net_method)method)) {
         snprintf(why, size,
                  "only stores may do this, and the sender's certificate is that of a gateway: run "
                  "the command on a store");
@@ -580,7 +583,7 @@ const char *node_access_command_name(size_t i)
 bool node_access_is_recorded(const char *name, const struct value *arguments)
 {
     bool only_shows = strcmp(name, "log.level") == 0 && value_get(arguments, "level") == NULL;
-    /* a rebuild of indexes is one action, however many pages it has */
+    /* A rebuild of indexes takes one command for each page. Only the first, which has no `from`, is recorded. */
     bool continues = strcmp(name, "assertion.reindex") == 0 &&
                      value_get_bytes(arguments, "from", (struct bytes){ 0 }).len > 0;
     return find_command(name)->is_recorded && !only_shows && !continues;
@@ -589,7 +592,8 @@ bool node_access_is_recorded(const char *name, const struct value *arguments)
 err_t node_access_check_gateway(const char *name, struct err *e)
 {
     const struct command_row *row = find_command(name);
-    /* user.export changes nothing, and audit.add is how a gateway records its own commands */
+    /* The commands that change access are those that need PD_RIGHT_ADMIN and are recorded. There are two exceptions:
+     * user.export changes nothing, and audit.add is how a gateway records its own commands. */
     bool changes_access = row->rights == PD_RIGHT_ADMIN && row->is_recorded &&
                           strcmp(name, "user.export") != 0 && strcmp(name, "audit.add") != 0;
     return changes_access
@@ -686,7 +690,7 @@ static err_t check_command_keys(const struct node *n, const struct pd_user *user
     bool is_known = node_pd_client_namespace_by_name(
         n->pd_client, value_get_bytes(arguments, "namespace", BYTES(c->namespace_name)), &ns);
     struct target t = {
-        .ns = is_known ? ns.id : 0, /* only a grant for all namespaces covers 0 */
+        .ns = is_known ? ns.id : 0, /* 0 needs a grant for all namespaces */
         .key = value_get_bytes(arguments, c->need == READ_KEY ? "key" : "from", BYTES("")),
         .end = value_get_bytes(arguments, "to", BYTES("")),
     };

@@ -29,8 +29,9 @@ struct node;
  * the users yet; ERR_INVALID_ARGUMENT: the request is malformed, or has a field twice. */
 err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t method,
                             struct bytes body, char *why, size_t size);
-/* Returns true if the cluster has users, and the caller is none of them. For net_server_config.has_no_rights. False for
- * a caller whose login has ended: its next request ends the connection, so that it logs in again. */
+/* Returns true if the cluster has users, and the caller is none of them. For net_server_config.has_no_rights. Returns
+ * false if the caller's login has ended. That caller's next request closes the connection, so that the client
+ * reconnects and logs in again. */
 bool node_access_has_no_rights(void *node, struct net_caller *caller);
 /* Prints who sends an admin or console request, for example "user:anna 10.0.0.5:1234". With the prefix "admin:"
  * this text becomes the argument `who` of the request's commands. */

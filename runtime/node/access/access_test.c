@@ -145,7 +145,8 @@ static const struct {
 
 static const struct {
     uint16_t method;
-    const char *allowed; /* letters of the callers that may call the method when there are users */
+    /* letters from the table `callers`: who may call the method when there are users */
+    const char *allowed;
 } methods[] = {
     { NET_HELLO, "LNSGawrpoyu12345" },         /* runtime/net answers it */
     { NET_JOIN, "LNSGawrpoyu12345" },          /* its handler requires a node's certificate */
@@ -195,17 +196,18 @@ static void make_request(uint16_t method, struct buf *out)
     bool scans = method == NET_RAW_SCAN || method == NET_CAS_SCAN;
     buf_clear(out);
     if (method == NET_GET_REGION) {
+        /* field 1: the namespace id as 4 big-endian bytes, then the key */
         pb_append_bytes(out, 1, bytes_from("\0\0\0\1a/1", 7));
         return;
     }
-    pb_append_u64(&request, 2, 1);
-    pb_append_bytes(&request, 3, BYTES(scans ? "a/" : "a/1"));
+    pb_append_u64(&request, /* namespace */ 2, 1);
+    pb_append_bytes(&request, /* key */ 3, BYTES(scans ? "a/" : "a/1"));
     if (scans)
-        pb_append_bytes(&request, 4, BYTES("a0"));
+        pb_append_bytes(&request, /* end */ 4, BYTES("a0")); /* '0' is the byte after '/' */
     if (method == NET_BATCH) {
         struct buf batch_item = { 0 };
-        pb_append_item(&batch_item, 1, buf_bytes(&request));
-        pb_append_item(out, 2, buf_bytes(&batch_item));
+        pb_append_item(&batch_item, /* raw_put */ 1, buf_bytes(&request));
+        pb_append_item(out, /* commands */ 2, buf_bytes(&batch_item));
         buf_free(&batch_item);
     } else if (buf_append(out, buf_bytes(&request)) != ERR_OK) {
         abort();
@@ -447,8 +449,8 @@ TEST(access_by_a_password_ends_when_it_changes)
     fixture_free(f);
 }
 
-/* Without users, a client with a certificate may do everything. A client that has logged in with a password may do
- * nothing, because its user was removed. */
+/* A client has logged in with a password, and then the last user was removed. That client may do nothing, although in a
+ * cluster without users a client with a certificate may do everything. */
 TEST(access_by_a_password_ends_with_the_last_user)
 {
     struct fixture *f = fixture_new();
@@ -462,7 +464,8 @@ TEST(access_by_a_password_ends_with_the_last_user)
     fixture_free(f);
 }
 
-/* The check and the handler decode a request separately. If a field occurs twice, they could use different values. */
+/* The check and the handler decode a request separately. If a field occurs twice, they could use different values, so
+ * the check must refuse such a request. */
 TEST(access_refuses_requests_with_a_field_twice_and_batches_with_a_forbidden_key)
 {
     struct fixture *f = fixture_new();
@@ -487,10 +490,10 @@ TEST(access_refuses_requests_with_a_field_twice_and_batches_with_a_forbidden_key
     CHECK_CONTAINS(why, "keys that begin with \"a/\"");
     /* a batch with an allowed put, and a delete of the key "c", which is outside the user's prefix */
     make_request(NET_BATCH, &body);
-    pb_append_u64(&command, 2, 1);
-    pb_append_bytes(&command, 3, BYTES("c"));
-    pb_append_item(&batch_item, 2, buf_bytes(&command));
-    pb_append_item(&body, 2, buf_bytes(&batch_item));
+    pb_append_u64(&command, /* namespace */ 2, 1);
+    pb_append_bytes(&command, /* key */ 3, BYTES("c"));
+    pb_append_item(&batch_item, /* raw_delete */ 2, buf_bytes(&command));
+    pb_append_item(&body, /* commands */ 2, buf_bytes(&batch_item));
     CHECK_EQ(authorize(f, &prefix, NET_BATCH, buf_bytes(&body)), ERR_PERMISSION_DENIED);
     /* a truncated batch must not crash the check */
     for (size_t len = 1; len < body.len; len++)
@@ -571,7 +574,7 @@ TEST(access_users_known_at_a_start_after_a_recovery_or_an_upgrade)
      * not, so it knows that there are no users. */
     ident->min_version = PD_VERSION_USERS - 1;
     CHECK_EQ(users_after_start(f), 0);
-    /* A gateway's `min_version` does not prevent users, so a gateway needs the list. */
+    /* The first user can be created whatever a gateway's `min_version` is. So a gateway must wait for the list. */
     strcpy(f->node->config.role, "gateway");
     CHECK_EQ(users_after_start(f), -1);
     strcpy(f->node->config.role, "store");
@@ -653,8 +656,8 @@ static void keep_result(void *user, const struct pd_audit_record *r, const struc
     snprintf(user, 300, "%.*s", (int)r->result.len, (const char *)r->result.data);
 }
 
-/* Commands can end faster than the PD leader saves their records. Somebody with rights must not be able to hide a
- * command behind many others. */
+/* Commands end faster than the PD leader saves their records, and the queue overflows. The audit log must say how many
+ * records were dropped. Otherwise a user with rights could hide a command by sending many others first. */
 TEST(audit_log_says_how_many_commands_have_no_record)
 {
     struct fixture *f = fixture_new();
@@ -740,8 +743,8 @@ TEST(access_to_commands_depends_on_the_sender)
     fixture_free(f);
 }
 
-/* The letters of the users in `callers` who may run each command. Commands for keys are for the keys that begin with
- * "a/" in the namespace "default". */
+/* The letters of the users in `callers` who may run each command. Commands that use keys are tested with keys that
+ * begin with "a/" in the namespace "default". */
 static const struct {
     const char *name, *allowed;
 } commands[] = {
@@ -821,7 +824,8 @@ TEST(access_to_keys_in_a_console_needs_their_grants)
     CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to=b"), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command_of(f, 'p', "kv.scan", "from=a/ to="), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command_of(f, 'w', "kv.scan", ""), ERR_OK);
-    /* without the argument `namespace`, assertions are not in "default" */
+    /* Without the argument `namespace`, these commands use the namespace "assertions". The user "writer" has rights
+     * only in "default". */
     CHECK_EQ(check_command_of(f, 'w', "assertion.query", ""), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command_of(f, 'w', "assertion.show", ""), ERR_PERMISSION_DENIED);
     CHECK_EQ(check_command_of(f, 'w', "assertion.append", ""), ERR_PERMISSION_DENIED);
@@ -829,7 +833,8 @@ TEST(access_to_keys_in_a_console_needs_their_grants)
     fixture_free(f);
 }
 
-/* A console can send a command with arguments that it does not use. They must not hide the others. */
+/* A console can add arguments that a command ignores. They must not push the real arguments out of the audit record,
+ * whose size is limited. So a long argument is shortened, and a command with too many arguments is refused. */
 TEST(audit_log_shows_every_argument_of_a_long_command)
 {
     struct fixture *f = fixture_new();

@@ -1,4 +1,4 @@
-/* Limits failed logins of each user and each address, in memory of a fixed size.
+/* Limits failed logins of each user and each address with leaky buckets, in memory of a fixed size.
  *
  * A name is a user name or an address. Every `forget_interval_ns` one of its failures is forgotten. While
  * `failures_max` or more are left, the name has to wait. A hash with a secret key assigns each name to a slot. Names in

@@ -22,8 +22,8 @@ TEST(attempts_are_limited_by_name)
     CHECK_EQ(attempts_wait(&a, BYTES("anna"), now + 6 * SECOND), 6 * SECOND);
 }
 
-/* Logins that are checked at the same time can cause more than `most` failures. Then the next login with this name has
- * to wait longer. */
+/* Logins that are checked at the same time can cause more than `failures_max` failures. Then the next login with this
+ * name has to wait longer. */
 TEST(attempts_above_the_limit_make_the_wait_longer)
 {
     struct attempts a = { .forget_interval_ns = SECOND, .failures_max = 2 };

@@ -14,10 +14,11 @@
 #define FAILED_NS UINT64_C(300000000000)
 #define RETRY_NS  UINT64_C(1000000000) /* pause before a record is sent again */
 enum {
-    WAITING_MAX = 1000,  /* records in the queue */
-    FAILED_MAX = 10,     /* refused and failed commands that are recorded without a pause */
-    TEXT_MAX = 600,      /* bytes of a command, or of its result, in a record */
-    ARGUMENTS_MAX = 480, /* bytes of a command's arguments; the PD leader saves 512 with its name */
+    WAITING_MAX = 1000, /* records in the queue */
+    FAILED_MAX = 10,    /* refused and failed commands that are recorded without a pause */
+    TEXT_MAX = 600,     /* bytes of a command, or of its result, in a record */
+    /* bytes of a command's arguments. The PD leader saves 512 bytes for the command's name and arguments together */
+    ARGUMENTS_MAX = 480,
 };
 
 struct record {
@@ -32,10 +33,10 @@ struct node_audit {
     bool sending, stopped;
     struct node_cluster_request request; /* sends the first record */
     struct env_timer retry;
-    /* A time on the clock of env_now(), which limits the records of refused and failed commands. Each such record moves
-     * it FAILED_NS further into the future. While it is more than (FAILED_MAX - 1) * FAILED_NS ahead, no such record is
-     * made. */
-    uint64_t failures_end;
+    /* A leaky bucket that limits the records of refused and failed commands: the env_now() at which it is empty again.
+     * Each such record moves this time FAILED_NS into the future. While it is more than (FAILED_MAX - 1) * FAILED_NS
+     * ahead, the bucket is full, and no such record is made. */
+    uint64_t bucket_empty_at;
     /* refused and failed commands that got no record; the next record of a refused or failed command says how many */
     unsigned not_recorded;
     /* records that had no room in the queue, since the last record_drop_count() */
@@ -64,7 +65,8 @@ static void send_done(struct node_cluster_request *request)
     if (a->stopped)
         return;
     /* The record is dropped if the PD leader cannot store it: its version has no audit log (UNIMPLEMENTED), or the log
-     * is damaged (CORRUPTION). After any other error it is sent again, so the log may have it twice (UNDETERMINED). */
+     * is damaged (CORRUPTION). After any other error it is sent again. If that error was UNDETERMINED, the log may
+     * then have the record twice. */
     if (request->rc == ERR_OK || request->rc == ERR_UNIMPLEMENTED ||
         request->rc == ERR_CORRUPTION) {
         drop_first(a);
@@ -106,7 +108,7 @@ static void log_and_queue(struct node_audit *a, struct bytes who, struct bytes f
     logger_info(n->log, "an administrative command", logger_bytes("who", who),
                 logger_bytes("from", from), logger_bytes("what", what),
                 logger_text("result", result));
-    /* A full queue keeps its records and drops the new one: the oldest may just be on its way to the PD leader. */
+    /* A full queue drops the new record. It cannot drop the oldest, which may be in flight to the PD leader. */
     if (a->count >= WAITING_MAX) {
         a->dropped++;
         logger_warn(n->log,
@@ -128,8 +130,8 @@ static void log_and_queue(struct node_audit *a, struct bytes who, struct bytes f
     send_next(a);
 }
 
-/* Adds a record that says how many commands have none, because the queue was full. Otherwise somebody could hide a
- * command behind many others. Called when the queue is empty again. */
+/* Adds a record that says how many records were dropped because the queue was full. Otherwise somebody could hide a
+ * command by sending many others first. Called when the queue is empty again. */
 static void record_drop_count(struct node_audit *a)
 {
     char result[120];
@@ -145,11 +147,11 @@ static void record_drop_count(struct node_audit *a)
 static bool admit_failure_record(struct node_audit *a, char *note, size_t size)
 {
     uint64_t now = env_now(a->node->env);
-    if (a->failures_end > now + (FAILED_MAX - 1) * FAILED_NS) {
+    if (a->bucket_empty_at > now + (FAILED_MAX - 1) * FAILED_NS) {
         a->not_recorded++;
         return false;
     }
-    a->failures_end = (a->failures_end > now ? a->failures_end : now) + FAILED_NS;
+    a->bucket_empty_at = (a->bucket_empty_at > now ? a->bucket_empty_at : now) + FAILED_NS;
     if (a->not_recorded > 0)
         snprintf(note, size, " (and %u failures without a record)", a->not_recorded);
     a->not_recorded = 0;

@@ -20,7 +20,7 @@
  * replaces the authority waits that long between two steps (docs/deploy.md). */
 #define RENEW_NS (20 * SECOND)
 #define WARN_NS  (600 * SECOND) /* interval of the warnings that a renewal has failed */
-#define FIRST_NS (2 * SECOND)   /* from the start to the first check */
+#define FIRST_NS (2 * SECOND)   /* to the first check; also while no PD leader is known */
 enum { JOIN, CREATE, RENEW };   /* indexes of `counts` and `handlers`, by kind of request */
 enum { TTL_MAX_S = 30 * 24 * 3600, NAME_MAX_LEN = 64, REQUEST_MAX = 4096 };
 
@@ -62,8 +62,9 @@ static void add_audit_record(const struct node *n, const char *command, const st
 
 /* Reads the authority: its certificate and its key. If this store cannot, the error says what to do instead.
  *
- * After a theft, the authority is replaced at once (docs/deploy.md). While this store still accepts certificates of the
- * old one, the thief may be connected, and must not get anything of the new one. */
+ * Returns SERVER_IS_BUSY while this store still trusts another authority. The reason: an authority is replaced at once
+ * when its key is stolen (docs/deploy.md). While the store still trusts the old authority, the thief may be connected,
+ * and must not get a token, a certificate or the key of the new authority. */
 static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct err *e)
 {
     const struct config *c = &x->node->config;
@@ -98,8 +99,10 @@ err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is
 {
     if (!config_has_tls(&n->config) || n->config.allow_remote)
         return ERR_OK;
+    /* A stranger uses TLS without a certificate. It can only log in, or join with a token
+     * (net_server_config.stranger_methods). */
     if (peer->is_stranger && !is_node)
-        return ERR_OK; /* it can only log in, or join with a token (net_server_config.stranger_methods) */
+        return ERR_OK;
     if (is_node && !peer->is_node)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "a node of this cluster must show the certificate of a node: set its tls "
@@ -153,7 +156,7 @@ static void token_save_done(struct pd_wait *w)
 {
     struct creation *c = container_of(w, struct creation, wait);
     struct buf answer = { 0 };
-    pb_append_bytes(&answer, 2, BYTES(c->text));
+    pb_append_bytes(&answer, /* token */ 2, BYTES(c->text));
     if (w->rc == ERR_OK) {
         record_token(c->owner, c->call.net);
         node_pd_reply(&c->call, &answer);
@@ -286,10 +289,12 @@ static void handle_create_from_console(void *user, struct net_call *net)
 /* ---- Joining ------------------------------------------------------------------------------- */
 
 struct join_request {
-    struct digest hash;   /* of the whole message: a repetition must not change name or role */
+    /* of the whole message. A used token is accepted again only with the same hash, so a retry cannot change the name
+     * or the role */
+    struct digest hash;
     struct bytes secret;  /* of the token */
-    struct bytes request; /* for a certificate */
-    struct bytes name;    /* for the certificate */
+    struct bytes request; /* the certificate signing request */
+    struct bytes name;    /* common name for the certificate */
     uint32_t version;     /* STORAGE_VERSION of the new node */
     bool gateway;
 };
@@ -299,7 +304,7 @@ struct joining {
     struct pd_wait wait;
     struct node_enroll *owner;
     struct node_call call;
-    uint64_t store;          /* the new node's number */
+    uint64_t store;          /* the new node's store id */
     struct digest authority; /* fingerprint of the authority that has signed `certificate` */
     bool gateway;
     struct buf certificate; /* of the new node */
@@ -326,7 +331,7 @@ static bool read_join_request(struct bytes in, struct join_request *ret)
            ret->request.len <= REQUEST_MAX;
 }
 
-/* Returns the name that the certificate gets for the name in a request. `text`: memory for it. */
+/* Returns the common name for a certificate: the requested `name`, truncated into `text`, or "node" if it is empty. */
 static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 1])
 {
     snprintf(text, NAME_MAX_LEN + 1, "%.*s",
@@ -337,10 +342,12 @@ static const char *certificate_name(struct bytes name, char text[NAME_MAX_LEN + 
 
 /* Makes the certificate of the store or gateway that has sent `net`.
  *
- * Its only host is the IP address from which the request comes. If a gateway could choose the host, HTTPS clients would
- * take it for a store, or for any web site. The reserved name "node.invalid" is added, because without a DNS name these
- * clients accept the common name, which the gateway chooses. A store that joins gets the authority's key, and at its
- * first start makes a certificate with its own address and its id. */
+ * The sender cannot choose the subject alternative names. Otherwise a gateway could impersonate a store, or any web
+ * site, to HTTPS clients. The names are the IP address from which the request comes, and the reserved DNS name
+ * "node.invalid". Without any DNS name, HTTPS clients would fall back to the common name, which the gateway chooses.
+ *
+ * A store that joins gets the authority's key. At its first start it makes a certificate with its own address and
+ * id. */
 static err_t sign_certificate(struct node_enroll *x, const struct net_call *net,
                               const struct tls_pair *authority, struct bytes request, bool gateway,
                               struct bytes name, struct buf *ret, struct err *e)
@@ -401,7 +408,7 @@ static void token_use_done(struct pd_wait *w)
 }
 
 /* Checks the token, makes the new node's certificate, and only then marks the token as used: so a malformed request
- * does not cost the token. Sets `certificate`, `authority` and `store` in `j`. */
+ * does not use up the token. Sets `certificate`, `authority` and `store` in `j`. */
 static err_t use_token(struct node_enroll *x, const struct join_request *q, struct joining *j,
                        struct err *e)
 {
@@ -509,7 +516,8 @@ static err_t make_renewed_certificate(struct node_enroll *x, const struct net_ca
 
 /* Called when this store has proved that it leads region 1, or cannot prove it. A revocation by name does not cover
  * certificates that are made later, so a revoked node must not get a new one. Therefore only the PD leader renews
- * certificates, and only when its connections use the latest revocations: a revoked node then gets no response. */
+ * certificates, and only after it has applied the latest revocations to its connections. A revoked node is then
+ * disconnected, and gets no response. */
 static void leadership_proof_done(struct region_barrier *b)
 {
     struct renewing *r = container_of(b, struct renewing, barrier);
@@ -576,7 +584,8 @@ static err_t save_renewed(struct node_enroll *x, struct bytes body, struct err *
     if (rc == ERR_OK)
         rc = buf_append(&certificate_and_key, buf_bytes(&x->request.key));
     if (rc == ERR_OK)
-        rc = tls_directory_save(x->node->env, &x->directory, authority, (struct bytes){ 0 },
+        rc = tls_directory_save(x->node->env, &x->directory, authority,
+                                /* authority_key */ (struct bytes){ 0 },
                                 buf_bytes(&certificate_and_key), e);
     buf_free(&certificate_and_key);
     return rc;
@@ -629,9 +638,9 @@ static void renew_if_due(struct env_timer *timer)
         warn_not_renewed(x, &e);
         return;
     }
-    pb_append_bytes(&body, 1, buf_bytes(&x->request.certificate));
-    pb_append_bytes(&body, 2, BYTES(node_advertised(n)));
-    pb_append_u64(&body, 3, config_is_gateway(&n->config));
+    pb_append_bytes(&body, /* certificate_request */ 1, buf_bytes(&x->request.certificate));
+    pb_append_bytes(&body, /* name */ 2, BYTES(node_advertised(n)));
+    pb_append_u64(&body, /* gateway */ 3, config_is_gateway(&n->config));
     x->renewing = true;
     x->renewal = (struct net_peer_call){ .method = NET_RENEW_CERTIFICATE,
                                          .body = buf_bytes(&body),
@@ -678,7 +687,8 @@ void node_enroll_start(struct node_enroll *x)
 {
     const struct node *n = x->node;
     const struct config *c = &n->config;
-    /* only if the config names the files in the data directory; an administrator renews any others */
+    /* The node renews only the certificate in its data directory. If the config names other files, an administrator
+     * renews them. */
     if (strcmp(c->tls.ca_file, x->directory.authority) != 0 ||
         strcmp(c->tls.cert_file, x->directory.node) != 0)
         return;

@@ -4,7 +4,7 @@
  *   administrator --console--> any store --CreateToken--> PD leader: a row with the hash of the token's secret
  *
  *   new node --JoinByToken, over TLS without a certificate--> PD leader: saves that the token was used
- *            <-- its number, the stores, its certificate, the authority; for a store also the authority's key
+ *            <-- its store id, the stores, its certificate, the authority; for a store also the authority's key
  *
  *   gateway --RenewCertificate--> the PD leader, when two thirds of its certificate's lifetime are over
  *

@@ -36,11 +36,13 @@ struct node_logins {
     struct attempts users, addresses; /* failed logins of each user, and of each address */
     bool has_keys;                    /* `key`, `users.key` and `addresses.key` are set */
     uint8_t key[DIGEST_SIZE];         /* secret key of the digests and visits below; random */
-    struct digest right[DIGESTS];     /* logins with the right password, at index_of() */
-    struct digest wrong[DIGESTS];     /* logins with a wrong password, at index_of() */
+    struct digest right[DIGESTS];     /* cache of logins with the right password; see index_of() */
+    struct digest wrong[DIGESTS];     /* cache of logins with a wrong password; see index_of() */
     struct digest refused;            /* the last login that refuse() has counted as a failure */
-    uint64_t visits[VISITS]; /* login.visit of successful logins, at index visit % VISITS */
-    uint64_t last_audited;   /* env_now() of the latest failed login in the audit log; 0: none */
+    /* The (user, address) pairs from which a login has succeeded. Each is a hash (login.visit), at index
+     * visit % VISITS. */
+    uint64_t visits[VISITS];
+    uint64_t last_audited; /* env_now() of the latest failed login in the audit log; 0: none */
     /* Results of the latest checks, at index digest.bytes[0]; used only in the lane. */
     struct check {
         struct digest digest;
@@ -157,9 +159,11 @@ static void finish(struct login *x)
 
 /* ---- The check ----------------------------------------------------------------------------- */
 
-/* Runs in the lane, even if the client has closed the connection: otherwise a client could try passwords and close each
- * connection before the failure is counted. The same login is checked only once: after a restart of the node, the
- * programs of several users may open many connections at the same moment. */
+/* Checks a password in the lane. The check runs even if the client has closed the connection: otherwise a client could
+ * try passwords and close each connection before the failure is counted.
+ *
+ * Results are cached in `checks`, so that identical logins in the lane's queue need only one Argon2id run. Many of them
+ * arrive together when clients reconnect after a restart of the node. */
 static void check_password(struct env_job *job)
 {
     struct login *x = container_of(job, struct login, job);
@@ -228,9 +232,11 @@ static bool open_lane(struct node_logins *l)
 }
 
 /* Refuses a login because too many logins of this user have failed, or because no more passwords can be checked now.
- * `was_here_before`: the user has logged in from this address before. From there a password that is known to be right
- * is accepted all the same. So the refused one is probably wrong, and counts as a failure of the address. Otherwise
- * somebody there could try passwords as fast as the network allows. The same login sent again is counted once. */
+ *
+ * `was_here_before`: the user has logged in from this address before. From such an address, accept_or_check() accepts a
+ * cached right password in spite of these limits. So a refusal tells the client that its password is probably wrong,
+ * and somebody at that address could try passwords as fast as the network allows. To prevent this, the refusal counts
+ * as a failure of the address. The same login sent again is counted once. */
 static void refuse(struct login *x, bool was_here_before, err_t rc, const char *why)
 {
     struct node_logins *l = x->owner;
@@ -268,7 +274,7 @@ static void accept_or_check(struct login *x)
     /* From a new address the limits hold for a right password too. Otherwise somebody who tries passwords could see
      * from the response which one is right. */
     if (is_known_right && (was_here_before || (user_may_try && has_room))) {
-        finish(x);
+        finish(x); /* succeeds: x->rc is still ERR_OK */
     } else if (!user_may_try) {
         refuse(x, was_here_before, ERR_RESOURCE_EXHAUSTED, why);
     } else if (!has_room) {
@@ -311,8 +317,8 @@ static err_t check_request(struct login *x, char *why, size_t size)
                : ERR_RESOURCE_EXHAUSTED;
 }
 
-/* Makes the random keys at the first login. If the node made them at its start, all later random numbers of every
- * simulated run would change. */
+/* Makes the random keys at the first login, not at the node's start. So a simulation without logins draws no random
+ * numbers here, and the run that a seed produces does not depend on this file. */
 static void make_keys_once(struct node_logins *l)
 {
     struct env *env = l->node->env;
@@ -369,7 +375,8 @@ static void log_in(struct login_call *c)
     memcpy(name, c->login.name.data, c->login.name.len);
     if (!net_call_log_in(c->call.net, name, c->login.password_id)) {
         node_call_fail(&c->call, ERR_FAILED_PRECONDITION,
-                       "other requests of this connection are under way: log in before them", 0);
+                       "other requests of this connection are under way: log in before them",
+                       /* backoff_ms */ 0);
         return;
     }
     node_put_status(&answer, 1, ERR_OK, (struct bytes){ 0 }, 0);

@@ -6,8 +6,8 @@
  * 1. A wrong name and a wrong password get the same answer after the same time: the password of an unknown user is
  *    compared with a hash whose password nobody knows.
  * 2. Each node limits the failed logins of a user, and those from an address. The limit of a user does not stop a
- *    program that logs in with the right password from an address where the user has logged in before. So strangers
- *    cannot lock it out.
+ *    program that logs in with the right password from an address where the user has logged in before. So an attacker
+ *    cannot lock that program out.
  * 3. A login that is repeated is recognised without Argon2id, by a digest with a random key. So clients with many
  *    connections do not wait for each other. A wrong password that is repeated is counted once.
  * 4. When a user's password changes, the node refuses the next request of each connection that has logged in with the
