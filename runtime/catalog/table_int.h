@@ -10,9 +10,9 @@ struct catalog_table {
     size_t count, bytes; /* number of routes; size of the whole block of memory */
     size_t shared;       /* length of the prefix that all start keys but the first one share */
     bool disjoint;       /* no ranges overlap; can be false after catalog_engine_update_route() */
-    bool ephemeral;      /* some routes are not from a catalog */
+    bool ephemeral;      /* some routes were never saved in a catalog (their id is 0) */
     /* three arrays with one element for each route */
-    uint64_t *heads; /* 8 bytes of its start key, after the first `shared` ones */
+    uint64_t *heads; /* for fast comparison: the start key's 8 bytes after the shared prefix */
     struct route *routes;
     _Atomic uint64_t *loads; /* number of accesses */
     _Atomic uint32_t refs;

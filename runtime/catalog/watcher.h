@@ -9,7 +9,8 @@
  *   newer                    the engine gets the routes, which are read at the same timestamp as the version
  *   older                    ERR_CATALOG_CURSOR_AHEAD: the store lags behind, or an older catalog was restored
  *
- * ERR_CATALOG_INTEGRITY: the engine has routes of another catalog, or other routes for the same version. It keeps them.
+ * ERR_CATALOG_INTEGRITY: the engine's routes are from another catalog, or differ from the stored routes of the same
+ * version. The engine keeps its routes.
  *
  * Call all functions on the loop thread. */
 #pragma once

@@ -293,7 +293,7 @@ TEST(d58_the_same_version_with_another_content_raises_an_alarm_at_every_poll)
     catalog_watcher_set_logger(&n.w, log);
     save(&n, 0, 5);
     start(&n);
-    /* a restored catalog: the same version with another content */
+    /* a restored catalog: the same version, but different routes */
     struct catalog_fixture *restored = catalog_fixture_new();
     struct route r = catalog_fixture_route(1, "a", "b", 6);
     CHECK_EQ(catalog_save(&restored->catalog, 0, &r, 1, NULL, NULL), ERR_OK);
@@ -303,7 +303,7 @@ TEST(d58_the_same_version_with_another_content_raises_an_alarm_at_every_poll)
     CHECK_EQ(n.w.stats.failed, 3);
     CHECK_CONTAINS(text_of(&out), "level=error msg=\"catalog integrity alarm\"");
     CHECK_EQ(engine_fixture_group(&n.g, "a"), 5);
-    /* another catalog with a greater version */
+    /* a different catalog (its incarnation differs) raises the alarm even if its version is greater */
     struct catalog_fixture *foreign = catalog_fixture_new();
     foreign->catalog.first_incarnation.bytes[0] = 0x77;
     for (uint64_t v = 0; v < 4; v++)

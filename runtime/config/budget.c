@@ -10,14 +10,14 @@ struct config_memory config_divide_memory(const struct config *config)
         /* for the policies and one console session; nothing is reserved for further sessions */
         .lua = config->policy.memory_bytes + config->policy.session_memory_bytes,
     };
-    /* If the scripts may use all memory, `rest` is total / 2. config_load() refuses such a config. */
+    /* total / 2 is only a fallback: config_load() refuses a config in which the scripts may use all memory. */
     uint64_t rest = total > ret.lua ? total - ret.lua : total / 2;
     /* an eighth, but between 16 and 64 MiB */
     ret.memtables = rest / 8 < MIB(16) ? MIB(16) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
     ret.requests =
         config->limits.inflight_bytes_max != 0 ? config->limits.inflight_bytes_max : rest / 4;
     if (ret.requests < 2 * (uint64_t)config->limits.frame_max)
-        /* a request that does not fit beside the running ones is refused: there must be room for two of the longest */
+        /* room for two requests of the maximum size; with less, one would be refused while the other runs */
         ret.requests = 2 * (uint64_t)config->limits.frame_max;
     /* an eighth, but between 4 and 64 MiB */
     ret.entries = rest / 8 < MIB(4) ? MIB(4) : rest / 8 > MIB(64) ? MIB(64) : rest / 8;
@@ -31,7 +31,7 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
 {
     enum {
         OTHERS = 320,   /* for the log, connections to other stores, HTTP and the console */
-        HTTPS = 384,    /* in addition, because a connection of HTTPS needs three */
+        HTTPS = 384,    /* added to OTHERS: an HTTPS connection needs three descriptors */
         LEAST = 16,     /* RocksDB gets at least this many, and so do clients */
         PLENTY = 16384, /* if the process may have this many, RocksDB may keep all its files open */
     };
@@ -40,7 +40,8 @@ struct config_descriptors config_divide_descriptors(const struct config *config,
         return ret;
     uint64_t others = OTHERS + (config_requires_https(config) ? HTTPS : 0);
     uint64_t rest = descriptors > others ? descriptors - others : 0, clients = rest / 2;
-    /* From PLENTY on, half is left for RocksDB: enough for 500 GB of data files, so it needs no limit. */
+    /* With PLENTY or more descriptors, RocksDB gets no limit: its half is enough for 500 GB of data files. With fewer,
+     * RocksDB is limited to a third, and clients get two thirds. */
     if (descriptors < PLENTY) {
         ret.engine = (uint32_t)(rest / 3 > LEAST ? rest / 3 : LEAST);
         clients = rest - rest / 3;

@@ -202,8 +202,8 @@ static err_t check_advertised(const struct config *c, struct err *e)
     return ERR_OK;
 }
 
-/* Checks advertise_address and the group `cluster`. If cluster.stores is set, it must have this node with its own
- * address. */
+/* Checks advertise_address and the options cluster.*. If cluster.stores is set, it must list this node with the node's
+ * own address. */
 static err_t check_cluster(const struct config *c, struct err *e)
 {
     const struct config_store *self = config_own_store(c);

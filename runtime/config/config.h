@@ -5,7 +5,7 @@
  *
  * config/schema.lua declares all options, and config/node.lua shows them to users. The field of an option has the same
  * name, and a group of options is a struct: config.limits.frame_max. Sizes are in bytes. The name of a duration ends
- * with its unit: idle_ms. If a text may be empty, `empty` in the schema says what that means.
+ * with its unit: idle_ms. If a text option may be "", its attribute `empty` in the schema says what "" means.
  *
  * struct config has no pointers: it is copied by assignment. Options that are not about the server (the client's
  * endpoint) belong to the command line. */
@@ -20,7 +20,7 @@ enum {
     CONFIG_PATH_MAX = 512, /* bytes of a path or another text, with the NUL */
     /* bytes of an address, with the NUL: "unix:" and the longest path of a socket */
     CONFIG_ADDRESS_MAX = 113,
-    /* items of cluster.stores: RAFT_MAX_PEERS, because each of these stores gets a replica of region 1 */
+    /* items of cluster.stores; equal to RAFT_MAX_PEERS, because each of these stores gets a replica of region 1 */
     CONFIG_STORES_MAX = 16,
     CONFIG_PARAMS_MAX = 64,
     CONFIG_PARAM_NAME_MAX = 32, /* bytes of a parameter's or a script's name, with the NUL */
@@ -86,7 +86,7 @@ MUST_USE err_t config_check(const struct config *config, struct err *e);
 /* How the option memory_bytes is divided. The metric flotilla_memory_limit_bytes shows each part. */
 struct config_memory {
     uint64_t block_cache, memtables, requests, lua;
-    uint64_t entries; /* log entries in memory; the others are read back from the log */
+    uint64_t entries; /* cached Raft log entries; uncached ones are read from disk */
 };
 struct config_memory config_divide_memory(const struct config *config);
 

@@ -141,7 +141,7 @@ TEST(config_check_knows_where_others_connect)
     check_refused(&c, "cluster.stores ", "advertise_address is \"db2.example.org:7702\"");
     strcpy(c.cluster.stores[1].address, "db2.example.org:7702");
     CHECK_OK(config_check(&c, &e), e);
-    /* allowed, because other stores on the same machine can connect to it */
+    /* 0.0.0.0 is allowed in cluster.stores, because stores on the same machine can connect to it */
     strcpy(c.cluster.stores[0].address, "0.0.0.0:7701");
     CHECK_OK(config_check(&c, &e), e);
     strcpy(c.cluster.stores[0].address, "unix:/tmp/db1");
@@ -159,7 +159,7 @@ TEST(config_check_knows_where_others_connect)
     check_refused(&c, "advertise_address ", "others connect there");
     strcpy(c.advertise_address, "db2:7700");
     CHECK_OK(config_check(&c, &e), e);
-    /* advertise_address alone is enough to make the node remote */
+    /* a non-local advertise_address requires certificates, even if the node listens on a local address */
     c.allow_remote = false;
     strcpy(c.address, "127.0.0.1:7700");
     CHECK_OK(config_check(&c, &e), e);

@@ -82,7 +82,8 @@ static void skip_blank(struct scanner *s)
     }
 }
 
-/* Sets s->text to the text of a name or string, or to "" if that cannot be the name of an option. */
+/* Sets s->text to the text of a name or string. Sets it to "" if the text cannot be the name of an option: it is too
+ * long, or contains a backslash, a dot or a NUL. */
 static void set_token_text(struct scanner *s, const char *from, size_t len)
 {
     s->text[0] = '\0';
@@ -91,7 +92,7 @@ static void set_token_text(struct scanner *s, const char *from, size_t len)
         snprintf(s->text, sizeof s->text, "%.*s", (int)len, from);
 }
 
-static void take_string(struct scanner *s, char quote)
+static void scan_string(struct scanner *s, char quote)
 {
     const char *from = ++s->at;
     while (s->at < s->end && *s->at != quote) {
@@ -123,7 +124,7 @@ static void next_token(struct scanner *s)
         set_token_text(s, from, (size_t)(s->at - from));
         s->kind = NAME;
     } else if (c == '\'' || c == '"') {
-        take_string(s, c);
+        scan_string(s, c);
     } else if (level >= 0) {
         skip_long_bracket(s, level);
         s->kind = STRING;
@@ -156,8 +157,8 @@ static void skip_value(struct scanner *s)
     }
 }
 
-/* Adds the line of option `path`, and the line where the same table has set it before. `table_from`: index of the first
- * item in s->found that belongs to this table. */
+/* Records in s->found that option `path` is set in `line`. If the same Lua table has set the option before, also
+ * records that earlier line. `table_from`: index of the table's first item in s->found. */
 static void add_line(struct scanner *s, const char *path, uint32_t line, size_t table_from)
 {
     struct config_lines *found = s->found;
@@ -250,9 +251,9 @@ void config_lines_scan(struct config_lines *ret, struct bytes text)
         bool returns = s.kind == NAME && strcmp(s.text, "return") == 0;
         next_token(&s);
         if (returns && s.kind == OPEN && s.symbol == '{') {
-            /* after several `return { ... }`, the lines of the last one count */
+            /* if the file has several `return { ... }`, only the lines of the last one are kept */
             config_lines_free(ret);
-            scan_table(&s, "", 0);
+            scan_table(&s, /* path */ "", /* depth */ 0);
         }
     }
 }

@@ -11,7 +11,7 @@
 #include "schema_check.h"
 #include "script/script.h"
 
-extern const struct embedded_file config_files[];
+extern const struct embedded_file config_files[]; /* the build embeds config/schema.lua here */
 extern const size_t config_files_count;
 
 enum field_kind { TEXT, BOOL, U32, U64 };
@@ -84,8 +84,8 @@ static void fill_stores(const struct value *list, struct config *config,
     }
 }
 
-/* The only option that is a table with names of the user's choice. The schema limits the number and length of these
- * names, and the types of their values. */
+/* The only option that is a table whose keys the user chooses. The schema limits the number and length of these
+ * keys, and the types of their values. */
 static const char params_path[] = "policy.params";
 
 static void fill_param(struct bytes script, struct bytes name, const struct value *v,
@@ -237,7 +237,7 @@ struct value *config_load_tree(const struct config *config)
 
 /* ---- Rules between options ---------------------------------------------------------------------------------- */
 
-/* Returns the port of an address; 0: it has none, or any free port will be taken. */
+/* Returns the port of an address; 0: it has no port, or has port 0 (any free port). */
 static long port_of(const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -253,9 +253,9 @@ static bool collide(const char *a, const char *b)
     if (port_of(a) == 0 || port_of(a) != port_of(b))
         return false;
     size_t a_host_len = (size_t)(strrchr(a, ':') - a), b_host_len = (size_t)(strrchr(b, ':') - b);
-    bool any = strncmp(a, "0.0.0.0:", 8) == 0 || strncmp(b, "0.0.0.0:", 8) == 0 ||
-               strncmp(a, "[::]:", 5) == 0 || strncmp(b, "[::]:", 5) == 0;
-    return any || (a_host_len == b_host_len && memcmp(a, b, a_host_len) == 0);
+    bool wildcard = strncmp(a, "0.0.0.0:", 8) == 0 || strncmp(b, "0.0.0.0:", 8) == 0 ||
+                    strncmp(a, "[::]:", 5) == 0 || strncmp(b, "[::]:", 5) == 0;
+    return wildcard || (a_host_len == b_host_len && memcmp(a, b, a_host_len) == 0);
 }
 
 static void check_addresses(const struct config *c, struct config_report *report)
@@ -450,8 +450,8 @@ err_t config_change(struct config *config, const char *name, const char *text, s
     err_t rc = config_load_schema(&schema, e);
     const struct value *option = rc == ERR_OK ? find_option(schema, name) : NULL;
     bool is_live = value_get_bool(option, "live", false);
-    /* An option that is not live is refused below, whatever its value. For an unknown option, the schema check gives
-     * the error message. */
+    /* Only a "live" option may change while the node runs; any other is refused below, without a check of its value.
+     * An unknown option goes through the schema check only to get the error message from there. */
     if (rc == ERR_OK && (option == NULL || is_live))
         rc = config_schema_check(schema, given, &report, &checked, e);
     if (rc == ERR_OK && !is_live)

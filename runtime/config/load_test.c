@@ -210,7 +210,7 @@ TEST(config_load_takes_the_parameters_of_policies)
 
 TEST(config_load_takes_as_many_parameters_as_there_is_room_for)
 {
-    /* the greatest number is accepted, and one more is refused; all names and texts have their greatest length */
+    /* CONFIG_PARAMS_MAX parameters are accepted, one more is refused; all names and texts have the maximum length */
     for (unsigned n = CONFIG_PARAMS_MAX; n <= CONFIG_PARAMS_MAX + 1; n++) {
         struct err e = { 0 };
         struct config c;
@@ -372,7 +372,8 @@ static const struct {
       "cluster.stores: has \"127.0.0.1:7701\" for this node, store 1, but address is" },
     { "return { cluster = { stores = { { id = 1, address = '127.0.0.1:7700' } } } }",
       "init.cluster_id: is not set: the nodes of cluster.stores know each other by it" },
-    /* parameters of policies: only their form, because runtime/script/params.c checks whether the scripts have them */
+    /* parameters of policies: only their form is checked here; runtime/script/params.c checks that a script declares
+     * them */
     { "return { policy = { params = 5 } }",
       "policy.params: the number 5 is no table of names; write { name = ... }" },
     { "return { policy = { params = { 5 } } }", "policy.params: a list is no table of names" },

@@ -16,8 +16,8 @@
 enum {
     NAMES_MAX = 64,        /* options of one table, or choices of an option */
     UNIX_PATH_MAX = 107,   /* bytes without the NUL */
-    VALUES_NAME_MAX = 31,  /* bytes of a name in an option of the type `values` */
-    VALUES_TEXT_MAX = 127, /* bytes of a text in such an option */
+    VALUES_NAME_MAX = 31,  /* bytes of a key in an option of the type `values` (policy.params) */
+    VALUES_TEXT_MAX = 127, /* bytes of a text value in an option of that type */
 };
 
 /* How a numeric option is read and shown. For example, an option whose name ends with _ms is in milliseconds: the text
@@ -38,7 +38,8 @@ struct checker {
 
 /* ---- The report --------------------------------------------------------------------------------------------- */
 
-/* Returns the line of an option. If an item of a list lacks the option, returns the line of the item. 0: not known. */
+/* Returns the line in which an option is set; 0: not known. For a missing option of a list item, such as
+ * "stores[1].address", returns the line of the item, "stores[1]". */
 static uint32_t line_of(const struct config_lines *lines, const char *path)
 {
     uint32_t line = config_lines_find(lines, path);
@@ -160,6 +161,7 @@ static const char *describe_value(const struct value *v, char *out, size_t cap)
         break;
     case VALUE_BYTES: {
         size_t used = (size_t)snprintf(out, cap, "the text \"");
+        /* shows at most 80 bytes, unprintable ones in hex; the + 8 leaves room for one escape and the ending */
         for (size_t i = 0; i < v->bytes.len && used + 8 < cap && i < 80; i++) {
             uint8_t c = v->bytes.data[i];
             used +=
@@ -194,8 +196,8 @@ static struct measure measure_of(const struct value *option)
     struct bytes name = name_of(option);
     bool in_seconds = name.len > 2 && memcmp(name.data + name.len - 2, "_s", 2) == 0;
     if (is_type(option, "size"))
-        return (
-            struct measure){ "size", "'64MiB'", units_parse_bytes, units_print_bytes, 1, "bytes" };
+        return (struct measure){ "size",       "'64MiB'", units_parse_bytes, units_print_bytes,
+                                 /* base */ 1, "bytes" };
     if (is_type(option, "duration"))
         return (struct measure){ "duration",
                                  "'500ms'",
@@ -203,7 +205,8 @@ static struct measure measure_of(const struct value *option)
                                  units_print_ns,
                                  in_seconds ? 1000000000 : 1000000,
                                  in_seconds ? "seconds" : "milliseconds" };
-    return (struct measure){ "whole number", "3", NULL, NULL, 1, "" };
+    return (struct measure){ "whole number",   "3",          /* parse */ NULL,
+                             /* print */ NULL, /* base */ 1, "" };
 }
 
 /* Parses a text such as "64MiB" into the option's unit. False: `why` says what is wrong with it. */
@@ -224,7 +227,8 @@ static bool parse_text(struct bytes text, const struct measure *m, uint64_t *ret
                  m->example);
         return false;
     }
-    /* The parser's message begins with `message_prefix`. That is cut off, because the caller writes the text too. */
+    /* The parser's error message begins by quoting the text (`message_prefix`). Our caller quotes the text too, so the
+     * prefix is cut off. */
     if (m->parse(copy, &n, &e) != ERR_OK) {
         size_t skip = strncmp(e.msg, message_prefix, strlen(message_prefix)) == 0
                           ? strlen(message_prefix)
@@ -274,7 +278,7 @@ static bool read_bound(const struct value *option, const char *key, const struct
     if (v == NULL)
         return false;
     bool ok = parse_number(v, m, ret, why, sizeof why);
-    assert(ok); /* the schema is part of the program */
+    assert(ok); /* the schema is built into the program, so a malformed limit is a bug */
     return ok;
 }
 
@@ -349,7 +353,7 @@ static const char *address_fault(const char *text)
     return NULL;
 }
 
-/* `choices` may be NULL: then there are none. */
+/* Returns true if `text` is in the list `choices`. NULL is an empty list. */
 static bool is_choice(const struct value *choices, const char *text)
 {
     struct names words;
@@ -413,7 +417,7 @@ static bool check_text(struct checker *c, const char *path, const struct value *
     }
     if (text.len > 0 && is_type(option, "address")) {
         const char *fault = address_fault(copy);
-        /* the choices of an address are words that are allowed instead of one, such as "off" */
+        /* an address option may also accept special words, such as "off": its `choices` */
         if (fault != NULL && !is_choice(choices, copy)) {
             config_report_add(c->report, path, "\"%s\" %s", copy, fault);
             return false;
@@ -443,7 +447,7 @@ static void check_given_table(struct checker *c, const char *path, const struct 
                               const struct value *v, struct value *ret)
 {
     char shown[160];
-    /* an empty list is also an empty table */
+    /* Lua's {} may arrive as an empty list: accept it as an empty table */
     if (v == NULL || v->kind == VALUE_MAP || (v->kind == VALUE_LIST && v->count == 0)) {
         check_table(c, path, options, v, ret);
         return;
@@ -505,7 +509,7 @@ static void check_value(struct checker *c, const char *path, const struct value 
 }
 
 /* Checks a name in an option of the type `values`. The user chooses these names, so only their form is checked. */
-static bool check_free_name(struct checker *c, const char *path, struct bytes name)
+static bool check_user_chosen_name(struct checker *c, const char *path, struct bytes name)
 {
     bool good = name.len > 0 && name.len <= VALUES_NAME_MAX;
     for (size_t i = 0; good && i < name.len; i++)
@@ -517,11 +521,12 @@ static bool check_free_name(struct checker *c, const char *path, struct bytes na
     return good;
 }
 
-/* Checks a table whose names the user chooses. `depth` 1: it has values; 2: it has tables of values. */
+/* Checks a table whose keys the user chooses, and copies it to `ret`. `depth`: 1 for { name = value }, 2 for
+ * { script = { name = value } }. */
 static void check_values(struct checker *c, const char *path, const struct value *v, int depth,
                          struct value *ret)
 {
-    char shown[160], full[CONFIG_NAME_MAX];
+    char shown[160], full_path[CONFIG_NAME_MAX];
     value_put_map(ret);
     if (v == NULL || (v->kind == VALUE_LIST && v->count == 0))
         return; /* no values are given */
@@ -533,14 +538,14 @@ static void check_values(struct checker *c, const char *path, const struct value
     }
     for (size_t i = 0; i < v->count; i++) {
         struct bytes name = buf_bytes(&v->keys[i]);
-        if (!check_free_name(c, path, name))
+        if (!check_user_chosen_name(c, path, name))
             continue;
-        join_path(full, path, name);
+        join_path(full_path, path, name);
         struct value *to = value_set_bytes(ret, name);
         if (depth > 1)
-            check_values(c, full, &v->items[i], depth - 1, to);
+            check_values(c, full_path, &v->items[i], depth - 1, to);
         else
-            check_value(c, full, &v->items[i], to);
+            check_value(c, full_path, &v->items[i], to);
     }
 }
 
@@ -598,20 +603,21 @@ static void check_option(struct checker *c, const char *path, const struct value
 static void report_unknown(struct checker *c, const char *path, const struct value *options,
                            struct bytes name)
 {
-    char full[CONFIG_NAME_MAX], word[64], group_buffer[64], all[500];
-    join_path(full, path, name);
+    char full_path[CONFIG_NAME_MAX], word[64], group_buffer[64], all[500];
+    join_path(full_path, path, name);
     snprintf(word, sizeof word, "%.*s", (int)name.len, (const char *)name.data);
     struct names known;
     names_of(options, &known);
     const char *group = group_of_option(c->schema, name, group_buffer, sizeof group_buffer);
     const char *meant = nearest(word, known.at, known.count);
     if (group != NULL)
-        config_report_add(c->report, full, "there is no such option here; it belongs into %s",
+        config_report_add(c->report, full_path, "there is no such option here; it belongs into %s",
                           group);
     else if (meant != NULL)
-        config_report_add(c->report, full, "there is no such option; did you mean \"%s\"?", meant);
+        config_report_add(c->report, full_path, "there is no such option; did you mean \"%s\"?",
+                          meant);
     else
-        config_report_add(c->report, full, "there is no such option; %s has %s",
+        config_report_add(c->report, full_path, "there is no such option; %s has %s",
                           path[0] != '\0' ? path : "a config", join_names(&known, all, sizeof all));
 }
 
@@ -625,11 +631,12 @@ static void check_table(struct checker *c, const char *path, const struct value 
     value_put_map(ret);
     for (size_t i = 0; i < options->count; i++) {
         const struct value *option = &options->items[i];
-        char full[CONFIG_NAME_MAX], name[CONFIG_NAME_MAX];
-        join_path(full, path, name_of(option));
-        /* only to get the name with a NUL */
+        char full_path[CONFIG_NAME_MAX], name[CONFIG_NAME_MAX];
+        join_path(full_path, path, name_of(option));
+        /* with an empty path, this just makes a NUL-terminated copy of the name */
         join_path(name, "", name_of(option));
-        check_option(c, full, option, is_map ? value_get(given, name) : NULL, value_set(ret, name));
+        check_option(c, full_path, option, is_map ? value_get(given, name) : NULL,
+                     value_set(ret, name));
     }
 }
 

@@ -132,7 +132,7 @@ void env_lock_wake(struct env_lock *lock)
 
 /* Returns the environment that opens listeners and connections: the filter of `env`, which adds TLS. If `env` has no
  * filter, returns `env`. */
-static struct env *network(struct env *env)
+static struct env *network_env(struct env *env)
 {
     return env->filter != NULL ? env->filter : env;
 }
@@ -141,7 +141,7 @@ err_t env_listen(struct env *env, const char *address,
                  void (*accept)(void *user, struct env_stream *stream), void *user,
                  struct env_listener **ret, struct err *e)
 {
-    return network(env)->ops->listen(network(env), address, accept, user, ret, e);
+    return network_env(env)->ops->listen(network_env(env), address, accept, user, ret, e);
 }
 
 const char *env_listener_address(const struct env_listener *listener)
@@ -157,12 +157,12 @@ void env_listener_close(struct env_listener *listener)
 
 err_t env_connect(struct env *env, const char *address, struct env_connect *connect, struct err *e)
 {
-    return network(env)->ops->connect(network(env), address, connect, e);
+    return network_env(env)->ops->connect(network_env(env), address, connect, e);
 }
 
 void env_connect_cancel(struct env *env, struct env_connect *connect)
 {
-    network(env)->ops->connect_cancel(network(env), connect);
+    network_env(env)->ops->connect_cancel(network_env(env), connect);
 }
 
 void env_stream_start(struct env_stream *stream, const struct env_stream_ops *ops, void *user)

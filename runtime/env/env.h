@@ -4,7 +4,7 @@
  *                                |
  *              +-----------------+------------------+
  *         runtime/uv                             sim/world
- *         the machine: libuv, pthreads           one seed decides everything, one thread
+ *         the machine: libuv, pthreads           the simulator: one thread, deterministic for a seed
  *
  * Threads. An environment (also called a world) has one loop thread, which runs the event loop. Call all functions on
  * that thread, unless a comment allows any thread, as for files and clocks. Other threads use env_post() to run a
@@ -82,8 +82,8 @@ struct env_job {
 };
 
 /* A lane is a queue of jobs with one thread that runs them in order. In the simulator there is no
- * thread, and the duration of each job depends on the seed. BULK has a low priority and SCRIPT idle
- * priority (SCHED_IDLE), if the machine allows that. */
+ * thread, and the duration of each job depends on the seed. If the machine allows it, the thread of a BULK
+ * lane has a low priority, and that of a SCRIPT lane has idle priority (SCHED_IDLE). */
 enum env_lane_kind { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ, ENV_LANE_BULK, ENV_LANE_SCRIPT };
 struct env_lane;
 
@@ -96,7 +96,7 @@ void env_work(struct env_lane *lane, struct env_job *job);
 /* Returns the number of queued jobs whose `done` was not called yet. Loop thread only. 0 means that
  * all results have arrived. */
 size_t env_lane_depth(const struct env_lane *lane);
-/* Runs all queued jobs and their `done`, also those that a `done` queues, then ends the thread.
+/* Runs all queued jobs and their `done` callbacks, including jobs that these callbacks queue. Then ends the thread.
  * Loop thread only, but not inside `run` or `done` of this lane. NULL is allowed. */
 void env_lane_close(struct env_lane *lane);
 /* Lets the loop thread call job->done soon. Jobs are called in the order in which they were posted. Any thread. */
@@ -136,13 +136,14 @@ struct env_room {
     size_t len;
 };
 struct env_stream_ops {
-    /* Returns a buffer of at least one byte for the next bytes; `suggested` is a good size. The caller of
+    /* Called before each read from the socket. Returns the buffer to read into, of at least one byte; `suggested` is a
+     * good size. The caller of
      * env_stream_start() owns the buffer, and keeps it valid until `read` or `closed` is called. If `room` is called
      * again before that, nothing was read. */
     struct env_room (*room)(void *user, size_t suggested);
     /* The buffer from `room` has `len` new bytes. `len` 0: nothing more can be read, and this is the last `read`. `rc`
-     * is then ERR_CLOSED if the peer has ended or reset the stream, otherwise another error. A peer that has only ended
-     * its direction can still read what we write. */
+     * is then ERR_CLOSED if the peer has ended or reset the stream, otherwise another error. After a half-close, the
+     * peer can still read what we write. */
     void (*read)(void *user, size_t len, err_t rc);
     /* The stream is closed. This is the last callback: it comes after every `done` of the stream's writes, and never
      * inside env_stream_close() or a `done`. Free your state here. */
@@ -194,7 +195,7 @@ void env_stream_write(struct env_stream *stream, const struct bytes *iov, unsign
                       struct env_write *write);
 /* Returns how many bytes of the stream's writes the kernel has not accepted yet. */
 size_t env_stream_backlog(const struct env_stream *stream);
-/* Ends our direction of the stream: the peer reads the end after all earlier writes. We can still read, but not write.
+/* Half-closes the stream: the peer reads EOF after all earlier writes. We can still read, but not write.
  * To make sure that a last message arrives, end the stream, read until the peer ends it too (or until a deadline), then
  * close it. */
 void env_stream_end(struct env_stream *stream);
@@ -212,7 +213,7 @@ struct env_peer {
      * is that of a node. Both are false until the first byte was read from the peer. */
     bool has_certificate, is_node;
     bool is_gateway; /* the certificate is that of a gateway; `is_node` is true, too */
-    char name[65];   /* common name in the certificate; "": it has none, several, or a longer one */
+    char name[65];   /* common name in the certificate; "": none, several, or it does not fit */
     /* The peer uses TLS, but has shown no certificate. It can be anybody on the network. */
     bool is_stranger;
 };
@@ -220,10 +221,10 @@ void env_stream_peer(struct env_stream *stream, struct env_peer *ret);
 
 /* ---- Files (any thread; blocking) ---- */
 
-/* After a shortage (err_is_shortage()), the same call may be repeated: nothing has changed, except that a write may
- * have written a part of its bytes. After any other error of a write or a sync, the content of the file is unknown:
- * never repeat the call. A sync never returns a shortage, because the kernel may have dropped pages that a second sync
- * would not write.
+/* A call that fails for lack of a resource (err_is_shortage()) may be repeated: nothing has changed, except that a
+ * write may have written a part of its bytes. After any other error of a write or a sync, the content of the file is
+ * unknown: never repeat the call. A failed sync must never be repeated, so it never reports a shortage: the kernel may
+ * have dropped the dirty pages, and a second sync would succeed without writing them.
  *
  * Creating, renaming or removing a file or directory is durable only after env_dir_sync() of the directory it is in. */
 struct env_file;
@@ -285,7 +286,7 @@ MUST_USE err_t env_write_file(struct env *env, const char *path, struct bytes co
                               struct err *e);
 
 /* Calls `changed` on the loop thread when a name or the content of a file in the directory changes.
- * Changes inside subdirectories are not reported. One change may cause several calls. Stopping is
+ * Changes inside subdirectories are not reported. One change may cause several calls. env_watch_stop() is
  * allowed inside `changed`. */
 struct env_watch {
     void (*changed)(struct env_watch *watch);

@@ -51,7 +51,7 @@ void env_contract_until(struct env_contract *c, struct env *env, bool (*reached)
                        .time_limit.fire = stop_at_time_limit };
     env_turn_add(env, &u.turn);
     env_timer_start(env, &u.first_turn, 0);
-    env_timer_start(env, &u.time_limit, 60000000000);
+    env_timer_start(env, &u.time_limit, /* 60 s */ 60000000000);
     c->run(c);
     env_timer_stop(env, &u.first_turn);
     env_timer_stop(env, &u.time_limit);
@@ -231,11 +231,12 @@ struct turns {
     struct hook hook[3];
     char log[64]; /* the hooks that have run, in order: 'a' for hook[0], and so on */
     int len;      /* of `log` */
-    /* For post_again(). `events`: how often `job` has ended; `seen_events`: `events` at the last run of the hook;
-     * `turns`: how often the hook has run. */
+    /* the remaining fields are for the hook post_again() */
     struct env_job job;
-    int events, seen_events, turns;
-    bool over;
+    int events,      /* how often the loop has called job.done */
+        seen_events, /* `events` at the last run of the hook */
+        turns;       /* how often the hook has run */
+    bool over;       /* the hook has stopped posting */
 };
 
 static void log_hook(struct env_turn *turn)
@@ -254,7 +255,8 @@ static void log_and_change_hooks(struct env_turn *turn)
     env_turn_remove(h->all->env, turn);
     /* The second hook has not run yet. */
     env_turn_remove(h->all->env, &h->all->hook[1].turn);
-    /* The third hook comes after the one of env_contract_until(), so it still runs in this turn. */
+    /* The third hook is appended behind the hook of env_contract_until(), which has yet to run. So the third hook runs
+     * in this same turn. */
     env_turn_add(h->all->env, &h->all->hook[2].turn);
 }
 
@@ -266,7 +268,8 @@ static bool logged_three(void *user)
 void env_contract_turn_hooks_run_once_in_order(struct env_contract *c)
 {
     struct turns t = { .env = c->open(c) };
-    struct timers events; /* its first timer fires all the time, because a turn needs an event */
+    /* Hooks run only after an event. So events.t[0] keeps restarting itself, which causes turn after turn. */
+    struct timers events;
     for (int i = 0; i < 3; i++)
         t.hook[i] = (struct hook){ { .run = i == 0 ? log_and_change_hooks : log_hook }, &t, i };
     env_turn_add(t.env, &t.hook[0].turn);
@@ -293,7 +296,7 @@ static void count_event(struct env_job *job)
     container_of(job, struct turns, job)->events++;
 }
 
-/* A hook. Whenever the job has ended, posts it again, until it has ended 100 times. */
+/* A turn hook. Each time the loop has run the posted job, posts it again, for 100 runs in all. */
 static void post_again(struct env_turn *turn)
 {
     struct turns *t = container_of(turn, struct hook, turn)->all;
@@ -307,12 +310,13 @@ static void post_again(struct env_turn *turn)
         t->over = true;
 }
 
-/* True when post_again() has seen the last end of its job. */
+/* True when post_again() has seen the 100th run of its job. */
 static bool turns_over(void *user)
 {
     return ((struct turns *)user)->over;
 }
 
+/* A hook posts a job, and there is no other event. The loop must run another turn for the job instead of sleeping. */
 void env_contract_turn_hook_work_makes_another_turn(struct env_contract *c)
 {
     struct turns t = { .env = c->open(c), .job.done = count_event };
@@ -338,9 +342,9 @@ struct posts {
         /* the thread that posts it, and its position among the posts of that thread */
         int poster, n;
     } post[POSTERS * POSTS];
-    /* next[i]: `n` of the post of thread i that must arrive next; `goal`: how many posts must arrive */
-    int next[POSTERS], arrived, goal;
-    pthread_t loop; /* the thread of the event loop */
+    int next[POSTERS], /* for each thread, `n` of its post that must arrive next */
+        arrived, goal; /* how many posts have arrived; how many the test waits for */
+    pthread_t loop;    /* the thread of the event loop */
 };
 
 static void post_done(struct env_job *job)
@@ -365,7 +369,8 @@ static struct posts *posts_new(struct env *env, int goal)
     p->goal = goal;
     p->loop = pthread_self();
     for (int i = 0; i < POSTERS * POSTS; i++)
-        p->post[i] = (struct post){ { .done = post_done }, p, i / POSTS, i % POSTS };
+        p->post[i] =
+            (struct post){ { .done = post_done }, p, /* poster */ i / POSTS, /* n */ i % POSTS };
     return p;
 }
 
@@ -409,8 +414,8 @@ void env_contract_posts_from_threads(struct env_contract *c)
     free(p);
 }
 
-/* A thread posts a job ROUNDS times, each time soon after the last post was served, when the loop may be about to
- * sleep. */
+/* A test for lost wakeups. A thread posts a job ROUNDS times. Each post comes just after the loop has run the previous
+ * one, when the loop may be about to sleep. Every post must wake the loop. */
 enum { ROUNDS = 10000 };
 
 struct served_posts {
@@ -495,7 +500,8 @@ struct test_lane {
     struct lane_job {
         struct env_job job;
         struct test_lane *all;
-        int n, ran_as; /* its position in the queue; how many jobs ran before it */
+        int n,      /* its position in the queue */
+            ran_as; /* how many jobs ran before it; -1: it has not run */
     } job[JOBS];
     int ran;        /* how many jobs have run; only used by the lane's thread */
     int done;       /* how many jobs have ended */
@@ -539,7 +545,7 @@ static struct test_lane *test_lane_new(struct env_contract *c, enum env_lane_kin
     l->loop = pthread_self();
     CHECK_OK(env_lane_open(l->env, kind, "contract", &l->lane, &e), e);
     for (int i = 0; i < JOBS; i++)
-        l->job[i] = (struct lane_job){ { .run = job_runs, .done = done }, l, i, -1 };
+        l->job[i] = (struct lane_job){ { .run = job_runs, .done = done }, l, i, /* ran_as */ -1 };
     return l;
 }
 
@@ -632,12 +638,13 @@ void env_contract_lanes_do_not_wait_for_each_other(struct env_contract *c)
     atomic_bool signalled = false;
     /* Without threads the first job must not wait: the second one could not run meanwhile. */
     struct linked_job waiter = { { .run = run_linked_job, .done = linked_job_done },
-                                 c->threads ? &signalled : NULL,
-                                 NULL,
-                                 false };
-    struct linked_job signaller = {
-        { .run = run_linked_job, .done = linked_job_done }, NULL, &signalled, false
-    };
+                                 /* wait_for */ c->threads ? &signalled : NULL,
+                                 /* signal */ NULL,
+                                 /* done */ false };
+    struct linked_job signaller = { { .run = run_linked_job, .done = linked_job_done },
+                                    /* wait_for */ NULL,
+                                    /* signal */ &signalled,
+                                    /* done */ false };
     env_work(a, &waiter.job);
     env_work(b, &signaller.job);
     env_contract_until(c, env, is_true, &waiter.done);
@@ -667,11 +674,11 @@ void env_contract_locks(struct env_contract *c)
 
 struct question {
     struct env_lock *lock;
-    int asked; /* the test sets it to 1, and the other thread to 0 */
+    int asked; /* the main thread sets it to 1; answer_questions() sets it back to 0 */
     int rounds;
 };
 
-/* Runs on the other thread. Waits until `asked` is 1, sets it to 0, and wakes the test, `rounds` times. */
+/* Runs on a second thread. Repeats `rounds` times: waits until `asked` is 1, sets it to 0, wakes the main thread. */
 static void *answer_questions(void *arg)
 {
     struct question *t = arg;

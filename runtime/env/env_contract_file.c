@@ -18,7 +18,8 @@ static struct files files_open(struct env_contract *c)
     return f;
 }
 
-/* Returns the path of `name` in the test's directory, in the buffer path[slot]. */
+/* Returns the path of `name` in the test's directory. The result is in the buffer f->path[slot], so paths that are used
+ * at the same time need different slots. */
 static const char *in_dir(struct files *f, unsigned slot, const char *name)
 {
     snprintf(f->path[slot], sizeof f->path[slot], "%s/%s", f->c->dir, name);
@@ -103,7 +104,7 @@ void env_contract_file_gaps_are_zero(struct env_contract *c)
     c->close(c);
 }
 
-/* Writes more pieces than a single system call accepts. Some of them are empty. */
+/* Writes more pieces (items of `iov`) than a single system call accepts. Their lengths are 0, 1, 2, 0, 1, 2 ... */
 void env_contract_file_many_pieces(struct env_contract *c)
 {
     enum { PIECES = 3000 };
@@ -174,7 +175,7 @@ void env_contract_file_truncate(struct env_contract *c)
     CHECK_OK(env_file_truncate(file, 4, &f.e), f.e);
     CHECK_OK(env_file_size(file, &size, &f.e), f.e);
     CHECK_EQ(size, 4);
-    /* the bytes that were cut off must not reappear */
+    /* growing the file again must add zeros, not the bytes that were cut off */
     CHECK_OK(env_file_truncate(file, 6, &f.e), f.e);
     CHECK_OK(env_file_size(file, &size, &f.e), f.e);
     CHECK_EQ(size, 6);
@@ -259,7 +260,7 @@ void env_contract_remove_and_mkdir(struct env_contract *c)
 
 struct listing {
     char text[256];
-    int names_until_error; /* add_name() never returns an error if this starts at 0 */
+    int names_until_error; /* n: the nth call of add_name() returns an error; 0: no call does */
 };
 
 static err_t add_name(void *user, const char *name, bool is_dir)

@@ -9,20 +9,21 @@ struct side {
     struct env *env;
     struct env_stream *stream; /* NULL: not connected yet, or closed */
     struct buf in;
-    uint8_t room[4096];
-    size_t room_len; /* how much of `room` is offered for a read; 0: all */
-    bool echo, keep; /* `echo`: write received bytes back; `keep`: keep them in `in` */
+    uint8_t room[4096]; /* the buffer into which the stream reads */
+    size_t room_len;    /* how much of `room` is offered for a read; 0: all */
+    bool echo, keep;    /* `echo`: write received bytes back; `keep`: keep them in `in` */
     size_t received;
-    /* how often `read` has reported the end of the stream, and how often `closed` was called */
-    int ends, closed;
-    err_t end_rc; /* the error that `read` got with the end */
-    /* when side_read() closes the stream: at its end, or after the first bytes */
-    bool close_at_end, close_in_read;
+    int ends,           /* how often `read` has reported the end of the stream */
+        closed;         /* how often `closed` was called */
+    err_t end_rc;       /* the error that `read` got at the end of the stream */
+    bool close_at_end,  /* side_read() closes the stream when it reads the end */
+        close_in_read;  /* side_read() closes the stream after the first bytes */
     int writes_ended;   /* how many writes of this side have ended */
     err_t write_rc;     /* the result of the last one */
     bool in_write_call; /* env_stream_write() is running */
 };
 
+/* One call of env_stream_write() that is in progress. */
 struct writing {
     struct env_write write;
     struct side *side;
@@ -85,7 +86,7 @@ static void side_read(void *user, size_t len, err_t rc)
         side_write(s, bytes_from(s->room, len));
     if (s->keep)
         CHECK_EQ(buf_append(&s->in, bytes_from(s->room, len)), ERR_OK);
-    memset(s->room, 0xdd, len); /* so that old bytes cannot pass for new ones */
+    memset(s->room, 0xdd, len); /* so that stale bytes are not mistaken for new ones */
     if (s->close_in_read)
         env_stream_close(s->stream);
 }
@@ -168,6 +169,7 @@ static bool both_closed(void *user)
     return (t->client.stream == NULL) && (t->server.stream == NULL);
 }
 
+/* Closes both streams, the listener and the environment, and frees `t`. */
 static void talk_end(struct talk *t)
 {
     if (t->client.stream != NULL)
@@ -183,6 +185,7 @@ static void talk_end(struct talk *t)
     free(t);
 }
 
+/* Returns byte `i` of the test data. The data has no short period, so a lost or reordered block is detected. */
 static uint8_t pattern(size_t i)
 {
     return (uint8_t)(i * 31 + (i >> 8) * 7 + (i >> 16));
@@ -215,7 +218,7 @@ void env_contract_tcp_echo_of_megabytes(struct env_contract *c)
     talk_begin(t, "127.0.0.1:0");
     struct buf all = make_pattern(LEN);
     size_t at = 0;
-    /* writes of 1 byte to 700 kB */
+    /* writes the data in pieces of varying size, between 1 byte and 700 kB */
     for (size_t piece = 1; at < LEN; at += piece, piece = piece * 3 % 700001 + 1) {
         piece = piece < LEN - at ? piece : LEN - at;
         side_write(&t->client, bytes_from(all.data + at, piece));
@@ -228,7 +231,7 @@ void env_contract_tcp_echo_of_megabytes(struct env_contract *c)
     talk_end(t);
 }
 
-static bool client_has_5(void *user)
+static bool client_got_5_bytes(void *user)
 {
     return ((struct talk *)user)->client.received >= 5;
 }
@@ -237,7 +240,7 @@ static void check_echo_of_hello(struct talk *t)
 {
     t->server.echo = t->client.keep = true;
     side_write(&t->client, BYTES("hello"));
-    env_contract_until(t->c, t->env, client_has_5, t);
+    env_contract_until(t->c, t->env, client_got_5_bytes, t);
     CHECK_BYTES(buf_bytes(&t->client.in), BYTES("hello"));
 }
 
@@ -305,7 +308,7 @@ static void start_ticker(struct env_timer *timer)
     env_timer_start(container_of(timer, struct ticker, timer)->env, timer, 2000000);
 }
 
-static bool server_got_8m(void *user)
+static bool server_got_8_mib(void *user)
 {
     return ((struct talk *)user)->server.received >= 8 * 1024 * 1024;
 }
@@ -333,7 +336,7 @@ void env_contract_stream_back_pressure(struct env_contract *c)
     env_timer_stop(t->env, &ticker.timer);
     env_stream_resume(t->server.stream);
     env_stream_resume(t->server.stream);
-    env_contract_until(c, t->env, server_got_8m, t);
+    env_contract_until(c, t->env, server_got_8_mib, t);
     CHECK_EQ(t->server.in.len, LEN);
     CHECK(memcmp(t->server.in.data, all.data, LEN) == 0);
     buf_free(&all);
@@ -373,7 +376,8 @@ void env_contract_stream_writes_end_in_order_never_inside(struct env_contract *c
     for (int i = 0; i < NUMBERED; i++) {
         n.w[i] =
             (struct writing){ .write.done = numbered_write_done, .side = &t->client, .number = i };
-        /* some writes have no bytes, and some of these have no piece either */
+        /* Every eighth write is large; the others have 0 to 2 bytes. Some of the empty writes pass an `iov` of no
+         * items, the others one empty item. */
         struct bytes b = bytes_from(big.data, i % 8 == 7 ? big.len : (size_t)(i % 3));
         t->client.in_write_call = true;
         env_stream_write(t->client.stream, &b, i % 5 == 0 && b.len == 0 ? 0 : 1, &n.w[i].write);
@@ -462,7 +466,7 @@ static bool client_wrote(void *user)
     return ((struct talk *)user)->client.writes_ended == 1;
 }
 
-static bool server_has_5(void *user)
+static bool server_got_5_bytes(void *user)
 {
     return ((struct talk *)user)->server.received == 5;
 }
@@ -478,12 +482,13 @@ void env_contract_stream_started_later(struct env_contract *c)
     CHECK_EQ(t->server.received, 0);
     env_stream_start(t->server.stream, &side_ops, &t->server);
     CHECK_EQ(t->server.received, 0); /* `read` never runs inside the call */
-    env_contract_until(c, t->env, server_has_5, t);
+    env_contract_until(c, t->env, server_got_5_bytes, t);
     CHECK_BYTES(buf_bytes(&t->server.in), BYTES("early"));
     talk_end(t);
 }
 
-/* True if a write has failed. Otherwise writes once more if nothing waits to be sent. */
+/* A condition for env_contract_until(): true once a write of the client has failed. Until then, starts another write
+ * whenever the backlog is empty. */
 static bool write_until_one_fails(void *user)
 {
     struct talk *t = user;
@@ -520,7 +525,7 @@ void env_contract_connect_refused(struct env_contract *c)
     char address[128];
     CHECK_OK(env_listen(t->env, "127.0.0.1:0", talk_accept, t, &t->listener, &t->e), t->e);
     snprintf(address, sizeof address, "%s", env_listener_address(t->listener));
-    /* leaves an address on which nobody listens */
+    /* after this close, nobody listens on `address` */
     env_listener_close(t->listener);
     t->listener = NULL;
     CHECK_OK(env_connect(t->env, address, &t->connect, &t->e), t->e);

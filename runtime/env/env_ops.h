@@ -81,8 +81,8 @@ struct env_ops {
 
 struct env {
     const struct env_ops *ops;
-    /* The environment that opens the listeners and connections of this one, to encrypt their streams (runtime/tls). Its
-     * table has only the functions for listeners, connections and streams. NULL: `ops` opens them. */
+    /* The TLS layer (runtime/tls). If it is set, env_listen() and env_connect() go through it, so that their streams
+     * are encrypted. Its table has only the functions for listeners, connections and streams. NULL: they use `ops`. */
     struct env *filter;
     struct heap timers; /* the started timers */
     /* the list of turn hooks, and the one that env_turns_run() calls next */
@@ -110,7 +110,7 @@ void env_fini(struct env *env);
 
 /* Returns the value of env_now() at which the earliest timer is due; UINT64_MAX: no timer is started. */
 uint64_t env_timers_next(const struct env *env);
-/* Fires all timers that are due at `now`, in order, except those that are started meanwhile.
+/* Fires all timers that are due at `now`, in order, except those that are started during this call.
  * Returns true if at least one has fired. */
 bool env_timers_fire(struct env *env, uint64_t now);
 /* Calls every hook once. A hook may add and remove hooks, also itself. */

@@ -31,10 +31,10 @@ void env_timer_start(struct env *env, struct env_timer *timer, uint64_t delay_ns
 {
     uint64_t earliest_before = env_timers_next(env), now = env_now(env);
     heap_remove(&env->timers, &timer->node);
-    /* not UINT64_MAX: that would mean that no timer is started */
+    /* saturates at UINT64_MAX - 1, because env_timers_next() returns UINT64_MAX for "no timer is started" */
     timer->node.due = delay_ns > UINT64_MAX - 1 - now ? UINT64_MAX - 1 : now + delay_ns;
     if (heap_push(&env->timers, &timer->node) != ERR_OK)
-        /* the heap needs only one pointer for each timer, and no caller could handle the error */
+        /* out of memory for just one pointer per timer: no caller could handle that */
         abort();
     if (env->ops->timers_changed != NULL && env_timers_next(env) != earliest_before)
         env->ops->timers_changed(env);

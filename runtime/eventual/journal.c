@@ -9,16 +9,16 @@
 #include "base/crc32c.h"
 
 enum {
-    HEAD = 32,
+    FILE_HEAD = 32,
     BATCH_HEAD = 16,
     ALIGNMENT = 8,
     FILE_BYTES = 4 << 20, /* a file of this size is full */
     WRITES_MAX = 16 << 20,
-    SPARE_BYTES = 512 << 10, /* zeros that write_batch() adds after a batch */
+    SPARE_BYTES = 512 << 10, /* zeros that write_batch() preallocates after a batch */
     FILE_MAX = FILE_BYTES + BATCH_HEAD + WRITES_MAX + SPARE_BYTES,
     PATH_LEN = 4200,
     /* The numbers of two batches in one file differ by less than this. */
-    NUMBERS_AHEAD = 1 << 20,
+    BATCH_NUMBER_GAP_MAX = 1 << 20,
 };
 static const char magic[] = "flotevt1";
 
@@ -26,11 +26,12 @@ struct eventual_journal {
     struct env *env;
     char *data_dir, *dir;
     struct env_file *file; /* the current file; NULL: the next write begins a file */
-    /* `file_id`: number of the newest file. In the current file, `offset` is where the next batch begins, and `size` is
-     * the file's length with the zeros at the end. `salt`: from the head of this file. */
-    uint64_t file_id, offset, size, salt;
-    uint64_t next_batch; /* number of the next batch */
-    bool has_dir;        /* the folder exists, and this run has synced its name */
+    uint64_t file_id,      /* number of the newest file */
+        offset,            /* where the next batch begins in the current file */
+        size,              /* length of the current file, including the zeros at its end */
+        salt;              /* from the head of the current file */
+    uint64_t next_batch;   /* number of the next batch */
+    bool has_dir;          /* `dir` exists, and this process has synced its parent directory */
 };
 
 static void path_of(const struct eventual_journal *j, uint64_t file, char out[PATH_LEN])
@@ -81,6 +82,7 @@ bool eventual_journal_take(struct bytes *writes, struct bytes *body)
 
 /* ---- Reading ------------------------------------------------------------------------------ */
 
+/* The state of eventual_journal_open() while it reads the files, oldest first. */
 struct reading {
     struct eventual_journal *journal;
     err_t (*each)(void *user, uint64_t file, struct bytes body);
@@ -92,14 +94,15 @@ struct reading {
 };
 
 /* Returns true if a valid batch follows the invalid batch with the number `invalid_number`. `in`: the bytes to search.
- * To save time, computes a checksum only where the number is plausible (NUMBERS_AHEAD). */
+ * To save time, computes a checksum only where the batch number is plausible: above `invalid_number`, by less
+ * than BATCH_NUMBER_GAP_MAX. */
 static bool has_valid_batch(struct bytes in, uint64_t salt, uint64_t invalid_number)
 {
     uint64_t number;
     struct bytes writes;
     for (; in.len >= BATCH_HEAD; in = bytes_from(in.data + ALIGNMENT, in.len - ALIGNMENT)) {
-        number = load_u64(in.data + 8);
-        if (number > invalid_number && number - invalid_number < NUMBERS_AHEAD &&
+        number = load_u64(in.data + 8); /* it follows the batch's length and checksum */
+        if (number > invalid_number && number - invalid_number < BATCH_NUMBER_GAP_MAX &&
             batch_read(in, salt, &number, &writes))
             return true;
     }
@@ -115,9 +118,9 @@ static err_t report_damage(const struct reading *r, const char *path, size_t off
         path, offset);
 }
 
-/* Checks the end of the previous file, if that still exists. `first` is the number of the first batch of `file`. If
- * batches are missing between the two files, the previous one is damaged, because its batches were synced before `file`
- * was created. */
+/* Checks that no batch is missing between the previous file, if that still exists, and `file`. `first` is the number of
+ * the first batch of `file`. A gap is damage of the previous file, and cannot be a torn write: all its batches were
+ * synced before `file` was created. */
 static err_t check_file_before(const struct reading *r, uint64_t file, uint64_t first)
 {
     char path[PATH_LEN];
@@ -132,7 +135,8 @@ static err_t check_file_before(const struct reading *r, uint64_t file, uint64_t 
 static err_t read_batches(struct reading *r, uint64_t file, const char *path, struct bytes all,
                           bool *has_batch)
 {
-    struct bytes in = bytes_from(all.data + HEAD, all.len - HEAD), writes, body;
+    struct bytes in = bytes_from(all.data + FILE_HEAD, all.len - FILE_HEAD), writes, body;
+    /* the head has the salt at offset 8, and the number of the first batch at offset 16 */
     uint64_t salt = load_u64(all.data + 8), next = load_u64(all.data + 16), number;
     while (batch_read(in, salt, &number, &writes) && number == next) {
         size_t len = BATCH_HEAD + writes.len + padding(writes.len);
@@ -168,7 +172,8 @@ static err_t read_file(struct reading *r, uint64_t file)
     bool has_batch = false;
     path_of(j, file, path);
     err_t rc = env_read_file(j->env, path, FILE_MAX, &all, r->e);
-    if (rc == ERR_OK && all.len > HEAD) {
+    if (rc == ERR_OK && all.len > FILE_HEAD) {
+        /* the head: magic at offset 0, salt at 8, number of the first batch at 16, checksum of these at 24 */
         bool head_is_valid = memcmp(all.data, magic, 8) == 0 &&
                              crc32c(0, bytes_from(all.data, 24)) == load_u32(all.data + 24);
         rc = head_is_valid ? check_file_before(r, file, load_u64(all.data + 16))
@@ -183,7 +188,7 @@ static err_t read_file(struct reading *r, uint64_t file)
 }
 
 /* Called for each name in the journal's folder. Reads the file if it belongs to the journal. */
-static err_t read_name(void *user, const char *name, bool is_dir)
+static err_t read_dir_entry(void *user, const char *name, bool is_dir)
 {
     struct reading *r = user;
     char *end;
@@ -195,10 +200,11 @@ static err_t read_name(void *user, const char *name, bool is_dir)
     return read_file(r, file);
 }
 
-/* Writes the batches of the last file again, and syncs them. The last batch may be only in the page cache, because the
- * last run was killed before its sync, or the sync has failed. After a failed sync the kernel regards the pages as
- * written, so another sync alone would not write them. If a power cut lost this batch after the next file has begun, a
- * start would report damage (check_file_before()). */
+/* Writes the batches of the last file again, and syncs them. The last batch may be only in the page cache: the previous
+ * process was killed before the sync, or the sync failed. That batch must be durable before the next file begins.
+ * Otherwise a power cut could lose it, and check_file_before() would report the gap as damage.
+ *
+ * A sync without the write is not enough: after a failed sync the kernel regards the pages as clean. */
 static err_t rewrite_last_file(const struct reading *r)
 {
     struct env *env = r->journal->env;
@@ -244,7 +250,7 @@ err_t eventual_journal_open(struct env *env, const char *data_dir,
     struct reading r = { .journal = j, .each = each, .user = user, .e = e };
     err_t rc = env_stat(env, j->dir, &is_dir, &size, e);
     if (rc == ERR_OK)
-        rc = env_dir_list(env, j->dir, read_name, &r, e);
+        rc = env_dir_list(env, j->dir, read_dir_entry, &r, e);
     if (rc == ERR_OK)
         rc = rewrite_last_file(&r);
     else if (rc == ERR_NOT_FOUND)
@@ -269,7 +275,7 @@ void eventual_journal_close(struct eventual_journal *j)
 
 /* ---- Writing ------------------------------------------------------------------------------ */
 
-/* Creates the journal's folder if it does not exist, and syncs its name. */
+/* Creates the journal's folder if it does not exist, and syncs its parent directory. */
 static err_t make_dir(struct eventual_journal *j, struct err *e)
 {
     if (j->has_dir)
@@ -281,10 +287,10 @@ static err_t make_dir(struct eventual_journal *j, struct err *e)
     return rc;
 }
 
-/* Writes and syncs the head of a new file, and syncs the file's name. */
+/* Writes and syncs the head of a new file, and syncs the journal's folder. */
 static err_t write_head(struct eventual_journal *j, struct err *e)
 {
-    uint8_t head[HEAD] = { 0 };
+    uint8_t head[FILE_HEAD] = { 0 };
     struct bytes bytes = bytes_from(head, sizeof head);
     memcpy(head, magic, 8);
     store_u64(head + 8, j->salt);
@@ -322,13 +328,13 @@ static err_t begin_file(struct eventual_journal *j, struct err *e)
         return rc;
     }
     j->file_id++;
-    j->offset = j->size = HEAD;
+    j->offset = j->size = FILE_HEAD;
     return ERR_OK;
 }
 
-/* Called when a shortage has interrupted the write of a batch and of the zeros after it. Returns ERR_OK if the file has
- * the whole batch: a start would read it, so it counts as written. ERR_DISK_FULL: the batch is incomplete, and a start
- * ignores it. */
+/* Called when writing a batch and the zeros after it has failed for lack of a resource, such as disk space. Reads the
+ * batch back. ERR_OK: the batch is complete. A restart would replay it, so it must be treated as written.
+ * ERR_DISK_FULL: the batch is incomplete, and a restart ignores it. */
 static err_t check_partial_write(const struct eventual_journal *j, struct bytes writes,
                                  struct err *e)
 {
@@ -340,7 +346,8 @@ static err_t check_partial_write(const struct eventual_journal *j, struct bytes 
         return err_set(e, ERR_IO, "no memory to read a batch that may be incomplete");
     err_t rc = env_file_read(j->file, j->offset, batch.data, len, &got, e);
     if (rc != ERR_OK)
-        rc = ERR_IO; /* also after a shortage: nobody knows whether the batch is complete */
+        /* Never pass on a shortage: it would tell the caller that the batch was not written, which is unknown. */
+        rc = ERR_IO;
     else if (!batch_read(bytes_from(batch.data, got), j->salt, &number, &found) ||
              number != j->next_batch)
         rc = err_set(e, ERR_DISK_FULL, "no room for a batch");
@@ -359,6 +366,7 @@ static err_t write_batch(struct eventual_journal *j, struct bytes writes, struct
     store_u32(head, (uint32_t)writes.len);
     store_u32(head + 4, batch_crc(j->salt, j->next_batch, writes));
     store_u64(head + 8, j->next_batch);
+    /* ALIGNMENT is subtracted so that the padding and the spare zeros together fit into `zeros` */
     struct bytes iov[] = { bytes_from(head, sizeof head), writes,
                            bytes_from(zeros, padding(writes.len) +
                                                  (extend ? SPARE_BYTES - ALIGNMENT : 0)) };

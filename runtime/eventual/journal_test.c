@@ -74,7 +74,8 @@ static err_t write_two(struct machine *m, unsigned first, size_t size, uint64_t 
 
 TEST(eventual_journal_has_all_synced_writes_after_any_crash)
 {
-    /* each round stops the disk one effect later; the last round writes all batches */
+    /* An effect is a disk operation that changes something. Iteration n makes the disk fail from the nth effect on. The
+     * loop ends when all batches are written before that. */
     for (uint64_t effect = 1, wrote_all = 0; !wrote_all; effect++) {
         struct machine m = { 0 };
         struct err e = { 0 };
@@ -87,7 +88,7 @@ TEST(eventual_journal_has_all_synced_writes_after_any_crash)
         wrote_all = written == 2 * BATCHES;
         crash(&m, SIM_CRASH_RANDOM);
         CHECK_OK(boot(&m, effect + 1000, &e), e);
-        /* the batch whose write was stopped may be complete */
+        /* the batch whose write has failed may have reached the disk all the same */
         CHECK(m.count == written || m.count == written + 2);
         /* the journal accepts further writes, which survive a power cut */
         written = m.count;
@@ -100,8 +101,8 @@ TEST(eventual_journal_has_all_synced_writes_after_any_crash)
     }
 }
 
-/* A run has created the journal's folder, and was killed before it synced the folder's name. The next run must sync the
- * name before it acknowledges a write. Otherwise a power cut could remove the folder with all its files. */
+/* A process creates the journal's folder, and is killed before it syncs the parent directory. The next process must do
+ * that sync before it acknowledges a write. Otherwise a power cut could remove the folder with all its files. */
 TEST(eventual_journal_has_its_folder_after_a_kill_and_a_power_cut)
 {
     for (uint64_t effect = 1;; effect++) {
@@ -123,7 +124,7 @@ TEST(eventual_journal_has_its_folder_after_a_kill_and_a_power_cut)
         crash(&m, SIM_CRASH_KILL);
         sim_disk_free(m.disk);
         if (!was_empty) {
-            CHECK(effect > 3); /* at least three rounds were stopped before the batch was written */
+            CHECK(effect > 3); /* at least three iterations left the journal empty */
             return;
         }
     }
@@ -142,14 +143,15 @@ TEST(eventual_journal_begins_and_removes_files)
     CHECK_OK(boot(&m, 2, &e), e);
     CHECK_EQ(m.count, 4);
     CHECK_EQ(write_two(&m, 4, 100, &first), ERR_OK);
-    CHECK(first > file); /* a new run never writes to an old file */
+    CHECK(first > file); /* after a restart, batches go to a new file */
     CHECK_OK(eventual_journal_remove(m.journal, file, &e), e);
     CHECK_OK(eventual_journal_remove(m.journal, file, &e), e); /* it may be gone already */
     crash(&m, SIM_CRASH_KILL);
     sim_disk_free(m.disk);
 }
 
-/* Each round changes one byte of a journal file with three batches, and opens the journal again. */
+/* Each iteration corrupts one byte of a journal file with three batches, and opens the journal again. The open must
+ * report DATA_LOSS, or drop at most the last batch, which could be a torn write. */
 TEST(d34_eventual_journal_tells_damage_from_a_torn_end)
 {
     static const char path[] = "/store/eventual/0000000000000001.log";
@@ -218,8 +220,8 @@ TEST(eventual_journal_finds_damage_at_the_end_of_a_full_file)
     }
 }
 
-/* A run has written a batch, and was killed before the sync. The next run reads this batch, and begins another file. If
- * a power cut then lost the batch, the journal would look damaged. */
+/* A process writes a batch, and is killed before the sync. The next process reads this batch, and begins another file.
+ * The batch must then survive a power cut. Otherwise the gap between the two files would look like damage. */
 TEST(eventual_journal_does_not_mistake_a_power_cut_for_damage)
 {
     enum { FULL = 3 << 20 };
@@ -244,8 +246,8 @@ TEST(eventual_journal_does_not_mistake_a_power_cut_for_damage)
 }
 
 /* After a failed sync a batch is only in the page cache. Another sync does not write it, because the kernel regards its
- * pages as written. The next run reads this batch, and begins another file. If a power cut then lost the batch, the
- * journal would look damaged. */
+ * pages as written. The next process reads this batch, and begins another file. The batch must then survive a power
+ * cut. Otherwise the gap between the two files would look like damage. */
 TEST(eventual_journal_does_not_mistake_a_failed_sync_for_damage)
 {
     struct machine m = { 0 };
@@ -286,8 +288,8 @@ TEST(eventual_journal_goes_on_after_a_full_disk)
     sim_disk_free(m.disk);
 }
 
-/* The disk becomes full within the batch, or within the zeros after it. If the write returns ERR_DISK_FULL, the next
- * run must not find the batch, because this error means that nothing was done. */
+/* The disk becomes full within the batch, or within the zeros after it. If the write returns ERR_DISK_FULL, a restart
+ * must not find the batch, because this error tells the caller that nothing was written. */
 TEST(eventual_journal_has_no_refused_batch_after_a_kill)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
