@@ -7,8 +7,8 @@
 #include "store_check.h"
 #include "tls/tls.h"
 
-/* Sends Raft messages to another store. Drops them while the disk hangs: this store could not complete any write as a
- * leader, so the other stores must elect new leaders. */
+/* Sends Raft messages to another store. Drops them while this store's disk hangs, so that the other stores elect new
+ * leaders: a leader on this store could not complete any write. */
 static void send_batch(void *user, uint64_t store, struct buf *body)
 {
     struct node *n = user;
@@ -83,6 +83,7 @@ const char *node_client_address(struct node *n, uint64_t store)
     const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
     if (store == n->node_id)
         return n->numeric;
+    /* `reached` is the IP address and port of the last connection to that store, or "" */
     if (net_peers_status(n->peers, store, &peer) && peer.reached[0] != 0)
         return peer.reached;
     return s != NULL && s->address[0] != 0 ? s->address : NULL;

@@ -139,7 +139,7 @@ static void connect_stores(struct node_pd_client *a)
         connect_store(a, &a->metadata.stores[i]);
     if (config_is_gateway(&a->node->config))
         return;
-    uint64_t others[REGION_OTHERS_MAX]; /* whose clocks are compared with ours */
+    uint64_t others[REGION_OTHERS_MAX]; /* the stores with which this store compares its clock */
     unsigned count =
         pd_metadata_stores_after(&a->metadata, a->node->node_id, others, REGION_OTHERS_MAX);
     region_store_set_others(a->node->regions, others, count);
@@ -194,8 +194,9 @@ static void load_stores(struct node_pd_client *a)
     struct err e = { 0 };
     if (stores_file_load(&a->stores_file, &a->metadata, &e) != ERR_OK)
         logger_warn(a->node->log, "the list of stores could not be read", logger_err(&e));
-    /* While a store has a min_version below PD_VERSION_USERS, the cluster can have no users. So the empty list of users
-     * is valid. A gateway's min_version does not prevent users, so a gateway waits for the PD leader's list. */
+    /* Users can be created only after every store has raised its min_version to PD_VERSION_USERS. If this store has
+     * not, it knows without asking that there are no users. The cluster does not wait for the min_version of gateways,
+     * so a gateway must get the list of users from the PD leader. */
     if (!config_is_gateway(c) && a->min_version < PD_VERSION_USERS)
         a->metadata.users_known = true;
     for (uint32_t i = 0; i < c->cluster.count; i++) {
@@ -211,8 +212,8 @@ static void load_stores(struct node_pd_client *a)
 uint64_t node_pd_client_leader(const struct node_pd_client *a)
 {
     struct region_info info;
-    /* The own replica of region 1 knows the leader best, unless that leader has just failed a heartbeat, or the
-     * replica is in an older term than the cached metadata. */
+    /* Prefer the leader that this store's replica of region 1 knows. Exceptions: a heartbeat to that leader has just
+     * failed, or the replica is in an older term than the cached metadata. */
     if (region_info(a->node->regions, REGION_SYSTEM, &info) == ERR_OK && info.leader_store != 0 &&
         info.leader_store != a->not_leader && info.term >= a->metadata.term)
         return info.leader_store;
@@ -225,7 +226,7 @@ uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a)
            (a->answered_sent_at != 0 ? a->answered_sent_at : a->node->opened);
 }
 
-/* Returns the store that gets the next heartbeat while the PD leader is not known: the other stores in turn, by id.
+/* Returns the store that gets the next heartbeat while the PD leader is not known: the other stores, round-robin.
  * 0: there is no other store. */
 static uint64_t next_store_to_try(struct node_pd_client *a)
 {
@@ -309,8 +310,8 @@ static void heartbeat_refused(struct node_pd_client *a, err_t rc, struct bytes m
     heartbeat_failed(a);
 }
 
-/* Adds a store, or replaces the address of a known store if `store` comes from a later start. Returns true if the
- * address is new. */
+/* Adds a store to the cache. If it is known already, replaces its address only if `store` has a higher start counter.
+ * Returns true if the address is new. */
 static bool update_store(struct node_pd_client *a, const struct pd_store *store)
 {
     const struct pd_store *known = pd_metadata_find_store(&a->metadata, store->id);
@@ -432,6 +433,8 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
         rc = region_hlc_observe(a->node->regions, answer.hlc, &e);
     if (rc != ERR_OK) {
         logger_warn(a->node->log, "the response to a heartbeat was refused", logger_err(&e));
+        /* The response is from a former PD leader, or malformed. After other errors, such as a stamp that is too far
+         * ahead, the response is used anyway. */
         if (rc == ERR_FAILED_PRECONDITION || rc == ERR_INVALID_ARGUMENT) {
             heartbeat_failed(a);
             return;
@@ -454,7 +457,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     a->cluster_version = a->operators.cluster_version = answer.version;
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
-        return; /* it can write nothing, and sends no reports */
+        return; /* the steps below need to write to the disk, or to send reports */
     require_version(a, answer.require_version);
     run_operators(a, in);
     a->send_again = a->send_again || a->reports.more;
@@ -508,8 +511,8 @@ static void heartbeat_self(struct node_pd_client *a)
     buf_free(&answer);
 }
 
-/* Adds the stores from another node's list, which may be old. So a known address is replaced only by one from a later
- * start of the store, and no store is removed. */
+/* Adds the stores from another node's list to the cache. That list may be out of date, so a known address is replaced
+ * only by one with a higher start counter, and no store is removed. */
 static err_t learn_stores(struct node_pd_client *a, struct bytes in, struct err *e)
 {
     struct pd_store store;
@@ -578,15 +581,16 @@ static void send_heartbeat(struct node_pd_client *a)
     if (a->awaits_response)
         return;
     a->next_heartbeat = now + HEARTBEAT_NS;
-    /* While its disk hangs, this node still forwards requests of clients, so it needs new users and revocations. A
-     * PD leader of an earlier version has none, and would take the heartbeat for a sign that the store works. */
+    /* Heartbeats normally continue while the disk hangs: the node still forwards requests of clients, so it needs the
+     * users and revocations in the responses. But send none to a PD leader of the first release. It has no users or
+     * revocations, and would conclude from the heartbeat that this store works. */
     if (n->disk_hangs && node_pd_client_leader_is_old(a))
         return;
     bool leads = pd_is_leader(n->pd);
     a->target = leads ? n->node_id : node_pd_client_leader(a);
     if (!leads && (a->target == 0 || a->target == n->node_id))
         a->target = next_store_to_try(a);
-    /* If all stores have new addresses, only cluster.join can lead to them. */
+    /* No store is known, or none answers. All stores may have new addresses, so ask the nodes in cluster.join. */
     if (a->target == 0 || (!leads && node_pd_client_heartbeat_age(a) > LOST_NS))
         find_cluster(a);
     if (a->target == 0)
@@ -727,7 +731,8 @@ err_t node_pd_client_find_namespace(struct node_pd_client *a, struct bytes name,
     if (node_pd_client_namespace_by_name(a, name, ret))
         return ERR_OK;
     struct digest d = digest_of(name);
-    return check_unknown(a, load_u64(d.bytes) | UINT64_C(1) << 63); /* no id has the top bit */
+    /* The key is a hash of the name. Its top bit is set, so that it cannot equal a namespace id. */
+    return check_unknown(a, load_u64(d.bytes) | UINT64_C(1) << 63);
 }
 
 const struct storage_namespace *node_pd_client_namespace_by_id(const struct node_pd_client *a,

@@ -29,7 +29,7 @@ struct node_pd_service {
 void node_pd_reply(struct node_call *call, const struct buf *fields)
 {
     struct buf body = { 0 };
-    node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
+    node_put_status(&body, /* field */ 1, ERR_OK, (struct bytes){ 0 }, /* backoff_ms */ 0);
     if (buf_append(&body, buf_bytes(fields)) != ERR_OK)
         abort(); /* no memory for a small response */
     node_call_reply(call, ERR_OK, &body);
@@ -44,7 +44,8 @@ void node_pd_refuse(const struct node *n, struct node_call *call, err_t rc, cons
 
 /* ---- Heartbeats --------------------------------------------------------------------------- */
 
-/* Refuses a heartbeat that a gateway sends for another node, or as a store. Accepts all heartbeats of stores. */
+/* If the sender has the certificate of a gateway, its heartbeat must have the sender's own id and say that it is a
+ * gateway. Otherwise the heartbeat is refused. Heartbeats of stores are not checked here. */
 static err_t check_gateway_heartbeat(const struct net_call *net, struct err *e)
 {
     struct pd_heartbeat heartbeat;
@@ -107,11 +108,12 @@ void node_pd_service_wake_all(struct node *n)
 
 void node_pd_service_put_join(struct node *n, uint64_t store, struct buf *out)
 {
+    /* Field numbers of JoinResponse: store_id 2, cluster_id 3, version 4. */
     pb_append_u64(out, 2, store);
     pb_append_bytes(out, 3, bytes_from(n->cluster_id, sizeof n->cluster_id));
-    /* The new data directory begins with the min_version of this store (pd/version.h), not with the cluster's version.
-     * The cluster's version is PD_VERSION_FIRST until every store of a new cluster has started, and a directory that
-     * began with it would keep the cluster at that version. */
+    /* The new store gets this store's min_version (pd/version.h). The cluster's version would be wrong here: in a new
+     * cluster it is PD_VERSION_FIRST until every store has started. A store with so low a min_version would keep the
+     * cluster at that version, because the cluster's version is the lowest min_version of all stores. */
     pb_append_u64(out, 4, node_pd_client_min_version(n->pd_client));
     pd_metadata_put_stores(node_pd_client_metadata(n->pd_client), out);
 }
@@ -165,11 +167,12 @@ static void command_done(struct node_cluster_request *request)
     struct received_command *q = container_of(request, struct received_command, request);
     struct buf answer = { 0 }, packed = { 0 };
     if (request->rc == ERR_OK && value_pack(request->result, &packed) == ERR_OK) {
-        pb_append_item(&answer, 2, buf_bytes(&packed));
+        pb_append_item(&answer, 2, buf_bytes(&packed)); /* DriverAskResponse.result */
         node_pd_reply(&q->call, &answer);
     } else {
         node_call_refuse(&q->call, request->rc != ERR_OK ? request->rc : ERR_RESOURCE_EXHAUSTED,
-                         request->error.msg, 0, &(struct region_hint){ 0, request->leader });
+                         request->error.msg, /* backoff_ms */ 0,
+                         &(struct region_hint){ /* region_id */ 0, request->leader });
     }
     value_free(request->result);
     value_free(q->arguments);
@@ -187,7 +190,7 @@ static err_t check_gateway_command(const struct net_call *net, struct bytes name
     char command[40];
     if (!net_call_peer(net)->is_gateway)
         return ERR_OK;
-    /* a name that is too long becomes "", and is not cut to the name of another command */
+    /* A name that is too long becomes "". If it were truncated, it could equal the name of another command. */
     snprintf(command, sizeof command, "%.*s", (int)(name.len < sizeof command ? name.len : 0),
              (const char *)name.data);
     if (arguments->kind == VALUE_MAP && strcmp(command, "audit.add") == 0)
@@ -218,7 +221,7 @@ static void handle_command(void *user, struct net_call *net)
     if (rc == ERR_OK)
         rc = check_gateway_command(net, name, q->arguments, &e);
     if (rc != ERR_OK) {
-        node_call_fail(&q->call, rc, e.msg, 0);
+        node_call_fail(&q->call, rc, e.msg, /* backoff_ms */ 0);
         value_free(q->arguments);
         free(q);
         return;
@@ -232,9 +235,9 @@ static void handle_command(void *user, struct net_call *net)
 
 /* ---- Opening and closing ------------------------------------------------------------------ */
 
-/* Called before a namespace is created. Returns an error while the cluster does not have `version`: a store with an
- * older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because the
- * write of the namespace is then refused anyway, and that response names the leader. */
+/* Called before a namespace is created. Returns an error while the cluster's version is below `version`: a store with
+ * an older program could not read the rows of the namespace. If another store leads region 1, returns ERR_OK, because
+ * the write of the namespace is then refused anyway, and that response names the leader. */
 static err_t check_version(void *user, uint32_t version, struct err *e)
 {
     struct node *n = user;

@@ -10,15 +10,15 @@ enum {
     CHANGED_BYTES = 1 << 20,
     /* Maximum number of regions in one heartbeat that have only new sizes and rates. */
     UNCHANGED_MAX = 256,
-    /* Each heartbeat also reports this many unchanged regions, in turn: the PD leader may have forgotten them. */
-    IN_TURN = 8,
+    /* Each heartbeat also reports this many unchanged regions, round-robin: the PD leader may have forgotten them. */
+    REFRESHED_PER_HEARTBEAT = 8,
 };
 
 /* What was last reported of a region. If one of these values changes, the region is reported at once. */
 struct reported {
     uint64_t conf_ver, version, term, leader; /* term 0: this store does not lead the region */
     uint32_t healthy; /* bit set of the peers that are alive and have caught up, by index */
-    bool busy;
+    bool in_joint_change;
 };
 
 void node_reports_init(struct node_reports *r, uint64_t seed)
@@ -42,7 +42,7 @@ void node_reports_free(struct node_reports *r)
 }
 
 /* A heartbeat that is being filled with reports. */
-struct round {
+struct heartbeat_builder {
     struct node_reports *r;
     struct buf *out;
     const struct bytes *samples; /* keys sampled in all regions, sorted */
@@ -63,12 +63,12 @@ bool node_reports_is_in_joint_change(const struct region_info *info)
 }
 
 /* Returns the number of samples that are less than the key. */
-static size_t samples_before(const struct round *w, struct bytes key)
+static size_t samples_before(const struct heartbeat_builder *builder, struct bytes key)
 {
-    size_t lo = 0, hi = w->sample_count;
+    size_t lo = 0, hi = builder->sample_count;
     while (lo < hi) {
         size_t mid = (lo + hi) / 2;
-        if (bytes_compare(w->samples[mid], key) < 0)
+        if (bytes_compare(builder->samples[mid], key) < 0)
             lo = mid + 1;
         else
             hi = mid;
@@ -77,14 +77,14 @@ static size_t samples_before(const struct round *w, struct bytes key)
 }
 
 /* Adds the region's sampled keys to the report, at most PD_SAMPLES_MAX. */
-static void add_samples(const struct round *w, const struct region_info *info,
+static void add_samples(const struct heartbeat_builder *builder, const struct region_info *info,
                         struct pd_report *report)
 {
-    size_t first = samples_before(w, info->start);
-    size_t end = info->end_unbounded ? w->sample_count : samples_before(w, info->end);
+    size_t first = samples_before(builder, info->start);
+    size_t end = info->end_unbounded ? builder->sample_count : samples_before(builder, info->end);
     size_t count = end - first, kept = count < PD_SAMPLES_MAX ? count : PD_SAMPLES_MAX;
     for (size_t i = 0; i < kept; i++) /* evenly distributed */
-        report->samples[i] = w->samples[first + i * count / kept];
+        report->samples[i] = builder->samples[first + i * count / kept];
     report->region.samples = report->samples;
     report->region.sample_count = kept;
 }
@@ -142,8 +142,8 @@ static struct reported *reported_of(struct node_reports *r, uint64_t region)
 /* Returns the values that a report of the region has now, to compare them with those of the last report. */
 static struct reported summarize(const struct region_info *info, const struct pd_report *report)
 {
-    struct reported t = { info->conf_ver,  info->version, report->term, info->leader_store, 0,
-                          report->changing };
+    struct reported t = { info->conf_ver,     info->version,   report->term,
+                          info->leader_store, /* healthy */ 0, report->changing };
     for (size_t i = 0; i < info->peer_count; i++)
         t.healthy |= (uint32_t)(info->leads && pd_check_is_caught_up(&report->peers[i])) << i;
     return t;
@@ -152,7 +152,8 @@ static struct reported summarize(const struct region_info *info, const struct pd
 static bool is_equal(const struct reported *a, const struct reported *b)
 {
     return a->conf_ver == b->conf_ver && a->version == b->version && a->term == b->term &&
-           a->leader == b->leader && a->healthy == b->healthy && a->busy == b->busy;
+           a->leader == b->leader && a->healthy == b->healthy &&
+           a->in_joint_change == b->in_joint_change;
 }
 
 /* Callback of region_take_changed(): adds a region to the heartbeat, and remembers what was reported. If the heartbeat
@@ -160,34 +161,35 @@ static bool is_equal(const struct reported *a, const struct reported *b)
  * unless this store led it at the last report. */
 static bool report_region(void *user, const struct region_info *info)
 {
-    struct round *w = user;
+    struct heartbeat_builder *builder = user;
     struct pd_report report;
-    struct reported *last = reported_of(w->r, info->id);
+    struct reported *last = reported_of(builder->r, info->id);
     node_reports_fill(info, &report);
     struct reported current = summarize(info, &report);
-    /* term 0: this store does not lead the region */
+    /* `left_out`: another store leads the region and reports it, and this store did not lead it at the last report
+     * either. A `term` of 0 means that this store does not lead. */
     bool changed = !is_equal(last, &current),
          left_out = current.term == 0 && current.leader != 0 && last->term == 0;
-    bool full = w->out->len >= CHANGED_BYTES;
-    w->r->more = w->r->more || (full && changed && !left_out);
-    if (!left_out && (full || (!changed && w->unchanged == UNCHANGED_MAX)))
+    bool full = builder->out->len >= CHANGED_BYTES;
+    builder->r->more = builder->r->more || (full && changed && !left_out);
+    if (!left_out && (full || (!changed && builder->unchanged == UNCHANGED_MAX)))
         return false;
     *last = current;
     if (left_out)
         return true;
-    w->unchanged += !changed;
-    add_samples(w, info, &report);
-    pd_report_put(w->out, PD_HEARTBEAT_REPORT, &report);
+    builder->unchanged += !changed;
+    add_samples(builder, info, &report);
+    pd_report_put(builder->out, PD_HEARTBEAT_REPORT, &report);
     return true;
 }
 
 void node_reports_put(struct node_reports *r, struct region_store *regions, struct buf *out)
 {
-    struct round w = { .r = r, .out = out };
-    w.sample_count = region_samples(regions, &w.samples);
+    struct heartbeat_builder builder = { .r = r, .out = out };
+    builder.sample_count = region_samples(regions, &builder.samples);
     if (r->report_all)
         (void)region_mark_changed_from(regions, 0, SIZE_MAX);
-    r->next = region_mark_changed_from(regions, r->next, IN_TURN);
+    r->next = region_mark_changed_from(regions, r->next, REFRESHED_PER_HEARTBEAT);
     r->report_all = r->more = false;
-    region_take_changed(regions, report_region, &w);
+    region_take_changed(regions, report_region, &builder);
 }

@@ -1,6 +1,6 @@
 /* Chooses the regions that a heartbeat reports. A region with a new epoch or leader is reported at once. Regions with
- * only new sizes or rates take turns if there are many. Each heartbeat also reports a few unchanged regions, in turn,
- * because the PD leader may have forgotten them. */
+ * only new sizes or rates are spread over several heartbeats if there are many. Each heartbeat also reports a few
+ * unchanged regions, round-robin, because the PD leader may have forgotten them. */
 #pragma once
 
 #include "base/map.h"

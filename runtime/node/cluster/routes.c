@@ -55,9 +55,9 @@ bool node_routes_find(struct node_routes *p, struct bytes key, struct kv_route *
 
 /* ---- Regions as clients see them ---------------------------------------------------------- */
 
-/* Clients divide batches and scans where a region begins. In a hash namespace that would be wrong: its rows have other
- * keys than clients use, with a bucket in front. So clients see each hash namespace as a single region, and all
- * other regions without the keys of hash namespaces:
+/* Clients divide batches and scans where a region begins. In a hash namespace that would be wrong: a row's key
+ * is the client's key with a bucket number in front, so region boundaries are not client keys. So clients see each hash
+ * namespace as a single region, and all other regions without the keys of hash namespaces:
  *
  *   regions         [a ................... 5:\x00\x08)[5:\x00\x08 .................. end
  *   clients see     [a ...... 5:)[5: ..... the hash namespace 5 ..... 6:)[6: ...... end */
@@ -82,7 +82,7 @@ static void exclude_hashed(void *user, const struct storage_namespace *other)
         shown->end = other->id;
 }
 
-/* Changes the range of the route's region to the range that clients of namespace `ns` see, as in the picture above. */
+/* Changes the range of the route's region to the range that clients of namespace `ns` see (see struct shown_range). */
 void node_routes_narrow(struct node_routes *p, uint32_t ns, struct kv_route *route)
 {
     struct shown_range shown = { .ns = ns };
@@ -137,8 +137,9 @@ static void handle_get_region(void *user, struct net_call *net)
     uint32_t ns = load_u32_be(key.data);
     bool hashed = node_hashed_buckets(n->hashed, ns) != 0;
     if (hashed)
-        /* Every key of a hash namespace gets the namespace's first region. Clients cache it, and compare the epochs of
-         * that region to find the newer one of two responses. */
+        /* Cuts the key to the namespace id, so that every key of a hash namespace gets the namespace's first region.
+         * It must always be the same region: clients cache it, and compare epochs to find the newer of two
+         * responses. */
         key.len = 4;
     if (!node_routes_find(p, key, &route)) {
         node_call_fail(&call, ERR_UNAVAILABLE,
@@ -146,9 +147,8 @@ static void handle_get_region(void *user, struct net_call *net)
                        NODE_LOST_MS);
         return;
     }
-    /* In two cases the response names this node instead of the leader. Clients of a gateway must send all requests to
-     * the gateway. And all clients of a hash namespace get the same region: if the response named its leader, they
-     * would send all requests there. */
+    /* In two cases the response names this node instead of the leader. On a gateway: its clients must send all requests
+     * to the gateway. For a hash namespace: all clients get the same region, so its leader would get all requests. */
     if (config_is_gateway(&n->config) || hashed)
         route.leader_store = n->node_id;
     node_routes_narrow(p, ns, &route);

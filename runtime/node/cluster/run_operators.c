@@ -6,7 +6,8 @@
 #include "pd/version.h"
 #include "reports.h"
 
-/* How long a region is watched for the effect of an operator. Raft gives up a transfer after one second. */
+/* How long a region is watched for the effect of an operator: TRANSFER_NS for a leader transfer, which Raft gives up
+ * after one second, and WATCH_NS for all others. */
 #define WATCH_NS    (UINT64_C(10) * 1000000000)
 #define TRANSFER_NS (UINT64_C(2) * 1000000000)
 
@@ -62,7 +63,8 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
     case PD_OPERATOR_TRANSFER_LEADER:
         return do_transfer(o, op, info, e);
     case PD_OPERATOR_MERGE:
-        /* PD leaders of earlier versions also send merges in which stores of these versions could lose writes */
+        /* Stores below PD_VERSION_MERGE can lose writes in a merge. A PD leader of such a version sends merges anyway,
+         * so they must be refused here. */
         if (o->cluster_version < PD_VERSION_MERGE)
             return err_set(e, ERR_UPGRADE_REQUIRED,
                            "regions are merged again when the upgrade is finalized");
@@ -70,7 +72,8 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
                             (struct region_epoch){ op->conf_ver, op->version },
                             (struct region_epoch){ op->right_conf_ver, op->right_version }, e);
     case PD_OPERATOR_DELETE_REPLICA:
-        /* `store` has the id of the removed peer. `conf_ver` 0: the region was merged. */
+        /* In this operator, `store` is the id of the removed peer, not of a store. `conf_ver` 0: the region was merged
+         * into another one. */
         region_removed(o->regions, op->region, op->store,
                        op->conf_ver != 0 ? op->conf_ver : REGION_ENDED);
         return ERR_OK;
@@ -147,8 +150,8 @@ bool node_operators_changed(struct node_operators *o, uint64_t now)
         bool region_changed = info.conf_ver != w->conf_ver || info.version != w->version ||
                               info.leader_store != w->leader;
         changed = changed || region_changed;
-        /* The region has done the first half of a joint change, and does the second half by itself. It stays watched
-         * until that is done. */
+        /* The region has entered joint consensus, and leaves it without another operator. Keep watching it until it has
+         * left. */
         if (region_changed && node_reports_is_in_joint_change(&info)) {
             w->conf_ver = info.conf_ver;
             w->version = info.version;

@@ -13,9 +13,9 @@ struct node_operators {
     struct logger *log;
     /* from the last response of the PD leader (pd/version.h); 0: the PD leader is of the first release */
     uint32_t cluster_version;
-    uint64_t
-        received[NODE_OPERATORS_KEPT]; /* a ring: ids of the last operators in this PD session */
-    size_t next;                       /* how many ids were ever put into `received` */
+    /* ring buffer with the ids of the last operators in this PD session */
+    uint64_t received[NODE_OPERATORS_KEPT];
+    size_t next; /* how many ids were ever put into `received` */
     struct pd_operator_result refused[NODE_OPERATORS_REFUSED];
     size_t refused_count;
     struct node_operators_watch { /* regions in which an operator runs */

@@ -62,9 +62,9 @@ static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_
         (unsigned long long)store, (unsigned long long)store);
 }
 
-/* A gateway does not refuse older copies of data directories, because the stores do. If an operator puts back the
- * directories of all stores from older copies, a gateway that still runs remembers their later starts. If it refused
- * the stores, all of them would stop, and could not be started again. */
+/* Only stores check whether a data directory is an older copy. A gateway must not: an administrator may restore the
+ * directories of all stores from older copies while the gateway runs. The gateway then remembers higher start counters,
+ * and would refuse every store. All of them would stop, and could not be started again. */
 err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_t incarnation,
                              struct bytes encoded_starts, struct err *e)
 {
@@ -75,8 +75,8 @@ err_t node_store_check_hello(struct node_store_check *w, uint64_t store, uint64_
                        (unsigned long long)store);
     const struct pd_store *in_metadata =
         pd_metadata_find_store(node_pd_client_metadata(w->node->pd_client), store);
-    /* A refused store stops. If removed stores kept running and had a majority of a region's replicas, they could elect
-     * a leader among themselves. */
+    /* Refuse a removed store, which makes it stop. If removed stores kept running and had a majority of a region's
+     * replicas, they could elect a leader among themselves. */
     if (in_metadata != NULL && in_metadata->desired_state == PD_STORE_REMOVED)
         return err_set(
             e, ERR_ALREADY_EXISTS,

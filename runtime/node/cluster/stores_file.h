@@ -23,9 +23,9 @@ struct stores_file { /* all fields are private */
     char path[CONFIG_PATH_MAX + 16];
     struct env_job job;
     bool is_writing;
-    struct buf writing,
-        newer; /* contents that are being written, and those that are next; empty: none */
-    err_t rc;  /* of the last write */
+    /* `writing`: the contents that are being written. `newer`: the contents to write next; empty: none. */
+    struct buf writing, newer;
+    err_t rc; /* of the last write */
     struct err error;
     struct list waits; /* struct stores_file_wait */
 };

@@ -11,7 +11,7 @@ struct node_admin {
     struct node_calls *calls;
     struct node_method *counts; /* of requests and their results */
     struct script_host *host;
-    unsigned under_way; /* number of verbs that are running */
+    unsigned running; /* number of verbs that are running */
 };
 
 struct admin_op {
@@ -21,7 +21,7 @@ struct admin_op {
 };
 
 enum {
-    UNDER_WAY_MAX = 64,      /* verbs that run at the same time */
+    RUNNING_MAX = 64,        /* verbs that run at the same time */
     VERB_MAX = 64,           /* bytes of a verb's name */
     ARGUMENTS_MAX = 1 << 20, /* bytes of a verb's arguments, as JSON */
 };
@@ -33,15 +33,17 @@ static void verb_done(void *user, err_t rc, struct bytes result)
     struct buf reply = { 0 };
     if (rc == ERR_SCRIPT) /* a Lua error in the verb, most likely because of its arguments */
         rc = ERR_INVALID_ARGUMENT;
-    node_put_status(&reply, 1, rc, rc != ERR_OK ? result : (struct bytes){ 0 }, 0);
+    /* Field numbers of AdminResponse: status 1, result 2. */
+    node_put_status(&reply, 1, rc, rc != ERR_OK ? result : (struct bytes){ 0 }, /* backoff_ms */ 0);
     if (rc == ERR_OK)
         pb_append_bytes(&reply, 2, result);
     node_call_reply(&op->call, rc, &reply);
     buf_free(&reply);
-    op->owner->under_way--;
+    op->owner->running--;
     free(op);
 }
 
+/* Field numbers of AdminRequest: verb 1, arguments 2. */
 static void run_verb(void *user, struct net_call *net)
 {
     struct node_admin *a = user;
@@ -68,7 +70,7 @@ static void run_verb(void *user, struct net_call *net)
                        /* backoff_ms */ 0);
         return;
     }
-    if (a->under_way >= UNDER_WAY_MAX) {
+    if (a->running >= RUNNING_MAX) {
         node_call_fail(&call, ERR_SERVER_IS_BUSY, "64 admin verbs are already running",
                        /* backoff_ms */ 100);
         return;
@@ -80,7 +82,7 @@ static void run_verb(void *user, struct net_call *net)
     op->call = call;
     node_access_describe(net_call_peer(net), op->who);
     net_trace_print(net_call_trace(net), trace);
-    a->under_way++;
+    a->running++;
     script_admin(a->host, verb, arguments, op->who, trace, verb_done, op);
 }
 
@@ -101,7 +103,7 @@ void node_admin_set_host(struct node_admin *a, struct script_host *host)
 
 void node_admin_free(struct node_admin *a)
 {
-    assert(a == NULL || a->under_way == 0);
+    assert(a == NULL || a->running == 0);
     free(a);
 }
 

@@ -22,8 +22,8 @@ enum { TRIES_MAX = 4 };     /* to how many stores a command is sent before a pau
 
 static const struct {
     const char *name;
-    /* Runs the command; a STEP is only started. Sets `*durable` if the response must wait until the PD's change is
-     * durable. NULL for USERS. */
+    /* Runs the command, or only starts it if its kind is STEP. Sets `*durable` if the response must wait until the PD's
+     * change is durable. NULL if the kind is USERS. */
     err_t (*answer)(struct node *n, const struct value *arguments, struct value *result,
                     bool *durable, struct err *e);
     enum {
@@ -41,8 +41,7 @@ static const struct {
     { "store.drain", node_cluster_drain, CHANGES },
     { "store.serve", node_cluster_serve, CHANGES },
     { "store.remove", node_cluster_remove, CHANGES },
-    { "cluster.finalize", node_cluster_finalize,
-      READS }, /* it changes something, but may be repeated */
+    { "cluster.finalize", node_cluster_finalize, READS }, /* a change, but idempotent */
     { "region.list", node_cluster_regions, READS },
     { "region.show", node_cluster_region, READS },
     { "region.at", node_cluster_at, READS },
@@ -106,7 +105,7 @@ static size_t command_index(struct bytes name)
     return i;
 }
 
-/* Returns true if the command must not run twice: it would change something again. */
+/* Returns true if the command is not idempotent. */
 static bool must_not_run_twice(struct bytes name)
 {
     size_t i = command_index(name);
@@ -172,8 +171,9 @@ static void step_succeeded(struct node_cluster_request *request)
     end_step(request, ERR_OK);
 }
 
-/* Called when this store has lost the PD leadership: ends the command with an error. Only a command that transfers the
- * leadership of region 1 goes on: it succeeds when its target leads, and waits while region 1 has no leader. */
+/* Called when this store has lost the PD leadership: ends the command with an error. The exception is a command that
+ * transfers the leadership of region 1, because the loss is its intended effect. That command succeeds when its target
+ * leads, and waits while region 1 has no leader. */
 static void handle_lost_pd_leadership(struct node_cluster_request *request,
                                       const struct pd_proposal_record *proposal)
 {
@@ -210,9 +210,9 @@ static bool took_effect_late(struct node_cluster_request *request)
            r.leader_store == value_get_u64(request->arguments, "store", 0);
 }
 
-/* Starts the change. Returns false if it was not started: then the command has ended, or a timer tries again. The timer
- * is used while another change of the region runs, and while the region's leader is not known (a new PD leader learns
- * the leaders from the first heartbeats). */
+/* Starts the command's split, merge or leader transfer. Returns false if it was not started: then the command has
+ * ended, or a timer tries again. It is tried again while another change of the region runs, and while the region's
+ * leader is not known (a new PD leader learns the leaders from the first heartbeats). */
 static bool begin_step(struct node_cluster_request *request)
 {
     struct node *n = request->node;
@@ -222,7 +222,7 @@ static bool begin_step(struct node_cluster_request *request)
     err_t rc = commands[request->command].answer(n, request->arguments, request->result, &durable,
                                                  &request->error);
     if (rc == ERR_OK)
-        request->decision = pd_decision(n->pd, 0)->id; /* the newest one: of this command */
+        request->decision = pd_decision(n->pd, 0)->id; /* the newest decision is this command's */
     else if (took_effect_late(request)) {
         value_put_bool(value_set(request->result, "accepted"), true);
         step_succeeded(request);
@@ -234,8 +234,8 @@ static bool begin_step(struct node_cluster_request *request)
     return rc == ERR_OK;
 }
 
-/* Starts the change, unless it was started before. Ends the command when the change is done. Until then `timer` calls
- * this function again. */
+/* Drives a command of the kind STEP: starts its change of a region, unless it was started before, and ends the command
+ * when the change is done. Until then `timer` calls this function again. */
 static void poll_step(struct env_timer *timer)
 {
     struct node_cluster_request *request = container_of(timer, struct node_cluster_request, timer);
@@ -248,6 +248,7 @@ static void poll_step(struct env_timer *timer)
     if (request->decision == 0 && !begin_step(request))
         return;
     proposal = proposal_of(n->pd, request->decision);
+    /* `result` is set when the change has ended. `done` then tells whether it has succeeded. */
     bool has_result = proposal != NULL && proposal->result[0] != '\0';
     if (has_result && !proposal->done && env_now(n->env) < request->until) {
         /* Usually a change fails because the region or its leader had just changed. So the command tries again until
@@ -398,7 +399,8 @@ static void retry_or_fail(struct forwarded_request *p)
 static void retry_fired(struct env_timer *timer)
 {
     struct forwarded_request *p = container_of(timer, struct forwarded_request, retry);
-    /* node.requests has no commands that run on this store: if the node stops, the region layer ends them. */
+    /* Take the command out of node.requests while it runs on this store. If the node stops meanwhile, the region layer
+     * ends the command, so node_cluster_stop() must not. */
     list_remove(&p->link);
     p->tries = 0;
     p->here.error = (struct err){ 0 };
@@ -431,7 +433,7 @@ static void forward_done(struct net_peer_call *call, err_t rc, struct bytes body
 {
     struct forwarded_request *p = container_of(call, struct forwarded_request, call);
     struct net_status status = { 0 };
-    /* Without a response this node repeats a command for a region's leader, unless it must not run twice. */
+    /* No response has arrived. If the command is idempotent and is for a region's leader, try it again. */
     if (rc != ERR_OK && p->run_on_leader != NULL && !p->only_once) {
         retry_or_fail(p);
         return;
@@ -518,6 +520,7 @@ void node_cluster_request(struct node *n, const char *name, const struct value *
     p->retry.fire = retry_fired;
     list_init(&p->link);
     p->deadline = env_now(n->env) + TIMEOUT_NS;
+    /* Field numbers of DriverAskRequest: name 1, arguments 2. */
     pb_append_bytes(&p->body, 1, BYTES(name));
     pb_append_bytes(&p->body, 2, buf_bytes(&packed));
     buf_free(&packed);

@@ -136,8 +136,8 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     if (!is_known)
         return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu",
                        (unsigned long long)p->region_id);
-    /* pd_propose() would refuse the change too, but records a decision each time. A caller that tries again every
-     * moment would fill the list of decisions. */
+    /* A busy region is refused here, although pd_propose() would refuse it too. pd_propose() records a decision for
+     * each call, so a caller that keeps retrying would fill the list of decisions. */
     if (r.busy && p->kind != PD_CANCEL)
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "another change of region %llu is running: try again later",
@@ -152,8 +152,8 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     snprintf(p->reason, sizeof p->reason, "a person asked for it%s",
              p->forced ? ", with force: fewer replicas than are configured are accepted" : "");
     err_t rc = pd_propose(n->pd, p, by, e);
-    /* The response to a move, which takes long, or to a cancellation is sent when the PD's decision is durable. Each
-     * other change is a single operator: cluster.c waits for its result. */
+    /* A move takes long, so it is answered as soon as the PD's decision is durable. The same holds for the cancellation
+     * of a move. A split, merge or leader transfer is a single operator, and cluster.c waits for its result. */
     *durable = p->kind == PD_MOVE || p->kind == PD_CANCEL;
     value_put_map(ret);
     value_put_u64(value_set(ret, "region"), p->region_id);

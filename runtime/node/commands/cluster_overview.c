@@ -8,7 +8,7 @@
 
 enum {
     REGIONS_BYTES = 128 << 10, /* in a page: about 2,000 regions, encoded in half a millisecond */
-    DECISIONS = 40,
+    DECISIONS = 40,            /* how many of the newest decisions the first page has */
     MOVES_MAX = 200
 };
 
@@ -63,7 +63,7 @@ void node_cluster_put_region(struct buf *out, const struct pd_region_view *regio
 {
     uint64_t leader_peer = leading_peer(region);
     struct pd_report report = { .region = *region,
-                                /* not the real term: 1 if there is a leader */
+                                /* not the real term: 1 tells the decoder that `peer` leads */
                                 .term = leader_peer != 0,
                                 .peer = leader_peer != 0 ? leader_peer : region->peers[0].id,
                                 .changing = region->busy,
@@ -88,8 +88,8 @@ static size_t first_after(const struct pd_view *view, const struct value *after)
     return low;
 }
 
-/* Only the first page has the stores, moves, namespaces and decisions. A further page has only regions: those whose
- * start keys are greater than the argument `after`. */
+/* Returns one page of the overview. Only the first page has the stores, moves, namespaces and decisions. A further page
+ * has only regions: those whose start keys are greater than the argument `after`. */
 NODE_CLUSTER_COMMAND(overview)
 {
     struct pd_view view;

@@ -11,12 +11,12 @@
 #include "node_int.h"
 #include "pd/check_proposal.h"
 
-/* Scripts of the first release request up to ROWS_MAX regions at once, and no second page. With three peers each, that
- * many regions fit into a script's memory. */
+/* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
+ * page. With three peers each, that many regions fit into a script's memory. */
 enum { ROWS_DEFAULT = 1000, ROWS_MAX = 10000, PROBLEMS_MAX = 100 };
-enum { PAGE_BYTES = 2 << 20 }; /* limit of the keys in a page */
-/* Upper bounds for the number of values in a row. Its maps and lists count as values too. A page for another node can
- * have VALUE_ITEMS_MAX values in all. */
+enum { PAGE_BYTES = 2 << 20 }; /* limit of the total size of the keys in a page */
+/* Upper bounds for the number of `struct value` in one row of a result, including its maps and lists. They are counted
+ * because a page that is sent to another node may have at most VALUE_ITEMS_MAX values. */
 enum {
     REGION_VALUES = 20,
     PEER_VALUES = 6, /* for each peer of the region */
@@ -75,14 +75,15 @@ static void take_room(struct page *p, struct bytes start, struct bytes end, size
 {
     size_t bytes = start.len + end.len;
     p->values -= values;
+    /* 2 * ROW_VALUES_MAX: room for the next row, and a margin for the values of the result that are in no row */
     p->rows = bytes < p->bytes && p->values > 2 * ROW_VALUES_MAX ? p->rows - 1 : 0;
     p->bytes -= bytes < p->bytes ? bytes : p->bytes;
 }
 
 /* ---- Stores ------------------------------------------------------------------------------- */
 
-/* Returns how many regions have a replica on the store. For a live store that is being drained, replicas that it has
- * not deleted yet count too: the store can be removed when none is left. */
+/* Returns how many regions have a replica on the store. For a live store that is being drained, this includes replicas
+ * that have left their regions but are not deleted yet. So 0 means that the store can be removed. */
 static uint64_t count_regions(const struct pd_store_view *s)
 {
     bool is_live_and_draining =
@@ -270,7 +271,7 @@ err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view 
     return err_set(e, ERR_UNAVAILABLE, "the region of that key is not known yet: try again soon");
 }
 
-/* Returns the region that has a key. */
+/* Returns the region that contains the argument `key`. */
 NODE_CLUSTER_COMMAND(at)
 {
     struct pd_region_view r;

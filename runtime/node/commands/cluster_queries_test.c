@@ -145,7 +145,8 @@ static bool count_region(void *user, const struct pd_region_view *region)
     return true;
 }
 
-/* Returns the page after the start key `after`; NULL: the first one. */
+/* Returns the page of cluster.overview that follows the start key `after`. If `after` is NULL, returns the first
+ * page. */
 static struct value *overview_page(struct fixture *f, const struct value *after)
 {
     struct node_cluster_request request = { .done = command_done };

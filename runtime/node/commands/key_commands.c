@@ -12,7 +12,8 @@
 #include "node_int.h"
 
 enum { ROWS_DEFAULT = 100, ROWS_MAX = 1000, SCAN_BYTES_MAX = 1 << 20 };
-#define TIMEOUT_NS UINT64_C(4000000000) /* a node that has forwarded the command waits longer */
+/* Shorter than the timeout in cluster.c, so that a node that has forwarded the command still gets the response. */
+#define TIMEOUT_NS UINT64_C(4000000000)
 
 /* One command, from its arguments to its result. */
 struct keys_op {
@@ -276,7 +277,8 @@ static void reindex_done(struct node_reindex *r)
 {
     struct keys_op *op = container_of(r, struct keys_op, reindex);
     if (r->rc != ERR_OK) {
-        /* It is harmless to repeat a page, and cluster.c repeats a command after NOT_LEADER. */
+        /* Temporary errors become NOT_LEADER, so that cluster.c retries the command. This is safe: reindexing a page is
+         * idempotent. */
         op_refuse(op, fan_out_may_repeat(r->rc) ? ERR_NOT_LEADER : r->rc, r->error.msg, &r->hint,
                   cached_leader(op->node, r->ns, r->from));
         return;
@@ -329,7 +331,7 @@ void node_keys_tso(struct node *n, const struct value *arguments,
 {
     double count = value_get_number(arguments, "count", 1);
     struct keys_op *op = op_new(n, request);
-    /* the oracle refuses a count of 0 */
+    /* an invalid count becomes 0, which the timestamp oracle refuses */
     op->tso.count = count >= 1 && count <= UINT32_MAX ? (uint32_t)count : 0;
     op->tso.deadline = env_now(n->env) + TIMEOUT_NS;
     op->tso.done = tso_done;
@@ -384,8 +386,8 @@ static void create_done(struct node_namespace_create *c)
         replicas_saved(&op->wait);
 }
 
-/* Creates the namespace if `rc`, the result of the check of its function, is ERR_OK. A function that fails or exceeds
- * its budget is the caller's mistake: INVALID_ARGUMENT. */
+/* Called with the result of the check of the namespace's merge or shard function. Creates the namespace if `rc` is
+ * ERR_OK. A function that fails or exceeds its budget is the caller's mistake: INVALID_ARGUMENT. */
 static void create_if_valid(struct keys_op *op, err_t rc, const char *why)
 {
     if (rc != ERR_OK)
@@ -413,7 +415,7 @@ void node_keys_create(struct node *n, const struct value *arguments,
     struct bytes merge = value_get_bytes(arguments, "merge", (struct bytes){ 0 }),
                  shard = value_get_bytes(arguments, "shard", (struct bytes){ 0 });
     double replicas = value_get_number(arguments, "replicas", 0);
-    /* pd_check_replicas() refuses UINT32_MAX */
+    /* an invalid number becomes UINT32_MAX, which pd_check_replicas() refuses */
     op->replicas = replicas >= 0 && replicas <= UINT32_MAX ? (uint32_t)replicas : UINT32_MAX;
     struct err e = { 0 };
     err_t rc = op->replicas != 0 ? pd_check_replicas(n->pd, op->replicas, &e) : ERR_OK;
@@ -441,8 +443,8 @@ void node_keys_create(struct node *n, const struct value *arguments,
                                                  .restoring = restoring,
                                                  .deadline = env_now(n->env) + TIMEOUT_NS,
                                                  .done = create_done };
-    /* The check calls the function with random values, so it may refuse a function that it has accepted before. That
-     * must not stop a restore, so for a function from a backup only the limits are checked. */
+    /* If a merge or shard function comes from a backup (`restoring`), only its limits are checked. The full check calls
+     * the function with random values, so it could refuse a function that it once accepted, and stop the restore. */
     op->merge_check = (struct node_eventual_check){ .text = op->create.function,
                                                     .restored = restoring,
                                                     .done = merge_checked };

@@ -95,7 +95,7 @@ static void row_sample(void *user, const struct metric *m, const char *labels, d
     add_row(user, m->name, labels, x);
 }
 
-/* Adds the number of values of a histogram, and three percentiles in seconds. */
+/* Adds the number of values of a histogram, and three percentiles, converted from microseconds to seconds. */
 static void row_histogram(void *user, const struct metric *m, const char *labels,
                           const struct histogram *h)
 {

@@ -16,7 +16,7 @@
 enum {
     PAGE_REPLICAS = 500, /* replicas in one result of recover.inspect */
     PLAN_MAX = 1 << 30,  /* bytes of RECOVER */
-    /* the stores that this node knows, together with the lost ones in a part of the plan */
+    /* limit of the stores that this node knows plus the lost stores that one recover.plan names */
     STORES_MAX = 2048,
 };
 /* first line of the file RECOVER */
@@ -80,7 +80,8 @@ static void add_replica(void *user, const struct region_info *info)
     value_put_bool(value_set(v, "leads"), info->leads);
     value_put_u64(value_set(v, "last"), info->last);
     value_put_u64(value_set(v, "last_term"), info->last_term);
-    /* A replica never applies its own removal. If only this entry is left, the whole log counts as applied. */
+    /* recover.commit stops before an entry that removes this replica, because the replica would delete itself. If it
+     * has nothing else left to apply, the whole log is reported as applied. */
     value_put_u64(value_set(v, "applied"),
                   region_log_is_applied(page->regions, info->id) ? info->last : info->applied);
     value_put_u64(value_set(v, "hlc"), info->applied_hlc);
@@ -101,9 +102,10 @@ static void add_store(struct node *n, struct value *list, const struct pd_store 
     value_put_bool(value_set(v, "connected"), connected);
 }
 
-/* Returns how many ms a recovery must wait, so that new timestamps and stamps are greater than all that the lost stores
- * gave. A store may give timestamps and stamps ahead of its clock, up to a bound that it has saved. The lost stores may
- * have served until just now, even if this store has not heard from them for a long time. */
+/* Returns how many ms a recovery must wait, so that new TSO timestamps and HLC stamps are greater than all that the
+ * lost stores have issued. A store may issue them up to `window_ms` ahead of its clock, and clocks differ. The wait is
+ * never shortened: the lost stores may have served until just now, even if this store has not heard from them for
+ * long. */
 static uint64_t timestamp_wait_ms(const struct node *n)
 {
     uint32_t tso = n->config.tso.window_ms, hlc = n->config.hlc.window_ms;
@@ -120,7 +122,8 @@ static void raise_to(uint64_t *greatest, uint64_t x)
     *greatest = x > *greatest ? x : *greatest;
 }
 
-/* Raises a struct greatest to the numbers in the placement driver's row of a region. */
+/* Called for each region that the placement driver has saved. Updates the maxima in `user`, a struct greatest, with the
+ * region's id, its peer ids and its epoch. */
 static err_t raise_to_region_row(void *user, uint64_t id, struct bytes value, struct err *e)
 {
     struct greatest *g = user;
@@ -213,7 +216,8 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
     uint64_t region = value_get_u64(arguments, "region", 0);
     uint64_t leader = living_leader(n, region);
     struct err e = { 0 };
-    /* A region that has ended has no majority, and so no leader. */
+    /* This command is only for regions that no longer exist. Such a region has no majority, and so no leader. If there
+     * is a leader, the region is in use. */
     if (leader != 0) {
         reply(
             call,
@@ -232,8 +236,8 @@ void node_recovery_drop(struct node *n, const struct value *arguments, struct sc
 
 /* ---- The plan ----------------------------------------------------------------------------- */
 
-/* One line of the plan: a lost store, a region whose only replica will be on this store, or who has ordered the
- * recovery. The fields of the other two are zero. */
+/* One line of the plan. It names one of three things: a lost store (`lost`), a region whose only replica will be on
+ * this store (`sole`), or who has ordered the recovery (`sender`). The unused fields are zero. */
 struct line {
     uint64_t lost; /* id of a lost store */
     struct region_sole sole;
@@ -266,7 +270,7 @@ static bool read_line(const char *text, struct line *ret)
     if (start == NULL || end == NULL)
         abort(); /* no memory for a line of text */
     bool good = sscanf(text, "lost %" SCNu64, &ret->lost) == 1 && ret->lost != 0;
-    if (!good)
+    if (!good) /* `start` also serves as the buffer for SENDER */
         good =
             sscanf(text, "by %s", start) == 1 && hex_decode(BYTES(start), &ret->sender) == ERR_OK;
     if (!good)
@@ -365,8 +369,9 @@ static void count_lost(void *user, struct line *l)
     *(size_t *)user += l->lost != 0;
 }
 
-/* Checks a part of the plan: its lines, and that the node has room for it. The plan waits in memory like a request.
- * Each lost store stays in the node's list of stores, even if there has never been such a store. */
+/* Checks that a part of the plan has valid lines and exceeds no limit. The plan is kept in memory, so it must fit into
+ * the memory limit for requests. The number of lost stores is limited because each one stays in the node's list of
+ * stores, even if such a store has never existed. */
 static err_t check_part(struct node *n, struct bytes text, struct err *e)
 {
     size_t len = n->recovery.len + text.len;
@@ -408,7 +413,7 @@ void node_recovery_plan(struct node *n, const struct value *arguments, struct sc
         reply(call, rc, &e);
 }
 
-/* Ends the plan with the sender of a command, for node_recovery_record(). */
+/* Appends the line "by SENDER" to the plan. After the restart, node_recovery_record() puts it into the audit log. */
 static void append_sender(struct buf *plan, const struct value *arguments)
 {
     if (buf_append(plan, BYTES("by ")) != ERR_OK ||
@@ -554,7 +559,8 @@ struct summary {
     struct value sender;
 };
 
-/* Of several senders the last one counts: this node has appended it, while a client may have sent the others. */
+/* Adds a line of the plan to the summary. If the plan has several "by SENDER" lines, the last one wins: this node has
+ * appended it, while earlier ones come from a client and may be forged. */
 static void add_to_summary(void *user, struct line *l)
 {
     struct summary *s = user;

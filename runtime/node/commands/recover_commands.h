@@ -8,12 +8,12 @@
  *                     next start carries out the plan
  *   recover.drop      deletes an old replica of a region that exists no more
  *
- * Stores without a region in the plan start again too. If region 1 goes back to an earlier state, a node that still has
- * the term and the catalog of the lost PD leader accepts no others. So recover.inspect says whether the node has
- * received a plan and awaits its restart: then the recovery was interrupted.
+ * Stores without a region in the plan must restart too. Region 1 may go back to an earlier state, and a node that still
+ * has the term and the catalog of the lost PD leader would refuse the older ones. recover.inspect says whether the node
+ * has received a plan but has not restarted yet. That shows that a recovery was interrupted.
  *
- * The restart drops audit records that wait for a PD leader. So after it the node makes the record "recover", with the
- * lost stores and the sender of recover.restart.
+ * The restart drops audit records that wait for a PD leader. So the node writes the audit record "recover" after the
+ * restart, with the lost stores and the sender of recover.restart.
  *
  * These commands need no PD leader. The plan also names the lost stores. This node marks them as removed in its list of
  * stores (the file STORES): it refuses them if they come back, and its placement driver treats them as removed. */

@@ -19,7 +19,7 @@ struct fixture {
     struct node *node;
     bool answered; /* the last recover.plan has a response, with `rc` */
     err_t rc;
-    bool continues; /* send_plan() sends further parts of a plan */
+    bool continues; /* send_plan() appends to the node's plan, and does not replace it */
 };
 
 static void start(struct fixture *f)
@@ -133,6 +133,8 @@ TEST(recovery_refuses_a_plan_from_before_the_last_start)
     fixture_free(f);
 }
 
+/* With inflight_bytes_max at 10 MiB, ten parts of 1 MiB are accepted, and the eleventh is refused. A new plan replaces
+ * the old one, so it has room again. */
 TEST(recovery_limits_the_memory_of_a_plan)
 {
     static char part[(1 << 20) + 1];
@@ -141,6 +143,7 @@ TEST(recovery_limits_the_memory_of_a_plan)
     f->config.limits.inflight_bytes_max = 10 << 20;
     crash(f);
     start(f);
+    /* one valid line, padded with spaces to 1 MiB */
     snprintf(part, sizeof part, "%-*s\n", (int)sizeof part - 2, "lost 3");
     f->continues = true;
     for (int i = 0; i < 10; i++)
@@ -151,6 +154,7 @@ TEST(recovery_limits_the_memory_of_a_plan)
     fixture_free(f);
 }
 
+/* 2,048 lost stores and this store are one more than STORES_MAX. The plan must be refused, without any effect. */
 TEST(recovery_limits_the_lost_stores)
 {
     static char plan[2048 * sizeof "lost 2049\n"];
@@ -180,7 +184,8 @@ TEST(recovery_waits_for_the_whole_window_of_timestamps)
     fixture_free(f);
 }
 
-/* A region that has ended has no majority, and so no leader. A wrong id must not delete the only replica of another. */
+/* recover.drop is for regions that no longer exist. Here it is called by mistake for a region that has a leader. It
+ * must refuse, and not delete that region's only replica. */
 TEST(recovery_does_not_drop_a_replica_that_leads)
 {
     struct fixture *f = fixture_new();

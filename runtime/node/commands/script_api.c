@@ -262,7 +262,8 @@ static void run_command(void *user, const char *name, const struct value *argume
         run_node_command(n, name, arguments, call);
         return;
     }
-    /* the PD leader would answer an empty name with all users */
+    /* Refuse a `name` that is given but empty: the PD leader would treat it as absent, and list all users. The default
+     * "all" is just some text that is not empty. */
     if (strcmp(name, "user.list") == 0 &&
         value_get_bytes(arguments, "name", BYTES("all")).len == 0) {
         script_call_reply(call, ERR_NOT_FOUND, "there is no user \"\": see flotilla user list",

@@ -33,6 +33,8 @@ static void ignore_answer(void *user, const struct script_answer *answer)
     (void)user, (void)answer;
 }
 
+/* A console statement starts a scan, and ends before the first region has answered. When that answer arrives, the node
+ * must not go on to scan the next region. */
 TEST(scan_ends_when_its_statement_has_ended)
 {
     static struct config config;

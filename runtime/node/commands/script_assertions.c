@@ -11,7 +11,7 @@
 #include "node_int.h"
 
 /* A request of a script, until it is answered. */
-struct asked {
+struct pending {
     struct script_call *call;
     /* Converts the response to the result for the script. Returns NULL after an error, which is in `e`. */
     struct value *(*convert)(struct bytes answer, struct err *e);
@@ -20,7 +20,7 @@ struct asked {
 /* Converts the response, and replies to the script. */
 static void answered(void *user, struct bytes answer)
 {
-    struct asked *asked = user;
+    struct pending *pending = user;
     struct net_status status = { .code = ERR_INTERNAL };
     struct value *result = NULL;
     struct err e = { 0 };
@@ -34,16 +34,16 @@ static void answered(void *user, struct bytes answer)
         err_set(&e, rc != ERR_OK ? rc : status.code, "%.*s", (int)status.message.len,
                 (const char *)status.message.data);
     else
-        result = asked->convert(answer, &e);
-    script_call_reply(asked->call, e.code, e.msg, result);
-    free(asked);
+        result = pending->convert(answer, &e);
+    script_call_reply(pending->call, e.code, e.msg, result);
+    free(pending);
 }
 
 /* Sends `message` as a request for the namespace that the arguments name. `convert` makes the result from the response.
  * Takes ownership of `message`. */
-static void ask(struct node *n, uint16_t method, struct buf *message, const struct value *arguments,
-                struct script_call *call,
-                struct value *(*convert)(struct bytes answer, struct err *e))
+static void send_request(struct node *n, uint16_t method, struct buf *message,
+                         const struct value *arguments, struct script_call *call,
+                         struct value *(*convert)(struct bytes answer, struct err *e))
 {
     struct bytes name = value_get_bytes(arguments, "namespace", BYTES("assertions"));
     struct storage_namespace ns;
@@ -58,13 +58,13 @@ static void ask(struct node *n, uint16_t method, struct buf *message, const stru
         buf_free(message);
         return;
     }
-    struct asked *asked = malloc(sizeof *asked);
-    if (asked == NULL)
+    struct pending *pending = malloc(sizeof *pending);
+    if (pending == NULL)
         abort(); /* no memory for a small struct */
-    *asked = (struct asked){ call, convert };
+    *pending = (struct pending){ call, convert };
     pb_append_u64(message, 2, ns.id); /* namespace_id, in queries and appends */
     node_assertions_ask(n->assertions, method, message, /* trace */ (struct bytes){ 0 }, answered,
-                        asked);
+                        pending);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------ */
@@ -84,7 +84,7 @@ static void add_row(struct bytes found, struct value *rows, struct value *ids)
             record = f.bytes;
         stamp = f.number == 2 ? f.value : stamp;
     }
-    if (assertion_decode(record, &a) != ASSERTION_NONE)
+    if (assertion_decode(record, &a) != ASSERTION_NONE) /* NONE means "no fault" */
         return;
     struct assertion_id id = assertion_id_of(a.content);
     assertion_id_print(&id, id_text);
@@ -169,7 +169,7 @@ static err_t check_query(const struct value *arguments, struct err *e)
         if (!fits)
             return err_set(e, ERR_INVALID_ARGUMENT, "%s must be %s", a->name, a->what);
     }
-    /* in the request, an empty subject or predicate would select all of them */
+    /* An empty subject or predicate is refused: in the request it would mean "any", and match all assertions. */
     if (is_empty(arguments, "subject") || is_empty(arguments, "predicate"))
         return err_set(e, ERR_INVALID_ARGUMENT, "%s",
                        assertion_fault_text(is_empty(arguments, "subject")
@@ -189,7 +189,8 @@ void node_script_query_assertions(struct node *n, const struct value *arguments,
         return;
     }
     double limit = value_get_number(arguments, "limit", 0);
-    /* a QueryAssertionsRequest (proto/assertpb.proto) */
+    /* Field numbers of QueryAssertionsRequest (proto/assertpb.proto): subject 4, predicate 5, oldest_first 6, limit 7
+     * (0: the default), from 8, after 9. */
     pb_append_bytes(&message, 4, value_get_bytes(arguments, "subject", none));
     pb_append_bytes(&message, 5, value_get_bytes(arguments, "predicate", none));
     pb_append_u64(&message, 6, value_get_bool(arguments, "oldest_first", false));
@@ -197,10 +198,10 @@ void node_script_query_assertions(struct node *n, const struct value *arguments,
     if (value_get(arguments, "at") != NULL)
         pb_append_u64(&message, 8, assertion_query_from(value_get_u64(arguments, "at", 0)));
     pb_append_bytes(&message, 9, value_get_bytes(arguments, "after", none));
-    ask(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_query);
+    send_request(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_query);
 }
 
-/* Converts the QueryAssertionsResponse that answers a query for one id. */
+/* Converts the QueryAssertionsResponse that answers a query for one id. Field numbers: assertions 2, missing 6. */
 static struct value *convert_show(struct bytes in, struct err *e)
 {
     struct value *ret = NULL;
@@ -229,12 +230,12 @@ void node_script_show_assertion(struct node *n, const struct value *arguments,
         return;
     }
     pb_append_item(&message, 3, bytes_from(id.bytes, sizeof id.bytes)); /* the field `ids` */
-    ask(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_show);
+    send_request(n, NET_QUERY_ASSERTIONS, &message, arguments, call, convert_show);
 }
 
 /* ---- Appending ---------------------------------------------------------------------------- */
 
-/* Converts an AppendAssertionResponse to a list with the result of each assertion. */
+/* Converts an AppendAssertionResponse to a list with the result of each assertion (field 2). */
 static struct value *convert_append(struct bytes in, struct err *e)
 {
     struct value *ret = value_new(VALUE_LIST);
@@ -254,7 +255,7 @@ void node_script_append_assertions(struct node *n, const struct value *arguments
     struct bytes json = value_get_bytes(arguments, "json", (struct bytes){ 0 });
     enum assertion_fault fault = http_assertions_add_records(json, &message, &e);
     if (fault == ASSERTION_NONE) {
-        ask(n, NET_APPEND_ASSERTION, &message, arguments, call, convert_append);
+        send_request(n, NET_APPEND_ASSERTION, &message, arguments, call, convert_append);
         return;
     }
     script_call_reply(call, assertion_fault_code(fault), e.msg, NULL);

@@ -32,7 +32,7 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
 
 uint64_t node_eventual_pending(const struct node_eventual *v)
 {
-    /* each batch whose requests wait for the journal counts as one write */
+    /* Adds 1 for each batch with requests that still wait for the sync of the journal (`asked`). */
     return eventual_pending_count(v->pending) + !list_empty(&v->next_batch.asked) +
            !list_empty(&v->running_batch.asked);
 }
@@ -82,7 +82,7 @@ err_t eventual_redirect(struct node_eventual *v, uint32_t ns, struct bytes key,
         return err_set(e, ERR_REGION_NOT_FOUND,
                        "the key's region is not known here yet: try again soon");
     *hint = (struct region_hint){ route.region_id, route.leader_store };
-    /* the leader, unless another replica is easier to reach */
+    /* Any replica can serve the request. The hint names the leader, unless another replica is easier to reach. */
     enum reach best = reach_of(n, route.leader_store);
     for (size_t i = 0; best < CONNECTED && i < report.region.peer_count; i++)
         if (reach_of(n, report.region.peers[i].store) > best) {
@@ -142,7 +142,8 @@ err_t eventual_open_merge_lane(struct node_eventual *v, struct err *e)
                       : env_lane_open(v->node->env, ENV_LANE_READ, "merge", &v->merge_lane, e);
 }
 
-/* Called for each write in the journal: makes it pending again. New writes get greater stamps than this one. */
+/* Called for each write in the journal: makes it pending again. Raises `last_stamp`, so that new writes get greater
+ * stamps than this write. */
 static err_t load_pending(void *user, uint64_t file, struct bytes body)
 {
     struct node_eventual *v = user;

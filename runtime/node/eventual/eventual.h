@@ -40,8 +40,8 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
  * region, the error is NOT_LEADER, and `w->hint` names a store that has one. It is REGION_NOT_FOUND if the keys are in
  * several regions, or their region is not known here. */
 void node_eventual_write(struct node_eventual *v, struct region_write *w);
-/* `hold` true: new writes wait from now on. False: this store accepts the waiting writes, in order. A backup holds new
- * writes for some milliseconds, until the earlier ones have reached their regions (backup.h). */
+/* `hold` true: new writes wait from now on. False: this store accepts the waiting writes, in order. A backup holds back
+ * new writes for some milliseconds, until the earlier ones have reached their regions (backup.h). */
 void node_eventual_hold(struct node_eventual *v, bool hold);
 /* Writes that this store has accepted, and that have not reached the leaders of their regions. */
 struct node_eventual_unsent {
@@ -50,9 +50,9 @@ struct node_eventual_unsent {
     /* error of the last failed attempt to send the write of `key`; ERR_OK: none failed */
     err_t refused;
 };
-/* Returns true if a backup need not wait any longer for the writes that this store has accepted. Either all have
- * reached the leaders of their regions; or new writes are held, and no leader has accepted a write for two seconds. In
- * the second case `ret` describes the writes that are left. */
+/* Returns true if a backup should stop waiting for the writes that this store has accepted. There are two cases. First:
+ * all writes have reached the leaders of their regions. Second: they are stuck, that is, new writes are held back and
+ * no leader has accepted a write for two seconds. In the second case `ret` describes the writes that are left. */
 bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_unsent *ret);
 /* Returns the result of command `i`. Call it only inside `done`, and if `w->rc` is OK. */
 const struct storage_result *node_eventual_result(const struct region_write *w, uint32_t i);
@@ -89,7 +89,7 @@ struct node_eventual_stats {
     uint64_t accepted; /* by this store */
     uint64_t sent;     /* acknowledged by the leader of their region; also writes of earlier runs */
     uint64_t refused;  /* because too many writes were pending, or waited for the journal */
-    /* Writes from any store. This store led their region, and could not merge them with the stored values. */
+    /* writes, accepted by any store, that this store as their region's leader could not merge with the stored values */
     uint64_t lost;
 };
 void node_eventual_stats(const struct node_eventual *v, struct node_eventual_stats *ret);
