@@ -4,10 +4,11 @@
 
 #include "base/codec.h"
 
+/* RECENT_HEAD: the bytes before the value of an encoded struct eventual_recent (stamp, node, length). */
 enum { RECENT_HEAD = 8 + 8 + 1, RECENTS_MAX = EVENTUAL_RECENT_MAX / RECENT_HEAD };
 
 /* The puts of a row that are newer than the last delete. `value`, `merged_to` and `recent` are as in struct
- * eventual_row, but a single put is in `recent`, too. */
+ * eventual_row, with one difference: if the row is a single put, `recent` has this put instead of being empty. */
 struct live_puts {
     struct bytes value;  /* a view of `remerged` or of the row */
     struct buf remerged; /* the result of merge_recent() */
@@ -103,7 +104,8 @@ static void append_recent(struct buf *bytes, struct eventual_row *row,
         size += RECENT_HEAD + recent[--first_kept].value.len;
     if (first_kept > 0 && recent[first_kept - 1].stamp > row->merged_to)
         row->merged_to = recent[first_kept - 1].stamp;
-    /* row->recent has only stamps above `merged_to`, so puts of other stores with the stamp `merged_to` are left out */
+    /* Puts of different stores can have the same stamp. Skip those with the stamp `merged_to`, because row->recent may
+     * have only greater stamps. */
     while (first_kept < count && recent[first_kept].stamp <= row->merged_to)
         first_kept++;
     for (; first_kept < count; first_kept++) {

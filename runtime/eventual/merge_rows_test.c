@@ -65,8 +65,8 @@ static struct eventual_row check_join(struct eventual_row a, struct eventual_row
         CHECK_BYTES(ret.value, BYTES(value != NULL ? value : ""));
     }
     CHECK_BYTES(buf_bytes(&bytes[0]), buf_bytes(&bytes[1]));
-    /* The returned row is a view of these bytes. They stay valid for 64 calls, because a test may join this row with
-     * others. */
+    /* The returned row is a view of `kept`, and the test may join it with other rows later. So `results` keeps the
+     * buffers of the last 64 calls. */
     struct buf kept = buf_take(&bytes[1]);
     static struct buf results[64];
     static unsigned next;
@@ -145,9 +145,9 @@ static void join_all(struct prng *prng, const struct eventual_row *writes, const
         return;
     }
     unsigned middle = (unsigned)prng_range(prng, from + 1, end - 1);
-    unsigned begin = middle > from + 1 && prng_chance(prng, 1, 3) ? middle - 1 : middle;
+    unsigned right_from = middle > from + 1 && prng_chance(prng, 1, 3) ? middle - 1 : middle;
     join_all(prng, writes, order, from, middle, &left);
-    join_all(prng, writes, order, begin, end, &right);
+    join_all(prng, writes, order, right_from, end, &right);
     CHECK(eventual_row_take(buf_bytes(&left), &a) && eventual_row_take(buf_bytes(&right), &b));
     CHECK_OK(eventual_join(&a, &b, &sets, &merged, &joined, &e), e);
     CHECK_EQ(eventual_row_put(ret, &joined), ERR_OK);

@@ -134,16 +134,16 @@ static size_t size_of(const struct eventual_write *w)
     return sizeof *w + w->height * sizeof w->next[0] + w->key.len + w->body.len;
 }
 
-/* Finds the place of `key` in each list of the skip list. `places[h]` is the address of the pointer to the first write
- * of list `h` that has this key or a greater one. */
-static void find_places(struct eventual_pending *p, struct bytes key,
-                        struct eventual_write **places[HEIGHT_MAX])
+/* Finds the position of `key` in each list of the skip list. `places[h]` is the address of the pointer to the first
+ * write of list `h` that has this key or a greater one. */
+static void find_links(struct eventual_pending *p, struct bytes key,
+                       struct eventual_write **links[HEIGHT_MAX])
 {
     struct eventual_write **next = p->first;
     for (unsigned h = HEIGHT_MAX; h-- > 0;) {
         while (next[h] != NULL && bytes_compare(next[h]->key, key) < 0)
             next = next[h]->next;
-        places[h] = &next[h];
+        links[h] = &next[h];
     }
 }
 
@@ -171,13 +171,13 @@ void eventual_pending_release(struct eventual_write *w)
 
 void eventual_pending_remove(struct eventual_pending *p, struct eventual_write *w)
 {
-    struct eventual_write **places[HEIGHT_MAX];
+    struct eventual_write **links[HEIGHT_MAX];
     if (!w->current)
         return;
-    find_places(p, w->key, places);
+    find_links(p, w->key, links);
     for (unsigned h = 0; h < w->height; h++) {
-        assert(*places[h] == w);
-        *places[h] = w->next[h];
+        assert(*links[h] == w);
+        *links[h] = w->next[h];
     }
     p->count--;
     p->bytes -= size_of(w);
@@ -247,9 +247,9 @@ err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64
     if (!take_parts(body, &parts) || !eventual_row_take(parts.row, &row))
         return ERR_CORRUPTION;
     struct file *file = find_or_add_file(p, file_id);
-    struct eventual_write *w = write_new(p, body, &parts), **places[HEIGHT_MAX];
-    find_places(p, w->key, places);
-    struct eventual_write *existing = *places[0];
+    struct eventual_write *w = write_new(p, body, &parts), **links[HEIGHT_MAX];
+    find_links(p, w->key, links);
+    struct eventual_write *existing = *links[0];
     if (existing != NULL && bytes_equal(existing->key, w->key)) {
         int order = eventual_row_compare(&existing->row, &row);
         if (order == 0 && existing->file < file_id) { /* the same write is in a later file, too */
@@ -262,11 +262,11 @@ err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64
             return ERR_OK;
         }
         eventual_pending_remove(p, existing);
-        find_places(p, w->key, places);
+        find_links(p, w->key, links);
     }
     for (unsigned h = 0; h < w->height; h++) {
-        w->next[h] = *places[h];
-        *places[h] = w;
+        w->next[h] = *links[h];
+        *links[h] = w;
     }
     w->file = file_id;
     list_push_back(&file->writes, &w->in_file);

@@ -1,4 +1,5 @@
-/* The pending writes of this store in memory.
+/* The pending writes of this store in memory: the writes to eventual namespaces that it has accepted, but that their
+ * regions have not committed yet. They are indexed in two ways:
  *
  *   by key      a   c   f   k          only the winning write of each key
  *   by file     7: a f      8: c k     the files of the journal that have them (journal.h)
@@ -20,12 +21,12 @@ struct eventual_write {
     struct list link; /* in one of the caller's lists; a removed or replaced write leaves it */
     err_t refused;    /* error of the last failed attempt to send it; ERR_OK: none failed */
 
-    /* Changed only by pending.c. `file`: number of the journal file that has the write */
-    struct list in_file;
-    uint64_t file;
-    unsigned holds;  /* references: eventual_pending_hold() */
-    bool current;    /* false: it was removed, or a later write of the key has replaced it */
-    unsigned height; /* number of elements of `next` (pending.c) */
+    /* changed only by pending.c */
+    struct list in_file; /* in the list of the pending writes of `file` */
+    uint64_t file;       /* number of the journal file that has the write */
+    unsigned holds;      /* references: eventual_pending_hold() */
+    bool current;        /* false: it was removed, or a later write of the key has replaced it */
+    unsigned height;     /* number of elements of `next` (pending.c) */
     struct eventual_write *next[];
 };
 
@@ -34,14 +35,13 @@ struct eventual_pending *eventual_pending_new(uint64_t seed);
 /* All references must have been released. NULL is allowed. */
 void eventual_pending_free(struct eventual_pending *p);
 
-/* Adds a copy of a write, and sets `*ret` to it. `file` is the number of the journal file that has the write. `*ret` is
- * NULL if nothing was added, because the key has a pending write that wins over this one, or that is the same write.
- * If the same write is in two journal files, it counts only for the later file. ERR_CORRUPTION: the body is
- * malformed. */
+/* Adds a copy of a write, and sets `*ret` to it. `file` is the number of the journal file that has the write. If the
+ * same write or a winning write of the key is already pending, adds nothing and sets `*ret` to NULL. A write that is in
+ * two journal files is listed only under the later file. ERR_CORRUPTION: the body is malformed. */
 MUST_USE err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64_t file,
                                     struct eventual_write **ret);
-/* Removes a write that is no longer pending. Does nothing if a later write of the key has replaced it. A replaced write
- * without references is freed, so `w` needs a reference if it may have been replaced. */
+/* Removes a write that is no longer pending. Does nothing if a later write of the key has replaced it. If that is
+ * possible, the caller must hold a reference to `w`: a replaced write without references has already been freed. */
 void eventual_pending_remove(struct eventual_pending *p, struct eventual_write *w);
 /* Adds a reference, and returns `w`. Its memory stays valid until the reference is released. */
 struct eventual_write *eventual_pending_hold(struct eventual_write *w);
@@ -58,7 +58,7 @@ static inline struct eventual_write *eventual_pending_next(const struct eventual
 size_t eventual_pending_count(const struct eventual_pending *p);
 size_t eventual_pending_bytes(const struct eventual_pending *p);
 
-/* Makes a journal file known, as eventual_pending_add() does, but adds no write. */
+/* Adds a journal file to the list of known files, as eventual_pending_add() does, but adds no write. */
 void eventual_pending_add_file(struct eventual_pending *p, uint64_t file);
 /* Returns the number of a known file below `before` that has no pending writes, and forgets the file. 0: there is
  * none. */

@@ -71,13 +71,13 @@ TEST(eventual_pending_names_files_without_writes)
     struct eventual_write *a = add(p, "a", /* stamp */ 1, "", /* file */ 7),
                           *b = add(p, "b", 1, "", 8);
     CHECK(add(p, "a", 1, "", 7) == NULL); /* the same write again */
-    CHECK_EQ(eventual_pending_take_unused_file(p, 9), 0);
+    CHECK_EQ(eventual_pending_take_unused_file(p, /* before */ 9), 0);
     CHECK(add(p, "a", 1, "", 9) == NULL); /* the same write, now in file 9 */
     CHECK_EQ(eventual_pending_files(p), 3);
     CHECK_EQ(eventual_pending_take_unused_file(p, 9), 7);
     CHECK_EQ(eventual_pending_take_unused_file(p, 9), 0);
     eventual_pending_remove(p, b);
-    CHECK_EQ(eventual_pending_take_unused_file(p, 8), 0); /* only files below 8 count */
+    CHECK_EQ(eventual_pending_take_unused_file(p, 8), 0); /* file 8 is not below 8 */
     CHECK_EQ(eventual_pending_take_unused_file(p, 9), 8);
     eventual_pending_remove(p, a);
     eventual_pending_free(p);

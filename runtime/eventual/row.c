@@ -17,6 +17,7 @@ size_t eventual_row_size(const struct eventual_row *row)
 {
     if (row->deleted)
         return EVENTUAL_ROW_HEAD;
+    /* 8 + 8 + 1: deleted_at, merged_to and the length of `recent` */
     return EVENTUAL_ROW_HEAD + (row->merges ? 8 + 8 + 1 + row->recent.len : 0) + row->value.len;
 }
 

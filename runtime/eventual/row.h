@@ -30,9 +30,10 @@ struct eventual_row {
 
     bool merges; /* the namespace has a merge function; the next fields are used only then */
     uint64_t deleted_at; /* stamp of the last delete of the key; 0: there was none */
-    /* If `value` was merged from several puts, `recent` has those with a stamp above `merged_to`, each encoded as a
-     * struct eventual_recent, the oldest first. The others are only in `value`. For a single put `merged_to` is 0 and
-     * `recent` is empty. */
+    /* `value` may be the merge of several puts. `recent` also keeps the newest of them one by one, so that the value
+     * can be merged again after a late delete (merge_rows.h). It has the puts with a stamp above `merged_to`, each
+     * encoded as a struct eventual_recent, the oldest first. For a single put, `merged_to` is 0 and `recent` is
+     * empty. */
     uint64_t merged_to;
     struct bytes recent;
 };

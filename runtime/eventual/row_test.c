@@ -38,6 +38,7 @@ TEST(eventual_row_refuses_other_bytes)
     CHECK_EQ(eventual_row_put(&bytes, &row), ERR_OK);
     for (size_t len = 0; len < EVENTUAL_ROW_HEAD; len++)
         CHECK(!eventual_row_take(bytes_from(bytes.data, len), &back));
+    /* the last byte of the head is the kind of the row */
     bytes.data[EVENTUAL_ROW_HEAD - 1] = 2; /* JOINED_PUT, whose fields are missing */
     CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
     bytes.data[EVENTUAL_ROW_HEAD - 1] = 1; /* a delete with a value */
@@ -66,8 +67,8 @@ TEST(eventual_row_order_is_total)
         }
     for (unsigned i = 0; i < COUNT; i++)
         win_counts_seen |= 1u << wins[i];
-    CHECK_EQ(win_counts_seen,
-             (1u << COUNT) - 1); /* each row wins against a different number of rows */
+    /* in a total order, each number of wins from 0 to COUNT - 1 occurs exactly once */
+    CHECK_EQ(win_counts_seen, (1u << COUNT) - 1);
     CHECK(wins[0] == 0 && wins[1] == 1 && wins[2] == 2 && wins[COUNT - 1] == COUNT - 1);
 }
 

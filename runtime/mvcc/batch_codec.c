@@ -7,8 +7,8 @@
 
 enum {
     FORMAT = 1,
-    HEAD_SIZE = 1 + 8 + 8 + 4,
-    MUTATION_MIN = 1 + 4, /* size of the smallest mutation, which removes the empty key */
+    HEAD_SIZE = 1 + 8 + 8 + 4, /* format, start_ts, commit_ts, number of mutations */
+    MUTATION_MIN = 1 + 4,      /* size of the smallest mutation, which removes the empty key */
 };
 
 static err_t mutation_encode(const struct mvcc_mutation *mutation, struct buf *out)
@@ -70,6 +70,7 @@ static bool take_mutation(struct bytes *in, struct mvcc_mutation *mutation)
     return mutation->remove || take_len_and_bytes(in, &mutation->value);
 }
 
+/* Also refuses a count of mutations that the rest of `in` is too short for: the caller allocates memory for them. */
 static bool take_head(struct bytes *in, struct mvcc_batch *ret)
 {
     uint8_t format;
@@ -106,7 +107,7 @@ err_t mvcc_batch_check(struct bytes in, struct err *e)
     size_t len = in.len;
     if (!take_head(&in, &batch))
         return err_set(e, ERR_CORRUPTION, "%zu bytes are no batch", len);
-    return take_mutations(in, len, batch.count, NULL, e);
+    return take_mutations(in, len, batch.count, /* ret */ NULL, e);
 }
 
 err_t mvcc_batch_decode(struct bytes in, struct arena *arena, struct mvcc_batch *ret, struct err *e)

@@ -84,7 +84,7 @@ static void version_drop(struct mvcc_mem *m, struct mvcc_node *node, struct mvcc
     *at = v->older;
     m->stats.versions--;
     m->stats.bytes -= v->len;
-    /* a key counts only while it has a version */
+    /* the statistics include a key only while it has a version */
     if (node->newest == NULL) {
         m->stats.keys--;
         m->stats.bytes -= node->key_len;
@@ -161,7 +161,7 @@ err_t mvcc_mem_get(const struct mvcc_mem *m, struct bytes key, uint64_t ts, stru
     err_t rc = check_not_trimmed(m, ts, e);
     if (rc != ERR_OK)
         return rc;
-    const struct mvcc_node *node = mvcc_node_seek(m, key, NULL);
+    const struct mvcc_node *node = mvcc_node_seek(m, key, /* links */ NULL);
     const struct mvcc_version *v =
         node != NULL && bytes_equal(node_key(node), key) ? visible_version_at(node, ts) : NULL;
     if (v == NULL)
@@ -223,6 +223,7 @@ err_t mvcc_mem_apply(struct mvcc_mem *m, const struct mvcc_batch *batch, uint64_
         return err_set(e, ERR_OVERFLOW, "the last timestamp was used");
     uint64_t ts = m->stats.last_commit_ts + 1;
     ts = batch->commit_ts > ts ? batch->commit_ts : ts;
+    /* + 1: for an empty batch, calloc(0) could return NULL */
     struct write *writes = calloc(batch->count + 1, sizeof *writes);
     rc = writes == NULL ? ERR_NOMEM : allocate_writes(m, batch, ts, writes);
     for (size_t i = 0; i < batch->count && writes != NULL; i++) {
@@ -240,8 +241,8 @@ err_t mvcc_mem_apply(struct mvcc_mem *m, const struct mvcc_batch *batch, uint64_
     return ERR_OK;
 }
 
-/* Deletes the versions that are older than the one that a reader at `floor` sees. If that one is a tombstone, deletes
- * it too: for a reader it is the same as no version. */
+/* Finds the newest version at or below `floor`, and deletes all older versions. If the found version is a tombstone,
+ * deletes it too: for a reader, a tombstone is the same as no version. */
 static void trim_node(struct mvcc_mem *m, struct mvcc_node *node, uint64_t floor,
                       void (*dropped)(void *user, struct bytes key, uint64_t commit_ts), void *user)
 {
@@ -270,7 +271,7 @@ uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts)
 
 void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before)
 {
-    mvcc_mem_trim_each(m, before, NULL, NULL);
+    mvcc_mem_trim_each(m, before, /* dropped */ NULL, /* user */ NULL);
 }
 
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
@@ -338,7 +339,7 @@ static err_t interface_scan_at(void *self, const struct mvcc_range *range,
 
 static err_t interface_apply(void *self, const struct mvcc_batch *batch, struct err *e)
 {
-    return mvcc_mem_apply(self, batch, NULL, e);
+    return mvcc_mem_apply(self, batch, /* committed */ NULL, e);
 }
 
 static uint64_t interface_last_commit_ts(void *self)

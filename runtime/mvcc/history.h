@@ -36,8 +36,8 @@ void mvcc_mem_trim(struct mvcc_mem *m, uint64_t before);
 void mvcc_mem_trim_each(struct mvcc_mem *m, uint64_t before,
                         void (*dropped)(void *user, struct bytes key, uint64_t commit_ts),
                         void *user);
-/* Looks at the versions of all keys, and returns the highest commit timestamp that is not above `ts`, or the floor if
- * that is higher. A trim to the returned timestamp keeps everything that a reader at `ts` sees. */
+/* Returns the highest commit timestamp of any version that is at or below `ts`, but at least the floor. Scans all
+ * keys. A trim to the returned timestamp keeps everything that a reader at `ts` sees. */
 uint64_t mvcc_mem_find_commit(const struct mvcc_mem *m, uint64_t ts);
 
 struct mvcc_mem_stats {

@@ -18,10 +18,10 @@ static const uint32_t magic = 0x4343564d; /* "MVCC" */
 /* Returns the encoded size of a key with its versions. `*versions` gets their number. */
 static size_t node_size(const struct mvcc_node *node, uint32_t *versions)
 {
-    size_t size = 4 + node->key_len + 4;
+    size_t size = 4 + node->key_len + 4; /* length, key, number of versions */
     *versions = 0;
     for (const struct mvcc_version *v = node->newest; v != NULL; v = v->older) {
-        size += 8 + 1 + (v->removed ? 0 : 4 + v->len);
+        size += 8 + 1 + (v->removed ? 0 : 4 + v->len); /* commit ts, removed, length, value */
         ++*versions;
     }
     return size;
@@ -32,7 +32,7 @@ static err_t node_encode(const struct mvcc_node *node, struct buf *out)
     uint32_t versions;
     size_t size = node_size(node, &versions);
     if (versions == 0)
-        return ERR_OK; /* the batch that created the node has failed */
+        return ERR_OK; /* skip an empty node, which a batch that ran out of memory left behind */
     uint8_t *at = buf_reserve(out, size);
     if (at == NULL)
         return ERR_NOMEM;

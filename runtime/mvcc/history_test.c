@@ -103,9 +103,10 @@ TEST(mvcc_mem_commits_above_everything)
 {
     struct mvcc_mem *m = mvcc_mem_new();
     struct mvcc_mutation one = { .key = BYTES("a"), .value = BYTES("x") };
+    /* with the highest start_ts the batch never conflicts */
     struct mvcc_batch b = {
         .mutations = &one, .count = 1, .start_ts = UINT64_MAX, .commit_ts = 50
-    }; /* with this start_ts the batch never conflicts */
+    };
     uint64_t committed = 0;
     CHECK_EQ(mvcc_mem_apply(m, &b, &committed, NULL), ERR_OK);
     CHECK_EQ(committed, 50);
@@ -137,7 +138,7 @@ TEST(mvcc_mem_applies_the_later_of_two_mutations_of_one_key)
     mvcc_mem_stats(m, &s);
     CHECK_EQ(s.keys, 1);
     CHECK_EQ(s.versions, 1);
-    CHECK_EQ(s.bytes, 1 + 6);
+    CHECK_EQ(s.bytes, 1 + 6); /* "a" and "second" */
     mvcc_mem_free(m);
 }
 
@@ -172,6 +173,7 @@ TEST(mvcc_mem_trim_keeps_what_the_floor_sees)
     mvcc_mem_free(m);
 }
 
+/* Appends the key and timestamp of a deleted version to the buffer `user`, for example "a10 ". */
 static void note_dropped(void *user, struct bytes key, uint64_t commit_ts)
 {
     struct buf *seen = user;
@@ -286,7 +288,7 @@ static const struct written *model_get(const struct model *model, unsigned key, 
     for (size_t i = 0; i < model->count; i++) {
         const struct written *w = &model->log[i];
         if (w->key == key && w->ts <= ts)
-            best = w; /* a later one in the log is newer */
+            best = w; /* the last match in the log is the newest */
     }
     return best == NULL || best->removed ? NULL : best;
 }
@@ -515,6 +517,7 @@ TEST(mvcc_batch_golden_and_every_truncation)
                                    { .remove = true, .key = BYTES("b") } };
     struct mvcc_batch b = { .mutations = two, .count = 2, .start_ts = 3, .commit_ts = 4 },
                       back = { 0 };
+    /* one field in each line; mvcc.h describes the format */
     struct buf have = { 0 }, want = test_hex("01"
                                              "0300000000000000"
                                              "0400000000000000"
@@ -541,7 +544,8 @@ TEST(mvcc_batch_golden_and_every_truncation)
     CHECK_EQ(back.commit_ts, 4);
     CHECK_BYTES(back.mutations[0].value, BYTES("xy"));
     CHECK(back.mutations[1].remove && bytes_equal(back.mutations[1].key, BYTES("b")));
-    /* bytes 17 to 20 are the count. The batch is too short for this one, so nothing is allocated for it. */
+    /* Bytes 17 to 20 are the number of mutations. A huge number must be refused before memory is allocated for it: an
+     * arena with the limit 0 would record the attempt in `refused`. */
     want.data[17] = 0xff, want.data[20] = 0xff;
     struct arena small;
     arena_init(&small, 0, NULL, 0);
@@ -605,8 +609,8 @@ TEST(mvcc_mem_images_that_are_damaged_are_refused)
             CHECK_EQ(buf_append(&copy, buf_bytes(&image)), ERR_OK);
             copy.data[at] ^= (uint8_t)(1u << bit);
             CHECK_EQ(mvcc_mem_decode(buf_bytes(&copy), &back, NULL), ERR_CORRUPTION);
-            /* With a correct checksum the damaged image is refused, or it is the valid image of another state, which
-             * encodes to the same bytes. */
+            /* Now the checksum is corrected. The flipped bit may give a valid image of another state. If the decoder
+             * accepts the image, encoding that state must give the same bytes again. */
             store_u32(copy.data + copy.len - 4, crc32c(0, bytes_from(copy.data, copy.len - 4)));
             if (mvcc_mem_decode(buf_bytes(&copy), &back, NULL) == ERR_OK) {
                 struct buf again = image_of(back);

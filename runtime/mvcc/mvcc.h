@@ -19,7 +19,7 @@ struct mvcc_mutation {
     struct bytes key, value;
 };
 
-/* A batch is applied completely or not at all. If it has two mutations of a key, the later one counts. */
+/* A batch is applied completely or not at all. If it has two mutations of a key, the later one wins. */
 struct mvcc_batch {
     const struct mvcc_mutation *mutations;
     size_t count;

@@ -25,7 +25,7 @@ struct mvcc_node {
 };
 
 struct mvcc_mem {
-    struct mvcc_node *head; /* comes before all keys, and has none itself */
+    struct mvcc_node *head; /* a sentinel before the first node; it has no key */
     struct prng prng;       /* chooses the heights of nodes; mvcc_mem_encode() leaves it out */
     struct mvcc_mem_stats stats;
 };

@@ -1,5 +1,5 @@
-/* Sends one request (ask.h). The caller's struct net_ask is used until the request has ended, struct ask_request
- * until its stream is closed. */
+/* Sends one request (ask.h). The caller's struct net_ask is used only until the request has ended. The private struct
+ * ask_request lives longer: until its stream is closed. */
 #include "net/ask.h"
 
 #include <stdio.h>
@@ -10,8 +10,7 @@
 #include "net/frame.h"
 #include "net/status.h"
 
-/* ROOM: bytes of the buffer for one read */
-enum { PROTOCOL = 1, ROOM = 16384, HELLO_ID = 1, REQUEST_ID = 2 };
+enum { PROTOCOL = 1, READ_SIZE = 16384, HELLO_ID = 1, REQUEST_ID = 2 };
 
 struct ask_request {
     struct net_ask *ask; /* NULL: the request has ended */
@@ -27,7 +26,7 @@ struct ask_request {
 
 static void free_if_done(struct ask_request *q)
 {
-    /* `q` must stay until its stream is closed, because the stream calls back for its writes until then. */
+    /* The stream uses `q` in its callbacks, so `q` must not be freed before the stream is closed. */
     if (q->ask != NULL || q->connecting || q->stream != NULL)
         return;
     buf_free(&q->out);
@@ -154,10 +153,10 @@ static struct env_room stream_room(void *user, size_t suggested)
 {
     struct ask_request *q = user;
     (void)suggested;
-    uint8_t *to = buf_reserve(&q->in, ROOM);
+    uint8_t *to = buf_reserve(&q->in, READ_SIZE);
     if (to == NULL)
         abort(); /* no memory for a response; NET_FRAME_MAX limits its size */
-    return (struct env_room){ to, ROOM };
+    return (struct env_room){ to, READ_SIZE };
 }
 
 /* Handles all frames that are complete, and keeps the rest in `in`. */

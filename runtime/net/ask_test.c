@@ -112,6 +112,7 @@ TEST(ask_ends_once_with_any_peer)
         env_listen(sim_world_env(there), "127.0.0.1:7002", accept_silently, &stream, &listener, &e),
         e);
     CHECK_EQ(ask(here, "127.0.0.1:7002", "not answer in time"), ERR_DEADLINE_EXCEEDED);
+    /* cleans up the accepted stream */
     env_stream_start(stream, &deaf, NULL);
     env_stream_close(stream);
     env_listener_close(listener);

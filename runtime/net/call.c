@@ -16,7 +16,7 @@
 
 enum {
     IDLE_CALLS_MAX = 1024, /* freed calls that are kept for later requests */
-    MEAN_OF = 16,          /* a new response counts for 1/16 of the mean size */
+    MEAN_OF = 16,          /* a new response has the weight 1/16 in the moving average of sizes */
 };
 
 static struct net_call *call_new(struct net_server *s)
@@ -35,7 +35,7 @@ static void call_free(struct net_server *s, struct net_call *call)
         return;
     }
     s->idle_call_count++;
-    /* so that the most recently used one is taken next */
+    /* LIFO: call_new() reuses the most recently freed call first */
     list_push_front(&s->idle_calls, &call->link);
 }
 
@@ -47,9 +47,10 @@ static void respond(struct net_conn *c, uint16_t method, uint64_t id, struct buf
         logger_error(c->server->log, "a response is too large", logger_u64("method", method),
                      logger_u64("bytes", body->len),
                      logger_u64("frame_max", net_conn_frame_max(c)));
-        buf_clear(body); /* its buffer is large enough for an error text */
+        buf_clear(body); /* keeps the large buffer, so the append below cannot fail */
         err_t rc = net_status_append(body, ERR_TOO_LARGE,
-                                     "the response is larger than a frame; ask for less", 0);
+                                     "the response is larger than a frame; ask for less",
+                                     /* backoff_ms */ 0);
         assert(rc == ERR_OK);
     }
     struct net_frame f = { .kind = NET_FRAME_RESPONSE, .method = method, .request_id = id };
@@ -64,8 +65,7 @@ static void respond_status(struct net_conn *c, uint16_t method, uint64_t id, err
     struct buf body = { 0 };
     if (net_status_append(&body, rc, message, backoff_ms) != ERR_OK) {
         buf_free(&body);
-        /* There is no memory for the error text. The client must not get an empty response, because an empty response
-         * means OK. */
+        /* There is no memory for the error text. An empty response would mean OK, so close the connection instead. */
         net_conn_close(c);
         return;
     }
@@ -83,8 +83,9 @@ size_t net_call_expected_size(const struct net_server *s, const struct net_handl
 /* True if a request must be refused, because it would exceed a limit for memory. Internal requests, such as heartbeats,
  * are never refused.
  *
- * A store's request is also refused if there is no room for its response. A client's request waits for that room
- * instead (conn.c): a client must not get errors because another client does not read its responses. */
+ * A store's request is also refused if there is no memory for its response, except a forwarded part of a client's
+ * request (net_handler.fans_out). A client's request waits for that memory instead (conn.c). Otherwise one client that
+ * does not read its responses would cause errors for other clients. */
 static bool exceeds_memory_limit(const struct net_conn *c, const struct net_frame *f,
                                  const struct net_handler *h)
 {
@@ -161,7 +162,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
         snprintf(text, sizeof text, "method 0x%04x is not known to %.*s", (unsigned)f->method,
                  (int)(s->identity.len > 64 ? 64 : s->identity.len),
                  (const char *)s->identity.data);
-        respond_status(c, f->method, f->request_id, ERR_UNIMPLEMENTED, text, 0);
+        respond_status(c, f->method, f->request_id, ERR_UNIMPLEMENTED, text, /* backoff_ms */ 0);
     } else if (h->internal && c->store == 0) {
         snprintf(text, sizeof text, "%s is for stores of this cluster", h->name);
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED, text, 0);
@@ -177,7 +178,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
                        NET_BUSY_BACKOFF_MS);
     } else if (f->raw.len > 0 && f->raw.len != NET_TRACE) {
         snprintf(text, sizeof text, "only a trace id of %d bytes may follow the body", NET_TRACE);
-        respond_status(c, f->method, f->request_id, ERR_INVALID_ARGUMENT, text, 0);
+        respond_status(c, f->method, f->request_id, ERR_INVALID_ARGUMENT, text, /* backoff_ms */ 0);
     } else if (s->draining) {
         respond_status(c, f->method, f->request_id, ERR_UNAVAILABLE,
                        "the node is stopping; nothing was done", 0);
@@ -221,6 +222,8 @@ void net_call_dispatch(struct net_conn *c, const struct net_frame *f)
             wipe(c->in, f->body);
         return;
     }
+    /* Another store forwards a part of its client's request. No memory is reserved for the response to such a part: see
+     * net_handler.fans_out. */
     bool is_forwarded_part = c->store != 0 && h->fans_out;
     *call = (struct net_call){ .conn = c,
                                .slab = slab_ref(c->in),
@@ -275,7 +278,7 @@ static void update_mean_size(struct net_call *call, size_t len)
 }
 
 /* Calls the callback of net_call_on_reply(), at most once. */
-static void show_response(struct net_call *call, struct bytes body)
+static void run_on_reply(struct net_call *call, struct bytes body)
 {
     if (call->on_reply != NULL)
         call->on_reply(call->on_reply_user, call, body);
@@ -284,7 +287,7 @@ static void show_response(struct net_call *call, struct bytes body)
 
 void net_call_reply(struct net_call *call, struct buf *body)
 {
-    show_response(call, buf_bytes(body));
+    run_on_reply(call, buf_bytes(body));
     update_mean_size(call, body->len);
     if (call->conn->state == NET_CONN_OPEN)
         respond(call->conn, call->method, call->id, body);
@@ -296,7 +299,7 @@ void net_call_reply(struct net_call *call, struct buf *body)
 void net_call_reply_bytes(struct net_call *call, struct bytes body)
 {
     struct net_conn *c = call->conn;
-    show_response(call, body);
+    run_on_reply(call, body);
     if (c->state == NET_CONN_OPEN && body.len <= NET_REPLY_COPIED) {
         update_mean_size(call, body.len);
         net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
@@ -317,7 +320,7 @@ void net_call_fail(struct net_call *call, err_t rc, const char *message)
 {
     assert(rc != ERR_OK);
     if (call->conn->state == NET_CONN_OPEN)
-        respond_status(call->conn, call->method, call->id, rc, message, 0);
+        respond_status(call->conn, call->method, call->id, rc, message, /* backoff_ms */ 0);
     end_call(call);
 }
 
@@ -340,7 +343,8 @@ void net_call_cancel(struct net_call *call)
 void net_call_cancel_all(struct net_conn *c)
 {
     bool again;
-    do { /* a callback may answer calls and so change the list: after each, the search starts again */
+    /* A cancel callback may answer calls, which removes them from the list. So restart the loop after each cancel. */
+    do {
         again = false;
         list_for_each(node, &c->calls) {
             struct net_call *call = container_of(node, struct net_call, link);
@@ -396,12 +400,12 @@ uint64_t net_call_connection(const struct net_call *call)
 bool net_call_log_in(struct net_call *call, const char *name, uint64_t login)
 {
     struct net_conn *c = call->conn;
-    if (c->inflight > 1 || c->session.method != 0) /* 1: this login */
+    if (c->inflight > 1 || c->session.method != 0) /* the login request itself is in flight */
         return false;
     struct env_peer *peer = &c->peer;
-    (void)peer_of(c); /* fills c->peer now, so that no later call overwrites the name */
+    (void)peer_of(c); /* fill c->peer first, or a later peer_of() would overwrite the name */
     snprintf(peer->name, sizeof peer->name, "%s", name);
-    peer->has_certificate = true; /* a password counts as much as a certificate with this name */
+    peer->has_certificate = true; /* a login is treated like a certificate with this name */
     peer->is_node = peer->is_gateway = peer->is_stranger = false;
     c->stranger = false;
     net_server_remove_stranger(c);
@@ -414,7 +418,8 @@ void net_call_begin_session(struct net_call *call, uint32_t idle_ms)
     struct net_conn *c = call->conn;
     c->session.method = call->method;
     c->session.idle_ms = idle_ms;
-    if (c->state == NET_CONN_OPEN) /* the next tick begins the checks */
+    /* From the next tick on, net_conn_check_timeouts() regularly checks that the caller is still authorized. */
+    if (c->state == NET_CONN_OPEN)
         net_wheel_put(&c->server->wheel, &c->wheel, env_now(c->server->env));
 }
 

@@ -5,15 +5,16 @@
  *
  * 1. An idle connection has no slab. All connections read into one shared slab; an incomplete frame
  *    is moved to a slab of its own.
- * 2. A client cannot make the server allocate memory by announcing a long frame: the connection's own slab has room for
- *    the frame, but at most for four times the received bytes.
+ * 2. A client cannot make the server allocate memory by announcing a long frame: the connection's own slab is sized for
+ *    at most four times the bytes that have really arrived.
  * 3. While a client is above one of its limits, the server reads nothing from it, and handles none of its requests. So
  *    TCP slows the client down.
  * 4. The unsent responses of one client may use at most half of the memory that the other connections leave free. So
  *    clients that do not read their responses always leave memory for the others.
  * 5. A client's request starts when there is room for its response. Until then the connection waits in
  *    server->waiting_for_memory.
- * 6. While the running requests of all connections are too many, or keep too many slabs, each client may have one. */
+ * 6. The server is "crowded" while too many requests are running, or too many slabs are in use. During that time each
+ *    client may have only one running request. */
 #include "net_int.h"
 
 #include <assert.h>
@@ -31,8 +32,8 @@ uint32_t net_conn_frame_max(const struct net_conn *c)
                                         : c->server->limits.frame_max;
 }
 
-/* Returns the largest frame that may arrive. A stranger (net_int.h) may only log in or join the cluster, for which
- * small frames are enough. */
+/* Returns the largest frame that may arrive. A stranger (a client without rights) may only log in or join the cluster,
+ * for which small frames are enough. */
 static uint32_t receive_max(const struct net_conn *c)
 {
     return c->stranger && c->store == 0 ? 4 * NET_FRAME_MAX_UNKNOWN : net_conn_frame_max(c);
@@ -56,7 +57,7 @@ static bool move_input_to_own_slab(struct net_conn *c)
     if (net_frame_size(received, receive_max(c), &frame_size) == ERR_OK && capacity > frame_size)
         capacity = frame_size;
     if (capacity < received.len)
-        capacity = received.len; /* there are several frames, which wait because of a limit */
+        capacity = received.len; /* a paused connection may have several unhandled frames */
     struct net_server *s = c->server;
     if (c->store == 0 && capacity > NET_READ_SLAB &&
         slab_pool_live(s->slabs) + capacity > 2 * s->limits.inflight_bytes_max)
@@ -91,7 +92,7 @@ static struct env_room conn_room(void *user, size_t suggested)
     }
     c->no_memory = !has_room || c->in == NULL;
     if (c->no_memory)
-        return (struct env_room){ &c->spare_byte, 1 }; /* the next read closes the connection */
+        return (struct env_room){ &c->spare_byte, 1 }; /* conn_read() will close `c` */
     return (struct env_room){ c->in->data + c->end, c->in->cap - c->end };
 }
 
@@ -106,8 +107,7 @@ static bool return_shared_slab(struct net_conn *c)
     if (c->begin == c->end)
         drop_input(c);
     if (atomic_load_explicit(&slab->refs, memory_order_acquire) == 1)
-        /* no call uses the slab, so start again at its beginning, which is still in the CPU's
-         * cache */
+        /* No call has a reference to the slab. So reuse it from its beginning, which is still in the CPU's cache. */
         used = 0;
     if (s->shared == NULL && slab->cap - used >= NET_READ_LEAST) {
         s->shared = slab;
@@ -137,7 +137,7 @@ static void close_out_of_memory(struct net_conn *c)
 }
 
 /* Called after frames were handled: releases the slab, or makes room for the rest of an incomplete frame. */
-static void settle_input(struct net_conn *c)
+static void release_or_grow_input(struct net_conn *c)
 {
     if (c->in == NULL)
         return;
@@ -158,8 +158,8 @@ static void settle_input(struct net_conn *c)
 static void protocol_error(struct net_conn *c, err_t rc, struct bytes pending)
 {
     c->server->stats.protocol_errors++;
-    /* Is this a damaged frame, or another protocol? Byte 4 of a frame is its version, which is 1. If it has not arrived
-     * yet, byte 0 decides: no other known protocol begins with the byte 1. */
+    /* Is this a damaged frame, or another protocol? In our frames, byte 4 is the version, 1. If byte 4 has not arrived
+     * yet, byte 0 is compared with 1 instead: no other known protocol begins with that byte. */
     bool has_our_version =
         pending.len > 0 && pending.data[pending.len > 4 ? 4 : 0] == NET_FRAME_VERSION;
     if (c->state == NET_CONN_HELLO && rc != ERR_TOO_LARGE && !has_our_version) {
@@ -229,7 +229,7 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
                 break;
             }
         }
-        break; /* without such a call: the request was already answered */
+        break; /* if no call has this id, the request was already answered */
     case NET_FRAME_PING:
         if (f->method == 0) /* 0: a ping; 1: the answer to one */
             net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_PING,
@@ -247,8 +247,8 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
 }
 
 /* Returns how many response bytes the connection may have: unsent ones, and those that are expected for its running
- * requests. While memory is short, the limit of a client is lower. A stranger (net_int.h) gets one response at a time:
- * otherwise anybody could use up the memory that all clients share. */
+ * requests. While memory is short, the limit of a client is lower. A stranger (a client without rights) gets
+ * one response at a time: otherwise anybody could use up the memory that all clients share. */
 static uint64_t backlog_max(const struct net_conn *c)
 {
     const struct net_server *s = c->server;
@@ -259,14 +259,15 @@ static uint64_t backlog_max(const struct net_conn *c)
     return c->store == 0 && room < s->limits.backlog_max ? room : s->limits.backlog_max;
 }
 
-/* True if reading from the connection must pause. A client's connection pauses at every limit. A store's connection
- * pauses only if the store does not read its responses, because pushes arrive on it, too. At the other limits the
- * store's requests are refused (call.c). */
+/* True if reading from the connection must pause (backpressure). A client's connection pauses at every limit. A pause
+ * of a store's connection would also delay its pushes, such as Raft messages. So it pauses only if the store does not
+ * read its responses. At the other limits the store's requests are refused instead (call.c). */
 static bool over_limit(const struct net_conn *c)
 {
     if (c->store != 0)
         return c->unsent > backlog_max(c);
-    /* a session is read while its request runs: check_session() */
+    /* A crowded server allows one running request per client. A connection with a session is exempt: the server must
+     * keep reading from it to notice a revoked certificate (check_session()). */
     if (c->inflight > 0 && c->session.method == 0 && net_server_is_crowded(c->server))
         return true;
     return c->inflight >= c->server->limits.inflight_max ||
@@ -331,7 +332,7 @@ void net_conn_resume(struct net_conn *c, uint64_t now)
     if (c->state >= NET_CONN_LINGER)
         c->begin = c->end; /* after the final error frame, input is ignored */
     c->parsing = false;
-    settle_input(c);
+    release_or_grow_input(c);
     if (c->state == NET_CONN_CLOSED)
         return;
     c->paused = c->state == NET_CONN_OPEN && (over_limit(c) || list_linked(&c->waiting_for_memory));
@@ -353,7 +354,7 @@ void net_conn_resume_soon(struct net_conn *c)
         return;
     if (c->store == 0 && (c->inflight > c->server->limits.inflight_max / 2 ||
                           c->unsent + c->expected > backlog_max(c) / 2))
-        return; /* a client continues only below half of its limits, not after every single response */
+        return; /* hysteresis: a client resumes only when it is down to half of its limits */
     list_push_back(&c->server->ready, &c->ready);
     net_server_schedule(c->server);
 }
@@ -370,7 +371,7 @@ static void conn_read(void *user, size_t len, err_t rc)
             logger_debug(s->log, "a connection broke", logger_u64("connection", c->id),
                          logger_text("error", err_name(rc)));
         c->peer_ended = true;
-        /* if bytes are still unsent, written() in out.c closes the connection after them */
+        /* if bytes are still unsent, written() in out.c closes the connection when they are sent */
         net_conn_linger(c);
         if (c->unsent == 0)
             net_conn_close(c);
@@ -418,7 +419,8 @@ void net_conn_linger(struct net_conn *c)
     if (c->state >= NET_CONN_LINGER) /* closed, because too many bytes were unsent */
         return;
     uncount_client(c);
-    /* A server that is stopping ignores the limit, so that every client gets the error frame with the reason. */
+    /* A server that is stopping ignores NET_LINGERING_MAX, so that every client gets the error frame with the
+     * reason. */
     if (s->lingering >= NET_LINGERING_MAX && !s->draining)
         net_server_evict_lingering(s);
     s->lingering++;
@@ -427,7 +429,7 @@ void net_conn_linger(struct net_conn *c)
     env_stream_end(c->stream);
     c->linger_until = env_now(s->env) + NET_LINGER_MS * ms;
     net_wheel_put(&s->wheel, &c->wheel, c->linger_until);
-    if (c->reading_off) { /* only a read shows that the peer has ended its side */
+    if (c->reading_off) { /* resume reading, to notice when the peer ends its side */
         c->reading_off = false;
         env_stream_resume(c->stream);
     }
@@ -488,8 +490,9 @@ static void check_session(struct net_conn *c)
 {
     struct net_server *s = c->server;
     char why[NET_WHY_MAX];
-    /* Only a read shows that a certificate was revoked, and nothing is read during a pause. So a client must not cause
-     * a pause while its request runs, by sending further requests or by leaving responses unread. */
+    /* The server notices a revoked certificate only when it reads, and it does not read from a paused connection. A
+     * client could use this to keep its request running: it causes a pause, by sending further requests or by not
+     * reading responses. Such a client is disconnected. */
     if (c->paused && c->inflight > 0 && (c->inflight > 1 || c->unsent > 0)) {
         net_hello_refuse(c, ERR_RESOURCE_EXHAUSTED,
                          "too many requests or unread responses for a session: wait for each "
@@ -533,7 +536,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
         return checks_session ? earlier(due, now + NET_SESSION_CHECK_MS * ms) : due;
     if (c->state != NET_CONN_LINGER)
         ++*closed_count;
-    /* only an idle peer is told why; one that does not read would not get the error frame */
+    /* Only an idle peer gets an error frame with the reason. A slow peer would not read the frame anyway. */
     if (c->state == NET_CONN_OPEN && c->inflight == 0 && closed_count == &stats->idle_closed)
         close_with_reason(
             c, "this connection was idle for too long; what it has not answered was not done");

@@ -10,9 +10,10 @@
 #include "base/codec.h"
 #include "base/crc32c.h"
 
+/* LENGTH_MIN: the length field of a frame with only a header. The length does not include its own 4 bytes. */
 enum { OFFSET_VERSION = 4, OFFSET_CRC = 24, LENGTH_MIN = NET_FRAME_HEADER - 4 };
 
-/* Returns the checksum (CRC-32C) of a frame. The field for the checksum counts as 0. */
+/* Returns the checksum (CRC-32C) of a frame. The checksum field itself is taken as 0. */
 static uint32_t checksum(const uint8_t *header, struct bytes body, struct bytes raw)
 {
     static const uint8_t zero[4];

@@ -95,7 +95,7 @@ TEST(net_frame_short_input_leaves_output_alone)
 {
     struct buf wire = sample_wire();
     for (size_t n = 0; n < wire.len; n++) {
-        /* of the exact size, so that ASan finds reads beyond the end */
+        /* a copy of exactly `n` bytes, so that ASan finds reads beyond the end */
         uint8_t *exact = malloc(n == 0 ? 1 : n);
         memcpy(exact, wire.data, n);
         struct net_frame f = { .request_id = 42 };
@@ -126,8 +126,8 @@ TEST(net_frame_notices_every_flipped_bit)
     buf_free(&wire);
 }
 
-/* The length does not count its own 4 bytes: 24 is a frame with only a header, 4,092 one of NET_FRAME_MAX_UNKNOWN
- * bytes. */
+/* The length field does not include its own 4 bytes. So the smallest valid length is 24 (only a header), and the
+ * largest here is 4,092 (NET_FRAME_MAX_UNKNOWN - 4). */
 TEST(net_frame_refuses_a_length_before_its_bytes_are_there)
 {
     uint8_t head[5] = { 0, 0, 0, 0, NET_FRAME_VERSION };
@@ -156,7 +156,7 @@ TEST(net_frame_refuses_a_length_before_its_bytes_are_there)
 TEST(net_frame_with_another_version_requires_an_upgrade)
 {
     struct buf wire = sample_wire();
-    wire.data[4] = 2;
+    wire.data[4] = 2; /* the version */
     struct net_frame f;
     size_t size;
     CHECK_EQ(net_frame_decode(buf_bytes(&wire), NET_FRAME_MAX, &f, &size), ERR_UPGRADE_REQUIRED);

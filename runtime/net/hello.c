@@ -85,7 +85,7 @@ static err_t check_store(const struct net_conn *c, const struct hello *h, char *
     return e.code != ERR_OK ? e.code : ERR_FAILED_PRECONDITION;
 }
 
-/* Asks config.check_peer whether this peer may connect. There the node checks the peer's certificate. */
+/* Asks the callback config.check_peer, which checks the peer's certificate, whether this peer may connect. */
 static err_t check_peer(const struct net_conn *c, const struct hello *h, char *why, size_t size)
 {
     const struct net_server *s = c->server;
@@ -141,7 +141,7 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     struct net_server *s = c->server;
     const struct net_limits *l = &s->limits;
     struct buf body = { 0 };
-    /* 75 bytes are enough for the other fields */
+    /* 75 bytes are enough for the numbers, tags and lengths that are written below */
     size_t size = 75 + s->cluster_id.len + s->identity.len;
     if (net_status_append(&body, rc, why, 0) != ERR_OK || buf_reserve(&body, size) == NULL) {
         buf_free(&body);
@@ -165,11 +165,12 @@ static void answer_hello(struct net_conn *c, uint64_t id, err_t rc, const char *
     net_out_frame_owned(c, &f, &body);
 }
 
-/* Messages in the buffers of an older connection would arrive after newer ones, so the older connection is closed.
+/* A store has connected again, so its older connections are closed. Otherwise old messages in their buffers could
+ * arrive after newer messages on `c`.
  *
- * Called at the second frame of the new connection, not at its hello: a store may have reached this node by mistake,
- * under an address that another store had before. Such a store closes the new connection after the hello response, and
- * continues to use the older one. */
+ * This happens at the second frame of `c`, because the hello would be too early. The store may have wanted to reach
+ * another store, which had this address before. It then sees its mistake in the hello response, closes `c`, and
+ * continues to use its older connection to this node. */
 void net_hello_replace_older(struct net_conn *c)
 {
     struct net_conn *older;
@@ -243,7 +244,7 @@ void net_hello_handle(struct net_conn *c, const struct net_frame *f)
         snprintf(why, sizeof why, "the node is stopping");
     }
     struct env_peer peer = { 0 };
-    env_stream_peer(c->stream, &peer); /* answer_hello() may close the stream */
+    env_stream_peer(c->stream, &peer); /* now, because answer_hello() may close the stream */
     answer_hello(c, f->request_id, rc, why, h.node_id != 0);
     if (rc == ERR_OK) {
         net_conn_hello_ended(c);

@@ -4,7 +4,7 @@
  *   conn.c     one connection: receiving, frames, flow control, closing
  *   hello.c    the first frame of a connection, and answers to other protocols
  *   call.c     one request, from its frame to its response
- *   out.c      the responses of a turn, gathered into one write
+ *   out.c      the responses of a turn (one iteration of the event loop), gathered into one write
  *
  * Lifetimes. A connection lives until its stream is closed and its last call is answered. The
  * server lives until net_server_close() was called and its last connection is freed. A call keeps
@@ -34,12 +34,12 @@ enum {
     NET_LINGERING_MAX = 64,
     /* A connection with an incomplete frame counts as idle when no byte has arrived for this time. */
     NET_INCOMPLETE_FRAME_MS = 1000,
-    /* Limit of connections without a hello, while there are more connections than connections_max. Each of them may
-     * turn out to be a store, and stores have no limit. */
+    /* Above connections_max, this many connections may still wait for their hello. They cannot be refused at once: only
+     * the hello shows whether the peer is a store, and connections_max does not apply to stores. */
     NET_HELLO_SPARE = 64,
     /* Limit of strangers (net_conn.stranger), because each can hold more than 100 KiB of buffers. */
     NET_STRANGERS_MAX = 1024,
-    /* With so many running requests of all connections, each client may have only one. */
+    /* While the whole server has this many running requests, each client may have only one running request. */
     NET_REQUESTS_MAX = 65536,
     NET_TICK_MS = 100,          /* interval at which the connections' timeouts are checked */
     NET_SESSION_CHECK_MS = 200, /* interval at which the caller of a session is authorized again */
@@ -65,7 +65,7 @@ struct net_conn {
     enum net_conn_state state;
     bool paused;      /* because of a limit nothing is read or handled */
     bool reading_off; /* env_stream_pause() is in effect */
-    /* net_conn_resume() is running: handlers that it calls must not cause a second call */
+    /* net_conn_resume() is running; guards against re-entering it from the handlers that it calls */
     bool parsing;
     bool stream_closed; /* ops->closed was called */
     bool ended;         /* env_stream_end() was called: nothing more is written */
@@ -77,8 +77,9 @@ struct net_conn {
     uint64_t store, incarnation; /* of the peer, if it is a store or gateway; 0: a client */
     /* The peer is a store that has sent nothing since its hello. Its next frame closes its older connections. */
     bool must_replace_older;
-    /* The peer has no rights, and so gets little memory. Either it encrypts, but has neither shown a certificate nor
-     * logged in: then it may only call server->stranger_methods. Or server->has_no_rights says so. */
+    /* The peer has no rights, and so gets little memory. There are two cases:
+     * - it uses TLS, but has neither shown a certificate nor logged in; it may only call server->stranger_methods;
+     * - the callback server->has_no_rights returns true for it. */
     bool stranger;
     bool gateway;                   /* the peer has a gateway's certificate: pushes are refused */
     struct list link;               /* server->conns */
@@ -105,8 +106,10 @@ struct net_conn {
     uint64_t backlog_same_since; /* env_now() when `checked_backlog` last changed */
     /* env_now() when the connection was accepted, and at its last traffic in either direction */
     uint64_t opened, last_traffic;
-    /* In this order, env_now() when an incomplete frame began, when the unsent bytes exceeded backlog_max, and when a
-     * lingering connection will be closed. 0: does not apply. */
+    /* Times of env_now(); 0: does not apply.
+     * - partial_since: when the frame began that is still incomplete
+     * - slow_since: when the unsent bytes exceeded backlog_max
+     * - linger_until: when a lingering connection will be closed */
     uint64_t partial_since, slow_since, linger_until;
     struct env_peer peer;
     struct net_caller caller; /* for server->authorize */
@@ -183,6 +186,7 @@ struct net_server {
     uint32_t before_hello_count;
     struct list strangers; /* open connections of clients that are strangers, the oldest first */
     uint32_t stranger_count;
+    /* dirty: connections with output to flush; ready: paused connections that may continue */
     struct list dirty, ready;
     struct list idle_calls; /* memory of ended calls, for the next ones */
     /* connections whose next request waits for memory, in the order in which they continue */
@@ -206,10 +210,11 @@ struct net_server {
 const struct net_handler *net_server_handler(const struct net_server *s, uint16_t method);
 /* Frees a connection. Also frees the server if net_server_close() was called and this was the last connection. */
 void net_server_remove_conn(struct net_conn *c);
-/* Returns true if running requests hold too much memory that inflight_bytes_max does not count. */
+/* Returns true if too many requests are running, or too many slabs are in use. This limits the memory that
+ * inflight_bytes_max does not include. */
 bool net_server_is_crowded(const struct net_server *s);
-/* Closes the client that has been idle for the longest time, because there are connections_max clients. Never closes
- * a connection without a hello. Returns false if no client is idle. */
+/* Makes room for a new client at connections_max: closes the client that has been idle for the longest time. Never
+ * closes a connection that still waits for its hello. Returns false if no client is idle. */
 bool net_server_evict_idle(struct net_server *s);
 /* Checks again whether a client is a stranger, and updates server->strangers. If there are too many strangers, closes
  * the oldest idle one. Does nothing before the hello, and for connections of stores. */

@@ -8,7 +8,7 @@
 
 #include <assert.h>
 
-/* Limit of buffers in one env_stream_write(). Each piece and each owned body is one. */
+/* Limit of buffers in one env_stream_write(). A piece takes one buffer, and its owned body another. */
 enum { IOV_MAX_OURS = 64 };
 
 /* A piece of output. It is stored at the beginning of a slab. */
@@ -18,7 +18,7 @@ struct net_out {
     struct net_out *next;
     struct slab *slab;
     size_t len, cap, total; /* `total`: bytes of the write that begins with this piece */
-    size_t padding;         /* what this write counts for in `unsent`, beyond `total` */
+    size_t padding;         /* extra bytes that pad_waiting_write() has added to `unsent` */
     /* a large body that follows `bytes`; after it nothing can be added to the piece */
     struct buf owned;
     uint8_t bytes[];
@@ -168,8 +168,9 @@ static void watch_backlog(struct net_conn *c)
     }
 }
 
-/* Counts a short write that must wait for earlier ones as a whole piece. Otherwise a peer that reads nothing, and sends
- * one ping in each turn, would hold 146 times the memory that its limits allow. */
+/* A short write that is queued behind earlier writes keeps a whole piece of NET_OUT_FIRST bytes allocated. So `unsent`
+ * is charged the whole piece. Otherwise a peer could send one ping per turn and read nothing: each answer of 28 bytes
+ * would hold 4 KiB, and the peer would use 146 times the memory that its limits allow. */
 static void pad_waiting_write(struct net_conn *c, struct net_out *first)
 {
     if (first->total >= NET_OUT_FIRST || env_stream_backlog(c->stream) == 0)
@@ -182,8 +183,8 @@ static void pad_waiting_write(struct net_conn *c, struct net_out *first)
 void net_out_flush(struct net_conn *c)
 {
     list_remove(&c->dirty);
-    /* Each round is one write, with as many pieces as fit into `iov`; a piece needs up to two elements. The pieces are
-     * cut off from c->out, and written() frees them. */
+    /* Each iteration is one write, with as many pieces as fit into `iov`; a piece needs up to two elements. The pieces
+     * are cut off from c->out, and written() frees them. */
     while (c->out != NULL) {
         struct bytes iov[IOV_MAX_OURS];
         unsigned n = 0;

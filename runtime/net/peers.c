@@ -7,8 +7,8 @@
  *
  * 1. Nothing waits during a pause: messages and calls are refused at once. After the pause the store is connected again
  *    if something was refused, or if the last connection was READY.
- * 2. Callbacks run when a timer fires or input arrives. Of the functions in peers.h only net_peers_close() runs them,
- *    so no callback changes a list while another of these functions loops over it. */
+ * 2. Callbacks run when a timer fires or input arrives. The functions of peers.h do not run them, except for
+ *    net_peers_close(). So a callback cannot change a list while one of these functions loops over it. */
 #include "peers_int.h"
 
 #include <assert.h>
@@ -31,7 +31,7 @@ struct net_peers_frame *net_peers_frame_new(struct net_peers *p, enum net_frame_
     } else if ((f = calloc(1, sizeof *f)) == NULL) {
         abort(); /* the allocation is too small to fail in practice; messages_max and calls_max limit the number */
     }
-    struct buf kept_buffer = buf_take(&f->body);
+    struct buf kept_buffer = buf_take(&f->body); /* a frame from the pool reuses its buffer */
     *f = (struct net_peers_frame){ .kind = kind, .method = method, .id = id, .body = kept_buffer };
     buf_clear(&f->body);
     list_init(&f->link);
@@ -92,7 +92,8 @@ static void schedule_callbacks(struct net_peers *p)
         env_timer_start(p->env, &p->callback_timer, 0);
 }
 
-/* Has `unreachable` called in the next turn, unless that was already done since the last message was sent. */
+/* Schedules the callback `unreachable` for the next turn. Does nothing if a loss was already reported, and no message
+ * was sent since then. */
 static void report_lost(struct net_peers_store *s)
 {
     if (s->loss_reported)
@@ -114,7 +115,7 @@ static void finish_ended_calls(struct net_peers *p)
     }
 }
 
-/* Timer callback: calls `unreachable` and `done` where they are due. */
+/* Timer callback: runs the deferred callbacks, `unreachable` of stores and `done` of ended calls. */
 static void run_callbacks(struct env_timer *timer)
 {
     struct net_peers *p = container_of(timer, struct net_peers, callback_timer);
@@ -208,8 +209,8 @@ static void connect_or_write(struct net_peers_store *s)
         peers_conn_write_queue(s->conn);
 }
 
-/* Returns the next pause in nanoseconds: random, between half of a limit and all of it. The limit doubles with each
- * failure in a row, up to pause_most_ms. */
+/* Returns the next pause in nanoseconds: exponential backoff with jitter. The base is pause_least_ms, and doubles with
+ * each further failure in a row, up to pause_most_ms. The result is random, between 50% and 100% of the base. */
 static uint64_t next_pause(struct net_peers_store *s)
 {
     const struct net_peers_limits *l = &s->peers->limits;
@@ -235,7 +236,8 @@ static void end_all(struct net_peers_store *s, err_t rc_if_sent)
         drop_frame(s, container_of(s->queue.next, struct net_peers_frame, link));
     if (s->conn != NULL)
         peers_conn_detach(s->conn);
-    s->dropped += s->messages; /* these were written, and perhaps even received */
+    /* The remaining messages were passed to the stream. They are counted as dropped, although they may have arrived. */
+    s->dropped += s->messages;
     s->messages = 0;
     s->message_bytes = s->call_bytes = 0;
     env_timer_stop(p->env, &s->timer);
@@ -404,7 +406,7 @@ void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct
         net_peers_drop(p, store, body);
         return;
     }
-    struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_PUSH, method, 0);
+    struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_PUSH, method, /* id */ 0);
     buf_free(&f->body);
     f->body = buf_take(body);
     s->messages++;
@@ -471,15 +473,15 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
 bool net_peers_cancel(struct net_peer_call *call)
 {
     struct net_peers_store *s = call->store;
-    if (s == NULL) { /* the call has already ended, and waits for `done` */
+    if (s == NULL) { /* the call has ended, but `done` has not been called yet */
         list_remove(&call->link);
         return call->rc == ERR_UNDETERMINED;
     }
     bool sent = may_have_been_sent(call);
     forget_call(call);
     if (sent)
-        peers_conn_write_first(s->conn,
-                               net_peers_frame_new(s->peers, NET_FRAME_CANCEL, 0, call->id));
+        peers_conn_write_first(
+            s->conn, net_peers_frame_new(s->peers, NET_FRAME_CANCEL, /* method */ 0, call->id));
     return sent;
 }
 
@@ -571,11 +573,11 @@ void net_peers_close(struct net_peers *p)
     if (p == NULL)
         return;
     assert(!p->closing);
-    p->conns++; /* so that the object lives until the end of this function */
+    p->conns++; /* acts as a reference: net_peers_free_if_done() must not free `p` yet */
     p->closing = true;
     env_timer_stop(p->env, &p->callback_timer);
     size_t cursor = 0;
-    /* store_free() changes the map, so each round starts at its beginning */
+    /* store_free() changes the map, so each iteration resets the cursor */
     for (struct map_entry *at; (at = map_next(&p->stores, &cursor)) != NULL; cursor = 0)
         store_free(at->value);
     finish_ended_calls(p);

@@ -11,7 +11,7 @@
  *     '--- end of pause --- PAUSED <-+- failure -+---------'
  *
  * In the states CONNECTING and HELLO, messages and calls wait, within limits. In the state PAUSED they are refused at
- * once. The pause grows with each failure, and is random, so that stores do not retry together.
+ * once. The pause is an exponential backoff with jitter, so that stores do not retry together.
  *
  * Messages are one-way. They arrive in order and may be lost; Raft repeats those that matter. `unreachable` is called
  * when messages may have been lost, because a limit was reached or the connection failed. It is called again only after
@@ -91,10 +91,12 @@ void net_peers_close(struct net_peers *p);
  * connection. */
 void net_peers_set_own_address(struct net_peers *p, const char *address);
 /* Sets the address of another store, in the form of env_connect() (copied). Has no effect if the store already has this
- * address. Otherwise the second address is removed, and a connection to another address ends as if it had failed. The
- * new address is tried at once if there was a connection, or something to send. */
+ * address. Otherwise:
+ * - the store's second address is removed;
+ * - a connection that uses any address but the new one ends as if it had failed;
+ * - the new address is tried at once if there was a connection, or something to send. */
 void net_peers_set_address(struct net_peers *p, uint64_t store, const char *address);
-/* Sets a second address for a store (copied); "": none. While connections fail, the two addresses are tried in turn.
+/* Sets a second address for a store (copied); "": none. While connections fail, the two addresses alternate.
  * The store must already have a first address. */
 void net_peers_set_second_address(struct net_peers *p, uint64_t store, const char *address);
 /* Removes a store: drops its messages and ends its calls. Has no effect for an unknown store. */
@@ -105,7 +107,8 @@ void net_peers_remove(struct net_peers *p, uint64_t store);
 /* Sends a message as a push of `method`. Takes ownership of `body`, which becomes {0}, also if the
  * message is dropped. Messages to an unknown store are dropped without a callback. */
 void net_peers_send(struct net_peers *p, uint64_t store, uint16_t method, struct buf *body);
-/* Drops a message that must not be sent now. `unreachable` is called, as for other lost messages. */
+/* Call it instead of net_peers_send() for a message that must not be sent now. Frees `body`, and treats the message as
+ * lost: `unreachable` is called, as for other lost messages. */
 void net_peers_drop(struct net_peers *p, uint64_t store, struct buf *body);
 
 /* ---- Calls ---- */
@@ -161,7 +164,8 @@ enum net_peer_state {
 /* Returns the name of a state, for example "ready". */
 const char *net_peer_state_name(enum net_peer_state state);
 
-/* Texts are valid until the store's address is set or the store is removed, `why` only until the next failure. */
+/* The strings are valid until the store's address is set or the store is removed. `why` also changes at the next
+ * failure. */
 struct net_peer_status {
     enum net_peer_state state;
     const char *address;

@@ -80,7 +80,7 @@ TEST(peers_deadlines)
         send_to(a, 2, 100000); /* more than PEERS_WINDOW, so the next request waits in the queue */
     ask(&unsent, a, 2, ECHO, BYTES("x"), 50 * ms);
     ask(&due_now, a, 2, ECHO, BYTES("x"), 0);
-    ask(&overdue, a, 2, ECHO, BYTES("x"), 0 - second);
+    ask(&overdue, a, 2, ECHO, BYTES("x"), 0 - second); /* the deadline was a second ago */
     run(ms);
     CHECK(due_now.done && overdue.done);
     CHECK_EQ(due_now.rc, ERR_DEADLINE_EXCEEDED);
@@ -91,7 +91,7 @@ TEST(peers_deadlines)
     sim_world_cut_link(worlds[1], worlds[2], /* cut */ false);
     WAIT(status_of(a, 2).messages == 0);
     run(second);
-    /* requests that were not sent before their deadline are never sent */
+    /* Only `in_time` and `sent` have arrived. Requests that were not sent before their deadline are never sent. */
     CHECK_EQ(b->handled, 2);
     finish();
 }
@@ -108,8 +108,8 @@ TEST(peers_cancel)
     CHECK(net_peers_cancel(&sent.call));
     WAIT(b->cancelled == 1); /* the other store gets a cancel frame */
     answer_held(b);
-    ask(&refused, a, 3, ECHO, BYTES("x"),
-        second); /* store 3 is unknown; `done` is not called yet */
+    /* Store 3 is unknown, so this call fails at once. It is cancelled before its `done` runs. */
+    ask(&refused, a, 3, ECHO, BYTES("x"), second);
     CHECK(!net_peers_cancel(&refused.call));
     run(2 * second);
     CHECK(!sent.done && !unsent.done && !refused.done);
@@ -123,7 +123,8 @@ TEST(peers_calls_have_limits)
     struct ask asks[6], large, too_large, heartbeat;
     begin(74, /* nodes */ 2);
     reopen_with_limits((struct net_peers_limits){ .calls_max = 4, .call_bytes_max = 1000 });
-    uint8_t body[1001] = { 0xff, 0xff }; /* a number that count_request() accepts more than once */
+    /* The body begins with a number above 4,095, so count_request() does not check it for duplicates. */
+    uint8_t body[1001] = { 0xff, 0xff };
     ask(&large, a, 2, ECHO, bytes_from(body, 1001), NO_DEADLINE);
     ask(&asks[0], a, 2, LATER, bytes_from(body, 999), NO_DEADLINE);
     /* asks[0] was not sent yet, and together with it this request exceeds call_bytes_max */
@@ -168,7 +169,8 @@ static void ignore_drained(void *user)
     (void)user;
 }
 
-/* When a node stops, it tells its peers that it has not done the requests that it has not answered. */
+/* A stopping node answers its running requests, then closes its connections with an error frame. That frame says that
+ * no unanswered request was done. So a call that is still on its way must end with UNAVAILABLE, not UNDETERMINED. */
 TEST(peers_end_calls_that_a_stopping_store_will_not_do)
 {
     struct ask early, late;

@@ -19,6 +19,7 @@
 #include "base/pb.h"
 #include "net/status.h"
 
+/* SHOWN_MAX: size of the buffer for an error text from the other store; a longer text is cut off */
 enum { PROTOCOL = 1, SHOWN_MAX = 120 };
 
 static const uint64_t ms = 1000000;
@@ -58,8 +59,9 @@ static void written(struct env_write *write, err_t rc)
     struct net_peers_store *s = c->store;
     list_remove(&f->link);
     c->given_bytes -= NET_FRAME_HEADER + f->body.len;
+    /* A call without a frame is treated as possibly received by the other store (may_have_been_sent() in peers.c). If
+     * the write has failed, fail() below ends the call. */
     if (f->call != NULL)
-        /* NULL: the other store may have received the request. If the write has failed, fail() ends the call. */
         f->call->frame = NULL;
     if (s != NULL) {
         net_peers_frame_uncount(s, f);
@@ -106,7 +108,7 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
 void peers_conn_write_queue(struct peers_conn *c)
 {
     struct net_peers_store *s = c->store;
-    /* before hello has confirmed the store, another node could get the frames */
+    /* Before READY, the hello response has not confirmed who the peer is, so frames could reach the wrong node. */
     assert(s->state == NET_PEER_READY);
     while (!list_empty(&s->queue)) {
         struct net_peers_frame *f = container_of(s->queue.next, struct net_peers_frame, link);
@@ -130,9 +132,9 @@ void peers_conn_write_first(struct peers_conn *c, struct net_peers_frame *f)
 static void send_hello(struct peers_conn *c)
 {
     struct net_peers *p = c->peers;
-    struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_REQUEST, NET_HELLO, 0);
-    pb_append_u64(&f->body, 1, PROTOCOL);
-    pb_append_u64(&f->body, 2, PROTOCOL);
+    struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_REQUEST, NET_HELLO, /* id */ 0);
+    pb_append_u64(&f->body, 1, PROTOCOL); /* protocol_min */
+    pb_append_u64(&f->body, 2, PROTOCOL); /* protocol_max */
     pb_append_bytes(&f->body, 3, buf_bytes(&p->cluster_id));
     pb_append_bytes(&f->body, 4, buf_bytes(&p->identity));
     pb_append_u64(&f->body, 5, NET_FEATURE_USERS);
@@ -198,7 +200,9 @@ static bool is_intended_store(struct peers_conn *c, const struct hello *h)
     bool same_cluster = bytes_equal(h->cluster_id, buf_bytes(&p->cluster_id));
     struct env_peer peer = { 0 };
     env_stream_peer(c->stream, &peer);
-    if (peer.is_gateway) { /* checked first, because a refusal can stop this node */
+    /* Checked before the status: a refusal reported to p->refused can stop this node, and a gateway must not be able to
+     * cause that. */
+    if (peer.is_gateway) {
         snprintf(s->why, sizeof s->why, "it shows the certificate of a gateway, not of a store");
         return false;
     }
@@ -245,8 +249,8 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
                                                        : (uint32_t)h.frame_max;
     c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
     s->ping_ns = p->limits.ping_ms * ms;
+    /* The other store closes connections that are idle for h.idle_ms. So ping at least after a third of that time. */
     if (h.idle_ms > 0 && h.idle_ms / 3 < p->limits.ping_ms)
-        /* so that the server does not close the connection as idle */
         s->ping_ns = (h.idle_ms / 3 + 1) * ms;
     s->state = NET_PEER_READY;
     s->failures = 0;
@@ -362,7 +366,8 @@ void peers_conn_check_alive(struct peers_conn *c)
         return;
     }
     if (silence >= s->ping_ns)
-        peers_conn_write_first(c, net_peers_frame_new(p, NET_FRAME_PING, 0, 0));
+        peers_conn_write_first(c,
+                               net_peers_frame_new(p, NET_FRAME_PING, /* method */ 0, /* id */ 0));
     env_timer_start(p->env, &s->timer, s->ping_ns);
 }
 
@@ -418,7 +423,7 @@ void peers_conn_start(struct net_peers_store *s)
     s->conn = c;
     s->state = NET_PEER_CONNECTING;
     s->wanted = false;
-    /* while attempts fail, the two addresses take turns */
+    /* while attempts fail, the two addresses alternate */
     s->current_address =
         s->second_address[0] != '\0' && s->failures % 2 == 1 ? s->second_address : s->address;
     uint64_t lookup_ms = env_address_has_name(s->current_address) ? PEERS_LOOKUP_MS : 0;
@@ -435,7 +440,7 @@ void peers_conn_detach(struct peers_conn *c)
 {
     c->store->conn = NULL;
     c->store = NULL;
-    /* end_all() in peers.c resets the store's counters, so they no longer include these frames. */
+    /* The caller, end_all() in peers.c, resets the store's counters. So these frames must not be subtracted again. */
     list_for_each(node, &c->given) {
         container_of(node, struct net_peers_frame, link)->counted = false;
     }

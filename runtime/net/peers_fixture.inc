@@ -62,7 +62,7 @@ static err_t on_push(void *user, uint64_t store, uint64_t incarnation, uint16_t 
     n->got[store].bytes += body.len;
     CHECK(take_u64(&body, &number));
     CHECK(number > n->got[store].last);
-    for (size_t i = 0; i < body.len; i += 997)
+    for (size_t i = 0; i < body.len; i += 997) /* checks only a sample of the bytes */
         CHECK_EQ(body.data[i], (uint8_t)number);
     n->got[store].count++;
     n->got[store].last = number;
@@ -83,7 +83,8 @@ static void on_refused(void *user, uint64_t store, err_t rc, struct bytes why)
     ((struct node *)user)->refusals++;
 }
 
-/* Counts a request. If its body begins with a number below 4,096, it must not arrive a second time. */
+/* Counts a request. If its body begins with a u64 below 4,096, that is the request's number: records it in the bitmap
+ * `seen`, and fails if the same number has arrived before. */
 static void count_request(struct node *n, struct net_call *call)
 {
     struct bytes body = net_call_body(call);
@@ -190,8 +191,8 @@ static void open_peers(struct node *n, struct logger *log, struct net_peers_limi
 static void node_open(struct node *n, struct env *env, uint64_t id)
 {
     *n = (struct node){ .env = env, .id = id };
-    serve(n, usual_limits(), NULL, id, cluster_ours);
-    open_peers(n, NULL, (struct net_peers_limits){ 0 });
+    serve(n, usual_limits(), /* address */ NULL, id, cluster_ours);
+    open_peers(n, /* log */ NULL, (struct net_peers_limits){ 0 });
 }
 
 static void answer_held(struct node *n)
@@ -214,7 +215,7 @@ static void node_close(struct node *n)
     stop_serving(n);
 }
 
-/* Sets the address of `b` in node `a`. */
+/* Tells node `a` the address of `b`. */
 static void add_store(struct node *a, const struct node *b)
 {
     net_peers_set_address(a->peers, b->id, b->address);

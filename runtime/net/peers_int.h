@@ -15,8 +15,9 @@
 #include "net/trace.h"
 
 enum {
-    /* Limit for written bytes that the kernel has not accepted yet. If the connection breaks, it is unknown whether the
-     * other store has received them. They also delay pings, which are sent after them. */
+    /* Limit for bytes that were passed to the stream, but that the kernel has not accepted yet. There are two reasons
+     * to keep them few: if the connection breaks, it is unknown whether they have arrived; and pings wait behind
+     * them. */
     PEERS_WINDOW = 1 << 20,
     PEERS_READ = 64 * 1024, /* least size of the buffer for a read */
     /* additional time to connect if a host name must be resolved: resolvers wait 5 s for each name server */
@@ -50,7 +51,7 @@ struct peers_conn {
     struct net_peers_store *store; /* NULL: the connection is detached, and its input is ignored */
     struct env_connect connect;
     struct env_stream *stream; /* NULL: not connected yet */
-    struct list given;         /* frames that the kernel has not accepted yet */
+    struct list given;         /* frames given to the stream, not yet accepted by the kernel */
     size_t given_bytes;
     struct buf in; /* received bytes; those from `at` on are not decoded yet */
     size_t at;
@@ -84,7 +85,7 @@ struct net_peers_store {
     bool may_lose_messages;
 
     unsigned failures; /* in a row */
-    /* what counts for the limits (net_peers_limits) */
+    /* current usage, which is compared with net_peers_limits */
     uint32_t messages, call_count;
     uint64_t message_bytes, call_bytes;
     /* as in struct net_peer_status */
@@ -122,9 +123,10 @@ struct net_peers {
 struct net_peers_frame *net_peers_frame_new(struct net_peers *p, enum net_frame_kind kind,
                                             uint16_t method, uint64_t id);
 void net_peers_frame_free(struct net_peers *p, struct net_peers_frame *f);
-/* Call it when a frame was sent or dropped: it no longer counts for the limits of its store. */
+/* Call it when a frame was sent or dropped. Subtracts the frame from the store's counters for net_peers_limits. */
 void net_peers_frame_uncount(struct net_peers_store *s, struct net_peers_frame *f);
-/* Call it when the kernel has accepted a frame. If the frame is a message, it counts as sent. */
+/* Call it when the kernel has accepted a frame. If it is a message, adds it to `sent` and `sent_bytes`, and lets the
+ * next loss be reported again. */
 void net_peers_count_sent(struct net_peers_store *s, const struct net_peers_frame *f);
 /* Drops a frame that is larger than the other store accepts. */
 void net_peers_refuse_too_large(struct net_peers_store *s, struct net_peers_frame *f);
@@ -134,6 +136,7 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
 /* Ends the connection, or the attempt to connect, and all calls. Then the pause begins. The caller has set s->why.
  * `rc_if_sent`: the code for calls whose request may have been received. */
 void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent);
+/* Frees `p` if net_peers_close() was called and no connection is left. */
 void net_peers_free_if_done(struct net_peers *p);
 
 /* ---- peers_conn.c ---- */

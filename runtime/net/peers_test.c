@@ -23,6 +23,7 @@ TEST(peers_messages_arrive_in_order_with_their_sender)
         }
         /* No message is lost, not even the first ones, which had to wait for a connection. */
         WAIT(b->got[1].count == 300 && a->got[2].count == 100);
+        /* open_peers() gives each node the incarnation 0x1000000000000000 + its id */
         CHECK(b->got[1].incarnation == 0x1000000000000001 && b->got[1].last == 300);
         CHECK(a->got[2].incarnation == 0x1000000000000002);
         CHECK_EQ(a->unreachable[2] + b->unreachable[1], 0);
@@ -132,7 +133,7 @@ TEST(peers_survive_resets_at_any_time)
                 answer_held(b);
                 run(ms);
             }
-            bool seen = b->seen[i / 64] >> i % 64 & 1;
+            bool seen = b->seen[i / 64] >> i % 64 & 1; /* `b` has received request i */
             CHECK(asks[i].rc == ERR_OK || asks[i].rc == ERR_UNDETERMINED ||
                   asks[i].rc == ERR_UNAVAILABLE);
             CHECK(asks[i].rc != ERR_OK || (seen && load_u64(asks[i].body.data) == i));
@@ -156,8 +157,8 @@ TEST(peers_survive_resets_at_any_time)
 
 /* ---- Limits ---- */
 
-/* Messages have 10,000 bytes, so each of the two limits allows 20. While the link is cut, the first messages fill the
- * buffers of the network, the next 20 wait, and all others are dropped. */
+/* A message has 10,000 bytes (9,992 and its number), so each of the two limits allows 20. While the link is cut, the
+ * first messages fill the buffers of the network, the next 20 wait, and all others are dropped. */
 TEST(peers_messages_have_limits_by_count_and_bytes)
 {
     static const struct net_peers_limits rows[] = {
@@ -177,7 +178,7 @@ TEST(peers_messages_have_limits_by_count_and_bytes)
         struct net_peer_status s = status_of(a, 2);
         CHECK_EQ(s.messages, 20);
         CHECK_EQ(s.message_bytes, 200000);
-        CHECK_EQ(s.sent + s.dropped + s.messages, 501);
+        CHECK_EQ(s.sent + s.dropped + s.messages, 501); /* 1 before the cut, 500 after it */
         CHECK(s.dropped > 400);
         CHECK_EQ(a->unreachable[2], 1);
         /* when the link works again, all messages that were not dropped arrive on the same connection */
@@ -191,7 +192,7 @@ TEST(peers_messages_have_limits_by_count_and_bytes)
         for (unsigned k = 0; k < 100; k++)
             send_to(a, 2, 9992);
         run(ms);
-        /* called again, because messages were sent after the first call */
+        /* the new loss is reported, too, because messages were sent after the first report */
         CHECK_EQ(a->unreachable[2], 2);
         sim_world_cut_link(worlds[1], worlds[2], /* cut */ false);
         finish();
@@ -294,7 +295,8 @@ static err_t refuse_as_outdated(void *user, const struct env_peer *peer, uint64_
     return err_set(e, ERR_DATA_LOSS, "your data directory is an older copy");
 }
 
-/* A store that is refused with DATA_LOSS stops, and does not start again. A gateway must not be able to cause that. */
+/* A store that is refused with DATA_LOSS stops, and does not start again. A gateway must not be able to cause that. So
+ * if the refusing peer has a gateway's certificate, the callback `refused` must not be called. */
 TEST(peers_report_no_refusal_by_a_gateway)
 {
     begin(36, /* nodes */ 2);
@@ -408,7 +410,7 @@ static void mute_accept(void *user, struct env_stream *stream)
 
 static struct mute mute_peer(bool reading)
 {
-    /* `head`: an empty Status, protocol 1, and the beginning of a cluster id of 16 bytes */
+    /* `head` is protobuf: 0a 00 = an empty Status, 10 01 = protocol 1, 1a 10 = a cluster id of 16 bytes follows */
     return (struct mute){ .reading = reading,
                           .head = "\x0a\0\x10\x01\x1a\x10",
                           .head_len = 6,
@@ -437,7 +439,8 @@ static void mute_end(struct mute *d, struct env_listener *listener)
     buf_free(&d->wire);
 }
 
-/* A store gets no messages before a correct hello response has arrived from it. */
+/* A store gets no messages before a correct hello response has arrived from it. Each row is a wrong response;
+ * mute_peer() explains the bytes of `head`. */
 TEST(peers_refuse_malformed_hello_responses)
 {
     static const struct {
@@ -451,6 +454,7 @@ TEST(peers_refuse_malformed_hello_responses)
         { "\x10\x01\x1a\x10", 4, cluster_ours, "something else" }, /* without a Status */
         /* with two Statuses */
         { "\x0a\0\x0a\0\x10\x01\x1a\x10", 8, cluster_ours, "something else" },
+        /* with an error code in the Status */
         { "\x0a\x02\x08\x0d\x10\x01\x1a\x10", 8, cluster_ours, "it refuses us" },
         /* with a cluster id that is longer than the message */
         { "\x0a\0\x10\x01\x1a\x70", 6, cluster_ours, "something else" },
@@ -502,8 +506,8 @@ static void send_until_ready(void)
     }
 }
 
-/* If all stores have got new addresses while the cluster was stopped, the addresses that they have saved are wrong, and
- * those in the configuration are right. */
+/* The first address of a store is wrong, so the second one must be tried. This happens if the stores got new addresses
+ * while the cluster was stopped: the saved addresses are outdated, and those in the configuration are right. */
 TEST(peers_try_both_addresses_alternately)
 {
     begin(24, /* nodes */ 2);
@@ -513,7 +517,7 @@ TEST(peers_try_both_addresses_alternately)
     CHECK_EQ(status_of(a, 2).lost, 1);
     CHECK_STR(status_of(a, 2).address, b->address);
     CHECK_STR(status_of(a, 2).reached, b->address);
-    /* as if the store had announced this address meanwhile */
+    /* The store announces the address that is already in use. The connection must stay open. */
     net_peers_set_address(a->peers, 2, b->address);
     CHECK(is_ready(a, 2));
     stop_serving(b);
@@ -654,14 +658,14 @@ TEST(peers_forget_a_store)
     send_to(a, 3, 10);
     run(second);
     CHECK_EQ(nodes[3].got[1].count, 0);
-    CHECK_EQ(b->cancelled, 1);
+    CHECK_EQ(b->cancelled, 1); /* the closed connection has cancelled the call `sent` on `b` */
     finish();
 }
 
 TEST(peers_pauses_grow_and_are_random)
 {
-    uint64_t
-        failed_at[2][6]; /* [run][attempt]: time from the beginning until the attempt has failed */
+    /* [run][attempt]: time from the beginning until the attempt has failed */
+    uint64_t failed_at[2][6];
     for (unsigned k = 0; k < 2; k++) {
         begin(60 + k, /* nodes */ 1);
         net_peers_set_address(a->peers, 2, "127.0.0.1:9"); /* nobody listens there */
@@ -734,6 +738,7 @@ TEST(peers_stop_at_any_moment)
         struct ask asks[3];
         prng_seed(&p, seed);
         begin(seed, /* nodes */ 2);
+        /* To reach all states, some seeds have no server (PAUSED), and some send nothing (IDLE). */
         if (seed % 4 == 0)
             stop_serving(b);
         add_store(a, b);
@@ -764,7 +769,8 @@ TEST(peers_stop_at_any_moment)
         CHECK(states[i] > 5);
 }
 
-/* The other machine stops while the connection is opened, or later. */
+/* The machine of `b` crashes while `a` connects to it, or shortly after. `a` must notice that the connection is dead,
+ * and call `unreachable` exactly once. */
 TEST(peers_survive_the_death_of_a_machine)
 {
     for (uint64_t seed = 500; seed < 540; seed++) {
