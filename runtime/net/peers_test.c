@@ -385,25 +385,25 @@ struct mute {
 static void mute_accept(void *user, struct env_stream *stream)
 {
     static const struct env_stream_ops ops = { mute_read_room, mute_read, mute_closed };
-    struct mute *d = user;
+    struct mute *mute_node = user;
     struct buf body = { 0 };
     struct env_write *write = calloc(1, sizeof *write);
-    CHECK_EQ(buf_append(&body, bytes_from(d->head, d->head_len)), ERR_OK);
-    CHECK_EQ(buf_append(&body, bytes_from(d->cluster, 16)), ERR_OK);
+    CHECK_EQ(buf_append(&body, bytes_from(mute_node->head, mute_node->head_len)), ERR_OK);
+    CHECK_EQ(buf_append(&body, bytes_from(mute_node->cluster, 16)), ERR_OK);
     pb_append_u64(&body, 4, 2); /* node_id */
-    pb_append_u64(&body, 7, d->frame_max);
-    buf_free(&d->wire);
-    CHECK_EQ(net_frame_append(&d->wire, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
-                                                             .method = NET_HELLO,
-                                                             .body = buf_bytes(&body) }),
+    pb_append_u64(&body, 7, mute_node->frame_max);
+    buf_free(&mute_node->wire);
+    CHECK_EQ(net_frame_append(&mute_node->wire, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
+                                                                     .method = NET_HELLO,
+                                                                     .body = buf_bytes(&body) }),
              ERR_OK);
     buf_free(&body);
     CHECK(mute_count < 64);
     mute_streams[mute_count++] = stream;
     env_stream_start(stream, &ops, NULL);
-    if (!d->reading)
+    if (!mute_node->reading)
         env_stream_pause(stream);
-    struct bytes iov = buf_bytes(&d->wire);
+    struct bytes iov = buf_bytes(&mute_node->wire);
     write->done = hello_written;
     env_stream_write(stream, &iov, 1, write);
 }
@@ -419,24 +419,24 @@ static struct mute mute_peer(bool reading)
 }
 
 /* Starts the mute node on the machine of `b`, and tells `a` that store 2 has its address. */
-static struct env_listener *mute_listen(struct mute *d)
+static struct env_listener *mute_listen(struct mute *mute_node)
 {
     struct env_listener *listener;
     struct err e = { 0 };
     mute_count = mute_reads = 0;
-    CHECK_OK(env_listen(b->env, "127.0.0.1:0", mute_accept, d, &listener, &e), e);
+    CHECK_OK(env_listen(b->env, "127.0.0.1:0", mute_accept, mute_node, &listener, &e), e);
     net_peers_set_address(a->peers, 2, env_listener_address(listener));
     return listener;
 }
 
 /* Closes the mute node and the nodes of begin(). */
-static void mute_end(struct mute *d, struct env_listener *listener)
+static void mute_end(struct mute *mute_node, struct env_listener *listener)
 {
     for (unsigned i = 0; i < mute_count; i++)
         env_stream_close(mute_streams[i]);
     env_listener_close(listener);
     finish();
-    buf_free(&d->wire);
+    buf_free(&mute_node->wire);
 }
 
 /* A store gets no messages before a correct hello response has arrived from it. Each row is a wrong response;
@@ -461,16 +461,16 @@ TEST(peers_refuse_malformed_hello_responses)
     };
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         begin(36, /* nodes */ 2);
-        struct mute d = mute_peer(/* reading */ true);
-        d.head = rows[i].head;
-        d.head_len = rows[i].len;
-        d.cluster = rows[i].cluster;
-        struct env_listener *listener = mute_listen(&d);
+        struct mute mute_node = mute_peer(/* reading */ true);
+        mute_node.head = rows[i].head;
+        mute_node.head_len = rows[i].len;
+        mute_node.cluster = rows[i].cluster;
+        struct env_listener *listener = mute_listen(&mute_node);
         send_to(a, 2, 10);
         WAIT(status_of(a, 2).lost > 0);
         CHECK_CONTAINS(status_of(a, 2).why, rows[i].why);
         CHECK_EQ(status_of(a, 2).sent, 0);
-        mute_end(&d, listener);
+        mute_end(&mute_node, listener);
     }
 }
 
@@ -479,9 +479,9 @@ TEST(peers_frames_above_the_limit_of_the_other_store_are_dropped)
 {
     struct ask q;
     begin(23, /* nodes */ 2);
-    struct mute d = mute_peer(/* reading */ true);
-    d.frame_max = 8192;
-    struct env_listener *listener = mute_listen(&d);
+    struct mute mute_node = mute_peer(/* reading */ true);
+    mute_node.frame_max = 8192;
+    struct env_listener *listener = mute_listen(&mute_node);
     /* With the 8 bytes of its number, the first message just fits. The second one and the call are one byte too
      * large. */
     send_to(a, 2, 8192 - NET_FRAME_HEADER - 8);
@@ -495,7 +495,7 @@ TEST(peers_frames_above_the_limit_of_the_other_store_are_dropped)
     CHECK_EQ(a->unreachable[2], 1);
     CHECK_EQ(status_of(a, 2).dropped, 1);
     CHECK_EQ(status_of(a, 2).message_bytes, 0);
-    mute_end(&d, listener);
+    mute_end(&mute_node, listener);
 }
 
 static void send_until_ready(void)
@@ -533,8 +533,8 @@ static void check_silent(bool reading)
 {
     struct ask q;
     begin(40 + reading, /* nodes */ 2);
-    struct mute d = mute_peer(reading);
-    struct env_listener *listener = mute_listen(&d);
+    struct mute mute_node = mute_peer(reading);
+    struct env_listener *listener = mute_listen(&mute_node);
     ask(&q, a, 2, ECHO, BYTES("anybody?"), NO_DEADLINE);
     WAIT(is_ready(a, 2));
     for (unsigned i = 0; i < 95; i++) { /* 9.5 s; silent_ms is 10 s */
@@ -552,7 +552,7 @@ static void check_silent(bool reading)
     CHECK_EQ(a->unreachable[2], 1);
     WAIT(is_ready(a, 2));
     CHECK_EQ(mute_count, 2);
-    mute_end(&d, listener);
+    mute_end(&mute_node, listener);
 }
 
 TEST(peers_disconnect_a_store_that_does_not_read)
