@@ -83,8 +83,8 @@ TEST(peers_find_a_server_that_comes_back)
     add_store(a, b);
     send_to(a, 2, 10);
     WAIT(status_of(a, 2).lost > 0 && a->unreachable[2] == 1);
-    serve(b, usual_limits(), b->address, 2, cluster_ours);
-    /* During the pause after a failure, messages are dropped, so another one is sent. */
+    serve(b, usual_limits(), b->address, /* id */ 2, cluster_ours);
+    /* After a failed connection attempt, `a` drops messages during its backoff. So send until one arrives. */
     while (b->got[1].count == 0) {
         if (!is_ready(a, 2) && status_of(a, 2).messages == 0)
             send_to(a, 2, 10);
@@ -96,7 +96,7 @@ TEST(peers_find_a_server_that_comes_back)
     WAIT(q.done);
     CHECK_EQ(q.rc, ERR_UNDETERMINED);
     CHECK_EQ(a->unreachable[2], 2);
-    serve(b, usual_limits(), b->address, 2, cluster_ours);
+    serve(b, usual_limits(), b->address, /* id */ 2, cluster_ours);
     WAIT(is_ready(a, 2)); /* connected again, although no new message was sent */
     buf_free(&q.body);
     finish(2);

@@ -43,8 +43,8 @@ static void send_store_hello(struct peer *p, struct bytes cluster, uint64_t stor
                              uint64_t incarnation)
 {
     struct buf body = { 0 };
-    pb_append_u64(&body, 1, 1);
-    pb_append_u64(&body, 2, 1);
+    pb_append_u64(&body, 1, 1); /* protocol_min */
+    pb_append_u64(&body, 2, 1); /* protocol_max */
     pb_append_bytes(&body, 3, cluster);
     pb_append_u64(&body, 5, features);
     pb_append_u64(&body, 6, store);
@@ -58,7 +58,7 @@ static void greet_as_store(struct peer *p, uint64_t store)
 {
     struct net_frame frame;
     peer_connect(p, f);
-    send_store_hello(p, bytes_from(cluster_ours, 16), store, 0xfedcba9876543210);
+    send_store_hello(p, bytes_from(cluster_ours, 16), store, /* incarnation */ 0xfedcba9876543210);
     WAIT(peer_frame(p, &frame));
     CHECK_EQ(status_of(&frame).code, ERR_OK);
 }
@@ -156,8 +156,8 @@ __attribute__((no_sanitize("address"))) static bool is_in_memory(const volatile 
     return false;
 }
 
-/* The first part of the request arrives alone, so the server copies it to other memory. Both copies must be
- * overwritten. */
+/* A request with a password arrives in two parts. The server moves the first part from its read buffer to another
+ * buffer, where it waits for the rest. The password must be overwritten in both buffers. */
 TEST(net_server_overwrites_requests_with_secrets)
 {
     begin(2, usual_limits());
@@ -169,7 +169,8 @@ TEST(net_server_overwrites_requests_with_secrets)
     peer_greet(&p, f);
     peer_request(&p, LATER, 1, BYTES("first"));
     WAIT(f->held_count == 1);
-    /* The held request keeps its slab, and the server receives the next request behind it in the same slab. */
+    /* The held request keeps the read buffer (a slab) alive. The next request arrives in it, behind the 5 bytes of
+     * "first". */
     const uint8_t *first_copy = net_call_body(f->held[0]).data + 5;
     CHECK_EQ(net_frame_append(&wire, &request), ERR_OK);
     peer_send(&p, bytes_from(wire.data, wire.len - 2));
@@ -219,7 +220,8 @@ TEST(net_server_refuses_invalid_store_hellos)
         struct peer p;
         struct net_frame frame;
         peer_connect(&p, f);
-        send_store_hello(&p, bytes_from(cluster_ours, rows[i].cluster_len), rows[i].store, 1);
+        send_store_hello(&p, bytes_from(cluster_ours, rows[i].cluster_len), rows[i].store,
+                         /* incarnation */ 1);
         WAIT(peer_frame(&p, &frame));
         CHECK_EQ(status_of(&frame).code, ERR_FAILED_PRECONDITION);
         CHECK(message_has(status_of(&frame).message, rows[i].why));
@@ -406,10 +408,11 @@ TEST(net_server_accepts_forwarded_parts_while_clients_have_all_the_room)
         peer_request(&store, FANS_OUT, id, BYTES("x"));
     peer_request(&store, LATER, 5, BYTES("x"));
     WAIT(peer_frame(&store, &frame));
-    CHECK_EQ(frame.request_id, 5); /* only the other method is refused */
+    CHECK_EQ(frame.request_id, 5); /* only LATER is refused, not FANS_OUT */
     CHECK_EQ(status_of(&frame).code, ERR_SERVER_IS_BUSY);
     CHECK_EQ(f->held_count, 2 + 4);
-    /* The parts take no room: the third client starts when one of the first two has its response. */
+    /* No memory is reserved for the responses to the store's parts. So the third client's request starts as soon as the
+     * first client has its response, and held_count stays the same. */
     net_call_reply_bytes(f->held[0], BYTES("x"));
     f->held[0] = f->held[--f->held_count];
     run_seconds(1);
@@ -420,7 +423,7 @@ TEST(net_server_accepts_forwarded_parts_while_clients_have_all_the_room)
     finish();
 }
 
-/* Frames between stores do not depend on the limits for clients. */
+/* limits.frame_max applies only to clients. A store may always send frames of NET_FRAME_MAX bytes. */
 TEST(net_server_accepts_full_size_frames_from_stores)
 {
     struct net_limits limits = usual_limits();

@@ -30,8 +30,9 @@ struct net_handler {
     bool internal; /* only for stores and gateways of this cluster; clients get PERMISSION_DENIED */
     /* requests have a password or a token, so the server overwrites their bodies after the response */
     bool secret;
-    /* A node answers a client's request by sending the same method to other stores. Their requests are accepted even
-     * without room for the response: two stores whose clients have all the room would refuse each other. */
+    /* To answer a client, a node sends requests of this same method to other stores. The server accepts these requests
+     * from a store even if it has no memory for the response. Otherwise two stores whose clients use all of
+     * inflight_bytes_max would refuse each other's requests. */
     bool fans_out;
 };
 
@@ -44,8 +45,8 @@ struct net_caller {
     /* Set by config.authorize when it refuses a request because the login is no longer valid. The server then ends the
      * connection, so that the client logs in again. */
     bool login_ended;
-    /* Private to config.authorize and config.has_no_rights, which can keep here what they know about the caller. Both
-     * are 0 at first. */
+    /* Two fields in which config.authorize and config.has_no_rights can cache what they know about the caller. They are
+     * 0 at first. */
     uint64_t version;
     const void *rights;
 };
@@ -58,9 +59,10 @@ struct net_limits {
     /* Running requests of one connection. Above this the server stops reading from a client, and
      * answers a store with SERVER_IS_BUSY. */
     uint32_t inflight_max;
-    /* Limit over all connections, in bytes. If the running requests alone reach it, further ones get SERVER_IS_BUSY. If
-     * they reach it together with the expected and unsent responses, a client's request waits, and a store's gets
-     * SERVER_IS_BUSY. */
+    /* Memory for the requests and responses of all connections, in bytes.
+     * - If the bodies of the running requests alone fill it, a new request gets SERVER_IS_BUSY.
+     * - If these bodies plus the expected and unsent responses fill it, a client's new request waits, and a store's
+     *   gets SERVER_IS_BUSY. */
     uint64_t inflight_bytes_max;
     /* Unsent response bytes of one connection. Above this the server stops reading from the
      * connection, and closes it after slow_ms. */
@@ -92,15 +94,16 @@ struct net_server_config {
     err_t (*authorize)(void *user, struct net_caller *caller, uint16_t method, struct bytes body,
                        char *why, size_t size);
     void *authorize_user;
-    /* Returns true if a client has no rights at all, although it may have a certificate. It then has the limits of a
-     * stranger. Called with `authorize_user` whenever bytes of the client have arrived. NULL: all have rights. */
+    /* Returns true if a client has no rights at all, although it may have a certificate. The client then gets the same
+     * strict limits as a stranger (next field). Called with `authorize_user` whenever bytes of the client have arrived.
+     * NULL: all have rights. */
     bool (*has_no_rights)(void *user, struct net_caller *caller);
-    /* A peer that uses TLS without a certificate (env_peer.is_stranger) may call only these methods until it has logged
-     * in; 0: none. */
+    /* A stranger is a peer that uses TLS without a certificate (env_peer.is_stranger). It may call only these methods
+     * until it has logged in; 0: none. */
     uint16_t stranger_methods[2];
-    /* Checks a store that sends a hello. `starts` is the store's start history, `address` its address. Both are
-     * borrowed, and empty if the hello does not have them. Any code but ERR_OK refuses the store, with the text of `e`.
-     * Not called for gateways, which only `check_peer` checks. NULL: all stores are accepted. */
+    /* Checks a store that sends a hello. `starts` is its start history (storage/start_history.h), `address` its
+     * address. Both are borrowed, and empty if the hello does not have them. Any code but ERR_OK refuses the store,
+     * with the text of `e`. Not called for gateways, which only `check_peer` checks. NULL: all stores are accepted. */
     err_t (*check_store)(void *user, uint64_t store, uint64_t incarnation, struct bytes starts,
                          struct bytes address, struct err *e);
     void *check_store_user;
@@ -109,7 +112,7 @@ struct net_server_config {
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                   struct bytes body);
     void *push_user;
-    /* Returns the reading of this node's clock for a hello response, as a stamp. NULL: none */
+    /* Returns this node's hybrid logical clock, which the hello response contains. NULL: no clock is sent. */
     uint64_t (*clock)(void *user);
     void *clock_user;
 };
@@ -151,12 +154,12 @@ uint64_t net_call_store(const struct net_call *call);
 uint64_t net_call_connection(const struct net_call *call);
 /* Call it when the peer has proved that it is the user `name`. From now on its connection has the rights that it would
  * have with a certificate of this user. `name` must fit into env_peer.name; `login` becomes net_caller.login. Returns
- * false, and changes nothing, while the connection has a session or other running requests, because their sender would
- * change. */
+ * false, and changes nothing, while the connection has a session or other running requests: these must not change
+ * their user midway. */
 bool net_call_log_in(struct net_call *call, const char *name, uint64_t login);
 /* Call it when the handler keeps state for the connection, such as a console's Lua state. From now on:
  * - the connection is closed after `idle_ms` without traffic, instead of limits.idle_ms;
- * - it does not give way to a new client, so the handler must limit the number of sessions;
+ * - it is never closed to make room for a new client, so the handler must limit the number of sessions;
  * - several times a second config.authorize is asked whether the caller may still send this method, with an empty
  *   body. If not, the running calls are cancelled, and the connection is closed. */
 void net_call_begin_session(struct net_call *call, uint32_t idle_ms);

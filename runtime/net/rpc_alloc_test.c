@@ -102,7 +102,7 @@ TEST(net_server_allocates_nothing_on_the_hot_path)
     CHECK_EQ(net_frame_append(&echo_once, &request), ERR_OK);
     for (int i = 0; i < PIPELINED; i++)
         CHECK_EQ(buf_append(&burst, buf_bytes(&echo_once)), ERR_OK);
-    exchange(fd, buf_bytes(&hello), 1);
+    exchange(fd, buf_bytes(&hello), /* want */ 1);
     unsigned long before = 0;
     for (int round = 0; round < 400; round++) {
         if (round == 100) /* by now the pools have enough objects */

@@ -8,17 +8,15 @@
 #include "net/rpc.h"
 #include "net/status.h"
 
-/* Methods of the server, and the limit of calls in fixture.held. ECHO answers with the request's body. LATER does the
- * same, but only in answer_held(). BIG answers with as many bytes as requested. INSIDE is ECHO as an internal method.
- * SECRET is LATER for a request with a password, FANS_OUT is LATER with net_handler.fans_out. */
+/* The methods of the server, and HELD_MAX. */
 enum {
-    ECHO = 0x7001,
-    LATER = 0x7002,
-    BIG = 0x7003,
-    INSIDE = 0x7004,
-    SECRET = 0x7005,
-    FANS_OUT = 0x7006,
-    HELD_MAX = 4096
+    ECHO = 0x7001,     /* answers with the request's body */
+    LATER = 0x7002,    /* like ECHO, but the call is held until answer_held() */
+    BIG = 0x7003,      /* answers with as many bytes as requested */
+    INSIDE = 0x7004,   /* like ECHO, with net_handler.internal */
+    SECRET = 0x7005,   /* like LATER, with net_handler.secret */
+    FANS_OUT = 0x7006, /* like LATER, with net_handler.fans_out */
+    HELD_MAX = 4096    /* limit of calls in fixture.held */
 };
 enum { NO_STATUS = 99 }; /* see status_of() */
 
@@ -62,7 +60,7 @@ static err_t authorize(void *user, struct net_caller *caller, uint16_t method, s
     struct fixture *f = user;
     (void)body;
     CHECK(caller->peer != NULL && caller->peer->address[0] != '\0');
-    f->lookups += caller->version == 0;
+    f->lookups += caller->version == 0; /* 0: a new connection, or one that has just logged in */
     caller->version = 1;
     if (method != f->forbidden || caller->checks_users)
         return ERR_OK;
@@ -156,7 +154,8 @@ static void fixture_open_admitting(struct fixture *f, struct net_limits limits, 
     handlers[0] = (struct net_handler){ .method = ECHO, .name = "Echo", .handle = echo, .user = f };
     handlers[1] =
         (struct net_handler){ .method = LATER, .name = "Later", .handle = hold_call, .user = f };
-    handlers[2] = (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = f };
+    handlers[2] =
+        (struct net_handler){ .method = BIG, .name = "Big", .handle = reply_big, .user = f };
     handlers[3] = (struct net_handler){
         .method = INSIDE, .name = "Inside", .handle = echo, .user = f, .internal = true
     };
@@ -333,8 +332,8 @@ __attribute__((unused)) static void peer_request_big(struct peer *p, uint64_t id
 static void peer_send_hello(struct peer *p, uint32_t protocol, struct bytes cluster)
 {
     uint8_t body[64], *at = body;
-    pb_put_u64(&at, 1, protocol);
-    pb_put_u64(&at, 2, protocol);
+    pb_put_u64(&at, 1, protocol); /* protocol_min of HelloRequest (proto/adminpb.proto) */
+    pb_put_u64(&at, 2, protocol); /* protocol_max */
     pb_put_bytes(&at, 3, cluster);
     pb_put_bytes(&at, 4, BYTES("peer/test"));
     peer_request(p, NET_HELLO, 1, bytes_from(body, (size_t)(at - body)));

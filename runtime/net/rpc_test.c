@@ -364,7 +364,7 @@ TEST(net_server_refuses_damaged_and_oversized_frames)
     struct peer p;
     struct net_frame frame;
     peer_greet(&p, f);
-    /* one byte more than frame_max, which is NET_FRAME_MAX here */
+    /* With the 4 bytes of the length itself, this is one byte more than frame_max (here NET_FRAME_MAX). */
     store_u32(head, NET_FRAME_MAX - 3);
     peer_send(&p, bytes_from(head, 5));
     WAIT(peer_frame(&p, &frame));
@@ -444,7 +444,7 @@ struct asker {
     bool seen[256];
 };
 
-/* The body begins with the request's id, so that check_answers() notices the response to another request. */
+/* The body begins with the request's id, so that check_answers() notices if responses are mixed up. */
 static struct buf random_body(struct prng *p, uint64_t id)
 {
     struct buf b = { 0 };
@@ -629,7 +629,7 @@ TEST(net_server_disconnects_idle_clients_that_neither_ping_nor_wait)
     peer_greet(&waits, f);
     peer_greet(&half_frame, f);
     peer_request(&waits, LATER, 1, BYTES("patient"));
-    uint8_t head[] = { 100, 0, 0, 0, NET_FRAME_VERSION };
+    uint8_t head[] = { 100, 0, 0, 0, NET_FRAME_VERSION }; /* announces a length of 100 bytes */
     peer_send(&half_frame, bytes_from(head, 5));
     for (int i = 0; i < 7; i++) { /* 70 s; idle_ms is 60 s */
         peer_send_frame(&pings, (struct net_frame){ .kind = NET_FRAME_PING, .request_id = 1 });
@@ -639,7 +639,7 @@ TEST(net_server_disconnects_idle_clients_that_neither_ping_nor_wait)
     }
     CHECK(idle.ended);
     CHECK(half_frame.ended);
-    /* UNAVAILABLE: a request that the client has just sent will not be done */
+    /* The client may have sent a request just before the close. UNAVAILABLE tells it that the request was not done. */
     CHECK(peer_frame(&idle, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_ERROR);
     CHECK_EQ(status_of(&frame).code, ERR_UNAVAILABLE);

@@ -122,7 +122,7 @@ TEST(net_server_answers_http_clients_over_tcp)
 }
 
 /* Returns how many connections this process can have, at most `wanted`. Each needs two descriptors, because
- * both of its ends are in this process. */
+ * both of its ends are in this process. 100 descriptors are left for other uses. */
 static size_t possible_connections(size_t wanted)
 {
     struct rlimit r;
@@ -149,7 +149,8 @@ TEST(net_server_keeps_thousands_of_idle_connections_without_buffers)
     /* An idle connection needs only its struct. All connections read into one shared slab. */
     CHECK(sizeof(struct net_conn) <= 640);
     CHECK(slab_pool_live(f->server->slabs) <= NET_READ_SLAB + SLAB_MIN);
-    /* A connection with an incomplete frame needs the smallest slab, not the announced megabyte. */
+    /* Each peer announces a frame of 1 MiB, and sends only 5 bytes of it. The server must allocate only the smallest
+     * slab for each. */
     uint8_t head[] = { 0, 0, 16, 0, NET_FRAME_VERSION };
     for (size_t i = 0; i < n; i++)
         peer_send(&peers[i], bytes_from(head, sizeof head));
@@ -178,7 +179,7 @@ TEST(net_server_frees_all_memory_of_misbehaving_peers)
     struct peer *peers = calloc(n, sizeof *peers);
     struct buf damaged = { 0 };
     uint8_t noise[3000];
-    uint32_t random_state = 12345;
+    uint32_t random_state = 12345; /* of a linear congruential generator */
     for (unsigned round = 0; round < 3; round++) {
         for (size_t i = 0; i < n; i++) {
             peer_connect(&peers[i], f);

@@ -78,17 +78,19 @@ void net_server_memory_freed(struct net_server *s)
     }
 }
 
-/* Limits two costs of a running request that inflight_bytes_max does not count: its state in the handler, and the whole
- * slab that contains its body. Slabs may use: the shared slab, inflight_bytes_max for running requests, and twice that
- * for incomplete frames. */
+/* inflight_bytes_max counts only the body of a running request. But the request also has state in its handler, and
+ * keeps the whole slab alive that contains its body. So the number of requests and the bytes of all slabs have limits
+ * too. The limit for slabs is the sum of: the shared slab, inflight_bytes_max for running requests, and twice
+ * inflight_bytes_max for incomplete frames. */
 bool net_server_is_crowded(const struct net_server *s)
 {
     return s->stats.inflight >= NET_REQUESTS_MAX ||
            slab_pool_live(s->slabs) > NET_READ_SLAB + 3 * s->limits.inflight_bytes_max;
 }
 
-/* Called at each tick. When the server is no longer crowded, paused clients continue. Otherwise each of them would wait
- * for the response to its running request, which may take long. */
+/* Called at each tick. While net_server_is_crowded(), the server does not read from clients that have a running
+ * request. When that state ends, this function resumes them. Without it, each client would stay paused until its
+ * request is answered, which may take long. */
 static void resume_if_no_longer_crowded(struct net_server *s)
 {
     if (!s->was_crowded || net_server_is_crowded(s))
@@ -104,7 +106,8 @@ static void resume_if_no_longer_crowded(struct net_server *s)
 static void close_stuck_connection(struct net_server *s, uint64_t now)
 {
     struct net_conn *worst = NULL;
-    bool wait_begins = !s->short_of_memory; /* then each backlog_same_since starts anew */
+    /* at the first tick of a memory shortage, the NET_STUCK_MS start again for every connection */
+    bool shortage_is_new = !s->short_of_memory;
     /* in case memory was freed without a call of net_server_memory_freed() */
     net_server_memory_freed(s);
     s->short_of_memory = !list_empty(&s->waiting_for_memory);
@@ -115,7 +118,7 @@ static void close_stuck_connection(struct net_server *s, uint64_t now)
         if (c->state == NET_CONN_CLOSED || c->unsent == 0)
             continue;
         size_t backlog = env_stream_backlog(c->stream);
-        if (wait_begins || backlog != c->checked_backlog) {
+        if (shortage_is_new || backlog != c->checked_backlog) {
             c->checked_backlog = backlog;
             c->backlog_same_since = now;
         } else if (now - c->backlog_same_since >= NET_STUCK_MS * UINT64_C(1000000) &&
@@ -156,7 +159,7 @@ static void turn_end(struct env_turn *turn)
 {
     struct net_server *s = container_of(turn, struct net_server, turn);
     flush_dirty(s);
-    /* if no connection is ready, the timer was started only for this output */
+    /* If no connection waits to be resumed, resume_timer was started only to write the output, which is now done. */
     if (list_empty(&s->ready) && !s->draining)
         env_timer_stop(s->env, &s->resume_timer);
 }
@@ -200,9 +203,11 @@ static void tick(struct env_timer *timer)
 
 /* ---- Limit of connections ---- */
 
-/* Returns true for a client without a session, running requests and unsent responses. An incomplete frame counts as
- * activity, until no byte has arrived for NET_INCOMPLETE_FRAME_MS. For a stranger (net_int.h) only running requests
- * count: otherwise anybody could keep all places, without a certificate or a password. */
+/* Returns true for a client that has no session, no running request and no unsent response. A client that is sending a
+ * frame is not idle, unless no byte has arrived for NET_INCOMPLETE_FRAME_MS.
+ *
+ * A stranger (a client without credentials or rights) is idle even with unsent responses or an incomplete frame.
+ * Otherwise anybody could occupy all connections, without a certificate or a password. */
 static bool is_idle(const struct net_conn *c, uint64_t now)
 {
     bool is_receiving =
@@ -233,6 +238,7 @@ bool net_server_evict_idle(struct net_server *s)
     return false;
 }
 
+/* Adds `c` to s->strangers. If there are now more than NET_STRANGERS_MAX, closes the oldest idle one. */
 static void add_stranger(struct net_conn *c)
 {
     struct net_server *s = c->server;
@@ -454,7 +460,8 @@ void net_server_close(struct net_server *server)
     if (server == NULL)
         return;
     assert(!server->closing);
-    server->on_disconnect = NULL; /* streams close later, when its `user` may be freed */
+    server->on_disconnect =
+        NULL; /* streams close later; the callback's `user` may be gone by then */
     env_listener_close(server->listener);
     server->listener = NULL;
     env_turn_remove(server->env, &server->turn);

@@ -180,7 +180,8 @@ TEST(net_server_ends_a_session_whose_caller_loses_the_right)
     finish();
 }
 
-/* A paused connection is not read, so the server would not notice that its certificate was revoked. */
+/* A client with a session reaches inflight_max, so the server stops reading from it. The server must end the session:
+ * without reading, it would not notice if the client's certificate was revoked. */
 TEST(net_server_ends_a_session_that_makes_it_stop_reading)
 {
     struct net_limits limits = usual_limits();
@@ -232,7 +233,7 @@ TEST(net_server_limits_lingering_connections)
     for (int i = 0; i < MANY; i++)
         peer_connect(&silent[i], f);
     run_seconds(0);
-    /* 64 that may still say hello, 64 that were refused and still linger, and the newest one */
+    /* NET_HELLO_SPARE that wait for their hello + NET_LINGERING_MAX that were refused + the newest one */
     CHECK(stats_of(f).connections <= 64 + 64 + 1);
     struct peer other;
     peer_greet(&other, f);
@@ -325,7 +326,8 @@ TEST(net_server_serves_others_while_some_do_not_read)
     finish();
 }
 
-/* The response of each turn has a buffer of its own, which is much larger than a short response. */
+/* A client sends short requests one by one, and reads nothing. Each response is written in another turn, so it gets a
+ * buffer of its own, of 4 KiB. The whole buffers must count towards backlog_max, not only the bytes in them. */
 TEST(net_server_counts_the_buffers_of_short_unread_responses)
 {
     enum { REQUESTS = 1000 };
@@ -354,7 +356,7 @@ TEST(net_server_counts_the_buffers_of_short_unread_responses)
 static void greet_as_stranger(struct peer *p)
 {
     peer_greet(p, f);
-    /* only peers that encrypt become strangers, and simulated streams do not */
+    /* Simulated streams have no TLS, so the test sets the flag itself, on the newest connection. */
     struct net_conn *c = container_of(f->server->conns.prev, struct net_conn, link);
     c->peer.is_stranger = true;
     net_server_update_stranger(c);
@@ -381,7 +383,7 @@ TEST(net_server_keeps_one_unread_response_for_a_stranger)
     finish();
 }
 
-/* For net_server.has_no_rights: clients have no rights while the fixture refuses ECHO. */
+/* The callback net_server.has_no_rights. A test takes all rights from its clients by setting f->forbidden to ECHO. */
 static bool may_not_echo(void *user, struct net_caller *caller)
 {
     (void)caller;
@@ -475,7 +477,8 @@ TEST(net_server_starts_requests_with_room_for_their_responses)
     finish();
 }
 
-/* Each request has a slab of its own, because the frames between them fill the rest. */
+/* A client sends a large filler frame after each small request, so that each running request keeps a whole slab (a read
+ * buffer) alive. The server must limit the memory of these slabs, and still serve other clients. */
 TEST(net_server_limits_the_slabs_that_small_requests_keep)
 {
     enum { REQUESTS = 60 };
@@ -497,7 +500,8 @@ TEST(net_server_limits_the_slabs_that_small_requests_keep)
     peer_request(&other, ECHO, 2, BYTES("another client is served"));
     WAIT(peer_frame(&other, &frame));
     CHECK_EQ(status_of(&frame).code, NO_STATUS);
-    WAIT((answer_held(f), f->handled == REQUESTS + 1)); /* none is refused */
+    /* answers the held requests in every turn, until all have reached their handler: none is refused */
+    WAIT((answer_held(f), f->handled == REQUESTS + 1));
     peer_end(&p);
     peer_end(&other);
     finish();
@@ -520,7 +524,8 @@ TEST(net_server_runs_one_request_of_each_client_while_there_are_too_many)
     finish();
 }
 
-/* The client's first request may run for long. Its other requests, pings and cancels must not wait for that. */
+/* While the server has too many requests, it stops reading from a client after its first request. When the load falls,
+ * the server must read from the client again, without waiting for the end of that request, which may take long. */
 TEST(net_server_reads_clients_again_when_there_are_no_longer_too_many_requests)
 {
     struct peer p;

@@ -54,7 +54,7 @@ err_t net_status_read(struct bytes in, struct net_status *ret)
             s.message = f.bytes;
         } else if (f.number == 3 && f.type == PB_BYTES) {
             if (s.has_conflict || read_conflict(f.bytes, &s) != ERR_OK)
-                /* malformed, or a second conflict: decoders differ in which of the two they use */
+                /* A second Conflict is an error too, because decoders disagree on which of the two to use. */
                 return ERR_CORRUPTION;
         } else if (f.number == 4 && f.type == PB_VARINT) {
             s.backoff_ms = f.value > UINT32_MAX ? UINT32_MAX : (uint32_t)f.value;

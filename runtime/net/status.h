@@ -6,7 +6,7 @@
 
 struct net_status {
     err_t code;
-    /* the received number; `code` is ERR_INTERNAL if err_is_wire() does not know it */
+    /* The code as it was received. If this version does not know the number (err_is_wire()), `code` is ERR_INTERNAL. */
     uint64_t number;
     struct bytes message;
     /* pause before the next attempt: with SERVER_IS_BUSY, with NOT_LEADER if the leader is unknown, and with

@@ -49,7 +49,8 @@ TEST(net_status_reads_the_leader)
     CHECK(s.has_leader && !s.has_conflict);
     CHECK(s.region_id == UINT64_MAX && s.leader_store == 3);
     CHECK_BYTES(s.leader_address, BYTES("127.0.0.1:7702"));
-    memcpy(wire + len, wire + 2, len - 2); /* `not_leader` occurs twice */
+    /* appends a second `not_leader`: it is everything after the 2 bytes of `code` */
+    memcpy(wire + len, wire + 2, len - 2);
     CHECK_EQ(net_status_read(bytes_from(wire, 2 * len - 2), &s), ERR_CORRUPTION);
 }
 
@@ -64,7 +65,7 @@ TEST(net_status_writes_what_protobuf_c_reads)
     CHECK_BYTES(bytes_from(m->status->message.data, m->status->message.len), BYTES("later"));
     flotilla__kv__raw_put_response__free_unpacked(m, NULL);
     buf_clear(&b);
-    /* NOMEM is not sent over the wire: it becomes RESOURCE_EXHAUSTED */
+    /* NOMEM is not sent over the wire: it becomes RESOURCE_EXHAUSTED (8, the last byte below) */
     CHECK_EQ(net_status_append(&b, ERR_NOMEM, NULL, 0), ERR_OK);
     CHECK_BYTES(buf_bytes(&b), bytes_from("\x0a\x02\x08\x08", 4));
     buf_free(&b);

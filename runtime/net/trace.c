@@ -39,7 +39,7 @@ bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE])
     if (!take_hex(&at, 1, &version) || *at++ != '-' || !take_hex(&at, NET_TRACE, trace) ||
         *at++ != '-' || !take_hex(&at, PARENT, parent) || *at++ != '-' || !take_hex(&at, 1, &flags))
         return false;
-    /* later versions may continue after another "-" */
+    /* Version 00 must end after the flags. A later version may continue with "-" and more fields. */
     if (version == INVALID_VERSION || (*at != '\0' && (version == 0 || *at != '-')))
         return false;
     if (net_trace_is_empty(bytes_from(trace, NET_TRACE)) ||

@@ -86,7 +86,7 @@ void node_ballast_keep(struct env *env, struct logger *log, const char *data_dir
         rc = env_disk_free(env, data_dir, &available, &total, &e);
     if (bytes > total / 100)
         bytes = total / 100;
-    /* the reserve stays free when a file of `bytes` replaces the current one */
+    /* true if reserve_percent of the disk is still free after a file of `bytes` has replaced the current one */
     bool fits = available + current_bytes >= bytes + total / 100 * reserve_percent;
     if (rc == ERR_OK && current_bytes > bytes)
         rc = shorten_or_remove(env, path, bytes, &e);

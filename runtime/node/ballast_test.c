@@ -63,8 +63,8 @@ static uint64_t free_bytes(struct fixture *f)
 {
     struct err e = { 0 };
     uint64_t available, total;
-    /* The simulated disk frees the space of a removed file only with this sync: until then a crash could restore the
-     * file. */
+    /* The simulated disk frees the space of a removed file only after a sync of its directory, because until then a
+     * crash could restore the file. */
     CHECK_OK(env_dir_sync(f->env, "/store", &e), e);
     CHECK_OK(env_disk_free(f->env, "/store", &available, &total, &e), e);
     return available;
@@ -111,8 +111,8 @@ TEST(ballast_follows_the_config)
     fixture_free(&f);
 }
 
-/* An administrator removes the ballast because the disk is full. No start may create it again until enough other space
- * is free. */
+/* An administrator removes the ballast because the disk is full. When the node starts, it must not create the file
+ * again, until the disk has room for both the ballast and the reserve. */
 TEST(ballast_is_not_made_on_a_disk_without_room)
 {
     struct fixture f = fixture_new(1000 * KIB); /* the ballast has 10 KiB, the reserve is 50 KiB */

@@ -58,7 +58,7 @@ void node_calls_list_or_log(struct node_calls *calls, const struct slow_request 
 
 /* Called for a request that was slow or has failed. Logs it if it has a trace id, and adds it to the list of slow
  * requests if it was slow. That list leaves out:
- * - requests of other stores without a trace id, because the other store lists them,
+ * - requests of other stores without a trace id, because the store that has forwarded them lists them,
  * - admin requests, which may wait on purpose,
  * - logins, which have a password and are always slow. */
 static void report_slow_or_failed(struct node_call *c, err_t rc, uint64_t us)

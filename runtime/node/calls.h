@@ -36,7 +36,7 @@ struct node_calls {
     struct node_forwards *forwards;
     /* Returns the store id of the PD leader; 0: not known. The function pointer may be NULL. */
     uint64_t (*pd_leader)(void *self);
-    /* On a gateway: returns why it is connected to no store; NULL: it is connected to one. The function pointer may be
+    /* On a gateway that has no connection to any store, returns the reason; otherwise NULL. The function pointer may be
      * NULL. */
     const char *(*cut_off)(void *self);
     /* Adds a request and its result to the audit log. Called for methods with `is_recorded`. NULL: nothing is
@@ -56,9 +56,9 @@ struct node_call {
 struct node_method *node_calls_add(struct node_calls *calls, const char *name);
 void node_call_begin(struct node_call *c, struct node_calls *calls, struct node_method *method,
                      struct net_call *net);
-/* Adds a request to the list of slow requests if it was slow and `is_listed` is set. Logs it if it has a trace id.
- * node_call_reply() calls this itself. For a request that is answered in another way, call it if the request was slow
- * or has failed. */
+/* Reports a request that was slow or has failed. If it has a trace id, it is logged. If it was slow and `is_listed` is
+ * set, it is added to calls->slow. node_call_reply() does this itself, so call this function only for requests that are
+ * answered in another way. */
 void node_calls_list_or_log(struct node_calls *calls, const struct slow_request *r,
                             struct bytes body, bool is_listed);
 /* Sends the response `body`, whose status is `rc`. Afterwards `body` is empty, but may still have memory: use it again,

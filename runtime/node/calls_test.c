@@ -102,7 +102,7 @@ TEST(an_unknown_leader_comes_with_a_pause)
     struct net_call net = { 0 };
     struct node_call call;
     node_call_begin(&call, &calls, node_calls_add(&calls, "RawPut"), &net);
-    node_call_refuse(&call, ERR_NOT_LEADER, "nobody leads", 0,
+    node_call_refuse(&call, ERR_NOT_LEADER, "nobody leads", /* backoff_ms */ 0,
                      &(struct region_hint){ .region_id = 7, .leader_store = 0 });
     Flotilla__Kv__RawPutResponse *r =
         flotilla__kv__raw_put_response__unpack(NULL, net.reply.len, net.reply.data);
@@ -119,7 +119,8 @@ static const char *why_cut_off(void *self)
     return self;
 }
 
-/* If all stores refuse a gateway, its responses say why. The name of the leader would not help its clients. */
+/* All stores refuse the connections of a gateway. Its NOT_LEADER responses must then give the reason for this, instead
+ * of the leader, which would not help its clients. */
 TEST(a_gateway_that_is_cut_off_says_why)
 {
     char reason[] = "our certificate was revoked";
@@ -163,8 +164,8 @@ TEST(calls_remember_slow_requests_of_clients)
                     admin = { .method = NET_ADMIN };
     const uint8_t trace[NET_TRACE] = { 0x4b, 0xf9 };
     (void)node_calls_add(&calls, "RawPut");
-    pb_append_u64(&client.body, 2, 1);
-    pb_append_bytes(&client.body, 3, BYTES("k"));
+    pb_append_u64(&client.body, 2, 1);            /* namespace id */
+    pb_append_bytes(&client.body, 3, BYTES("k")); /* key */
     /* listed: only a request of a client that takes longer than SLOW_MS, and is no admin request */
     CHECK_EQ(answer_after(&calls, &client, SLOW_MS), 0);
     CHECK_EQ(answer_after(&calls, &store, 2 * SLOW_MS), 0);

@@ -5,8 +5,9 @@
  *        └─closed──> marked; closed when no statement runs <──done────┘
  *
  * A session runs one request at a time: `call`. When the connection closes, the session is marked as `gone`, and its
- * statement is cancelled. When no statement runs any more, a timer closes the session. The callback that ends the
- * statement cannot do that: the lane that calls it must not be closed inside a callback. */
+ * statement is cancelled. When no statement runs any more, a timer closes the session. The statement's `done`
+ * callback cannot close it: the script lane calls that callback, and a lane must not be closed inside its own
+ * callback. */
 #include "node/console.h"
 
 #include <stdio.h>
@@ -25,7 +26,8 @@ enum {
     MORE_CONNECTIONS = 8, /* connections above the limit of sessions; they get an error */
 };
 
-/* A server at which requests arrive. Each server numbers its connections itself. */
+/* One of the two servers at which requests arrive. Connection numbers are unique only within a server, so a session is
+ * identified by its listener and its connection. */
 struct listener {
     struct node_console *console;
     bool is_remote; /* the node's port; false: the Unix socket */
@@ -233,6 +235,7 @@ static void handle_eval(void *user, struct net_call *call)
 
 /* ---- Complete ----------------------------------------------------------------------------------------------- */
 
+/* Sends a ConsoleCompleteResponse. `start` is the offset in the line of the word that `words` can complete. */
 static void complete_done(void *user, size_t start, const struct bytes *words, size_t count)
 {
     struct buf body = { 0 };
@@ -303,7 +306,8 @@ static bool admit(void *user, const struct env_peer *peer)
     return ok;
 }
 
-/* Makes the path of a socket absolute, because a relative one is valid only in the node's working directory. */
+/* Makes the path of a socket absolute, because a relative one is valid only in the node's working directory.
+ * "unix:@name" is an abstract socket, which has no path. */
 static void make_absolute(char *out, size_t cap, const char *address)
 {
     char cwd[CONFIG_PATH_MAX];
@@ -341,8 +345,8 @@ err_t node_console_open(struct env *env, struct logger *log, struct script_host 
         .address = config->address,
         .limits = {
             .frame_max = 8 << 20,
-            /* More than the limit of sessions, so that further clients can connect and get an error from the script
-             * host. */
+            /* 256 is the largest allowed console.sessions_max. A few more clients can connect, so that the script host
+             * can tell them that there are too many sessions. */
             .connections_max = 256 + MORE_CONNECTIONS,
             .inflight_max = 4,
             .inflight_bytes_max = 32 << 20,

@@ -2,11 +2,13 @@
 
 #include "base/container.h"
 
-#define MS          UINT64_C(1000000)
-#define CHECK_NS    (10 * MS)
-#define PATIENCE_NS (500 * MS) /* the other stores may be stopping too, or be unreachable */
+#define MS       UINT64_C(1000000)
+#define CHECK_NS (10 * MS)
+/* The wait ends after this time without progress, because the other stores may be stopping too, or be unreachable. */
+#define PATIENCE_NS (500 * MS)
 
-/* Also transfers the leaderships that the store has gained since the last check, by a split or an election. */
+/* Runs every CHECK_NS, until it calls h->done. Each run starts to transfer the store's leaderships, including those
+ * that it has gained since the last run, by a split or an election. */
 static void check(struct env_timer *timer)
 {
     struct node_handover *h = container_of(timer, struct node_handover, timer);

@@ -17,11 +17,12 @@
 /* If the loop has published nothing for SILENT_NS, the web page shows old values, and does not wait for new ones. */
 #define SILENT_NS (3 * UINT64_C(1000000000))
 enum {
-    /* A query holds up to so many pages while it merges the results of its shards (assertions/query.c). Afterwards it
-     * holds the reply, its values and their JSON; then the JSON and libmicrohttpd's copy of it. */
+    /* The memory that a query for assertions reserves, in pages of results (scan_bytes_max each). The query holds up to
+     * this many pages while it merges the results of its shards (assertions/query.c). The same memory covers the later
+     * steps: first the reply, its decoded values and their JSON; then the JSON and libmicrohttpd's copy of it. */
     PAGES_PER_QUERY = 4,
-    /* The JSON of a page may be this much longer than the page: enough for base64. Control characters grow sixfold, so
-     * a page with many of them ends early. */
+    /* Limit for the JSON of a page of results, in percent of the page's size. It is enough for base64. A control
+     * character takes six bytes in JSON, so a page with many of them reaches the limit, and is cut short. */
     JSON_PERCENT = 150,
 };
 
@@ -87,8 +88,8 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
  * node's answers in any browser that can connect to the node (DNS rebinding).
  *
  * The web page and assertions: only the node's own names are allowed. Otherwise a foreign page could read keys and
- * assertions, and add new ones. In a browser on this machine it could even do what other machines may not
- * (node_access_check_http()).
+ * assertions, and add assertions. In a browser on this machine it would even count as a local client, and so bypass
+ * node_access_check_http().
  *
  * Metrics: every name is allowed. They contain no keys, and a proxy on this machine may pass on any name. */
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
@@ -99,8 +100,9 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
     return head->endpoint == HTTP_METRICS || web_is_own_host(http_header(c, "Host"), own);
 }
 
-/* Returns why a request is refused, whoever the user is; NULL: it is not. Over HTTPS a browser adds the user's password
- * or certificate also to the requests of other sites, so all of these are refused. */
+/* Makes the checks that do not depend on the user. Returns why the request is refused; NULL: it has passed them.
+ * Cross-site requests are refused for the web page. Over HTTPS they are refused for the other endpoints too, because a
+ * browser adds the user's password or certificate to them (CSRF). */
 static const char *why_forbidden(const struct node_http *h, struct MHD_Connection *c,
                                  const struct http_head *head)
 {
@@ -123,8 +125,8 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
 
 /* ---- Metrics and health -------------------------------------------------------------------- */
 
-/* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for a while: its last metrics would
- * show a node that is ready. /readyz also fails while the node is not ready. */
+/* Answers /metrics, /healthz or /readyz. All fail if the loop has published nothing for STALE_NS: otherwise a node
+ * whose loop hangs would still look healthy. /readyz also fails while the node is not ready. */
 static enum MHD_Result answer_monitor(struct node_http *h, struct MHD_Connection *c,
                                       const char *path)
 {
@@ -169,11 +171,13 @@ static enum MHD_Result answer_reply(struct http_call *call)
     enum MHD_Result ok = answer(call->connection, code, "application/json", buf_bytes(&json));
     size_t len = json.len;
     buf_free(&json);
-    http_call_set_reserved(call, len); /* libmicrohttpd has a copy */
+    /* from now on the query needs memory only for libmicrohttpd's copy of the JSON */
+    http_call_set_reserved(call, len);
     return ok;
 }
 
-/* Passes a complete request for /assertions to the loop. When the connection is resumed, sends the response. */
+/* Called twice for a complete request for /assertions. The first call passes the request to the loop, and suspends the
+ * connection. The second call, after the loop has answered, sends the response. */
 static enum MHD_Result handle_assertions(struct http_call *call)
 {
     struct MHD_Connection *c = call->connection;
@@ -187,7 +191,7 @@ static enum MHD_Result handle_assertions(struct http_call *call)
                       "a request can have at most 2 MiB");
     unsigned code =
         http_assertions_make_request(&call->request, buf_bytes(&call->body), &call->message);
-    /* call->body_bytes now covers the records, which are shorter than their JSON */
+    /* call->body_bytes stays as it is: it now accounts for call->message, which is shorter than the JSON body */
     buf_free(&call->body);
     if (code != 0) /* `message` has the response for the client */
         return answer(c, code, "application/json", buf_bytes(&call->message));
@@ -259,7 +263,7 @@ static struct http_head read_head(const struct http_conn *conn, const char *url,
     return head;
 }
 
-/* Called when the headers of a request have arrived. Answers it at once, or makes its call. */
+/* Called when the headers of a request have arrived. Answers it at once, or sets `call` to a new http_call. */
 static enum MHD_Result begin_request(struct node_http *h, struct MHD_Connection *c, const char *url,
                                      const char *method, void **call)
 {
@@ -299,8 +303,9 @@ static enum MHD_Result handle_request(void *user, struct MHD_Connection *c, cons
     http_conn_of(c)->state = BUSY;
     if (call == NULL)
         return begin_request(h, c, url, method, state);
-    if (http_call_check(call)) /* before the body, so that strangers get no memory for theirs */
-        return MHD_YES;
+    /* The rights are checked before the body is read, so that a client without rights cannot use up memory. */
+    if (http_call_check(call))
+        return MHD_YES; /* suspended until the loop has checked them */
     if (*size > 0) {
         http_call_add_to_body(call, bytes_from(data, *size));
         *size = 0;
@@ -351,7 +356,7 @@ static err_t parse_address(const char *text, struct sockaddr_storage *ret, struc
     if (colon != NULL && end != colon + 1 && *end == 0 && port <= 65535 && len < sizeof host) {
         snprintf(host, sizeof host, "%.*s", (int)len, text);
         if (env_address_is_name(host) && !resolve(host, sizeof host))
-            /* Not INVALID_ARGUMENT: systemd would not start the node again, although the name may be known later. */
+            /* The name may resolve later, so systemd should restart the node. After INVALID_ARGUMENT it would not. */
             return err_set(e, ERR_NOT_FOUND,
                            "http.address: the name \"%s\" has no IPv4 address here", host);
         if (inet_pton(AF_INET, host, &v4->sin_addr) == 1) {
@@ -422,10 +427,10 @@ err_t node_http_open(struct node *n, const char *address, const struct node_http
         flags |= MHD_USE_IPv6;
     errno = 0;
     h->daemon = MHD_start_daemon(
-        flags, 0, NULL, NULL, handle_request, h, MHD_OPTION_SOCK_ADDR, &bind,
-        MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX, MHD_OPTION_NOTIFY_CONNECTION,
-        http_conn_notify, h, MHD_OPTION_NOTIFY_COMPLETED, request_ended, h,
-        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_END);
+        flags, /* port: in `bind` */ 0, /* accept policy */ NULL, NULL, handle_request, h,
+        MHD_OPTION_SOCK_ADDR, &bind, MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
+        MHD_OPTION_NOTIFY_CONNECTION, http_conn_notify, h, MHD_OPTION_NOTIFY_COMPLETED,
+        request_ended, h, MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)TIMEOUT_S, MHD_OPTION_END);
     if (h->daemon == NULL) {
         int start_errno = errno;
         node_http_close(h);

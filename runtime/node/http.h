@@ -6,7 +6,7 @@
  * delay the node. All three fail when the loop has not published for ten seconds.
  *
  * A node that encrypts also serves HTTPS on the same port. The loop then decrypts (http_tunnel.h), and checks the
- * rights of each request but those for /healthz and /readyz (http_access.h). */
+ * rights of each request (http_access.h). Only /healthz and /readyz need no rights. */
 #pragma once
 
 #include "base/buf.h"
@@ -43,9 +43,9 @@ uint64_t node_http_denied(const struct node_http *http);
 /* Sets what /metrics and /readyz return. Takes the text out of `metrics`, which is empty afterwards and may be filled
  * again. `not_ready`: why the node is not ready; "": it is ready. */
 void node_http_publish(struct node_http *http, struct buf *metrics, const char *not_ready);
-/* From now on the loop answers requests for /assertions: it calls `ask` for each. `method` is NET_APPEND_ASSERTION or
- * NET_QUERY_ASSERTIONS, and `message` the request message for it. `ask` adds the id of the namespace to the message. It
- * must call node_http_answer(), at once or later. */
+/* Sets the handler `ask`, which is called on the loop for each request for /assertions. `method` is
+ * NET_APPEND_ASSERTION or NET_QUERY_ASSERTIONS. `message` is the encoded request of that method, without the id of the
+ * namespace, which `ask` must add. `ask` must call node_http_answer(), at once or later. */
 struct http_call;
 void node_http_serve(struct node_http *http,
                      void (*ask)(void *user, struct http_call *call, uint16_t method,

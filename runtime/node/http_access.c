@@ -30,8 +30,8 @@ bool http_access_is_anonymous(const struct http_caller *caller)
     return !caller->has_password && !caller->peer.has_certificate;
 }
 
-/* Returns the peer as access.c must see it. A password counts as much as a certificate with the user's name, and
- * decides if the client has both (net_call_log_in()). */
+/* Returns the peer as access.c must see it. A client with a password is treated as if it had a certificate of that
+ * user, as in net_call_log_in(). If the client has both, the password takes precedence. */
 static struct env_peer peer_of(const struct http_caller *caller)
 {
     struct env_peer peer = caller->peer;
@@ -52,7 +52,7 @@ static err_t check_method(struct node *n, const struct http_caller *caller, enum
     struct net_caller as_rpc = { .peer = &peer, .login = caller->login.password_id };
     struct buf body = { 0 };
     char why[400];
-    pb_append_u64(&body, 2, ns);
+    pb_append_u64(&body, 2, ns); /* a request with only the field namespace_id */
     err_t rc = node_access_authorize(n, &as_rpc, method, buf_bytes(&body), why, sizeof why);
     buf_free(&body);
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "%s", why);
@@ -80,12 +80,12 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
         return err_set(e, ERR_PERMISSION_DENIED,
                        "show a certificate of this cluster (flotilla cert user NAME), or send the "
                        "name and password of a user with HTTP Basic (flotilla user password NAME)");
-    /* every user may list the namespaces, and nobody else */
+    /* Checks that the caller is a user: all users, and only they, may list the namespaces. */
     err_t rc = check_method(n, caller, NET_LIST_NAMESPACES, /* ns */ 0, e);
     if (rc != ERR_OK || need == HTTP_NEEDS_USER)
         return rc;
     if (need == HTTP_NEEDS_OPERATE)
-        return check_command(n, caller, "config.show", e); /* it needs this right */
+        return check_command(n, caller, "config.show", e); /* this command needs `operate` */
     rc = http_access_find_namespace(n, namespace_name, &ns, e);
     if (rc != ERR_OK)
         return rc;

@@ -35,8 +35,9 @@ struct http_caller {
 void http_access_log_in(struct node *n, struct http_caller *caller);
 /* Returns true if the caller has shown neither a certificate nor a password. */
 bool http_access_is_anonymous(const struct http_caller *caller);
-/* Checks the rights of a caller whose password, if there is one, was right. `namespace_name` is used for
- * HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; an unknown one is an error, as above. ERR_PERMISSION_DENIED: `e` says what to
+/* Checks the rights of a caller. If it has a password, http_access_log_in() must have accepted that first.
+ * `namespace_name` is used for HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; an unknown name gives the errors of
+ * http_access_find_namespace(). ERR_PERMISSION_DENIED: `e` says what to
  * do; ERR_SERVER_IS_BUSY: the node does not know the users yet. */
 MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
                                  enum http_need need, const char *namespace_name, struct err *e);

@@ -134,10 +134,10 @@ static bool has_known_arguments(const struct http_request *r)
 {
     static const char *const names[] = { "namespace", "subject", "predicate", "order",
                                          "limit",     "at",      "after" };
-    /* an append, and a query for an id, can have only the first of these */
+    /* a POST, and a GET of one id, allow only names[0], "namespace" */
     size_t allowed_count = r->post || r->path[0] != 0 ? 1 : sizeof names / sizeof *names;
     for (size_t i = 0; i < r->arguments->count; i++) {
-        /* an argument that is no VALUE_BYTES was given twice */
+        /* A repeated argument is nil, not VALUE_BYTES. Its search starts at the end of `names`, so it fails. */
         size_t at = r->arguments->items[i].kind == VALUE_BYTES ? 0 : allowed_count;
         while (at < allowed_count &&
                !bytes_equal(buf_bytes(&r->arguments->keys[i]), BYTES(names[at])))
@@ -182,7 +182,7 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
 unsigned http_assertions_make_request(struct http_request *r, struct bytes body, struct buf *out)
 {
     struct assertion_id id;
-    /* a path is "/" and the id of one assertion */
+    /* r->path is empty, or "/" followed by the id of one assertion */
     if ((r->post || r->path[0] != 0) && !has_known_arguments(r))
         return http_assertions_error(ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
                                      "the only argument of this request is namespace", out);
@@ -198,7 +198,7 @@ unsigned http_assertions_make_request(struct http_request *r, struct bytes body,
     if (!assertion_id_parse(BYTES(r->path + 1), &id))
         return http_assertions_error(ERR_INVALID_ARGUMENT, "UNKNOWN_ID",
                                      "an id is 66 hexadecimal digits that begin with 01", out);
-    pb_append_item(out, 3, bytes_from(id.bytes, sizeof id.bytes));
+    pb_append_item(out, 3, bytes_from(id.bytes, sizeof id.bytes)); /* QueryAssertionsRequest.ids */
     return 0;
 }
 
@@ -255,11 +255,11 @@ static unsigned answer_append(const struct http_request *r, struct bytes in, str
         if (f.number != 2 || f.type != PB_BYTES)
             continue;
         unsigned result = http_assertions_put_result(f.bytes, value_add(list));
-        /* this one, or an earlier one except the first, which is handled after the loop */
-        bool is_refused = result >= 300 || code == MULTI_STATUS;
+        /* misses the case that only the first assertion was refused, which is handled after the loop */
+        bool any_refused = result >= 300 || code == MULTI_STATUS;
         if (list->count == 1)
             code = result;
-        else if (is_refused)
+        else if (any_refused)
             code = MULTI_STATUS;
         else if (result > code) /* CREATED: at least one is new */
             code = result;
@@ -315,8 +315,8 @@ static bool put_assertions(struct bytes in, size_t json_max, struct value *list)
     return has_all;
 }
 
-/* Replaces `next` by the position after an assertion: its stamp and its id, as in put_cursor() of assertions/query.c,
- * in hexadecimal digits. */
+/* Sets `next` to the cursor with which a query continues after the assertion `found`. The cursor is the assertion's
+ * stamp and id, as in put_cursor() of assertions/query.c, but in hexadecimal digits. */
 static err_t put_next_after(const struct value *found, struct buf *next)
 {
     struct bytes id = value_get_bytes(found, "id", BYTES(""));
@@ -346,12 +346,12 @@ static unsigned answer_query(const struct http_request *r, struct bytes in, stru
             while (take_varint(&f.bytes, &shard))
                 value_put_u64(value_add(missing), shard);
     }
-    if (is_cut) {
+    if (is_cut) { /* by json_max: the next page begins after the last assertion in `list` */
         more = true;
         if (put_next_after(&list->items[list->count - 1], &next) != ERR_OK)
             code = 500;
     }
-    /* a path is the id of one assertion: the response is that assertion, not a page */
+    /* for GET /assertions/ID the response is that one assertion, not a page */
     if (r->path[0] != 0 && list->count == 1) {
         code = put_json(&list->items[0], code, out);
     } else if (r->path[0] != 0) {

@@ -16,7 +16,8 @@ struct http_request {
     const char *path;              /* the part after "/assertions" */
     const struct value *arguments; /* those of the URL, as a map */
     bool is_list;                  /* the body is a list of assertions, not a single one */
-    size_t json_max; /* bytes; a page of a query ends with the assertion that reaches it */
+    /* a page of query results gets no further assertion once its JSON has this many bytes */
+    size_t json_max;
 };
 /* Writes the message for NET_APPEND_ASSERTION or NET_QUERY_ASSERTIONS to `out`, and returns 0. The caller still has to
  * add the id of the namespace. If the request is wrong, returns an HTTP status code, and `out` has the response to the

@@ -4,8 +4,9 @@
  *             --http_call_ask()--------> QUEUED --> ASKED --node_http_answer()--------> ANSWERED
  *             --http_call_refresh_page()----------> ASKED --node_http_show()----------> ANSWERED
  *
- * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result: it
- * reserves the most that it can need, then the size of its response until the client has read that. */
+ * Each of these steps may set call->refusal instead. A query is QUEUED until there is memory for its result.
+ * While it runs, it reserves the most that a query can need. Afterwards it reserves only the size of its response,
+ * until the client has read the response. */
 #include "http_int.h"
 
 #include <stdio.h>
@@ -84,9 +85,9 @@ static enum MHD_Result add_argument(void *user, enum MHD_ValueKind kind, const c
     return MHD_YES;
 }
 
-/* Sets call->namespace_name. A name that is too long or has a 0 byte is replaced by an empty one, which no namespace
- * has. If the name were cut off, it could be that of another namespace. Refuses a call with several names, whose rights
- * could not be checked. */
+/* Sets call->namespace_name. A name that is too long or has a 0 byte is replaced by "", which no namespace has.
+ * Truncating it would be wrong: the result could be the name of another namespace. A call with several names is
+ * refused, because rights are checked for only one namespace. */
 static void read_namespace(struct http_call *call)
 {
     const struct value *argument = value_get(call->arguments, "namespace");
@@ -172,8 +173,8 @@ static void post(struct http_call *call)
     env_post(call->http->env, &call->job);
 }
 
-/* Posts the queued calls that have memory now, the oldest first. One query may always run. The caller holds the
- * lock. */
+/* Passes QUEUED calls to the loop, the oldest first, as long as memory can be reserved for them. If nothing is
+ * reserved, one query runs even if it needs more than the limit. The caller holds the lock. */
 static void post_queued(struct node_http *h)
 {
     list_for_each(link, &h->asked) {
@@ -293,8 +294,8 @@ static unsigned status_of_refusal(const struct http_call *call, err_t rc)
     return may_send_password ? MHD_HTTP_UNAUTHORIZED : MHD_HTTP_FORBIDDEN;
 }
 
-/* Checks that the caller has the right to the request. Before the node is asked, also checks that the namespace
- * exists. ERR_SERVER_IS_BUSY: the node does not know that yet. */
+/* Checks that the caller has the right to the request. For a call that is about to run (ASKED), also checks that
+ * the namespace exists. ERR_SERVER_IS_BUSY: the node does not know the users or the namespace yet. */
 static err_t check_access(const struct http_call *call, struct err *e)
 {
     struct node *n = call->http->node;
@@ -310,8 +311,9 @@ static err_t check_access(const struct http_call *call, struct err *e)
 /* Refuses a call that has no access. Otherwise hands it back if it is CHECKING, and passes it to the callback of
  * node_http_serve() if it is ASKED.
  *
- * A node calls a namespace unknown only after its next heartbeat, because it may be new. The client library repeats a
- * request for that; HTTP clients do not, so the call waits here. */
+ * A namespace that the node does not know may be new, so check_access() returns SERVER_IS_BUSY until the node's next
+ * heartbeat. The client library retries after that error, but HTTP clients do not, so this function retries for
+ * them. */
 static void admit(struct http_call *call)
 {
     struct http_shared *shared = call->shared;
@@ -324,7 +326,7 @@ static void admit(struct http_call *call)
         call->http->denied += code == MHD_HTTP_FORBIDDEN;
         hand_back(call, code, rc, e.msg);
     } else if (call->state == CHECKING) {
-        hand_back(call, 0, ERR_OK, "");
+        hand_back(call, /* code: not refused */ 0, ERR_OK, "");
     } else {
         shared->ask(shared->user, call,
                     call->request.post ? NET_APPEND_ASSERTION : NET_QUERY_ASSERTIONS,
@@ -401,8 +403,8 @@ struct bytes node_http_trace(const struct http_call *call)
     return bytes_from(call->trace, call->has_trace ? NET_TRACE : 0);
 }
 
-/* The rights are checked again: the user or the namespace may have changed while the body arrived, or while the call
- * was queued. */
+/* The loop's part of http_call_ask(). admit() checks the rights again: the user or the namespace may have changed while
+ * the body arrived, or while the call was queued. */
 static void ask_on_loop(struct env_job *job)
 {
     struct http_call *call = container_of(job, struct http_call, job);
@@ -422,7 +424,7 @@ void node_http_answer(struct http_call *call, struct bytes reply)
 {
     if (buf_append(&call->reply, reply) != ERR_OK)
         buf_clear(&call->reply); /* an empty reply becomes an INTERNAL error */
-    hand_back(call, 0, ERR_OK, "");
+    hand_back(call, /* code: not refused */ 0, ERR_OK, "");
 }
 
 void node_http_serve(struct node_http *h,
@@ -485,11 +487,11 @@ void http_calls_stop(struct node_http *h)
     h->closing = true;
     while (!list_empty(&h->asked)) {
         struct http_call *call = container_of(h->asked.next, struct http_call, link);
-        bool waits = env_timer_active(&call->retry);
+        bool waits_for_retry = env_timer_active(&call->retry);
         env_timer_stop(h->env, &call->retry);
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");
         resume(h, call);
-        if (waits) /* nothing else has the loop's reference */
+        if (waits_for_retry) /* the stopped timer held the loop's reference to the call */
             call_release(call);
     }
     env_lock_leave(h->lock);

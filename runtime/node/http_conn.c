@@ -34,10 +34,11 @@ static bool is_same_address(const struct sockaddr *client, const struct sockaddr
                      memcmp(&c6->sin6_addr, &s6->sin6_addr, sizeof c6->sin6_addr) == 0;
 }
 
-/* Returns true if the client has a loopback address. If the server listens on a single address, a client with this same
- * address is local too, because it may be unable to use loopback. If the server listens on all addresses, such a client
- * may be a proxy for other machines: rootless Podman forwards the ports of a container in this way. A server that
- * requires HTTPS trusts only loopback, like the node's main port. */
+/* Returns true if the client has a loopback address, or the server's own address. The second case is needed because a
+ * server that listens on a single address may be unreachable over loopback. Only loopback is accepted if:
+ * - the server listens on all addresses. A client with the server's address may then be a proxy for other machines:
+ *   rootless Podman forwards the ports of a container in this way;
+ * - the server requires HTTPS. The node's main port has the same rule. */
 static bool is_from_this_machine(const struct node_http *h, int fd, const struct sockaddr *client)
 {
     struct sockaddr_storage server;

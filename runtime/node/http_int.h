@@ -14,14 +14,15 @@
 #include "http_tunnel.h"
 #include "net/trace.h"
 
-/* Limits of connections. If there are more than KEPT, the one that is idle for the longest time is closed; if none is
- * idle, the oldest one whose request the loop does not have. The loop gets at most ASKED_MAX requests at a time:
- * libmicrohttpd can close their connections only after the response, which takes seconds while a region has no leader.
- * So health probes can always connect. A connection counts as idle during its TLS handshake, which must therefore end
- * within TIMEOUT_S.
- *
- * If there are more than CROWDED connections, each is closed after its response. Otherwise a client could send its next
- * request while its idle connection is being closed. */
+/* Limits of connections, chosen so that health probes can always connect.
+ * - CONNECTIONS_MAX: libmicrohttpd accepts no more than this.
+ * - KEPT: above this, a new connection replaces the one that has been idle for the longest time. If none is idle, it
+ *   replaces the oldest one that is not suspended (waiting for the loop).
+ * - ASKED_MAX: limit of suspended connections. It is below KEPT, because libmicrohttpd can close them only after their
+ *   response, which takes seconds while a region has no leader.
+ * - CROWDED: above this, each connection is closed after its response. Otherwise a client could send its next request
+ *   just when its idle connection is being replaced.
+ * - TIMEOUT_S: a connection is closed after it was idle for this time. A TLS handshake counts as idle time. */
 enum { CONNECTIONS_MAX = 160, KEPT = 128, ASKED_MAX = 96, CROWDED = 64, TIMEOUT_S = 10 };
 
 struct node_http {
@@ -33,7 +34,8 @@ struct node_http {
     bool requires_https;             /* plain HTTP is only for clients over loopback */
     bool is_any_address;             /* the server listens on 0.0.0.0 or [::] */
     char address[CONFIG_ADDRESS_MAX];
-    /* Used only by the HTTP thread. In the order in which they were opened, or in which their last requests ended. */
+    /* All connections, the least recently used first: a connection moves to the end when it opens, and after each
+     * request. Used only by the HTTP thread. */
     struct list conns;
     unsigned conn_count;
     uint64_t body_bytes; /* of all calls, at most memory.max; used only by the HTTP thread */
@@ -79,7 +81,7 @@ void http_conns_accept_late(int listener);
 void http_conn_notify(void *user, struct MHD_Connection *c, void **context,
                       enum MHD_ConnectionNotificationCode what);
 struct http_conn *http_conn_of(struct MHD_Connection *c);
-/* Call it after each request. The connection becomes the last idle one to be closed. */
+/* Call it after each request. Marks the connection as idle, and as the most recently used one. */
 void http_conn_set_idle(struct http_conn *conn);
 
 /* ---- http_call.c ---- */
@@ -95,6 +97,8 @@ struct http_head {
     struct env_peer peer; /* set if `is_encrypted` */
 };
 
+/* GATHERING: the HTTP thread receives the request. CHECKING: the loop checks the client's rights. QUEUED: a query waits
+ * for memory. ASKED: the loop handles the request. ANSWERED: the HTTP thread sends the response. */
 enum http_call_state { GATHERING, CHECKING, QUEUED, ASKED, ANSWERED };
 
 /* A request for /assertions or the web page; over HTTPS also one for /metrics. While it is suspended, only the loop
@@ -140,14 +144,16 @@ struct http_call *http_call_new(struct MHD_Connection *c, const struct http_head
 /* Call it when the request has ended. */
 void http_call_end(struct http_call *call);
 
-/* Keeps a part of the body if it will be used; may set call->refusal or call->too_long instead. Other bodies are
- * skipped: libmicrohttpd accepts a response only after them. */
+/* Appends `part` to the body of a POST request; may set call->refusal or call->too_long instead. The body of any other
+ * or refused request is discarded. It must still be read, because libmicrohttpd accepts a response only after the
+ * whole body. */
 void http_call_add_to_body(struct http_call *call, struct bytes part);
 
-/* These three pass the call to the loop, and return true if its connection is now suspended. Otherwise, and after it is
- * resumed, call->refusal may be set. */
+/* The next three functions pass the call to the loop, and return true if its connection is now suspended. Check
+ * call->refusal when they return false, and when the connection is resumed. */
 
-/* Checks the password and the rights of a client that needs any, once for a call. */
+/* Checks the client's password and rights. Returns false at once if the request needs no rights, or was already checked
+ * or refused. */
 bool http_call_check(struct http_call *call);
 /* Sends call->message to the node, which sets call->reply. */
 bool http_call_ask(struct http_call *call);
