@@ -192,7 +192,8 @@ static err_t log_in(struct machine *m, const char *name, const char *password)
     return m->rc;
 }
 
-/* Logs in with a wrong password. Each `number` gives another one: a repeated one would count only once. */
+/* Logs in with a wrong password. Each `number` gives a different password, because a repeated wrong password counts as
+ * only one failure. */
 static err_t guess(struct machine *m, const char *name, unsigned number)
 {
     char password[20];
@@ -200,8 +201,9 @@ static err_t guess(struct machine *m, const char *name, unsigned number)
     return log_in(m, name, password);
 }
 
-/* After too many failures even the right password is refused, so further attempts tell a stranger nothing. Failures at
- * other addresses do not lock out a program that has logged in before. */
+/* A stranger guesses a user's password. After too many failures the node must refuse even the right password from him,
+ * so that further attempts tell him nothing. A program at another address that has logged in before must still get
+ * in. */
 TEST(login_limits_hold_where_the_password_is_known)
 {
     struct fixture *f = fixture_new();
@@ -223,7 +225,7 @@ TEST(login_limits_hold_where_the_password_is_known)
     CHECK(tries <= 11);
     CHECK_EQ(log_in(stranger, "anna", "right"), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_OK); /* the stranger has not locked it out */
-    /* Wrong passwords from the program's own address do lock it out: the limit of an address is 30. */
+    /* More than 30 wrong passwords from the program's own address do lock the program out. */
     for (unsigned i = 0; i < 40; i++)
         CHECK_EQ(guess(program, "anna", 100 + i), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_RESOURCE_EXHAUSTED);
@@ -239,7 +241,8 @@ TEST(login_that_is_given_up_counts)
     struct machine *stranger = &f->machines[1];
     char password[20];
     add_user(f, "anna", "right");
-    /* a check takes 0.1 s, so the client can close before it ends; 14 failures are above the limit of a user */
+    /* A password check takes 0.1 s, so the client can close before the check ends. The 14 failures are more than the 10
+     * that a user may have. */
     sim_world_set_lane_time(f->world, ENV_LANE_BULK, SECOND / 10, SECOND / 10);
     for (unsigned i = 0; i < 14; i++) {
         snprintf(password, sizeof password, "wrong %u", i);
@@ -279,7 +282,7 @@ TEST(login_with_the_same_wrong_password_counts_once)
 
 /* ---- Connections that do not log in ---------------------------------------------------------- */
 
-/* A connection over TLS without a certificate. It sends a hello, and the first byte of another frame. */
+/* A TLS connection without a certificate that never logs in. It sends a hello, and the first byte of another frame. */
 struct squatter {
     struct env_connect connect;
     struct env_stream *stream;
@@ -315,7 +318,7 @@ static void squatter_connected(struct env_connect *connect, err_t rc, struct env
     struct squatter *s = container_of(connect, struct squatter, connect);
     struct net_frame hello = { .kind = NET_FRAME_REQUEST,
                                .method = NET_HELLO,
-                               .body = BYTES("\x08\x01\x10\x01") }; /* protocols 1 to 1 */
+                               .body = BYTES("\x08\x01\x10\x01") }; /* min, max version: 1 */
     struct buf frame = { 0 };
     CHECK_EQ(rc, ERR_OK);
     CHECK_EQ(net_frame_append(&frame, &hello), ERR_OK);
@@ -326,7 +329,8 @@ static void squatter_connected(struct env_connect *connect, err_t rc, struct env
     buf_free(&frame); /* an encrypted stream has copied it */
 }
 
-/* Anybody can open such connections, and keep them busy with single bytes. */
+/* Strangers open as many connections as limits.connections_max allows, and never log in. A real client must still be
+ * able to log in. Anybody can open such connections, and keep them from being idle by sending single bytes. */
 TEST(strangers_cannot_take_all_places_of_clients)
 {
     struct fixture *f = fixture_new();

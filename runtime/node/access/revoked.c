@@ -13,7 +13,7 @@
 #include "tls/tls.h"
 
 /* After this time without a heartbeat a gateway counts as stopped. */
-#define GATEWAY_NS (10 * UINT64_C(1000000000))
+#define GATEWAY_TIMEOUT_NS (10 * UINT64_C(1000000000))
 
 /* A store or gateway. `peer`: address and certificate with which it has sent its last heartbeat. */
 struct member {
@@ -45,11 +45,11 @@ void node_revoked_free(struct node_revoked *r)
     free(r);
 }
 
-static struct tls_revocation to_tls_revocation(const struct pd_revocation *one)
+static struct tls_revocation to_tls_revocation(const struct pd_revocation *entry)
 {
-    struct tls_revocation r = { .until = (int64_t)(one->time_ms / 1000) };
-    snprintf(r.name, sizeof r.name, "%s", one->name);
-    snprintf(r.serial, sizeof r.serial, "%s", one->serial);
+    struct tls_revocation r = { .until = (int64_t)(entry->time_ms / 1000) };
+    snprintf(r.name, sizeof r.name, "%s", entry->name);
+    snprintf(r.serial, sizeof r.serial, "%s", entry->serial);
     return r;
 }
 
@@ -75,7 +75,7 @@ static bool is_member(const struct node_revoked *r, const struct member *m)
     const struct pd_store *s =
         pd_metadata_find_store(node_pd_client_metadata(r->node->pd_client), m->store);
     return s != NULL ? s->desired_state != PD_STORE_REMOVED
-                     : env_now(r->node->env) - m->last_heartbeat < GATEWAY_NS;
+                     : env_now(r->node->env) - m->last_heartbeat < GATEWAY_TIMEOUT_NS;
 }
 
 void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_peer *peer)
@@ -99,23 +99,24 @@ void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_
     r->members[at] = (struct member){ store, env_now(r->node->env), *peer };
 }
 
-/* Returns true if the certificate of a node with this address has this name. The name is the address, cut after
- * PD_REVOKED_NAME bytes, the limit of X.509. */
+/* Returns true if `name` is the common name in the certificate of the node at `address`. A node's common name is its
+ * address, cut after PD_REVOKED_NAME bytes, the limit of X.509. */
 static bool is_name_of(const char *name, const char *address)
 {
     return strncmp(address, name, PD_REVOKED_NAME) == 0;
 }
 
-/* Returns true if `one` revokes the certificate of the peer. */
-static bool revokes_peer(const struct node *n, const struct pd_revocation *one,
+/* Returns true if `entry` revokes the certificate of the peer. */
+static bool revokes_peer(const struct node *n, const struct pd_revocation *entry,
                          const struct env_peer *peer)
 {
-    return one->serial[0] != '\0' ? tls_peer_has_shown(n->options.tls, peer->address, one->serial)
-                                  : strcmp(one->name, peer->name) == 0;
+    return entry->serial[0] != '\0'
+               ? tls_peer_has_shown(n->options.tls, peer->address, entry->serial)
+               : strcmp(entry->name, peer->name) == 0;
 }
 
-/* Returns true if an administrator has removed the store. The placement driver knows it at once, the metadata of this
- * node only after its next heartbeat. */
+/* Returns true if an administrator has removed the store. Asks the placement driver, because this node's copy of the
+ * metadata shows a removal only after the next heartbeat. */
 static bool is_removed(const struct node *n, uint64_t store)
 {
     struct pd_view view;
@@ -126,35 +127,35 @@ static bool is_removed(const struct node *n, uint64_t store)
     return s != NULL && strcmp(s->state, "removed") == 0;
 }
 
-/* Returns a store that uses a certificate revoked by `one`, or a store whose address is the revoked name; 0: there is
+/* Returns a store that uses a certificate revoked by `entry`, or a store whose address is the revoked name; 0: there is
  * none. A gateway with a gateway's certificate does not count: no data depends on it, and otherwise nobody could revoke
  * a stolen certificate while the thief uses it. */
 static uint64_t find_store_that_uses(const struct node_revoked *revoked,
-                                     const struct pd_revocation *one)
+                                     const struct pd_revocation *entry)
 {
     const struct node *n = revoked->node;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    struct tls_revocation revocation = to_tls_revocation(one);
+    struct tls_revocation revocation = to_tls_revocation(entry);
     if (tls_revokes_own(n->options.tls, &revocation))
         return n->node_id;
     for (size_t i = 0; i < revoked->count; i++)
         if (!revoked->members[i].peer.is_gateway &&
-            revokes_peer(n, one, &revoked->members[i].peer) &&
+            revokes_peer(n, entry, &revoked->members[i].peer) &&
             is_member(revoked, &revoked->members[i]) && !is_removed(n, revoked->members[i].store))
             return revoked->members[i].store;
     /* Only for a revocation by name: also stores that have sent no heartbeat to this node. */
-    for (size_t i = 0; i < m->store_count && one->serial[0] == '\0'; i++)
+    for (size_t i = 0; i < m->store_count && entry->serial[0] == '\0'; i++)
         if (m->stores[i].desired_state != PD_STORE_REMOVED &&
-            is_name_of(one->name, m->stores[i].address) && !is_removed(n, m->stores[i].id))
+            is_name_of(entry->name, m->stores[i].address) && !is_removed(n, m->stores[i].id))
             return m->stores[i].id;
     return 0;
 }
 
 err_t node_revoked_check_gateway_name(const struct node *n, const char *name, struct err *e)
 {
-    struct pd_revocation one = { .time_ms = node_wall_ms(n) };
-    snprintf(one.name, sizeof one.name, "%s", name);
-    uint64_t store = find_store_that_uses(n->revoked, &one);
+    struct pd_revocation entry = { .time_ms = node_wall_ms(n) };
+    snprintf(entry.name, sizeof entry.name, "%s", name);
+    uint64_t store = find_store_that_uses(n->revoked, &entry);
     if (store == 0)
         return ERR_OK;
     return err_set(e, ERR_PERMISSION_DENIED,
@@ -166,7 +167,7 @@ err_t node_revoked_check_gateway_name(const struct node *n, const char *name, st
 /* ---- Commands ------------------------------------------------------------------------------- */
 
 /* Refuses the command if the cluster does not make its certificates itself. */
-static err_t check_authority(const struct node *n, struct err *e)
+static err_t check_own_authority(const struct node *n, struct err *e)
 {
     struct tls_directory d;
     tls_directory_paths(n->config.data_dir, &d);
@@ -246,10 +247,10 @@ err_t node_revoked_check_not_own(const struct node *n, const struct value *argum
 
 /* Refuses to revoke a certificate that a store uses, or the sender's own name. */
 static err_t check_not_in_use(const struct node *n, const struct value *arguments,
-                              const struct pd_revocation *one, struct err *e)
+                              const struct pd_revocation *entry, struct err *e)
 {
     struct node_sender sender = node_access_sender(arguments);
-    uint64_t store = find_store_that_uses(n->revoked, one);
+    uint64_t store = find_store_that_uses(n->revoked, entry);
     if (store != 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "store %llu of this cluster uses that certificate. If the store is lost or "
@@ -257,19 +258,19 @@ static err_t check_not_in_use(const struct node *n, const struct value *argument
                        "serial number of tls/node.pem in its data directory, remove that file, "
                        "restart the store, and revoke the number",
                        (unsigned long long)store, (unsigned long long)store);
-    if (sender.kind == NODE_SENDER_USER && one->name[0] != '\0' &&
-        bytes_equal(sender.name, BYTES(one->name)))
+    if (sender.kind == NODE_SENDER_USER && entry->name[0] != '\0' &&
+        bytes_equal(sender.name, BYTES(entry->name)))
         return refuse_own_certificate(e);
     return ERR_OK;
 }
 
-static void put_revocation(const struct pd_revocation *one, struct value *ret)
+static void put_revocation(const struct pd_revocation *entry, struct value *ret)
 {
     char time[UNITS_TEXT_MAX];
-    bool by_number = one->serial[0] != '\0';
-    units_print_time((int64_t)one->time_ms, time);
+    bool by_number = entry->serial[0] != '\0';
+    units_print_time((int64_t)entry->time_ms, time);
     value_put_map(ret);
-    value_put_text(value_set(ret, "certificates"), by_number ? one->serial : one->name);
+    value_put_text(value_set(ret, "certificates"), by_number ? entry->serial : entry->name);
     value_put_text(value_set(ret, "by"), by_number ? "serial number" : "name");
     value_put_text(value_set(ret, "made_until"), time);
 }
@@ -292,18 +293,19 @@ static const char *find_moved_gateway_name(const struct node *n, const char *add
     return NULL;
 }
 
-/* Returns a note for the sender, who may have overlooked something; NULL: there is nothing to note. `text`: memory for
+/* Returns a warning for the sender of cert.revoke, the `note` of the result; NULL: there is none. `text`: memory for
  * the note. Sets `*known` to false if the name is probably wrong.
  *
  * The cluster does not know all certificates: `flotilla cert user` makes some without the cluster, and gateways that
- * have stopped are forgotten. So the cluster revokes any name, and only notes that it does not know the name. While the
+ * have stopped are forgotten. So an unknown name is not an error: it is revoked, and gets a note. While the
  * list of users is empty, any name that is not an address may be that of a user, and gets no note. */
-static const char *find_note(const struct node *n, const struct pd_revocation *one, char *text,
+static const char *find_note(const struct node *n, const struct pd_revocation *entry, char *text,
                              size_t size, bool *known)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
-    const char *moved_name = one->serial[0] == '\0' ? find_moved_gateway_name(n, one->name) : NULL;
-    if (one->serial[0] != '\0')
+    const char *moved_name =
+        entry->serial[0] == '\0' ? find_moved_gateway_name(n, entry->name) : NULL;
+    if (entry->serial[0] != '\0')
         return NULL; /* only revocations by name get notes */
     if (moved_name != NULL) {
         *known = false;
@@ -316,40 +318,40 @@ static const char *find_note(const struct node *n, const struct pd_revocation *o
     }
     for (size_t i = 0; i < n->revoked->count; i++)
         if (n->revoked->members[i].peer.is_gateway &&
-            strcmp(n->revoked->members[i].peer.name, one->name) == 0)
+            strcmp(n->revoked->members[i].peer.name, entry->name) == 0)
             return NULL; /* the name of a gateway */
     for (size_t i = 0; i < m->store_count; i++)
-        if (is_name_of(one->name, m->stores[i].address))
+        if (is_name_of(entry->name, m->stores[i].address))
             return "a store also has the authority's key: if its disk is in wrong hands, replace "
                    "the authority";
-    if (m->users.count > 0 ? pd_users_find(&m->users, BYTES(one->name)) != NULL
-                           : strchr(one->name, ':') == NULL)
+    if (m->users.count > 0 ? pd_users_find(&m->users, BYTES(entry->name)) != NULL
+                           : strchr(entry->name, ':') == NULL)
         return NULL; /* the name of a user, or possibly so */
     *known = false;
     snprintf(text, size,
              "no store, gateway or user of this cluster has the name \"%s\". A certificate with it "
              "may exist all the same, so the name is revoked now. If it is wrong, run: flotilla "
              "cert unrevoke %s",
-             one->name, one->name);
+             entry->name, entry->name);
     return text;
 }
 
 NODE_CLUSTER_COMMAND(cert_revoke)
 {
-    struct pd_revocation one;
-    err_t rc = check_authority(n, e);
+    struct pd_revocation entry;
+    err_t rc = check_own_authority(n, e);
     if (rc == ERR_OK)
-        rc = read_revocation(n, arguments, &one, e);
+        rc = read_revocation(n, arguments, &entry, e);
     if (rc == ERR_OK)
-        rc = check_not_in_use(n, arguments, &one, e);
+        rc = check_not_in_use(n, arguments, &entry, e);
     if (rc == ERR_OK)
-        rc = pd_revoke(n->pd, &one, e);
+        rc = pd_revoke(n->pd, &entry, e);
     if (rc != ERR_OK)
         return rc;
-    put_revocation(&one, ret);
-    char text[240 + 2 * PD_REVOKED_NAME];
+    put_revocation(&entry, ret);
+    char text[240 + 2 * PD_REVOKED_NAME]; /* the longest note contains the name twice */
     bool known = true;
-    const char *note = find_note(n, &one, text, sizeof text, &known);
+    const char *note = find_note(n, &entry, text, sizeof text, &known);
     if (!known)
         value_put_bool(value_set(ret, "known"), false);
     if (note != NULL)
@@ -361,14 +363,14 @@ NODE_CLUSTER_COMMAND(cert_revoke)
 
 NODE_CLUSTER_COMMAND(cert_unrevoke)
 {
-    struct pd_revocation one;
-    err_t rc = read_revocation(n, arguments, &one, e);
+    struct pd_revocation entry;
+    err_t rc = read_revocation(n, arguments, &entry, e);
     if (rc == ERR_OK)
-        rc = pd_unrevoke(n->pd, &one, e);
+        rc = pd_unrevoke(n->pd, &entry, e);
     if (rc != ERR_OK)
         return rc;
     value_put_map(ret);
-    value_put_text(value_set(ret, "accepted"), one.serial[0] != '\0' ? one.serial : one.name);
+    value_put_text(value_set(ret, "accepted"), entry.serial[0] != '\0' ? entry.serial : entry.name);
     *durable = true;
     node_pd_service_wake_all(n);
     return ERR_OK;
@@ -378,7 +380,7 @@ NODE_CLUSTER_COMMAND(cert_revoked)
 {
     const struct pd_revoked *all = &node_pd_client_metadata(n->pd_client)->revoked;
     (void)arguments, (void)durable;
-    err_t rc = check_authority(n, e);
+    err_t rc = check_own_authority(n, e);
     if (rc != ERR_OK)
         return rc;
     value_put_list(ret);

@@ -12,7 +12,8 @@
 struct node;
 struct node_revoked;
 
-/* Also saves the copy of tls.crl_file, if the config names one. Call it when the store is open. */
+/* If the config has a tls.crl_file, also saves a copy of that file in the data directory. So call it only when the
+ * store is open. */
 struct node_revoked *node_revoked_new(struct node *n);
 void node_revoked_free(struct node_revoked *r); /* NULL is allowed */
 /* Remembers that `store`, which may be a gateway, uses the certificate of `peer`. Has no effect if the peer has not
@@ -22,8 +23,8 @@ void node_revoked_seen(struct node_revoked *r, uint64_t store, const struct env_
  * node that the sender is connected to, because other nodes do not know this certificate. */
 MUST_USE err_t node_revoked_check_not_own(const struct node *n, const struct value *arguments,
                                           struct err *e);
-/* Refuses `name` for the certificate of a gateway if a store uses it, because the name could not be revoked:
- * ERR_PERMISSION_DENIED. Call it on the PD leader. */
+/* Checks the name for a gateway's certificate. ERR_PERMISSION_DENIED: a store has this name. The name of a store cannot
+ * be revoked, so nobody could revoke the gateway by its name. Call it on the PD leader. */
 MUST_USE err_t node_revoked_check_gateway_name(const struct node *n, const char *name,
                                                struct err *e);
 /* Makes this node refuse all certificates that it knows to be revoked. */

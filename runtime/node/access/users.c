@@ -16,7 +16,8 @@
 
 struct node_users {
     struct node *node;
-    /* separate from that of the placement driver, because a pd_system runs only one write at a time */
+    /* Writes to the system region. It is not shared with the placement driver, because a pd_system runs only one write
+     * at a time. */
     struct pd_system system;
     struct pd_user_writer *writer;
 };
@@ -50,7 +51,7 @@ static void append(struct buf *out, struct bytes text)
 static void describe_user(const struct node *n, const struct pd_user *user, struct value *ret)
 {
     struct buf text = { 0 };
-    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1)
+    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1) /* ADMIN is the highest bit */
         if ((user->rights & right) != 0) {
             append(&text, BYTES(text.len > 0 ? ", " : ""));
             append(&text, BYTES(pd_right_name(right)));
@@ -178,7 +179,7 @@ static void fill_record(struct change_op *op, struct bytes command, const struct
                                    .result = BYTES("OK") };
 }
 
-/* Checks that no node runs a version without users: such a node would accept every client. */
+/* Checks that all stores and gateways run a version that supports users. An older node would accept every client. */
 static err_t check_node_versions(struct node *n, struct err *e)
 {
     struct pd_view view;
@@ -285,7 +286,7 @@ static void put_hash(struct value *v, const struct digest *hash)
     buf_free(&text);
 }
 
-/* Callback of pd_audit_each(): adds a record to the list `user`. */
+/* Callback of pd_audit_each(): adds a record to the result list, which `user` points to. */
 static void list_record(void *user, const struct pd_audit_record *r, const struct digest *hash)
 {
     char time[UNITS_TEXT_MAX];

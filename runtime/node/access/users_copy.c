@@ -38,7 +38,7 @@ static err_t put_user(const struct node *n, const struct pd_user *user, struct v
     value_put_bytes(value_set(ret, "name"), user->name);
     struct value *rights = value_set(ret, "rights");
     value_put_list(rights);
-    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1)
+    for (uint32_t right = PD_RIGHT_ADMIN; right != 0; right >>= 1) /* ADMIN is the highest bit */
         if ((user->rights & right) != 0)
             value_put_text(value_add(rights), pd_right_name(right));
     struct value *keys = value_set(ret, "keys");
@@ -65,7 +65,7 @@ NODE_CLUSTER_COMMAND(user_export)
 
 /* ---- Reading ---- */
 
-/* Returns the list in the field `key`; an empty value if the field is missing or no list. */
+/* Returns the list in the field `key`; an empty value if the field is missing or is not a list. */
 static const struct value *list_of(const struct value *map, const char *key)
 {
     static const struct value none;

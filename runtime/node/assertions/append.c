@@ -17,11 +17,12 @@ enum {
     BYTES_MAX = 4 << 20, /* bytes of one request */
     JOB_RECORDS_MIN = 8, /* fewest records of a job, except for the last job: 0.5 ms of work */
     JOBS_PER_CORE = 2,   /* more than one, so that all cores end at about the same time */
-    MEAN_RECORDS = 1000, /* `check_ns` is the mean of about this many checks */
+    MEAN_RECORDS = 1000, /* window of the moving average `check_ns`, in records */
 };
-/* A request is refused if the check of all waiting records would take longer than QUEUE_NS. For a request of another
- * node the limit is higher, QUEUE_FORWARDED_NS, because that node has already checked the records. It cannot be much
- * higher: that node waits for only three seconds (fan_out.c). */
+/* Backpressure: a request is refused if checking the signatures of all queued records would take longer than QUEUE_NS.
+ * A request that another node has forwarded has the higher limit QUEUE_FORWARDED_NS, because a refusal would waste the
+ * checks that this other node has done. The limit cannot be much higher: the other node waits for only three seconds
+ * (fan_out.c). */
 #define QUEUE_NS           UINT64_C(1000000000)
 #define QUEUE_FORWARDED_NS UINT64_C(2000000000)
 
@@ -145,8 +146,8 @@ static void put_result(struct buf *out, const struct append_item *item, err_t rc
     pb_append_item(out, 2, buf_bytes(scratch));
 }
 
-/* Returns the result of a record. UNDETERMINED: an attempt had no answer and may still store the assertion, even if the
- * last attempt was refused. Any other error means that nothing was stored. */
+/* Returns the result of a record. If the record has failed and any attempt had no answer, the result is UNDETERMINED,
+ * because that attempt may still store the assertion. Any other error means that nothing was stored. */
 static err_t result_of(const struct fan_out *s, uint32_t item)
 {
     err_t rc = fan_out_outcome(s, item);
@@ -179,8 +180,8 @@ static size_t weight_of(struct fan_out *s, uint32_t item)
     return append_of(s)->items[item].record.len;
 }
 
-/* Returns true if region_propose() accepts writes to the region. It does so before region_leads() is true: from the
- * election on, and always if the region has no other replica. */
+/* Returns true if region_propose() accepts writes to the region: this store has won the election, or has the only
+ * replica. region_leads() cannot be used for this, because it becomes true later. */
 static bool accepts_writes(struct region_store *regions, uint64_t region)
 {
     struct region_info info;
@@ -191,8 +192,8 @@ static void write_here(struct fan_out_part *part)
 {
     struct append *op = append_of(part->owner);
     struct region_store *regions = op->base.owner->node->regions;
-    /* The new stamps must be above the client's stamp. assertions_append() has raised the clock to it only if other
-     * stores have confirmed this clock. */
+    /* The new stamps must be above the client's stamp, so raise the clock to that stamp. The region_hlc_check() in
+     * assertions_append() is not enough: it raises the clock only if other stores have confirmed this store's clock. */
     if (op->hlc != 0 && accepts_writes(regions, part->region))
         (void)!region_hlc_observe(regions, op->hlc, NULL);
     assertions_write(op->base.owner, part, op->items);
@@ -336,8 +337,8 @@ static void send_to_leaders(struct append *op)
     fan_out_begin(s);
 }
 
-/* Called when a job has ended. Updates the mean time between the ends of two checks, and the number of unchecked
- * records. */
+/* Called when a job has ended. Updates the number of unchecked records, and `check_ns`: a moving average of the elapsed
+ * time per record, with all cores working together. Time in which no job was queued does not count. */
 static void update_check_stats(struct node_assertions *a, const struct check_job *j)
 {
     uint64_t now = env_now(a->node->env), queued = j->op->queued;
@@ -349,7 +350,7 @@ static void update_check_stats(struct node_assertions *a, const struct check_job
     a->unchecked -= records;
 }
 
-/* Returns true if so many records wait for their check that this request is refused. */
+/* Returns true if so many records wait for their signature check that this request must be refused. */
 static bool has_long_queue(const struct assertions_op *op)
 {
     const struct node_assertions *a = op->owner;

@@ -17,8 +17,8 @@ enum { APPEND, QUERY }; /* indexes of `counts` and `handlers` */
 /* ---- Shared by both operations ------------------------------------------------------------ */
 
 /* Answers a request of node_assertions_ask(). A request with a trace id is logged if it was slow or has failed. A slow
- * one is also added to the list of slow requests. For RPCs, node_call_reply() does both. */
-static void answer_here(struct assertions_op *op, err_t rc, struct bytes reply)
+ * one is also added to the list of slow requests. (For RPCs, node_call_reply() does the logging and listing.) */
+static void answer_by_callback(struct assertions_op *op, err_t rc, struct bytes reply)
 {
     struct node *n = op->owner->node;
     struct slow_request r = { .at_ms = node_wall_ms(n),
@@ -35,7 +35,7 @@ static void answer_here(struct assertions_op *op, err_t rc, struct bytes reply)
 void assertions_reply(struct assertions_op *op, err_t rc, struct buf *reply)
 {
     if (op->answer != NULL)
-        answer_here(op, rc, buf_bytes(reply));
+        answer_by_callback(op, rc, buf_bytes(reply));
     else
         node_call_reply(&op->call, rc, reply);
 }
@@ -53,7 +53,7 @@ void assertions_fail(struct assertions_op *op, err_t rc, const char *why)
         return;
     }
     node_put_status(&reply, 1, rc, BYTES(why), assertions_backoff_ms(rc));
-    answer_here(op, rc, buf_bytes(&reply));
+    answer_by_callback(op, rc, buf_bytes(&reply));
     buf_free(&reply);
 }
 
@@ -68,7 +68,7 @@ err_t assertions_read_context(struct bytes in, uint64_t *hlc, struct err *e)
 {
     struct pb_field f;
     while (pb_next(&in, &f))
-        if (f.number == 5 && f.type == PB_VARINT)
+        if (f.number == 5 && f.type == PB_VARINT) /* the stamp */
             *hlc = f.value;
     return in.len == 0 ? ERR_OK
                        : err_set(e, ERR_INVALID_ARGUMENT, "the request's context is malformed");
@@ -101,7 +101,7 @@ void assertions_count_accepted(struct node_assertions *a, const struct fan_out *
     struct ingested *entry = a->ingested;
     while (entry < a->ingested + a->ingested_count && entry->ns != s->ns)
         entry++;
-    if (entry == a->ingested + a->ingested_count) { /* the first one of this namespace */
+    if (entry == a->ingested + a->ingested_count) { /* the namespace has no entry yet */
         a->ingested = realloc(a->ingested, (a->ingested_count + 1) * sizeof *entry);
         if (a->ingested == NULL)
             abort(); /* no memory for a few bytes for each namespace */
@@ -139,8 +139,8 @@ static struct assertions_op *op_new(struct node_assertions *a, uint16_t method, 
     return op;
 }
 
-/* Returns when the operation must end, so that its response reaches the client in time. The response is useful even if
- * a store hangs until then: it has the results of all other shards. */
+/* Returns a deadline a little before the client's `deadline`. If a store hangs, the operation ends at this earlier
+ * time, and the results of all other shards still reach the client before it gives up. */
 static uint64_t deadline_with_reserve(const struct node *n, uint64_t deadline)
 {
     uint64_t now = env_now(n->env), left = deadline > now ? deadline - now : 0;
@@ -223,7 +223,7 @@ static void http_ask(void *user, struct http_call *call, uint16_t method, const 
     struct err e = { 0 };
     err_t rc = http_access_find_namespace(a->node, name, &ns, &e);
     if (rc == ERR_OK) {
-        pb_append_u64(message, 2, ns.id);
+        pb_append_u64(message, /* namespace_id */ 2, ns.id);
         node_assertions_ask(a, method, message, node_http_trace(call), http_answer, call);
         return;
     }
@@ -245,7 +245,7 @@ struct node_assertions *node_assertions_new(struct node *n)
     if (a == NULL)
         abort(); /* no memory for a small struct */
     a->node = n;
-    a->check_ns = 50000; /* until it is measured */
+    a->check_ns = 50000; /* time per signature check: a guess, until it is measured */
     list_init(&a->under_way);
     cores_init(&a->cores, n->env, n->options.cores);
     a->counts[APPEND] = node_calls_add(&n->calls, "AppendAssertion");

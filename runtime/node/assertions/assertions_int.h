@@ -25,7 +25,8 @@ struct node_assertions {
     size_t ingested_count;
     uint64_t orphans; /* number of duplicates whose index rows were written, and then deleted */
     /* For the limit on unchecked records (append.c). `unchecked`: how many there are now. `check_ns`: mean
-     * time between the ends of two checks. `last_check`: when the last job with checks has ended. */
+     * elapsed time per signature check, with all cores working together. `last_check`: env_now() when the last job with
+     * checks has ended. */
     uint64_t unchecked, check_ns, last_check;
     struct silent_shards silent;
     uint32_t patient_queries; /* number of queries that may wait for silent shards (query.c) */
@@ -78,8 +79,8 @@ struct append_item {
     uint64_t stamp;
 };
 
-/* Writes the items of a part to a region that this store leads. Settles or refuses each one, and then ends the part.
- * `items` has those of the whole request. */
+/* Writes the assertions of a part to a region that this store leads. Calls fan_out_settle() or fan_out_refuse() for
+ * each, and then fan_out_part_end(). `items` is the array of the whole request; part->items has indexes into it. */
 void assertions_write(struct node_assertions *a, struct fan_out_part *part,
                       struct append_item *items);
 
@@ -113,9 +114,10 @@ void assertions_found_add(struct found_page *page, const struct found_at *at, ui
 /* Compares two positions in the order of a query: negative, 0 or positive. */
 int assertions_found_compare(bool oldest_first, const struct found_at *a, const struct found_at *b);
 void assertions_found_sort(struct found_page *page, bool oldest_first);
-/* Sorts the page, and keeps its first rows: until there are `rows` of them, or their records have `bytes` bytes or
- * more. If it drops any, it sets `more`, and `last` to the last row that it keeps, unless `last` is an earlier position
- * already. Queries call this while they collect rows, so that a query of many shards needs little memory. */
+/* Sorts the page, and truncates it after `rows` rows, or after the row with which the records reach `bytes` bytes. If
+ * rows are dropped, page->more is set, and page->last becomes the last row that is kept. But if page->last is already
+ * an earlier position, it stays. Queries call this while they collect rows, so that a query of many shards needs little
+ * memory. */
 void assertions_found_cut(struct found_page *page, bool oldest_first, uint32_t rows, size_t bytes);
 void assertions_found_free(struct found_page *page);
 

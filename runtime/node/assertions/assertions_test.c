@@ -197,8 +197,8 @@ static void query_with_nul(struct fixture *f)
     }
 }
 
-/* A record that is repeated within one request leaves orphans: index rows of a duplicate. A query with a small limit
- * skips them. */
+/* A request has the same record twice. The second copy leaves orphans: index rows with a stamp that no stored assertion
+ * has. A query with limit 1 must skip the orphan and return the stored assertion. */
 static void read_past_orphans(struct fixture *f)
 {
     struct buf record = make_record("twice", "1", BYTES(""));
@@ -221,7 +221,7 @@ static void read_at_a_stamp(struct fixture *f)
     struct flotilla_assertion_page all, old;
     EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &all, &f->error) == FLOTILLA_OK);
     EXPECT(all.count == 297);
-    q.from = all.count > 100 ? all.items[100].stamp : 1;
+    q.from = all.count > 100 ? all.items[100].stamp : 1; /* 100 assertions are newer than this */
     EXPECT(flotilla_assertion_query(f->db, f->ns, &q, &old, &f->error) == FLOTILLA_OK);
     EXPECT(old.count == 197 && old.items[0].stamp == q.from);
     flotilla_assertion_page_free(&old);
@@ -261,7 +261,8 @@ static void append_refused_requests(struct fixture *f)
            FLOTILLA_INVALID_ARGUMENT);
     EXPECT(flotilla_raw_put(f->db, f->ns, FLOTILLA_TEXT("k"), FLOTILLA_TEXT("v"), &f->error) ==
            FLOTILLA_MODE_MISMATCH);
-    /* a stamp that is a year ahead of the node's clock: the client gives up after some attempts */
+    /* The client's stamp is a year ahead of the node's clock (a stamp is milliseconds << 16). The node refuses it, and
+     * the client gives up after some attempts. */
     flotilla_set_seen(f->db, flotilla_seen(f->db) + (UINT64_C(31536000000) << 16));
     EXPECT(flotilla_assertion_append(f->db, f->ns, &one, 1, &result, &f->error) ==
            FLOTILLA_HLC_REFUSED);

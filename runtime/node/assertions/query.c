@@ -2,12 +2,13 @@
  *
  *   shards of the query --fan_out.h--> the leader of each region reads a page --> one sorted page
  *
- * A region may have more results than fit into its page. The client's page ends at the first position
- * where such a page ends, because later results may be missing. The response names the shards that did not answer in
- * time; their assertions are missing too.
+ * A region may have more results than fit into its page, and then truncates the page. The client's page ends at the
+ * earliest position where any region has truncated, because results after it may be missing. The response names the
+ * shards that did not answer in time; their assertions are missing too.
  *
  * The server reserves memory for the page of each client's query. Queries that wait for silent shards (silent_shards.h)
- * may have only half of the server's memory, or all other requests would wait for them. Further queries do not wait:
+ * are called patient. They may hold only half of the memory for requests, so that they do not block all other
+ * requests. Queries beyond this limit do not wait:
  * they count these shards as missing at once.
  *
  * Field numbers. QueryAssertionsRequest: context 1, namespace_id 2, ids 3, subject 4, predicate 5, oldest_first 6,
@@ -29,7 +30,7 @@ enum {
     LIMIT_DEFAULT = 100 /* assertions in a page if the query has no limit */
 };
 enum { CURSOR = 8 + ASSERTION_ID_SIZE }; /* bytes of a cursor: a stamp and an id */
-/* The outcome of a silent shard that is left out. It is not UNAVAILABLE, with which fan_out.c would try again. */
+/* The error for a silent shard that the query skips. UNAVAILABLE cannot be used: fan_out.c would retry the shard. */
 #define NOT_ASKED ERR_RESOURCE_EXHAUSTED
 
 struct query {
@@ -69,7 +70,7 @@ static err_t read_cursor(struct bytes in, struct found_at *ret, struct err *e)
     return ERR_OK;
 }
 
-/* Reads a field of the request. The first comment of this file has the numbers. */
+/* Reads a field of the request. The field numbers are listed at the top of this file. */
 static err_t read_field(struct query *q, const struct pb_field *f, struct err *e)
 {
     struct reading *r = &q->reading;
@@ -225,7 +226,7 @@ static void put_rows(struct buf *out, struct query *q)
         if (appended == r->limit || out->len >= r->bytes_max)
             next = row->at;
     }
-    pb_append_u64(out, 3, more);
+    pb_append_u64(out, 3, more); /* the field numbers are listed at the top of this file */
     if (more && r->ids == NULL)
         put_cursor(out, &next);
     pb_append_u64(out, 7, newest_stamp);
@@ -245,8 +246,8 @@ static void send_response(struct fan_out *s)
     /* A client gets a page if at least one shard has answered. Another store gets an error if any shard has failed, and
      * repeats the request. */
     if (error != ERR_OK && (answered == 0 || s->local_only)) {
-        /* Not UNDETERMINED, with which a lost call ends: it would tell the client that something may have been
-         * written. */
+        /* Every temporary error is reported as UNAVAILABLE. A lost call ends with UNDETERMINED, which would wrongly
+         * tell the client that something may have been written. */
         bool may_repeat = fan_out_may_repeat(error) || error == NOT_ASKED;
         assertions_fail(&q->base, may_repeat ? ERR_UNAVAILABLE : error,
                         "none of the leaders of the queried shards has answered");
@@ -430,11 +431,11 @@ static void read_done(struct local_read *local, err_t rc)
     fan_out_part_end(part);
 }
 
-/* Returns how many bytes of records a part may read: twice its share of the page. All parts of a query may be in memory
- * at the same time, so a whole page for each region would be too much. */
+/* Returns how many bytes of records a part may read. A part with 1/n of the shards gets 2/n of the page. All parts of a
+ * query may be in memory at the same time, so a whole page for each region would be too much. */
 static size_t bytes_of_part(const struct fan_out_part *part, const struct reading *r)
 {
-    /* A part may always read 1/FLOOR of the page, because a region with few of many shards may have all results. */
+    /* A part may always read 1/FLOOR of the page, because all results may be in a region that has only few shards. */
     enum { SHARES = 2, FLOOR = 32 };
     bool is_one_shard =
         r->index == ASSERTION_BY_SUBJECT && query_of(part->owner)->base.function == NULL;
@@ -490,13 +491,14 @@ static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
 
 /* ---- Silent shards ------------------------------------------------------------------------ */
 
-/* Returns true if the query may wait for silent shards. If it is not counted as patient yet, it is from now on. */
+/* Returns true if the query is patient: it may wait for silent shards. Makes it patient if patient queries hold less
+ * than half of the memory for requests. */
 static bool become_patient(struct query *q)
 {
     struct node_assertions *a = q->base.owner;
-    uint64_t pages = config_divide_memory(&a->node->config).requests / q->reading.bytes_max;
+    uint64_t pages_max = config_divide_memory(&a->node->config).requests / q->reading.bytes_max;
     /* one query always waits, so that the node notices when the shard answers again */
-    if (!q->is_patient && (a->patient_queries == 0 || a->patient_queries < pages / 2)) {
+    if (!q->is_patient && (a->patient_queries == 0 || a->patient_queries < pages_max / 2)) {
         q->is_patient = true;
         a->patient_queries++;
     }
@@ -511,7 +513,8 @@ static bool must_give_up(struct query *q, uint32_t item, uint64_t now)
            !become_patient(q);
 }
 
-/* Notes the shards for which the query still waits. If it must give one up, ends the query with what it has found. */
+/* Called periodically while a query waits. Records which shards have not answered yet. If one of them is silent and the
+ * query may not wait for it, ends the query with what it has found. */
 static void tick_fired(struct env_timer *timer)
 {
     struct query *q = container_of(timer, struct query, tick);
@@ -520,7 +523,7 @@ static void tick_fired(struct env_timer *timer)
     bool gives_up = false;
     for (uint32_t i = 0; i < s->count; i++) {
         if (!fan_out_may_repeat(fan_out_outcome(s, i)))
-            continue;
+            continue; /* the shard has answered, or has failed with a final error */
         silent_shards_note_waiting(&q->base.owner->silent, s->ns, s->buckets, bucket_of(s, i), now);
         gives_up = gives_up || must_give_up(q, i, now);
     }
@@ -530,7 +533,8 @@ static void tick_fired(struct env_timer *timer)
         env_timer_start(s->node->env, &q->tick, SILENT_SHARDS_TICK_NS);
 }
 
-/* Leaves out the shards that are silent now, unless the query may wait for them, and watches the others. */
+/* Skips the shards that are silent now, unless the query may wait for them. Starts the timer that detects shards that
+ * become silent later. */
 static void avoid_silent_shards(struct query *q)
 {
     struct fan_out *s = &q->base.fan_out;
@@ -568,8 +572,8 @@ void assertions_query(struct assertions_op *base)
         return;
     }
     fan_out_init(&base->fan_out);
-    if (base->answer == NULL &&
-        !base->fan_out.local_only) /* only a client's RPC has reserved memory */
+    /* Only a client's RPC holds reserved memory while it waits, so other queries need not avoid silent shards. */
+    if (base->answer == NULL && !base->fan_out.local_only)
         avoid_silent_shards(q);
     fan_out_begin(&base->fan_out);
 }

@@ -13,8 +13,8 @@ enum {
     SEARCHES_MAX = 16,    /* searches of the index for one page */
     SEARCH_ROWS_MIN = 64, /* the second and later searches read at least this many index rows */
 };
-/* While the buckets are scanned, the page collects the index rows of each as candidates. When it has this many times
- * the requested rows, it is sorted and cut to the first ones, which limits its memory. */
+/* A search collects candidate index rows from one bucket after the other. When it has CUT_FACTOR times the requested
+ * number, it sorts them and drops the surplus. This limits its memory. */
 enum { CUT_FACTOR = 4 };
 
 /* ---- Pages -------------------------------------------------------------------------------- */
@@ -181,8 +181,8 @@ static void add_position(struct assertion_row_key *prefix, const struct found_at
 static void index_range(const struct reading *r, uint16_t bucket, const struct found_at *until,
                         struct assertion_row_key *start, struct assertion_row_key *end)
 {
-    /* The keys where the search begins and ends. The index has the newest first, so a search for the oldest begins at
-     * `end`. */
+    /* `first` and `last` are the bounds in the order of the search. The index has the newest rows first, so with
+     * `oldest_first` the search runs backwards, from `end` to `start`. */
     struct assertion_row_key *first = r->oldest_first ? end : start,
                              *last = r->oldest_first ? start : end;
     assertion_row_prefix(r->index, bucket, r->text, start);
@@ -190,11 +190,11 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
     *end = *start;
     if (r->has_after)
         add_position(first, &r->after);
-    else if (r->from != 0)
+    else if (r->from != 0) /* - 1: `end` is exclusive, and rows with stamp `from` are wanted */
         assertion_row_append_stamp(r->oldest_first ? r->from - 1 : r->from, first);
     if (until != NULL)
         add_position(last, until);
-    /* In index keys a 0 byte follows the text. So the range ends where this byte is 1. */
+    /* The prefix ends with a 0 byte. With a 1 in its place, `end` is above all keys that have the prefix. */
     if (end->len == prefix_len) /* nothing was appended to `end` */
         end->data[prefix_len - 1] = 1;
 }
@@ -269,7 +269,7 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
     err_t rc = ERR_OK;
     for (uint32_t bucket = r->first; bucket < r->end && rc == ERR_OK; bucket++) {
         rc = scan_bucket(store, r, (uint16_t)bucket, is_cut ? &last : NULL, page, e);
-        if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row of `after` is dropped */
+        if (page->count <= CUT_FACTOR * (r->limit + 1)) /* + 1: the row at `after`, dropped below */
             continue;
         /* also sets page->more if it drops rows */
         assertions_found_cut(page, oldest_first, r->limit + 1, SIZE_MAX);
@@ -279,7 +279,7 @@ static err_t read_index(struct storage *store, const struct reading *r, struct f
     if (rc != ERR_OK)
         return rc;
     assertions_found_sort(page, oldest_first);
-    /* the previous page has ended with the row of `after` */
+    /* drop the row at the position `after`: the previous page has returned it */
     if (r->has_after && page->count > 0 &&
         assertions_found_compare(oldest_first, &page->rows[0].at, &r->after) == 0)
         memmove(page->rows, page->rows + 1, --page->count * sizeof *page->rows);

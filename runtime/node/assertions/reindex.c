@@ -69,8 +69,8 @@ static void scan_done(struct region_scan *s)
                                index_written, p);
 }
 
-/* Returns how many assertions a page may have. Each index row counts for region.uncommitted_max, and a page takes at
- * most half of this limit, so that other writes fit beside it. */
+/* Returns how many assertions a page may have. Each index row counts against the limit region.uncommitted_max. A page
+ * uses at most half of this limit, to leave room for other writes. */
 static uint32_t page_limit(const struct node *n)
 {
     uint32_t fitting = n->config.region.uncommitted_max / 2 / ASSERTION_INDEXES;
@@ -84,7 +84,7 @@ void node_reindex(struct node *n, struct node_reindex *r)
         abort(); /* no memory for a small struct */
     p->node = n;
     p->request = r;
-    /* Assertions are the only versioned rows of their namespace. */
+    /* With `cas`, the scan reads only versioned rows. In this namespace these are exactly the assertions. */
     p->scan = (struct region_scan){
         .args = { .cas = true,
                   .ns = r->ns,

@@ -26,5 +26,6 @@ struct node_reindex {
     /* the key at which the next page begins; empty: this page is the last one. Valid only during `done`. */
     struct bytes next;
 };
-/* Does one page, if this store leads the region of the key `from`. Calls r->done once, perhaps before it returns. */
+/* Reindexes one page of assertions, if this store leads the region of the key r->from. Calls r->done once, perhaps
+ * before it returns. */
 void node_reindex(struct node *n, struct node_reindex *r);

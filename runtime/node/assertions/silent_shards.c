@@ -4,7 +4,8 @@
 
 #define SILENT_NS UINT64_C(1000000000)
 
-/* From `first` to `last` queries have waited for a shard without any answer. {0}: none has waited. */
+/* The period in which queries have waited for a shard without any answer, in env_now() times. {0}: no query has
+ * waited. */
 struct wait {
     uint64_t first, last;
 };

@@ -1,5 +1,5 @@
-/* Writes assertions to a region that this store leads, with commands that stores of every version know: for each
- * assertion a compare-and-swap that succeeds only if the key is absent, and a put for each index.
+/* Writes assertions to a region that this store leads. Each assertion becomes a compare-and-swap that succeeds only if
+ * the key is absent, and a put for each index. Stores of every version know these commands.
  *
  * If an assertion is submitted twice at the same time, the log may have the commands of both requests. Then the second
  * compare-and-swap conflicts. The index rows of the second request (orphans) have another stamp than the assertion.
@@ -9,7 +9,8 @@
  *
  *   all assertions, by bucket  |  their rows in the index by subject  |  their rows in the index by predicate
  *
- * So most rows are written next to the one before them, which takes RocksDB a fraction of the time. */
+ * In this order most keys are next to the key before them. RocksDB inserts such keys much faster than scattered
+ * ones. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -78,12 +79,13 @@ static void add_index_command(struct write *w, enum command_kind kind, uint32_t 
     struct assertion_row_key key;
     size_t from = w->bytes.len;
     assertion_row_index(index, item->bucket, &item->assertion, stamp, &item->id, &key);
-    pb_append_u64(&w->bytes, 2, ns);
-    pb_append_bytes(&w->bytes, 3, bytes_from(key.data, key.len));
+    pb_append_u64(&w->bytes, /* namespace_id */ 2, ns);
+    pb_append_bytes(&w->bytes, /* key */ 3, bytes_from(key.data, key.len));
     add_command(w, kind, from);
 }
 
-/* Adds a compare-and-swap that writes an assertion's record. It conflicts if the assertion is stored already. */
+/* Adds a compare-and-swap that writes an assertion's record. It conflicts if the assertion is stored already.
+ * Field numbers of CasRequest: namespace_id 2, key 3, value 5, want_current 6 */
 static void add_record_command(struct write *w, uint32_t ns, const struct append_item *item,
                                uint64_t stamp)
 {
@@ -93,7 +95,7 @@ static void add_record_command(struct write *w, uint32_t ns, const struct append
     assertion_row_key(item->bucket, &item->id, &key);
     pb_append_u64(b, 2, ns);
     pb_append_bytes(b, 3, bytes_from(key.data, key.len));
-    pb_append_head(b, 5, 8 + item->record.len);
+    pb_append_head(b, 5, 8 + item->record.len); /* the value: a stamp of 8 bytes, then the record */
     if (assertion_row_value(stamp, item->record, b) != ERR_OK)
         abort(); /* cannot happen: write_new() has reserved this memory */
     /* `want_current`: on a conflict the result has the stored value, which begins with the stamp */
@@ -197,7 +199,8 @@ static void settle_item(struct write *w, uint32_t i)
         item->duplicate = true;
         fan_out_settle(s, item_index);
     } else {
-        /* the region has not returned the stored value, because too many were requested at once */
+        /* The stored value is missing in the result, because the entry has requested too many values. The duplicate's
+         * stamp is in that value, so the item must be repeated. */
         fan_out_refuse(s, item_index, ERR_SERVER_IS_BUSY);
     }
 }
@@ -243,7 +246,7 @@ void assertions_write(struct node_assertions *a, struct fan_out_part *part,
     struct fan_out *s = part->owner;
     size_t bytes = 0;
     for (uint32_t i = 0; i < part->count; i++)
-        bytes += items[part->items[i]].record.len + 8 +
+        bytes += items[part->items[i]].record.len + /* stamp */ 8 +
                  COMMANDS_PER_ITEM * (ASSERTION_ROW_KEY_MAX + COMMAND_ROOM);
     sort_by_bucket(part, items);
     struct write *w = write_new(a, part->count * COMMANDS_PER_ITEM, bytes);

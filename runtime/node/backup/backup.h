@@ -1,15 +1,15 @@
 /* Backups of a running cluster.
  *
- *   client --BackupBegin--> any node: has all stores do these steps. A step begins when all have done the one before
+ *   client --BackupBegin--> any node: runs these steps on all stores. A step begins when all have done the last one.
  *                             PREPARE   The store names the regions that it leads, and proves that it leads them. The
  *                                       step fails if the store applies its writes too slowly.
  *                             HOLD      New writes to eventual namespaces wait, and pending writes go to their regions.
  *                                       The response says how many pending writes are left.
  *                             PAUSE     All writes wait. When the store has applied everything that it has proposed, it
- *                                       keeps its rows of this moment, and names the regions that it leads.
+ *                                       keeps a snapshot of its rows, and names the regions that it leads.
  *                             RESUME    Writes continue. The store proves that it still leads these regions.
  *          --BackupRead-->  rows of a region, from the store that has kept them
- *          --BackupEnd-->   The stores forget the rows. Without it they do so two minutes after the last BackupRead, or
+ *          --BackupEnd-->   The stores drop their snapshots. They also do so two minutes after the last BackupRead, or
  *                           when their disk becomes nearly full.
  *
  * All stores pause at the same time, for some milliseconds: until the writes under way are done and every store has
@@ -41,5 +41,5 @@ void node_backups_stop(struct node_backups *b);
 void node_backups_free(struct node_backups *b);
 
 enum { NODE_BACKUP_HANDLERS = 6 }; /* number of the handlers for backups and restores */
-/* Copies the handlers to `to`, and returns the place after them. */
+/* Copies the handlers to `to`, and returns the pointer behind the last one. */
 struct net_handler *node_backups_handlers(const struct node_backups *b, struct net_handler *to);

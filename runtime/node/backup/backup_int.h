@@ -41,12 +41,12 @@ struct backup_cut {
         CUT_OPEN,   /* no writes wait */
         CUT_HELD,   /* writes to eventual namespaces wait */
         CUT_PAUSED, /* all writes wait */
-        CUT_KEPT,   /* writes continue, and `rows` has the rows of the pause */
+        CUT_KEPT,   /* writes continue, and `rows` is the snapshot from the pause */
     } state;
     /* env_now() when the store forgets the backup, and waiting writes continue */
     uint64_t deadline;
-    struct backup_step *waiting; /* answered when this store has completed it; NULL: none */
-    struct storage_backup *rows; /* NULL: not kept yet */
+    struct backup_step *waiting; /* the step in progress, not answered yet; NULL: none */
+    struct storage_backup *rows; /* the snapshot; NULL: not taken yet */
     bool had_room; /* the disk has had room for writes at least once in the state CUT_KEPT */
     /* The regions that this store leads. They are recorded at PREPARE, and again at PAUSE, when `rows` is set. `last`:
      * the last index of the region's log when it was recorded. */
@@ -66,7 +66,7 @@ struct node_backups {
     struct net_handler handlers[BACKUP_HANDLERS];
     struct node_restores *restores;
     struct list cuts;                /* struct backup_cut */
-    struct list begins;              /* requests that this node coordinates (backup_begin.c) */
+    struct list begins;              /* requests that this node coordinates (begin.c) */
     struct backup_cut *blocking_cut; /* the backup for which this store's writes wait; NULL: none */
     struct env_timer timer;
     struct env_lane *lane; /* reads rows; NULL: not open */
@@ -81,7 +81,7 @@ void backup_step_run(struct node_backups *b, struct backup_step *step);
 struct backup_cut *backup_cut_find(struct node_backups *b, uint64_t id);
 /* Keeps the rows for another two minutes, because the backup is still in use. */
 void backup_cut_touch(struct backup_cut *cut);
-void backup_cut_release(struct backup_cut *cut); /* one use has ended; may free `cut` */
+void backup_cut_release(struct backup_cut *cut); /* decrements cut->uses; may free `cut` */
 void backup_cut_stop(struct node_backups *b); /* ends all backups on this store: the node stops */
 
 /* ---- begin.c ---- */

@@ -15,8 +15,8 @@ static const uint64_t step_timeout_ns[STEPS] = { [BACKUP_PREPARE] = 4000 * BACKU
                                                  [BACKUP_RESUME] = 4000 * BACKUP_NS_PER_MS };
 #define RETRY_NS     (100 * BACKUP_NS_PER_MS) /* delay between two attempts; it doubles */
 #define RETRY_MAX_NS (2000 * BACKUP_NS_PER_MS)
-#define ATTEMPT_NS   (10000 * BACKUP_NS_PER_MS) /* no other attempt begins if less time is left */
-/* When writes have waited for this long in failed attempts, no other attempt begins. */
+#define ATTEMPT_NS   (10000 * BACKUP_NS_PER_MS) /* time that must be left for a retry */
+/* The backup gives up when its failed attempts have blocked writes for this long in total. */
 #define WASTED_MAX_NS (1000 * BACKUP_NS_PER_MS)
 
 /* A store, and its answers in the present attempt. */
@@ -202,8 +202,8 @@ static bool cover_each_key_once(struct key_range *ranges, size_t count)
     return true;
 }
 
-/* Returns true if a store names the regions that it leads when it answers this step. The answers to PREPARE already
- * have them: if a region has no leader, the attempt fails before any write has to wait. */
+/* Returns true if the answer to this step lists the regions that the store leads. The backup uses the lists of PAUSE.
+ * Those of PREPARE are an early check: if a region has no leader, the attempt fails before any write has to wait. */
 static bool names_regions(enum backup_step_kind step)
 {
     return step == BACKUP_PREPARE || step == BACKUP_PAUSE;
@@ -238,8 +238,9 @@ static bool read_answers(struct begin *g)
     return complete;
 }
 
-/* Appends what the backup has of a store, and what it leaves out. Field numbers of BackupPart: store 1, regions 2,
- * missing 3, left_out 4, left_out_key 5, left_out_code 6. The last three are 5, 6 and 7 in the answer to HOLD. */
+/* Appends the BackupPart of a store: how many regions the backup has from it, and which writes are left out. Field
+ * numbers of BackupPart: store 1, regions 2, missing 3, left_out 4, left_out_key 5, left_out_code 6. The last three are
+ * copied from the store's answer to HOLD, where their numbers are 5, 6 and 7. */
 static void put_part(struct buf *body, const struct asked_store *s)
 {
     struct buf part = { 0 };
@@ -313,7 +314,8 @@ static void step_end(struct begin *g)
         step_begin(g, g->step + 1);
 }
 
-/* Called for each answer to a step, and once when the step was sent to all stores. The last call ends the step. */
+/* Called for each answer to a step, and once more after the step was sent to all stores. The last of these calls ends
+ * the step. */
 static void count_down(struct begin *g)
 {
     if (--g->unanswered == 0)
@@ -345,8 +347,8 @@ static void handle_answer(struct asked_store *s, err_t rc, struct bytes body)
         s->takes_part = rc == ERR_OK;
     if (rc == ERR_UNIMPLEMENTED)
         g->outdated_store = s->store;
-    /* A store that does not answer PREPARE takes no part. The attempt goes on, because the others may lead all
-     * regions. */
+    /* A store that is unreachable at PREPARE is left out of the backup. This does not fail the attempt, because the
+     * other stores may lead all regions. */
     bool is_unreachable =
         rc == ERR_UNAVAILABLE || rc == ERR_DEADLINE_EXCEEDED || rc == ERR_UNDETERMINED;
     if (rc != ERR_OK && (g->step != BACKUP_PREPARE || !is_unreachable))

@@ -1,5 +1,5 @@
-/* The steps of a backup that each store carries out: it pauses its writes for some milliseconds, and keeps the rows of
- * that moment (backup.h). A `backup_cut` is the backup as one store sees it. */
+/* The steps of a backup that each store carries out: it pauses its writes for some milliseconds, and keeps a snapshot
+ * of the rows of that moment (backup.h). A `backup_cut` is the backup as one store sees it. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -9,12 +9,12 @@
 
 #define POLL_NS BACKUP_NS_PER_MS /* interval of the checks whether a step is done */
 /* Time limits between the steps. When one is reached, the backup ends, and the writes that wait for it continue. */
-#define OPEN_NS (10000 * BACKUP_NS_PER_MS) /* from PREPARE to HOLD */
+#define PREPARED_NS (10000 * BACKUP_NS_PER_MS) /* from PREPARE to HOLD */
 #define HOLD_NS                                                                                    \
     (4000 * BACKUP_NS_PER_MS) /* from HOLD to PAUSE: writes to eventual namespaces wait */
 #define PAUSE_NS (1000 * BACKUP_NS_PER_MS) /* from PAUSE to RESUME: all writes wait */
-/* Time limit for applying the writes at PREPARE. A store that needs longer would also need a long PAUSE, so it
- * refuses the backup. */
+/* At PREPARE a store must apply the entries in its logs within this time. A slower store would also block writes for
+ * long in PAUSE, so it refuses the backup. */
 #define APPLY_NS (400 * BACKUP_NS_PER_MS)
 #define KEEP_NS  (120000 * BACKUP_NS_PER_MS) /* rows are kept for this long after their last use */
 #define PROOF_NS                                                                                   \
@@ -34,19 +34,19 @@ static void answer(struct backup_step *step, err_t rc, const char *why)
     buf_free(&body);
 }
 
-/* Answers HOLD. `rest`: writes to eventual namespaces that have not reached their regions. The backup lacks them. */
+/* Answers HOLD. `unsent`: writes to eventual namespaces that have not reached their regions. The backup lacks them. */
 static void answer_hold(struct node *n, struct backup_step *step,
-                        const struct node_eventual_unsent *rest)
+                        const struct node_eventual_unsent *unsent)
 {
     struct buf body = { 0 };
     node_put_status(&body, 1, ERR_OK, (struct bytes){ 0 }, 0);
-    pb_append_u64(&body, 5, rest->writes);
-    pb_append_bytes(&body, 6, rest->key);
-    pb_append_u64(&body, 7, rest->refused);
-    if (rest->writes > 0)
+    pb_append_u64(&body, 5, unsent->writes);
+    pb_append_bytes(&body, 6, unsent->key);
+    pb_append_u64(&body, 7, unsent->refused);
+    if (unsent->writes > 0)
         logger_warn(n->log,
                     "a backup leaves out writes to eventual namespaces that wait on this store",
-                    logger_u64("writes", rest->writes));
+                    logger_u64("writes", unsent->writes));
     step->done(step, ERR_OK, &body);
     buf_free(&body);
 }
@@ -56,7 +56,8 @@ struct namespace_output {
     struct buf *out;
 };
 
-/* Appends a namespace to the response to PAUSE. */
+/* Appends a namespace to the response to PAUSE. Field numbers of BackupNamespace: id 1, name 2, mode 3, function 4,
+ * replicas 5, restoring 6 */
 static void put_namespace(void *user, const struct storage_namespace *ns)
 {
     const struct namespace_output *output = user;
@@ -78,8 +79,8 @@ static void put_namespace(void *user, const struct storage_namespace *ns)
     pb_append_u64(b, 6, ns->restoring);
 }
 
-/* Answers PREPARE or PAUSE with the regions that this store leads. If it leads region 1, the response to PAUSE also has
- * the namespaces. */
+/* Answers PREPARE or PAUSE with the regions that this store leads. If it leads the system region, the response to PAUSE
+ * also has the namespaces. */
 static void answer_regions(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
@@ -188,8 +189,9 @@ static void add_led_region(void *user, const struct region_info *info)
         abort();
 }
 
-/* Keeps the rows of this moment if this store has applied everything that it has proposed. Otherwise returns false. */
-static bool try_to_keep_rows(struct backup_cut *cut)
+/* Takes the snapshot for the backup if this store has applied everything that it has proposed. Otherwise returns
+ * false. */
+static bool try_to_take_snapshot(struct backup_cut *cut)
 {
     struct node *n = cut->owner->node;
     struct applied_check check = { n->regions, true };
@@ -219,19 +221,19 @@ static bool has_applied_logs_of_prepare(const struct backup_cut *cut)
 static void answer_if_done(struct backup_cut *cut)
 {
     struct backup_step *step = cut->waiting;
-    struct node_eventual_unsent rest;
+    struct node_eventual_unsent unsent;
     if (step == NULL)
         return;
     uint64_t now = env_now(cut->owner->node->env);
     if (step->kind == BACKUP_PREPARE && cut->deadline > now && has_applied_logs_of_prepare(cut)) {
         cut->waiting = NULL;
-        cut->deadline = now + OPEN_NS;
+        cut->deadline = now + PREPARED_NS;
         answer_regions(cut, step);
     } else if (step->kind == BACKUP_HOLD &&
-               node_eventual_wait_is_over(cut->owner->node->eventual, &rest)) {
+               node_eventual_wait_is_over(cut->owner->node->eventual, &unsent)) {
         cut->waiting = NULL;
-        answer_hold(cut->owner->node, step, &rest);
-    } else if (step->kind == BACKUP_PAUSE && try_to_keep_rows(cut)) {
+        answer_hold(cut->owner->node, step, &unsent);
+    } else if (step->kind == BACKUP_PAUSE && try_to_take_snapshot(cut)) {
         cut->waiting = NULL;
         answer_regions(cut, step);
     }
@@ -248,9 +250,9 @@ static const char *why_late(const struct backup_cut *cut)
                                       : "the backup was not continued in time";
 }
 
-/* Returns true if the disk has become nearly full since the rows are kept. The engine keeps old versions of rows for
- * the backup, and writes are refused while the disk is nearly full, so the backup must end. One that began while the
- * disk was nearly full may go on, because few rows change. */
+/* Returns true if the disk has become nearly full since the snapshot was taken. Then the backup must end: its snapshot
+ * holds old versions of rows on the disk, and the store refuses writes until there is room. A backup that began with a
+ * nearly full disk may go on: writes are refused, so few old versions pile up. */
 static bool has_filled_disk(struct backup_cut *cut)
 {
     bool full = region_stats(cut->owner->node->regions)->disk_full;
@@ -259,7 +261,7 @@ static bool has_filled_disk(struct backup_cut *cut)
     return cut->had_room && full;
 }
 
-/* Ends the backups whose deadline has passed, unless their rows are in use, and those that have filled the disk.
+/* Ends each backup that has filled the disk. Ends each backup whose deadline has passed, unless its snapshot is in use.
  * Answers the steps that are done. */
 static void timer_fire(struct env_timer *timer)
 {
@@ -303,12 +305,13 @@ static void start_timer(struct node_backups *b)
 
 /* ---- Leaderships -------------------------------------------------------------------------- */
 
-/* The proof that this store still leads the regions of a backup, each in the term that `cut->regions` has for it. */
+/* Proves that this store still leads the regions of a backup, each in the term that `cut->regions` has for it. The
+ * proof is a read barrier (region_barrier()) on each region. */
 struct proof {
     struct backup_cut *cut;
     struct backup_step *step; /* answered when the proof has ended */
     uint64_t began;
-    uint32_t running; /* regions without a result, and 1 until the proof has begun for all */
+    uint32_t running; /* barriers that have not ended, plus 1 while barriers are being started */
     /* id of a region that this store does not lead, or leads in another term; 0: none */
     uint64_t not_led;
     struct proof_of_region {
@@ -318,8 +321,8 @@ struct proof {
     } regions[];
 };
 
-/* Called when the proof for a region has ended, and once when all have begun. The last call answers the step. But
- * after a successful proof for PREPARE, the answer waits until this store has applied its writes. */
+/* Called when the barrier of a region has ended, and once more after all barriers were started. The last of these calls
+ * answers the step. Exception: a successful PREPARE is answered later, when this store has applied its writes. */
 static void proof_count_down(struct proof *p)
 {
     char why[120];
@@ -416,12 +419,12 @@ static void prepare(struct node_backups *b, struct backup_step *step)
         abort(); /* no memory for a small struct */
     cut->owner = b;
     cut->id = step->id;
-    cut->deadline = env_now(b->node->env) + OPEN_NS;
+    cut->deadline = env_now(b->node->env) + PREPARED_NS;
     list_init(&cut->link);
     list_push_back(&b->cuts, &cut->link);
     start_timer(b);
-    /* A region without a quorum never completes its writes. The backup would wait for them, and delay the writes to all
-     * other regions in vain. So the store first proves that it leads its regions. */
+    /* The store first proves that each of its regions has a quorum. A region without one never completes its writes:
+     * PAUSE would wait for them, and block the writes to all other regions in vain. */
     region_each(b->node->regions, add_led_region, cut);
     prove_leaderships(cut, step);
 }
@@ -449,7 +452,7 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
 }
 
 /* Does the step RESUME: lets the writes continue, and then proves that this store still leads its regions in the same
- * terms. So no other store has accepted writes for them during the pause. */
+ * terms. This shows that no other store has accepted writes for these regions during the pause. */
 static void resume(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;

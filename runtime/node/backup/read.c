@@ -18,8 +18,8 @@ struct read {
     uint32_t region; /* index in cut->regions */
     size_t bytes_max;
     struct buf rows;
-    /* where read_run() begins in the region; empty: at its start. read_run() replaces it by the place where the next
-     * request begins; empty: the region has no more rows */
+    /* A cursor in the region. Before read_run(): where to begin; empty: at the region's start. After read_run(): where
+     * the next request must begin; empty: the region has no more rows. */
     struct buf after;
     err_t rc;
     struct err error;
@@ -109,7 +109,8 @@ void backup_handle_read(void *user, struct net_call *net)
         node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
         return;
     }
-    if (asked.store != b->node->node_id) { /* forwarded as if that store were the leader */
+    if (asked.store != b->node->node_id) {
+        /* Another store has the rows. node_forward() sends to a leader, so the hint names that store as the leader. */
         struct region_hint to = { .leader_store = asked.store };
         if (!node_forward(&call, &to, /* client_follows */ false))
             node_call_fail(&call, ERR_UNAVAILABLE, "this node cannot reach the store", 0);

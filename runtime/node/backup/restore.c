@@ -10,7 +10,7 @@
 #include "pd/version.h"
 
 enum method { BEGIN, END }; /* RestoreBegin, RestoreEnd */
-/* a client's pause while this node waits for the cluster's version */
+/* how long a client waits before it retries, if this node has not learned the cluster's version yet */
 enum { VERSION_BACKOFF_MS = 100 };
 
 struct node_restores {
@@ -45,8 +45,9 @@ static void end_request(struct request *q, err_t rc, const char *why)
 
 /* Returns true if a restore fills this namespace.
  *
- * Some older builds did not set `restoring`, so a name like "restoring-NAME-1a2b3c4d" counts too. A user's namespace
- * with such a name also passes, but a restore will hardly choose it: the digits come from the id of the backup. */
+ * Some older builds did not set `restoring`, so a name like "restoring-NAME-1a2b3c4d" counts too. A user's own
+ * namespace with such a name is mistaken for a restored one. But a restore is very unlikely to write to it, because a
+ * restore takes the digits from the id of its backup. */
 static bool is_being_restored(const struct storage_namespace *ns)
 {
     static const char prefix[] = "restoring-";
@@ -59,9 +60,11 @@ static bool is_being_restored(const struct storage_namespace *ns)
 
 /* ---- RestoreRows -------------------------------------------------------------------------- */
 
-/* Checks that all stores can read log entries with the rows of a backup, because a client may leave out RestoreBegin.
- * This node learns a new version of the cluster with its next heartbeat, so the error is final only if its own data
- * directory shows that the upgrade is not finalized. */
+/* Checks that all stores can read log entries with the rows of a backup. RestoreBegin checks this too, but a client may
+ * skip that request.
+ *
+ * This node's copy of the cluster's version may be out of date until the next heartbeat. So a version that is too low
+ * gives a retryable error, unless the data directory of this store also shows that the upgrade is not finalized. */
 static err_t check_cluster_version(const struct node *n, struct err *e)
 {
     if (node_pd_client_version(n->pd_client) >= PD_VERSION_RESTORE)
@@ -111,8 +114,8 @@ static uint64_t stamp_of(const struct storage_namespace *ns, const struct comman
  * client_hlc to the stamp of the row, so that the leader raises its clock to it and later writes are newer. */
 err_t node_check_restored_row(void *self, struct command *c)
 {
-    /* A raw put that arrives twice could replace a newer value. So it must be an exactly-once write, which is never
-     * done twice. */
+    /* A raw put must be an exactly-once write, which has a client_id. Otherwise a put that arrives twice could replace
+     * a newer value. */
     if (c->kind == COMMAND_RAW_PUT && c->client_id == 0)
         return ERR_INVALID_ARGUMENT;
     struct node_pd_client *pd_client = ((struct node *)self)->pd_client;
@@ -185,8 +188,8 @@ static void answer_begin(struct request *q)
     request_free(q);
 }
 
-/* The barrier has ended. If this store leads the system region, answers RestoreBegin, or renames the namespaces of
- * RestoreEnd. */
+/* Called when the read barrier on the system region has ended. If this store leads the system region, answers
+ * RestoreBegin, or renames the namespaces of RestoreEnd. */
 static void begin_or_rename(struct region_barrier *barrier)
 {
     struct request *q = container_of(barrier, struct request, barrier);

@@ -2,9 +2,9 @@
  *
  *   RestoreBegin    checks that all stores can read log entries with the rows of a backup
  *   (the client creates namespaces with the mark `restoring`, and writes their rows: RestoreRows, in kv/batch.c)
- *   RestoreEnd      gives all these namespaces their own names in one log entry, and removes the marks
+ *   RestoreEnd      renames all these namespaces to their final names in one log entry, and removes the marks
  *
- * So a namespace has its own name only when it has all its rows. The leader of the system region answers both
+ * So a namespace has its final name only when it has all its rows. The leader of the system region answers both
  * requests. */
 #pragma once
 

@@ -14,10 +14,10 @@
 #define CALL_NS      (3000 * MS) /* time limit of one call: other stores may hang */
 #define PAUSE_MIN_NS (10 * MS)   /* before the first repetition; doubled for each later one */
 #define PAUSE_MAX_NS (200 * MS)
-/* the longest pause if a store was busy: each repetition sends the items to it again */
+/* Replaces PAUSE_MAX_NS if a store was busy. It is longer, because each repetition adds to the load of that store. */
 #define PAUSE_BUSY_NS (1000 * MS)
 #define PART_BYTES    ((size_t)1 << 20) /* limit of the weight of a part */
-enum { BUCKET_PREFIX = 4 + 2 };         /* bytes at the start of a key: namespace and bucket */
+enum { BUCKET_PREFIX = 4 + 2 };         /* a key begins with its namespace (4) and bucket (2) */
 
 /* ---- Finding the region of a bucket ------------------------------------------------------- */
 
@@ -28,9 +28,9 @@ static uint32_t first_bucket_from(uint32_t ns, struct bytes key)
         return 0;
     if (load_u32_be(key.data) > ns) /* after the namespace */
         return UINT32_MAX;
-    if (key.len < BUCKET_PREFIX) /* no byte of the bucket, or only its high one */
+    if (key.len < BUCKET_PREFIX) /* the bucket number is cut short: missing bytes count as 0 */
         return key.len == 4 ? 0 : (uint32_t)key.data[4] << 8;
-    /* a longer key is inside its bucket, so only the next bucket is complete */
+    /* A key that is longer than the prefix lies inside its bucket. Then the first complete bucket is the next one. */
     return load_u16_be(key.data + 4) + (key.len > BUCKET_PREFIX ? 1u : 0);
 }
 
@@ -75,9 +75,9 @@ static err_t find_region(const struct fan_out *s, uint16_t bucket, struct fan_ou
 
 /* ---- Parts -------------------------------------------------------------------------------- */
 
-/* Returns the limit for the weight of a part: a quarter of a log entry, but at most PART_BYTES. A part with assertions
- * to append becomes one log entry, which also has their index rows. These take up to twice the space of the
- * assertions. */
+/* Returns how many bytes the items of a part may have: a quarter of the largest log entry, but at most PART_BYTES. Only
+ * a quarter, because a part with assertions to append must fit into one log entry together with their index rows. The
+ * index rows take up to twice the space of the assertions. */
 static size_t weight_max(const struct fan_out *s)
 {
     size_t share = storage_entry_max(s->node->store) / 4;
@@ -176,7 +176,7 @@ static void part_start(struct fan_out_part *p)
     buf_free(&body);
 }
 
-/* ---- Rounds ------------------------------------------------------------------------------- */
+/* ---- Rounds: a round is one attempt at all unfinished items ------------------------------- */
 
 bool fan_out_may_repeat(err_t rc)
 {
@@ -198,6 +198,7 @@ bool fan_out_may_repeat(err_t rc)
 /* All parts of a round have ended: ends the operation, or begins another round after a pause. */
 static void round_end(struct fan_out *s)
 {
+    /* Exponential backoff. After 7 doublings the pause is above both limits, so the shift stops there. */
     uint64_t pause = PAUSE_MIN_NS << (s->rounds < 7 ? s->rounds : 7), pause_max = PAUSE_MAX_NS;
     bool again = false;
     /* the results may be complete without the refused items: then these count as settled */
@@ -275,7 +276,7 @@ void fan_out_init(struct fan_out *s)
     if (s->outcomes == NULL || s->doubtful == NULL)
         abort(); /* no memory for five bytes for each item of a request */
     for (uint32_t i = 0; i < s->count; i++)
-        s->outcomes[i] = ERR_UNAVAILABLE;
+        s->outcomes[i] = ERR_UNAVAILABLE; /* a retryable error, so round_begin() starts the item */
     list_init(&s->parts);
     s->timer = (struct env_timer){ .fire = retry_fired };
     s->rounds = 0;
@@ -315,8 +316,8 @@ void fan_out_stop(struct fan_out *s)
 {
     s->stopped = true;
     if (s->outcomes == NULL)
-        return; /* not started yet */
-    if (s->running == 0) {
+        return;            /* not started yet */
+    if (s->running == 0) { /* in the pause between two rounds */
         env_timer_stop(s->node->env, &s->timer);
         s->ops->ended(s);
         return;

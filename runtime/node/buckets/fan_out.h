@@ -5,7 +5,7 @@
  *     ^                                              '--> else a call to the store that leads it
  *     '-- refused, but may succeed later: repeated after a pause, until the deadline
  *
- * An item is settled when it is done. An item whose response was lost is repeated, so doing it twice must be harmless.
+ * An item is "settled" when it has succeeded. An item whose response was lost is repeated, so items must be idempotent.
  * If the items of a region have too many bytes for one part, they are divided into several. A store that gets a part
  * from another store does not pass it on to a third one. */
 #pragma once
@@ -58,13 +58,13 @@ struct fan_out {
      * repeated. */
     bool local_only;
     uint32_t count; /* number of items */
-    bool stopped; /* the node stops: nothing is repeated. Set by the caller or by fan_out_stop() */
+    bool stopped;   /* nothing is started or repeated. Set by the caller or by fan_out_stop() */
 
     /* the rest is private */
     err_t *outcomes; /* of each item; ERR_OK: it is settled */
     bool *doubtful;  /* of each item: an attempt has ended with UNDETERMINED */
     struct list parts;
-    unsigned running, rounds; /* number of parts that have not ended; number of earlier rounds */
+    unsigned running, rounds; /* number of parts that have not ended; number of retries so far */
     struct env_timer timer;
 };
 /* Initializes the private fields. The caller has set the others. */
@@ -86,7 +86,7 @@ err_t fan_out_outcome(const struct fan_out *s, uint32_t item);
 /* Returns true if an attempt at the item has ended with UNDETERMINED. It may have been done, or may still be done, even
  * if later attempts were refused. */
 bool fan_out_is_doubtful(const struct fan_out *s, uint32_t item);
-/* Ends calls to other stores and repeats nothing, because the node stops. `ended` is called before this returns, or
- * later, when the parts that run on this store have ended. */
+/* Cancels the calls to other stores and repeats nothing, for example because the node stops. `ended` is called before
+ * this returns, or later, when the parts that run on this store have ended. */
 void fan_out_stop(struct fan_out *s);
 void fan_out_free(struct fan_out *s); /* frees its memory; `ended` must have been called */

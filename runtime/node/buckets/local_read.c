@@ -2,7 +2,8 @@
 
 #include "base/container.h"
 
-/* Runs on another thread. If the deadline has passed in the queue, the client has given up. */
+/* Runs on another thread. Skips the read if the deadline has passed while the job was queued: the client has given
+ * up. */
 static void read_rows(struct env_job *job)
 {
     struct local_read *l = container_of(job, struct local_read, job);
@@ -43,7 +44,8 @@ void local_read_begin(struct local_read *l)
 {
     struct region_info info;
     err_t rc = region_info(l->regions, l->region, &info);
-    /* a fenced region may have been merged by now: then its left neighbour has newer rows */
+    /* A region is fenced before it is merged into its left neighbour. The merge may be done already, and then the rows
+     * here are stale. So the read is refused. */
     if (rc == ERR_OK && info.fenced)
         rc = ERR_WRITE_FENCED;
     if (rc != ERR_OK) {

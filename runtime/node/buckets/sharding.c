@@ -104,8 +104,8 @@ static void check_ended(struct env_job *job)
     c->done(c);
 }
 
-/* Adds 1 to the count if the namespace has a shard function. In an eventual namespace `function` is a merge
- * function. */
+/* Adds 1 to the count at `user` if the namespace has a shard function. Eventual namespaces are not counted: their
+ * `function` is a merge function. */
 static void count_shard_function(void *user, const struct storage_namespace *ns)
 {
     *(unsigned *)user += ns->function.len > 0 && strncmp(ns->mode, "eventual", 8) != 0;

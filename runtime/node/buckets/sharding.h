@@ -18,7 +18,7 @@ enum { SHARDING_FUNCTIONS_MAX = 64 };
 MUST_USE err_t node_sharding_open(struct env *env, struct node_sharding **ret, struct err *e);
 void node_sharding_close(struct node_sharding *all); /* NULL is allowed */
 
-/* Returns the function of a namespace, valid until the close. NULL: it has none. */
+/* Returns the function of a namespace, valid until node_sharding_close(). NULL: it has none. */
 struct shard_function *node_sharding_find(struct node_sharding *all,
                                           const struct storage_namespace *ns);
 /* Finds the bucket or shard, a number below `buckets`. `first` and `second`: a key and {0}, or a subject and a

@@ -57,12 +57,12 @@ static unsigned count_addresses(const struct node_join *j)
 }
 
 /* Tries the next address after a pause. Ends the search instead if its time is over, or if all addresses have refused
- * this node for good: to ask them again would be useless. */
+ * this node permanently. */
 static void retry_or_fail(struct node_join *j, err_t rc, const char *why)
 {
-    bool is_for_good =
+    bool is_permanent =
         rc == ERR_PERMISSION_DENIED || (j->token != NULL && rc == ERR_FAILED_PRECONDITION);
-    j->refusals = is_for_good ? j->refusals + 1 : 0;
+    j->refusals = is_permanent ? j->refusals + 1 : 0;
     if (env_now(j->env) + PAUSE_NS >= j->deadline || j->refusals >= count_addresses(j)) {
         err_set(&j->error, rc, "no cluster was found at \"%s\"; last, %s said: %s", j->addresses,
                 j->address, why);
@@ -151,7 +151,8 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
         retry_or_fail(j, rc, "this node belongs to another cluster");
         return;
     }
-    /* The other nodes would return the same. For a token, they name the PD leader, which has refused it. */
+    /* These errors end the search, because other addresses would give the same result. A token is refused by the PD
+     * leader, and all other nodes would only redirect to it. */
     if (rc == ERR_UPGRADE_REQUIRED || (rc == ERR_PERMISSION_DENIED && j->token != NULL)) {
         end_search(j, err_set(&j->error, rc, "%.*s", (int)status.message.len,
                               (const char *)status.message.data));
@@ -170,7 +171,8 @@ static void request_done(struct net_ask *question, err_t rc, struct bytes body)
     retry_or_fail(j, rc, text);
 }
 
-/* Encodes a JoinByTokenRequest if the node joins with a token, else a JoinRequest. */
+/* Encodes a JoinRequest: store id 1, version 2. If the node joins with a token, encodes a JoinByTokenRequest instead:
+ * secret 1, certificate request 2, version 3, name 4, gateway 5. */
 static void put_request(const struct node_join *j, struct buf *out)
 {
     buf_clear(out);

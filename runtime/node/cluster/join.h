@@ -2,9 +2,9 @@
  *
  *   address, address, ...  --JoinRequest--> any node --NOT_LEADER--> the PD leader: a store id, and the list of stores
  *
- * The addresses are tried in turn, again and again. The search ends when a node accepts this one, when a node answers
- * that this program is too old, when all addresses have refused this node for good, or after 30 s. Nodes of another
- * cluster than the expected one are passed over. */
+ * The addresses are tried round-robin. The search ends when a node accepts this one, when a node answers
+ * that this program is too old, when all addresses have refused this node permanently, or after 30 s. Nodes of another
+ * cluster than the expected one are skipped. */
 #pragma once
 
 #include "env/env.h"
@@ -51,7 +51,7 @@ struct node_join {
     struct buf body;
     uint64_t deadline;
     unsigned redirects;
-    unsigned refusals; /* how many addresses in a row have refused this node for good */
+    unsigned refusals; /* how many addresses in a row have refused this node permanently */
     bool asking;
 };
 void node_join_start(struct env *env, struct node_join *join);

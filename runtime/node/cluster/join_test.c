@@ -133,8 +133,9 @@ static bool exists(struct env *env, const char *path)
     return env_stat(env, path, &is_dir, &size, NULL) == ERR_OK;
 }
 
-/* Lets a new machine join. `stop_at`: the number of the disk effect before which the machine stops; 0: it does not
- * stop. If the new store was created, checks that it has its certificates. Returns the number of disk effects. */
+/* Lets a new machine join, and crashes it just before its disk effect (write, sync ...) number `stop_at`; 0: only after
+ * the join. If the disk then has a store, checks that it has the certificates too. Returns the number of disk
+ * effects. */
 static uint64_t join_and_check(struct sim_world *home, const struct tls_token *token,
                                uint64_t stop_at)
 {
@@ -182,7 +183,8 @@ TEST(join_with_a_token_leaves_no_store_without_certificates)
     struct tls_token token = make_token(f, 1);
     /* a join without a stop, to count its disk effects */
     uint64_t effects = join_and_check(home, &token, /* stop_at */ 0);
-    /* skips the first half of the effects: they create the log, long before the file IDENT */
+    /* Crashes before each effect of the second half. The first half only creates the log: the store does not exist
+     * until the file IDENT is written, much later. */
     for (uint64_t i = effects / 2; i <= effects; i++) {
         token = make_token(f, (uint8_t)(1 + i));
         (void)join_and_check(home, &token, /* stop_at */ i);
@@ -193,8 +195,9 @@ TEST(join_with_a_token_leaves_no_store_without_certificates)
     free(f);
 }
 
-/* After a theft an administrator copies the two files of a new authority to the store, one after the other. The thief
- * may be joining at that moment, and must not get the new key together with the old certificate. */
+/* After a theft an administrator replaces the certificate authority: he copies first its new key, then its new
+ * certificate to the store. The thief is joining between the two copies. The join must fail, and must not give him the
+ * new key. */
 TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
 {
     struct sim_world *home = sim_world_new(1, NULL);
@@ -217,7 +220,8 @@ TEST(join_that_is_under_way_gets_no_key_of_a_new_authority)
     CHECK_OK(tls_make_authority("new", /* now */ 0, /* days */ 30, &new, &e), e);
     struct joining j = { .init = { .options = m.options, .token = &token, .done = join_done } };
     node_init_join(&j.init);
-    /* until the token is used; the response follows when that is durable */
+    /* Runs until the PD leader has marked the token as used. It responds only when this mark is durable, so the key is
+     * replaced before the response. */
     while (pd_token_check(node_pd(f->node), &secret, &key, /* gateway */ false, NULL) == ERR_OK)
         CHECK(sim_world_turn(home));
     CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
@@ -373,7 +377,7 @@ TEST(gateway_stays_when_the_authority_is_replaced)
     set_authorities(store, &old.certificate, &new.certificate);
     set_authorities(gateway, &old.certificate, &new.certificate);
     sim_world_run_for(c->home, 60 * SECOND);
-    /* 2. the new authority signs: the store gets its key, and its certificate comes first */
+    /* 2. the new authority signs from now on: the store gets the new key, and the new certificate is first in ca.crt */
     CHECK_OK(env_write_file(env, d.authority_key, buf_bytes(&new.key), &e), e);
     set_authorities(store, &new.certificate, &old.certificate);
     set_authorities(gateway, &new.certificate, &old.certificate);
@@ -446,9 +450,9 @@ TEST(gateway_gets_no_certificate_of_an_authority_that_has_replaced_its_own)
     cluster_free(c);
 }
 
-/* A revocation covers only certificates that were made before it, so all nodes would accept one that is renewed
- * afterwards. A store that is cut off from the PD leader may have missed a revocation, so it must not renew
- * certificates. */
+/* A revoked gateway asks for a new certificate at a store that is cut off from the PD leader and has missed the
+ * revocation. The store must refuse. Otherwise all nodes would accept the gateway again, because a revocation covers
+ * only certificates that were made before it. */
 TEST(gateway_cannot_escape_its_revocation)
 {
     struct cluster *c = cluster_new();
@@ -470,9 +474,9 @@ TEST(gateway_cannot_escape_its_revocation)
     cluster_free(c);
 }
 
-/* A revocation by name covers the certificates that were made up to and including its second. The PD leader ends their
- * connections a moment after the revocation. If the next second begins in that moment, a certificate that is renewed
- * then would be valid. So the PD leader must not renew one. */
+/* A gateway asks for a new certificate right after its revocation, before the PD leader has closed its connection. The
+ * PD leader must refuse. A revocation by name covers only certificates made up to the second of the revocation, so a
+ * certificate made in the next second would be valid. */
 TEST(gateway_cannot_escape_its_revocation_by_renewing_at_once)
 {
     struct cluster *c = cluster_new();
@@ -512,7 +516,7 @@ TEST(store_whose_disk_hangs_receives_revocations)
     struct err e = { 0 };
     wait_for_three_voters(c);
     sim_world_stall_lane(two.world, ENV_LANE_LOG, 60 * SECOND);
-    /* the write that hangs */
+    /* a first revocation, only to give the second store a write that hangs */
     CHECK_OK(pd_revoke(pd, &(struct pd_revocation){ .name = "anna" }, &e), e);
     sim_world_run_for(c->home, 40 * SECOND);
     CHECK(second->disk_hangs);
@@ -587,8 +591,9 @@ static err_t search(const struct cluster *c, const struct machine *m, struct nod
     return rc;
 }
 
-/* The list of stores has their start counters. A node that got higher ones from a stolen gateway would refuse the
- * stores as older copies, and they would stop. */
+/* A store that searches for its cluster must not take the list of stores from a gateway. The list says how often each
+ * store has started, and a stolen gateway could report higher numbers. The searching store would then refuse the real
+ * stores as outdated copies, and they would stop. */
 TEST(gateway_is_not_asked_for_the_list_of_stores)
 {
     struct cluster *c = cluster_new();
@@ -599,8 +604,8 @@ TEST(gateway_is_not_asked_for_the_list_of_stores)
     cluster_free(c);
 }
 
-/* A node repeats its request if the response is lost. Each repetition gets a new certificate, which an earlier
- * revocation does not cover. */
+/* A used token must still accept the same request, because a joining node repeats it if the response is lost. But only
+ * for a minute: each repetition gets a new certificate, so a node could otherwise escape a revocation at any time. */
 TEST(used_token_allows_only_the_same_request_and_only_for_a_minute)
 {
     struct cluster *c = cluster_new();
