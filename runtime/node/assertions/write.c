@@ -199,7 +199,7 @@ static void settle_item(struct write *w, uint32_t i)
         item->duplicate = true;
         fan_out_settle(s, item_index);
     } else {
-        /* The stored value is missing in the result, because the entry has requested too many values. The duplicate's
+        /* The stored value is missing in the result, because the values of one batch exceed a limit. The duplicate's
          * stamp is in that value, so the item must be repeated. */
         fan_out_refuse(s, item_index, ERR_SERVER_IS_BUSY);
     }

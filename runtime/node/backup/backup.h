@@ -1,6 +1,6 @@
 /* Backups of a running cluster.
  *
- *   client --BackupBegin--> any node: runs these steps on all stores. A step begins when all have done the last one.
+ *   client --BackupBegin--> any node: runs these steps on all stores. A step begins when all have done the one before
  *                             PREPARE   The store names the regions that it leads, and proves that it leads them. The
  *                                       step fails if the store applies its writes too slowly.
  *                             HOLD      New writes to eventual namespaces wait, and pending writes go to their regions.
