@@ -37,9 +37,8 @@ struct node_eventual {
     bool ends_file;      /* the next batch begins a new journal file */
     uint64_t accepted, refused, merge_faults; /* see node_eventual_stats: `lost` is merge_faults */
 
-    /* stamp.c: after pending writes have got new stamps, the number of the last journal file that still has
-     * their old stamps. Until that file and all earlier ones are removed, no write is accepted or sent. 0: there is
-     * none. */
+    /* Set when stamp.c gives pending writes new stamps: the number of the last journal file that has their old stamps.
+     * No write is accepted or sent until that file and all earlier ones are removed. 0: there is no such file. */
     uint64_t replaced_file;
     uint64_t renewed_stamp; /* while `replaced_file` is set: no pending write has a greater stamp */
 
@@ -55,7 +54,8 @@ struct node_eventual {
     bool journal_busy;          /* journal_job is running */
     uint64_t journal_file;      /* file with the last batch; 0: there is none yet */
     uint64_t file_to_remove;    /* file that the job removes; 0: none */
-    /* The file that is removed next; 0: none. It waits for region_store_has_saved() with `saving`. */
+    /* `next_file_to_remove`: 0 if there is none. Its removal waits until the commit indexes are durable. `saving`: the
+     * number that region_store_save_commits() has returned for these indexes. */
     uint64_t next_file_to_remove, saving;
     /* The numbers (u64) of the files whose removal has failed. It is tried again when stamps are replaced (stamp.c). */
     struct buf left_files;
@@ -129,9 +129,9 @@ MUST_USE err_t eventual_function_delete(struct eventual_function *f, uint64_t de
 MUST_USE err_t eventual_function_normalize(struct eventual_function *f, struct bytes value,
                                            struct buf *ret, struct err *e);
 
-/* These three merge the new writes of a batch with earlier ones (merge.c). `prepare` and `end` run on the
- * loop thread. Between them `run` merges the writes of v->running_batch, in the journal's lane. A request that is
- * refused gets its error in `rc`. */
+/* These three functions merge each new write of a batch with the earlier writes of its key (merge.c). `prepare` and
+ * `end` run on the loop thread. Between them, `run` merges the writes of v->running_batch, in the journal's lane. A
+ * request that is refused gets its error in region_write.rc. */
 void eventual_merge_prepare(struct node_eventual *v, struct eventual_batch *batch);
 void eventual_merge_run(struct node_eventual *v);
 void eventual_merge_end(struct eventual_batch *batch);
@@ -142,7 +142,8 @@ struct eventual_joining {
     const struct bytes *bodies; /* of COMMAND_EVENTUALs; borrowed until `done` */
     uint32_t count;             /* above 0 */
     uint64_t deadline;
-    /* true: `rc` is an error unless all writes are merged by the deadline; false: some are enough (`joined`) */
+    /* true: all writes must be merged by the deadline, else `rc` is an error. false: a partial result is allowed; see
+     * `joined`. */
     bool whole;
     void (*done)(struct eventual_joining *j);
     err_t rc;

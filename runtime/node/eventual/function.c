@@ -15,7 +15,8 @@ enum {
     OPEN_MAX = 16, /* limit of open Lua states; each one takes some hundred KiB */
     /* limit of a merged value in bytes: its row must fit a command */
     MERGED_MAX = COMMAND_VALUE_MAX - EVENTUAL_ROW_HEAD_MAX,
-    ALL_TEXTS_MAX = 256 << 10, /* limit for the texts of all functions: every store gets them */
+    /* limit of the source code of all functions together, because it is sent to every store */
+    ALL_TEXTS_MAX = 256 << 10,
 };
 
 struct eventual_function {
@@ -141,6 +142,7 @@ err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at,
                                           .value = bytes_from("", 0),
                                           .merges = true,
                                           .deleted_at = deleted_at };
+    /* Merging the row with a tombstone removes the puts that are older than the tombstone. */
     return deleted_at > row->deleted_at ? eventual_function_join(f, row, &deleted, value, row, e)
                                         : ERR_OK;
 }

@@ -8,8 +8,8 @@
  * This is done in passes. Each pass merges the next writes, for at most PASS_MS, and proposes the changed rows.
  *
  * Replicas store the merged rows and never run the merge function. So they stay equal whatever the function does, and
- * its errors stop no region. A value that cannot be merged is dropped, counted and logged. The stored value stays,
- * without the puts that a delete in the same write removes. */
+ * its errors stop no region. A value that cannot be merged is dropped, counted and logged, and the stored value stays.
+ * If the dropped write also contains a delete, that delete is still applied to the stored value. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -87,9 +87,11 @@ static bool cannot_merge(err_t rc)
 }
 
 /* Merges a write with the stored row into `ret`, which may be a view of `bufs`. `*version` gets the version of the
- * stored row; 0: there is none. `*changes` tells whether the result differs from the stored row. Sets `w->lost` if the
- * merge function fails, or its result is above the limit of all stores. A row that is too large only for this store's
- * log is not lost: the region refuses it, so the write stays pending. */
+ * stored row; 0: there is none. `*changes` tells whether the result differs from the stored row.
+ *
+ * Sets `w->lost` if the merge function fails, or its result exceeds MERGED_MAX (function.c), which is the same on all
+ * stores. A smaller row may still be too large for this store's log. Then the write is not lost: the region refuses
+ * the row, and the write stays pending. */
 static err_t join_stored(struct eventual_joining *j, struct eventual_joining_write *w,
                          struct buf bufs[2], uint64_t *version, struct eventual_row *ret,
                          bool *changes)
@@ -127,6 +129,7 @@ static err_t join_stored(struct eventual_joining *j, struct eventual_joining_wri
 static void encode_cas(struct eventual_joining *j, const struct command *c, uint64_t version,
                        const struct eventual_row *row)
 {
+    /* field numbers from proto/kvrpc.proto: 2 namespace_id, 3 key, 4 expected_version, 5 value */
     pb_append_u64(&j->text, 2, c->namespace_id);
     pb_append_bytes(&j->text, 3, c->key);
     pb_append_u64(&j->text, 4, version);
@@ -260,8 +263,8 @@ static void barrier_done(struct region_barrier *b)
     next_pass(j);
 }
 
-/* Called when a pass changes no row: the stored rows already contain its writes, or these are lost. `j->hlc` must not
- * be below the stamps of the log entries that wrote the rows, and the loop thread may not know these stamps yet. So
+/* Called when a pass changes no row: each of its writes is lost, or is in the stored row already. `j->hlc` must be at
+ * least the stamp of the last log entry that wrote these rows, but the loop thread may not know that stamp yet. So
  * this function waits until all committed entries are applied. Then barrier_done() sets `j->hlc`. */
 static void wait_until_applied(struct eventual_joining *j)
 {
@@ -369,7 +372,8 @@ void eventual_join_start(struct eventual_joining *j)
         abort(); /* no memory for some hundred bytes for each write of a flight */
     j->owner->under_way++;
     uint64_t now = env_now(j->owner->node->env);
-    /* half of the time that is left, so that a partial result still arrives before the deadline */
+    /* New passes begin only in the first half of the remaining time, so that a partial result reaches the sender
+     * before the deadline. */
     j->enough_at = now < j->deadline ? now + (j->deadline - now) / 2 : now;
     err_t rc = read_writes(j);
     if (rc == ERR_OK)

@@ -19,12 +19,12 @@
 #include "storage/log.h"
 
 enum {
-    /* Limit of the merged writes in a batch. A journal batch has at most 16 MiB, and pending writes that are written
-     * again (REWRITE_BYTES) must fit too. */
+    /* Limit of the merged writes in a batch. A journal batch has at most 16 MiB. It also needs room for the pending
+     * writes that write.c copies from the oldest journal file (REWRITE_BYTES). */
     MERGED_BYTES = 12 << 20,
-    BUSY_MS = 20,   /* suggested pause if a batch would exceed MERGED_BYTES */
-    LENGTH = 4,     /* bytes of the length before each write in the journal */
-    LOG_ROOM = 256, /* bytes of a log entry that are reserved for its headers */
+    BUSY_MS = 20,     /* suggested pause if a batch would exceed MERGED_BYTES */
+    LENGTH_BYTES = 4, /* bytes of the length before each write in the journal */
+    LOG_ROOM = 256,   /* bytes of a log entry that are reserved for its headers */
 };
 
 /* What the lane needs to merge a write of a namespace with a merge function. */
@@ -65,9 +65,9 @@ err_t eventual_take_body(struct bytes body, struct command *command, struct even
                          struct err *e)
 {
     err_t rc = command_decode(COMMAND_EVENTUAL, body, command, e);
-    bool sound = rc != ERR_OK || eventual_row_take(command->value, row);
-    assert(sound); /* command_decode() has checked the row */
-    (void)sound;
+    bool row_is_valid = rc != ERR_OK || eventual_row_take(command->value, row);
+    assert(row_is_valid); /* command_decode() has checked the row */
+    (void)row_is_valid;
     return rc;
 }
 
@@ -111,7 +111,7 @@ void eventual_merge_end(struct eventual_batch *batch)
 
 static void newest_free(struct merge_run *r, struct newest *n)
 {
-    r->bytes -= LENGTH + n->body.len;
+    r->bytes -= LENGTH_BYTES + n->body.len;
     list_remove(&n->link);
     buf_free(&n->body);
     free(n);
@@ -128,7 +128,7 @@ static void keep_newest(struct merge_run *r, struct bytes key, struct buf body)
         newest_free(r, old);
     n->key = key;
     n->body = body;
-    r->bytes += LENGTH + body.len;
+    r->bytes += LENGTH_BYTES + body.len;
     list_init(&n->link);
     list_push_back(&r->of_request, &n->link);
 }
@@ -186,8 +186,8 @@ static err_t read_stored(struct merge_run *r, const struct command *c, struct ev
 }
 
 /* ERR_TOO_LARGE: the merged row does not fit into an entry of this store's log. */
-static err_t check_joined(const struct node_eventual *v, const struct command *c,
-                          const struct eventual_row *row, struct err *e)
+static err_t check_row_fits_log(const struct node_eventual *v, const struct command *c,
+                                const struct eventual_row *row, struct err *e)
 {
     size_t max = storage_entry_max(v->node->store) - LOG_ROOM;
     return c->key.len + eventual_row_size(row) <= max
@@ -230,7 +230,7 @@ static err_t merge_put(struct merge_run *r, const struct eventual_merging *m,
     if (rc == ERR_OK && found) /* only a check: the leader changes the stored row */
         rc = eventual_function_join(m->function, &stored, row, &r->checked, &joined, e);
     if (rc == ERR_OK)
-        rc = check_joined(r->owner, c, &joined, e);
+        rc = check_row_fits_log(r->owner, c, &joined, e);
     return rc == ERR_OK ? ERR_OK
                         : err_wrap(e, rc, "the value cannot be merged with the one that is there");
 }
@@ -317,8 +317,8 @@ void eventual_merge_run(struct node_eventual *v)
             abort(); /* no memory for at most MERGED_BYTES */
         newest_free(&r, n);
     }
-    /* The rest of the batch belongs to no request. It has pending writes of the oldest journal file, which are merged
-     * already, and are written again (write.c). */
+    /* The rest of the batch belongs to no request: write.c has copied these pending writes from the oldest journal
+     * file. They are merged already, so they are appended unchanged. */
     if (r.in.len > 0 && buf_append(&r.out, r.in) != ERR_OK)
         abort(); /* no memory for a part of the batch */
     buf_free(&batch->writes);

@@ -10,7 +10,8 @@
 #include "eventual_int.h"
 #include "node_int.h"
 
-/* With this context, each replica that has applied a log entry may answer: every entry has a stamp above 1. */
+/* `.at = 1` lets a replica answer if it has applied its log up to stamp 1. Every entry has a greater stamp, so any
+ * replica that has applied an entry may answer. */
 static const struct region_context any_replica = { .at = 1 };
 
 static err_t refuse_versioned(uint32_t ns, struct err *e)
@@ -34,8 +35,8 @@ static bool take_row(const struct eventual_function *function, uint64_t version,
 }
 
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
- * function fails, only the delete of the pending write counts, as at the leader (join.c). With a merge function, this
- * must be called in a lane. */
+ * function fails, the pending value is ignored, but a delete that the pending write contains is still applied. The
+ * leader does the same (join.c). If `function` is not NULL, call this only in a lane. */
 static void combine_with_pending(struct eventual_function *function,
                                  const struct eventual_row *pending, struct buf *merged,
                                  struct eventual_row *row)
@@ -245,7 +246,7 @@ static err_t pass_pending(struct eventual_scan *op, const struct bytes *end)
 
 /* Called before each merge. Returns true if MERGING_MS have passed since the first call: then the page ends, so that
  * the reader gets it in time. */
-static bool has_merged_enough(struct eventual_scan *op)
+static bool merge_time_is_up(struct eventual_scan *op)
 {
     uint64_t now = env_now(op->owner->node->env);
     if (op->merging_since == 0)
@@ -266,7 +267,7 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
         return rc;
     if (rc == ERR_OK && op->at < op->count &&
         bytes_equal(eventual_user_key(op->pending[op->at]), key)) {
-        if (op->function != NULL && has_merged_enough(op)) {
+        if (op->function != NULL && merge_time_is_up(op)) {
             op->full = true;
             return copy_key(&op->next, key);
         }
@@ -276,8 +277,9 @@ static err_t scan_row(void *user, struct bytes key, uint64_t version, struct byt
     return rc == ERR_OK ? pass_row(op, key, &row) : rc;
 }
 
-/* Passes the remaining pending writes, and sets where the reader's next page begins: at the first row that did not fit,
- * where the region's last page has ended, or at the first pending write that was not collected. */
+/* Passes the remaining pending writes to the reader, and sets where the reader's next page begins. That is the first of
+ * these that exists: the first row that did not fit; the region's next page; the first pending write that was not
+ * collected. */
 static err_t finish_page(struct eventual_scan *op)
 {
     struct region_scan *s = op->asked;
@@ -317,7 +319,8 @@ static void read_page(struct eventual_scan *op, uint32_t limit)
     region_scan(op->owner->node->regions, &op->region);
 }
 
-/* Returns true if the page has room for more rows, and the replica may have some. */
+/* Returns true if another page of the region should be read: the replica may have more rows, and the reader's page is
+ * below its row limit and below half of its byte limit. */
 static bool wants_more(const struct eventual_scan *op)
 {
     const struct storage_scan *args = &op->asked->args;

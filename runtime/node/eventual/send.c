@@ -25,7 +25,8 @@
 #define PAUSE_MIN_NS (10 * MS)
 #define PAUSE_MAX_NS (500 * MS)
 #define CHECK_NS     (5 * MS) /* interval of checks whether sent writes are applied */
-/* A round looks at ROUND_WRITES unsent writes at most. If some are left, the next round begins after this time. */
+/* A round is one call of send_round(). It looks at ROUND_WRITES unsent writes at most. If there are more, the next
+ * round begins after this time. */
 #define ROUND_NS (5 * MS)
 #define WARN_NS  (60000 * MS) /* interval of warnings about refused writes */
 #define FULL_NS  (1000 * MS)  /* how long deletes are sent first after a leader's disk was full */
@@ -64,8 +65,9 @@ struct flight {
     struct region_epoch epoch; /* from the response; zero: it has none */
 };
 
-/* The writes of an acknowledged flight, until this store has applied them. That may take long, so there are no
- * references: a replaced write no longer counts for the limit of pending writes, and must not stay in memory. */
+/* The writes of an acknowledged flight, until this store has applied them. That may take long, so this struct holds no
+ * references to them. A reference would keep a write in memory after a newer one has replaced it, and the limit of
+ * pending writes would no longer cover that memory. */
 struct sent_writes {
     struct list link;
     struct list writes;        /* struct eventual_write */
@@ -143,7 +145,7 @@ static void flight_acknowledged(struct flight *f, uint64_t hlc)
     list_init(&s->writes);
     list_push_back(&v->sent, &s->link);
     for (uint32_t i = 0; i < f->count; i++)
-        /* not a write that was replaced or removed meanwhile */
+        /* skip a write that was replaced or removed during the flight */
         if (f->writes[i]->current)
             list_push_back(&s->writes, &f->writes[i]->link);
     flight_free(f);
@@ -190,10 +192,11 @@ static void flight_failed(struct flight *f, err_t rc)
     v->stamps_refused = v->stamps_refused || rc == ERR_HLC_REFUSED;
     if (rc == ERR_DISK_FULL)
         v->deletes_first_until = env_now(v->node->env) + FULL_NS;
-    /* The region's next flight has half as many writes, because this one may exceed the leader's limits. Or a single
-     * write has caused the error, for example because its key is in another region now. Halving goes on until that
-     * write is alone in a flight, and the others are accepted. A flight without a result may be too large for a slow
-     * link: then each flight of this size would miss its time limit. */
+    /* After the errors below, the region's next flight has half as many writes. That helps in three cases:
+     * - The flight exceeds the leader's limits.
+     * - A single write causes the error, for example because its key is in another region now. Halving goes on until
+     *   that write is alone in a flight, and the others are accepted.
+     * - The flight is too large for a slow link, so each flight of this size would time out. */
     bool is_refused = rc == ERR_EPOCH_NOT_MATCH || rc == ERR_HLC_REFUSED || rc == ERR_TOO_LARGE ||
                       rc == ERR_CORRUPTION || rc == ERR_DISK_FULL;
     bool is_late = rc == ERR_UNDETERMINED || rc == ERR_DEADLINE_EXCEEDED;
@@ -311,8 +314,8 @@ static void send_here(struct flight *f)
     region_propose(f->owner->node->regions, &f->write);
 }
 
-/* Called when the leader's store has answered, or cannot be reached. The fields of the response are `status` 1,
- * `hlc` 2, `joined` 3, the number of merged writes (absent: all), and the region's `conf_ver` 4 and `version` 5. */
+/* Called when the leader's store has answered, or cannot be reached. The protobuf fields of the response: 1 `status`;
+ * 2 `hlc`; 3 `joined`, the number of merged writes (absent: all); 4 `conf_ver` and 5 `version`, the region's epoch. */
 static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes body)
 {
     struct net_status status = { .code = ERR_INTERNAL };
@@ -352,7 +355,7 @@ static void flight_start(struct flight *f)
     }
     for (uint32_t i = 0; i < f->count; i++)
         pb_append_item(&body, 1, f->writes[i]->body);
-    /* `accepts_partial`: the leader may merge only the first writes */
+    /* field 2, `accepts_partial`: allows the leader to merge only the first writes, if time is short */
     pb_append_u64(&body, 2, f->merges);
     f->call = (struct net_peer_call){ .method = NET_EVENTUAL_WRITES,
                                       .body = buf_bytes(&body),
@@ -432,7 +435,8 @@ static struct flight *flight_for(struct node_eventual *v, struct list *forming,
     f->merges = w->row.merges;
     list_init(&f->link);
     bool has_leader = find_leader(v->node, w->key, f);
-    /* A known region without a leader stays in `forming` as an empty flight, so that it is not looked up again. */
+    /* A region without a leader gets an empty flight in `forming`, so that it is not looked up again in this round.
+     * Exceptions: the region itself is unknown, or there are LEADERLESS_MAX such flights already. */
     if (!has_leader && (f->region == 0 || leaderless == LEADERLESS_MAX)) {
         flight_free(f);
         return NULL;
@@ -483,8 +487,8 @@ static bool send_round(struct node_eventual *v, bool only_deletes)
     return has_flights;
 }
 
-/* Sends unsent writes. For some time after a leader's disk was full, sends deletes first. That leader accepts nothing
- * else, and might refuse many puts before it gets the first delete. */
+/* Sends unsent writes. For FULL_NS after a leader has reported a full disk, deletes are sent first. Such a leader
+ * accepts only deletes, and in the usual order they could wait behind many puts that it refuses. */
 static void send_unsent(struct node_eventual *v, uint64_t now)
 {
     if (now >= v->deletes_first_until || !send_round(v, /* only_deletes */ true))
@@ -499,8 +503,8 @@ static bool is_older(const struct pd_region_view *route, struct region_epoch epo
                                            : route->conf_ver < epoch.conf_ver;
 }
 
-/* Returns true if the route of a key has a peer on this store, or may lack one because it is unknown or older than
- * `epoch`. */
+/* Returns true if this store may be a member of the key's region: the cached route lists a peer on this store, or the
+ * route cannot tell, because it is missing or older than `epoch`. */
 static bool expects_replica(struct node *n, struct bytes key, struct region_epoch epoch)
 {
     struct kv_route route;
@@ -515,7 +519,8 @@ static bool expects_replica(struct node *n, struct bytes key, struct region_epoc
     return false;
 }
 
-/* Returns true if this store has applied the writes, or is no member of their region any more. `s` has a write. */
+/* Returns true if this store has applied the writes, or is no member of their region any more. `s->writes` must not be
+ * empty. */
 static bool is_applied(const struct node_eventual *v, const struct sent_writes *s)
 {
     const struct eventual_write *w = container_of(s->writes.next, struct eventual_write, link);
@@ -523,13 +528,14 @@ static bool is_applied(const struct node_eventual *v, const struct sent_writes *
     err_t rc = region_info_at(v->node->regions, w->key, &here);
     if (rc == ERR_OK)
         return here.applied_hlc >= s->hlc;
-    /* A snapshot may be older than the writes. UNAVAILABLE: one is being installed. A member without a replica, for
-     * example one that has missed a split, still waits for its snapshot. */
+    /* This store has no usable replica. If it is about to get one from a snapshot, the writes must stay pending,
+     * because the snapshot may be older than they are. That is the case while a snapshot is being installed
+     * (ERR_UNAVAILABLE), and while this store is a member of the region, for example after it has missed a split. */
     return rc != ERR_UNAVAILABLE && !expects_replica(v->node, w->key, s->epoch);
 }
 
-/* Removes the sent writes whose log entries this store's replicas have applied. While a replica lags, very many may
- * wait. So a call looks only at some of these, and the next call continues after them. */
+/* Removes the sent writes whose log entries this store's replicas have applied. While a replica lags, `v->sent` can get
+ * very long. So a call stops after CHECKS_MAX flights that are not applied yet, and the next call continues there. */
 static void remove_applied(struct node_eventual *v)
 {
     struct list later;
@@ -553,7 +559,7 @@ static void timer_fired(struct env_timer *timer)
     v->send_due = true;
     if (v->unseen > 0)
         return;
-    /* all unsent writes were looked at: begins with them anew, and makes the next pause longer */
+    /* The rounds have gone through all unsent writes. Start over, and double the pause (exponential backoff). */
     v->unseen = eventual_pending_count(v->pending); /* an upper limit: some are sent already */
     v->pause_ns = v->pause_ns * 2 < PAUSE_MAX_NS ? v->pause_ns * 2 : PAUSE_MAX_NS;
 }
@@ -574,8 +580,9 @@ void eventual_send_turn(struct node_eventual *v)
     /* While the journal still has the old stamps of writes that got new ones, nothing is sent (stamp.c). */
     if (v->send_due && v->replaced_file == 0 && !list_empty(&v->unsent))
         send_unsent(v, now);
-    /* Very many writes may wait for a region without a quorum, and others, whose regions have leaders, may be behind
-     * them. So the next round comes soon, until each write was looked at. */
+    /* The front of `v->unsent` may be full of writes for a region without a quorum. They must not block the writes
+     * behind them, whose regions have leaders. So rounds follow each other after only ROUND_NS until each write was
+     * looked at. `v->unseen` counts how many are left. */
     if (v->send_due)
         v->unseen =
             v->unseen > ROUND_WRITES && !list_empty(&v->unsent) ? v->unseen - ROUND_WRITES : 0;
@@ -607,17 +614,17 @@ uint64_t eventual_oldest_stamp(const struct node_eventual *v)
     return oldest;
 }
 
-/* Counts a write that no leader has accepted, unless a later write has replaced it. `rest` keeps the key and the error
- * of the first refused write. If none was refused, it keeps the key of the last write. */
-static void add_to_rest(struct node_eventual_unsent *rest, const struct eventual_write *w)
+/* Counts a write that no leader has accepted, unless a later write has replaced it. `summary` also keeps one example:
+ * the key and the error of the first refused write, or, if none was refused, the key of the last write. */
+static void count_unsent(struct node_eventual_unsent *summary, const struct eventual_write *w)
 {
     if (!w->current)
         return;
-    rest->writes++;
-    if (rest->refused != ERR_OK)
+    summary->writes++;
+    if (summary->refused != ERR_OK)
         return;
-    rest->key = w->key;
-    rest->refused = w->refused;
+    summary->key = w->key;
+    summary->refused = w->refused;
 }
 
 bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_eventual_unsent *ret)
@@ -632,11 +639,11 @@ bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_event
         return false;
     /* no leader has accepted a write for GIVE_UP_NS: the backup is made without the remaining ones */
     list_for_each(node, &v->unsent)
-        add_to_rest(ret, container_of(node, struct eventual_write, link));
+        count_unsent(ret, container_of(node, struct eventual_write, link));
     list_for_each(node, &v->flights) {
         const struct flight *f = container_of(node, struct flight, link);
         for (uint32_t i = 0; i < f->count; i++)
-            add_to_rest(ret, f->writes[i]);
+            count_unsent(ret, f->writes[i]);
     }
     return true;
 }
@@ -663,8 +670,8 @@ void eventual_send_free(struct node_eventual *v)
 
 /* ---- Writes from other stores ------------------------------------------------------------- */
 
-/* Pending writes that another store has sent, because this store leads their region. EventualWritesRequest has the
- * fields `bodies` 1, repeated, and `accepts_partial` 2: the response may be for the first writes only. */
+/* Pending writes that another store has sent, because this store leads their region. The protobuf fields of
+ * EventualWritesRequest: 1 `bodies`, repeated; 2 `accepts_partial`: this store may merge only the first writes. */
 struct received_writes {
     struct region_write write;
     struct eventual_joining joining; /* only for writes to namespaces with a merge function */
@@ -687,15 +694,16 @@ static struct region_epoch current_epoch(const struct received_writes *r)
     return (struct region_epoch){ info.conf_ver, info.version };
 }
 
-/* Returns the epoch for the response. The sender may wait until its routes have reached it, so it must hold for all
- * writes. After a split, the current epoch may hold only for the first one. */
+/* Returns the epoch for the response. The sender may keep the writes pending until their cached route has reached this
+ * epoch (expects_replica()), so it must be valid for all writes. If the region was split since they arrived, the
+ * current epoch may be valid only for the first write. In that case the epoch at their arrival is returned. */
 static struct region_epoch epoch_of_all(const struct received_writes *r)
 {
     struct region_epoch current = current_epoch(r);
     return current.version == r->epoch.version ? current : r->epoch;
 }
 
-/* Answers the store that has sent the writes, and frees `r`. */
+/* Answers the store that has sent the writes, and frees `r`. flight_call_done() lists the fields of the response. */
 static void received_writes_end(struct received_writes *r, err_t rc, const char *why)
 {
     struct buf reply = { 0 };

@@ -7,8 +7,8 @@
  *   wall clock a day ahead, no other store in reach:   a put gets a stamp of tomorrow --> pending
  *   wall clock right, other stores in reach:           the leader refuses the stamp --> a new stamp of now --> log
  *
- * With its first stamp the write would stay pending until tomorrow, and then win against everything that was written
- * meanwhile. */
+ * If the write kept its first stamp, it would stay pending until tomorrow, and then win against everything that was
+ * written meanwhile. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -75,7 +75,8 @@ static void put_renewed(struct buf *body, const struct eventual_write *w, uint64
         row.deleted_at = stamp;
     else if (row.deleted_at >= stamp)
         row.deleted_at = stamp - 1;
-    /* The stamps of the puts that were merged into this row are wrong, too. */
+    /* The row also records the stamps of the puts that were merged into it. These may be too far ahead as well, so all
+     * those puts now count as written at `stamp`. */
     if (row.merged_to != 0 || row.recent.len > 0) {
         row.merged_to = stamp;
         row.recent = bytes_from("", 0);
@@ -102,9 +103,9 @@ static void renew(struct node_eventual *v, struct eventual_write *w, uint64_t st
     buf_free(&body);
 }
 
-/* Called in each turn. While the journal still has replaced stamps, this store accepts and sends no writes: after a
- * restart it would find the replaced stamps and give these writes new ones, with which they would win against later
- * writes. This function ends that state when the last file with replaced stamps is removed. */
+/* Called in each turn. Lets this store accept and send writes again when the last journal file with old stamps is
+ * removed. Any earlier would be unsafe: after a restart the store would find the old stamps and renew them a second
+ * time. These writes would then win against writes that were really made later. */
 static void end_renewal_if_done(struct node_eventual *v)
 {
     uint64_t first_file = eventual_pending_first_file(v->pending);
@@ -117,9 +118,10 @@ static void end_renewal_if_done(struct node_eventual *v)
     v->send_due = true;
 }
 
-/* Makes the files whose removal has failed known again, so that they are removed before the renewal ends. They may have
- * earlier writes of the renewed keys: after a restart, the old stamps of these would win against the new ones. */
-static void recall_left_files(struct node_eventual *v)
+/* Schedules another removal of the journal files whose removal has failed, so that they are gone before the renewal
+ * ends. They may have earlier writes of the renewed keys, with stamps that are too far ahead. After a restart, those
+ * writes would win against the renewed ones. */
+static void retry_failed_removals(struct node_eventual *v)
 {
     uint64_t file;
     for (struct bytes all = buf_bytes(&v->left_files); take_u64(&all, &file);)
@@ -160,7 +162,7 @@ void eventual_renew_stamps(struct node_eventual *v)
         v->last_stamp = v->replaced_file == 0 ? v->renewed_stamp : v->last_stamp;
         return;
     }
-    recall_left_files(v);
+    retry_failed_removals(v);
     if (v->replaced_file == 0)
         v->replaced_file = eventual_pending_last_file(v->pending);
     v->ends_file = true; /* so that the files with the old stamps can be removed */

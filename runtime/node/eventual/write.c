@@ -104,8 +104,8 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
     size_t pending_bytes =
         eventual_pending_bytes(v->pending) + v->next_batch.writes.len + v->running_batch.writes.len;
     err_t rc = check_store(v, e);
-    /* The write may have waited for a backup until its client gave up (node_eventual_hold()). With a stamp of now, the
-     * write could win against what the client has written meanwhile. */
+    /* Refuse a write after its deadline. It may have waited for a backup until its client gave up
+     * (node_eventual_hold()). If it got a stamp now, it could win against what the client has written meanwhile. */
     if (rc == ERR_OK && env_now(v->node->env) >= w->deadline)
         rc = err_set(e, ERR_DEADLINE_EXCEEDED, "the write has waited too long: nothing was done");
     *bytes = 0;
@@ -124,8 +124,9 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
     }
     if (rc != ERR_OK)
         return rc;
-    /* The clock may be wrong. If it is behind, the write could lose against older ones. If it is ahead, the client gets
-     * a stamp with which the other stores refuse its later writes. */
+    /* Until this store has compared its clock with those of other stores, the clock may be wrong. If it is behind, the
+     * write could lose against older ones. If it is ahead, the client would get a stamp that is too far ahead, and the
+     * other stores would refuse its later writes, which carry that stamp. */
     if (region_compares_clocks(v->node->regions))
         return err_set(e, ERR_UNAVAILABLE,
                        "this store has just started and still compares its clock with those of the "
@@ -166,6 +167,7 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
 void eventual_put_body(struct buf *to, uint32_t ns, struct bytes key,
                        const struct eventual_row *row)
 {
+    /* protobuf fields: 2 namespace, 3 key, 4 row */
     pb_append_u64(to, 2, ns);
     pb_append_bytes(to, 3, key);
     pb_append_head(to, 4, eventual_row_size(row));
@@ -271,8 +273,8 @@ static void run_journal_job(struct env_job *job)
     v->ends_file = false;
     if (v->file_to_remove != 0) /* first, because the disk may be full */
         v->remove_rc = eventual_journal_remove(v->journal, v->file_to_remove, &v->remove_error);
-    /* The removed file may have writes with stamps that were replaced later (stamp.c). A power cut must not
-     * bring it back. */
+    /* While stamps are replaced (stamp.c), the removed file may have the old stamps. So the removal is synced: a power
+     * cut must not bring the file back. */
     if (v->file_to_remove != 0 && v->replaced_file != 0 && v->remove_rc == ERR_OK)
         v->remove_rc = eventual_journal_sync_removals(v->journal, &v->remove_error);
     if (v->running_batch.writes.len > 0)
@@ -318,9 +320,10 @@ static void answer_running_batch(struct node_eventual *v)
     }
 }
 
-/* Called when the job could not remove its file. That is harmless until stamps are replaced: the next start sends the
- * file's writes again, which changes nothing. */
-static void leave_file(struct node_eventual *v)
+/* Called when the job could not remove its file. Usually that is harmless: the next start sends the file's writes
+ * again, and they are idempotent. But the file must go if stamps are replaced later, so its number is kept for
+ * stamp.c. */
+static void record_failed_removal(struct node_eventual *v)
 {
     uint8_t number[8];
     store_u64(number, v->file_to_remove);
@@ -348,7 +351,7 @@ static void journal_job_done(struct env_job *job)
         node_store_failed(v->node, v->remove_rc, v->remove_error.msg);
     }
     if (v->remove_rc != ERR_OK)
-        leave_file(v);
+        record_failed_removal(v);
     if (v->running_batch.merges > 0)
         eventual_merge_end(&v->running_batch);
     answer_running_batch(v);
@@ -376,9 +379,9 @@ static void rewrite(void *user, const struct eventual_write *w)
         abort(); /* no memory for at most REWRITE_BYTES */
 }
 
-/* Returns how many files there may be before pending writes of the oldest one are written again. This limit grows by
- * one for each 2 MiB of pending writes. A file is full at 4 MiB, so half of the files' bytes may belong to writes that
- * are no longer pending. */
+/* Returns how many journal files there may be before the pending writes of the oldest one are copied to the current
+ * one. Beyond FILES_MAX, one file (4 MiB) is allowed for each 2 MiB of pending writes. So these files may be half
+ * garbage before any copying starts. */
 static size_t files_max(const struct node_eventual *v)
 {
     return FILES_MAX + eventual_pending_bytes(v->pending) / REWRITE_BYTES;
@@ -386,7 +389,8 @@ static size_t files_max(const struct node_eventual *v)
 
 /* Returns true if the pending writes of the oldest file must be copied to the current one, so that it can be removed.
  * Normally that is when there are too many files. While pending writes get new stamps (`replaced_file` != 0, stamp.c),
- * only the files with old stamps are copied: an old stamp in a later file would survive their removal. */
+ * only the files up to `replaced_file` are copied, and only if the next batch is empty, which means that no write has
+ * got a new stamp in this turn. An old stamp must not be copied: it would survive the removal of these files. */
 static bool must_write_again(const struct node_eventual *v)
 {
     uint64_t first_file = eventual_pending_first_file(v->pending);
@@ -395,9 +399,10 @@ static bool must_write_again(const struct node_eventual *v)
     return eventual_pending_files(v->pending) > files_max(v);
 }
 
-/* Returns the lowest number of the files that must stay even if none of their writes is pending. That is the current
- * file. While stamps are replaced, files are removed in order: an earlier write of a key must not outlast the last one,
- * because after a restart its old stamp would win against the new stamp of the last one. */
+/* Returns the number of the first file that must stay even if none of its writes is pending. Normally that is the
+ * current file. While stamps are replaced, only the oldest file may be removed. Otherwise an earlier write of a key
+ * could stay in the journal longer than the key's renewed write. After a restart, the earlier write would then win,
+ * because its stamp is too far ahead. */
 static uint64_t first_kept_file(const struct node_eventual *v)
 {
     uint64_t current = v->journal_file != 0 ? v->journal_file : UINT64_MAX;
@@ -405,9 +410,10 @@ static uint64_t first_kept_file(const struct node_eventual *v)
     return v->replaced_file != 0 && after_oldest < current ? after_oldest : current;
 }
 
-/* Returns the file that the next job removes; 0: none. The file's writes are applied. But a store that restarts without
- * the other stores applies them again only if its log says that they are committed. So the file stays until the commit
- * indexes are durable, unless its room is needed. */
+/* Returns the file that the next job removes; 0: none. A file without pending writes is not removed at once. Its writes
+ * are applied, but a crash can undo that. If the store then restarts without the other stores, it applies only the
+ * entries that its log marks as committed. So the file stays until the commit indexes are durable, unless the disk is
+ * full or there are too many files. */
 static uint64_t take_removable_file(struct node_eventual *v)
 {
     struct region_store *regions = v->node->regions;
@@ -446,8 +452,8 @@ void eventual_journal_turn(struct node_eventual *v)
         struct rewriting r = { &v->next_batch.writes, v->next_batch.writes.len + REWRITE_BYTES };
         if (v->journal_rc == ERR_OK && must_write_again(v))
             eventual_pending_each_in_oldest_file(v->pending, rewrite, &r);
-        /* After a job that has failed because the disk was full, this turn does not write pending writes again. The end
-         * of that job has caused this turn, so the node would try again and again without a pause. */
+        /* If the last job has failed (a full disk), the test above skips the copying, for this turn only. The end of a
+         * job triggers a turn, so copying at once would be a busy loop of failing jobs. */
         v->journal_rc = ERR_OK;
     }
     if (v->next_batch.writes.len == 0 && v->file_to_remove == 0)

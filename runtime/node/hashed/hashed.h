@@ -7,9 +7,9 @@
  *                                          | write   --> a part for each region, on the store that leads it
  *                                          '-- scan  --> fan_out.h: pages of all buckets, merged in key order
  *
- * Clients send plain keys to any node. A region that a request names is ignored, because the client has found it with
- * the plain key. Regions, logs and snapshots treat the rows like those of a strong namespace. A bucket is never divided
- * between two regions, so a page of a scan asks each region once.
+ * Clients send plain keys to any node. If a request names a region, that is ignored: the client has looked it up by
+ * the plain key, without the bucket. Regions, logs and snapshots treat the rows like those of a strong namespace. A
+ * bucket is never divided between two regions, so a page of a scan asks each region once.
  *
  * The operations are those of region/region.h, with the same promise: `done` is called exactly once, perhaps before the
  * function returns. */
@@ -22,7 +22,7 @@
 struct node;
 struct node_hashed;
 
-/* The limit for the shards of assertions is higher, but here each page of a scan reads all buckets. */
+/* A hash namespace may have fewer buckets than an assertion namespace, because each page of a scan reads them all. */
 enum { HASHED_BUCKETS_MAX = 4096, HASHED_BUCKETS_DEFAULT = 64 };
 enum { HASHED_BUCKET_SIZE = 2 }; /* bytes of a bucket's number before the key */
 enum { HASHED_KEY_MAX = COMMAND_KEY_MAX - HASHED_BUCKET_SIZE };

@@ -20,7 +20,7 @@ struct node_hashed {
 /* Encodes a key as its region has it: namespace, bucket, key. A longer key than HASHED_KEY_MAX is cut off. */
 struct bytes hashed_encode(uint32_t ns, uint16_t bucket, struct bytes key,
                            uint8_t to[4 + COMMAND_KEY_MAX]);
-/* End the writes, or the scans, that are under way. Called when the node stops. */
+/* These two end the running writes and the running scans. Called when the node stops. */
 void hashed_write_stop(struct node_hashed *h);
 void hashed_scan_stop(struct node_hashed *h);
 /* Handles NET_HASHED_SCAN: another store scans buckets whose regions this store leads. */

@@ -112,8 +112,9 @@ static struct bytes in_bucket(uint32_t bucket, struct bytes key,
     return bytes_from(to, (size_t)(at - to));
 }
 
-/* Adds the first rows of a bucket: more than its share of the page, which is usually enough. If the bucket has further
- * rows, the page ends before them. */
+/* Adds the first rows of a bucket to the page. On average a bucket supplies 1/buckets of a page. This function reads
+ * about twice that share of rows, and up to four times that share of bytes, which is usually enough. If the bucket has
+ * further rows, the page ends before them. */
 static err_t read_bucket(struct storage *store, const struct hashed_range *range, uint32_t bucket,
                          struct hashed_page *page, struct err *e)
 {
@@ -124,7 +125,7 @@ static err_t read_bucket(struct storage *store, const struct hashed_range *range
     uint32_t rows_max = 2 * (scan.limit / range->buckets) + EXTRA_ROWS;
     size_t bytes_max = SHARES_OF_BYTES * (scan.limit_bytes / range->buckets);
     struct buf next = { 0 };
-    bool more = false;
+    bool more = false; /* the bucket has further rows, from `next` on */
     scan.start = in_bucket(bucket, range->scan.start, start);
     /* without an end key, the scan ends where the next bucket begins */
     scan.end = until.data != NULL ? in_bucket(bucket, until, end)

@@ -4,7 +4,9 @@
  *
  * The merged page ends at the lowest key at which the page of a bucket was cut off.
  *
- * The fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
+ * A part is the buckets of one region. The items of the fan-out are the buckets, numbered from `range.first` on.
+ *
+ * The protobuf fields of a HashedScanRequest are `namespace_id` 1, `first` 2 and `end` 3 (the buckets), `start_key` 4,
  * `end_key` 5, `limit` 6, `limit_bytes` 7, `keys_only` 8 and `cas` 9. The response is a RawScanResponse: `status` 1,
  * `rows` 2 (each with `key` 1, `value` 2 and `version` 3), `more` 3, `next_key` 4 and `hlc` 5. */
 #include <stdlib.h>
@@ -39,8 +41,8 @@ static uint16_t bucket_of(struct fan_out *s, uint32_t item)
     return (uint16_t)(scan_of(s)->range.first + item);
 }
 
-/* Returns 0, so a part may have any number of buckets: its request does not list them, but has only the first bucket
- * and the end. */
+/* Returns how much a bucket adds to the size of a part's request: nothing, because the request names only a range of
+ * buckets. So a part may have any number of buckets. */
 static size_t weight_of(struct fan_out *s, uint32_t item)
 {
     (void)s, (void)item;
@@ -92,7 +94,7 @@ static void encode_request(const struct fan_out_part *part, struct buf *body)
     pb_append_u64(body, 9, range.scan.cas);
 }
 
-/* Adds a row of a response to the page. False: the row is malformed. */
+/* Adds a row of a response to the page. Its fields are `key` 1, `value` 2 and `version` 3. False: it is malformed. */
 static bool read_row(struct hashed_page *page, struct bytes in)
 {
     struct bytes key = { 0 }, value = { 0 };
@@ -110,7 +112,7 @@ static bool read_row(struct hashed_page *page, struct bytes in)
     return in.len == 0 && key.len > 0;
 }
 
-/* Adds the rows in another store's response to the page. */
+/* Adds the rows in another store's response to the page. The top of this file lists the fields. */
 static void decode_response(const struct fan_out_part *part, struct bytes body)
 {
     struct hashed_scan *op = scan_of(part->owner);
@@ -133,9 +135,9 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
     struct node_hashed *h = op->owner;
     err_t rc = is_valid && body.len == 0 ? ERR_OK : ERR_INTERNAL;
     h->scan_hlc = hlc > h->scan_hlc ? hlc : h->scan_hlc;
-    /* With the rows the client gets a stamp, which must not be below the stamps of the rows. A store returns the time
-     * of its clock, so it first raises the clock to the stamp of this response. A gateway, whose clock may be wrong,
-     * returns `h->scan_hlc` instead. */
+    /* The response to the client has a stamp, which must be at least the stamp of each row. A store takes it from its
+     * clock, so raise the clock to the other store's stamp here. A gateway's clock may be wrong, so a gateway sends
+     * `h->scan_hlc` instead (read_hlc() in kv/backend.c). */
     if (rc == ERR_OK && hlc != 0 && !config_is_gateway(&h->node->config))
         rc = region_hlc_observe(h->node->regions, hlc, NULL);
     cut_page_if_large(op);
@@ -224,13 +226,13 @@ static void scan_free(struct hashed_scan *op)
     free(op);
 }
 
-/* Answers the store that has sent the request. */
+/* Answers the store that has sent the request, with a RawScanResponse. The top of this file lists its fields. */
 static void answer_store(struct hashed_scan *op, err_t rc)
 {
     struct hashed_page *page = &op->page;
     struct buf out = { 0 };
     if (rc != ERR_OK) {
-        node_call_fail(&op->call, rc, "the buckets could not be read here", 0);
+        node_call_fail(&op->call, rc, "the buckets could not be read here", /* backoff_ms */ 0);
         return;
     }
     node_put_status(&out, 1, ERR_OK, (struct bytes){ 0 }, 0);
@@ -384,7 +386,7 @@ void hashed_scan_handle(void *user, struct net_call *net)
     if (!is_valid || range->first >= range->end || range->end > range->buckets) {
         bool unknown = is_valid && range->buckets == 0; /* a new namespace, not known here yet */
         node_call_fail(&op->call, unknown ? ERR_UNAVAILABLE : ERR_INVALID_ARGUMENT,
-                       "there are no such buckets here", 0);
+                       "there are no such buckets here", /* backoff_ms */ 0);
         scan_free(op);
         return;
     }

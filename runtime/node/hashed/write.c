@@ -5,9 +5,9 @@
  *                |                                                 | else HashedWrites: a batch of the same commands
  *                '---- refused, so not done: again, after a pause --'
  *
- * Each part is a log entry of its own. If only some parts were done, or it is not known whether one was, the request
- * ends as UNDETERMINED. A part that may have been done is repeated only if all writes of the request are exactly-once
- * writes. */
+ * A round is one attempt at all commands that have no result yet. Each part is a log entry of its own. If only some
+ * parts were done, or it is not known whether one was, the request ends as UNDETERMINED. A part that may have been done
+ * is repeated only if all writes of the request are exactly-once writes. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -29,7 +29,7 @@ struct hashed_write {
     struct node_hashed *owner;
     struct region_write *request; /* the request, with the client's keys */
     uint32_t count;               /* number of its commands */
-    struct hashed_place *places;  /* of each command */
+    struct hashed_place *places;  /* for each command: how its namespace is spread over buckets */
     struct env_job job;           /* runs make_commands() */
     err_t rc;                     /* result of the job */
     struct command *commands;     /* those of the request, with the keys of the rows */
@@ -39,7 +39,7 @@ struct hashed_write {
     err_t *outcomes; /* of each command; ERR_OK: `results` has its result, perhaps an error */
     uint64_t deadline, hlc; /* `hlc`: the greatest stamp of the parts' log entries */
     struct list parts;
-    /* parts of this round that have not ended; number of earlier rounds */
+    /* `running`: number of this round's parts that have not ended. `rounds`: number of earlier attempts. */
     unsigned running, rounds;
     bool exactly_once; /* all are exactly-once writes, so doubtful ones may be sent again */
     uint32_t backoff_ms;
@@ -76,12 +76,12 @@ static void *allocate(size_t count, size_t size)
  * gets only some of a client's numbers, so its runs are short: a write that arrives after a thousand later ones could
  * be refused.
  *
- * With four ids a region remembers four times as many runs: 256 numbers go to the first id, the next 256 to the second
- * one, and so on, in turns. More ids would leave less room for other clients. */
+ * So each client gets four ids, with which a region remembers four times as many runs. Blocks of 256 sequence numbers
+ * go to these ids round-robin. More ids would leave less room for other clients. */
 static uint64_t region_client_id(const struct command *c)
 {
     enum { NUMBERS = 256, IDS = 4 };
-    /* the large factor makes the IDS ids very different; the first of them is the client's own id */
+    /* `seq / NUMBERS % IDS` chooses the id; 0 gives the client's own id. The large factor scatters the other ids. */
     uint64_t id = c->client_id ^ c->seq / NUMBERS % IDS * UINT64_C(0x9e3779b97f4a7c15);
     /* the id 0 means "no exactly-once write" */
     return c->client_id == 0 || id == 0 ? c->client_id : id;
@@ -161,7 +161,7 @@ static void answer(struct hashed_write *op, err_t rc)
 {
     struct node_hashed *h = op->owner;
     struct region_write *w = op->request;
-    /* The write whose `done` has called this function; NULL: none. */
+    /* Calls can nest: `done` may start another write, which is answered at once. So `h->answering` is restored. */
     const struct hashed_write *outer = h->answering;
     w->rc = rc;
     w->hlc = op->hlc;
@@ -232,8 +232,8 @@ static void round_end(struct hashed_write *op)
     struct node_hashed *h = op->owner;
     struct progress p = progress_of(op);
     uint64_t pause = PAUSE_NS << (op->rounds < PAUSE_DOUBLINGS ? op->rounds : PAUSE_DOUBLINGS);
-    /* After SERVER_IS_BUSY the client gets this error at once if no write can have been done: a request that waits here
-     * would take memory of a busy node. */
+    /* Backpressure: if it is certain that no write was done, SERVER_IS_BUSY goes to the client at once, without a
+     * retry. A request that waits here would take memory of a busy node. */
     bool may_retry = p.rc != ERR_SERVER_IS_BUSY || p.done + p.unsure > 0;
     for (uint32_t i = 0; i < op->count && may_retry; i++)
         may_retry = op->outcomes[i] == ERR_OK || may_be_repeated(op, op->outcomes[i]);
@@ -280,7 +280,8 @@ static void part_refuse(struct part *p, err_t rc, struct bytes why, uint32_t bac
 }
 
 /* Records that `op->results` has the region's result for command `item`: the outcome is ERR_OK, even if the result is
- * an error. One result does not count: SESSION_EXPIRED after an earlier attempt that may have been done. */
+ * an error. Exception: if an earlier attempt may have been done and the result is SESSION_EXPIRED, the outcome stays
+ * UNDETERMINED. */
 static void record_result(struct hashed_write *op, uint32_t item)
 {
     if (op->outcomes[item] != ERR_UNDETERMINED || op->results[item].rc != ERR_SESSION_EXPIRED) {
@@ -387,9 +388,10 @@ static void write_there_done(struct net_peer_call *call, err_t rc, struct bytes 
     struct part *p = container_of(call, struct part, call);
     struct net_status status = { 0 };
     if (rc != ERR_OK)
-        part_refuse(p, rc, BYTES("the leader of the region did not answer"), 0);
+        part_refuse(p, rc, BYTES("the leader of the region did not answer"), /* backoff_ms */ 0);
     else if (!read_response(p, body, &status))
-        part_refuse(p, ERR_UNDETERMINED, BYTES("the leader's answer cannot be read"), 0);
+        part_refuse(p, ERR_UNDETERMINED, BYTES("the leader's answer cannot be read"),
+                    /* backoff_ms */ 0);
     else if (status.code != ERR_OK)
         part_refuse(p, status.code, status.message, status.backoff_ms);
     else
@@ -424,6 +426,7 @@ static void write_there(struct part *p)
         .method = NET_HASHED_WRITES,
         .body = buf_bytes(&body),
         .trace = op->request->trace,
+        /* Only exactly-once writes can be sent again after a timeout, so only they get the shorter deadline. */
         .deadline = op->exactly_once && call_deadline < op->deadline ? call_deadline : op->deadline,
         .done = write_there_done,
     };
@@ -585,7 +588,7 @@ void hashed_write_stop(struct node_hashed *h)
                 continue; /* the region layer ends this part */
             bool sent = net_peers_cancel(&p->call);
             part_refuse(p, sent ? ERR_UNDETERMINED : ERR_UNAVAILABLE,
-                        BYTES("the node is stopping: try another"), 0);
+                        BYTES("the node is stopping: try another"), /* backoff_ms */ 0);
             part_end(p);
         }
         count_down(op);

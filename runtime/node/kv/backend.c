@@ -74,8 +74,8 @@ static err_t check_namespace(void *self, uint32_t id)
 static uint64_t read_hlc(void *self, uint64_t region, uint32_t ns, struct bytes key)
 {
     const struct node *n = self;
-    /* The read may have seen writes that region_read_hlc() does not know: in a hash namespace those of other regions,
-     * in an eventual one pending writes. */
+    /* region_read_hlc() is enough only for strong namespaces. A read of a hash namespace may have seen writes of other
+     * regions, and a read of an eventual namespace may have seen pending writes. */
     if (node_hashed_buckets(n->hashed, ns) != 0)
         return config_is_gateway(&n->config) ? node_hashed_scan_hlc(n->hashed)
                                              : region_hlc_certain(n->regions);

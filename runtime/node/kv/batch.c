@@ -1,8 +1,8 @@
 /* Batches: several commands in one log entry, each with its own result.
  *
- * BatchRequest: context 1, commands 2. Each command is a oneof { raw_put 1, raw_delete 2, cas 3, cas_delete 4 } with
- * the request message of the RPC for a single write. The bytes of that message become the command's body unchanged. A
- * command must contain exactly one such message, because protobuf would merge repeated ones. */
+ * The protobuf fields of BatchRequest: context 1, commands 2. Each command is a oneof { raw_put 1, raw_delete 2, cas 3,
+ * cas_delete 4 } with the request message of the RPC for a single write. The bytes of that message become the command's
+ * body unchanged. A command must contain exactly one such message, because protobuf would merge repeated ones. */
 #include "kv_int.h"
 
 #include <stdlib.h>
@@ -78,8 +78,8 @@ static void inherit_context(struct command *c, const struct region_context *cont
         c->client_hlc = context->hlc;
 }
 
-/* Checks that the request may write to the namespace. A batch of another store may also write to a namespace of
- * assertions (ERR_MODE_MISMATCH), because the sender has checked them. */
+/* Checks that the request may write to the namespace. Clients get ERR_MODE_MISMATCH for a namespace of assertions. A
+ * batch from another store may write there, because that store has checked the assertions. */
 static err_t check_namespace(const struct kv_method *m, struct command *c, struct err *e)
 {
     const struct kv_backend *b = &m->kv->backend;
@@ -147,8 +147,9 @@ static void batch_done(struct region_write *w)
     /* Field numbers of BatchResponse: status 1, results 2 { status 1, version 2 }, hlc 3 */
     const struct kv_backend *b = &op->method->kv->backend;
     struct buf scratch = { 0 };
-    /* A batch of one command from another store may be the single write of a client. That client must get the current
-     * value of the key, so the value must not be missing here. */
+    /* A batch of one command from another store may be a client's single write, which that store passes on. On a
+     * conflict that client must get the key's current value. So if there was no room for the value, the batch fails
+     * as a single write would. */
     if (op->method->from_store && w->count == 1 &&
         kv_op_fail_if_no_room(op, b->result(b->self, w, 0)))
         return;
@@ -162,7 +163,7 @@ static void batch_done(struct region_write *w)
             op, ERR_UNDETERMINED,
             "the batch was done, but its results do not fit into a frame (limits.frame_max): read "
             "the keys, and send smaller batches",
-            0);
+            /* backoff_ms */ 0);
     else
         kv_op_reply(op, ERR_OK);
 }
@@ -191,7 +192,7 @@ void kv_handle_batch(void *user, struct net_call *call)
     if (rc == ERR_OK)
         rc = decode_commands(op, body, &context, &op->error);
     if (rc != ERR_OK) {
-        kv_op_fail(op, rc, op->error.msg, 0);
+        kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
     }
     op->write.commands = op->commands;

@@ -199,6 +199,7 @@ static bool fake_find_route(void *self, uint32_t ns, struct bytes key, struct kv
 {
     (void)self, (void)ns;
     bool left = bytes_compare(key, BYTES("m")) < 0;
+    /* region, leader, start key, and an encoded kv.Region that has only its id (field 1) */
     *ret = left ? (struct kv_route){ 7, 3, BYTES(""), BYTES("\x08\x07") }
                 : (struct kv_route){ 8, 0, BYTES("m"), BYTES("\x08\x08") };
     return key.len > 0;
@@ -290,6 +291,7 @@ static void send(struct fake *f, uint16_t method, const ProtobufCMessage *m)
 #define FREE(type, m)       flotilla__kv__##type##__free_unpacked(m, NULL)
 #define MESSAGE(Type, name) Flotilla__Kv__##Type name
 
+/* Returns a view of a string as protobuf-c bytes. The union casts `const` away without a warning. */
 static ProtobufCBinaryData text(const char *s)
 {
     union {

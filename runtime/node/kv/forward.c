@@ -24,8 +24,8 @@ struct forwarded {
     unsigned tries;            /* how often the request was sent */
 };
 
-/* Returns true if it may make a difference whether a request with this method is done once or twice. For the writes of
- * a restore it makes none, so they are not listed. */
+/* Returns true if requests with this method may not be idempotent. The writes of a restore are idempotent, so they are
+ * not listed. */
 static bool may_differ_when_repeated(uint16_t method)
 {
     switch (method) {
@@ -48,7 +48,7 @@ static void forwarded_free(struct forwarded *f)
 }
 
 /* Answers a request if the leader's response is missing, or cannot be passed on. If the leader may have carried
- * out the request (`may_be_done`), and a repetition may make a difference, the client gets UNDETERMINED. In all other
+ * out the request (`may_be_done`), and the request may not be idempotent, the client gets UNDETERMINED. In all other
  * cases it gets NOT_LEADER, and tries again. */
 static void fail_forwarded(struct forwarded *f, bool may_be_done)
 {
@@ -57,9 +57,9 @@ static void fail_forwarded(struct forwarded *f, bool may_be_done)
             &f->call, ERR_UNDETERMINED,
             "the request was sent to the region's leader, whose response did not arrive: it may "
             "have been done",
-            0);
+            /* backoff_ms */ 0);
     else
-        node_call_refuse(&f->call, ERR_NOT_LEADER, "", 0, &f->to);
+        node_call_refuse(&f->call, ERR_NOT_LEADER, "", /* backoff_ms */ 0, &f->to);
     forwarded_free(f);
 }
 
@@ -119,7 +119,8 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
             fail_forwarded(f, /* may_be_done */ false);
         return;
     }
-    /* The connection would replace a response that is too long by TOO_LARGE, which hides that a write was done. */
+    /* The connection replaces a response that is too long by TOO_LARGE. The client would then think that its write was
+     * not done. So it gets UNDETERMINED instead. */
     bool hides_write =
         body.len > net_call_response_max(f->call.net) && may_differ_when_repeated(f->peer.method);
     if (!hides_write && buf_append(&reply, body) == ERR_OK) {

@@ -8,7 +8,7 @@
  * 2. If a request names a region, or is for the placement driver, its client gets NOT_LEADER with the leader's address,
  *    and sends the request there itself, which is faster. Such a request is forwarded only if the client cannot connect
  *    to the leader, or if this node is a gateway, whose clients may be unable to reach any other node.
- * 3. If the response to a write is lost, the client gets UNDETERMINED, unless the write may be done twice. */
+ * 3. If the response to a write is lost, the client gets UNDETERMINED, unless the write is idempotent. */
 #pragma once
 
 #include "calls.h"

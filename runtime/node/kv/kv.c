@@ -9,7 +9,7 @@
 
 enum {
     VALUE_KEPT = 64 << 10, /* largest buffer that a pooled operation keeps */
-    /* pause before the next try if there was no room for the current value: see kv_op_fail_if_no_room() */
+    /* backoff for a client whose CAS conflict had no room for the key's current value: kv_op_fail_if_no_room() */
     NO_ROOM_MS = 20,
 };
 
@@ -91,7 +91,8 @@ err_t kv_check_namespace(struct kv *kv, uint32_t id, struct err *e)
 
 err_t kv_decode_context_without_seq(struct bytes in, struct region_context *ret, struct err *e)
 {
-    enum { CLIENT_ID = 8, ANSWERED = 10 }; /* first and last field of an exactly-once write */
+    /* Fields 1 to 7 of a Context go to `by_number`. Fields 8 to 10 are for exactly-once writes, and are refused. */
+    enum { CLIENT_ID = 8, ANSWERED = 10 };
     struct pb_field f;
     *ret = (struct region_context){ 0 };
     while (pb_next(&in, &f)) {
@@ -217,7 +218,7 @@ void kv_handle_write(void *user, struct net_call *call)
     if (rc == ERR_OK)
         rc = kv_check_namespace(m->kv, op->command.namespace_id, &op->error);
     if (rc != ERR_OK) {
-        kv_op_fail(op, rc, op->error.msg, 0);
+        kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
     }
     op->write.commands = &op->command;
@@ -237,6 +238,7 @@ static void get_done(struct region_read *q)
     struct kv_op *op = container_of(q, struct kv_op, read);
     bool found = q->rc == ERR_OK;
     if (!found && q->rc != ERR_NOT_FOUND) {
+        /* kv_op_refuse() takes the region and the key from a command, so describe the read as one */
         struct command asked = { .region_id = q->context.region_id,
                                  .namespace_id = q->ns,
                                  .key = q->key };
@@ -269,7 +271,7 @@ void kv_handle_get(void *user, struct net_call *call)
     if (rc == ERR_OK)
         rc = kv_check_namespace(m->kv, c.namespace_id, &op->error);
     if (rc != ERR_OK) {
-        kv_op_fail(op, rc, op->error.msg, 0);
+        kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
     }
     struct region_read *q = &op->read;

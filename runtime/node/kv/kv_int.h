@@ -58,8 +58,8 @@ void kv_op_fail(struct kv_op *op, err_t rc, const char *message, uint32_t backof
 void kv_op_refuse(struct kv_op *op, err_t rc, const char *message, uint32_t backoff_ms,
                   const struct region_hint *hint, const struct command *asked, uint32_t count);
 /* Checks whether a conflict lacks the current value that the client has requested (storage_result.no_room). If so,
- * answers SERVER_IS_BUSY, ends the operation and returns true: the client could take the missing value for an empty
- * one, and overwrite the key. */
+ * answers SERVER_IS_BUSY, ends the operation and returns true. Sending the conflict would be unsafe: the client could
+ * take the missing value for an empty one, and overwrite the key. */
 bool kv_op_fail_if_no_room(struct kv_op *op, const struct storage_result *result);
 /* Sends op->reply, whose status is `rc`, and ends the operation. */
 void kv_op_reply(struct kv_op *op, err_t rc);

@@ -18,8 +18,8 @@ TEST(kv_put_becomes_one_command_with_the_bytes_of_the_request)
     MESSAGE(RawGetRequest, get) = FLOTILLA__KV__RAW_GET_REQUEST__INIT;
     get.context = &context;
     get.key = q.key;
-    /* The put reuses the pooled operation of this get. In its union, the get's stamp is where the put has `when_full`.
-     * fake_write() checks that the handler has cleared that field. */
+    /* The get only leaves stale data in a pooled kv_op, which the put reuses. In the union of a kv_op, the get's stamp
+     * overlaps the put's `when_full`. fake_write() checks that the handler has cleared `when_full`. */
     send(f, NET_RAW_GET, &get.base);
     send(f, NET_RAW_PUT, &q.base);
     CHECK_EQ(f->writes, 1);
@@ -54,7 +54,7 @@ TEST(kv_refuses_invalid_requests_before_they_reach_the_store)
     CHECK_EQ(r->status->code, ERR_NOT_FOUND);
     CHECK(memmem(r->status->message.data, r->status->message.len, "namespace 6", 11) != NULL);
     FREE(raw_put_response, r);
-    /* the length says 200 bytes, but there is one */
+    /* protobuf field 3, of type bytes: its length says 200, but only one byte follows */
     static const uint8_t truncated[] = { 3 << 3 | 2, 200, 1, 'k' };
     static const uint16_t methods[] = { NET_RAW_PUT,  NET_RAW_GET,    NET_RAW_DELETE,
                                         NET_RAW_SCAN, NET_CAS,        NET_CAS_GET,
@@ -135,8 +135,8 @@ TEST(kv_cas_returns_the_new_version_or_the_current_value)
     fake_free(f);
 }
 
-/* If a conflict has no room for the current value (storage_result.no_room), it becomes SERVER_IS_BUSY: the client could
- * take the missing value for an empty one, and overwrite the key. */
+/* If a conflict has no room for the current value (storage_result.no_room), the client must get SERVER_IS_BUSY.
+ * With CONFLICT it could take the missing value for an empty one, and overwrite the key. */
 TEST(kv_cas_is_busy_when_there_is_no_room_for_the_current_value)
 {
     struct fake *f = fake_new();
@@ -150,8 +150,8 @@ TEST(kv_cas_is_busy_when_there_is_no_room_for_the_current_value)
     CHECK_EQ(r->status->code, ERR_SERVER_IS_BUSY);
     CHECK(r->status->backoff_ms > 0);
     FREE(cas_response, r);
-    /* This conflict lacks the value for another reason: the client has repeated an exactly-once write, and the key has
-     * changed in between. */
+    /* Without `no_room`, a conflict that lacks the value stays a CONFLICT. That happens when a client repeats an
+     * exactly-once write, and the key has changed in between. */
     f->results[0].no_room = false;
     send(f, NET_CAS, &q.base);
     r = REPLY(f, cas_response);
@@ -416,8 +416,9 @@ TEST(kv_conflict_for_another_store_has_its_value_however_large)
     fake_free(f);
 }
 
-/* A batch whose writes are done must not end with TOO_LARGE. If the current values of conflicts do not fit into the
- * response, some are left out, and the client reads them itself. */
+/* A batch whose writes are done must not end with TOO_LARGE: the client would think that nothing was done. If the
+ * current values of conflicts do not fit into the response, some are left out, and the client reads them itself. If the
+ * response is still too large, the client gets UNDETERMINED. */
 TEST(kv_batch_leaves_out_current_values_that_do_not_fit)
 {
     enum { LARGE = 600 << 10 }; /* kv_config.scan_bytes_max has room for one such value, not two */
@@ -473,7 +474,7 @@ TEST(kv_refusals_name_the_right_store_or_region)
     CHECK_EQ(r->status->not_leader->leader_store, 3);
     FREE(raw_get_response, r);
 
-    context.region_id = 5; /* another region has the key now */
+    context.region_id = 5; /* a stale route: the key is in region 7 */
     q.context = &context;
     send(f, NET_RAW_GET, &q.base);
     r = REPLY(f, raw_get_response);
@@ -534,7 +535,8 @@ static err_t code_of(const struct fake *f)
 
 TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
 {
-    /* protobuf: a get and a put of "k" in namespace 1, and a response that has found "v" */
+    /* In protobuf: a get and a put of "k" in namespace 1, and a response that has found "v". `n << 3` is the tag of the
+     * integer field n. `n << 3 | 2` is the tag of a field with a length. */
     static const uint8_t get[] = { 2 << 3, 1, 3 << 3 | 2, 1, 'k' };
     static const uint8_t put[] = { 2 << 3, 1, 3 << 3 | 2, 1, 'k', 4 << 3 | 2, 1, 'v' };
     static const uint8_t answer[] = { 1 << 3 | 2, 0, 2 << 3, 1, 3 << 3 | 2, 1, 'v' };
@@ -549,12 +551,13 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     CHECK_EQ(f->call.replies, 1);
     CHECK_BYTES(buf_bytes(&f->call.reply), bytes_from(answer, sizeof answer));
 
-    /* `lost`: the error with which the call to the other store ends; `response`: what the client gets. Reads may be
-     * repeated, and so may writes that were not sent. A write that was sent may have been done. */
+    /* The call to the other store fails with `call_error`: UNAVAILABLE if it was not sent, else UNDETERMINED. The
+     * client gets `response`: NOT_LEADER if it can safely try again, UNDETERMINED for a write that may have been
+     * done. */
     static const struct {
         uint16_t method;
         struct bytes body;
-        err_t lost, response;
+        err_t call_error, response;
     } cases[] = {
         { NET_RAW_GET, { get, sizeof get }, ERR_UNDETERMINED, ERR_NOT_LEADER },
         { NET_RAW_PUT, { put, sizeof put }, ERR_UNAVAILABLE, ERR_NOT_LEADER },
@@ -563,7 +566,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
     for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
         call_handler(f, cases[i].method, cases[i].body);
         CHECK_EQ(f->call.replies, 0);
-        f->forwarded->done(f->forwarded, cases[i].lost, (struct bytes){ 0 });
+        f->forwarded->done(f->forwarded, cases[i].call_error, (struct bytes){ 0 });
         CHECK_EQ(f->call.replies, 1);
         CHECK_EQ(code_of(f), cases[i].response);
     }

@@ -1,4 +1,4 @@
-/* Refusals that name the right store or region, as far as this node knows it.
+/* Refusals that name the right store or region, as far as this node knows it. Each case, and its response:
  *
  *   the region is here, with a new epoch          EPOCH_NOT_MATCH, with the regions that cover the keys now
  *   no region here has the key                    NOT_LEADER, with the leader of the region that has it
@@ -27,7 +27,8 @@ static void put_current_regions(struct kv *kv, const struct command *asked, uint
     for (uint32_t i = 0; i < count && n < REGIONS_MAX; i++) {
         if (!kv->backend.find_route(kv->backend.self, asked[i].namespace_id, asked[i].key, &route))
             continue;
-        size_t at = 0; /* the region's place in key order */
+        /* insertion sort: find the region's index in `found`, and skip the region if it is there already */
+        size_t at = 0;
         while (at < n && found[at].id != route.region_id &&
                bytes_compare(buf_bytes(&found[at].start), route.start) < 0)
             at++;

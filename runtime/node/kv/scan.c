@@ -109,7 +109,7 @@ void kv_handle_scan(void *user, struct net_call *call)
     if (rc == ERR_OK)
         rc = kv_check_namespace(kv, s->args.ns, &op->error);
     if (rc != ERR_OK) {
-        kv_op_fail(op, rc, op->error.msg, 0);
+        kv_op_fail(op, rc, op->error.msg, /* backoff_ms */ 0);
         return;
     }
     s->args.cas = m->cas;

@@ -86,8 +86,8 @@ size_t heat_next_column(struct bytes *in, uint64_t *at_ms, struct heat_band band
     return count;
 }
 
-/* Returns the group in which the middle of the item's weight lies. The middle of a heavy item is so far from the
- * middles of its neighbours that they lie in other groups. */
+/* Think of the items as segments of a line, each as long as its weight. The line is cut into `groups` equal parts, and
+ * an item belongs to the part that has its midpoint. A heavy item covers that whole part, so it is alone there. */
 size_t heat_group(double weight_before, double weight, double total_weight, size_t groups)
 {
     size_t group = total_weight > 0
@@ -120,7 +120,8 @@ static double share(double part, double whole)
 static size_t make_bands(const struct pd_view *view, struct heat_band bands[HEAT_BANDS])
 {
     struct heat_band sum = sum_of(view);
-    /* the weight of all regions: 1 for their number, and 1 each for reads, writes and bytes if there are any */
+    /* A region's weight is the sum of four shares: 1/region_count, and its share of all reads, writes and bytes. Over
+     * all regions each share adds up to 1, or to 0 if there are no reads, no writes or no bytes. */
     double total_weight = 1 + (sum.reads_per_s > 0) + (sum.writes_per_s > 0) + (sum.bytes > 0),
            weight_before = 0;
     size_t count = 0, last_group = 0;
@@ -247,7 +248,7 @@ void node_heat_show(struct node_heat *h)
 {
     if (h->count == h->shown)
         return;
-    struct buf all = columns_since(h, 0);
+    struct buf all = columns_since(h, /* since_ms */ 0);
     struct value *v = value_new(VALUE_NIL);
     value_put_bytes(v, buf_bytes(&all));
     buf_free(&all);

@@ -1,4 +1,5 @@
-/* The history of the load: reads, writes and size of all ranges of keys, for each half minute of the last hour.
+/* The history of the load, as a heat map: reads, writes and size of all ranges of keys, for each half minute of the
+ * last hour. A column is one point in time. A band is one range of keys within a column.
  *
  *   PD leader    adds a column every 30 s, with a band for each region; neighbours with little load may share one
  *   other nodes  if they have a web page: they request missing columns from the PD leader (cluster.heat)
