@@ -13,13 +13,13 @@ struct admin_work {
     struct script_sources *sources;
     struct script_caller caller;
     struct buf verb, arguments_json, result;
-    struct value *arguments; /* parsed on the script thread, because that may take a second */
+    struct value *arguments; /* parsed by verb_run(): too slow for the loop thread */
     err_t rc;
     void (*done)(void *user, err_t rc, struct bytes result_json_or_error);
     void *user;
 };
 
-/* Calls the function call() of admin.lua with the verb and its arguments. The result is in script_state.value. */
+/* Runs require("admin").call(verb, arguments, host), and leaves the result in script_state.value. */
 static int call_verb(lua_State *L)
 {
     struct admin_work *work = lua_touserdata(L, 1);

@@ -12,11 +12,11 @@
 
 /* Limits for the requests of a remote console, so that a user cannot fill the node's memory. */
 enum {
-    /* The most values in the arguments of a request. The loop thread copies them, outside the script's memory limit,
-     * and the time for a map grows with the square of its keys. */
+    /* Limit for the number of values in the arguments of a request. The script's memory limit does not cover the copy
+     * that the loop thread makes of them, and copying a map takes quadratic time. */
     ARGUMENT_VALUES_MAX = 1000,
-    /* The most requests that still run after their scripts have ended. A user can cancel each statement at once, and
-     * begin the next one. */
+    /* Limit for the requests that still run after their scripts have ended. Without it a user could pile up requests:
+     * start a statement, cancel it at once, and repeat. */
     ABANDONED_MAX = 16,
 };
 
@@ -26,8 +26,8 @@ struct script_call {
     struct script_host *host; /* NULL after the host was closed; only the loop thread uses it */
     char name[64];
     struct value *arguments;
-    bool refused; /* by api.check */
-    /* callback of a request from the loop thread; NULL: a script waits for the reply */
+    bool refused; /* api.check has refused the request */
+    /* the callback that was passed to script_call_node(); NULL: a script waits for the reply */
     void (*done)(void *user, err_t rc, const char *error, struct value *result);
     void *user;
     /* `answered` and `abandoned` are protected by host->lock. The fields after them are set before `answered`. */
@@ -45,7 +45,7 @@ static void call_free(struct script_call *call)
     free(call);
 }
 
-/* Creates a call. Takes `arguments` over (a map; NULL: none), and adds `who` to them. */
+/* Creates a call. Takes ownership of `arguments` (a map; NULL: none), and adds `who` to them. */
 static struct script_call *make_call(struct script_host *host, const char *who, const char *name,
                                      struct value *arguments)
 {
@@ -106,7 +106,7 @@ static void handle_call(struct env_job *job)
         script_call_reply(call, ERR_UNIMPLEMENTED, "this node has no host functions", NULL);
 }
 
-/* Calls the callback of a request that came from the loop thread. */
+/* Calls the callback that was passed to script_call_node(). The callback takes ownership of the result. */
 static void deliver_result(struct script_call *call)
 {
     struct value *result = call->result;
@@ -154,8 +154,8 @@ void script_call_reply(struct script_call *call, err_t rc, const char *error, st
     env_lock_leave(host->lock);
     if (has_callback)
         deliver_result(call);
+    /* If a script waits for the call, that script frees it, and may have done so already. */
     if (abandoned || has_callback)
-        /* a call that a script waits for is freed by that script, and may be freed already */
         call_free(call);
 }
 
@@ -261,7 +261,7 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
         env_post(host->env, &call->job);
     env_lock_enter(host->lock);
     while (!on_the_loop && !call->answered && !stopped(caller))
-        /* a limit only for safety: a reply or a cancellation wakes this thread earlier */
+        /* the timeout is only a safety net: a reply or a cancellation wakes this thread earlier */
         env_lock_wait(host->lock, /* 100 ms */ 100000000);
     bool answered = call->answered;
     call->abandoned = !answered;
@@ -297,7 +297,7 @@ static int l_call(lua_State *L)
     script_marshal_read(L, 2, SCRIPT_MARSHAL_STRICT);
     struct value *arguments = script_marshal_take(s), *result = NULL;
     err_t rc = script_api_call(s->caller, name, arguments, &result, &e);
-    /* owned by the state from here on, because the next calls may raise a Lua error */
+    /* The state owns the result from here on, so that it does not leak if a call below raises a Lua error. */
     s->value = result;
     script_limit_charge(L, 0); /* raises an error if the script was ended during the call */
     if (rc != ERR_OK)

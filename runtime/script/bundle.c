@@ -51,7 +51,8 @@ static unsigned line_that_sets(struct bytes text, const char *field)
     return 1;
 }
 
-/* Returns ERR_SCRIPT. The message has `what`, and the first line of `file` that sets `field`. */
+/* Returns ERR_SCRIPT with the message "FILE:LINE: what". The message also quotes that line: the first one in `file`
+ * that sets `field`. */
 static err_t refuse(struct script_bundle *b, const char *file, const char *field, struct err *e,
                     const char *what)
 {
@@ -89,7 +90,7 @@ static err_t lint_all(struct script_bundle *b, struct err *e)
     for (size_t i = 0; i < script_sources_count(b->sources); i++) {
         struct bytes text = script_sources_text(b->sources, i);
         size_t len;
-        /* skips a byte order mark; there can be no error, because compile_all() has made the same check */
+        /* Called only to skip a byte order mark. It cannot fail: compile_all() has checked the same text. */
         (void)!utf8_check_text(&text, e);
         if (!script_lint(text, &f))
             continue;
@@ -112,7 +113,7 @@ struct loading {
     char what[200];    /* what is wrong with `field` */
 };
 
-/* Records what is wrong with `field` of loading->file. Always returns false, so that a check can return that. */
+/* Records what is wrong with `field` of loading->file. Always returns false, for `return schema_error(...)`. */
 static bool schema_error(struct loading *loading, const char *field, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
 static bool schema_error(struct loading *loading, const char *field, const char *fmt, ...)
@@ -163,7 +164,7 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
     bool has_value = !lua_isnil(L, -1);
     lua_pop(L, 1);
     /* stack: schema, default */
-    bool has_type =
+    bool default_has_type =
         number ? lua_type(L, -1) == LUA_TNUMBER : strcmp(luaL_typename(L, -1), type) == 0;
     lua_Number default_number = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
     lua_getfield(L, -2, "min");
@@ -175,7 +176,7 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
     if (has_value)
         return schema_error(loading, name,
                             "params.%s: only the node's config sets value; write default", name);
-    if (!has_type || (integer && default_number != (lua_Number)(int64_t)default_number))
+    if (!default_has_type || (integer && default_number != (lua_Number)(int64_t)default_number))
         return schema_error(loading, name, "params.%s: the default is not a %s", name, type);
     return in_bounds ||
            schema_error(loading, name, "params.%s: the default is outside of min and max", name);
@@ -220,7 +221,7 @@ static const struct {
               { "merge", "decide" },   { "admin", "call" },   { "console", "globals" } };
 
 /* Makes the module in `file` the placement policy that runs. */
-static void set_main(lua_State *L, const char *file)
+static void set_main_policy(lua_State *L, const char *file)
 {
     lua_pushlstring(L, file, strlen(file) - strlen(".lua"));
     lua_setfield(L, LUA_REGISTRYINDEX, "script.main");
@@ -256,20 +257,21 @@ static bool check_schema(lua_State *L, struct loading *loading)
     struct script_bundle *b = loading->b;
     if (b->preferred != NULL && strcmp(loading->file, b->preferred) == 0 &&
         strcmp(info.kind, "placement") == 0)
-        set_main(L, loading->file);
+        set_main_policy(L, loading->file);
     if (b->policy_count == sizeof b->policies / sizeof b->policies[0])
         return schema_error(loading, "api", "more than %zu files with a schema", b->policy_count);
     b->policies[b->policy_count++] = info;
     return true;
 }
 
-/* Runs the files of the bundle, and checks the schemas in the tables that they return. Stops at the first error. */
+/* Runs the files of the bundle, and checks the schemas in the tables that they return. Stops at the first error. An
+ * error in a schema is not raised as a Lua error, but recorded in loading->field and loading->what. */
 static int load_all(lua_State *L)
 {
     struct loading *loading = lua_touserdata(L, 1);
     struct script_sources *sources = loading->b->sources;
     script_object_open(L);
-    set_main(L, "pd.lua");
+    set_main_policy(L, "pd.lua");
     lua_settop(L, 0);
     for (size_t i = 0; i < script_sources_count(sources); i++) {
         char module[64];
@@ -277,7 +279,7 @@ static int load_all(lua_State *L)
         /* files in folders have no schema; they run when a script requires them */
         if (strchr(name, '/') != NULL)
             continue;
-        if (strlen(name) - 4 >= sizeof module) /* without ".lua" */
+        if (strlen(name) - 4 >= sizeof module) /* 4: the length of ".lua" */
             return luaL_error(L, "%s:1: a file's name can have at most %d bytes", name,
                               (int)sizeof module + 3);
         snprintf(module, sizeof module, "%.*s", (int)strlen(name) - 4, name);
@@ -377,8 +379,8 @@ static err_t check_script_names(const struct script_bundle *b, const struct valu
     return ERR_OK;
 }
 
-/* Sets the parameters of all policies. Puts the value for b->params into script_state.value. If a parameter is
- * wrong, c->why says so. */
+/* Sets the parameters of all policies. Leaves the list of their values in script_state.value, from where configure()
+ * moves it to b->params. If a parameter is wrong, sets c->why and stops. */
 static int configure_all(lua_State *L)
 {
     struct configuring *c = lua_touserdata(L, 1);
@@ -523,7 +525,7 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
     return rc;
 }
 
-/* Runs the steps that bundle.h shows. Stops at the first error. */
+/* Compiles, lints, loads and configures the scripts, and makes a dry run. Stops at the first error. */
 static err_t check_bundle(struct script_bundle *b, const struct script_stop *stop,
                           const struct value *params, struct script_bundle *old, struct err *e)
 {
@@ -541,7 +543,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
         rc = check_kinds(b, e);
     if (rc == ERR_OK)
         rc = configure(b, stop, params, e);
-    if (rc == ERR_OK) /* the dry run has a state of its own; the real one replaces it below */
+    /* The dry run gets a fresh policy state, which it may change. The state of `old` is carried over afterwards. */
+    if (rc == ERR_OK)
         rc = carry_state(b, stop, /* old */ NULL, e);
     if (rc == ERR_OK)
         rc = dry_run(b, stop, e);

@@ -21,7 +21,7 @@ struct script_bundle {
     /* Lua instructions that the dry run has used, and number of its proposals; `policy check` shows both */
     uint64_t check_instructions;
     size_t check_proposals;
-    /* all scripts that have a schema, so also admin.lua and console.lua */
+    /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua. */
     struct script_policy_info policies[32];
     size_t policy_count;
     /* one item for each of `policies`: a map from the names of its parameters to their values; an empty list if it has
@@ -29,11 +29,14 @@ struct script_bundle {
     struct value *params;
 };
 
-/* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. `old` (NULL is allowed) is the
- * bundle whose save() returns the policy state for the new one; it stays usable. If `preferred` (NULL is allowed) names
- * a file with a placement policy, that policy runs instead of pd.lua. `params` (NULL is allowed) are the parameters in
- * the config: script -> name -> number, boolean or bytes. ERR_INVALID_ARGUMENT: a parameter does not fit the schema of
- * its script. ERR_SCRIPT, ERR_BUDGET, ...: `e` says why, and in which line if that is known. */
+/* Builds and checks a bundle. Takes over one reference to `sources`, also on failure. These may be NULL:
+ *
+ *   preferred  the name of a file. If it has a placement policy, that policy runs instead of pd.lua
+ *   params     the parameters in the config: script -> name -> number, boolean or bytes
+ *   old        the previous bundle. Its save() returns the policy state for the new bundle. `old` stays usable
+ *
+ * ERR_INVALID_ARGUMENT: a parameter does not fit the schema of its script. ERR_SCRIPT, ERR_BUDGET, ...: `e` says why,
+ * and in which line if that is known. */
 MUST_USE err_t script_bundle_build(struct script_sources *sources,
                                    const struct script_limits *limits,
                                    const struct script_stop *stop, uint64_t generation,

@@ -26,10 +26,10 @@ struct region_iterator {
     bool silent, mixed;
     unsigned usable_stores; /* number of stores that are not lost */
     unsigned level;      /* with `unhealthy`: the urgency of the regions that are being returned */
-    unsigned last_level; /* the last value of `level` */
+    unsigned last_level; /* `level` runs from 1, the most urgent, to this value */
     uint8_t *urgency;    /* of each region (urgency_of); NULL: the filter has no `unhealthy` */
-    /* one number for each store: equal for stores with the same value of the label that `crowded` names; 0: the store
-     * is lost, or does not have the label. NULL: the filter has no `crowded` */
+    /* For `crowded = label`: each store's value of that label, as a number. Equal values have equal numbers. 0: the
+     * store is lost, or does not have the label. NULL: the filter has no `crowded` */
     uint32_t *label_values;
     /* UP and LOST of each store. The arrays `label_values` and `urgency` follow in the same block. */
     uint8_t marks[];
@@ -45,7 +45,8 @@ static bool has_replica_on(const struct pd_region_view *r, uint64_t store)
     return false;
 }
 
-/* Returns true if the leader receives nothing from a replica whose store is up. */
+/* Returns true if the leader receives nothing from a replica whose store is up. `store_indexes`, here and below: for
+ * each peer of `r`, the index of its store in the view, or SCRIPT_VIEW_NONE. */
 static bool is_silent(const struct region_iterator *it, const struct pd_region_view *r,
                       const uint32_t *store_indexes)
 {
@@ -90,8 +91,8 @@ static bool matches(const struct region_iterator *it, struct view *view,
            (it->label_values == NULL || is_crowded(it, r, script_view_store_indexes(view, r)));
 }
 
-/* Returns the next region that matches, for one step of a loop in Lua. The upvalue is the region_iterator. To visit 16
- * regions costs one instruction. */
+/* Returns the next region that matches, for one step of a loop in Lua. The upvalue is the region_iterator. The
+ * script's budget is charged one instruction for every 16 regions that are visited. */
 static int next_region(lua_State *L)
 {
     const struct script_state *s = script_state_of(L);
@@ -166,7 +167,7 @@ static void fill_label_values(struct region_iterator *it, const struct pd_view *
     }
 }
 
-/* ---- Options of the filter: a table at index 2 ------------------------------------------------------- */
+/* ---- Options of the filter: the table at index 2 of the Lua stack -------------------------- */
 
 static const char *const option_names[] = {
     "store", "on", "hot", "larger", "smaller", "moving", "quorum", "silent", "crowded", "unhealthy",
@@ -219,7 +220,7 @@ static double number_option(lua_State *L, const char *name, double fallback)
     return x;
 }
 
-/* Copies the option to `*ret`; false if it is not set. Returns true if it is set. */
+/* Returns true if the option is set. `*ret` gets its value, or false if it is not set. */
 static bool boolean_option(lua_State *L, const char *name, bool *ret)
 {
     bool is_set = push_option(L, name, LUA_TBOOLEAN, "true or false");
@@ -324,7 +325,8 @@ static void fill_urgency(lua_State *L, struct region_iterator *it, struct view *
     unsigned wanted_max = wanted == WANTED_PER_REGION ? 0 : wanted;
     for (size_t i = 0; wanted == WANTED_PER_REGION && i < v->region_count; i++)
         wanted_max = v->regions[i].replicas > wanted_max ? v->regions[i].replicas : wanted_max;
-    it->last_level = wanted_max + 2; /* see urgency_of() */
+    /* levels 1 to wanted_max are for regions with too few voters; urgency_of() has two more */
+    it->last_level = wanted_max + 2;
     script_limit_charge(L, v->region_count / 16);
     for (size_t i = 0; i < v->region_count; i++)
         it->urgency[i] =
@@ -353,7 +355,8 @@ int script_filter_regions(lua_State *L)
     mark_stores(L, it, view);
     if (boolean_option(L, name_or_alias(L, "sampled", "drawn"), &sampled) && sampled &&
         v->region_count > 0)
-        /* a hash of the plan's id: each plan begins elsewhere, but gives the same result when it is repeated */
+        /* A hash of the plan's id, not a random number: each plan begins at another region, but a plan that is
+         * repeated gives the same result. */
         it->first = (v->decision_id * UINT64_C(0x9e3779b97f4a7c15) >> 32) % v->region_count;
     if (crowded)
         fill_label_values(it, v, lua_tostring(L, label_index));

@@ -1,5 +1,5 @@
-/* view:regions{ ... }: iterates over the regions that match all options of a filter. It runs in C, so 16 regions that
- * do not match count as only one Lua instruction.
+/* view:regions{ ... }: iterates over the regions that match all options of a filter. The filter runs in C, so it is
+ * cheap: skipping 16 regions costs the script one instruction of its budget.
  *
  *   store = id       the store leads the region
  *   on = id          the store has a replica of the region
@@ -10,10 +10,11 @@
  *   moving = b       true: the region has a directive; false: it has none
  *   quorum = b       true: the leader reports, and most voters are alive; false: all other regions
  *   silent = true    the leader receives nothing from a replica although the replica's store is up
- *   unhealthy = n    the region has a learner, or more or fewer than n voters. `true` stands for the number of voters
- *                    that the region should have. Regions with the fewest voters come first. Regions that already have
- *                    a voter on every store come last, because no store is left for another one
- *   lost = { id }    voters on these stores do not count for `unhealthy` and `crowded`, and make a region unhealthy
+ *   unhealthy = n    the region has a learner, or not exactly n voters. With `true`, n is the number of voters that
+ *                    each region should have. Regions with the fewest voters come first. Regions that lack a voter but
+ *                    already have one on every store come last, because they cannot be repaired
+ *   lost = { id }    `unhealthy` and `crowded` do not count voters on these stores. A region with a replica on one of
+ *                    them is unhealthy
  *   mixed = true     the region should be split, because its namespaces should have different numbers of replicas
  *   sampled = true   begins at a random region: for policies that look at only a few regions in each plan
  *   limit = n        at most n regions */

@@ -46,7 +46,7 @@ static void make_region(struct cluster *c, struct prng *prng, size_t i)
                                              .peer_count = count,
                                              .leader_store = count > 0 ? c->peers[i][0].store : 0 };
     if (prng_below(prng, 3) == 0) { /* the region has a directive */
-        /* `from` 0 or, below, `to` 0: the directive names only one store */
+        /* It moves a replica; with `from` 0 it only adds one, and with `to` 0 (set below) it only removes one. */
         c->regions[i].from = prng_below(prng, STORES + 1);
         c->regions[i].to = (c->regions[i].from + prng_below(prng, STORES)) % STORES + 1;
     }
@@ -101,11 +101,13 @@ static struct buf read_reference(void)
     return text;
 }
 
-/* Builds a bundle whose pd.lua has the reference and `body`. In the dry run plan() does nothing: the view of the dry
- * run has another number of regions. */
+/* Builds a bundle whose pd.lua has the reference and `body`. plan() runs `body` only if the view has REGIONS regions,
+ * so it does nothing in the dry run of script_bundle_build(). */
 static struct script_bundle *build_bundle(void)
 {
-    static const struct script_limits limits = { 64 << 20, 500000000, 0 };
+    static const struct script_limits limits = { /* memory_bytes */ 64 << 20,
+                                                 /* instructions */ 500000000,
+                                                 /* no deadline */ 0 };
     struct err e = { 0 };
     struct buf reference = read_reference(), text = { 0 };
     struct script_bundle *bundle = NULL;
@@ -117,8 +119,9 @@ static struct script_bundle *build_bundle(void)
             "if view.region_count ~= %d then return {} end\nlocal matched = 0\n%s end }",
             (int)reference.len, (const char *)reference.data, REGIONS, body),
         ERR_OK);
-    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", buf_bytes(&text)), &limits, NULL,
-                                 1, NULL, NULL, NULL, &bundle, &e),
+    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", buf_bytes(&text)), &limits,
+                                 /* stop */ NULL, /* generation */ 1, /* preferred */ NULL,
+                                 /* params */ NULL, /* old */ NULL, &bundle, &e),
              e);
     buf_free(&reference);
     buf_free(&text);

@@ -2,8 +2,8 @@
  *
  *   build, check (script thread) -> replace the active bundle (loop) -> free the old bundle (script thread)
  *
- * A plan that was queued before the replacement uses the old bundle. The job that frees this bundle is queued behind
- * the plan, for the same thread. */
+ * A plan that was queued before the replacement still uses the old bundle. That is safe: the job that frees the old
+ * bundle runs on the same thread, after the plan. */
 #include "host_int.h"
 
 #include <assert.h>
@@ -193,8 +193,8 @@ struct script_reload {
 
 static void restart_watches(struct script_host *host);
 
-/* Schedules another reload if the last one, with the result `rc`, has exceeded its deadline: the scripts may be
- * correct, and only the machine too busy. The pause doubles each time. */
+/* `rc` is the result of the last reload. If that reload has exceeded its deadline, schedules a retry with exponential
+ * backoff: the scripts may be correct, and the machine was just too busy. */
 static void schedule_retry(struct script_host *host, err_t rc)
 {
     if (rc != ERR_DEADLINE_EXCEEDED) {
@@ -253,8 +253,9 @@ static void log_skipped_files(const struct script_host *host, const char *names)
                     logger_text("names", names));
 }
 
-/* Logs that the scripts are active. The placement driver checks proposals with parameters from the node's config, and
- * does not see defaults that were changed in a script. So a warning names each parameter that differs. */
+/* Logs that the scripts are active. Also warns of each parameter whose value in the scripts differs from the value with
+ * which the placement driver checks proposals. That happens if somebody edits a default in a script: the placement
+ * driver reads only the node's config. */
 static void log_active_scripts(const struct script_host *host)
 {
     const struct script_bundle *b = host->active;
@@ -269,7 +270,7 @@ static void log_active_scripts(const struct script_host *host)
                 logger_text("digest", script_sources_digest(b->sources)),
                 logger_text("source", script_sources_origin(b->sources)),
                 logger_u64("generation", b->generation));
-    /* `replicas` 0: the config wants no such warnings */
+    /* checks->replicas 0 turns the warnings off */
     for (size_t i = 0; checks->replicas != 0 && i < b->policy_count; i++)
         for (size_t k = 0; k < sizeof params / sizeof *params; k++) {
             double checked = params[k].checked,
@@ -308,7 +309,7 @@ static void reload_done(struct script_task *task)
         host->reloads++;
         host->loaded_at_ms = env_wall(host->env) / MS;
         if (host->closing)
-            /* script_host_close() frees it */
+            /* script_host_close() frees the old bundle */
             host->retired = old;
         else
             tear_down(host, old);
@@ -433,9 +434,9 @@ static err_t watch_folder(void *user, const char *name, bool is_dir)
     return env_dir_list(f->host->env, path, watch_folder, &inner, NULL);
 }
 
-/* Watches the parent folder of lua_dir if Kubernetes has mounted this parent as a volume. All entries of such a volume,
- * and so lua_dir too, are symbolic links that lead through the link "..data". An update replaces only "..data", so a
- * watch on lua_dir does not notice it. */
+/* Also watches the parent folder of lua_dir, if that parent is a Kubernetes volume. There lua_dir is a symbolic link to
+ * "..data/NAME", and "..data" is a link too. An update replaces only "..data". A watch on lua_dir does not notice that,
+ * but a watch on the parent does. */
 static void watch_mount(struct script_host *host)
 {
     char path[1024], *end;
@@ -492,7 +493,8 @@ static err_t load_dir(struct script_host *host, struct err *e)
     return rc;
 }
 
-/* Loads the embedded scripts instead of those in lua_dir, which are wrong. So the node can still serve its data. */
+/* Called when the scripts in lua_dir have failed to load with the error `e`. Loads the embedded scripts instead, so
+ * that the node can still serve its data. */
 static err_t fall_back_to_embedded(struct script_host *host, struct err *e)
 {
     struct err why = { 0 };
@@ -504,7 +506,7 @@ static err_t fall_back_to_embedded(struct script_host *host, struct err *e)
         return ERR_OK;
     logger_error(host->log, "policy.params refused, the embedded scripts run with their defaults",
                  logger_text("error", why.msg));
-    return load_embedded(host, NULL, e);
+    return load_embedded(host, /* params */ NULL, e);
 }
 
 /* Loads the scripts of lua_dir when the node starts. If there is no lua_dir, or its scripts are wrong, loads the
@@ -637,7 +639,7 @@ static struct value *describe_bundle(const struct script_host *host)
         if (b->params->items[i].count > 0)
             value_put_copy(params, &b->params->items[i]);
         else
-            /* script_marshal_read() makes a list of an empty table, but this must be a map */
+            /* no parameters: b->params has an empty list for that, but the reply must have a map */
             value_put_map(params);
     }
     return v;

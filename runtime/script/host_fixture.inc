@@ -12,11 +12,12 @@ struct fixture {
     struct script_host *host;
 };
 
+/* memory_bytes, instructions, deadline_ms */
 static const struct script_limits limits = { 32 << 20, 5000000, 10000 };
 
 /* Answers the requests of scripts in place of a node. */
 static inline void answer_call(void *user, const char *name, const struct value *arguments,
-                        struct script_call *call)
+                               struct script_call *call)
 {
     (void)user;
     if (strcmp(name, "status") == 0) {
@@ -69,7 +70,7 @@ enum { UNWATCHED = false, WATCHED = true }; /* whether the host watches its fold
 
 /* Opens a host. `params`: policy.params as JSON; NULL: none. */
 static inline err_t try_host(struct fixture *f, const char *dir, bool watch, const char *params,
-                      struct err *e)
+                             struct err *e)
 {
     struct value *tree = NULL;
     if (params != NULL)
@@ -114,7 +115,7 @@ struct answer { /* the answer to any request below, except a plan */
     bool received, changed, incomplete;
     err_t rc;
     char text[4096];
-    size_t start; /* offset of the word that is completed */
+    size_t start; /* of complete(): where in the line the completed word begins */
 };
 
 static inline void set_answer(struct answer *a, struct bytes text)
@@ -169,8 +170,8 @@ static inline void on_eval(void *user, const struct script_answer *answer)
     set_answer(a, answer->output);
 }
 
-static inline struct answer eval(struct fixture *f, struct script_session *session, const char *text,
-                          const char *format)
+static inline struct answer eval(struct fixture *f, struct script_session *session,
+                                 const char *text, const char *format)
 {
     struct answer a = { 0 };
     script_session_eval(session, BYTES(text), format, /* budget_ms */ 0, on_eval, &a);
@@ -178,7 +179,7 @@ static inline struct answer eval(struct fixture *f, struct script_session *sessi
     return a;
 }
 
-/* Receives the words that complete a line. The answer's text has them with a "|" behind each. */
+/* Receives the words that complete a line, and joins them as the answer's text: "get(|scan(|". */
 static inline void on_words(void *user, size_t start, const struct bytes *words, size_t count)
 {
     struct answer *a = user;
@@ -191,7 +192,8 @@ static inline void on_words(void *user, size_t start, const struct bytes *words,
     buf_free(&all);
 }
 
-static inline struct answer complete(struct fixture *f, struct script_session *session, const char *line)
+static inline struct answer complete(struct fixture *f, struct script_session *session,
+                                     const char *line)
 {
     struct answer a = { 0 };
     script_session_complete(session, BYTES(line), on_words, &a);

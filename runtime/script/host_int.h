@@ -28,7 +28,7 @@ enum {
     SCRIPT_ADMIN_LANES = 16,  /* how many admin verbs run at the same time; further ones wait */
     SCRIPT_DEBOUNCE_MS = 100, /* a reload starts when no file has changed for this time */
     SCRIPT_CHANGES_MS = 1000, /* if files change all the time, a reload starts after this time */
-    /* pause after a reload that has exceeded its deadline; each further one doubles the pause */
+    /* A reload that has exceeded its deadline is retried after this pause. It doubles with each retry. */
     SCRIPT_RETRY_MS = 1000,
     SCRIPT_RETRY_MAX_MS = 60000
 };
@@ -42,7 +42,7 @@ struct script_reload;
 struct script_watched { /* a folder whose changes start a reload */
     struct env_watch watch;
     struct script_host *host;
-    bool on; /* false: no folder is watched with this struct */
+    bool on; /* false: this slot is free */
 };
 struct script_host {
     struct env *env;

@@ -10,6 +10,7 @@
 #include "sources.h"
 #include "uv/world.h"
 
+/* memory_bytes, instructions, deadline_ms */
 static const struct script_limits limits = { 32 << 20, 50000000, 60000 };
 
 struct fixture {
@@ -173,7 +174,8 @@ TEST(reload_sees_files_in_new_folders)
     fixture_free(f);
 }
 
-/* Updates the mounted folder: writes the scripts to a new folder, and makes the link ..data lead there. */
+/* Updates the folder "mount" as Kubernetes updates a volume: writes the scripts to the new folder "..VERSION" and to
+ * its subfolder "lua", and atomically points the link "..data" at the new folder. */
 static void publish_version(struct fixture *f, const char *version)
 {
     char name[64];
@@ -243,7 +245,7 @@ TEST(reload_accepts_a_utf8_byte_order_mark_and_refuses_utf16)
     write_file(f, "lua/a.lua", "\xef\xbb\xbfreturn {}");
     open_host(f, "lua");
     wait_for_folder(f, /* files */ 4);
-    write_file(f, "lua/b.lua", "\xff\xfer");
+    write_file(f, "lua/b.lua", "\xff\xfer"); /* the byte order mark of UTF-16, then "r" */
     struct script_bundle_info info = { 0 };
     for (int i = 0; i < 600 && info.last_error[0] == '\0'; i++, wait_ms(f, 100))
         script_bundle(f->host, &info);

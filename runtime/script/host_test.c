@@ -78,8 +78,8 @@ TEST(host_one_wrong_proposal_discards_all)
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         char text[1024];
         struct fixture f = open_host("lua", UNWATCHED);
-        /* The policy fails only if the view has a single store. The view of this test has one, and that of the dry run
-         * has several, so the reload accepts the policy. */
+        /* The reload must accept the policy, so the wrong code must not run in the dry run. It runs only if the view
+         * has a single store: this test's view has one, and the dry run's view has several. */
         snprintf(
             text, sizeof text,
             "return { api = 1, name = 'pd', version = '1', kind = 'placement',\n"
@@ -113,7 +113,8 @@ TEST(host_policy_run_survives_failed_allocations)
     for (uint64_t failing_allocation = 1;; failing_allocation++) {
         struct script_plan plan;
         CHECK_OK(script_bundle_build(script_sources_embedded(NULL, (struct bytes){ 0 }), &limits,
-                                     NULL, 1, NULL, NULL, NULL, &b, &e),
+                                     /* stop */ NULL, /* generation */ 1, /* preferred */ NULL,
+                                     /* params */ NULL, /* old */ NULL, &b, &e),
                  e);
         b->state->fail_at = b->state->allocations + failing_allocation;
         script_policy_plan(b, NULL, view, &plan);
@@ -434,6 +435,8 @@ TEST(sessions_are_limited_and_separate)
     close_host(&f); /* also closes the sessions that are open */
 }
 
+/* Remote sessions may use only three of the four sessions, so that a local console can still be opened. A remote script
+ * cannot forge the argument `who` of its requests. */
 TEST(remote_sessions_have_a_checked_sender_and_leave_the_last_place)
 {
     struct err e = { 0 };
@@ -446,14 +449,16 @@ TEST(remote_sessions_have_a_checked_sender_and_leave_the_last_place)
     CHECK_OK(script_session_open(f.host, "root", &local, &e), e);
     CHECK_STR(eval(&f, remote[0], "host.call('status', { who = 'console' }).who", NULL).text,
               "admin:user:bob\n");
-    /* reading the scripts needs the right `policy`, so an error must not show their lines */
+    /* An error that names a line of a script quotes that line, but not in a remote session: a user needs the right
+     * `policy` to read the scripts. The user's own statement is still quoted. */
     CHECK_CONTAINS(eval(&f, local, "error('split.lua:1: x', 0)", NULL).text, "1 | --");
     CHECK(strstr(eval(&f, remote[0], "error('split.lua:1: x', 0)", NULL).text, "1 |") == NULL);
     CHECK_CONTAINS(eval(&f, remote[0], "x = x.y", NULL).text, "1 | x = x.y");
     close_host(&f);
 }
 
-/* The value has 100 KB, but each of its 300 rows is padded to the width of the long name. */
+/* The value has only 100 KB, nearly all in one long key. Printed as a table, each of its 300 rows would be padded to
+ * the width of that key: 30 MB. The session must refuse to print it. */
 TEST(sessions_refuse_a_value_whose_padding_is_too_large)
 {
     struct err e = { 0 };
@@ -470,7 +475,8 @@ TEST(sessions_refuse_a_value_whose_padding_is_too_large)
     close_host(&f);
 }
 
-/* Lua keeps the map once, but the node would get, and copy, its 100 keys for each item of the list. */
+/* A list refers 100 times to the same map with 100 keys. That is small in Lua, but the node would copy 10,000 values.
+ * The request must be refused in a remote session, and accepted in a local one. */
 TEST(requests_of_remote_sessions_refuse_too_many_values)
 {
     struct err e = { 0 };
@@ -506,7 +512,7 @@ TEST(sessions_cut_long_errors_and_tracebacks)
     script_session_eval(session, BYTES(text), NULL, /* budget_ms */ 0, on_length, &len);
     while (len == 0)
         CHECK(sim_world_turn(f.world));
-    CHECK(len > 16000 && len < 34000);
+    CHECK(len > 16000 && len < 34000); /* the error and the traceback are each cut at 16 KiB */
     close_host(&f);
 }
 

@@ -6,7 +6,7 @@
 #include "base/test.h"
 #include "uv/world.h"
 
-/* so many instructions that an endless loop runs until it is cancelled */
+/* memory_bytes, instructions, deadline_ms. So many instructions that an endless loop runs until it is cancelled. */
 static const struct script_limits limits = { 32 << 20, UINT64_MAX / 4, 60000 };
 enum { HELD_MAX = 64 };
 
@@ -141,7 +141,7 @@ TEST(threads_cancel_ends_a_loop_and_a_wait)
         bool calls_node = strstr(texts[i], "tso") != NULL;
         int first_tick = f->ticks, held_before = f->held_count;
         script_session_eval(s, BYTES(texts[i]), NULL, 0, on_eval, &a);
-        /* cancels a request while the script waits for the reply, and a loop after 30 ticks */
+        /* Before the cancel: waits until the node holds the script's request, or lets a loop run for 30 ticks. */
         while (calls_node ? f->held_count == held_before : f->ticks < first_tick + 30)
             world_run(f->world);
         CHECK(!a.received);
@@ -160,7 +160,7 @@ TEST(threads_cancel_ends_a_loop_and_a_wait)
     close_host(f);
 }
 
-/* Runs a statement until it has ended, or the node holds its request; then cancels it. */
+/* Starts a statement, and waits until it has ended or its request is in f->held. Then cancels the statement. */
 static struct answer eval_and_cancel(struct fixture *f, struct script_session *s, const char *text)
 {
     struct answer a = { 0 };
@@ -173,6 +173,8 @@ static struct answer eval_and_cancel(struct fixture *f, struct script_session *s
     return a;
 }
 
+/* A remote user cancels 16 statements (ABANDONED_MAX in api.c) whose requests the node has not answered. Further remote
+ * requests must be refused until the node answers. A local session is not limited. */
 TEST(threads_requests_of_cancelled_remote_statements_are_limited)
 {
     struct err e = { 0 };

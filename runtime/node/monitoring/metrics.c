@@ -6,7 +6,7 @@
 #include "node_int.h"
 #include "tls/tls.h"
 
-enum { LEADERS_MAX = 1000 }; /* limit of regions with a sample of raft_leader_id */
+enum { LEADERS_MAX = 1000 }; /* at most this many regions have a sample of raft_leader_id */
 
 static void add_sample(const struct metrics_sink *s, enum metric_kind kind, const char *name,
                        const char *help, double value)
@@ -52,7 +52,7 @@ static void add_requests(const struct node *n, const struct metrics_sink *s)
             s->sample(s->user, &total, labels, (double)m->outcomes[code]);
         }
     }
-    /* a second loop, because the samples of one metric must follow each other */
+    /* The latencies need a loop of their own: Prometheus wants all samples of one metric together. */
     for (unsigned i = 0; i < n->calls.count; i++) {
         const struct node_method *m = &n->calls.methods[i];
         snprintf(labels, sizeof labels, "method=\"%s\"", m->name);
@@ -99,7 +99,7 @@ static void clock_offset_sample(void *user, const struct region_offset *o)
 static void add_regions(const struct node *n, const struct metrics_sink *s)
 {
     const struct region_stats *v = region_stats(n->regions);
-    struct metrics_sink sink = *s; /* a copy, because a callback gets no const pointer */
+    struct metrics_sink sink = *s; /* a copy: the const `s` cannot be passed as `void *user` */
     gauge(s, "flotilla_region_committed_index", "committed log entries, summed over the regions",
           (double)v->committed);
     gauge(s, "flotilla_region_applied_index", "applied log entries, summed over the regions",
@@ -353,7 +353,7 @@ static void add_eventual(struct node *n, const struct metrics_sink *s)
             "pending writes that a merge function could not merge with the stored value", e.lost);
 }
 
-/* For leader_sample(): `count` is the number of regions so far. */
+/* The context of leader_sample(). `count`: how many regions it has been called for. */
 struct leaders {
     const struct metrics_sink *sink;
     unsigned count;
@@ -375,7 +375,8 @@ static void leader_sample(void *user, const struct region_info *info)
     l->sink->sample(l->sink->user, &m, labels, (double)info->leader_store);
 }
 
-/* Adds the metrics whose names do not begin with "flotilla_". */
+/* Adds the metrics whose names do not begin with "flotilla_": assertions_ingested_total, raft_commit_duration_ms and
+ * raft_leader_id. */
 static void add_unprefixed(struct node *n, const struct metrics_sink *s)
 {
     static const double percentiles[] = { 50, 90, 99 };
@@ -383,7 +384,7 @@ static void add_unprefixed(struct node *n, const struct metrics_sink *s)
     const struct metric commit = { "raft_commit_duration_ms",
                                    "a write from its proposal to its answer, by quantile",
                                    METRIC_GAUGE };
-    struct metrics_sink sink = *s; /* a copy, because a callback gets no const pointer */
+    struct metrics_sink sink = *s; /* a copy: the const `s` cannot be passed as `void *user` */
     struct leaders l = { .sink = s };
     char labels[40];
     node_assertions_each_count(n->assertions, ingested_sample, &sink);
@@ -424,7 +425,7 @@ static void print(struct buf *b, const char *fmt, ...)
     va_end(args);
     if (len > 0 && (size_t)len < sizeof line &&
         buf_append(b, bytes_from(line, (size_t)len)) != ERR_OK)
-        /* no memory: this line is left out, and the next text may be complete again */
+        /* no memory: this line is missing from this scrape, which is harmless */
         return;
 }
 

@@ -18,9 +18,9 @@ enum { REGIONS_BYTES_MAX = 32 << 20 }; /* further regions are left out */
 struct node_overview {
     struct node *node;
     struct node_cluster_request request;
-    struct value *arguments;
-    struct value *cluster; /* the first part of the PD leader's answer */
-    struct buf regions;    /* from all parts that have arrived */
+    struct value *arguments; /* of cluster.overview: "after" says where the next part begins */
+    struct value *cluster;   /* the first part of the PD leader's answer */
+    struct buf regions;      /* the encoded regions of all parts that have arrived */
     /* after ANSWER_NS: shows the page without the PD leader's answer */
     struct env_timer answer_timer;
     struct env_timer next_part; /* requests the next part of the PD leader's answer */
@@ -35,8 +35,9 @@ struct node_overview {
 
 /* ---- This node ---------------------------------------------------------------------------- */
 
-/* Appends a region of this store. Only the region's leader knows whether the replicas are alive and have caught up. If
- * another store leads the region, all replicas are shown as healthy. */
+/* Callback of region_each(): appends a region of this store to the struct buf `user`. Only the region's leader knows
+ * whether the replicas are alive and have caught up. So if this store does not lead the region, all replicas are shown
+ * as healthy. */
 static void put_replica(void *user, const struct region_info *info)
 {
     struct pd_report report;
@@ -144,8 +145,8 @@ static void refresh_end(struct node_overview *o)
         show_node(o);
 }
 
-/* Sets the error that the page shows. Has no effect for SILENT_NS after the PD leader's last answer: perhaps a new PD
- * leader is being elected. */
+/* Sets the error that the page shows. If the PD leader has answered within the last SILENT_NS, the error is ignored:
+ * its cause may be just the election of a new PD leader. */
 static void set_error(struct node_overview *o, const char *why)
 {
     if (!o->answered || env_now(o->node->env) - o->answered_at > SILENT_NS)
@@ -158,8 +159,9 @@ static void request_part(struct env_timer *timer)
     node_cluster_request(o->node, "cluster.overview", o->arguments, &o->request);
 }
 
-/* Adds a part of the PD leader's answer, and requests the next part. After the last part, or when there are more than
- * REGIONS_BYTES_MAX of regions, the page shows what has arrived. After an error the page keeps the previous answer. */
+/* Called when the request of request_part() has ended. Keeps this part of the PD leader's answer, and requests the next
+ * part. After the last part, or when the regions exceed REGIONS_BYTES_MAX, passes all that has arrived to the page.
+ * After an error the page keeps the previous answer. */
 static void part_request_ended(struct node_cluster_request *request)
 {
     struct node_overview *o = container_of(request, struct node_overview, request);

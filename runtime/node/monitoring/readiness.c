@@ -5,9 +5,9 @@
 #include "node_int.h"
 
 #define MS UINT64_C(1000000)
-/* A sync of the log that takes longer means that the disk hangs (docs/troubleshooting.md). */
+/* If a sync of the log takes longer than this, the disk counts as hung (docs/troubleshooting.md). */
 #define HUNG_NS (5000 * MS)
-/* time without an answered heartbeat after which the node is not ready; an election takes less */
+/* The node is not ready if the PD leader has answered no heartbeat for this long. An election takes less. */
 #define SILENT_NS (10000 * MS)
 
 /* Returns for how many ns the current sync of the log has been running; 0: none runs. */

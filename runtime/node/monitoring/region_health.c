@@ -17,7 +17,7 @@ unsigned region_health_wanted(const struct pd_region_view *region,
 {
     unsigned wanted = region->replicas != 0 ? region->replicas : cluster->configured,
              usable = cluster->usable;
-    /* with too few stores: their number, less one if it is even */
+    /* with too few stores: the number of stores, rounded down to an odd number */
     return usable < wanted ? usable - (usable > 0 && usable % 2 == 0) : wanted;
 }
 
@@ -29,8 +29,8 @@ static bool is_down(const struct region_health_cluster *cluster, uint64_t store)
     return false;
 }
 
-/* If the last known leader of a region is on a store that is down, the region has no leader: it would have elected a
- * new one long before the store counted as down. */
+/* If the last known leader of a region is on a store that is down, the region has no leader. A store counts as down
+ * only after much longer than an election takes, so a new leader would be known by now. */
 struct region_health region_health_of(const struct pd_region_view *region,
                                       const struct region_health_cluster *cluster)
 {

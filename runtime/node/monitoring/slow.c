@@ -8,6 +8,7 @@ static struct bytes first_command(struct bytes body)
 {
     struct bytes in = body;
     struct pb_field f, command;
+    /* Field 2 of a BatchRequest is `commands`. A Command has a single field: the request that it wraps. */
     while (pb_next(&in, &f))
         if (f.number == 2 && f.type == PB_BYTES)
             return pb_next(&f.bytes, &command) && command.type == PB_BYTES ? command.bytes : body;

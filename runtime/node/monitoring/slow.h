@@ -12,8 +12,8 @@ struct slow_request {
     const char *method;           /* static */
     const char *result;           /* "OK", "DEADLINE_EXCEEDED"; static */
     double ms;                    /* from the request to the response */
-    char client[SLOW_CLIENT_MAX]; /* its address */
-    char trace[NET_TRACE_TEXT];   /* "": it has no trace id */
+    char client[SLOW_CLIENT_MAX]; /* the client's address */
+    char trace[NET_TRACE_TEXT];   /* "": the request has no trace id */
     /* the id of the namespace in four bytes, then the beginning of the first key */
     uint8_t key[4 + SLOW_KEY_MAX];
     size_t key_len; /* 0: the request has no key */

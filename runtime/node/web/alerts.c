@@ -9,15 +9,17 @@
 #define ENDPOINT_DEFAULT "127.0.0.1:7700"
 enum {
     IDS_SHOWN = 5, /* regions that one alert names */
-    /* A certificate that expires in fewer days causes an alert. Nodes that renew their certificates do so earlier: ten
-     * days before the end. */
+    /* The node's certificate causes an alert this many days before it expires. Automatic renewal happens ten days
+     * before, so there is no alert as long as renewal works. */
     CERTIFICATE_DAYS = 7,
     AUTHORITY_DAYS = 60, /* the same for the authority, which takes longer to replace */
-    /* more than the 30 days of struct tls_expiring: every client certificate that the node reports causes an alert */
+    /* The same for a client's certificate. The node reports one only in its last 30 days (struct tls_expiring), so with
+     * 31 each reported certificate causes an alert. */
     CLIENT_DAYS = 31,
 };
-/* How much of a disk is free. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW, the store
- * refuses writes. These are the defaults of `free_min` (placement policy) and of storage.disk_reserve_percent. */
+/* Limits for the free fraction of a disk. Below FREE_LOW, the placement policy moves replicas away; below FREE_TOO_LOW,
+ * the store refuses writes. These are the defaults of `free_min` (placement policy) and of
+ * storage.disk_reserve_percent. */
 static const double FREE_LOW = 0.1, FREE_TOO_LOW = 0.05;
 
 enum severity { NOTE, WARNING, ERROR };
@@ -27,8 +29,8 @@ struct alerts {
     struct value *list;
 };
 
-/* Adds an alert. `help`: what to do. `command`: the arguments with which `flotilla` does it or shows more; "": there is
- * no command. */
+/* Adds an alert. `text` says what is wrong, `help` what to do. `command`: the arguments of a `flotilla` command to
+ * suggest, such as "store list"; "": none. */
 static void add_alert(struct alerts *a, enum severity severity, const char *text, const char *help,
                       const char *command)
 {
@@ -214,8 +216,8 @@ static void check_store(struct alerts *a, const struct value *store)
         check_disk(a, store, id);
 }
 
-/* Adds a note while an upgrade is not finalized. Until then the stores use nothing that is new in their version, and
- * can go back to the earlier one. */
+/* Adds a note while an upgrade is not finalized. Until it is, the stores use no features of their new version, and
+ * can be downgraded. */
 static void check_versions(struct alerts *a, const struct value *stores)
 {
     double cluster_version = value_get_number(a->view->node, "cluster_version", 0), lowest = 0,
@@ -284,8 +286,8 @@ static bool check_region(void *user, const struct pd_region_view *r)
     return true;
 }
 
-/* Adds the alert for a group, if it has regions: "Region 7 ONE.", or "12 regions MANY: 7, 8, 9, 11, 14, ...". `command`
- * NULL: the command that shows the first region. */
+/* Adds the alert for a group, unless the group is empty. The text is "Region 7 <one>." for a single region, else "12
+ * regions <many>: 7, 8, 9, 11, 14, ...". If `command` is NULL, suggests `region show` for the first region. */
 static void add_group_alert(struct alerts *a, enum severity severity, const struct group *g,
                             const char *one, const char *many, const char *help,
                             const char *command)
@@ -309,8 +311,10 @@ static void add_group_alert(struct alerts *a, enum severity severity, const stru
 static void check_regions(struct alerts *a)
 {
     struct regions all = { .unbounded = true };
+    /* "session_ms": how long the PD leader has led. In its first PD_REPORTS_MS it does not know the leaders of all
+     * regions yet, so the alerts would be false. */
     if (value_get_number(a->view->cluster, "session_ms", PD_REPORTS_MS) < PD_REPORTS_MS)
-        return; /* a new PD leader does not know the leaders of all regions yet */
+        return;
     struct pd_store_view *stores = web_regions_stores(a->view, &all.cluster);
     web_regions_each(a->view, check_region, &all);
     add_group_alert(a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",

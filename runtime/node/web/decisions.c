@@ -5,10 +5,10 @@
 #include "pd/check_proposal.h"
 #include "web_int.h"
 
-/* Copies the text in the field `name` of `from` to the field `key` of `row`. */
-static void put_text(struct value *row, const char *key, const struct value *from, const char *name)
+static void copy_text(struct value *row, const char *row_field, const struct value *from,
+                      const char *from_field)
 {
-    value_put_bytes(value_set(row, key), value_get_bytes(from, name, BYTES("")));
+    value_put_bytes(value_set(row, row_field), value_get_bytes(from, from_field, BYTES("")));
 }
 
 /* Adds a row that says when a decision was made and by whom. The caller adds what was decided. */
@@ -17,7 +17,7 @@ static struct value *add_row(struct value *list, const struct value *decision, c
     struct value *row = value_add(list);
     value_put_map(row);
     value_set_number(row, "at_ms", value_get_number(decision, "at_ms", 0));
-    put_text(row, "by", decision, "by");
+    copy_text(row, "by", decision, "by");
     value_set_text(row, "state", state);
     return row;
 }
@@ -56,8 +56,8 @@ static void add_proposal(struct value *list, const struct value *namespaces,
                                                                     : "failed";
     struct value *row = add_row(list, decision, state);
     put_action(row, namespaces, proposal);
-    put_text(row, "reason", proposal, "reason");
-    put_text(row, "result", proposal, accepted ? "outcome" : "verdict");
+    copy_text(row, "reason", proposal, "reason");
+    copy_text(row, "result", proposal, accepted ? "outcome" : "verdict");
 }
 
 void web_decisions(const struct web_view *view, struct value *ret)
@@ -72,7 +72,7 @@ void web_decisions(const struct web_view *view, struct value *ret)
         if (!ok || proposals == NULL || proposals->count == 0) {
             struct value *row = add_row(list, d, ok ? "none" : "failed");
             value_set_text(row, "what", ok ? "nothing to do" : "plan");
-            put_text(row, "reason", d, ok ? "notes" : "error");
+            copy_text(row, "reason", d, ok ? "notes" : "error");
         }
         for (size_t k = 0; proposals != NULL && k < proposals->count; k++)
             add_proposal(list, web_namespaces(view), d, &proposals->items[k]);

@@ -10,7 +10,8 @@ enum { HOST_MAX = 256 }; /* a host name has at most 253 bytes */
 /* Copies the host of "host:port" or "host" to `out`. Returns false if the host is too long. */
 static bool copy_host(const char *address, char out[HOST_MAX])
 {
-    const char *bracket = strchr(address, ']');
+    const char *bracket =
+        strchr(address, ']'); /* skips the colons of an IPv6 address: "[::1]:80" */
     const char *colon = strrchr(bracket != NULL ? bracket : address, ':');
     size_t len = colon != NULL ? (size_t)(colon - address) : strlen(address);
     if (len >= HOST_MAX)
@@ -37,7 +38,7 @@ bool web_is_own_host(const char *host, const char *const *own)
 {
     char name[HOST_MAX], own_name[HOST_MAX];
     if (host == NULL)
-        return true; /* no browser has sent the request: browsers always send the header */
+        return true; /* the client is not a browser: browsers always send a Host header */
     if (!copy_host(host, name) || name[0] == '\0')
         return false;
     for (; *own != NULL; own++)
@@ -51,7 +52,8 @@ bool web_is_from_other_site(const struct web_origin *r)
     bool is_other_site =
         r->site != NULL && strcmp(r->site, "same-origin") != 0 && strcmp(r->site, "none") != 0;
     bool is_link = r->mode != NULL && strcmp(r->mode, "navigate") == 0;
-    /* The node's own page never posts. Browsers that do not know Sec-Fetch-Site send Origin with a POST. */
+    /* Old browsers send no Sec-Fetch-Site, but they send Origin with a POST. The node's own page never posts, so a POST
+     * with any Origin comes from another site. */
     if (r->post)
         return is_other_site || r->origin != NULL;
     return is_other_site && !is_link;

@@ -1,10 +1,12 @@
 /* Answers /api/heat with the load by key and time: a matrix with a row for each range of keys and a column for each
  * half minute.
  *
- * The load in a column is given for ranges of keys that are called bands (heat.h). Regions split and merge, so the
- * bands of two columns differ. The start keys of all bands together divide the key space into small ranges. The load of
- * a band is divided evenly among its small ranges. Then neighbouring small ranges are joined into at most ROWS_MAX
- * rows; ranges with much load keep a row of their own. */
+ * A column has the load of several ranges of keys, its bands (heat.h). Regions split and merge, so each column may have
+ * different bands, but all columns need the same rows. So the key space is first cut at the start keys of all bands of
+ * all columns. The pieces are called small ranges.
+ *
+ * The load of a band is divided evenly among its small ranges. Then neighbouring small ranges are joined into at most
+ * ROWS_MAX rows; ranges with much load keep a row of their own. */
 #include <stdlib.h>
 
 #include "base/container.h"
@@ -23,16 +25,16 @@ struct matrix {
     struct column columns[HEAT_COLUMNS];
     size_t column_count;
     struct heat_band *bands; /* of all columns */
-    /* start keys of the small ranges, sorted: those of all bands, without duplicates */
+    /* The start keys of all bands, sorted, without duplicates. From one to the next is a "small range". */
     struct bytes *starts;
     size_t start_count;
     size_t *row_of; /* the row of each small range */
     size_t rows;
     double parts[ROWS_MAX];        /* each row's share of the heat map's height */
-    double (*loads)[HEAT_COLUMNS]; /* by row */
+    double (*loads)[HEAT_COLUMNS]; /* loads[row][column] */
 };
 
-/* Returns zeroed memory. */
+/* Returns zeroed memory. One element more is allocated, because calloc() may return NULL for 0. */
 static void *new_array(size_t count, size_t size)
 {
     void *a = calloc(count + 1, size);
@@ -113,8 +115,9 @@ static void add_weight(struct matrix *m, size_t column, size_t range, double loa
     w->total_load += load;
 }
 
-/* Groups neighbouring small ranges into rows. One half of the heat map's height is divided evenly among the small
- * ranges, the other half by their load, so that ranges without load are visible too. */
+/* Groups neighbouring small ranges into rows, and sets the height of each row. The weight of a range is its share of
+ * the load, plus 1 / (number of ranges), so that ranges without load are visible too. Each of the two terms sums to 1
+ * over all ranges. */
 static void choose_rows(struct weights *w)
 {
     struct matrix *m = &w->matrix;
@@ -142,10 +145,10 @@ static void add_load(struct matrix *m, size_t column, size_t range, double load)
 
 /* ---- JSON --------------------------------------------------------------------------------- */
 
-/* Rounds to a multiple of 1 / parts_of_one, so that the JSON is short. */
-static double rounded(double x, double parts_of_one)
+/* Rounds so that the JSON is short: to one decimal if `scale` is 10, to four if it is 10000. */
+static double rounded(double x, double scale)
 {
-    return (double)(uint64_t)(x * parts_of_one + 0.5) / parts_of_one;
+    return (double)(uint64_t)(x * scale + 0.5) / scale;
 }
 
 static void put_rows(struct value *list, const struct matrix *m, const struct value *namespaces)

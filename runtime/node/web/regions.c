@@ -49,7 +49,7 @@ struct pd_store_view *web_regions_stores(const struct web_view *view,
     size_t count = list != NULL ? list->count : 0;
     struct pd_store_view *stores = calloc(count + 1, sizeof *stores);
     if (stores == NULL)
-        abort(); /* no memory for some numbers for each store */
+        abort(); /* no memory for a small array */
     for (size_t i = 0; i < count; i++)
         stores[i] = (struct pd_store_view){ .id = value_get_u64(&list->items[i], "id", 0),
                                             .state = state_of(&list->items[i]) };
@@ -71,8 +71,8 @@ struct query {
     bool descending, only_bad;
     uint64_t store; /* only regions with a replica on this store; 0: all */
     uint64_t offset, limit;
-    /* There is a search text. It matches the region `id`, and all regions that can have keys of `range`. */
-    bool searches;
+    /* The query has a search text. A region matches it if its id is `id`, or if it overlaps `range`. */
+    bool has_search;
     uint64_t id; /* 0: the search text is no number */
     struct web_key_range range;
 
@@ -133,9 +133,9 @@ static bool read_query(const struct value *arguments, struct query *q, struct er
     q->order = (enum order)order;
     q->descending = descending != 0;
     q->only_bad = bad != 0;
-    q->searches = search.len > 0;
-    if (q->searches) {
-        (void)!units_decimal(search, &q->id);
+    q->has_search = search.len > 0;
+    if (q->has_search) {
+        (void)!units_decimal(search, &q->id); /* the text may be the id of a region */
         web_key_parse(web_namespaces(q->view), search, &q->range);
     }
     return true;
@@ -147,8 +147,7 @@ static bool read_query(const struct value *arguments, struct query *q, struct er
 static bool overlaps(const struct pd_region_view *r, const struct web_key_range *range)
 {
     struct bytes prefix = bytes_from(range->start, range->len);
-    /* The region begins before the end of `range` if it begins at or before the prefix, or among the keys with the
-     * prefix. */
+    /* `range` is all keys that begin with `prefix`; if range->exact, it is only the key `prefix`. */
     bool begins_before_end = bytes_compare(r->start_key, prefix) <= 0 ||
                              (!range->exact && bytes_starts_with(r->start_key, prefix));
     return begins_before_end && (r->end_unbounded || bytes_compare(r->end_key, prefix) > 0);
@@ -167,7 +166,7 @@ static bool is_wanted(const struct query *q, const struct pd_region_view *r)
     struct region_health h;
     if (q->store != 0 && !has_replica_on(r, q->store))
         return false;
-    if (q->searches && r->id != q->id && !overlaps(r, &q->range))
+    if (q->has_search && r->id != q->id && !overlaps(r, &q->range))
         return false;
     if (!q->only_bad)
         return true;
@@ -178,7 +177,7 @@ static bool is_wanted(const struct query *q, const struct pd_region_view *r)
 /* Returns the number by which the region's row is sorted. */
 static double rank_of(const struct query *q, const struct pd_region_view *r)
 {
-    /* q->all: the position of the region in the order of the keys */
+    /* q->all counts the regions before `r`, so it is the position of `r` in key order */
     const double by[ORDERS] = {
         [BY_RANGE] = (double)q->all,           [BY_ID] = (double)r->id,
         [BY_LEADER] = (double)r->leader_store, [BY_BYTES] = (double)r->approx_bytes,
@@ -197,7 +196,7 @@ static bool add_if_wanted(void *user, const struct pd_region_view *r)
             q->cap = q->cap == 0 ? 256 : 2 * q->cap;
             q->rows = realloc(q->rows, q->cap * sizeof *q->rows);
             if (q->rows == NULL)
-                abort(); /* no memory for two numbers for each region */
+                abort(); /* no memory, although a row is only two numbers */
         }
         q->rows[q->count++] = (struct row){ rank_of(q, r), q->all };
     }
@@ -275,7 +274,8 @@ static int compare_key_order(const void *a, const void *b)
     return ((*x)->at > (*y)->at) - ((*x)->at < (*y)->at);
 }
 
-/* Fills the region's row if it is on this page. Returns false when all rows are filled. */
+/* Called for each region, in key order. Fills the region's row if it is on the requested page. Returns false when all
+ * rows are filled. */
 static bool put_row_of_region(void *user, const struct pd_region_view *r)
 {
     struct listing *l = user;
@@ -302,7 +302,7 @@ static void put_rows(struct query *q, struct value *list)
         return;
     l.in_key_order = calloc(l.count, sizeof *l.in_key_order);
     if (l.in_key_order == NULL)
-        abort(); /* there are at most LIMIT_MAX */
+        abort(); /* no memory for at most LIMIT_MAX pointers */
     for (size_t i = 0; i < l.count; i++) {
         l.in_key_order[i] = &q->rows[q->offset + i];
         (void)value_add(list);

@@ -97,7 +97,7 @@ bool web_is_api(const char *path)
     return strncmp(path, "/api/", 5) == 0;
 }
 
-/* The more regions a cluster has, the longer the PD leader needs to gather the values, and the older they may get. */
+/* A cluster with many regions is refreshed less often, because the PD leader needs longer to gather its values. */
 bool web_is_outdated(struct web *w, const char *path)
 {
     if (!web_is_api(path))

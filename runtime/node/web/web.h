@@ -36,9 +36,9 @@ struct web_response {
     struct bytes body; /* static text: a file of page/, or an error */
     struct buf json;   /* the response for a path under /api/; the caller frees it */
 };
-/* Answers a request for the web page or for a path under /api/. Answers 404 for all other paths: http.c does not pass
- * /metrics, /healthz, /readyz and /assertions to this function. `arguments`: the arguments in the URL, as texts; nil
- * for one that occurs twice. */
+/* Answers a request for the web page or for a path under /api/, and 404 for all other paths. (http.c itself handles
+ * /metrics, /healthz, /readyz and /assertions.) `arguments`: a map of the URL's query parameters, as texts. A parameter
+ * that occurs twice has the value nil. */
 struct web_response web_answer(struct web *web, const char *path, const struct value *arguments);
 
 /* Returns true if a request with this `Host` header may read cluster data. `host` NULL: the request has no such header.

@@ -1,4 +1,4 @@
-/* Shared by the web_*.c files. */
+/* Shared by the C files of this folder. */
 #pragma once
 
 #include "monitoring/region_health.h"
@@ -20,7 +20,8 @@ struct web_view {
  * the regions with a replica on this node are known. `region` is valid only while `each` runs. */
 void web_regions_each(const struct web_view *view,
                       bool (*each)(void *user, const struct pd_region_view *region), void *user);
-/* Fills `ret`, which region_health_of() needs. Returns the array ret->stores; the caller frees it with free(). */
+/* Fills `ret` with the stores of the view, as input for region_health_of(). Returns the new array ret->stores; the
+ * caller frees it with free(). */
 struct pd_store_view *web_regions_stores(const struct web_view *view,
                                          struct region_health_cluster *ret);
 /* /api/regions. Returns the HTTP status. After an error, `ret` is unchanged, and `e` says why. */
@@ -50,9 +51,11 @@ struct web_key_range {
     bool exact; /* only the key `start` itself */
 };
 /* Reads a search text: KEY, NAMESPACE:KEY, or a text that web_key_text() has written. If the part before the colon is
- * not the name of a namespace, the whole text is a key of "default". So "system:..." and "77:...", which web_key_text()
- * writes for the system namespace and for unknown ones, do not lead back to their keys. Shard functions are not
- * called: in a namespace that has one, a key is only found if the text has its bucket. */
+ * not the name of a namespace, the whole text is a key of "default".
+ *
+ * Limits: web_key_text() writes "system:..." for the system namespace and "77:..." for an unknown one, but such a text
+ * is read as a key of "default". If a namespace has a shard function, that function is not called, so a key is found
+ * only if the text names its bucket. */
 void web_key_parse(const struct value *namespaces, struct bytes typed, struct web_key_range *ret);
 /* Returns the list of namespaces from the PD leader's last answer. If there was none, returns those that this node
  * knows. */

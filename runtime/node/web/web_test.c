@@ -89,7 +89,7 @@ static struct bytes text_of(const struct value *map, const char *key)
 
 /* ---- Regions ------------------------------------------------------------------------------ */
 
-/* a value of `differing` for add_region(): no replica differs, and the one on store 3 is dead */
+/* A special value of fields->differing in add_region(). It is not a count: it makes the replica on store 3 dead. */
 enum { THIRD_IS_DEAD = 99 };
 
 /* Appends a region with replicas on stores 1, 2 and 3. `start`, `end`: keys in the namespace "default"; NULL: the
@@ -97,7 +97,7 @@ enum { THIRD_IS_DEAD = 99 };
 static void add_region(struct buf *out, uint64_t id, const char *start, const char *end,
                        const struct pd_region_view *fields)
 {
-    char from[100] = { 0, 0, 0, 1 }, to[100] = { 0, 0, 0, 1 };
+    char from[100] = { 0, 0, 0, 1 }, to[100] = { 0, 0, 0, 1 }; /* 1: the id of "default" */
     struct pd_region_view r = *fields;
     struct pd_peer_view peers[3];
     snprintf(from + 4, sizeof from - 4, "%s", start != NULL ? start : "");
@@ -226,7 +226,8 @@ TEST(web_keys_are_text)
     fixture_free(&f);
 }
 
-/* Namespace 2, "events", has buckets. The first two bytes of the key must not be shown as the number of one. */
+/* Namespace 2, "events", has buckets, but the key of a slow request is recorded without its bucket. So the page must
+ * not show the first two bytes of "user:7" as a bucket number. */
 TEST(web_slow_requests_have_keys_without_a_bucket)
 {
     struct fixture f = fixture_new();
@@ -242,7 +243,7 @@ TEST(web_slow_requests_have_keys_without_a_bucket)
     fixture_free(&f);
 }
 
-/* Each key is encoded, written as text, and found again by that text. */
+/* Round trip: web_key_text() writes an encoded key as text, and web_key_parse() must return the same key. */
 TEST(web_keys_that_were_copied_from_the_page_are_found)
 {
     struct value *cluster = parse(cluster_json);
@@ -412,9 +413,12 @@ static double load_at(const struct fixture *f, size_t column, size_t row)
     return loads->items[row].number;
 }
 
-/* A region that ends at "c" is split at "b". The column before the split has half of the old region's load in the row
- * of each new region. Later the region that begins at "b" is split at a long key. Columns have only the first bytes of
- * long keys, here "b". So both halves seem to begin at "b", and share a row. */
+/* Three columns with different regions must get the same three rows, which begin at "", "b" and "c".
+ *
+ *   before   one region covers the first two rows, so each row gets half of its load
+ *   after    that region has been split at "b": one region for each row
+ *   later    the region at "b" has been split at a long key. A column keeps only the first bytes of a long key, here
+ *            "b". So both halves seem to begin at "b", and their loads are added in one row */
 TEST(web_heat_aligns_columns_with_different_regions)
 {
     struct fixture f = fixture_new();
@@ -434,7 +438,7 @@ TEST(web_heat_aligns_columns_with_different_regions)
     ask(&f, "/api/heat");
     CHECK_EQ(f.code, 200);
     CHECK_EQ(value_get(f.answer, "rows")->count, 3);
-    const double want[3][3] = { { 2, 2, 1 }, { 9, 2, 1 }, { 9, 5, 1 } };
+    const double want[3][3] = { { 2, 2, 1 }, { 9, 2, 1 }, { 9, 5, 1 } }; /* [column][row] */
     for (size_t c = 0; c < 3; c++)
         for (size_t row = 0; row < 3; row++)
             CHECK(load_at(&f, c, row) == want[c][row]);
@@ -507,15 +511,16 @@ static int status_of(const struct node_http *http, const char *path)
     const struct timeval limit = { .tv_sec = 30 };
     CHECK_EQ(setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit), 0);
     CHECK_EQ(connect(fd, (struct sockaddr *)&to, sizeof to), 0);
-    usleep(20000); /* the server must not depend on a request that arrives with the connection */
+    usleep(20000); /* the server must also answer a request that comes well after the connect */
     CHECK_EQ(write(fd, text, (size_t)len), len);
     CHECK_EQ(recv(fd, text, 13, MSG_WAITALL), 13); /* "HTTP/1.1 200 " */
     close(fd);
     return atoi(text + 9);
 }
 
-/* A loop that hangs publishes nothing. Its last metrics say that the node is ready: if they were still served, no alert
- * would fire. Plain requests are answered without the loop, also by a node that encrypts. */
+/* The node's event loop hangs, so it publishes no new metrics. After ten seconds /metrics, /healthz and /readyz must
+ * answer 503. Otherwise the old values would show a ready node, and no alert would fire. The node has TLS, and the
+ * requests are unencrypted: the HTTP thread must answer them without the help of the loop. */
 TEST(metrics_and_health_fail_while_the_loop_hangs)
 {
     static const char *const paths[] = { "/metrics", "/healthz", "/readyz" };
@@ -526,17 +531,17 @@ TEST(metrics_and_health_fail_while_the_loop_hangs)
     struct err e = { 0 };
     static struct node node;
     node.env = sim_world_env(f.world);
-    node.options.tls = (struct tls *)&node; /* never used: no client encrypts */
+    node.options.tls = (struct tls *)&node; /* a dummy, never read: no request uses TLS */
     config_defaults(&node.config);
     CHECK_OK(node_http_open(&node, "127.0.0.1:0", &pages, &http, &e), e);
     for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
-        node_http_publish(http, &metrics, "");
+        node_http_publish(http, &metrics, /* not_ready */ "");
         CHECK_EQ(status_of(http, paths[i]), 200);
-        sim_world_run_for(f.world, 11 * UINT64_C(1000000000)); /* without a publication */
+        sim_world_run_for(f.world, 11 * UINT64_C(1000000000)); /* 11 s without new metrics */
         CHECK_EQ(status_of(http, paths[i]), 503);
     }
     node_http_close(http);
-    sim_world_run_for(f.world, 1); /* frees the rest */
+    sim_world_run_for(f.world, 1); /* lets the loop finish the closing */
     fixture_free(&f);
 }
 
