@@ -5,9 +5,9 @@
  * UNCHECKED_BYTES_MAX bytes between two calls of the hook, the allocator checks whether another thread has ended the
  * run.
  *
- * A script that uses up its instructions always ends at the same one: the count does not depend on time or on the
- * garbage collector. The memory limit is less exact. LuaJIT seeds its string hash differently in every state, and so
- * frees strings in another order. So a script with much garbage may reach this limit a little earlier or later. */
+ * A script that uses up its instructions always ends at the same instruction: the count does not depend on time or on
+ * the garbage collector. The memory limit is less exact. LuaJIT seeds its string hash differently in every state, and
+ * so frees strings in another order. So a script with much garbage may reach this limit a little earlier or later. */
 #include "limit.h"
 
 #include <stdio.h>
@@ -71,7 +71,8 @@ void *script_limit_allocate(void *user, void *block, size_t old_size, size_t siz
                 s->breach = ERR_NOMEM;
             if (refused)
                 return NULL;
-            /* the hook raises the error at once: its message names the line, unlike that of a failed allocation */
+            /* The allocation fits into the reserve, so it succeeds, and the hook raises the error at the next
+             * instruction. The hook's message has the line number; the message of a failed allocation has none. */
             set_hook(s, 1);
         }
     }
@@ -82,7 +83,7 @@ void *script_limit_allocate(void *user, void *block, size_t old_size, size_t siz
     if (s->memory > s->memory_peak)
         s->memory_peak = s->memory;
     /* A single instruction may take long on a large string or table, so from now on the hook runs more often. Sizes
-     * that are powers of two do not count: LuaJIT's own buffers and its string index have such sizes. */
+     * that are powers of two are ignored: LuaJIT's own buffers and its string index have such sizes. */
     s->heavy = s->heavy || (size >= HEAVY_BYTES && (size & (size - 1)) != 0);
     s->unchecked_bytes += size;
     if (s->unchecked_bytes > UNCHECKED_BYTES_MAX && stop_reason(s) != 0)
@@ -116,8 +117,8 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
     }
 }
 
-/* Counts `n` instructions, and allocated memory if s->charges_memory. Returns false if a limit is exceeded, or another
- * thread has ended the run. */
+/* Charges `n` instructions to the budget. If s->charges_memory, also charges the bytes allocated since the last call.
+ * Returns false if a limit is exceeded, or another thread has ended the run. */
 static bool spend(struct script_state *s, uint64_t n)
 {
     if (s->charges_memory)

@@ -1,4 +1,4 @@
-/* Enforces the limits that state.h describes, and one for nested C calls. */
+/* Enforces the limits of a Lua state: memory, instructions, the watchdog (state.h), and the depth of C calls. */
 #pragma once
 
 #include "state.h"
@@ -14,10 +14,10 @@ const char *script_limit_text(const struct script_state *s, char *out, size_t si
 
 /* ---- For C functions called from Lua ---- */
 
-/* Adds `n` instructions for the work of a C function. Raises a Lua error if a limit is exceeded, or another thread
- * has ended the run. */
+/* Charges `n` instructions to the budget, for the work of a C function. Raises a Lua error if a limit is exceeded, or
+ * another thread has ended the run. */
 void script_limit_charge(lua_State *L, uint64_t n);
-/* Adds instructions for work on `len` bytes: one for every 16 bytes. */
+/* Charges instructions for work on `len` bytes: one for every 16 bytes. */
 void script_limit_charge_bytes(lua_State *L, size_t len);
 /* Raises a Lua error if C calls are nested too deep. C functions must call it before they call Lua. */
 void script_limit_check_depth(lua_State *L);

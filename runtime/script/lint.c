@@ -198,7 +198,7 @@ static void declare_all(struct bytes text, struct names *names)
                 t = declare_list(&l, names);
         } else if (token_is(&t, "for")) {
             t = declare_list(&l, names);
-        } else if (token_is(&t, "function")) { /* a.b:c (parameters) */
+        } else if (token_is(&t, "function")) { /* skips its name, such as a.b:c */
             do
                 t = next_token(&l);
             while (t.kind != END && !token_is(&t, "("));
@@ -225,7 +225,7 @@ bool script_lint(struct bytes text, struct script_finding *ret)
             open_brackets[depth++] = c;
         else if ((c == '}' || c == ')' || c == ']') && depth > 0)
             depth--;
-        /* after these tokens a name is no variable */
+        /* a name that follows one of these tokens is not a variable */
         bool is_field_or_label = token_is(&previous, ".") || token_is(&previous, ":") ||
                                  token_is(&previous, "goto") || token_is(&previous, "::");
         bool is_table_key =

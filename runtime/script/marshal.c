@@ -5,8 +5,8 @@
 #include "sandbox.h"
 #include "u64.h"
 
-/* Name of a weak table in the registry. It maps a table that came from the node to the list of its keys, in the node's
- * order. */
+/* Name of a weak table in the registry. For each table that push_map() has made from a value tree, it has the list of
+ * the keys in their original order. */
 static const char ORDERS[] = "script.orders";
 
 struct reading { /* a conversion from Lua to a value tree */
@@ -49,14 +49,14 @@ static void read_pair(struct reading *r, int key, int item, struct value *to, in
     if (to->count == VALUE_KEYS_MAX)
         luaL_error(L, "the value is too large: a table with more than %d keys", VALUE_KEYS_MAX);
     script_sandbox_tostring(L, key);
-    struct value *place = value_set_bytes(to, count_text(r, -1));
-    script_limit_charge(L, 1 + to->count / 16);
+    struct value *slot = value_set_bytes(to, count_text(r, -1));
+    script_limit_charge(L, 1 + to->count / 16); /* value_set_bytes() searches the keys linearly */
     lua_pop(L, 1);
-    read_value(r, item, place, depth + 1);
+    read_value(r, item, slot, depth + 1);
 }
 
-/* Reads a table that came from the node, and keeps the node's order of keys. Returns false if the table is from a
- * script, or if a script has added or removed keys. */
+/* Reads a table that push_map() has made, with its keys in their original order. Reads nothing and returns false if a
+ * script has made the table, or has added or removed keys. */
 static bool read_in_order(struct reading *r, int index, struct value *to, int depth)
 {
     lua_State *L = r->L;

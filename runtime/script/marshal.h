@@ -4,7 +4,7 @@
 
 #include "state.h"
 
-enum { SCRIPT_MARSHAL_BYTES = 4 << 20 }; /* limit of the text in one tree */
+enum { SCRIPT_MARSHAL_BYTES = 4 << 20 }; /* limit of all strings in one tree together */
 enum { SCRIPT_MARSHAL_STRICT = false, SCRIPT_MARSHAL_LENIENT = true };
 
 /* Converts the Lua value at `index`, and puts the tree into script_state.value.

@@ -52,8 +52,8 @@ static void copy_examples(lua_State *L, struct script_merge *m)
     }
 }
 
-/* Runs the file: this is necessary before every call of the merge function (namespace_function.h). Pushes what the file
- * returns, and then the merge function. */
+/* Runs the file. Pushes what the file returns, and then the merge function. The file runs again before every call, so
+ * that the function cannot remember anything. */
 static void push_function(lua_State *L)
 {
     script_function_run(L);
@@ -145,6 +145,7 @@ static void push_text(lua_State *L, struct bytes value)
     lua_pushlstring(L, value.len > 0 ? (const char *)value.data : "", value.len);
 }
 
+/* Calls the merge function. script_state_run() calls this in protected mode, with a struct values at index 1. */
 static int call_function(lua_State *L)
 {
     struct values *v = lua_touserdata(L, 1);

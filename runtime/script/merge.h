@@ -33,7 +33,7 @@ uint64_t script_merge_instructions(const struct script_merge *m);
  *
  *   merge(a, a) == a     merge(a, b) == merge(b, a)     merge(merge(a, b), c) == merge(a, merge(b, c))
  *
- * Two equal calls must have equal results. Blocks for up to about two seconds.
+ * The function must also be deterministic. Blocks for up to about two seconds.
  *
  *   ERR_FAILED_PRECONDITION   a law is broken, and the error text has a small counterexample; or the function raises an
  *                             error for one of its examples, or for all generated values

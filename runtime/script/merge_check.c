@@ -17,7 +17,7 @@ enum {
     VALUE_MAX = 1 << 20, /* bytes of a value in the pool: no store accepts a larger one */
     TRIPLES = 1500,      /* triples of values from the pool that are checked */
     SHRINK_CALLS = 3000, /* limit of the calls of try_value() for one counterexample */
-    /* bytes of a value, and of an error, that a message shows: clients get only 500 bytes of the whole message */
+    /* a message shows at most this many bytes of a value or an error, because clients get only 500 bytes in all */
     VALUE_SHOWN = 32,
     ERROR_SHOWN = 120,
 };
@@ -129,7 +129,7 @@ static const struct law {
 };
 enum { LAWS = sizeof laws / sizeof *laws };
 
-/* Computes both sides of a law for the values `v`. Returns true if neither fails and the results are equal. */
+/* Computes both sides of a law for the values `v`. Returns true if both succeed with equal results. */
 static bool holds(struct check *c, const struct law *law, const struct bytes v[3],
                   struct side sides[2])
 {
@@ -216,11 +216,11 @@ static void append_changed_value(struct check *c, struct buf *to)
 {
     if (c->count == 0)
         return;
-    struct bytes known = buf_bytes(&c->pool[prng_below(&c->prng, c->count)]);
-    size_t cut_begin = prng_below(&c->prng, known.len + 1),
-           cut_end = prng_range(&c->prng, cut_begin, known.len);
-    if (buf_append(to, bytes_from(known.data, cut_begin)) != ERR_OK ||
-        buf_append(to, bytes_from(known.data + cut_end, known.len - cut_end)) != ERR_OK)
+    struct bytes original = buf_bytes(&c->pool[prng_below(&c->prng, c->count)]);
+    size_t cut_begin = prng_below(&c->prng, original.len + 1),
+           cut_end = prng_range(&c->prng, cut_begin, original.len);
+    if (buf_append(to, bytes_from(original.data, cut_begin)) != ERR_OK ||
+        buf_append(to, bytes_from(original.data + cut_end, original.len - cut_end)) != ERR_OK)
         abort(); /* no memory for a short value */
     if (prng_chance(&c->prng, 1, 2))
         append_changed_value(c, to);
@@ -262,13 +262,13 @@ static bool add_examples(struct check *c, struct err *e)
  * call of an endless function takes 0.1 s, so all of them would take minutes, and other checks would have to wait. */
 static void fill_pool(struct check *c)
 {
-    static const char *const edges[] = { "",   "0",   "1",   "-1",  "-0",   "01",  "1.50",
-                                         "9",  "10",  "a",   "b",   "b,a",  "a,a", ",",
-                                         "a=", "a=1", "a=2", "{}",  "[]",   "nan", "true",
-                                         " ",  "\n",  "1e3", "0x1", "a\nb", "b,,a" };
+    static const char *const edge_cases[] = { "",   "0",   "1",   "-1",  "-0",   "01",  "1.50",
+                                              "9",  "10",  "a",   "b",   "b,a",  "a,a", ",",
+                                              "a=", "a=1", "a=2", "{}",  "[]",   "nan", "true",
+                                              " ",  "\n",  "1e3", "0x1", "a\nb", "b,,a" };
     struct buf value = { 0 };
-    for (size_t i = 0; i < sizeof edges / sizeof *edges && !budget_is_used_up(c); i++)
-        add_to_pool(c, BYTES(edges[i]));
+    for (size_t i = 0; i < sizeof edge_cases / sizeof *edge_cases && !budget_is_used_up(c); i++)
+        add_to_pool(c, BYTES(edge_cases[i]));
     add_to_pool(c, bytes_from("\0", 1));
     add_to_pool(c, BYTES("18446744073709551615"));
     add_to_pool(c, BYTES("18446744073709551616"));
@@ -283,7 +283,7 @@ static void fill_pool(struct check *c)
         merge(c->m, buf_bytes(&c->pool[prng_below(&c->prng, c->count)]),
               buf_bytes(&c->pool[prng_below(&c->prng, c->count)]), &merged);
         if (merged.failed || merged.value.len > VALUE_MAX)
-            /* check_pool() looks for errors: they break the laws */
+            /* a failed merge is not reported here: check_pool() looks for such failures */
             buf_free(&merged.value);
         else
             c->pool[c->count++] = merged.value;
@@ -348,7 +348,7 @@ static bool try_value(struct check *c, struct counterexample *x, unsigned i, str
     return better;
 }
 
-/* Removes `len` bytes from value `i` that are not needed to break the law. Returns false if it finds none. */
+/* Tries to remove `len` consecutive bytes from value `i`, so that the law stays broken. Returns true on success. */
 static bool cut(struct check *c, struct counterexample *x, unsigned i, size_t len)
 {
     struct buf shorter = { 0 };
@@ -365,7 +365,7 @@ static bool cut(struct check *c, struct counterexample *x, unsigned i, size_t le
     return better;
 }
 
-/* Replaces one byte of value `i` by a simpler one that breaks the law, too. Returns false if it finds none. */
+/* Tries to replace one byte of value `i` by a simpler byte, so that the law stays broken. Returns true on success. */
 static bool simplify(struct check *c, struct counterexample *x, unsigned i)
 {
     static const char simple[] = "01a";
@@ -506,14 +506,14 @@ static err_t check_pool(struct check *c, struct err *e)
             c->refused);
     for (unsigned i = 0; i < TRIPLES; i++) {
         struct bytes v[3];
-        /* in the first triples, `a` is each value of the pool in turn; all others are random */
+        /* v[0] goes through the whole pool once, and is random after that; v[1] and v[2] are always random */
         for (unsigned k = 0; k < 3; k++)
             v[k] = buf_bytes(&c->pool[i < c->count && k == 0 ? i : prng_below(&c->prng, c->count)]);
         err_t rc = check_triple(c, v, e);
         if (rc != ERR_OK)
             return rc;
         if (budget_is_used_up(c))
-            return i + 1 >= c->count ? ERR_OK /* each value had its turn */ : too_slow(e);
+            return i + 1 >= c->count ? ERR_OK /* each value was checked */ : too_slow(e);
     }
     return ERR_OK;
 }

@@ -7,13 +7,14 @@
 
 #include "base/test.h"
 
-/* Returns the greater value. With the text "remembers", it returns the smaller one after GOOD_CALLS calls.
- * Each of these two functions obeys all other laws. */
+/* A fake merge function that returns the greater value. If it is opened with the text "remembers", it returns the
+ * smaller value after GOOD_CALLS calls. Maximum and minimum both obey the laws, so only determinism is broken. */
 struct script_merge {
     bool remembers;
     uint64_t calls;
 };
-/* The check fills its pool with more calls than this. Only then does it begin to call the second instance. */
+/* The check compares two instances of the function. Before that, it calls the first instance more often than this, to
+ * fill its pool. So the first instance already returns the minimum while the second one returns the maximum. */
 enum { GOOD_CALLS = 100 };
 
 err_t script_merge_open(struct bytes text, struct script_merge **ret, struct err *e)

@@ -169,7 +169,8 @@ TEST(script_merge_check_ends_soon_for_functions_that_never_return)
     CHECK((clock() - begun) / CLOCKS_PER_SEC < 20); /* about 2 seconds without a sanitizer */
 }
 
-/* No store accepts such values. If the check kept them, they could take gigabytes outside of the Lua state. */
+/* The function returns values of more than 1 MiB, which no store accepts. The check must refuse them: if it kept them,
+ * they could take gigabytes outside of the Lua state. */
 TEST(script_merge_check_keeps_no_values_that_are_too_large_to_be_stored)
 {
     CHECK_CONTAINS(refusal("return function(a, b) return ('x'):rep(1100):rep(1000) end",

@@ -6,6 +6,7 @@
 static const char COMPILED_FIELD[] = "script.function",
                   GLOBALS_META_FIELD[] = "script.function.globals";
 
+/* __newindex(variables, name, value) of the table with the global variables of one call. */
 static int refuse_global(lua_State *L)
 {
     return luaL_error(L,

@@ -124,9 +124,9 @@ static void merge(const struct key *from, struct key *to, size_t lo, size_t mid,
 /* Sorts `n` keys, and returns the address of the sorted ones. `keys` has room for 2 * `n`: sorting needs the second
  * half.
  *
- * The keys of a list are in order already, and cost nothing. For all other tables the cost in instructions depends only
- * on `n`, so that a repeated plan costs the same. It must not depend on the order in which LuaJIT gives the keys: this
- * order differs in every Lua state, because LuaJIT seeds its string hash. */
+ * The keys of a list are in order already, and cost nothing. For all other tables the charged instructions depend only
+ * on `n`, so that a script costs the same in every run. They must not depend on the order in which LuaJIT gives the
+ * keys: this order differs in every Lua state, because LuaJIT seeds its string hash. */
 static struct key *sort(lua_State *L, struct key *keys, size_t n)
 {
     struct key *from = keys, *to = keys + n;
@@ -177,7 +177,8 @@ static int l_pairs(lua_State *L)
         n++;
     script_limit_charge(L, n);
     lua_pushvalue(L, 1);
-    lua_createtable(L, (int)n, 0);
+    lua_createtable(L, (int)n, 0); /* stack index 3: the list of the sorted keys */
+    /* sort() needs room for 2 * n keys; as userdata, the array is freed even after a Lua error */
     struct key *keys = lua_newuserdata(L, (n + 1) * 2 * sizeof *keys);
     size_t i = 0;
     for (lua_pushnil(L); lua_next(L, 1) != 0; lua_pop(L, 1))

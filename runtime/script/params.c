@@ -13,7 +13,7 @@ enum { NAMES_MAX = 32, WORD_MAX = 64 };
 /* ---- One parameter: its schema is on top of the stack ---------------------------------------- */
 
 /* Copies the text in `field` of the schema to `out`; "" if there is none. */
-static const char *text_at(lua_State *L, const char *field, char *out, size_t size)
+static const char *schema_text(lua_State *L, const char *field, char *out, size_t size)
 {
     lua_getfield(L, -1, field);
     snprintf(out, size, "%s", lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : "");
@@ -22,7 +22,7 @@ static const char *text_at(lua_State *L, const char *field, char *out, size_t si
 }
 
 /* Returns the number in the schema's field `min` or `max`; `fallback` if there is none. */
-static double bound_at(lua_State *L, const char *field, double fallback)
+static double schema_bound(lua_State *L, const char *field, double fallback)
 {
     lua_getfield(L, -1, field);
     double x = lua_isnil(L, -1) ? fallback : lua_tonumber(L, -1);
@@ -37,15 +37,15 @@ static bool fits(lua_State *L, const char *type, const struct value *v)
         return v->kind == VALUE_BOOL;
     if (strcmp(type, "string") == 0)
         return v->kind == VALUE_BYTES;
-    return v->kind == VALUE_NUMBER && v->number >= bound_at(L, "min", -INFINITY) &&
-           v->number <= bound_at(L, "max", INFINITY) &&
+    return v->kind == VALUE_NUMBER && v->number >= schema_bound(L, "min", -INFINITY) &&
+           v->number <= schema_bound(L, "max", INFINITY) &&
            (type[0] != 'i' /* "integer" */ || v->number == floor(v->number));
 }
 
 /* Writes what the schema allows, such as "an integer from 1 to 9". */
 static const char *describe_schema(lua_State *L, const char *type, char *out, size_t size)
 {
-    double min = bound_at(L, "min", -INFINITY), max = bound_at(L, "max", INFINITY);
+    double min = schema_bound(L, "min", -INFINITY), max = schema_bound(L, "max", INFINITY);
     size_t n = (size_t)snprintf(out, size, "%s %s", type[0] == 'i' ? "an" : "a", type);
     if (min > -INFINITY && max < INFINITY)
         snprintf(out + n, size - n, " from %.15g to %.15g", min, max);
@@ -90,12 +90,12 @@ static bool set_one(lua_State *L, const char *name, const struct value *v,
                     char why[SCRIPT_PARAMS_WHY_MAX])
 {
     char type[16], doc[120], given[80], allowed[120];
-    text_at(L, "type", type, sizeof type);
+    schema_text(L, "type", type, sizeof type);
     if (!fits(L, type, v)) {
         snprintf(why, SCRIPT_PARAMS_WHY_MAX, ".%s: %s is not %s (%s)", name,
                  describe_value(v, given, sizeof given),
                  describe_schema(L, type, allowed, sizeof allowed),
-                 text_at(L, "doc", doc, sizeof doc));
+                 schema_text(L, "doc", doc, sizeof doc));
         return false;
     }
     push_value(L, v);
@@ -151,8 +151,8 @@ static void describe_unknown(lua_State *L, const char *name, char why[SCRIPT_PAR
         used += snprintf(why + used, (size_t)(SCRIPT_PARAMS_WHY_MAX - used), ", %s", names.at[i]);
 }
 
-/* Pushes the schema of the parameter `name`, or nil. The table `params` is on top of the stack. Also finds a parameter
- * by its name in earlier versions (`alias`). */
+/* Pushes the schema of the parameter `name`, or nil. The table `params` is on top of the stack. `name` may also be
+ * the former name of a parameter, which its schema has in the field `alias`. */
 static void push_schema(lua_State *L, const char *name)
 {
     if (!lua_istable(L, -1)) {

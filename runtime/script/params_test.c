@@ -1,4 +1,4 @@
-/* Parameters of policies: how those of the config reach the scripts, and which are refused. */
+/* Parameters of policies: how values from the config reach the scripts, and which values are refused. */
 #include "host_fixture.inc"
 
 /* Parameters in the config reach pd.lua and the scripts that it requires, such as split.lua, also after a reload. With
@@ -121,7 +121,8 @@ static void count_warning(void *user, struct bytes line)
     *warnings += memmem(line.data, line.len, expected, sizeof expected - 1) != NULL;
 }
 
-/* The placement driver takes the number of replicas from the config, not from a default in a script. */
+/* The placement driver takes the number of replicas from the config (3). A reloaded script has another default for it
+ * (5), which has no effect. The host must log a warning. */
 TEST(host_warns_of_a_default_that_has_no_effect)
 {
     struct err e = { 0 };
@@ -150,7 +151,8 @@ TEST(host_warns_of_a_default_that_has_no_effect)
     logger_free(log);
 }
 
-/* A node with broken scripts starts with the embedded ones, even if its parameters do not fit these. */
+/* A node with broken scripts starts with the embedded ones, even if the parameters in its config do not fit the
+ * embedded scripts (they have no policy "mine"). */
 TEST(host_starts_although_params_fit_only_broken_scripts)
 {
     struct err e = { 0 };

@@ -21,7 +21,7 @@ struct matcher {
     lua_State *L;
     const char *begin, *end; /* the text that is searched */
     const char *pattern_end;
-    /* numbers of nested calls of match(), of steps that were not charged yet, and of elements in `capture` */
+    /* depth: nested calls of match(); steps: not charged yet; captures: used elements of `capture` */
     int depth, steps, captures;
     struct {
         const char *at;
@@ -106,7 +106,7 @@ static bool in_class(unsigned char c, char name)
     default:
         return name == (char)c;
     }
-    return (name & 0x20) != 0 ? belongs : !belongs;
+    return (name & 0x20) != 0 /* lower case */ ? belongs : !belongs;
 }
 
 /* Returns true if `c` is in a set. [p, end) is the text between "[" and "]". */
@@ -168,7 +168,7 @@ static const char *match_longest(struct matcher *m, const char *s, const char *p
     return NULL;
 }
 
-/* Matches the item [p, end) as seldom as possible ("-"), and then the rest of the pattern. */
+/* Matches the item [p, end) as few times as possible ("-"), and then the rest of the pattern. */
 static const char *match_shortest(struct matcher *m, const char *s, const char *p, const char *end)
 {
     for (;; s++) {
@@ -218,21 +218,21 @@ static const char *match_balanced(struct matcher *m, const char *s, const char *
         luaL_error(m->L, "malformed pattern: \"%%b\" needs two characters");
     if (s >= m->end || *s != p[0])
         return NULL;
-    size_t open = 1;
+    size_t nesting = 1;
     for (const char *at = s + 1; at < m->end; at++) {
         count_step(m);
         if (*at == p[1]) {
-            if (--open == 0)
+            if (--nesting == 0)
                 return at + 1;
         } else if (*at == p[0]) {
-            open++;
+            nesting++;
         }
     }
     return NULL;
 }
 
-/* Matches "%f[set]": a position between a character outside of the set and one in the set. The text counts as if a \0
- * were before and after it. */
+/* Matches "%f[set]": a position between a character outside of the set and one in the set. The characters before and
+ * after the text are taken to be \0. */
 static bool match_frontier(struct matcher *m, const char *s, const char *set, const char *end)
 {
     unsigned char before = s == m->begin ? 0 : (unsigned char)s[-1];
@@ -383,6 +383,7 @@ static bool is_plain(const char *p, const char *end)
 static int find_plain(struct matcher *m, const char *from, const char *p)
 {
     size_t len = (size_t)(m->pattern_end - p);
+    /* searching 8 bytes costs one instruction */
     script_limit_charge(m->L, (uint64_t)(m->end - from) / 8);
     const char *at = len == 0 ? from : memmem(from, (size_t)(m->end - from), p, len);
     if (at == NULL) {
@@ -468,7 +469,8 @@ static int l_gmatch(lua_State *L)
 
 /* ---- gsub ---------------------------------------------------------------------------------- */
 
-/* Appends the replacement string. In it, %0 stands for the whole match [s, end), and %1 to %9 stand for captures. */
+/* Appends the replacement string, which is at stack index 3. In it, %0 stands for the whole match [s, end), and %1 to
+ * %9 stand for captures. */
 static void add_template(struct matcher *m, luaL_Buffer *out, const char *s, const char *end)
 {
     size_t len;
@@ -491,8 +493,8 @@ static void add_template(struct matcher *m, luaL_Buffer *out, const char *s, con
     }
 }
 
-/* Appends what replaces the match [s, end): a text, the result of a function, or a value of a table. If this result or
- * value is nil or false, the match stays as it is. */
+/* Appends the replacement for the match [s, end). Stack index 3 has gsub()'s third argument: a text, a function to
+ * call, or a table to index. If the function or table gives nil or false, the match stays as it is. */
 static void add_replacement(struct matcher *m, luaL_Buffer *out, const char *s, const char *end)
 {
     lua_State *L = m->L;

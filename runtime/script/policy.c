@@ -134,7 +134,7 @@ static void read_stores(lua_State *L, int index, size_t number, struct view *vie
 {
     proposal->from_store = read_store(L, index, number, view, region, "from", kinds[kind].from);
     proposal->to_store = read_store(L, index, number, view, region, "to", kinds[kind].to);
-    /* the checks below are for kinds in which both stores are optional */
+    /* the checks below are for "move" and "swap", in which both stores are optional */
     if (kinds[kind].from != MAY)
         return;
     if (proposal->from_store == 0 && proposal->to_store == 0)
@@ -222,7 +222,7 @@ static void read_proposals(lua_State *L, int index, struct planning *p)
     if (p->plan->proposals == NULL)
         luaL_error(L, "no memory for %d proposals", (int)n);
     for (size_t i = 1; i <= n; i++) {
-        script_limit_charge(L, 10);
+        script_limit_charge(L, /* instructions */ 10);
         lua_rawgeti(L, index, (int)i);
         read_proposal(L, p, i);
         lua_pop(L, 1);
@@ -260,7 +260,7 @@ static void read_notes(lua_State *L, int index, struct planning *p)
     }
 }
 
-/* Calls plan(view, params, state) of the policy, and reads its results. */
+/* Calls plan(view, params, state) of the policy, and reads its results. Runs in script_state_run(). */
 static int call_plan(lua_State *L)
 {
     struct planning *p = lua_touserdata(L, 1);
@@ -269,8 +269,9 @@ static int call_plan(lua_State *L)
     lua_getfield(L, 1, "plan");
     script_object_push_view(L);
     script_params_push(L, 1);
-    lua_getfield(L, LUA_REGISTRYINDEX, "script.kept");
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.kept"); /* the state, kept between plans */
     lua_call(L, 3, 2);
+    /* stack: 1 the policy, 2 the proposals, 3 the notes */
     read_proposals(L, 2, p);
     read_notes(L, 3, p);
     return 0;

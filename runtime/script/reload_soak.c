@@ -78,6 +78,7 @@ int main(int argc, char **argv)
         write_file(dir, script_sources_name(sources, i), script_sources_text(sources, i), "");
     if (!script_sources_find(sources, "split.lua", &split_text))
         return 2;
+    /* memory_bytes, instructions, deadline_ms */
     const struct script_limits limits = { 32 << 20, 10000000, 10000 };
     const struct script_config config = { .lua_dir = dir, .policy = limits, .session = limits };
     struct reload r = { .env = world_env(world) };

@@ -28,8 +28,8 @@ static void put_text(struct out *o, const char *text)
     put(o, BYTES(text));
 }
 
-/* Only spaces can make the text many times as large as the value: one long name widens all lines. So the limit is
- * checked here. */
+/* Appends `n` spaces. TEXT_MAX is checked only here, because only padding can make the text many times as large as the
+ * value: one long name widens all lines. */
 static void put_spaces(struct out *o, size_t n)
 {
     if (o->rc == ERR_OK && o->to->len + n > TEXT_MAX)
@@ -230,7 +230,7 @@ static bool is_right_aligned(const struct value *v)
 }
 
 /* Sets `columns` to the keys of all maps in the list, in the order in which they first occur. False: `list` cannot be
- * shown as a table. It has something else than maps, no keys, or more than COLUMNS_MAX different ones. */
+ * shown as a table. An item is not a map, or there are no keys, or more than COLUMNS_MAX different keys. */
 static bool columns_of(const struct value *list, struct bytes *columns, size_t *count)
 {
     *count = 0;
@@ -277,7 +277,7 @@ static void put_rows(struct out *o, const struct value *list, const struct bytes
 {
     size_t widths[COLUMNS_MAX];
     bool align_right[COLUMNS_MAX];
-    /* finds the width and alignment of each column, then prints the head and the rows */
+    /* finds the width and alignment of each column, then prints the header and the rows */
     for (size_t c = 0; c < count; c++) {
         struct buf name = escaped_key(columns[c]);
         widths[c] = width_of(buf_bytes(&name));

@@ -2,17 +2,17 @@
 #include "view.h"
 
 /* the labels of a store */
-#define PLACE(zone_name, host_name)                                                                \
+#define LABELS(zone_name, host_name)                                                               \
     {                                                                                              \
         { "zone", zone_name },                                                                     \
         {                                                                                          \
             "host", host_name                                                                      \
         }                                                                                          \
     }
-static const struct pd_label east[] = PLACE("east", "e1"), west[] = PLACE("west", "w1"),
-                             west_too[] = PLACE("west", "w2"), south[] = PLACE("south", "s1");
+static const struct pd_label east[] = LABELS("east", "e1"), west[] = LABELS("west", "w1"),
+                             west_too[] = LABELS("west", "w2"), south[] = LABELS("south", "s1");
 
-/* Returns a store. Its `last_heartbeat_ms` is an age: a day if the store is down. */
+/* Returns a store. `last_heartbeat_ms` is the time since its last heartbeat: a day if the store is down. */
 static struct pd_store_view store(uint64_t id, const char *state, const struct pd_label *labels)
 {
     return (struct pd_store_view){ .id = id,

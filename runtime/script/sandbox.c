@@ -23,7 +23,7 @@ static const char *const math_names[] = { "abs",   "acos", "asin",  "atan", "ata
 static const char *const bit_names[] = { "arshift", "band", "bnot", "bor",    "bswap", "bxor",
                                          "lshift",  "rol",  "ror",  "rshift", "tobit", "tohex" };
 static const char *const coroutine_names[] = { "create", "running", "status", "yield" };
-/* all other globals that a script may have */
+/* the globals of the sandbox besides base_names */
 static const char *const own_globals[] = { "_G",        "_VERSION", "bit",    "error",
                                            "coroutine", "keys",     "math",   "next",
                                            "pairs",     "require",  "string", "table",
@@ -81,7 +81,7 @@ static int l_tostring(lua_State *L)
     return 1;
 }
 
-/* Returns the value of a digit or letter in bases up to 36; 99: it is no digit. */
+/* Returns the value of a digit or letter in bases up to 36; 99 for any other character. `c | 0x20` is lower case. */
 static int digit_of(char c)
 {
     int digit = c >= '0' && c <= '9'                     ? c - '0'
@@ -105,7 +105,7 @@ static int l_tonumber(lua_State *L)
         return 1;
     }
     if (lua_type(L, 1) == LUA_TSTRING)
-        script_limit_charge(L, lua_objlen(L, 1) / 8);
+        script_limit_charge(L, lua_objlen(L, 1) / 8); /* one instruction for 8 bytes */
     if (base == 10) {
         if (lua_isnumber(L, 1))
             lua_pushnumber(L, lua_tonumber(L, 1));
@@ -146,14 +146,14 @@ static int l_error(lua_State *L)
     return lua_error(L);
 }
 
-/* Unlike Lua's xpcall(), this one calls the handler after the error has ended the function. So the handler's work is
- * counted, and handlers cannot nest. */
+/* Unlike Lua's xpcall(), this one calls the handler only after the stack is unwound. So the handler's
+ * instructions are charged to the budget, and handlers cannot nest. */
 static int l_xpcall(lua_State *L)
 {
     luaL_checkany(L, 2);
     int n = lua_gettop(L);
     script_limit_check_depth(L);
-    /* reorders the stack: the handler stays below the results of the function */
+    /* reorders the stack from (function, handler, arguments) to (handler, function, arguments) */
     lua_pushvalue(L, 2);
     lua_insert(L, 1);
     lua_remove(L, 3);
@@ -178,12 +178,12 @@ static int l_xpcall(lua_State *L)
 static int resume(lua_State *L, lua_State *co, int arg_count)
 {
     script_limit_check_depth(L);
-    /* running, ended by an error, or finished: a finished one has status 0 and an empty stack */
+    /* `co` is the caller itself, or has failed, or has finished (status 0 and an empty stack) */
     if (co == L || lua_status(co) > LUA_YIELD || (lua_status(co) == 0 && lua_gettop(co) == 0)) {
         lua_pushliteral(L, "cannot resume a coroutine that is dead or running");
         return -1;
     }
-    if (lua_status(co) == 0) { /* not started, or running: only a running one has frames */
+    if (lua_status(co) == 0) { /* not started yet; or running, if it has a call frame */
         lua_Debug ar;
         if (lua_getstack(co, 0, &ar)) {
             lua_pushliteral(L, "cannot resume a coroutine that is dead or running");

@@ -26,7 +26,7 @@ struct script {
     char name[64];
     struct buf text;
     err_t expect;
-    /* budget: N if the script has a line "-- instructions: N", because its instructions are slow; else INSTRUCTIONS */
+    /* The budget. Default: INSTRUCTIONS. A script with slow instructions sets it with a line "-- instructions: N". */
     uint64_t instructions;
 };
 
@@ -152,7 +152,8 @@ static void check_budget(struct script *script)
         used[i] = s->used;
         script_state_close(s);
     }
-    /* If a script ends at its memory limit, its two runs may differ by up to 2 % (limit.c). */
+    /* If a script ends at its memory limit, its two runs may differ by up to 2 %, because the garbage collector
+     * frees strings in a different order in each state. */
     uint64_t difference = used[0] > used[1] ? used[0] - used[1] : used[1] - used[0];
     if (difference > (hit_memory_limit ? used[0] / 50 : 0)) {
         print_message("%s: ended at instruction %llu, then at %llu\n", script->name,

@@ -120,8 +120,8 @@ struct script_session; /* a Lua state for a console */
 MUST_USE err_t script_session_open(struct script_host *host, const char *who,
                                    struct script_session **ret, struct err *e);
 /* Opens a session for a client. Its requests have the sender "admin:<who>", so they are checked like those of the
- * client's admin verbs. It cannot take the last of the sessions_max places, its errors do not quote the node's scripts,
- * and its requests have limits (api.c). */
+ * client's admin verbs. The last of the sessions_max sessions is reserved for script_session_open(). Errors do not
+ * quote the node's scripts, and the session's requests have limits (api.c). */
 MUST_USE err_t script_session_open_remote(struct script_host *host, const char *who,
                                           struct script_session **ret, struct err *e);
 struct script_answer {
@@ -159,7 +159,7 @@ MUST_USE err_t script_load_table_text(struct bytes text, const char *chunk, stru
 struct script_stats {
     uint64_t plans, plan_errors;
     uint64_t budget_breaches; /* plans and console statements that ended with ERR_BUDGET */
-    uint64_t cancelled;       /* those that were cancelled or exceeded their deadline */
+    uint64_t cancelled;       /* plans and statements ended by a cancel or a deadline */
     uint64_t sessions;        /* consoles that are open now */
     uint64_t calls;           /* requests of scripts to the node */
     uint64_t plan_ns_last, plan_instructions_last;

@@ -1,6 +1,6 @@
 /* Runs the statements of a console, returns their output, and cancels them. The first statement or completion of a
  * session creates its Lua state, from the scripts that were active when the session was opened. lua/console.lua defines
- * the globals. Those that the user sets stay until the session ends. */
+ * the globals. Globals that the user sets stay until the session ends. */
 #include "session.h"
 
 #include <assert.h>
@@ -32,7 +32,7 @@ struct session_work {
 
 /* ---- On the session's thread: Lua ---------------------------------------------------------- */
 
-/* Sets the globals that globals() of console.lua returns. */
+/* Calls globals(host) of console.lua, and copies each entry of the returned table to the global variables. */
 static int fill_globals(lua_State *L)
 {
     lua_settop(L, 0);
@@ -95,7 +95,7 @@ static int evaluate(lua_State *L)
     int n = lua_gettop(L);
     if (n > 100)
         return luaL_error(L, "%d values: at most 100 are shown, put them into a table", n);
-    /* each value gets a table of its own, because a nil would end a list */
+    /* builds a list of the values; each is wrapped as { value = v }, because a nil would end the list */
     lua_createtable(L, n, 0);
     for (int i = 1; i <= n; i++) {
         lua_createtable(L, 0, 1);
@@ -117,6 +117,7 @@ static int find_words(lua_State *L)
     lua_pushlstring(L, w->text.len > 0 ? (const char *)w->text.data : "", w->text.len);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     lua_call(L, 2, 2);
+    /* stack: 1 the module, 2 the offset of the word to complete, 3 the list of completions */
     w->start = (size_t)lua_tointeger(L, 2);
     script_marshal_read(L, 3, SCRIPT_MARSHAL_STRICT);
     return 0;

@@ -26,8 +26,8 @@ struct script_shard {
 /* Runs the file, and pushes the function that it returns. */
 static void push_function(lua_State *L)
 {
-    /* With a weak table the function could see when the garbage collector runs, which depends on earlier calls. The
-     * budget limits the garbage of one call, and GROWTH that of earlier calls. */
+    /* The garbage collector is stopped: with a weak table the function could see when it runs, and that depends on
+     * earlier calls. Garbage stays bounded: the budget limits it for one call, and GROWTH for all earlier calls. */
     lua_gc(L, LUA_GCSTOP, 0);
     script_function_run(L);
     if (!lua_isfunction(L, -1))
@@ -129,9 +129,10 @@ err_t script_shard_call(struct script_shard *s, struct bytes first, struct bytes
                         struct buf *ret, struct err *e)
 {
     struct call c = { first, second, ret };
-    /* Whether a call fits into the budget must not depend on earlier calls, so only a new state gives it the whole
-     * budget. In a used state a call costs less, because the strings that exist already are not allocated again. With
-     * at most GROWTH bytes of them, it saves less than half of the budget. */
+    /* Whether a call fits into the budget must not depend on earlier calls. But a call is cheaper in a used state,
+     * because Lua does not allocate existing strings again. With at most GROWTH bytes of such strings, the saving is
+     * less than half of the budget. So a call in a used state gets only half of the budget. If it exceeds that, it is
+     * repeated in a new state with the whole budget. */
     if (s->state != NULL && s->state->memory <= s->memory_at_start + GROWTH) {
         err_t rc = call_once(s, &c, INSTRUCTIONS / 2, e);
         if (rc != ERR_BUDGET)
@@ -170,7 +171,7 @@ static void generate(struct prng *prng, bool text_only, size_t max, struct buf *
     for (uint64_t i = 0; i < count; i++) {
         const char *part = parts[prng_below(prng, sizeof parts / sizeof *parts)];
         size_t len = strlen(part);
-        /* a random byte or a number takes the place of the part */
+        /* replaces `part` by a random byte, or sometimes by a number */
         if (random_bytes || prng_chance(prng, 1, 3)) {
             len = random_bytes ? 1
                                : (size_t)snprintf(text, sizeof text, "%u",

@@ -22,8 +22,8 @@ struct script_shard;
 MUST_USE err_t script_shard_open(struct bytes text, struct script_shard **ret, struct err *e);
 void script_shard_close(struct script_shard *s); /* NULL is allowed */
 /* Calls the function with a key, or with a subject and a predicate, and appends its result to `ret`. For a key
- * `second.data` is NULL. One thread at a time; blocks. ERR_SCRIPT: the function raises an error; ERR_BUDGET: it exceeds
- * its limits. After an error `ret` is unchanged. */
+ * `second.data` is NULL. Blocks. Only one thread at a time may use `s`. ERR_SCRIPT: the function raises an error;
+ * ERR_BUDGET: it exceeds its limits. After an error `ret` is unchanged. */
 MUST_USE err_t script_shard_call(struct script_shard *s, struct bytes first, struct bytes second,
                                  struct buf *ret, struct err *e);
 

@@ -82,7 +82,8 @@ TEST(shard_function_remembers_no_earlier_call)
                             "return key .. (key.n or 0) .. s.n end");
 }
 
-/* The garbage collector empties weak tables, and its next run depends on earlier calls. */
+/* The function's result shows whether the garbage collector has emptied a weak table. The timing of the collector
+ * depends on earlier calls, so it must not run during a call. The check then finds equal results. */
 TEST(shard_function_does_not_notice_the_garbage_collector)
 {
     struct err e = { 0 };
@@ -94,8 +95,8 @@ TEST(shard_function_does_not_notice_the_garbage_collector)
     CHECK_OK(check(text, /* pairs */ false, &e), e);
 }
 
-/* A string that Lua already has costs nothing. If a call succeeded only because of the strings of earlier calls, its
- * key would be stored, and could not be read after a restart. */
+/* A call must exceed its budget in a used Lua state exactly if it does in a fresh one, although strings left by earlier
+ * calls make it cheaper. Otherwise a key could be stored that cannot be read after a restart. */
 TEST(shard_function_has_the_same_budget_after_earlier_calls)
 {
     /* a longer key needs all strings that a shorter one has needed */
@@ -149,7 +150,8 @@ TEST(shard_text_that_is_no_function_is_refused)
     CHECK_CONTAINS(e.msg, "shard.lua:1:");
 }
 
-/* Each step of the second loop copies 128 KiB. That takes few instructions, so the copied bytes must count, too. */
+/* Each step of the second loop copies 128 KiB. That takes few instructions, so the copied bytes must be charged to the
+ * budget, too. */
 TEST(shard_functions_that_copy_long_texts_too_often_are_ended)
 {
     struct script_shard *s;

@@ -161,7 +161,7 @@ bool script_sources_is_folder(struct env *env, const char *path)
 }
 
 /* Returns true if `name` is a symbolic link to a folder; env_dir_list() does not report links as folders. Always
- * returns false in the deepest allowed folder, so that links in a circle are no error. */
+ * returns false in the deepest allowed folder, so that a cycle of links ends there without an error. */
 static bool is_linked_folder(const struct reading *r, const char *name)
 {
     char path[1024];
@@ -178,8 +178,8 @@ static err_t read_entry(void *user, const char *name, bool is_dir)
     if (name[0] == '.')
         return ERR_OK;
     is_dir = is_dir || (!is_script(name) && is_linked_folder(r, name));
-    bool has_editor_stubs = is_dir && r->prefix[0] == '\0' && strcmp(name, "types") == 0;
-    if (has_editor_stubs || (!is_dir && !is_script(name)))
+    bool is_editor_stubs = is_dir && r->prefix[0] == '\0' && strcmp(name, "types") == 0;
+    if (is_editor_stubs || (!is_dir && !is_script(name)))
         return ERR_OK;
     int n = snprintf(path_in_root, sizeof path_in_root, is_dir ? "%s%s/" : "%s%s", r->prefix, name);
     if (n < 0 || (size_t)n >= sizeof path_in_root)
@@ -304,6 +304,7 @@ int script_sources_load(const struct script_sources *s, lua_State *L, const char
     char name[256], chunk[260];
     struct bytes text;
     size_t n = 0;
+    /* the last 5 bytes of `name` are kept for ".lua" and the NUL */
     for (const char *p = module; *p != '\0' && n < sizeof name - 5; p++)
         name[n++] = *p == '.' ? '/' : *p;
     snprintf(name + n, sizeof name - n, ".lua");

@@ -35,8 +35,8 @@ size_t script_sources_count(const struct script_sources *s);
 /* Returns the name of file number `i`, such as "lib/args.lua". The files are sorted by name. */
 const char *script_sources_name(const struct script_sources *s, size_t i);
 struct bytes script_sources_text(const struct script_sources *s, size_t i);
-/* Returns which names in the folder end with .lua but were not read, because they are not regular files (for example
- * named pipes). They are separated by commas; "": there are none. */
+/* Returns the names of the .lua files that were skipped because they are not regular files (for example named pipes).
+ * The names are separated by commas; "": there are none. */
 const char *script_sources_skipped(const struct script_sources *s);
 /* Returns "embedded" or the directory. */
 const char *script_sources_origin(const struct script_sources *s);

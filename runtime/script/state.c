@@ -15,7 +15,7 @@
 struct script_state *script_state_of(lua_State *L)
 {
     void *s;
-    lua_getallocf(L, &s); /* script_state_open() has made the state the allocator's argument */
+    lua_getallocf(L, &s); /* script_state_open() has set this argument of the allocator */
     return s;
 }
 
@@ -29,12 +29,12 @@ struct entry {
     int status;
 };
 
-/* Bytes of an error message, and of a traceback. A script chooses their length, and their copies are outside its memory
- * limit. */
+/* Limit in bytes for an error message, and for a traceback. It is needed because a script can make them very long, and
+ * the state's memory limit does not cover our copies of them. */
 enum { ERROR_TEXT_MAX = 16 << 10 };
 
-/* Appends a text. If `to` would get longer than ERROR_TEXT_MAX, cuts the text, and appends a note. Returns false after
- * that, or if there is no memory. */
+/* Appends a text. If `to` would get longer than ERROR_TEXT_MAX, cuts the text, and appends a note. Returns false if it
+ * has cut the text, or if there is no memory. */
 static bool append_text(struct buf *to, const char *text, size_t len)
 {
     if (to->len + len <= ERROR_TEXT_MAX)
@@ -101,8 +101,8 @@ static int describe(lua_State *L)
     return 1;
 }
 
-/* Calls the body in protected mode. Stores the status of the call in `entry` and, after an error, its message in
- * s->text. */
+/* Runs in lua_cpcall(). Calls entry->body in protected mode. Stores the status of the call in `entry` and, after an
+ * error, its message in s->text. */
 static int enter(lua_State *L)
 {
     struct entry *entry = lua_touserdata(L, 1);
@@ -114,7 +114,7 @@ static int enter(lua_State *L)
     lua_pushcfunction(L, on_error);
     lua_pushcfunction(L, entry->body);
     lua_pushlightuserdata(L, entry->arg);
-    entry->status = lua_pcall(L, 1, 0, 1);
+    entry->status = lua_pcall(L, 1, 0, /* index of on_error */ 1);
     if (entry->status == 0)
         return 0;
     static const char no_message[] = "an error without a message";
@@ -144,7 +144,7 @@ static void add_source_line(struct script_state *s)
     struct bytes source;
     if (!script_sources_find(s->sources, name, &source))
         source = s->chunk;
-    else if (s->hides_sources) /* a script can raise an error that names any file and line */
+    else if (s->hides_sources) /* else a script could read any line, by naming it in an error */
         return;
     const uint8_t *at = source.data, *end = source.data + source.len;
     for (unsigned n = 1; n < line && at != NULL; n++) {
@@ -193,9 +193,9 @@ err_t script_state_continue(struct script_state *s, lua_CFunction body, void *ar
     buf_clear(&s->text);
     buf_clear(&s->trace);
     script_limit_begin(s);
-    int outer = lua_cpcall(s->L, enter, &entry);
+    int cpcall_status = lua_cpcall(s->L, enter, &entry);
     lua_settop(s->L, 0);
-    return run_result(s, outer != 0 ? outer : entry.status, e);
+    return run_result(s, cpcall_status != 0 ? cpcall_status : entry.status, e);
 }
 
 err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
@@ -226,6 +226,7 @@ err_t script_state_open(const struct script_state_config *config, struct script_
         return err_set(e, ERR_NOMEM, "no memory for a Lua state");
     }
     s->alloc = lua_getallocf(s->L, &s->alloc_user);
+    /* the bytes that luaL_newstate() has allocated: Lua reports them as KiB and a remainder */
     s->memory =
         (uint64_t)lua_gc(s->L, LUA_GCCOUNT, 0) * 1024 + (uint64_t)lua_gc(s->L, LUA_GCCOUNTB, 0);
     lua_setallocf(s->L, script_limit_allocate, s);

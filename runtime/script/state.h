@@ -31,8 +31,8 @@ struct script_caller;  /* api.h */
 struct view;           /* view.h */
 
 /* A Lua state with its limits; used by one thread at a time. C functions that Lua calls get it with script_state_of().
- * A Lua error may end such a function at any call into Lua. So the function must keep what has to be freed later in
- * this struct, and not in local variables. */
+ * A Lua error may end such a function at any call into Lua. So the function must store its allocations in
+ * this struct: in local variables they would leak. */
 struct script_state {
     lua_State *L;
     /* memory */
@@ -71,8 +71,8 @@ struct script_state_config {
     uint64_t memory_bytes;
     uint64_t instructions; /* limit for each run */
     uint64_t fail_at;      /* for tests: this allocation and all later ones fail; 0: none */
-    /* 16 allocated bytes count as an instruction. For runs without a deadline (script_stop), in which a few
-     * instructions could otherwise copy long strings for a very long time. */
+    /* If set, 16 allocated bytes count as an instruction. Set it for runs without a deadline (script_stop). Otherwise a
+     * few instructions could copy long strings for a very long time. */
     bool charges_memory;
 };
 

@@ -197,7 +197,7 @@ TEST(state_pcall_cannot_catch_an_exceeded_budget)
                 ERR_BUDGET, "budget");
     check_error("local c = coroutine.wrap(function() while true do end end) pcall(c) return 1",
                 ERR_BUDGET, "budget");
-    /* with so many instructions, the limit of memory is exceeded first */
+    /* the budget is so large that the memory limit is exceeded first */
     check_error_with_budget("local t, x = {}, ('x'):rep(1000) for i = 1, 1e9 do t[i] = x .. i end",
                             100000000, ERR_BUDGET, "memory");
     check_error_with_budget(

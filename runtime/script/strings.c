@@ -85,6 +85,7 @@ static int l_rep(lua_State *L)
     const char *s = luaL_checklstring(L, 1, &len);
     lua_Number n = luaL_checknumber(L, 2);
     const char *separator = luaL_optlstring(L, 3, "", &separator_len);
+    /* clamped to 1e15, so that the conversion to an integer cannot overflow */
     uint64_t count = n >= 1 ? (n < 1e15 ? (uint64_t)n : (uint64_t)1e15) : 0;
     uint64_t total = 0;
     if (count > 0 && (__builtin_mul_overflow(count, (uint64_t)len + separator_len, &total)))
@@ -109,7 +110,7 @@ static int change_bytes(lua_State *L, int (*change)(int), bool backwards)
     size_t len;
     const char *s = luaL_checklstring(L, 1, &len);
     luaL_Buffer out;
-    script_limit_charge(L, len / 8);
+    script_limit_charge(L, len / 8); /* one instruction for 8 bytes */
     luaL_buffinit(L, &out);
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)s[backwards ? len - 1 - i : i];
@@ -169,7 +170,8 @@ static const char *read_item(lua_State *L, const char *p, const char *end, struc
     return p + 1;
 }
 
-/* Appends the last argument, a number or text, as printf() does. `modifier`: its length modifier, such as "ll". */
+/* Formats one variadic argument, a number or text, with `item` as printf() does, and appends it. `modifier`: printf's
+ * length modifier for the argument, such as "ll". */
 static void add_printed(luaL_Buffer *out, const struct format_item *item, const char *modifier, ...)
 {
     char spec[48], text[512]; /* %99.99f of 1e308 has 409 bytes */
@@ -226,8 +228,8 @@ static void add_text(lua_State *L, luaL_Buffer *out, const struct format_item *i
     const char *s = lua_tolstring(L, index, &len);
     script_limit_charge_bytes(L, len);
     bool has_precision = memchr(item->text, '.', item->len) != NULL;
-    if (item->plain ||
-        (len >= 100 && !has_precision)) /* a width is at most 99, so it adds no spaces */
+    /* a width is at most 99, so a text of 100 bytes or more needs no padding */
+    if (item->plain || (len >= 100 && !has_precision))
         luaL_addlstring(out, s, len);
     else
         add_printed(out, item, "", s);

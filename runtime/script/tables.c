@@ -75,10 +75,11 @@ static int l_unpack(lua_State *L)
     int n = length(L, 1), first = luaL_optint(L, 2, 1), last = luaL_optint(L, 3, n);
     if (first > last)
         return 0;
+    /* 7000 is below LuaJIT's limit of 8000 stack slots for a C function */
     if ((int64_t)last - first >= 7000 || !lua_checkstack(L, last - first + 1))
         return luaL_error(L, "too many results to unpack");
-    script_limit_charge(L, (uint64_t)(last - first) / 4);
-    for (int64_t i = first; i <= last; i++) /* `last` may be INT_MAX */
+    script_limit_charge(L, (uint64_t)(last - first) / 4); /* one instruction for 4 values */
+    for (int64_t i = first; i <= last; i++)               /* `last` may be INT_MAX */
         lua_rawgeti(L, 1, (int)i);
     return last - first + 1;
 }
@@ -130,7 +131,7 @@ static int l_sort(lua_State *L)
         luaL_checktype(L, 2, LUA_TFUNCTION);
     script_limit_check_depth(L);
     script_limit_charge(L, (uint64_t)n);
-    /* two lists at indexes 3 and 4: each pass merges from one into the other */
+    /* bottom-up merge sort with two new lists, at stack indexes 3 and 4: each pass merges from one into the other */
     lua_createtable(L, n, 0);
     lua_createtable(L, n, 0);
     for (int i = 1; i <= n; i++) {
