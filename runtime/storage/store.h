@@ -12,9 +12,9 @@
  * and one sync (group commit).
  *
  * After a failed write or sync the store has failed: every call returns the first error, and the process must exit. The
- * file PANIC is written, except after a shortage. A blocking write that returns an error has changed nothing, unless
- * the store has failed (storage_health()): then it may have been applied. ERR_DISK_FULL: a resource has run out, and
- * the call may be repeated. */
+ * file PANIC is written, unless the cause is a shortage of disk space, descriptors or memory. A blocking write that
+ * returns an error has changed nothing, unless the store has failed (storage_health()): then it may have been applied.
+ * ERR_DISK_FULL: a resource has run out, and the call may be repeated. */
 #pragma once
 
 #include "base/buf.h"
@@ -157,8 +157,9 @@ MUST_USE err_t storage_digest(struct storage *store, struct digest *ret, struct 
 
 /* ---- Local records ---- */
 
-/* Kinds of records that the log has about the store itself, not about a region. HLC: a bound above the stamps that the
- * store has given. TSO: the end of the TSO window, only in stores of the first format. CLEAN: a clean stop. */
+/* Kinds of log records about the store itself, not about a region. HLC: an upper bound for the hybrid logical clock
+ * stamps that the store has issued. TSO: an upper bound for the timestamps of the timestamp oracle, only in stores of
+ * the first format. CLEAN: a clean stop. */
 enum storage_local { STORAGE_LOCAL_HLC = 1, STORAGE_LOCAL_TSO = 2, STORAGE_LOCAL_CLEAN = 3 };
 /* Returns the value of the newest local record of this kind that storage_open() has found in the log; {NULL, 0}: none.
  * STORAGE_LOCAL_CLEAN is returned only if it was the last record of the log, that is, after storage_close(). Its value
@@ -168,14 +169,15 @@ struct bytes storage_local(const struct storage *store, enum storage_local kind)
 /* ---- Statistics ---- */
 
 struct storage_stats {
-    /* Of region 1: the last index in the log, the applied index, and the applied index that a crash cannot undo. They
-     * are in descending order, even while other threads write. */
+    /* Of region 1: the last index in the log, the applied index, and the applied index that a crash cannot undo.
+     * last >= applied >= durable holds even while other threads write. */
     raft_index last, applied, durable;
     /* Counted since the open. `commands`: applied commands; `user_bytes`: their keys and values. */
     uint64_t batches, syncs, commands, wal_bytes, user_bytes;
     uint64_t regions; /* regions that have records in the log */
     uint64_t segments, spare_segments;
-    /* how often storage_durable_index() has changed, in all regions; after a change, a region can release entries */
+    /* how often storage_durable_index() has changed, summed over all regions; after a change, a region can release more
+     * of its log entries for deletion */
     uint64_t flushed;
     uint64_t sync_ns_p50, sync_ns_p99; /* duration of the syncs in the last 30 to 60 seconds */
     uint64_t replayed; /* entries that storage_open() has applied again; 0 if Raft is used */

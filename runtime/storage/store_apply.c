@@ -17,10 +17,10 @@ struct item {
     raft_index index;
     struct bytes data;
     bool has_commands;
-    bool exactly_once;          /* at least one command is an exactly-once write */
-    uint64_t right;             /* the other region of a split or a merge, else 0 */
-    bool merges;                /* `right` is merged into the region; false: it is split off */
-    bool limited;               /* `range` is set */
+    bool exactly_once; /* at least one command is an exactly-once write */
+    uint64_t right;    /* the other region of a split or a merge, else 0 */
+    bool merges;       /* `right` is merged into the region; false: it is split off */
+    bool has_range;
     struct storage_range range; /* commands with a key outside of it are counted as misplaced */
     err_t outcome;              /* ERR_OK, or ERR_EPOCH_NOT_MATCH: the entry is skipped */
     uint32_t first, count;      /* its commands in apply->commands */
@@ -98,7 +98,7 @@ void storage_apply_free(struct storage_apply *apply)
     free(apply);
 }
 
-/* ---- Adding entries to a run ---- */
+/* ---- Adding entries, before storage_apply_run() ---- */
 
 /* Makes room for `more` elements in an array that has `count` of them, each of `size` bytes. False: there is no
  * memory. */
@@ -141,7 +141,7 @@ void storage_apply_limit_keys(struct storage_apply *apply, const struct storage_
 {
     assert(apply->count > 0 && !apply->ran);
     struct item *item = &apply->items[apply->count - 1];
-    item->limited = true;
+    item->has_range = true;
     item->range = *range;
 }
 
@@ -218,7 +218,7 @@ static bool has_user_key(const struct command *command)
 /* Returns false if the item has a range and the command has a key outside of it. */
 static bool is_in_range(const struct item *item, const struct command *command)
 {
-    return !item->limited || !has_user_key(command) ||
+    return !item->has_range || !has_user_key(command) ||
            storage_range_has(&item->range, command->namespace_id, command->key);
 }
 
@@ -283,6 +283,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
     unsigned probes = 0;
     if (decode_items(apply, NULL) != ERR_OK)
         return true; /* storage_apply_run() will return the error */
+    /* an exactly-once write needs the deduplication records of its region in memory */
     for (uint32_t i = 0; i < apply->count; i++)
         if (apply->items[i].exactly_once &&
             !apply_has_sessions(store->apply, apply->items[i].region))
@@ -291,7 +292,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
         const struct command *command = &apply->commands[i].command;
         if (!is_versioned(command))
             continue;
-        if (++probes > PROBES_MAX)
+        if (++probes > PROBES_MAX) /* too many keys to check: assume that some are not cached */
             return false;
         bool live;
         uint64_t version;
@@ -496,6 +497,7 @@ bool storage_entry_admin(struct bytes entry, enum command_kind *kind, struct byt
     uint16_t count;
     uint64_t hlc, version;
     struct command command;
+    /* The entry must have exactly one command. After the entry's header, data[0] is the kind of that command. */
     if (command_take_entry(&entry, &count, &hlc, &version, NULL) != ERR_OK || count != 1 ||
         entry.len == 0 || !command_is_admin((enum command_kind)entry.data[0]) ||
         command_take(&entry, &command, NULL) != ERR_OK || entry.len != 0)

@@ -145,8 +145,8 @@ static err_t random_commands(struct run *run, unsigned ops)
     return ERR_OK;
 }
 
-/* Returns the kind of the `n`th crash: all kinds occur in turn. */
-static enum sim_crash kind_of(uint64_t n)
+/* Returns the kind of the `n`th crash, round-robin with a period of 7. */
+static enum sim_crash crash_kind(uint64_t n)
 {
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL,   SIM_CRASH_SECTORS, SIM_CRASH_LOSE,
                                             SIM_CRASH_PREFIX, SIM_CRASH_KEEP,    SIM_CRASH_SECTORS,
@@ -154,8 +154,8 @@ static enum sim_crash kind_of(uint64_t n)
     return kinds[n % (sizeof kinds / sizeof kinds[0])];
 }
 
-/* Lets the next start succeed even if there is a file PANIC. For the store, a simulated machine that stops is a disk
- * that fails. */
+/* Lets the next start succeed even if there is a file PANIC. When the simulated machine stops, the store sees a failed
+ * write, and tries to create that file. */
 static void accept_panic_mark(struct run *run)
 {
     run->fixture.config.accept_panic = true;
@@ -172,7 +172,7 @@ static void crash_everywhere(bool kill)
         uint64_t base = sim_disk_effects(run.fixture.disk);
         sim_disk_stop_at(run.fixture.disk, base + n);
         err_t rc = random_commands(&run, OPS);
-        if (!sim_disk_stopped(run.fixture.disk)) {
+        if (!sim_disk_stopped(run.fixture.disk)) { /* `n` is past the last disk operation */
             CHECK_EQ(rc, ERR_OK);
             CHECK(crashes > OPS * 2);
             CHECK(segments > 1);
@@ -181,7 +181,7 @@ static void crash_everywhere(bool kill)
             break;
         }
         CHECK(rc != ERR_OK);
-        fixture_crash(&run.fixture, kill ? SIM_CRASH_KILL : kind_of(n));
+        fixture_crash(&run.fixture, kill ? SIM_CRASH_KILL : crash_kind(n));
         fixture_reopen(&run.fixture);
         check_model(&run, "after a crash", n);
         struct storage_stats stats;
@@ -190,8 +190,8 @@ static void crash_everywhere(bool kill)
         if (wal_segment(run.fixture.store->wal) > segments)
             segments = wal_segment(run.fixture.store->wal);
         crashes++;
-        /* The store continues. After a kill, its new data follows data in the log that the killed process had not
-         * synced. The power cut below must lose neither the old data nor the new. */
+        /* More commands, then a power cut. After a kill, the log may end with data that was never synced, and the new
+         * commands are appended after it. The power cut must lose neither that data nor the new commands. */
         CHECK_EQ(random_commands(&run, kill ? 40 : 3), ERR_OK);
         fixture_crash(&run.fixture, SIM_CRASH_LOSE);
         fixture_reopen(&run.fixture);
@@ -221,7 +221,7 @@ TEST(crash_at_every_effect_of_recovery)
         uint64_t base = sim_disk_effects(run.fixture.disk);
         sim_disk_stop_at(run.fixture.disk, base + 301);
         CHECK(random_commands(&run, OPS) != ERR_OK);
-        fixture_crash(&run.fixture, kind_of(n));
+        fixture_crash(&run.fixture, crash_kind(n));
         base = sim_disk_effects(run.fixture.disk);
         sim_disk_stop_at(run.fixture.disk, base + n);
         struct err e = { 0 };
@@ -229,7 +229,7 @@ TEST(crash_at_every_effect_of_recovery)
         bool stopped = sim_disk_stopped(run.fixture.disk);
         CHECK(stopped || rc == ERR_OK);
         sim_disk_stop_at(run.fixture.disk, 0); /* cancels the stop */
-        fixture_crash(&run.fixture, kind_of(n / 7));
+        fixture_crash(&run.fixture, crash_kind(n / 7));
         fixture_reopen(&run.fixture);
         check_model(&run, "after a crash in recovery", n);
         fixture_free(&run.fixture);
@@ -242,8 +242,9 @@ TEST(crash_at_every_effect_of_recovery)
 
 TEST(crash_at_every_effect_of_init_leaves_no_incomplete_store)
 {
-    uint64_t effects = 1000; /* of one init; set when an init ends without a stop */
-    /* the machine stops at effect `n`, in seven runs for each `n`, so that all kinds of crash occur */
+    /* the number of disk operations of one init; an upper bound until an init finishes without a crash */
+    uint64_t effects = 1000;
+    /* the machine stops at disk operation `n`, in seven runs for each `n`, so that all kinds of crash occur */
     for (uint64_t i = 0, n; (n = i / 7 + 1) <= effects; i++) {
         uint64_t kind = i % 7;
         struct err e = { 0 };
@@ -252,7 +253,7 @@ TEST(crash_at_every_effect_of_init_leaves_no_incomplete_store)
         err_t rc = fixture_init(&fixture, &e);
         bool stopped = sim_disk_stopped(fixture.disk);
         CHECK(stopped || rc == ERR_OK);
-        fixture_crash(&fixture, stopped ? kind_of(kind + n) : SIM_CRASH_LOSE);
+        fixture_crash(&fixture, stopped ? crash_kind(kind + n) : SIM_CRASH_LOSE);
         rc = fixture_open(&fixture, &e);
         if (rc == ERR_OK) { /* a store that one start has found must not disappear later */
             fixture_crash(&fixture, SIM_CRASH_LOSE);
@@ -276,8 +277,8 @@ TEST(crash_at_every_effect_of_init_leaves_no_incomplete_store)
     CHECK(effects > 10 && effects < 1000);
 }
 
-/* A crash leaves no store, or one with the file STORES. Without this file, a store that joins a cluster would not find
- * the other stores, and init could not be repeated. */
+/* A crash during init must leave either no store, or a store with the file STORES. A store without this file would be
+ * stuck: it could not find the cluster that it is to join, and a second init would refuse the directory. */
 TEST(crash_at_every_effect_of_init_leaves_no_store_without_its_list_of_stores)
 {
     static const struct storage_first first = { .stores = { (const uint8_t *)"1 2 3", 5 } };
@@ -291,7 +292,7 @@ TEST(crash_at_every_effect_of_init_leaves_no_store_without_its_list_of_stores)
         err_t rc = storage_init(fixture.env, &fixture.config, &ident, &first, &e);
         stopped = sim_disk_stopped(fixture.disk);
         CHECK(stopped || rc == ERR_OK);
-        fixture_crash(&fixture, stopped ? kind_of(n) : SIM_CRASH_LOSE);
+        fixture_crash(&fixture, stopped ? crash_kind(n) : SIM_CRASH_LOSE);
         rc = storage_init(fixture.env, &fixture.config, &ident, &first, &e);
         CHECK(rc == ERR_OK || rc == ERR_ALREADY_EXISTS);
         CHECK_OK(env_read_file(fixture.env, "/store/STORES", 100, &stores, &e), e);
@@ -314,7 +315,7 @@ TEST(engine_loses_any_suffix)
         uint64_t last = 0;
         CHECK_OK(engine_mem.last(store->engine, &last, &e), e);
         CHECK(last >= 40);
-        /* engine_mem_crash() frees the engine, so the store must let go of it first */
+        /* engine_mem_crash() frees the engine, so first close the parts of the store that use it */
         apply_close(store->apply);
         store->apply = NULL;
         progress_close(store->progress);
@@ -361,6 +362,7 @@ TEST(damage_to_an_unacknowledged_last_batch_loses_nothing_else)
     memcpy(&used, content.data + offset, sizeof used);
     CHECK(used > WAL_BATCH_HEADER && used < len);
     unsigned batch_ignored = 0, batch_kept = 0;
+    /* flips a bit in every byte of the batch, and in every 97th byte of its padding */
     for (uint64_t at = 0; at < len; at += at < used ? 1 : 97) {
         struct run copy = run;
         copy.fixture.disk = sim_disk_copy(run.fixture.disk, at);
@@ -384,7 +386,8 @@ TEST(damage_to_an_unacknowledged_last_batch_loses_nothing_else)
     sim_disk_free(run.fixture.disk);
 }
 
-/* After storage_maintain(), damage to the last batch must not look like the end of the log. */
+/* storage_maintain() records the number of the last synced batch in the watermark. If that batch is damaged later, the
+ * next start must fail, and not treat the damage as the normal end of the log. */
 TEST(damage_to_an_acknowledged_last_batch_is_detected)
 {
     struct run run = run_new(12);
@@ -455,6 +458,8 @@ TEST(a_lost_log_is_never_taken_for_an_empty_one)
              (unsigned)wal_oldest(run.fixture.store->wal));
     fixture_crash(&run.fixture, SIM_CRASH_LOSE);
     sim_world_close(run.fixture.world);
+    /* The segment that was being written is removed (0), emptied (1), cut in half (2), or has its header (3) or its
+     * batches (4) zeroed. 5: the batches of the oldest segment are zeroed. */
     for (unsigned how = 0; how < 6; how++) {
         struct run copy = run;
         copy.fixture.disk = sim_disk_copy(run.fixture.disk, how);

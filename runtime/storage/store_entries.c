@@ -18,7 +18,7 @@
  * once if it needs several records. */
 enum { PLACES_MAX = 128, READ_AHEAD = 256 << 10 };
 
-/* `count` entries of one record, from index `first` on. */
+/* `count` entries from index `first` on, all in the one APPEND record at `place` in the write-ahead log. */
 struct part {
     struct wal_index_place place;
     raft_index first;
@@ -311,6 +311,7 @@ struct raft_run *storage_log_after(struct storage *store, uint64_t id, raft_inde
     env_lock_enter(store->wal_index_lock);
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     *count = 0;
+    /* a run is a sequence of entries with the same term and kind; the runs that end after `index` are copied */
     if (region != NULL && index < region->last && wal_index_term(region, index) == term) {
         uint32_t at = 0;
         while (region->runs[at].last <= index)
@@ -354,8 +355,8 @@ bool storage_log_is_long(const struct storage *store, uint64_t *region)
     raft_index index;
     const struct wal_index_region *holder;
     env_lock_enter(store->wal_index_lock);
-    /* Finds a region that keeps an old segment only because it has not released its entries there. Their rows are
-     * durable, so the region can release them now. */
+    /* Finds a region whose entries keep an old segment from being freed, although the engine has flushed their rows.
+     * Such a region can release these entries now. */
     for (next = store->wal_index.checked;
          (holder = wal_index_next_holder(&store->wal_index, &next, &index)) != NULL; next++)
         if (progress_durable(store->progress, holder->id) >= index) {

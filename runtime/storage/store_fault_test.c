@@ -65,7 +65,7 @@ TEST(a_failed_sync_of_the_log_stops_the_store)
 
 TEST(a_failed_write_of_the_log_stops_the_store)
 {
-    /* each seed leaves another part of the batch on the disk */
+    /* each seed leaves a different part of the batch on the disk */
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct fixture fixture = fixture_ready(seed);
         struct err e = { 0 };
@@ -77,8 +77,8 @@ TEST(a_failed_write_of_the_log_stops_the_store)
     }
 }
 
-/* On btrfs and ZFS every write needs free space, so a batch may be written only in part. ERR_DISK_FULL means "not
- * applied", also after a crash. */
+/* On btrfs and ZFS every write needs free space, so a batch may be written only in part. A put that has returned
+ * ERR_DISK_FULL counts as not applied, so its key must not appear after a crash either. */
 TEST(a_log_batch_without_disk_space_never_reappears)
 {
     unsigned refused = 0, written = 0;
@@ -149,7 +149,7 @@ TEST(a_segment_that_a_start_has_found_survives_a_power_cut)
 
     fixture = fixture_ready(16);
     fixture.config.accept_panic = true;
-    /* the simulated machine stops before the last disk operation of storage_preallocate() */
+    /* the simulated machine stops before the last disk operation of storage_preallocate(): the sync of the directory */
     sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + effects);
     CHECK(storage_preallocate(fixture.store, &e) != ERR_OK);
     fixture_crash(&fixture, SIM_CRASH_KILL);
@@ -214,8 +214,8 @@ TEST(a_failed_engine_write_stops_the_store)
     fixture_free(&fixture);
 }
 
-/* There is no room for a new segment. Nothing was written, so the store works again as soon as
- * there is room. */
+/* The disk has no room for a new segment, so writes are refused. A refused write has changed nothing, so the store must
+ * not fail, and must accept writes again as soon as there is room. */
 TEST(a_full_disk_refuses_writes_and_recovers)
 {
     struct fixture fixture = fixture_ready(6);
@@ -267,7 +267,8 @@ TEST(a_start_accepts_one_more_spare_segment_than_configured)
     char value[3000] = "";
     CHECK(storage_put_raw(fixture.store, 1, BYTES("k"), bytes_from(value, sizeof value), &e) !=
           ERR_OK);
-    /* as if another thread had created one more spare segment meanwhile */
+    /* Creates one more spare segment, as another thread may have done just before the failure. A broken log would
+     * refuse that, so the flag is cleared. */
     struct wal *wal = fixture.store->wal;
     atomic_store(&wal->broken, false);
     bool more;
@@ -377,7 +378,7 @@ TEST(one_process_at_a_time)
 
 TEST(a_missing_watermark_is_amnesia_unless_the_store_was_closed)
 {
-    /* how: 0 and 1 remove the file, 2 and 3 overwrite it with zeros */
+    /* how: 0 and 1 remove WATERMARK, 2 and 3 overwrite it with zeros; 0 and 2 close the store cleanly before */
     for (unsigned how = 0; how < 4; how++) {
         bool clean = how % 2 == 0;
         struct fixture fixture = fixture_ready(10);
@@ -413,7 +414,7 @@ TEST(writes_update_the_watermark_every_second)
     struct fixture fixture = fixture_ready(11);
     fixture_put(&fixture, "k", "v");
     uint64_t before = watermark_batch(fixture.store->watermark);
-    sim_world_run_for(fixture.world, 1100000000);
+    sim_world_run_for(fixture.world, 1100000000); /* 1.1 s */
     fixture_put(&fixture, "k", "v");
     CHECK(watermark_batch(fixture.store->watermark) > before);
     CHECK_EQ(watermark_batch(fixture.store->watermark), wal_last_batch(fixture.store->wal));
@@ -554,8 +555,8 @@ static err_t flush_that_times_out(struct engine *engine, struct err *e)
     return err_set(e, ERR_DEADLINE_EXCEEDED, "nothing became durable for a minute");
 }
 
-/* A slow flush is harmless, because the log has all entries. The disk may be slow, or the machine
- * was suspended. */
+/* A flush times out, as it may on a slow disk or a suspended machine. The store must not fail, because the log still
+ * has all entries. */
 TEST(a_slow_flush_is_not_a_failure)
 {
     static struct engine_ops slow;
@@ -589,7 +590,7 @@ TEST(a_log_on_a_full_disk_can_shrink)
         rc = put(&fixture, "k", &e);
     CHECK_EQ(rc, ERR_DISK_FULL);
     engine_mem_hold(fixture.store->engine, false);
-    /* without a limit the engine can flush, as if it had a disk of its own */
+    /* The limit is lifted only for the flush, as if the engine had a disk of its own. Then the disk is full again. */
     sim_disk_set_capacity(fixture.disk, 0);
     CHECK_OK(storage_flush(fixture.store, &e), e);
     CHECK_OK(env_disk_free(fixture.env, "/store", &available, &total, &e), e);
@@ -695,8 +696,9 @@ static err_t counting_read(struct env_file *file, uint64_t offset, void *out, si
     return real_ops->file_read(file, offset, out, len, got, e);
 }
 
-/* Before the entries of a stalled region are copied to the end of the log (store_relocate.c), they are read from the
- * disk, and writers wait for that. If they are too large to be copied, further entries must not cause another read. */
+/* To copy the entries of a region without quorum to the end of the log (store_relocate.c), the store reads them from
+ * the disk, and writers wait meanwhile. Once it has found them too large to copy, it must not read them again each time
+ * the region appends an entry. */
 TEST(entries_that_are_too_large_to_rewrite_are_read_once)
 {
     struct fixture fixture = fixture_ready(14);
@@ -730,8 +732,9 @@ static uint64_t first_segment(const struct fixture *fixture)
     return wal_index_region(&fixture->store->wal_index, 7)->places[0].segment;
 }
 
-/* Programs of the first release take a batch above WAL_BATCH_MAX for damage. So while they may still open the
- * directory, the store writes none, and keeps the old segments instead. */
+/* A stalled region has 9 MiB of entries. Copying them to the end of the log takes a batch above WAL_BATCH_MAX, which
+ * programs of the first release treat as damage. So until the upgrade is finalized, the store must leave the entries in
+ * their old segments. */
 TEST(large_batches_are_written_only_after_the_upgrade_is_finalized)
 {
     struct fixture fixture = fixture_new(18);

@@ -11,11 +11,11 @@
 
 struct names {
     struct buf text;    /* names, each with a zero byte after it */
-    bool has_foreign;   /* one of the names is no file of a store */
+    bool has_foreign;   /* one of the names does not belong in a store's directory */
     bool has_init_mark; /* one of the names is the mark INIT: the store is incomplete */
 };
 
-/* Adds the name of a file or directory to `names`, and checks whether a store has such a file or directory. */
+/* Callback of env_dir_list(): adds `name` to the struct names at `user`, and updates its flags. */
 static err_t names_add(void *user, const char *name, bool is_dir)
 {
     static const char *const directories[] = { "wal", "db",
@@ -69,8 +69,8 @@ static err_t remove_tree(struct env *env, const char *path, struct err *e)
     return rc == ERR_OK ? env_remove(env, path, e) : rc;
 }
 
-/* Sets `*ret` to true if the store's directory `name` has files, and otherwise leaves it unchanged. A "lost+found" does
- * not count. */
+/* Sets `*ret` to true if the subdirectory `name` of the path `store` has files, and otherwise leaves it unchanged. A
+ * "lost+found" does not count. */
 static err_t set_if_has_files(struct env *env, const char *store, const char *name, bool *ret,
                               struct err *e)
 {
@@ -126,15 +126,15 @@ static void put_first_region(const struct engine_ops *ops, struct engine_batch *
 }
 
 /* Writes the engine's first batch. In the first store of a cluster it has the first region's metadata and TSO window;
- * in other stores it is empty. storage_has_first_batch() recognizes a store of the first on-disk format by the lack of
- * this batch. */
+ * in other stores it is empty. It is written even then, because storage_has_first_batch() treats a store without this
+ * batch as one of the first on-disk format. */
 static err_t write_first_batch(const struct engine_ops *ops, struct engine *engine,
                                const struct storage_first *first, struct err *e)
 {
     struct engine_batch *batch = ops->batch_new(engine);
     if (first != NULL && first->region != 0)
         put_first_region(ops, batch, first);
-    err_t rc = ops->write(engine, batch, 1, e);
+    err_t rc = ops->write(engine, batch, /* batch number */ 1, e);
     ops->batch_free(batch);
     return rc == ERR_OK ? ops->flush(engine, e) : rc;
 }

@@ -38,8 +38,8 @@ enum {
 };
 #define STORE_WATERMARK_NS 1000000000u /* the watermark is written at least this often */
 
-/* A section of code that one thread at a time may be in. It may take long (a sync), so other
- * threads wait on a condition variable. */
+/* A stage is a critical section: one thread at a time may be in it. A thread may stay in it for long (a sync), so the
+ * others wait on a condition variable. */
 struct store_stage {
     struct env_lock *lock;
     bool busy;
@@ -79,8 +79,8 @@ struct storage {
     struct wal_index wal_index;
     /* unapplied entries that the start has found in the log, until storage_each_region() has passed them on */
     struct unapplied unapplied;
-    /* The most bytes of unreleased entries that are copied to the end of the log for one stalled region
-     * (store_relocate.c). Tests make it small. */
+    /* The still needed entries of a stalled region (for example one without quorum) are copied to the end of the log
+     * only if they have at most this many bytes (store_relocate.c). Tests make it small. */
     _Atomic size_t relocate_bytes_max;
     /* for records that the store writes by itself: copies of live records from a segment that it frees, and the mark of
      * a clean stop */
@@ -134,7 +134,7 @@ struct wal_config store_wal_config(const struct storage_config *config, const ch
  * also applies the log entries that the engine has lost. */
 MUST_USE err_t store_recover(struct storage *store, struct err *e);
 
-/* store_records.c: inside stage `log` */
+/* store_records.c: write only inside the critical section `store->log` */
 
 /* Writes a batch to the log, syncs it, and updates the statistics. Marks the store as failed if the log is broken. */
 MUST_USE err_t store_write_batch(struct storage *store, struct wal_batch *batch, struct err *e);
@@ -165,18 +165,19 @@ MUST_USE err_t store_each_region(struct storage *store,
                                                struct err *e),
                                  void *user, struct err *e);
 
-/* store_maintain.c: inside stage `log` */
+/* store_maintain.c: call these functions inside the critical section `store->log` */
 
 /* The work of storage_maintain(). */
 MUST_USE err_t store_maintain_log(struct storage *store, struct err *e);
-/* If the oldest segment has unreleased entries of stalled regions, writes them again at the end of the log
- * (store_relocate.c). `*moved`: some were written. */
+/* If stalled regions (for example without quorum) still need entries in the oldest segment, copies these entries to the
+ * end of the log, so that the segment can be freed (store_relocate.c). `*moved`: some were copied. */
 MUST_USE err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e);
 /* Sets relocate_bytes_max so that programs whose STORAGE_VERSION is `min_version` can read the log. Any thread;
- * also outside stage `log`. */
+ * also outside `store->log`. */
 void store_limit_relocation(struct storage *store, uint32_t min_version);
 
-/* store_apply.c: applies the entries of `apply` as one engine batch. Call it inside stage `applying`. */
+/* store_apply.c: applies the entries of `apply` as one engine batch. Call it inside the critical section
+ * `store->applying`. */
 MUST_USE err_t store_apply(struct storage *store, struct storage_apply *apply, struct err *e);
 /* For recovery at a start: like store_apply(), but an error does not mark the store as failed. */
 MUST_USE err_t store_apply_for_recovery(struct storage *store, struct storage_apply *apply,

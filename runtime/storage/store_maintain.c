@@ -15,13 +15,13 @@
 
 #include "store_int.h"
 
-/* how long free_unused_segments() may rewrite entries of stalled regions (store_relocate.c) */
+/* 100 ms: how long free_unused_segments() may rewrite entries of stalled regions (store_relocate.c) */
 #define RELOCATE_NS UINT64_C(100000000)
 
 static err_t write_watermark(struct storage *store, struct err *e)
 {
     err_t rc = watermark_write(store->watermark, wal_last_batch(store->wal), e);
-    /* while disk space or memory is short, the old watermark stays valid */
+    /* a shortage of disk space or memory is ignored, because the old watermark stays valid */
     if (rc != ERR_OK && !err_is_shortage(rc))
         return store_fail(store, rc, e);
     store->watermark_at = env_now(store->env);
@@ -60,8 +60,8 @@ static err_t free_oldest(struct storage *store, struct err *e)
     return ERR_OK;
 }
 
-/* Releases entries that were applied durably. Only for a store that is used without Raft: no other replica
- * needs them. */
+/* Marks the entries whose rows the engine has flushed as released: the log may delete them. Only for a store that is
+ * used without Raft, where no other replica can need them. */
 static void release_durable(struct storage *store)
 {
     const struct wal_index_segment *oldest = &store->wal_index.segments[0];
@@ -84,9 +84,9 @@ static bool oldest_is_unused(struct storage *store)
     return unused;
 }
 
-/* Frees unused segments, the oldest first. Records that are still needed are written again, into new segments, so the
- * loop stops at the segment that was the newest when it began: otherwise it might never end. If the log is too long,
- * entries of stalled regions are written again too, but only for RELOCATE_NS, because writers wait. */
+/* Frees unused segments, the oldest first. Their live records are copied to the end of the log, which can create new
+ * segments. To be sure to end, the loop stops at the segment that was the newest when it began. If the log is too long,
+ * the entries of stalled regions are copied too, but for at most RELOCATE_NS, because writers wait meanwhile. */
 static err_t free_unused_segments(struct storage *store, struct err *e)
 {
     uint64_t newest = wal_segment(store->wal), began = env_now(store->env);
@@ -135,21 +135,21 @@ err_t storage_maintain(struct storage *store, struct err *e)
  * engine helps. */
 static bool engine_holds_oldest(struct storage *store)
 {
-    bool holds = false;
+    bool unflushed = false;
     raft_index last_in_oldest;
     const struct wal_index_region *holder;
     env_lock_enter(store->wal_index_lock);
     for (size_t next = store->wal_index.checked;
-         !holds &&
+         !unflushed &&
          (holder = wal_index_next_holder(&store->wal_index, &next, &last_in_oldest)) != NULL;
          next++) {
         struct layout_apply_state applied;
         progress_applied(store->progress, holder->id, &applied);
-        holds = progress_durable(store->progress, holder->id) < last_in_oldest &&
-                applied.index >= last_in_oldest;
+        unflushed = progress_durable(store->progress, holder->id) < last_in_oldest &&
+                    applied.index >= last_in_oldest;
     }
     env_lock_leave(store->wal_index_lock);
-    return holds;
+    return unflushed;
 }
 
 /* Flushes the engine if the log is too long because of rows that are only in the engine's memory.

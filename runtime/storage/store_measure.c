@@ -73,7 +73,7 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
     *end = !reader->has[0] && !reader->has[1];
     if (*end)
         return ERR_OK;
-    /* the side whose next key is the lower one */
+    /* the side whose next key is the lower one: 1 if side 0 has no more rows, or if side 1 has the smaller key */
     unsigned lower_side =
         !reader->has[0] || (reader->has[1] && bytes_compare(reader->keys[1], reader->keys[0]) < 0);
     buf_clear(key);
@@ -91,9 +91,9 @@ static err_t read_next_key(struct reader *reader, struct buf *key, struct key_si
     return rc;
 }
 
-/* Keys at about equal distances in bytes. With them, one pass finds the middle of a range, although its size is known
- * only at the end. When there are SAMPLES_MAX samples, every other one is dropped, and from then on the distance is
- * about twice as large. */
+/* Keys of the range, sampled at about equal distances in bytes. The size of the range is known only after all rows were
+ * read; the middle is then picked from the samples, without a second pass. When there are SAMPLES_MAX samples, every
+ * other one is dropped, and from then on the distance is about twice as large. */
 struct samples {
     struct sample {
         struct buf key;

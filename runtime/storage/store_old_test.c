@@ -156,10 +156,11 @@ TEST(a_first_format_store_opens_for_consensus)
                              ents, &n, &e),
              e);
     CHECK_EQ(n, 2);
+    /* a stamp has the milliseconds above a 16-bit counter */
     CHECK_EQ(storage_entry_hlc(bytes_from(ents[0].data, ents[0].len)), YEAR_2023_MS << 16 | 5);
     struct storage_apply *apply = storage_apply_new(fixture.store);
-    CHECK_EQ(storage_apply_entry(apply, 1, &ents[0], 1, &slot), ERR_OK);
-    CHECK_EQ(storage_apply_entry(apply, 1, &ents[1], 1, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 1, &ents[0], /* version */ 1, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, 1, &ents[1], /* version */ 1, &slot), ERR_OK);
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     CHECK_EQ(storage_apply_outcome(apply, 0), ERR_OK);
     CHECK_EQ(storage_apply_commands(apply, 0), 3);
@@ -179,7 +180,8 @@ TEST(an_empty_first_format_store_differs_from_one_that_joins)
         uint64_t regions = 0;
         fixture.config.without_raft = false;
         CHECK_OK(fixture_init(&fixture, &e), e);
-        if (old) /* in the first format, the engine of a new store had no batch */
+        /* In the first format, the engine of a new store had no batch. So only the 8 magic bytes of its file stay. */
+        if (old)
             CHECK_EQ(sim_disk_truncate_file(fixture.disk, "/store/db/CURRENT", 8), ERR_OK);
         for (unsigned start = 0; start < 3; start++) {
             fixture_reopen(&fixture);

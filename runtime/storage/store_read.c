@@ -62,7 +62,8 @@ struct scanning {
     size_t bytes;
 };
 
-/* Passes a row to the caller. If the limits leave no room for the row, sets `*full` instead. */
+/* Passes a row to the `row` callback of storage_scan(). If the limits leave no room for the row, sets `*full`
+ * instead. */
 static err_t pass_row(struct scanning *scanning, struct bytes encoded_key, struct bytes record,
                       bool *full, struct err *e)
 {

@@ -1,4 +1,4 @@
-/* Collects the records of a turn on the loop thread, and writes and syncs them in the LOG lane.
+/* Collects the log records of one event loop iteration on the loop thread, and writes and syncs them in the LOG lane.
  *
  *   batch    | APPEND(7, hs, 41..43) | APPEND(12, hs) | LOCAL(HLC) |      bytes, as in the log
  *   pending    7: 41..43, at byte 24   12: hs           HLC        added to the index of the log after the sync
@@ -40,7 +40,8 @@ struct storage_records {
     struct wal_batch batch;
     struct pending_record *pending;
     uint32_t count, cap;
-    /* terms and kinds of the entries of all APPEND records; `runs[i].last` counts from 1 within a record */
+    /* Terms and kinds of the entries of all APPEND records, run-length encoded. `runs[i].last` is not a log index, but
+     * the entry's position in its record, from 1. */
     struct raft_run *runs;
     uint32_t run_count, run_cap;
     struct buf values; /* values of the LOCAL records */
@@ -197,6 +198,7 @@ err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
                                struct bytes files)
 {
     struct pending_record *record;
+    /* 32: the size of the record's fixed fields (wal_format.h) */
     err_t rc = pending_record_new(records, keeps_log ? WAL_SNAPSHOT_AGAIN : WAL_SNAPSHOT, region,
                                   WAL_RECORD_HEADER + 32 + conf.len + files.len, &record);
     if (rc != ERR_OK)
@@ -217,6 +219,7 @@ err_t storage_records_compact(struct storage_records *records, uint64_t region, 
 {
     struct pending_record *record;
     assert(index <= storage_durable_index(records->store, region));
+    /* 24: region, index and term */
     err_t rc = pending_record_new(records, WAL_COMPACT, region, WAL_RECORD_HEADER + 24, &record);
     if (rc != ERR_OK)
         return rc;
@@ -230,6 +233,7 @@ err_t storage_records_peer_removed(struct storage_records *records, uint64_t reg
                                    uint64_t conf_ver, uint64_t version)
 {
     struct pending_record *record;
+    /* 32: region, peer, conf_ver and version */
     err_t rc =
         pending_record_new(records, WAL_PEER_REMOVED, region, WAL_RECORD_HEADER + 32, &record);
     if (rc != ERR_OK)
@@ -244,8 +248,9 @@ err_t storage_records_local(struct storage_records *records, enum storage_local 
 {
     struct pending_record *record;
     assert((unsigned)kind < WAL_LOCAL_KINDS && value.len <= STORAGE_LOCAL_MAX);
-    err_t rc =
-        pending_record_new(records, WAL_LOCAL, 0, WAL_RECORD_HEADER + 8 + value.len, &record);
+    /* 8: the field with the kind of the local record */
+    err_t rc = pending_record_new(records, WAL_LOCAL, /* region */ 0,
+                                  WAL_RECORD_HEADER + 8 + value.len, &record);
     if (rc != ERR_OK)
         return rc;
     record->local.kind = kind;
@@ -275,7 +280,7 @@ uint64_t store_histogram_quantile(const struct store_histogram *histogram, unsig
     uint64_t total = 0, seen = 0;
     for (unsigned i = 0; i < STORE_BUCKETS; i++)
         total += histogram->now[i] + histogram->before[i];
-    uint64_t limit_ns = 1000; /* upper limit of bucket i in ns, as in bucket_of() */
+    uint64_t limit_ns = 1000; /* upper limit of bucket i: 1, 1.5, 2, 3, 4, 6 ... us */
     for (unsigned i = 0; i < STORE_BUCKETS && total > 0; i++) {
         seen += histogram->now[i] + histogram->before[i];
         if (seen * 100 >= total * percent)
@@ -373,7 +378,7 @@ err_t store_sync(struct storage *store, struct storage_records *records, struct 
     err_t rc = store_write_records(store, records, e);
     if (rc != ERR_OK)
         return rc;
-    /* Runs the maintenance if storage_maintain() is not called regularly. */
+    /* An overdue watermark means that storage_maintain() was not called in time, so its work is done here. */
     if (env_now(store->env) - store->watermark_at >= STORE_WATERMARK_NS)
         (void)!store_maintain_log(store, e);
     /* the records are durable, so an error of the maintenance is returned only if it has made the store fail */

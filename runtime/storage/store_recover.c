@@ -28,7 +28,7 @@ struct recovery {
     uint64_t clean_stop_batch;
 };
 
-/* Adds term and kind of an entry to `runs`. `at`: the entry's position in its record, from 1. */
+/* Adds term and kind of an entry to the run-length encoded `runs`. `at`: the entry's position in its record, from 1. */
 static err_t add_run(struct recovery *recovery, uint32_t at, const struct raft_ent *ent)
 {
     bool conf = ent->type == RAFT_ENT_CONF;
@@ -118,7 +118,7 @@ static err_t replay_local(struct recovery *recovery, const struct wal_place *pla
 }
 
 /* Keeps the entries of an APPEND record in memory for the region layer (unapplied.h), unless the engine has applied all
- * of them. A SNAPSHOT or PEER_REMOVED record ends the region's old log, so its entries in memory are dropped. A store
+ * of them. A SNAPSHOT or PEER_REMOVED record discards the region's log, so the kept entries are dropped too. A store
  * that is used without Raft keeps no entries: apply_log() reads them from the log. */
 static void keep_unapplied(struct storage *store, const struct wal_record *record)
 {
@@ -182,8 +182,8 @@ static err_t replay_record(void *user, const struct wal_place *place,
 
 /* ---- Checking for lost data ---- */
 
-/* Checks that the log still has the last batch that is known to be synced. Without the file WATERMARK, the log must end
- * with a clean stop. */
+/* Checks that the log still has the last batch that is known to be synced. If the file WATERMARK is missing, the log
+ * must end with a clean stop. */
 static err_t check_batches(struct storage *store, const struct recovery *recovery, struct err *e)
 {
     uint64_t number = wal_last_batch(store->wal), synced = 0;
@@ -237,9 +237,9 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
     const struct storage_region_state *group = &view.group;
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     err_t rc = check_gap(region, e);
-    /* After a peer was removed, the engine may still have its rows, although the log is already that of the region's
-     * next peer. Log and engine can be compared once the next peer has installed its first snapshot. Until then `last`
-     * or the term is 0, or `snap` is set. */
+    /* The region's peer may have been removed from this store, and a new peer added later. The engine may then still
+     * have the rows of the old peer, while the log belongs to the new one. So the two are not compared until the new
+     * peer has installed its first snapshot. Until then `last` or the term is 0, or `snap` is set. */
     bool may_have_old_rows = group->removed_peer != NULL &&
                              (group->last == 0 || group->hs.term == 0 || group->snap != NULL);
     if (rc != ERR_OK || may_have_old_rows)
@@ -259,8 +259,8 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
                        " than the one that was applied: its terms are %" PRIu64 " and %" PRIu64
                        ". Replace this replica",
                        group->region, group->applied, logged_term, group->applied_term);
-    /* After the start, the region layer continues the installation of a snapshot, which brings the engine up to `base`.
-     * In a store without Raft, nothing continues it for region 1. */
+    /* The engine may be behind `base` while a snapshot is pending: after the start, the region layer finishes the
+     * installation. The exception is region 1 of a store without Raft, where nobody would finish it. */
     bool is_installing =
         group->snap != NULL && !(store->config.without_raft && group->region == STORE_REGION);
     if (group->applied < group->base && !is_installing && !is_from_split(region))

@@ -19,6 +19,7 @@ struct entry {
     uint32_t seed;
 };
 
+/* The model of one region (a Raft group). */
 struct group {
     struct raft_hs hs;
     /* Here `base` changes only with a SNAPSHOT or PEER_REMOVED record. In the store it also rises when released entries
@@ -40,9 +41,9 @@ struct model {
 struct run {
     struct fixture fixture;
     struct prng prng;
-    /* `sure`: everything that was synced; `maybe`: also the batch that is being written. `applied`
-     * is the same in both */
-    struct model sure, maybe;
+    /* `synced` has everything that was synced; `with_pending` also has the batch that is being written. The applied
+     * indexes are the same in both. */
+    struct model synced, with_pending;
     struct storage_records *records;
     struct storage_apply *apply;
     struct buf data[16]; /* data of the entries in `records` */
@@ -53,7 +54,8 @@ struct run {
     uint64_t reads, freed, replaced;
 };
 
-/* Builds an entry from its seed. */
+/* Builds an entry of region `id` from its seed: an empty entry, a change of configuration with random bytes, or a put
+ * whose key is the id in hex. The payload is kept in `data`. */
 static void make_entry(uint64_t id, uint32_t seed, struct raft_ent *ent, struct buf *data)
 {
     struct prng prng;
@@ -79,7 +81,7 @@ static void make_entry(uint64_t id, uint32_t seed, struct raft_ent *ent, struct 
                                .namespace_id = 1,
                                .key = BYTES(key),
                                .value = bytes_from(value, len) };
-        CHECK_EQ(storage_entry_begin(data, seed, 1), ERR_OK);
+        CHECK_EQ(storage_entry_begin(data, /* hlc */ seed, /* version */ 1), ERR_OK);
         fixture_add(data, &put);
         storage_entry_end(data, 1);
     }
@@ -199,7 +201,7 @@ static err_t adopt_applied_index(void *user, const struct storage_region_state *
     struct run *run = user;
     uint8_t meta[META];
     for (unsigned g = 0; g < REGIONS; g++) {
-        struct group *want = &run->sure.groups[g];
+        struct group *want = &run->synced.groups[g];
         if (ids[g] != have->region)
             continue;
         CHECK(have->applied >= want->durable && have->applied <= want->applied);
@@ -233,9 +235,9 @@ static void read_range(struct run *run, unsigned g, raft_index lo, raft_index hi
         CHECK(n == 1 || bytes.len <= max_bytes);
         for (uint32_t i = 0; i < n; i++, lo++) {
             struct raft_ent want;
-            make_entry(ids[g], run->sure.groups[g].log[lo].seed, &want, &data);
+            make_entry(ids[g], run->synced.groups[g].log[lo].seed, &want, &data);
             CHECK_EQ(ents[i].index, lo);
-            CHECK_EQ(ents[i].term, run->sure.groups[g].log[lo].term);
+            CHECK_EQ(ents[i].term, run->synced.groups[g].log[lo].term);
             CHECK_EQ(ents[i].type, want.type);
             CHECK_BYTES(bytes_from(ents[i].data, ents[i].len), bytes_from(want.data, want.len));
             run->reads++;
@@ -260,7 +262,7 @@ static void read_all(struct run *run)
     struct raft_ent ent;
     uint32_t n;
     for (unsigned g = 0; g < REGIONS; g++) {
-        raft_index base = base_of(run, g), last = run->sure.groups[g].last;
+        raft_index base = base_of(run, g), last = run->synced.groups[g].last;
         read_range(run, g, base + 1, last + 1);
         CHECK_EQ(storage_entries(run->fixture.store, ids[g], last + 1, last + 2, 1, 1, &bytes, &ent,
                                  &n, &e),
@@ -280,7 +282,7 @@ static void check_rows(struct run *run)
     struct buf have = { 0 }, data = { 0 };
     for (unsigned g = 0; g < NOT_APPLIED; g++) {
         char key[32];
-        struct group *group = &run->sure.groups[g];
+        struct group *group = &run->synced.groups[g];
         raft_index i = group->applied;
         struct raft_ent ent = { 0 };
         for (; i > 0; i--) { /* search for the newest put */
@@ -346,34 +348,34 @@ static void run_free(struct run *run)
     free(run);
 }
 
-/* Crashes the machine and opens the store again. Its log must equal `maybe` or `sure`, and the model continues with the
- * one that it equals. `when` and `at` are for error messages. */
+/* Crashes the machine and opens the store again. Its log must equal one of the models `with_pending` and `synced`, and
+ * the run continues with that model. `when` and `at` are for error messages. */
 static void run_crash(struct run *run, enum sim_crash how, const char *when, uint64_t at)
 {
     run_close(run);
     fixture_crash(&run->fixture, how);
     run_open(run);
-    if (log_equals(run, &run->maybe))
-        run->sure = run->maybe;
-    else if (!log_equals(run, &run->sure))
+    if (log_equals(run, &run->with_pending))
+        run->synced = run->with_pending;
+    else if (!log_equals(run, &run->synced))
         fail_msg("%s, %d: the log holds neither what was promised nor one batch more", when,
                  (int)at);
     struct err e = { 0 };
     CHECK_OK(storage_each_region(run->fixture.store, adopt_applied_index, run, &e), e);
     /* only durable entries may have been released */
     for (unsigned g = 0; g < REGIONS; g++)
-        if (run->sure.groups[g].released > run->sure.groups[g].durable)
+        if (run->synced.groups[g].released > run->synced.groups[g].durable)
             fail_msg("%s, %d: released what was not durable", when, (int)at);
-    run->maybe = run->sure;
+    run->with_pending = run->synced;
     read_all(run);
     check_rows(run);
 }
 
-/* Adds a record of region `g` with `n` random entries to the batch and to `maybe`. Sometimes they replace older ones.
- * If the model has no room for them, the record has only the hard state. */
-static void draw_entries(struct run *run, unsigned g, struct raft_ent *ents, uint32_t n)
+/* Adds a record of region `g` with `n` random entries to the batch and to `with_pending`. Sometimes they replace the
+ * end of the region's log. If they would reach LOG_MAX, the record has only the hard state. */
+static void add_random_entries(struct run *run, unsigned g, struct raft_ent *ents, uint32_t n)
 {
-    struct group *group = &run->maybe.groups[g];
+    struct group *group = &run->with_pending.groups[g];
     raft_index first = group->last + 1;
     /* entries up to this index cannot be replaced */
     raft_index last_fixed = group->applied > group->base ? group->applied : group->base;
@@ -388,7 +390,8 @@ static void draw_entries(struct run *run, unsigned g, struct raft_ent *ents, uin
         uint32_t seed = ++run->last_seed;
         make_entry(ids[g], seed, &ents[i], data);
         ents[i].index = first + i;
-        /* sometimes the first entry has an older term, but terms never decrease within a log */
+        /* Sometimes the first entry gets the current term minus 1. The `if` undoes that when the entry before it has a
+         * higher term, because terms never decrease within a log. */
         ents[i].term = group->hs.term - (i == 0 && chance(run, 1, 3) && group->hs.term > 1 &&
                                          group->log[first - 1].term < group->hs.term);
         if (i == 0 && ents[i].term <
@@ -400,10 +403,10 @@ static void draw_entries(struct run *run, unsigned g, struct raft_ent *ents, uin
     CHECK_EQ(storage_records_append(run->records, ids[g], group->hs, ents, n), ERR_OK);
 }
 
-/* Adds a SNAPSHOT or a PEER_REMOVED record of region NOT_APPLIED to the batch and to `maybe`. */
-static void draw_snapshot_or_removal(struct run *run)
+/* Adds a SNAPSHOT or a PEER_REMOVED record of region NOT_APPLIED to the batch and to `with_pending`. */
+static void add_snapshot_or_removal(struct run *run)
 {
-    struct group *group = &run->maybe.groups[NOT_APPLIED];
+    struct group *group = &run->with_pending.groups[NOT_APPLIED];
     if (chance(run, 1, 2) && group->last + 100 < LOG_MAX && group->peer > group->removed_peer) {
         raft_index index = group->last + 1 + below(run, 20);
         group->base = group->last = group->snap = index;
@@ -414,7 +417,8 @@ static void draw_snapshot_or_removal(struct run *run)
     } else {
         uint64_t removed_peer = ++group->peer;
         *group = (struct group){ .removed_peer = removed_peer, .peer = removed_peer + 1 };
-        CHECK_EQ(storage_records_peer_removed(run->records, ids[NOT_APPLIED], removed_peer, 1, 1),
+        CHECK_EQ(storage_records_peer_removed(run->records, ids[NOT_APPLIED], removed_peer,
+                                              /* conf_ver */ 1, /* version */ 1),
                  ERR_OK);
     }
 }
@@ -425,24 +429,25 @@ static err_t step_log(struct run *run, struct err *e)
     struct raft_ent ents[16];
     storage_records_reset(run->records);
     run->used = 0;
-    run->maybe = run->sure;
+    run->with_pending = run->synced;
     for (uint64_t n = 1 + below(run, REGIONS); n > 0; n--) {
         unsigned g = (unsigned)below(run, REGIONS);
         if (run->quiet >> g & 1)
             continue;
-        struct group *group = &run->maybe.groups[g];
+        struct group *group = &run->with_pending.groups[g];
         if (group->hs.term == 0 || chance(run, 1, 5)) {
             group->hs.term++;
             group->hs.vote = 1 + below(run, 3);
         }
         if (g == NOT_APPLIED && chance(run, 1, 3))
-            draw_snapshot_or_removal(run);
+            add_snapshot_or_removal(run);
+        /* The term is 0 after a removal. Near the end of run->data, a record gets no entries. */
         if (group->hs.term > 0)
-            draw_entries(run, g, ents, run->used < 12 ? (uint32_t)below(run, 4) : 0);
+            add_random_entries(run, g, ents, run->used < 12 ? (uint32_t)below(run, 4) : 0);
     }
     if (chance(run, 1, 6)) {
         uint8_t value[8];
-        store_u64(value, ++run->maybe.hlc);
+        store_u64(value, ++run->with_pending.hlc);
         CHECK_EQ(storage_records_local(run->records, STORAGE_LOCAL_HLC, bytes_from(value, 8)),
                  ERR_OK);
     }
@@ -450,7 +455,7 @@ static err_t step_log(struct run *run, struct err *e)
         return ERR_OK;
     err_t rc = storage_sync(run->fixture.store, run->records, e);
     if (rc == ERR_OK)
-        run->sure = run->maybe;
+        run->synced = run->with_pending;
     return rc;
 }
 
@@ -460,7 +465,7 @@ static err_t step_apply(struct run *run, struct err *e)
     struct buf data[12] = { 0 };
     unsigned used = 0;
     uint32_t slot;
-    struct model next = run->sure;
+    struct model next = run->synced;
     storage_apply_reset(run->apply);
     for (unsigned g = 0; g < NOT_APPLIED && used < 12; g++) {
         struct group *group = &next.groups[g];
@@ -468,9 +473,9 @@ static err_t step_apply(struct run *run, struct err *e)
             struct raft_ent ent = { .index = ++group->applied };
             make_entry(ids[g], group->log[ent.index].seed, &ent, &data[used++]);
             ent.term = group->log[ent.index].term;
-            CHECK_EQ(storage_apply_entry(run->apply, ids[g], &ent, 1, &slot), ERR_OK);
+            CHECK_EQ(storage_apply_entry(run->apply, ids[g], &ent, /* version */ 1, &slot), ERR_OK);
         }
-        if (group->applied > run->sure.groups[g].applied && chance(run, 1, 2)) {
+        if (group->applied > run->synced.groups[g].applied && chance(run, 1, 2)) {
             uint8_t meta[META];
             group->meta = ++run->last_seed;
             CHECK_EQ(storage_apply_meta(run->apply, ids[g], make_meta(group->meta, meta)), ERR_OK);
@@ -480,8 +485,9 @@ static err_t step_apply(struct run *run, struct err *e)
     /* After an error the batch may have been written or not: the model assumes that it was, and adopt_applied_index()
      * corrects that after the next start. */
     for (unsigned g = 0; g < NOT_APPLIED; g++) {
-        run->sure.groups[g].applied = run->maybe.groups[g].applied = next.groups[g].applied;
-        run->sure.groups[g].meta = run->maybe.groups[g].meta = next.groups[g].meta;
+        run->synced.groups[g].applied = run->with_pending.groups[g].applied =
+            next.groups[g].applied;
+        run->synced.groups[g].meta = run->with_pending.groups[g].meta = next.groups[g].meta;
     }
     storage_apply_reset(run->apply);
     for (unsigned i = 0; i < 12; i++)
@@ -505,13 +511,13 @@ static err_t step_maintain(struct run *run, struct err *e)
         return rc;
     run->freed += wal_oldest(run->fixture.store->wal) - oldest;
     for (unsigned g = 0; g < NOT_APPLIED; g++) {
-        struct group *group = &run->sure.groups[g];
+        struct group *group = &run->synced.groups[g];
         raft_index durable = storage_durable_index(run->fixture.store, ids[g]);
         CHECK(durable >= group->durable && durable <= group->applied);
-        group->durable = run->maybe.groups[g].durable = durable;
+        group->durable = run->with_pending.groups[g].durable = durable;
         if (durable > group->released && chance(run, 3, 4)) {
             group->released += 1 + below(run, durable - group->released);
-            run->maybe.groups[g].released = group->released;
+            run->with_pending.groups[g].released = group->released;
             storage_release(run->fixture.store, ids[g], group->released,
                             group->log[group->released].term);
         }
@@ -533,7 +539,7 @@ static err_t random_step(struct run *run, struct err *e)
     if (what < 19)
         return storage_preallocate(run->fixture.store, e);
     unsigned g = (unsigned)below(run, REGIONS);
-    raft_index base = base_of(run, g), last = run->sure.groups[g].last;
+    raft_index base = base_of(run, g), last = run->synced.groups[g].last;
     if (base < last) {
         raft_index lo = base + 1 + below(run, last - base);
         read_range(run, g, lo, lo + 1 + below(run, last - lo + 1));
@@ -567,7 +573,7 @@ TEST(the_log_equals_the_model)
                                  sim_disk_effects(run->fixture.disk) + 1 + below(run, 60));
             err_t rc = random_steps(run, 5 + (unsigned)below(run, 40));
             CHECK(rc == ERR_OK || sim_disk_stopped(run->fixture.disk));
-            sim_disk_stop_at(run->fixture.disk, 0);
+            sim_disk_stop_at(run->fixture.disk, 0); /* cancels a stop that was not reached */
             run_crash(run, crash_kinds[below(run, 5)], "seed", seed);
         }
         freed += run->freed;

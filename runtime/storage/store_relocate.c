@@ -1,6 +1,6 @@
 /* Rewrites the unreleased entries of stalled regions at the end of the log. A region is stalled if it has no quorum, or
- * waits for another region. Its old entries would keep their segment, and with it all later segments, because the
- * oldest one is always freed first.
+ * waits for another region. It still needs its old entries, so their segment could not be freed. Nor could any later
+ * segment, because the oldest one is always freed first.
  *
  *   segment 1          2 ... 17                  18
  *   region 7: 41, 42   (other regions)           region 7: 41, 42 again      segment 1 can be freed
@@ -16,8 +16,8 @@
 
 enum {
     REGIONS_AT_ONCE = 1024,
-    READ_BYTES = 4 << 20, /* bytes of one read */
-    ENTRIES_MAX = 1 << 20,
+    READ_BYTES = 4 << 20,  /* bytes of one read */
+    ENTRIES_MAX = 1 << 20, /* a region with more unreleased entries is not rewritten */
     /* programs can read batches above WAL_BATCH_MAX if their STORAGE_VERSION is at least this */
     LARGE_BATCHES_VERSION = 2,
 };
@@ -48,8 +48,8 @@ static bool find_suffix(struct storage *store, size_t *next, struct log_suffix *
 }
 
 /* True if the entries should be rewritten: the region has applied none of them, and they are neither too many nor too
- * large. A region that applies its entries will release them soon. */
-static bool is_stalled(struct storage *store, const struct log_suffix *suffix)
+ * large. A region that applies its entries needs no rewrite, because it will release them soon. */
+static bool should_rewrite(struct storage *store, const struct log_suffix *suffix)
 {
     struct layout_apply_state applied;
     progress_applied(store->progress, suffix->region, &applied);
@@ -110,10 +110,10 @@ err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e)
     err_t rc = bytes != NULL ? ERR_OK : ERR_NOMEM;
     for (unsigned used = 0;
          rc == ERR_OK && used < REGIONS_AT_ONCE && find_suffix(store, &next, &suffix); next++)
-        if (is_stalled(store, &suffix))
+        if (should_rewrite(store, &suffix))
             rc = add_suffix(store, &suffix, records, &bytes[used++], e);
-    /* The batch is full, or the entries of this region are too large: then they are marked now, and later calls skip
-     * them. The records that were added before are written below. */
+    /* ERR_TOO_LARGE only ends the loop; the records collected so far are still written. Either the batch is full, or
+     * set_too_large() has marked the last region's entries, so that later calls skip them. */
     if (rc == ERR_TOO_LARGE)
         rc = ERR_OK;
     *moved = rc == ERR_OK && !storage_records_empty(records);

@@ -133,7 +133,7 @@ TEST(segments_are_freed_after_rocksdb_has_flushed)
 
 TEST(file_systems_that_do_not_say_how_much_is_free_are_not_full)
 {
-    /* the second number of blocks is more than 2^64 bytes */
+    /* block counts that statvfs() reports: none at all, and so many that their size in bytes overflows 64 bits */
     static const fsblkcnt_t answers[] = { 0, ((fsblkcnt_t)1 << 52) + 1 };
     for (size_t i = 0; i < sizeof answers / sizeof answers[0]; i++) {
         struct err e = { 0 };

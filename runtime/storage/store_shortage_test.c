@@ -67,7 +67,7 @@ static void use_every_part(struct fixture *fixture, bool may_fail)
         CHECK_OK(storage_maintain(fixture->store, &e), e);
         err_t rc = storage_preallocate(fixture->store, &e);
         CHECK(rc == ERR_OK || rc == ERR_DISK_FULL);
-        sim_world_run_for(fixture->world, 300000000);
+        sim_world_run_for(fixture->world, 300000000); /* 0.3 s */
     }
     restart(fixture);
     CHECK(put_with_retries(fixture, "last", "v"));
@@ -80,8 +80,8 @@ static void use_every_part(struct fixture *fixture, bool may_fail)
     fixture_expect(fixture, "last", "v");
 }
 
-/* Each run uses a new store and causes one shortage: in the first run at the first operation on files below `part`, in
- * the second run at the second, and so on, until there are no more operations. */
+/* Each run uses a new store and causes one shortage: run n causes it at the nth operation on a file whose path
+ * contains `part`. The runs end when there is no nth operation. */
 static void run_with_fault_at_every_operation(const char *part, bool may_fail)
 {
     for (unsigned kind = 0; kind < sizeof shortages / sizeof shortages[0]; kind++) {
@@ -141,6 +141,7 @@ TEST(a_large_batch_is_durable_after_a_shortage)
  * rename. Whatever a power cut undoes afterwards, the log has no gap. */
 TEST(two_shortages_while_segments_are_freed_do_not_stop_the_store)
 {
+    /* `n` is the seed, and selects one of 4 times for each of the two shortages, and 1 to 3 maintenance calls */
     for (uint64_t n = 0; n < 16 * 8; n++) {
         struct fixture fixture = fixture_ready(n + 1);
         struct err e = { 0 };
@@ -167,7 +168,8 @@ static err_t get_without_descriptors(struct engine *engine, enum engine_family f
     return err_set(e, ERR_RESOURCE_EXHAUSTED, "Too many open files");
 }
 
-/* RocksDB may have to open a file for this read. The next maintenance repeats it, also without another flush. */
+/* To read a region's durable index, RocksDB may have to open a file, and the process may be out of descriptors. The
+ * store must not fail. The next storage_maintain() must repeat the read, even if there was no new flush. */
 TEST(a_shortage_while_a_durable_index_is_read_does_not_stop_the_store)
 {
     struct engine_ops ops = engine_mem;
@@ -188,7 +190,7 @@ TEST(a_shortage_while_a_durable_index_is_read_does_not_stop_the_store)
 }
 
 /* The shortage lasts until the test ends it. Meanwhile writes are refused unless log segments become free, reads work,
- * a stop writes no file PANIC, and a start either works or returns the shortage. */
+ * closing the store writes no file PANIC, and a start either works or returns the shortage. */
 TEST(a_lasting_shortage_refuses_writes_and_starts)
 {
     for (unsigned kind = 0; kind < sizeof shortages / sizeof shortages[0]; kind++) {

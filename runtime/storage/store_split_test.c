@@ -23,9 +23,9 @@ static struct fixture open_store(uint64_t seed)
     return fixture;
 }
 
-/* Builds an entry that increments the version of the region's key. Its command fails if an earlier entry was applied
- * twice or left out. In the parent's log, entry SPLIT is the split. The child's log begins with entry 2, which writes
- * version 1. */
+/* Builds an entry that increments the version of the region's key. Its command is a CAS, so it fails if an earlier
+ * entry was applied twice or left out. In the parent's log, entry SPLIT is the split. The child's log begins with entry
+ * 2, which writes version 1. */
 static void build_entry(struct buf *data, uint64_t region, raft_index index)
 {
     struct command increment = { .kind = COMMAND_CAS,
@@ -33,7 +33,7 @@ static void build_entry(struct buf *data, uint64_t region, raft_index index)
                                  .key = BYTES("n"),
                                  .expected_version = index - 1 - (region == CHILD) };
     buf_clear(data);
-    CHECK_EQ(storage_entry_begin(data, HLC + index, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(data, HLC + index, /* version */ 1), ERR_OK);
     if (region == PARENT && index >= SPLIT)
         CHECK_EQ(storage_entry_add(data, COMMAND_SPLIT, BYTES("the region layer's own")), ERR_OK);
     else
@@ -65,7 +65,7 @@ static err_t apply_one(struct fixture *fixture, uint64_t region, raft_index inde
     struct raft_ent ent = {
         .term = 1, .index = index, .len = (uint32_t)data.len, .data = data.data
     };
-    CHECK_EQ(storage_apply_entry(apply, region, &ent, 1, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, region, &ent, /* version */ 1, &slot), ERR_OK);
     if (region == PARENT && index == SPLIT) {
         CHECK_EQ(storage_apply_snapshot(apply, CHILD, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM, HLC),
                  ERR_OK);
@@ -99,7 +99,7 @@ static err_t fill_segment(struct fixture *fixture, struct err *e)
 }
 
 /* Splits the parent, and writes entries of the child. `flushes`: the engine flushes after the split, and after each
- * entry of the child. `logged` gets the last synced index of parent and child. */
+ * entry of the child. `logged` gets the last synced index of the parent ([0]) and of the child ([1]). */
 static err_t split_and_write(struct fixture *fixture, bool flushes, raft_index logged[2],
                              struct err *e)
 {
@@ -161,7 +161,7 @@ static void expect_version(struct fixture *fixture, uint32_t region, uint64_t wa
     buf_free(&value);
 }
 
-/* Stops the machine at the first effect on its disk, in the next run at the second, and so on. After each crash the
+/* Crashes the machine at its first disk operation, in the next run at the second, and so on. After each crash the
  * store must start with all synced entries of parent and child. */
 TEST(a_region_from_a_split_survives_any_crash)
 {
@@ -262,7 +262,7 @@ TEST(admin_commands_are_alone_in_their_entry)
             struct buf entry = { 0 };
             struct bytes got;
             enum command_kind kind;
-            CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
+            CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 1), ERR_OK);
             for (unsigned k = 0; k < count; k++)
                 CHECK_EQ(storage_entry_add(&entry, rows[i].kind, bytes_from(body, rows[i].len)),
                          ERR_OK);
@@ -274,7 +274,7 @@ TEST(admin_commands_are_alone_in_their_entry)
                 CHECK_BYTES(got, bytes_from(body, rows[i].len));
                 CHECK(got.data > entry.data && got.data < entry.data + entry.len);
             }
-            /* a truncated entry is never administrative */
+            /* a truncated entry is never administrative; from 64 bytes on, only some lengths are tried */
             for (size_t n = 0; n < entry.len; n += n < 64 ? 1 : 997)
                 CHECK(!storage_entry_admin(bytes_from(entry.data, n), &kind, &got));
             buf_free(&entry);
@@ -326,8 +326,9 @@ TEST(admin_commands_change_no_row)
     fixture_free(&fixture);
 }
 
-/* A crash may leave an older replica of the child in the engine, although the log has its removal and a later split.
- * The split is applied again, and the child begins again at STORAGE_FIRST_INDEX. */
+/* An older replica of the child was removed from this store, and then the parent split. A crash may undo both in the
+ * engine, which then has the older replica again. Applying the split again must reset the child to
+ * STORAGE_FIRST_INDEX. */
 TEST(a_split_replaces_an_older_replica_of_the_child)
 {
     struct fixture fixture = open_store(21);

@@ -55,10 +55,10 @@ static uint64_t last_engine_batch(struct fixture *fixture)
 static void expect_meta(struct fixture *fixture, uint64_t region, const char *want)
 {
     struct err e = { 0 };
-    struct fixture_region_copy look = { .group = { .region = region } };
-    CHECK_OK(storage_each_region(fixture->store, fixture_copy_region, &look, &e), e);
-    CHECK_BYTES(buf_bytes(&look.meta), BYTES(want));
-    buf_free(&look.meta);
+    struct fixture_region_copy copy = { .group = { .region = region } };
+    CHECK_OK(storage_each_region(fixture->store, fixture_copy_region, &copy, &e), e);
+    CHECK_BYTES(buf_bytes(&copy.meta), BYTES(want));
+    buf_free(&copy.meta);
 }
 
 /* ---- Batches ---- */
@@ -72,7 +72,8 @@ TEST(entries_of_many_regions_are_one_batch)
     struct command put = put_of("k", "1");
     uint32_t slot;
     raft_index next_index[3] = { 1, 1, 1 };
-    /* the regions are mixed; each region's entries are in order; the entry in slot 3 is empty */
+    /* entries of regions 256 to 258 are interleaved; each region's entries are in order; the entry in slot 3 is
+     * empty */
     for (unsigned i = 0; i < 8; i++) {
         unsigned which = i * 5 % 3;
         proposal_build(&proposals[i], next_index[which]++, 1, i == 3 ? NULL : &put);
@@ -122,9 +123,9 @@ TEST(runs_without_commands_are_one_batch_or_none)
     storage_apply_reset(apply);
     for (uint64_t region = 1; region <= 50; region++) {
         conf.index = 1;
-        CHECK_EQ(storage_apply_entry(apply, region, &conf, 7, &slot), ERR_OK);
+        CHECK_EQ(storage_apply_entry(apply, region, &conf, /* version */ 7, &slot), ERR_OK);
         struct raft_ent empty = { .term = 1, .index = 2 };
-        CHECK_EQ(storage_apply_entry(apply, region, &empty, 7, &slot), ERR_OK);
+        CHECK_EQ(storage_apply_entry(apply, region, &empty, /* version */ 7, &slot), ERR_OK);
     }
     CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
     CHECK_EQ(last_engine_batch(&fixture), before + 1);
@@ -207,7 +208,8 @@ TEST(an_entry_that_cannot_be_decoded_stops_the_replica)
             };
             uint32_t slot;
             CHECK_EQ(storage_apply_entry(apply, 7, &ent, 1, &slot), ERR_OK);
-            if (probed) /* finds the error first, but leaves it to storage_apply_run() */
+            /* storage_apply_is_cached() meets the error first, but must leave it to storage_apply_run() to report it */
+            if (probed)
                 CHECK(storage_apply_is_cached(apply));
             CHECK_EQ(storage_apply_run(fixture.store, apply, &e), rows[i].rc);
             CHECK_CONTAINS(e.msg, "entry 1 of region 7 cannot be applied");
@@ -220,6 +222,8 @@ TEST(an_entry_that_cannot_be_decoded_stops_the_replica)
 
 /* ---- The TSO ---- */
 
+/* The window is the upper bound for the timestamps of the timestamp oracle (TSO). A command that does not raise it gets
+ * ERR_CONFLICT, with the current window as the result's version. */
 TEST(a_tso_window_grows_and_is_granted_once)
 {
     struct fixture fixture = open_store(5);
@@ -261,7 +265,7 @@ TEST(a_tso_window_grows_and_is_granted_once)
     CHECK_EQ(storage_tso_window(fixture.store), 3001);
 
     uint8_t local[8];
-    /* only stores of the first format have such a record; it raises the window without a command */
+    /* A LOCAL record of kind TSO, as only stores of the first format have it, raises the window without a command. */
     store_u64(local, 5000);
     fixture_local(&fixture, STORAGE_LOCAL_TSO, bytes_from(local, 8));
     fixture_crash(&fixture, SIM_CRASH_LOSE);
@@ -284,7 +288,7 @@ TEST(a_tso_window_grows_and_is_granted_once)
 
 /* ---- Init with a region ---- */
 
-/* Stops the machine at the first effect of storage_init(), in the next run at the second, and so on. */
+/* Crashes the machine at the first disk operation of storage_init(), in the next run at the second, and so on. */
 TEST(init_creates_the_first_region_or_no_store)
 {
     unsigned stops = 0;
@@ -408,7 +412,7 @@ static void write_log_without_beginning(struct wal_batch *batch)
 static void write_log_with_late_beginning(struct wal_batch *batch)
 {
     write_log_without_beginning(batch);
-    wal_batch_compact(batch, 77, 5, 1);
+    wal_batch_compact(batch, 77, /* index */ 5, /* term */ 1);
 }
 
 static void write_entry_of_older_term(struct wal_batch *batch)
@@ -515,7 +519,7 @@ static err_t sync_snapshot(struct fixture *fixture, uint64_t region, raft_index 
                            struct err *e)
 {
     struct storage_records *records = storage_records_new(fixture->store);
-    CHECK_EQ(storage_records_snapshot(records, region, index, 3, /* keeps_log */ false,
+    CHECK_EQ(storage_records_snapshot(records, region, index, /* term */ 3, /* keeps_log */ false,
                                       BYTES("who"), BYTES("which files")),
              ERR_OK);
     err_t rc = storage_sync(fixture->store, records, e);
@@ -527,7 +531,8 @@ static err_t sync_peer_removed(struct fixture *fixture, uint64_t region, uint64_
                                struct err *e)
 {
     struct storage_records *records = storage_records_new(fixture->store);
-    CHECK_EQ(storage_records_peer_removed(records, region, peer, 5, 6), ERR_OK);
+    CHECK_EQ(storage_records_peer_removed(records, region, peer, /* conf_ver */ 5, /* version */ 6),
+             ERR_OK);
     err_t rc = storage_sync(fixture->store, records, e);
     storage_records_free(records);
     return rc;
@@ -536,7 +541,7 @@ static err_t sync_peer_removed(struct fixture *fixture, uint64_t region, uint64_
 static err_t sync_compact(struct fixture *fixture, uint64_t region, raft_index index, struct err *e)
 {
     struct storage_records *records = storage_records_new(fixture->store);
-    CHECK_EQ(storage_records_compact(records, region, index, 3), ERR_OK);
+    CHECK_EQ(storage_records_compact(records, region, index, /* term */ 3), ERR_OK);
     err_t rc = storage_sync(fixture->store, records, e);
     storage_records_free(records);
     return rc;
@@ -588,7 +593,7 @@ static err_t fill_segments(struct fixture *fixture, unsigned more, enum maintena
     return rc;
 }
 
-/* The steps of install(). The test stops the disk at every effect, so in every step. */
+/* The steps of install(). The test crashes at every disk operation, so each step gets interrupted. */
 enum install_step {
     WRITES_SNAPSHOT,  /* writes a SNAPSHOT record, which empties the region's log */
     FREES_SEGMENTS,   /* copies this record, and frees its segment; then appends an entry */
@@ -647,7 +652,7 @@ TEST(a_snapshot_is_pending_until_its_compact_record)
         write_entries(&fixture, 6, /* last */ 2, /* applied */ 2);
         CHECK_OK(storage_maintain(fixture.store, &e), e);
         /* so that region 6 does not keep the oldest segment */
-        storage_release(fixture.store, 6, storage_durable_index(fixture.store, 6), 1);
+        storage_release(fixture.store, 6, storage_durable_index(fixture.store, 6), /* term */ 1);
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + n);
         err_t rc = install(&fixture, &step, &e);
         bool stopped = sim_disk_stopped(fixture.disk);
@@ -699,7 +704,7 @@ TEST(a_later_compact_record_also_ends_a_snapshot)
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, 5), 101);
-    storage_release(fixture.store, 5, 101, 3);
+    storage_release(fixture.store, 5, /* index */ 101, /* term */ 3);
     CHECK_OK(fill_segments(&fixture, 3, MAINTAINED, &e), e);
     CHECK(wal_oldest(fixture.store->wal) > 1);
     storage_apply_free(apply);
@@ -731,7 +736,7 @@ TEST(a_removed_peer_stays_recorded_and_affects_no_other_region)
             write_entries(&fixture, others[i], /* last */ 3, /* applied */ 3);
         CHECK_OK(storage_maintain(fixture.store, &e), e);
         for (unsigned i = 0; i < 3; i++)
-            storage_release(fixture.store, others[i], 3, 1);
+            storage_release(fixture.store, others[i], /* index */ 3, /* term */ 1);
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + n);
         bool recorded = false, voted = false;
         err_t rc = sync_peer_removed(&fixture, 256, /* peer */ 33, &e);
