@@ -32,7 +32,8 @@ static bool add_extension(X509 *certificate, X509 *issuer, int id, const char *v
     X509V3_CTX context;
     X509V3_set_ctx(&context, issuer, certificate, NULL, NULL, 0);
     X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &context, id, value);
-    bool added = extension != NULL && X509_add_ext(certificate, extension, -1) == 1;
+    bool added =
+        extension != NULL && X509_add_ext(certificate, extension, /* at the end */ -1) == 1;
     X509_EXTENSION_free(extension);
     return added;
 }
@@ -49,7 +50,8 @@ static bool set_serial(X509 *certificate)
 static bool add_name(X509 *certificate, const char *field, const char *text)
 {
     return X509_NAME_add_entry_by_txt(X509_get_subject_name(certificate), field, MBSTRING_UTF8,
-                                      (const uint8_t *)text, -1, -1, 0) == 1;
+                                      (const uint8_t *)text, /* len: strlen */ -1,
+                                      /* position: last */ -1, /* set */ 0) == 1;
 }
 
 /* Sets the format version, a random serial number, the name and the public key. */
@@ -61,8 +63,8 @@ static bool set_identity(X509 *certificate, enum tls_owner owner, const char *na
            add_name(certificate, "CN", name) && X509_set_pubkey(certificate, key) == 1;
 }
 
-/* Sets the time in which the certificate is valid. For an authority, it begins in 1970. If it began at `now`, and this
- * machine's clock were ahead, nobody could connect until the right time reached `now`. */
+/* Sets the certificate's period of validity. For an authority, the period begins in 1970, because this machine's clock
+ * may be ahead: if the period began at `now`, nobody could connect until the other clocks reached `now`. */
 static bool set_times(X509 *certificate, bool is_authority, int64_t now, unsigned days)
 {
     time_t from = (time_t)(is_authority ? 0 : now - TLS_CLOCK_DIFFERENCE),
@@ -91,11 +93,12 @@ static bool set_uses(X509 *certificate, X509 *issuer, bool is_authority, enum tl
 static bool set_alt_names(X509 *certificate, GENERAL_NAMES *names)
 {
     return sk_GENERAL_NAME_num(names) == 0 ||
-           X509_add1_ext_i2d(certificate, NID_subject_alt_name, names, 0, X509V3_ADD_DEFAULT) == 1;
+           X509_add1_ext_i2d(certificate, NID_subject_alt_name, names, /* critical */ 0,
+                             X509V3_ADD_DEFAULT) == 1;
 }
 
-/* Appends the text in `out` to `ret`, and frees `out`. `written`: 1 if OpenSSL has written the text; otherwise the
- * function returns ERR_NOMEM. */
+/* Appends the text in the memory BIO `out` to `ret`, and frees `out`. `written`: 1 if the caller's write to `out` has
+ * succeeded. With any other value, nothing is appended and the result is ERR_NOMEM. */
 static err_t take_text(BIO *out, int written, struct buf *ret)
 {
     char *text;
@@ -111,6 +114,7 @@ static err_t write_certificate(X509 *certificate, struct buf *ret)
     return take_text(out, out != NULL && PEM_write_bio_X509(out, certificate) == 1, ret);
 }
 
+/* Appends the private key to `ret`, as PEM text without a passphrase. */
 static err_t write_key(EVP_PKEY *key, struct buf *ret)
 {
     BIO *out = BIO_new(BIO_s_mem());

@@ -126,20 +126,21 @@ TEST(a_key_stays_with_its_owner)
     CHECK_OK(tls_fingerprint(buf_bytes(&authority.certificate), fingerprint, &e), e);
     CHECK_OK(tls_fingerprint(buf_bytes(&node.certificate), other, &e), e);
     CHECK(memcmp(fingerprint, other, sizeof other) != 0);
-    /* Changes each byte of the request in turn. The request is then refused, unless the byte has no meaning. */
+    /* Damages the request, one byte at a time. It must be refused, except for the few bytes of the PEM text that do not
+     * affect the decoded request. */
     size_t accepted = 0;
     for (size_t i = 0; i < request.certificate.len; i++) {
-        struct buf refused = { 0 };
+        struct buf issued = { 0 };
         uint8_t *byte = &request.certificate.data[i], was = *byte;
         *byte = was == 'A' ? 'B' : 'A';
         err_t rc = tls_sign_request(&authority, buf_bytes(&request.certificate), &subject, NOW,
-                                    CERTIFICATE_DAYS, &refused, &e);
+                                    CERTIFICATE_DAYS, &issued, &e);
         CHECK(rc == ERR_INVALID_ARGUMENT || rc == ERR_OK);
         accepted += rc == ERR_OK;
         *byte = was;
-        buf_free(&refused);
+        buf_free(&issued);
     }
-    CHECK(accepted < 20); /* the signature alone has more than 90 characters */
+    CHECK(accepted < 20); /* if the signature were not checked, its 90 or so bytes would count */
     CHECK_EQ(tls_fingerprint(BYTES("hello"), other, &e), ERR_INVALID_ARGUMENT);
     tls_pair_free(&authority);
     tls_pair_free(&request);
@@ -155,7 +156,8 @@ static int count_prompt(UI *ui)
     return 0;
 }
 
-/* By default OpenSSL asks for the passphrase on the terminal or on standard input. The node would wait for it. */
+/* For encrypted PEM text, OpenSSL by default asks for a passphrase on the terminal or on standard input. A node that
+ * gets such a certificate request must not block on that prompt. */
 TEST(an_encrypted_request_is_refused_without_a_prompt)
 {
     static const char request[] = "-----BEGIN CERTIFICATE REQUEST-----\n"

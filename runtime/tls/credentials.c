@@ -13,7 +13,7 @@ enum {
     /* limit for the certificates that the other side shows, in bytes */
     CERTIFICATES_MAX = 32 * 1024,
     DAY = 24 * 3600, /* seconds */
-    SOON = 30 * DAY, /* a client's certificate that expires later causes no warning */
+    SOON = 30 * DAY, /* the earliest warning before a client's certificate expires */
 };
 
 /* Sets `e` to `path` and `what`, with the reason of OpenSSL's last error, and clears that error. */
@@ -26,7 +26,7 @@ static err_t fail(struct err *e, const char *path, const char *what)
                    reason != NULL ? reason : "", reason != NULL ? ")" : "");
 }
 
-/* Returns NULL after the last certificate, and if the next one is damaged. */
+/* Returns NULL at the end of the text, or if the next certificate is damaged. check_end_of_file() tells which. */
 static X509 *next_certificate(BIO *from)
 {
     ERR_clear_error();
@@ -49,8 +49,8 @@ static int64_t expiry_of(const X509 *certificate)
     return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until) == 1 ? timegm(&until) : 0;
 }
 
-/* Makes connections show the certificates in c->certificate, the content of `path`: first this node's own, then
- * intermediate ones if there are any. Sets c->expires. */
+/* Loads the certificate chain that this node presents to peers from c->certificate: first its own certificate, then any
+ * intermediate ones. Sets c->expires. `path` names the file in error messages. */
 static err_t use_certificate(struct tls_credentials *c, const char *path, struct err *e)
 {
     BIO *from = BIO_new_mem_buf(c->certificate.data, (int)c->certificate.len);
@@ -88,7 +88,7 @@ static err_t use_key(struct tls_credentials *c, const char *path, struct err *e)
     BIO_free(from);
     if (key == NULL)
         return fail(e, path, "no private key without a passphrase");
-    /* the first call alone would accept a key of another type than the certificate's */
+    /* SSL_CTX_use_PrivateKey() alone would accept a key whose type (RSA, EC) differs from the certificate's */
     bool fine =
         SSL_CTX_use_PrivateKey(c->context, key) == 1 && SSL_CTX_check_private_key(c->context) == 1;
     EVP_PKEY_free(key);
@@ -109,8 +109,8 @@ static err_t use_authority(struct tls_credentials *c, const char *path, struct e
 }
 
 /* Returns true if an authority in c->authority has signed this node's own certificate, directly or through intermediate
- * authorities, even if one of these has expired. Sets c->authority_expires to the earliest time at which one of them
- * expires. */
+ * authorities. Expired certificates are accepted here. Sets c->authority_expires to the earliest expiry among the
+ * authorities of that chain. */
 static bool is_signed_by_authority(struct tls_credentials *c)
 {
     STACK_OF(X509) *intermediate = NULL;
@@ -136,7 +136,8 @@ static bool is_signed_by_authority(struct tls_credentials *c)
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority)
 {
     STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(c->context));
-    /* if no authority in the file has signed this node's certificate, the file may be a mistake: all are accepted */
+    /* If no authority in the CA file has signed this node's own certificate, the administrator may have installed the
+     * wrong file. Every authority is then reported as present, so that open connections are not ended. */
     bool found = !c->is_signed;
     for (int i = 0; !found && i < sk_X509_num(all); i++) {
         const X509 *one = sk_X509_value(all, i);
@@ -228,8 +229,8 @@ static int64_t wall_seconds(const struct tls *tls)
     return (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
 }
 
-/* Returns true if the certificate expires soon, and was shown within the last day. */
-static bool is_current(const struct tls_expiring *x, int64_t now)
+/* Returns true if the remembered certificate expires soon, and a client has used it within the last day. */
+static bool deserves_warning(const struct tls_expiring *x, int64_t now)
 {
     return x->expires != 0 && now >= x->since && now >= x->last_shown && now - x->last_shown < DAY;
 }
@@ -241,10 +242,11 @@ void tls_note_client(struct tls *tls, X509 *certificate)
     int64_t now = wall_seconds(tls), end = expiry_of(certificate);
     int64_t life =
         ASN1_TIME_to_tm(X509_get0_notBefore(certificate), &from) == 1 ? end - timegm(&from) : 0;
-    /* a certificate expires soon in the last tenth of its life, but for at most SOON */
+    /* `since`: when the warning begins. It covers the last tenth of the certificate's lifetime, at most SOON. */
     int64_t since = end - (life / 10 < SOON ? life / 10 : SOON);
     /* of the certificates of users that expire soon, only the one that expires first is remembered */
-    if (now < since || tls_is_node(certificate) || (is_current(noted, now) && noted->expires < end))
+    if (now < since || tls_is_node(certificate) ||
+        (deserves_warning(noted, now) && noted->expires < end))
         return;
     *noted = (struct tls_expiring){ .expires = end, .since = since, .last_shown = now };
     tls_common_name(certificate, noted->name, sizeof noted->name);
@@ -252,7 +254,7 @@ void tls_note_client(struct tls *tls, X509 *certificate)
 
 const struct tls_expiring *tls_expiring_client(const struct tls *tls)
 {
-    return is_current(&tls->expiring, wall_seconds(tls)) ? &tls->expiring : NULL;
+    return deserves_warning(&tls->expiring, wall_seconds(tls)) ? &tls->expiring : NULL;
 }
 
 /* ---- Checks of the other side's certificate ---- */
@@ -260,9 +262,9 @@ const struct tls_expiring *tls_expiring_client(const struct tls *tls)
 /* OpenSSL calls this function for each certificate that the other side shows. `valid`: 1 if OpenSSL's own checks have
  * succeeded. Returns 1 to accept the certificate, 0 to refuse it.
  *
- * Also refuses revoked certificates, and a server that shows the certificate of a user. A node that joins also refuses
- * gateways, because they cannot add it. They must not get its join token either: whoever has stolen a gateway's
- * certificate could add a store with the token. */
+ * In addition to OpenSSL's checks, this function refuses revoked certificates, and a server with the certificate of a
+ * user. A joining node also refuses a server that is a gateway. A gateway cannot add the node to the cluster, and must
+ * not see its join token: the thief of a gateway's certificate could use the token to add a store. */
 static int verify(int valid, X509_STORE_CTX *chain)
 {
     const SSL *ssl = X509_STORE_CTX_get_ex_data(chain, SSL_get_ex_data_X509_STORE_CTX_idx());
@@ -330,8 +332,8 @@ static void prefer_aes_128(SSL_CTX *context)
         SSL_CTX_set_options(context, SSL_OP_CIPHER_SERVER_PREFERENCE | SSL_OP_PRIORITIZE_CHACHA);
 }
 
-/* Creates c->context, the settings and certificates of all new connections, from the files that `c` has. A node that
- * joins has no files. */
+/* Creates c->context, the settings and certificates of all new connections, from the file contents in `c`. A
+ * joining node (tls->is_pinned) has no files: it verifies the server by the fingerprint of the authority. */
 static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err *e)
 {
     c->context = SSL_CTX_new(TLS_method());
@@ -339,7 +341,7 @@ static err_t make_context(struct tls *tls, struct tls_credentials *c, struct err
         return err_set(e, ERR_NOMEM, "no memory for TLS");
     SSL_CTX_set_min_proto_version(c->context, TLS1_3_VERSION);
     prefer_aes_128(c->context);
-    SSL_CTX_set_verify(c->context, SSL_VERIFY_PEER, verify); /* a client may show no certificate */
+    SSL_CTX_set_verify(c->context, SSL_VERIFY_PEER, verify); /* client certificates are optional */
     SSL_CTX_set_max_cert_list(c->context, CERTIFICATES_MAX);
     SSL_CTX_set_mode(c->context, SSL_MODE_RELEASE_BUFFERS); /* idle connections need less memory */
     SSL_CTX_set_options(c->context,

@@ -148,11 +148,12 @@ bool tls_directory_needs_certificate(struct env *env, const struct tls_directory
 static bool has_names(struct env *env, const struct tls_directory *d,
                       const struct tls_subject *subject)
 {
-    char known[COMMON_NAME_MAX + 1] = "";
+    char common_name[COMMON_NAME_MAX + 1] = "";
     X509 *own = read_certificate(env, d->node);
     if (own != NULL)
-        tls_common_name(own, known, sizeof known);
-    bool ret = own != NULL && strcmp(known, subject->name) == 0 && tls_has_alt_names(own, subject);
+        tls_common_name(own, common_name, sizeof common_name);
+    bool ret =
+        own != NULL && strcmp(common_name, subject->name) == 0 && tls_has_alt_names(own, subject);
     X509_free(own);
     return ret;
 }
@@ -173,7 +174,7 @@ err_t tls_directory_renew(struct env *env, const struct tls_directory *d, const 
     err_t rc = tls_directory_authority(env, d, &authority, e);
     if (rc == ERR_OK)
         rc = tls_sign_subject(&authority, &subject, wall_seconds(env), TLS_NODE_DAYS, &own, e);
-    if (rc == ERR_OK)
+    if (rc == ERR_OK) /* node.pem holds the certificate, followed by its key */
         rc = buf_append(&own.certificate, buf_bytes(&own.key));
     if (rc == ERR_OK)
         rc = env_write_file(env, d->node, buf_bytes(&own.certificate), e);

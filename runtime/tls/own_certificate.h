@@ -1,6 +1,6 @@
 /* The certificates of a cluster that makes them itself. Each node has these files in its data directory:
  *
- *   tls/ca.crt     the authority's certificate; while the authority is replaced: the new one, then the old one
+ *   tls/ca.crt     the authority's certificate (during a rotation: the new certificate, followed by the old one)
  *   tls/ca.key     the authority's private key, only on stores: they sign for themselves, new nodes and gateways
  *   tls/node.pem   this node's certificate and private key, in one file, so that a renewal replaces both at once
  *
@@ -44,8 +44,12 @@ bool tls_directory_can_sign(struct env *env, const struct tls_directory *d);
 /* Returns true if this node needs a new certificate: it has none, two thirds of the old one's life are over, or the
  * authority that has signed the old one was replaced. */
 bool tls_directory_needs_certificate(struct env *env, const struct tls_directory *d);
-/* Makes a new certificate for this node if one is due, or if the old one lacks one of its names: `address` as the
- * common name, by which it can be revoked; the host of `address`; and `uri` (tls_node_uri), unless that is "". Does
- * nothing on a node without the authority's key. */
+/* Makes a new certificate for this node if tls_directory_needs_certificate() is true, or if the old certificate lacks
+ * one of these names:
+ * - `address` as the common name, by which the certificate can be revoked
+ * - the host of `address`
+ * - `uri` (see tls_node_uri), unless it is ""
+ *
+ * Does nothing on a node without the authority's key. */
 MUST_USE err_t tls_directory_renew(struct env *env, const struct tls_directory *d,
                                    const char *address, const char *uri, struct err *e);

@@ -84,7 +84,8 @@ TEST(a_node_that_has_moved_gets_a_certificate_with_its_new_address)
     sim_world_close(f.world);
 }
 
-/* A node that starts checks its certificate before it has read its ids. */
+/* The certificate must be replaced when the URI with the cluster id and store id becomes known or changes. An empty URI
+ * must not replace it: at startup, a node checks its certificate before it has read its ids. */
 TEST(a_certificate_gets_the_ids_of_its_store_and_keeps_them)
 {
     static const uint8_t cluster_id[16] = { 0xab, [15] = 1 };

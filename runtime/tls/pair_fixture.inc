@@ -23,7 +23,7 @@ static void write_file(struct env *env, const char *dir, const char *name, const
 }
 
 /* Makes the certificate files of a node or user, and encrypts the connections of `env` with them. `signer` signs the
- * certificate, but the files always name `authority` as the one to trust. `now`: when the certificate is made. */
+ * certificate. The trusted authority (ca.crt) is always the global `authority`. `now`: when the certificate is made. */
 static struct tls *open_as(struct env *env, struct logger *log, const char *dir,
                            const struct tls_pair *signer, enum tls_owner owner, int64_t now)
 {

@@ -1,9 +1,8 @@
 /* Certificates that are refused although they are valid: revoked ones.
  *
- *   the certificates are made by       they are revoked by
- *   the cluster                        tls_revoke(): a list of names and serial numbers
- *   the administrator                  the file tls_config.revoked: revocation lists (CRL), read again every 30 s.
- *                                      If it is missing or damaged at a start, its copy is used
+ * - Certificates that the cluster makes are revoked with tls_revoke(), which sets a list of names and serial numbers.
+ * - Certificates that the administrator makes are revoked by revocation lists (CRLs) in the file tls_config.revoked.
+ *   The file is read again every 30 s. If it is missing or damaged at startup, the node uses its saved copy.
  *
  * A file with any damage is not used at all, because a part of it could lack a revoked certificate. An expired list
  * stays in use: if nodes refused everybody until there is a new one, the cluster would stop. */
@@ -27,14 +26,16 @@ static int64_t seconds_of(const ASN1_TIME *time)
 
 /* ---- Checking a certificate ---- */
 
-/* True if the list that tls_revoke() has set contains the certificate, by its serial number or its name. */
+/* True if the list that tls_revoke() has set contains the certificate, by its serial number or its name. An entry with
+ * only a name applies to the certificates that were made up to its time `until`. */
 static bool is_in_revocations(const struct tls *tls, X509 *certificate)
 {
     char name[65], serial[41];
     /* a certificate is valid from TLS_CLOCK_DIFFERENCE seconds before it is made */
     int64_t made = seconds_of(X509_get0_notBefore(certificate)) + TLS_CLOCK_DIFFERENCE;
+    /* authorities are exempt: revoking a user must not revoke an authority that has the same name */
     if (tls->revocation_count == 0 || X509_check_ca(certificate) > 0)
-        return false; /* an authority may have the name of a user */
+        return false;
     tls_common_name(certificate, name, sizeof name);
     tls_serial(certificate, serial, sizeof serial);
     for (size_t i = 0; i < tls->revocation_count; i++) {
@@ -51,7 +52,7 @@ static bool is_in_list_file(const struct tls *tls, X509 *certificate)
 {
     X509_REVOKED *entry;
     if ((X509_get_extension_flags(certificate) & EXFLAG_SS) != 0)
-        return false; /* a root certificate: the file of authorities says which ones are trusted */
+        return false; /* a root (self-signed): only the CA file decides whether it is trusted */
     for (int i = 0; i < sk_X509_CRL_num(tls->lists.items); i++)
         if (X509_NAME_cmp(X509_CRL_get_issuer(sk_X509_CRL_value(tls->lists.items, i)),
                           X509_get_issuer_name(certificate)) == 0 &&
@@ -70,7 +71,8 @@ bool tls_is_revoked(struct tls *tls, X509 *certificate)
 {
     char name[65], serial[41];
     const X509 *own = own_certificate(tls);
-    /* a node accepts its own certificate even if that is revoked (tls_revoke) */
+    /* A peer with the same certificate as this node is accepted even if the certificate is revoked. Otherwise nodes
+     * that share one certificate would all refuse each other. */
     if ((own != NULL && X509_cmp(own, certificate) == 0) ||
         (!is_in_revocations(tls, certificate) && !is_in_list_file(tls, certificate)))
         return false;

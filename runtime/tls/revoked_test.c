@@ -162,8 +162,8 @@ TEST(open_connections_end_when_their_authority_is_removed)
     CHECK_OK(
         tls_sign(&next, TLS_NODE, "next", wall_seconds(p->server.env), /* days */ 30, &own, &e), e);
     replace_authorities(p, &next.certificate);
-    /* The new file lacks the authority that has signed the server's own certificate. That may be a mistake, so the
-     * connection stays open. */
+    /* The new ca.crt lacks the authority that has signed the server's own certificate. The server assumes that a wrong
+     * file was installed, and keeps the connection open. */
     CHECK(!p->server.closed);
     /* the server gets a certificate of the next authority, and trusts both */
     CHECK_EQ(buf_append(&both, buf_bytes(&next.certificate)), ERR_OK);
@@ -188,7 +188,7 @@ TEST(open_connections_end_when_their_authority_is_removed)
 TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
 {
     enum { STEP = 100000, MOMENTS = 10 }; /* ns; the handshake takes some hundred microseconds */
-    unsigned open = 0;                    /* connections whose handshake was done at the removal */
+    unsigned established = 0;             /* handshakes that were done before the removal */
     for (unsigned moment = 0; moment < MOMENTS; moment++) {
         struct buf unused = { 0 }, both = { 0 };
         struct pair *p = pair_of_user(&unused);
@@ -211,7 +211,7 @@ TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
         CHECK_OK(env_listen(p->server.env, "127.0.0.1:7700", accepted, p, &p->listener, &e), e);
         CHECK_OK(env_connect(p->client.env, env_listener_address(p->listener), &p->connect, &e), e);
         (void)sim_world_run_for(p->client.world, (uint64_t)moment * STEP);
-        open += p->server.got[0] != '\0';
+        established += p->server.got[0] != '\0';
         replace_authorities(p, &next.certificate);
         CHECK(p->server.closed && p->server.end_rc == ERR_PERMISSION_DENIED);
         buf_free(&unused);
@@ -220,7 +220,7 @@ TEST(a_handshake_does_not_outlast_the_removal_of_its_authority)
         tls_pair_free(&own);
         pair_free(p);
     }
-    CHECK(open > 0 && open < MOMENTS);
+    CHECK(established > 0 && established < MOMENTS); /* both cases have occurred */
 }
 
 TEST(a_revocation_list_is_read_again_and_also_used_when_it_has_expired)
@@ -362,8 +362,8 @@ TEST(the_copy_of_a_list_is_saved_at_once_and_again_after_a_failure)
     pair_free(p);
 }
 
-/* The user of a stream learns of a revocation in the next turn, or when it resumes the stream. Until then it may answer
- * requests of the peer. */
+/* The code that owns a stream learns of a revocation only in the next iteration of the event loop, or when it resumes
+ * the paused stream. Until then it may still write answers. They must not reach the revoked peer. */
 TEST(nothing_is_sent_after_a_revocation)
 {
     struct buf certificate = { 0 };

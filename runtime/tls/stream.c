@@ -25,19 +25,20 @@ enum {
     RECORD_OVERHEAD = 22,      /* bytes that TLS adds to each record */
     RECOGNIZE_BYTES = 3,       /* this many first bytes distinguish TLS from a frame of Flotilla */
     HANDSHAKE_ROOM = 4 * 1024, /* bytes of one read before the handshake is done */
-    PROTOCOL_MAX = 64 * 1024,  /* while protocol_bytes is larger, nothing is read */
+    PROTOCOL_MAX = 64 * 1024,  /* reading pauses while s->protocol_bytes exceeds this */
     WRITE_OVERHEAD = 512,      /* about the memory of a waiting write, without its bytes */
-    /* while a stream that waits in tls->arrivals, or was refused, keeps more bytes than this, nothing is read */
+    /* limit of s->held for a stream that waits in tls->arrivals or was refused; above it, reading pauses */
     HELD_MAX = 4 * HANDSHAKE_ROOM,
     /* Limit of unfinished handshakes with clients. With nine bytes a client can make OpenSSL allocate 150 KiB. A
-     * handshake counts until tls_stream_peer() is called. From then on the layer above limits such clients. */
+     * finished handshake still counts against the limit until the layer above calls tls_stream_peer(). From that call
+     * on, the layer above applies its own limits to the client. */
     HANDSHAKES_MAX = 1024,
 };
 /* The loop begins handshakes with clients for BEGIN_NS, then does other work for at least PAUSE_NS. The first step of a
  * handshake takes 0.2 ms of processor time, or 4 ms if the node has an RSA key of 4096 bits. */
 #define BEGIN_NS UINT64_C(5000000)
 #define PAUSE_NS UINT64_C(500000)
-/* After this time an unfinished handshake is ended if another client needs its place. */
+/* When HANDSHAKES_MAX is reached, a handshake of at least this age is aborted to admit a new client. */
 #define SLOW_NS UINT64_C(1000000000)
 
 struct tls_stream {
@@ -56,13 +57,14 @@ struct tls_stream {
     struct list link;      /* tls->streams */
     struct list arrival;   /* tls->arrivals, during UNKNOWN */
     struct list handshake; /* tls->handshakes */
-    uint64_t began;        /* env_now() when it was added there */
+    uint64_t began;        /* env_now() when the stream was added to tls->handshakes */
     struct list waiting;   /* writes during UNKNOWN and HANDSHAKE */
     size_t waiting_bytes;  /* of these writes */
-    /* Memory of TLS messages (handshake, alerts, key updates) that are not sent yet. It is limited, because a peer
-     * can request any number of key updates, and read none. */
+    /* Memory of TLS messages (handshake, alerts, key updates) that are not sent yet. It is limited to PROTOCOL_MAX,
+     * because a peer can request any number of key updates without reading the responses. */
     size_t protocol_bytes;
-    /* calls advance() in the next turn, because callbacks must not run inside a function that the user calls */
+    /* Defers advance() to the next turn of the event loop. advance() runs the user's callbacks, and they must not run
+     * inside a function that the user has called. */
     struct env_timer advance_timer;
     struct tls_connect *connect; /* set while this node connects to a server */
     err_t end_rc;                /* why the stream has ended; ERR_OK: it has not */
@@ -80,7 +82,7 @@ struct tls_stream {
 /* A write to the stream below. */
 struct tls_write {
     struct env_write under;
-    struct env_write *user;    /* NULL: `bytes` are a TLS message */
+    struct env_write *user;    /* the user's write; NULL: `bytes` are TLS protocol messages */
     struct tls_stream *stream; /* set if `user` is NULL */
     struct list link;          /* s->waiting */
     struct buf bytes;
@@ -172,7 +174,8 @@ static void reserve_out(struct tls_stream *s, const struct bytes *iov, unsigned 
     size_t len = 0;
     for (unsigned i = 0; i < n; i++)
         len += iov[i].len;
-    size_t records_max = 2 * len / RECORD_MAX + 1; /* on average a record is at least half full */
+    /* encrypt_pieces() does not fill every record: the factor 2 allows for records that are half full on average */
+    size_t records_max = 2 * len / RECORD_MAX + 1;
     if (buf_reserve(&s->out, len + records_max * RECORD_OVERHEAD) == NULL)
         abort();
 }
@@ -204,7 +207,7 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
 {
     struct tls_stream *s = stream_of(base);
     assert(!s->end_requested);
-    /* after a close, the stream below ends the write with an error */
+    /* PLAIN needs no encryption. If the stream is closing, the stream below fails the write. */
     if (s->state == PLAIN || s->closing) {
         env_stream_write(s->under, iov, n, write);
         return;
@@ -224,8 +227,8 @@ void tls_stream_write(struct env_stream *base, const struct bytes *iov, unsigned
     list_push_back(&s->waiting, &w->link);
 }
 
-/* Ends the writing direction of the stream below. If the connection is encrypted, first sends the TLS alert that
- * announces the end. */
+/* Half-closes the stream below: ends its writing direction. If the connection is encrypted, first sends the TLS alert
+ * close_notify. */
 static void end_under(struct tls_stream *s)
 {
     if (s->under_ended)
@@ -296,6 +299,7 @@ static size_t take_received(struct tls_stream *s, char *to, size_t max)
     return len;
 }
 
+/* The BIO's read callback: gives OpenSSL the received, still encrypted bytes. */
 static int openssl_reads(BIO *b, char *to, int max)
 {
     size_t len = take_received(BIO_get_data(b), to, (size_t)max);
@@ -305,6 +309,7 @@ static int openssl_reads(BIO *b, char *to, int max)
     return len > 0 ? (int)len : -1;
 }
 
+/* The BIO's write callback: collects OpenSSL's output in s->out. */
 static int openssl_writes(BIO *b, const char *data, int len)
 {
     struct tls_stream *s = BIO_get_data(b);
@@ -316,7 +321,7 @@ static int openssl_writes(BIO *b, const char *data, int len)
 static long openssl_controls(BIO *b, int command, long number, void *pointer)
 {
     (void)b, (void)number, (void)pointer;
-    return command == BIO_CTRL_FLUSH; /* there is nothing to flush, and no other command is known */
+    return command == BIO_CTRL_FLUSH; /* 1: a flush succeeds as a no-op; 0: not supported */
 }
 
 BIO_METHOD *tls_stream_bio(void)
@@ -330,8 +335,7 @@ BIO_METHOD *tls_stream_bio(void)
 
 /* ---- Handshake ---- */
 
-/* Starts TLS on the stream. `accepts`: this is the side of the server. */
-static void begin_tls(struct tls_stream *s, bool accepts)
+static void begin_tls(struct tls_stream *s, bool is_server)
 {
     struct tls *tls = s->tls;
     s->state = HANDSHAKE;
@@ -342,9 +346,10 @@ static void begin_tls(struct tls_stream *s, bool accepts)
     BIO_set_data(bio, s);
     SSL_set_bio(s->ssl, bio, bio);
     SSL_set_app_data(s->ssl, tls);
+    /* certificates are checked against the environment's clock, which may be simulated */
     X509_VERIFY_PARAM_set_time(SSL_get0_param(s->ssl),
                                (time_t)(env_wall(tls->env) / UINT64_C(1000000000)));
-    if (accepts)
+    if (is_server)
         SSL_set_accept_state(s->ssl);
     else
         SSL_set_connect_state(s->ssl);
@@ -392,7 +397,8 @@ static void refuse(struct tls_stream *s)
 static bool is_refused_now(const struct tls_stream *s, char why[TLS_WHY_MAX])
 {
     const STACK_OF(X509) *chain = s->ssl != NULL ? SSL_get0_verified_chain(s->ssl) : NULL;
-    int count = sk_X509_num(chain); /* the last one is the authority; -1: the peer has shown none */
+    /* The chain ends with the root authority. `count` is -1 if the peer has shown no certificate. */
+    int count = sk_X509_num(chain);
     for (int i = 0; i < count; i++)
         if (tls_is_revoked(s->tls, sk_X509_value(chain, i))) {
             explain_revoked(s->tls, why);
@@ -429,6 +435,7 @@ static void note_client(const struct tls_stream *s)
         tls_note_client(s->tls, certificate);
 }
 
+/* Stops counting the stream against HANDSHAKES_MAX. Idempotent. */
 static void leave_handshakes(struct tls_stream *s)
 {
     s->tls->handshake_count -= list_linked(&s->handshake);
@@ -447,8 +454,8 @@ static void step_handshake(struct tls_stream *s)
         s->state = OPEN;
         note_client(s);
         send_waiting(s);
-        /* If the trusted authorities have changed since the handshake began, the peer's authority may have been
-         * removed. */
+        /* The handshake has used the authorities that were trusted when it began. If the certificate files were
+         * reloaded since then, the peer is checked again: its authority may have been removed. */
         if (SSL_get_SSL_CTX(s->ssl) != s->tls->credentials.context)
             end_if_refused(s);
     } else if (SSL_get_error(s->ssl, rc) == SSL_ERROR_WANT_READ) {
@@ -482,7 +489,8 @@ static void report_connected(struct tls_stream *s)
 /* ---- Reading ---- */
 
 /* True if the bytes begin a TLS handshake. A client that does not encrypt begins with a frame of Flotilla, whose first
- * bytes are its length, little-endian. This frame has less than 64 KiB, so its third byte is 0. */
+ * bytes are its length, little-endian. This frame has less than 64 KiB, so its third byte is 0. In TLS the third byte
+ * is the minor version, which is not 0. */
 static bool is_tls(struct bytes b)
 {
     /* 0x16: a TLS record of the handshake; 3: the major version */
@@ -563,11 +571,13 @@ static void deliver_decrypted(struct tls_stream *s)
  * more than PROTOCOL_MAX bytes of TLS messages wait for a peer that does not read them. */
 static void pause_or_resume_under(struct tls_stream *s)
 {
-    /* A refused stream stays open until its alert is written, which a peer can delay by not reading. */
-    bool keeps_all_bytes = list_linked(&s->arrival) || s->end_rc == ERR_PERMISSION_DENIED;
+    /* In two cases nothing consumes the received bytes, so `held` must be limited: the handshake waits for its start,
+     * or the stream was refused. A refused stream stays open until its alert is written, and the peer can delay that
+     * by not reading. */
+    bool only_buffers = list_linked(&s->arrival) || s->end_rc == ERR_PERMISSION_DENIED;
     bool should_read = (s->state == UNKNOWN || s->state == HANDSHAKE || may_deliver(s)) &&
                        s->protocol_bytes <= PROTOCOL_MAX &&
-                       !(keeps_all_bytes && s->held.len > HELD_MAX);
+                       !(only_buffers && s->held.len > HELD_MAX);
     if (s->closing || should_read == s->reading)
         return;
     s->reading = should_read;
@@ -615,11 +625,12 @@ static struct env_room under_room(void *user, size_t suggested)
     struct tls_stream *s = user;
     if (is_direct(s))
         return s->ops->room(s->user, suggested);
-    /* Before the handshake is done, received bytes may have to be kept in `held`, so a peer gets little memory. */
+    /* Reads are small until the handshake is done. Their bytes may have to be copied to `held`, and an unverified peer
+     * must not use much memory. */
     return (struct env_room){ s->tls->room, s->state == OPEN ? TLS_ROOM : HANDSHAKE_ROOM };
 }
 
-/* Receives bytes from the stream below. Keeps those in `held` that advance() cannot decrypt or deliver yet. */
+/* Receives bytes from the stream below. What advance() cannot decrypt or deliver yet is saved in `held`. */
 static void under_read(void *user, size_t len, err_t rc)
 {
     struct tls_stream *s = user;
@@ -642,7 +653,7 @@ static void under_read(void *user, size_t len, err_t rc)
 
 /* Returns true if another handshake with a client may begin. If there are too many, ends the oldest, unless it is
  * younger than SLOW_NS. */
-static bool make_place_for_handshake(struct tls *tls)
+static bool make_handshake_slot(struct tls *tls)
 {
     struct env_peer peer;
     if (tls->handshake_count < HANDSHAKES_MAX)
@@ -660,17 +671,18 @@ static bool make_place_for_handshake(struct tls *tls)
     return true;
 }
 
-/* When all clients of a node connect at the same moment, their handshakes may need seconds. So the loop does other work
- * between them. The newest clients come first, because those that have waited for long may have given up. */
+/* Timer callback: starts the handshakes of waiting clients, for about BEGIN_NS per call. If all clients of a node
+ * connect at the same moment, their handshakes may need seconds, and must not block the loop that long. The newest
+ * clients come first, because those that have waited for long may have given up. */
 void tls_streams_begin(struct env_timer *timer)
 {
     struct tls *tls = container_of(timer, struct tls, begin);
     uint64_t until = env_now(tls->env) + BEGIN_NS;
-    while (!list_empty(&tls->arrivals) && make_place_for_handshake(tls)) {
+    while (!list_empty(&tls->arrivals) && make_handshake_slot(tls)) {
         struct tls_stream *s =
             container_of(list_pop_front(&tls->arrivals), struct tls_stream, arrival);
         if (s->end_rc == ERR_OK) {
-            begin_tls(s, /* accepts */ true);
+            begin_tls(s, /* is_server */ true);
             s->began = env_now(tls->env);
             list_push_back(&tls->handshakes, &s->handshake);
             tls->handshake_count++;
@@ -767,7 +779,7 @@ void tls_stream_connect(struct tls_connect *c, struct env_stream *under)
     struct tls_stream *s = stream_new(c->tls, under);
     s->connect = c;
     c->stream = s;
-    begin_tls(s, /* accepts */ false);
+    begin_tls(s, /* is_server */ false);
     advance(s);
 }
 

@@ -110,7 +110,7 @@ static void raw_ask_for_key_updates(struct raw_client *c, struct pair *p, int co
     (void)sim_world_run_for(p->client.world, SECOND);
 }
 
-/* A client that asks many times, and reads no responses, must not fill the server's memory. */
+/* A client that asks for many key updates, and reads no responses, must not fill the server's memory. */
 TEST(key_updates_for_a_client_that_does_not_read_are_limited)
 {
     struct pair *p = pair_new();
@@ -122,12 +122,14 @@ TEST(key_updates_for_a_client_that_does_not_read_are_limited)
     pair_free(p);
 }
 
-/* A response of 27 bytes that is written alone takes many times as much memory. */
+/* The response to a key update has only 27 bytes, but a write of its own takes many times as much memory. The server
+ * must count this overhead: it must stop reading long before it has queued 400 responses (10,800 bytes). */
 TEST(key_updates_that_come_one_by_one_are_limited_by_their_memory)
 {
     struct pair *p = pair_new();
     struct raw_client c;
     raw_open(&c, p);
+    /* fills the connection's buffers, so that further responses queue up in the server */
     for (int i = 0; i < 1000 && env_stream_backlog(p->server.stream) == 0; i++)
         raw_ask_for_key_updates(&c, p, 50);
     for (int i = 0; i < 400; i++)
@@ -198,7 +200,8 @@ static unsigned count_open(const struct stalled *all, unsigned count)
     return ret;
 }
 
-/* OpenSSL allocates the memory for a message as soon as it has the header. */
+/* More clients than HANDSHAKES_MAX send only the header of a large ClientHello, and then stall. OpenSSL allocates the
+ * memory for the whole message as soon as it has the header, so the server must disconnect the excess clients. */
 TEST(unfinished_handshakes_are_limited)
 {
     enum { LIMIT = 1024, STALLED = LIMIT + 20 };
@@ -216,11 +219,11 @@ TEST(unfinished_handshakes_are_limited)
             env_connect(p->client.env, env_listener_address(listener), &clients[i].connect, &e), e);
     }
     (void)sim_world_run_for(p->client.world, SECOND / 2);
-    CHECK_EQ(count_open(servers, STALLED), STALLED); /* a slow client has a second */
+    CHECK_EQ(count_open(servers, STALLED), STALLED); /* none is ended in its first second */
     (void)sim_world_run_for(p->client.world, 2 * (uint64_t)SECOND);
     CHECK_EQ(count_open(servers, STALLED), LIMIT);
     CHECK_CONTAINS(p->server.logged, "too many handshakes");
-    /* another client still gets a place */
+    /* a normal client can still connect */
     open_tls(&p->client, &authority, TLS_USER, wall_seconds(p->client.env));
     exchange_messages(p);
     CHECK_STR(p->server.got, "from the client");
@@ -237,7 +240,9 @@ static void silent_connected(struct env_connect *connect, err_t rc, struct env_s
     stalled_start(container_of(connect, struct stalled, connect), stream);
 }
 
-/* After its handshake a client still has the buffers of TLS. The stream's user cannot limit it yet. */
+/* Clients finish their handshakes and then send nothing. They hold TLS buffers, and the layer above cannot limit them
+ * before they have introduced themselves. So they must count against HANDSHAKES_MAX until env_stream_peer() is
+ * called. */
 TEST(clients_that_say_nothing_after_their_handshake_are_limited)
 {
     enum { LIMIT = 1024, SILENT = LIMIT + 3 };
@@ -255,7 +260,7 @@ TEST(clients_that_say_nothing_after_their_handshake_are_limited)
         clients[i].connect.done = silent_connected;
         CHECK_OK(
             env_connect(p->client.env, env_listener_address(listener), &clients[i].connect, &e), e);
-        if (i == 0) { /* the oldest client is known */
+        if (i == 0) { /* env_stream_peer() exempts the oldest client from the limit */
             (void)sim_world_run_for(p->client.world, SECOND);
             env_stream_peer(servers[0].stream, &peer);
         }
@@ -270,7 +275,8 @@ TEST(clients_that_say_nothing_after_their_handshake_are_limited)
     pair_free(p);
 }
 
-/* After a damaged record the stream ends only when its alert is written. A client that reads nothing delays that. */
+/* After a damaged record, the server ends the stream only when its alert is written. A client delays that by not
+ * reading, and keeps sending. The server must stop reading instead of buffering all these bytes. */
 TEST(bytes_of_a_refused_client_that_does_not_read_are_limited)
 {
     static uint8_t zeros[4 << 20];
@@ -369,8 +375,8 @@ static int connect_and_send(uint16_t port, struct bytes message)
     return client;
 }
 
-/* After a network failure all clients of a node connect at the same moment. Handshakes need much processor time, above
- * all with long RSA keys. The node must do its other work between them, or it would lose its leaderships. */
+/* After a network failure all clients of a node connect at the same moment. Handshakes need much processor time,
+ * especially with long RSA keys. The node must do its other work between them, or it would lose its leaderships. */
 TEST(many_handshakes_leave_time_for_other_work)
 {
     struct crowd c = { 0 };

@@ -12,8 +12,8 @@
 
 #define REFRESH_NS UINT64_C(30000000000)
 #define DAY_NS     (UINT64_C(24) * 3600 * 1000000000)
-/* So many days before a certificate expires, the log warns. They are the same as for the alerts of the web page
- * (node/web/alerts.c). */
+/* How many days before its expiry the log warns of a certificate: this node's, the authority's, a client's. The alerts
+ * of the web page (node/web/alerts.c) use the same periods. */
 enum { CERTIFICATE_DAYS = 7, AUTHORITY_DAYS = 60, CLIENT_DAYS = 31 };
 
 static bool is_unix(const char *address)
@@ -150,7 +150,7 @@ static err_t connect_start(struct env *filter, const char *address, struct env_c
         return rc;
     }
     tls->uses++;
-    user->world = c;
+    user->world = c; /* for connect_cancel() */
     return ERR_OK;
 }
 
@@ -183,7 +183,8 @@ static bool is_for_clients(const struct tls_credentials *c)
     return own != NULL && X509_check_purpose(own, X509_PURPOSE_SSL_SERVER, 0) != 1;
 }
 
-/* Logs a warning if this node does not trust its own certificate. Other nodes usually have the same authorities. */
+/* Logs a warning if this node does not trust its own certificate. Other nodes usually have the same authorities, so
+ * they will refuse the certificate too. */
 static void warn_if_not_signed(const struct tls *tls)
 {
     if (!tls->is_pinned && !tls->credentials.is_signed)
@@ -226,8 +227,8 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
     return ERR_OK;
 }
 
-/* Reads the certificates and, even if that fails, the revocation lists. Returns the first error, and logs a second
- * one. */
+/* The revocation lists are reloaded even if reloading the certificates fails. If both fail, the error of the
+ * certificates is returned, and that of the lists is logged. */
 err_t tls_reload(struct tls *tls, struct err *e)
 {
     struct err lists_error = { 0 };

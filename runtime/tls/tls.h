@@ -5,8 +5,8 @@
  * From tls_open() to tls_close(), env_listen() and env_connect() of the environment give encrypted streams for every
  * TCP address. Unix sockets stay as they are.
  *
- * One authority signs the certificates of a cluster. It signs nothing else. So a certificate need not name its host,
- * and a node may move to another one.
+ * One authority signs the certificates of a cluster. It signs nothing else, so its signature proves membership. A
+ * certificate therefore need not name its host, and a node may move to another host.
  *
  *   certificate of   extended key usage      subject
  *   a node           serverAuth              any
@@ -19,8 +19,8 @@
  *    bytes.
  * 2. Clients that encrypt but show no certificate (`is_stranger`). They join with a token, or log in with a password.
  *
- * Call env_stream_peer() when a client has introduced itself. Until then the client has one of the limited places for
- * handshakes, and is disconnected after a second if another client needs the place.
+ * Call env_stream_peer() when a client has introduced itself. Until that call, the client counts against the limit of
+ * unfinished handshakes. At the limit, such a client is disconnected for a new one if it is more than a second old.
  *
  * All functions run on the loop thread. */
 #pragma once
@@ -75,8 +75,8 @@ struct tls_revocation {
     char serial[41];
     int64_t until; /* seconds since 1970 */
 };
-/* Refuses the certificates that `items` names, instead of those of the last call. Copies `items`. Certificates in the
- * file tls_config.revoked are refused in any case. Open connections with revoked certificates end at once: later
+/* Sets the list of revoked certificates to `items`, replacing the list of the last call. Copies `items`. Certificates
+ * in the file tls_config.revoked are refused in any case. Open connections with revoked certificates end at once: later
  * writes are not sent, and their last `read` gets ERR_PERMISSION_DENIED.
  *
  * A node never refuses its own certificate. If all nodes use the same one, and it is revoked by mistake, they can still
@@ -98,8 +98,8 @@ bool tls_peer_has_shown(const struct tls *tls, const char *address, const char *
 /* Returns the reason for the last refusal of an encrypted connection, by either side; "": there was none, or this node
  * has connected to a server since then. */
 const char *tls_refusal(const struct tls *tls);
-/* `authorities`: the current content of the file tls_config.authority. Returns false if connections still trust an
- * authority that was removed from the file, because it was not read again yet. */
+/* Returns true if every authority that connections trust is in `authorities`, the current content of the file
+ * tls_config.authority. False: an authority was removed from the file, but the file has not been reloaded yet. */
 bool tls_trusts_only(const struct tls *tls, struct bytes authorities);
 /* Returns true if this node's own certificate is that of a gateway. A gateway cannot act as a store. */
 bool tls_is_of_gateway(const struct tls *tls);
@@ -118,7 +118,7 @@ struct tls_expiring {
     /* seconds since 1970, like the times below */
     int64_t expires;
     int64_t since;      /* from this time on it counts as expiring soon */
-    int64_t last_shown; /* when a connection with it was open or was made */
+    int64_t last_shown; /* the last time that a client was seen connected with it */
 };
 /* Returns the certificate that expires first among those that clients have shown within the last day; NULL: none of
  * them expires soon. Open connections do not end when a certificate expires, but the client cannot connect again. */

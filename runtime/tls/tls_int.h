@@ -41,7 +41,7 @@ struct tls {
     bool allow_plain;
     struct tls_directory *directory; /* NULL: the files are the administrator's */
     char *name;                      /* this node's address, for certificates that it makes */
-    char uri[TLS_URI_MAX];           /* its ids, for the same; "": not known yet */
+    char uri[TLS_URI_MAX];           /* tls_node_uri() for those certificates; "": not known yet */
     bool is_pinned; /* this node joins, and trusts the authority with `fingerprint`, not files */
     uint8_t fingerprint[TLS_FINGERPRINT];
     char refusal[TLS_WHY_MAX]; /* why a connection was refused last */
@@ -52,20 +52,21 @@ struct tls {
     char *lists_path, *lists_copy_path; /* tls_config.revoked, revoked_copy; "": none */
     struct tls_lists lists;
     struct list streams; /* all open `struct tls_stream` */
-    /* accepted streams whose handshake has not begun yet, the newest first; `begin` begins some of them */
+    /* accepted streams whose handshake has not begun yet, the newest first; the timer `begin` starts them in batches */
     struct list arrivals;
     struct env_timer begin;
-    /* accepted streams from the beginning of their handshake until env_stream_peer() after its end, the oldest first */
+    /* Accepted streams that count against HANDSHAKES_MAX, the oldest first. A stream is added when its handshake
+     * begins. It is removed by the first env_stream_peer() after the handshake, or when it is closed. */
     struct list handshakes;
     unsigned handshake_count;
     struct tls_credentials credentials;
     struct tls_expiring expiring; /* for tls_expiring_client(); may be out of date */
-    uint64_t expiry_logged; /* env_now() when it was last logged that one expires soon; 0: never */
+    uint64_t expiry_logged;       /* env_now() of the last warning about an expiry; 0: none yet */
     struct env_timer refresh;
     /* All encrypted streams receive into this memory. Each one decrypts or copies the bytes before another receives. */
     uint8_t *room;
     BIO_METHOD *bio; /* how OpenSSL reads and writes the streams */
-    unsigned uses;   /* listeners, attempts to connect and streams, and 1 until tls_close() */
+    unsigned uses;   /* refcount: listeners, connect attempts, streams, +1 until tls_close() */
 };
 
 /* ---- alt_names.c ---- */
@@ -85,11 +86,12 @@ void tls_credentials_free(struct tls_credentials *c);
 /* Callback that makes OpenSSL refuse PEM text with a passphrase. Without it, OpenSSL asks for the passphrase on the
  * terminal or on standard input, and the node does nothing else meanwhile. */
 int tls_no_passphrase(char *out, int size, int writes, void *user);
-/* True if the file of authorities has one with the same name and key as `authority`. If no authority in that file has
- * signed this node's own certificate, the file may be a mistake, and the function returns true for every authority. */
+/* True if the CA file has an authority with the same name and key as `authority`. Always true if no authority in that
+ * file has signed this node's own certificate: a wrong file may have been installed, which must not end connections. */
 bool tls_has_authority(const struct tls_credentials *c, X509 *authority);
-/* True if a certificate belongs to a node: it must name servers as its purpose. For OpenSSL, a certificate without any
- * purpose is valid for servers too. Here it counts as a user's, because many tools make such certificates for users. */
+/* True if a certificate belongs to a node: its extended key usage includes serverAuth. A certificate without an
+ * extended key usage counts as a user's, although OpenSSL would accept it for a server: many tools make such
+ * certificates for users. */
 bool tls_is_node(X509 *certificate);
 /* True if a certificate belongs to a gateway. tls_is_node() is true for it too. */
 bool tls_is_gateway(X509 *certificate);
@@ -97,7 +99,8 @@ bool tls_is_gateway(X509 *certificate);
 void tls_common_name(X509 *certificate, char *ret, size_t size);
 /* Copies the serial number in hexadecimal digits; "": it has more than `ret` can hold. */
 void tls_serial(X509 *certificate, char *ret, size_t size);
-/* Remembers the certificate of a client in tls->expiring if it expires soon, and before the one there. */
+/* Remembers the certificate of a client in tls->expiring if it expires soon, unless the certificate that is already
+ * remembered there expires earlier. */
 void tls_note_client(struct tls *tls, X509 *certificate);
 /* Writes to `out` why the last call of OpenSSL for this connection has failed. */
 void tls_explain(const SSL *ssl, char *out, size_t size);
@@ -106,7 +109,7 @@ bool tls_is_plain_peer(void);
 
 /* ---- revoked.c ---- */
 
-/* Reads the revocation lists at the start: those in the file or, if that cannot be used, in its copy.
+/* Reads the revocation lists at startup. If their file cannot be used, reads its saved copy instead.
  * ERR_INVALID_ARGUMENT and others: the copy cannot be used either. */
 MUST_USE err_t tls_lists_open(struct tls *tls, struct err *e);
 /* Reads the lists again if the file has changed, and ends connections of revoked certificates. After an error the old

@@ -190,7 +190,7 @@ TEST(a_node_warns_of_a_clients_certificate_that_expires_soon)
     static const int64_t day = 24 * 3600;
     static const struct {
         enum tls_owner owner;
-        int64_t age_days; /* of 30; the warning comes in the last tenth */
+        int64_t age_days; /* the certificate lasts 30 days; the warning covers the last 3 */
         bool is_reported;
     } cases[] = { { TLS_USER, 26, false }, { TLS_USER, 28, true }, { TLS_NODE, 28, false } };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
@@ -206,7 +206,7 @@ TEST(a_node_warns_of_a_clients_certificate_that_expires_soon)
             CHECK_EQ(x->expires, made + 30 * day);
             (void)sim_world_run_for(p->client.world, 60 * UINT64_C(1000000000));
             CHECK_CONTAINS(p->server.logged, "client test");
-            /* a wrong clock causes no warning that stays */
+            /* if the clock was ahead and is set back, the warning must disappear */
             sim_world_step_wall(p->server.world, -10 * day * 1000000000);
             CHECK(tls_expiring_client(p->server.tls) == NULL);
         }
@@ -298,7 +298,7 @@ static void remove_purpose(struct tls_pair *pair)
 
 TEST(a_certificate_without_a_purpose_belongs_to_no_node)
 {
-    /* 0: the client has such a certificate; 1: the server */
+    /* first the client, then the server has a certificate without an extended key usage */
     for (unsigned on_server = 0; on_server < 2; on_server++) {
         struct pair *p = pair_new();
         struct end *x = on_server ? &p->server : &p->client;
@@ -411,8 +411,8 @@ TEST(an_authority_may_expire_before_the_certificates)
     pair_free(p);
 }
 
-/* A node that joins sends its join token to the server. Whoever has stolen a gateway's certificate could add a
- * store with this token. */
+/* A node that joins sends its join token to the server, so it must refuse a gateway. Otherwise the thief of a gateway's
+ * certificate could get the token, and add a store with it. */
 TEST(a_node_that_joins_accepts_no_gateway_as_a_server)
 {
     struct pair *p = pair_new();
@@ -444,7 +444,7 @@ TEST(a_renewal_interrupts_no_connection)
     static const uint64_t two_hours = UINT64_C(7200) * 1000000000;
     struct pair *p = pair_new();
     struct bytes more = BYTES(", again");
-    /* a certificate of this age is renewed within the next hour */
+    /* a certificate is renewed at the age of 20 days, which these two reach in half an hour */
     int64_t made = wall_seconds(p->client.env) - 20 * day + 1800;
     open_with_own_certificates(&p->client, made);
     open_with_own_certificates(&p->server, made);
@@ -518,7 +518,8 @@ TEST(files_are_read_again)
     pair_free(p);
 }
 
-/* A node would be cut off if it used the certificate of a user, which may have been copied by mistake. */
+/* A user's certificate is copied over that of a node by mistake. The reload must fail and keep the old certificate,
+ * because nobody could connect to the node with the new one. */
 TEST(a_node_keeps_its_certificate_if_the_new_one_is_for_clients)
 {
     struct pair *p = pair_new();

@@ -111,7 +111,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     if (status != 0)
         finish_connect(c, ERR_NOT_FOUND);
     else
-        try_next_address(c, UV_EADDRNOTAVAIL);
+        try_next_address(c, /* the error if `found` is empty */ UV_EADDRNOTAVAIL);
 }
 
 /* Starts to resolve a host name. on_resolved() gets the result, unless this function returns an error of libuv. */
@@ -169,7 +169,7 @@ err_t world_connect(struct env *env, const char *address, struct env_connect *us
         return err_errno(e, -status, "could not connect to %s", address);
     }
     world->users++;
-    user->world = c;
+    user->world = c; /* for world_connect_cancel() */
     return ERR_OK;
 }
 
@@ -190,6 +190,7 @@ void world_connect_cancel(struct env *env, struct env_connect *user)
         env_stream_close(world_stream_env(c->stream));
         return;
     }
+    /* The resolver may hang, so `done` does not wait for it. on_resolved() frees the abandoned lookup later. */
     c->lookup->owner = NULL;
     uv_cancel((uv_req_t *)&c->lookup->request);
     c->lookup = NULL;

@@ -53,7 +53,7 @@ static int is_listed(const struct dirent *entry)
     return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
 }
 
-/* Asks lstat() if the file system has not returned the type with the name. */
+/* Some file systems do not report the type of an entry (DT_UNKNOWN). For them, falls back to lstat(). */
 static bool entry_is_dir(const char *path, const struct dirent *entry)
 {
     char full[4096];

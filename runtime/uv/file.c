@@ -135,7 +135,8 @@ err_t world_file_write(struct env_file *base, uint64_t offset, const struct byte
 err_t world_sync_failed(int errno_value, const char *path, struct err *e)
 {
     err_t rc = err_errno(e, errno_value, "\"%s\"", path);
-    /* not reported as a shortage, because the caller would repeat the sync */
+    /* A shortage (such as a full disk) is reported as ERR_IO, so that the caller does not retry. A second sync could
+     * succeed without writing the lost data. */
     return err_wrap(e, err_is_shortage(rc) ? ERR_IO : rc, "could not sync");
 }
 

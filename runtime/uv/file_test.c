@@ -29,8 +29,9 @@ int fdatasync(int fd)
     return sync_or_fail(SYS_fdatasync, fd);
 }
 
-/* After a shortage the caller may repeat the call. A sync must not be repeated: when it fails, the kernel marks the
- * pages as clean, and a second sync succeeds without writing them. */
+/* A failed sync must return ERR_IO, even if the cause is a full disk or a lack of memory. Callers may retry after such
+ * a shortage (err_is_shortage), but a sync must not be retried: when it fails, the kernel marks the pages as clean, and
+ * a second sync succeeds without writing them. */
 TEST(a_sync_without_disk_space_is_a_failure_not_a_shortage)
 {
     static const int errno_values[] = { ENOSPC, EDQUOT, ENOMEM, EIO };

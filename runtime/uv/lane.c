@@ -42,9 +42,9 @@ struct lane {
     atomic_bool asleep;
     sem_t woken;
     atomic_bool ending;
-    /* These two are used only by the lane's thread. `spin_skips`: how many more times the thread sleeps without
-     * spinning first. Each spin that brings no job about doubles `last_spin_skips`, and copies it to `spin_skips`. A
-     * spin that brings a job sets `last_spin_skips` to 1 and `spin_skips` to 0. */
+    /* These two are used only by the lane's thread. They are an exponential backoff for spin(). `spin_skips`: how many
+     * more times the thread goes to sleep without spinning first. `last_spin_skips`: the length of the last backoff. It
+     * about doubles after each spin that finds no job, and is reset by a spin that finds one. */
     unsigned spin_skips, last_spin_skips;
 };
 
@@ -64,8 +64,8 @@ static uint64_t monotonic_ns(void)
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-/* In a LOG or APPLY lane: waits a short time for a new job without sleeping. If none comes, the loop thread has no CPU
- * or no work, so the next calls return at once (`spin_skips`). */
+/* In a LOG or APPLY lane: busy-waits a short time for a new job. If none comes, the loop thread is probably idle or is
+ * waiting for a CPU. Spinning is then wasted, so the next calls skip it (`spin_skips`). */
 static void spin(struct lane *lane)
 {
     uint64_t ns = lane->world->config.spin_ns;
@@ -78,7 +78,7 @@ static void spin(struct lane *lane)
     uint64_t until = monotonic_ns() + ns;
     bool found = false;
     do
-        for (unsigned i = 0; i < 32 && !found; i++) {
+        for (unsigned i = 0; i < 32 && !found; i++) { /* 32 polls per reading of the clock */
             cpu_relax();
             found = atomic_load_explicit(&lane->added, memory_order_relaxed) != NULL;
         }
@@ -104,9 +104,11 @@ static void wake(struct lane *lane)
 static void sleep_until_woken(struct lane *lane)
 {
     atomic_store(&lane->asleep, true);
-    /* Work that was queued before `asleep` was set has not woken the thread, so check again. If wake() has cleared
-     * `asleep` in the meantime, it also posts `woken`. The thread must take that post, or its next sleep would end at
-     * once. */
+    /* A job that was queued just before `asleep` was set causes no wakeup, so check the queue again. The thread waits
+     * on the semaphore in two cases:
+     * 1. There is still no work.
+     * 2. There is work, but wake() has already cleared `asleep` and so posts `woken`. The thread must consume that
+     *    post, or its next sleep would end at once. */
     if (has_nothing_to_do(lane) || !atomic_exchange(&lane->asleep, false))
         while (sem_wait(&lane->woken) != 0) /* a signal has interrupted it */
             continue;
@@ -140,6 +142,7 @@ static void lower_priority(enum env_lane_kind kind)
         id_t self = (id_t)syscall(SYS_gettid);
         if (getpriority(PRIO_PROCESS, self) < BULK_NICE)
             (void)setpriority(PRIO_PROCESS, self, BULK_NICE);
+        /* 0: the calling thread. The I/O class is stored from bit 13 up, the level below it: see ioprio_set(2). */
         (void)syscall(SYS_ioprio_set, IOPRIO_WHO_PROCESS, 0, IOPRIO_CLASS_BE << 13 | IOPRIO_LOWEST);
     }
 }
@@ -246,8 +249,9 @@ bool world_lanes_have_results(struct world *world)
     return false;
 }
 
-/* A `done` may open and close lanes, so the search starts again after each lane with results. Each
- * lane is handled only once, so that a lane that always has results does not block the loop. */
+/* A job's `done` callback may open and close lanes, so the iteration restarts at the head of the list after each lane
+ * with results. `lane->round` ensures that a lane is served only once per call. Otherwise a lane that always has
+ * results would block the loop. */
 bool world_lanes_serve(struct world *world)
 {
     bool any = false;

@@ -20,8 +20,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-/* FOR_FILES: 8 means that the last eighth of all descriptors is reserved for files. */
-enum { BACKLOG = 1024, ACCEPTS_PER_EVENT = 64, PAUSE_NS = 100000000, FOR_FILES = 8 };
+/* The highest 1/FILE_SHARE_DIVISOR of all descriptors is reserved for files. */
+enum { BACKLOG = 1024, ACCEPTS_PER_EVENT = 64, PAUSE_NS = 100000000, FILE_SHARE_DIVISOR = 8 };
 
 struct listener {
     struct env_listener base;
@@ -80,7 +80,8 @@ static void pause_accepting(struct listener *l)
     env_timer_start(&l->world->env, &l->pause, PAUSE_NS);
 }
 
-/* Accepts one connection with the reserve descriptor, and closes it at once. */
+/* For when no descriptor is free: releases the spare descriptor, accepts one connection with it, and closes that
+ * connection at once. So the client gets an error instead of hanging. */
 static void reject_connection(struct listener *l)
 {
     struct world *world = l->world;
@@ -98,7 +99,7 @@ static bool is_reserved_for_files(int fd)
 {
     struct rlimit limit;
     return getrlimit(RLIMIT_NOFILE, &limit) == 0 &&
-           (rlim_t)fd >= limit.rlim_cur - limit.rlim_cur / FOR_FILES;
+           (rlim_t)fd >= limit.rlim_cur - limit.rlim_cur / FILE_SHARE_DIVISOR;
 }
 
 /* Makes a stream of an accepted connection, and passes it to the listener's `accept`. */
@@ -143,7 +144,7 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 
 /* ---- Sockets ---- */
 
-/* Returns ERR_ADDRESS_IN_USE if a process listens on the socket file, or may do so. */
+/* Returns ERR_ADDRESS_IN_USE unless a test connection proves that no process listens on the socket file. */
 static err_t check_nobody_listens(const char *path, const struct sockaddr_storage *a, socklen_t len,
                                   struct err *e)
 {
@@ -296,8 +297,9 @@ void world_listener_close(struct env_listener *base)
     struct listener *l = container_of(base, struct listener, base);
     struct stat st;
     const char *path = l->address + strlen("unix:");
+    /* removes the socket file, unless another process has replaced it */
     if (l->is_unix && stat(path, &st) == 0 && st.st_dev == l->device && st.st_ino == l->inode)
-        unlink(path); /* not if another process has replaced the file */
+        unlink(path);
     env_timer_stop(&l->world->env, &l->pause);
     l->world->users--;
     l->world->closing++;

@@ -74,8 +74,8 @@ static void mark_dirty(struct world_stream *s)
         list_push_back(&world_of_stream(s)->dirty, &s->dirty);
 }
 
-/* `end`: the value of `written` after this write. The write is done when the kernel has accepted that many bytes of the
- * stream. The number is stored in the pointer `world`, which only the environment uses. */
+/* Stores the stream offset at which this write ends. The write is done when the kernel has accepted `end` bytes of the
+ * stream. The number is kept in the pointer field write->world, which is reserved for the environment. */
 static void set_end(struct env_write *write, uint64_t end)
 {
     write->world = (void *)(uintptr_t)end;
@@ -102,7 +102,7 @@ static void fail_writes(struct world_stream *s, err_t rc)
 {
     if (s->write_rc == ERR_OK)
         s->write_rc = rc;
-    /* the running uv_write() uses these elements until on_write() */
+    /* drops the pending buffers, except those of the running uv_write(): on_write() drops them */
     s->iov_len = s->in_flight_iovs;
     s->accepted = s->written; /* no byte is pending any more */
     while (s->first != NULL) {
@@ -172,7 +172,7 @@ static void flush(struct world_stream *s)
         drop_accepted(s, (size_t)rc);
         count_accepted(s, (uint64_t)rc);
     }
-    count_accepted(s, 0); /* ends writes without bytes */
+    count_accepted(s, 0); /* completes zero-length writes */
     if (s->iov_len > 0) {
         for (unsigned i = 0; i < s->iov_len; i++)
             s->in_flight_bytes += s->iov[i].len;
@@ -233,7 +233,7 @@ void world_stream_write(struct env_stream *base, const struct bytes *iov, unsign
 size_t world_stream_backlog(const struct env_stream *base)
 {
     const struct world_stream *s = (const struct world_stream *)(const void *)base;
-    /* The kernel may have accepted a part of the running uv_write() that `accepted` does not contain yet. */
+    /* `accepted` grows only when a uv_write() ends, but the kernel may already have taken a part of the running one */
     size_t not_counted =
         s->in_flight ? s->in_flight_bytes - uv_stream_get_write_queue_size(&s->uv.stream) : 0;
     return (size_t)(s->written - s->accepted) - not_counted;
@@ -249,8 +249,9 @@ void world_stream_end(struct env_stream *base)
 
 /* ---- Reading ---- */
 
-/* Gives libuv the memory for the next bytes. A paused stream stops reading only when bytes arrive: this
- * function then gives no memory, and on_read() stops the reading. So a short pause needs no system call. */
+/* Gives libuv the memory for the next bytes. Pausing is lazy, so that a short pause needs no system call:
+ * world_stream_pause() only sets a flag. If bytes arrive during the pause, this function gives no memory. libuv then
+ * calls on_read() with UV_ENOBUFS, and on_read() stops the reading. */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *ret)
 {
     (void)suggested;
@@ -405,6 +406,7 @@ void world_stream_peer(struct env_stream *base, struct env_peer *ret)
             len = sizeof a;
             (void)!getsockname(fd, &a.any, &len);
         }
+        /* 6: the bytes of "unix:" and the NUL */
         snprintf(ret->address, sizeof ret->address, "unix:%.*s", (int)sizeof ret->address - 6,
                  a.path.sun_path);
     } else if (getpeername(fd, &a.any, &len) == 0 && a.any.sa_family == AF_INET6) {

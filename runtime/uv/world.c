@@ -95,10 +95,10 @@ struct env_job *world_queue_take(world_queue *queue)
     return oldest;
 }
 
-/* While the loop sleeps, every thread that calls this writes to wake_fd. One write would be enough if the first thread
- * cleared `asleep` before it writes. But if that thread had idle priority and was interrupted between these two steps,
- * the loop would sleep on for a long time. For a similar reason this does not use uv_async_send() of libuv: the loop
- * may have to wait for a thread that was interrupted in that function. */
+/* While the loop sleeps, every caller writes to wake_fd. Letting the first caller clear `asleep`, to save the writes of
+ * the others, would risk a priority inversion: a thread of idle priority could be preempted between clearing the flag
+ * and writing, and nobody would wake the loop for a long time. uv_async_send() is avoided for a similar reason: the
+ * loop may have to wait for a thread that was preempted inside that function. */
 void world_wake(struct world *world)
 {
     const uint64_t one = 1;
@@ -171,8 +171,7 @@ static void count_log2(uint64_t histogram[WORLD_HISTOGRAM], uint64_t ns)
 static void fire_timers(struct world *world)
 {
     uint64_t due = env_timers_next(&world->env);
-    /* no timer is started */
-    if (due == UINT64_MAX)
+    if (due == UINT64_MAX) /* no timer is started */
         return;
     uint64_t now = ops_now(&world->env);
     if (due > now)
@@ -246,7 +245,7 @@ static void on_prepare(uv_prepare_t *prepare)
     world->stats.longest_ns = took > world->stats.longest_ns ? took : world->stats.longest_ns;
     count_log2(world->stats.turn_log2, took);
     atomic_store(&world->asleep, true);
-    /* Work that was queued before `asleep` was set has not woken the loop, so check again. */
+    /* A thread that has queued work just before `asleep` was set sends no wakeup, so check the queues again. */
     if (more || work_is_waiting(world)) {
         atomic_store(&world->asleep, false);
         /* libuv does not sleep while an idle handle is active */
@@ -448,7 +447,7 @@ void world_close(struct world *world)
     close(world->reserve_fd);
     close(world->timer_fd);
     close(world->wake_fd);
-    /* frees the heap of timers: only after uv_run(), whose callbacks may start timers */
+    /* called a second time, because callbacks in uv_run() above may have started timers and so allocated their heap */
     env_fini(&world->env);
     free(world);
 }

@@ -11,7 +11,7 @@
 #include "env/env_ops.h"
 #include "world.h"
 
-/* A queue without a lock, with which threads pass jobs to one another. Points to the newest job. */
+/* A lock-free queue with which threads pass jobs to one another: a linked list whose head is the newest job. */
 typedef _Atomic(struct env_job *) world_queue;
 
 struct world {
@@ -133,7 +133,7 @@ err_t world_file_read(struct env_file *file, uint64_t offset, void *out, size_t 
 err_t world_file_write(struct env_file *file, uint64_t offset, const struct bytes *iov, unsigned n,
                        struct err *e);
 err_t world_file_sync(struct env_file *file, struct err *e);
-/* Returns the error for a failed fsync() or fdatasync(); never a shortage (env.h). */
+/* Returns the error for a failed fsync() or fdatasync(); never one that invites a retry (err_is_shortage). */
 err_t world_sync_failed(int errno_value, const char *path, struct err *e);
 err_t world_file_size(struct env_file *file, uint64_t *ret, struct err *e);
 err_t world_file_truncate(struct env_file *file, uint64_t size, struct err *e);

@@ -138,7 +138,8 @@ TEST(lane_threads_have_their_priority)
 
 /* ---- The loop waits for no lane ---- */
 
-/* The next test stops the thread of a lane at different instructions. It is left out with the thread sanitizer, which
+/* The next test single-steps the thread of a lane, and stops it at different instructions. Wherever the thread stands,
+ * env_work() must not block. The test is left out with the thread sanitizer, which
  * has locks of its own: the stopped thread could hold one of them, and the loop would wait for it. */
 #if defined(__has_feature)
 #if __has_feature(thread_sanitizer)
@@ -163,6 +164,7 @@ static void take_step(int signum, siginfo_t *info, void *context)
         return;
     *flags &= ~TRAP_FLAG;
     atomic_store(&stands_still, true);
+    /* checks 100 times without sleeping, then every 10 ms */
     for (unsigned ms = 0; !atomic_load(&may_continue) && ms < 2000; ms += ms < 100 ? 1 : 10)
         (void)poll(NULL, 0, ms < 100 ? 0 : 10);
     if (!atomic_load(&may_continue))
@@ -199,7 +201,8 @@ TEST(work_is_queued_while_the_thread_of_the_lane_stands_still)
         atomic_store(&steps, i * DISTANCE);
         atomic_store(&may_continue, false);
         env_work(lane, &jobs[i][0]);
-        /* the thread may also fall asleep before it has taken all steps */
+        /* Waits until the thread stands still: 100 checks without sleeping, then 3 of 1 ms. The wait is limited because
+         * the thread may run out of work and sleep before it has taken all steps. */
         for (unsigned wait = 0; !atomic_load(&stands_still) && wait < 103; wait++)
             (void)poll(NULL, 0, wait < 100 ? 0 : 1);
         env_work(lane, &jobs[i][1]);
@@ -283,7 +286,7 @@ TEST(unix_socket_files)
     int fd = open(path, O_CREAT | O_WRONLY, 0600);
     close(fd);
     env_listener_close(listener);
-    CHECK_EQ(stat(path, &st), 0);
+    CHECK_EQ(stat(path, &st), 0); /* the close does not remove the other process's file */
     /* a file that is not a socket is never replaced */
     CHECK_EQ(env_listen(env, address, close_at_once, NULL, &second, &e), ERR_ADDRESS_IN_USE);
     CHECK_CONTAINS(e.msg, "no socket");
@@ -291,8 +294,9 @@ TEST(unix_socket_files)
     machine_close(&machine);
 }
 
-/* The listener needs the last free descriptor. So none is left with which it could find out whether another process
- * listens on the socket file. */
+/* A stale socket file exists, and the new listener's socket takes the last free descriptor. No descriptor is left to
+ * test whether another process listens on the file. The error must be ERR_RESOURCE_EXHAUSTED, not
+ * ERR_ADDRESS_IN_USE. */
 TEST(unix_socket_without_descriptors_is_not_in_use)
 {
     struct env *env = machine_open(&machine);
@@ -450,7 +454,7 @@ TEST(accept_survives_without_descriptors)
     int free_count = 0;
     for (int fd = dup(STDERR_FILENO); fd >= 0 && free_count < CLIENTS; fd = dup(STDERR_FILENO))
         free_fds[free_count++] = fd;
-    CHECK(free_count >= (int)low.rlim_cur / 8); /* connections leave these descriptors to files */
+    CHECK(free_count >= (int)low.rlim_cur / 8); /* an eighth is reserved for files */
     while (free_count > 0)
         close(free_fds[--free_count]);
     /* a pause lasts 100 ms, so the loop does not try to accept all the time */
