@@ -9,9 +9,9 @@
  *    other flushes (flush_cf, checkpoint, compact_range, close) first choose the families to flush, and then wait for
  *    the writer. If the writer's batch also has rows of a family that was not chosen, only a part of the batch becomes
  *    durable. So the first three are never called, and close is configured not to flush (avoid_flush_during_shutdown).
- * 3. The C API does not tell when a flush has ended. Instead each batch writes its number to `tick`, and durable()
- *    reads which number is on disk. To request a flush, the write buffer of `tick` is filled: then RocksDB flushes all
- *    families.
+ * 3. The C API does not tell when a flush has ended. Instead each batch writes its number to the column family `tick`,
+ *    and durable() reads which number is on disk. To request a flush, the write buffer of `tick` is filled: then
+ *    RocksDB flushes all families.
  * 4. RocksDB must not retry a failed flush or compaction (max_bgerror_resume_count=0): durable() reports the error,
  *    and the process must exit. If the disk was full, RocksDB retries in spite of this option. With atomic flushes
  *    version 7.8 may then wait forever for a flush, also in close and at exit: see rocks_close().
@@ -63,7 +63,7 @@ struct engine {
     rocksdb_writeoptions_t *writing, *probing;
     /* `cached`: without disk I/O; `persisted`: only what survives a crash */
     rocksdb_readoptions_t *reading, *cached, *persisted;
-    _Atomic uint64_t last;
+    _Atomic uint64_t last;    /* the number of the last written batch */
     _Atomic uint64_t durable; /* the highest number that rocks_durable() has read */
     char *path;
 };
@@ -101,8 +101,8 @@ static bool begins_with(const char *text, const char *with)
     return strncmp(text, with, strlen(with)) == 0;
 }
 
-/* A failed sync is never a shortage, whatever its error: the kernel may have dropped written
- * data. */
+/* True if the error comes from fsync() or fdatasync(). After a failed sync the kernel may have dropped written data. So
+ * error_kind() returns ERR_IO for it even if the disk is full, and not an error after which the caller may retry. */
 static bool is_failed_sync(const char *text)
 {
     return strstr(text, "While fdatasync") != NULL || strstr(text, "While fsync") != NULL;
@@ -179,16 +179,16 @@ static rocksdb_options_t *options_new(const struct engine_config *config, bool a
                                           memtables < MEMTABLE_BYTES ? memtables : MEMTABLE_BYTES);
     rocksdb_options_set_max_write_buffer_number(base, 4);
     rocksdb_options_set_level_compaction_dynamic_level_bytes(base, 1);
-    /* level 1 may have the size at which RocksDB compacts level 0: four files, each of one memtable */
+    /* level 1 may grow as large as level 0 is when RocksDB compacts it: four files, each of one memtable */
     rocksdb_options_set_max_bytes_for_level_base(base, 4 * MEMTABLE_BYTES);
     rocksdb_options_set_compression(base, rocksdb_lz4_compression);
     rocksdb_options_set_bottommost_compression(base, rocksdb_zstd_compression);
-    /* small steps, because a long sync would delay the syncs of the store's log */
+    /* syncs a new file after each MiB, because one long sync at its end would delay the syncs of the store's log */
     rocksdb_options_set_bytes_per_sync(base, 1 << 20);
     rocksdb_options_set_stats_dump_period_sec(base, 0);
     /* On a full or failing disk, writes to RocksDB's text log fail too. In Debian's build an assertion aborts the
-     * process at the next write to the same file, before the store has written its file PANIC. So the text log gets
-     * nothing but its heading. */
+     * process at the next write to that log, before the store has recorded the failure in its file PANIC. So the text
+     * log gets nothing but its heading. */
     rocksdb_options_set_info_log_level(base, LOG_FATAL);
     rocksdb_options_set_keep_log_file_num(base, 2);
     set_table_options(base, cache);
@@ -553,7 +553,7 @@ static uint64_t property_sum(struct engine *engine, const char *name)
     return sum;
 }
 
-/* Writes a single row to the family `tick`, to fill its write buffer, or to find out whether RocksDB accepts writes.
+/* Writes a single row to the family `tick`, either to fill its write buffer or to test whether RocksDB accepts writes.
  * The row belongs to no numbered batch. If writes are stalled, the function writes nothing, but returns ERR_OK. */
 static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struct bytes value,
                                   struct err *e)
@@ -567,9 +567,9 @@ static err_t write_unnumbered_row(struct engine *engine, struct bytes key, struc
     return rc == ERR_UNAVAILABLE ? ERR_OK : rc;
 }
 
-/* Returns an error if a flush or compaction has failed. RocksDB only counts such errors; the next write returns the
- * error itself. So this function writes a row. If RocksDB accepts it, a compaction has failed for lack of disk space:
- * after all other errors RocksDB refuses writes. */
+/* Returns an error if a flush or compaction has failed. RocksDB's property gives only the number of such failures. To
+ * get the error itself, this function writes a row: RocksDB refuses the write with that error. There is one exception:
+ * RocksDB accepts writes after a compaction has run out of disk space. So a successful write means a full disk. */
 static err_t check_background(struct engine *engine, struct err *e)
 {
     uint64_t errors = property(engine, background_errors);
@@ -582,8 +582,9 @@ static err_t check_background(struct engine *engine, struct err *e)
                     (unsigned long long)errors);
 }
 
-/* The read may have to open a file (`open_files_max`). If a shortage prevents that, the number of an earlier call is
- * returned: that batch is still durable. */
+/* Reads the number of the last durable batch. With `open_files_max`, the read may have to open a file. If it fails for
+ * lack of file descriptors or another resource, the result is the highest number that an earlier call has read: that
+ * batch is still durable. */
 static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
 {
     err_t rc = check_background(engine, e);
@@ -593,13 +594,15 @@ static err_t rocks_durable(struct engine *engine, uint64_t *n, struct err *e)
     rc = tick_get(engine, engine->persisted, &found, e);
     if (rc != ERR_OK && !err_is_shortage(rc))
         return rc;
-    uint64_t known = atomic_load(&engine->durable);
-    while (known < found && !atomic_compare_exchange_weak(&engine->durable, &known, found))
+    /* atomically: engine->durable = max(engine->durable, found) */
+    uint64_t highest = atomic_load(&engine->durable);
+    while (highest < found && !atomic_compare_exchange_weak(&engine->durable, &highest, found))
         ;
-    *n = found > known ? found : known;
+    *n = found > highest ? found : highest;
     return ERR_OK;
 }
 
+/* Sleeps: nobody signals the lock, so the wait ends by its timeout. */
 static void pause_for(struct engine *engine, uint64_t ns)
 {
     env_lock_enter(engine->lock);
@@ -609,7 +612,8 @@ static void pause_for(struct engine *engine, uint64_t ns)
 
 /* Causes a flush, and waits until batch `want` is durable. `fill` is a value that fills the write buffer of the family
  * `tick`. The write that fills the buffer does not start the flush; the next write does. So small rows are written
- * until the flush has ended. Stalled writes are dropped, so the buffer is filled again each second. */
+ * until the flush has ended. During a write stall, write_unnumbered_row() writes nothing, so `fill` is written again
+ * each second. */
 static err_t flush_until(struct engine *engine, uint64_t want, struct bytes fill, struct err *e)
 {
     uint64_t progress_at = env_now(engine->env), filled_at = 0, durable = 0, durable_before = 0;
@@ -692,8 +696,9 @@ static err_t get_at(struct engine *engine, const rocksdb_readoptions_t *reading,
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for a value of %zu bytes", len);
 }
 
-/* If a file that may have the key is not open (`open_files_max`), RocksDB 7.8 answers a cached get with an empty value
- * instead of an error. So only a get that may read the disk can tell that a value is empty. */
+/* Works around a fault of RocksDB 7.8: if the key may be in a file that is not open (`open_files_max`), a cache-only
+ * get returns an empty value instead of an error. So with `cached_only`, every empty value gives ERR_UNAVAILABLE, and
+ * the caller must repeat the get with disk access. */
 static err_t rocks_get(struct engine *engine, enum engine_family family, struct bytes key,
                        bool cached_only, struct buf *ret, struct err *e)
 {
@@ -776,7 +781,8 @@ static err_t rocks_scan_down(struct engine *engine, enum engine_family family, s
 
 static void seek_first(struct engine_iter *iter)
 {
-    /* not in iter_open(): each thread has its own counters, and another thread may have opened the scan */
+    /* This is done here and not in iter_open(), because the setting is per thread, and another thread may have opened
+     * the scan. */
     disable_perf_counters();
     if (iter->down)
         rocksdb_iter_seek_to_last(iter->rows); /* the last row before the upper bound */
@@ -819,7 +825,7 @@ static void rocks_iter_close(struct engine_iter *iter)
 {
     if (iter == NULL)
         return;
-    /* a caller that does not call iter_error() takes a corrupt block for the end of the rows */
+    /* after the end, the caller must call iter_error(): otherwise it would mistake a corrupt block for the end */
     assert(!iter->ended || iter->error_checked);
     rocksdb_iter_destroy(iter->rows);
     rocksdb_readoptions_destroy(iter->reading);

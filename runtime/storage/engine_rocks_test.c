@@ -13,7 +13,7 @@
 #include "uv/world.h"
 
 /* Returns the environment that all tests share. It is never closed. */
-static struct env *machine(void)
+static struct env *shared_env(void)
 {
     static struct world *world;
     struct err e = { 0 };
@@ -25,7 +25,7 @@ static struct env *machine(void)
 static struct engine_subject subject_new(void)
 {
     return (struct engine_subject){
-        .ops = &engine_rocks, .env = machine(), .dir = test_dir(), .memtable_bytes = 64 << 10
+        .ops = &engine_rocks, .env = shared_env(), .dir = test_dir(), .memtable_bytes = 64 << 10
     };
 }
 
@@ -44,6 +44,7 @@ static void subject_free(struct engine_subject *subject)
 ENGINE_PROMISES(RUN_PROMISE)
 RUN_PROMISE(readers_see_whole_batches)
 
+/* Writes "<dir>/db" to `path`, and returns a configuration that points to it. */
 static struct engine_config config_in(char *path, size_t cap, const char *dir, bool create)
 {
     snprintf(path, cap, "%s/db", dir);
@@ -74,7 +75,7 @@ static struct search find_file(const char *path, const char *prefix, const char 
 {
     struct search search = { .dir = path, .prefix = prefix, .suffix = suffix };
     struct err e = { 0 };
-    CHECK_OK(env_dir_list(machine(), path, remember_match, &search, &e), e);
+    CHECK_OK(env_dir_list(shared_env(), path, remember_match, &search, &e), e);
     CHECK(search.found[0] != '\0');
     return search;
 }
@@ -87,7 +88,7 @@ static void invert_bytes(const char *path, uint64_t offset, size_t len)
     uint8_t bytes[512];
     size_t got;
     CHECK(len <= sizeof bytes);
-    CHECK_OK(env_file_open(machine(), path, ENV_OPEN_READ | ENV_OPEN_WRITE, &file, &e), e);
+    CHECK_OK(env_file_open(shared_env(), path, ENV_OPEN_READ | ENV_OPEN_WRITE, &file, &e), e);
     CHECK_OK(env_file_read(file, offset, bytes, len, &got, &e), e);
     CHECK_EQ(got, len);
     for (size_t i = 0; i < len; i++)
@@ -105,7 +106,7 @@ static bool in_manifest(const char *path, const char *text)
     struct search manifest = find_file(path, "MANIFEST-", "");
     struct buf content = { 0 };
     struct err e = { 0 };
-    CHECK_OK(env_read_file(machine(), manifest.found, 1 << 20, &content, &e), e);
+    CHECK_OK(env_read_file(shared_env(), manifest.found, 1 << 20, &content, &e), e);
     bool found = memmem(content.data, content.len, text, strlen(text)) != NULL;
     buf_free(&content);
     return found;
@@ -119,7 +120,7 @@ TEST(unknown_family_is_kept)
     struct engine *engine = NULL;
     struct err e = { 0 };
     struct engine_rocks_shape shape = { .extra_family = "from_the_future" };
-    CHECK_OK(engine_rocks_open_shape(machine(), &config, &shape, &engine, &e), e);
+    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
     engine_contract_write(&subject, engine, 1);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
@@ -143,7 +144,7 @@ TEST(missing_family_is_created)
     struct engine *engine = NULL;
     struct err e = { 0 };
     struct engine_rocks_shape shape = { .without_tick = true };
-    CHECK_OK(engine_rocks_open_shape(machine(), &config, &shape, &engine, &e), e);
+    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
     engine_rocks.close(engine);
     CHECK(!in_manifest(path, "tick"));
     engine = engine_contract_open(&subject);
@@ -164,7 +165,7 @@ TEST(second_open_is_refused)
     struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ false);
     struct engine *engine = engine_contract_create(&subject), *second = NULL;
     struct err e = { 0 };
-    CHECK_EQ(engine_rocks.open(machine(), &config, &second, &e), ERR_LOCKED);
+    CHECK_EQ(engine_rocks.open(shared_env(), &config, &second, &e), ERR_LOCKED);
     CHECK_CONTAINS(e.msg, path);
     engine_rocks.close(engine);
     subject_free(&subject);
@@ -181,16 +182,17 @@ TEST(create_is_refused_if_there_are_data_files)
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
     snprintf(current, sizeof current, "%s/CURRENT", path);
-    CHECK_OK(env_remove(machine(), current, &e), e);
+    CHECK_OK(env_remove(shared_env(), current, &e), e);
     for (int i = 0; i < 2; i++)
-        CHECK_EQ(engine_rocks.open(machine(), &config, &engine, &e), ERR_DATA_LOSS);
+        CHECK_EQ(engine_rocks.open(shared_env(), &config, &engine, &e), ERR_DATA_LOSS);
     (void)find_file(path, "", ".sst"); /* the data file still exists */
     subject_free(&subject);
 }
 
 /* ---- Damaged files ---- */
 
-/* RocksDB 7.8 answers a cached get with an empty value if the file that may have the key is not open. */
+/* RocksDB 7.8 answers a cache-only get with an empty value if the file that may have the key is not open. The engine
+ * must return ERR_UNAVAILABLE instead of this wrong value. */
 TEST(cached_get_of_a_closed_file_is_unavailable)
 {
     enum { FILES = 30, OPEN_FILES_MAX = 20 };
@@ -212,7 +214,7 @@ TEST(cached_get_of_a_closed_file_is_unavailable)
     engine_rocks.close(engine);
 
     config.open_files_max = OPEN_FILES_MAX;
-    CHECK_OK(engine_rocks.open(machine(), &config, &engine, &e), e);
+    CHECK_OK(engine_rocks.open(shared_env(), &config, &engine, &e), e);
     for (unsigned n = 1; n <= FILES; n++) {
         snprintf(key, sizeof key, "%06u", n);
         buf_clear(&have);
@@ -244,7 +246,7 @@ TEST(corrupt_block_is_an_error_not_a_short_scan)
     uint32_t random = 7;
     for (int i = 0; i < DAMAGE_ROWS; i++) {
         snprintf(key, sizeof key, "%06d", i);
-        /* random values, because after compression others would fit into a single block */
+        /* random bytes do not compress, so the rows fill a large file */
         for (size_t at = 0; at < sizeof value; at++)
             value[at] = (char)((random = random * 1664525 + 1013904223) >> 24);
         engine_rocks.put(batch, ENGINE_CAS, BYTES(key), bytes_from(value, sizeof value));
@@ -260,7 +262,7 @@ TEST(corrupt_block_is_an_error_not_a_short_scan)
     for (int number = 0; number < 40; number++) {
         char file[700];
         snprintf(file, sizeof file, "%s/%06d.sst", path, number);
-        if (env_stat(machine(), file, &is_dir, &size, NULL) == ERR_OK && size > largest_size) {
+        if (env_stat(shared_env(), file, &is_dir, &size, NULL) == ERR_OK && size > largest_size) {
             largest_size = size;
             snprintf(largest.found, sizeof largest.found, "%s", file);
         }
@@ -293,8 +295,8 @@ TEST(corrupt_block_is_an_error_not_a_short_scan)
 
 /* ---- Split batches: a flush has made them durable in some families only
  *
- * Each batch writes its number to all families but `sessions`. The number that a crash would leave in a family is the
- * durable number of this family. While a thread writes batches and RocksDB flushes them, the test reads the durable
+ * Each batch writes its number to all families but `sessions`. A family's "durable number" is the number that a crash
+ * would leave in it. While a thread writes batches and RocksDB flushes them, the test reads the durable
  * numbers of all families. They must be equal.
  *
  * A flush may end between two of these reads, so different numbers do not yet prove a split batch. When the test finds
@@ -327,6 +329,7 @@ static void *search_writer(void *argument)
         engine_rocks.batch_clear(batch);
         for (unsigned family = 0; family < ENGINE_TICK; family++)
             engine_rocks.put(batch, (enum engine_family)family, BYTES("n"), BYTES(number));
+        /* a larger row goes to a random family, so that the memtables fill up at different times */
         engine_rocks.put(batch, (enum engine_family)(random >> 24) % ENGINE_TICK, BYTES(number),
                          bytes_from(filler, sizeof filler));
         split_search->rc = engine_rocks.write(split_search->engine, batch, n, NULL);
@@ -383,9 +386,10 @@ static bool is_still_split(struct split_search *split_search)
     return !equal;
 }
 
-enum { NUMBERS_TO_SEE = 60 }; /* or HUNT_CUTS in the environment, as scripts/test-deep.sh sets it */
+enum { NUMBERS_TO_SEE = 60 };
 
-/* Returns how many different durable numbers a search must see before it gives up. */
+/* Returns how many different durable numbers (one for each flush) find_split_batch() must see before it gives up.
+ * scripts/test-deep.sh overrides the default with the environment variable HUNT_CUTS. */
 static uint64_t numbers_to_see(void)
 {
     const char *wanted = getenv("HUNT_CUTS");
@@ -405,7 +409,7 @@ static bool find_split_batch(struct engine *engine, uint64_t to_see)
         looks++;
         if (!durable_numbers_are_equal(&split_search, numbers))
             split = is_still_split(&split_search);
-        /* short enough: a split batch can be seen for some milliseconds, until the next flush */
+        /* this pause is too short to miss a split batch, which lasts some milliseconds, until the next flush */
         usleep(50);
         seen += numbers[ENGINE_TICK] != last_durable;
         last_durable = numbers[ENGINE_TICK];
@@ -425,7 +429,7 @@ TEST(flushes_beside_a_writer_never_split_a_batch)
     struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ true);
     struct engine *engine = NULL;
     struct err e = { 0 };
-    CHECK_OK(engine_rocks.open(machine(), &config, &engine, &e), e);
+    CHECK_OK(engine_rocks.open(shared_env(), &config, &engine, &e), e);
     CHECK(!find_split_batch(engine, numbers_to_see()));
     engine_rocks.close(engine);
     subject_free(&subject);
@@ -439,7 +443,7 @@ TEST(a_batch_that_is_split_on_purpose_is_found)
     struct engine *engine = NULL;
     struct err e = { 0 };
     struct engine_rocks_shape shape = { .without_atomic_flush = true };
-    CHECK_OK(engine_rocks_open_shape(machine(), &config, &shape, &engine, &e), e);
+    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
     CHECK(find_split_batch(engine, numbers_to_see()));
     engine_rocks.close(engine);
     subject_free(&subject);
@@ -451,7 +455,7 @@ TEST(a_batch_that_is_split_on_purpose_is_found)
 static int child_writes(const char *dir)
 {
     struct engine_subject subject = {
-        .ops = &engine_rocks, .env = machine(), .dir = dir, .memtable_bytes = 64 << 10
+        .ops = &engine_rocks, .env = shared_env(), .dir = dir, .memtable_bytes = 64 << 10
     };
     struct engine *engine = engine_contract_create(&subject);
     uint64_t reported = 0, durable;
@@ -470,7 +474,7 @@ static int child_writes(const char *dir)
 static int child_fails_to_flush(const char *dir)
 {
     struct engine_subject subject = {
-        .ops = &engine_rocks, .env = machine(), .dir = dir, .memtable_bytes = 1 << 20
+        .ops = &engine_rocks, .env = shared_env(), .dir = dir, .memtable_bytes = 1 << 20
     };
     struct engine *engine = engine_contract_create(&subject);
     struct rlimit limit = { .rlim_cur = 64 << 10, .rlim_max = RLIM_INFINITY };
@@ -500,7 +504,8 @@ static int child_fails_to_flush(const char *dir)
     return 3;
 }
 
-/* Starts this program again as a child process. `argument`: its first argument; `output_fd`: a pipe with its output. */
+/* Starts this program again as a child process. `argument` selects the function that main() runs there. `*output_fd`
+ * gets a pipe with the child's stdout. */
 static pid_t spawn(const char *argument, const char *dir, int *output_fd)
 {
     int ends[2];

@@ -23,12 +23,13 @@ enum {
 enum shortage {
     NO_SHORTAGE,
     NO_DESCRIPTORS,
+    /* open() fails only in the test's thread, so RocksDB's threads can still flush */
     NO_DESCRIPTORS_TO_READ,
     NO_SPACE,
     NO_SPACE_TO_COMPACT
 };
-static _Atomic int shortage; /* enum shortage: what has run out now */
-static _Atomic unsigned refused;
+static _Atomic int shortage;     /* enum shortage: what has run out now */
+static _Atomic unsigned refused; /* how many writes and opens were made to fail */
 
 /* Returns true if `fd` is a data file, and a compaction writes it. RocksDB runs compactions in threads named
  * "rocksdb:low", and flushes in others. */
@@ -46,7 +47,7 @@ static bool has_no_room(int fd)
 {
     struct stat st;
     int current = atomic_load(&shortage);
-    /* the kinds before NO_SPACE let writes succeed */
+    /* the values of enum shortage below NO_SPACE do not affect writes */
     if (current < NO_SPACE || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
         (current == NO_SPACE_TO_COMPACT && !is_written_by_compaction(fd)))
         return false;
@@ -238,8 +239,9 @@ static void flush_and_scan_families(struct engine *engine, uint64_t n)
     }
 }
 
-/* With `open_files_max`, RocksDB may close the file that has the number of the last durable batch. An error of
- * durable() would end the process, although no flush has failed. */
+/* With `open_files_max`, RocksDB may close the file that has the number of the last durable batch. If no descriptor is
+ * free to open it again, durable() must still succeed: an error would end the process, although no flush has failed.
+ * The test repeats until durable() has tried to open a file. */
 TEST(durable_works_without_descriptors)
 {
     struct engine_subject subject = subject_new();

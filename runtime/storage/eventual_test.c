@@ -11,7 +11,7 @@ enum { WRITES = 5, ORDERS = 120 }; /* ORDERS: all permutations of the writes */
 static void add_write(struct buf *entry, const char *key, const struct eventual_row *row)
 {
     struct buf body = { 0 };
-    /* the fields of COMMAND_EVENTUAL: 2 namespace, 3 key, 4 value */
+    /* the protobuf field numbers of COMMAND_EVENTUAL: 2 namespace, 3 key, 4 value */
     pb_append_u64(&body, 2, 1);
     pb_append_bytes(&body, 3, BYTES(key));
     pb_append_head(&body, 4, EVENTUAL_ROW_HEAD + row->value.len);
@@ -20,7 +20,7 @@ static void add_write(struct buf *entry, const char *key, const struct eventual_
     buf_free(&body);
 }
 
-/* Sets `ret` to permutation `number` of 0 ... WRITES - 1. */
+/* Sets `ret` to a permutation of 0 ... WRITES - 1. Each `number` below ORDERS gives a different one. */
 static void permute(unsigned number, unsigned ret[WRITES])
 {
     for (unsigned i = 0; i < WRITES; i++)
@@ -40,7 +40,7 @@ static void apply_one_entry(struct fixture *fixture, raft_index index, struct bu
     struct storage_apply *apply = storage_apply_new(fixture->store);
     uint32_t slot;
     storage_entry_end(entry, count);
-    fixture_entry(fixture, 1, index, buf_bytes(entry), apply, &slot);
+    fixture_entry(fixture, /* region */ 1, index, buf_bytes(entry), apply, &slot);
     for (uint16_t i = 0; i < count; i++)
         CHECK_EQ(storage_apply_result(apply, slot, i, NULL)->rc, ERR_OK);
     storage_apply_free(apply);
@@ -58,7 +58,7 @@ static void apply_all(struct fixture *fixture, const struct eventual_row *writes
     permute(order, permutation);
     for (unsigned i = 0; i < 2 * WRITES; i++) {
         if (entry.len == 0)
-            CHECK_EQ(storage_entry_begin(&entry, 100 + index, 1), ERR_OK);
+            CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 100 + index, /* version */ 1), ERR_OK);
         /* 3 and WRITES have no common divisor, so each write occurs twice */
         add_write(&entry, "key", &writes[permutation[i * 3 % WRITES]]);
         if (!together)
@@ -104,7 +104,8 @@ TEST(d63_eventual_writes_converge_in_any_order)
     buf_free(&first);
 }
 
-/* A delete is applied, and the machine crashes. Then a put arrives that is older than the delete. */
+/* A delete is applied, and the machine crashes. Then a put arrives that is older than the delete. The key must stay
+ * deleted. */
 TEST(d64_a_late_older_put_does_not_undo_a_delete)
 {
     struct fixture fixture = fixture_ready(1);
@@ -114,12 +115,12 @@ TEST(d64_a_late_older_put_does_not_undo_a_delete)
     struct buf entry = { 0 }, got = { 0 };
     struct err e = { 0 };
     uint64_t version;
-    CHECK_EQ(storage_entry_begin(&entry, 100, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 100, /* version */ 1), ERR_OK);
     add_write(&entry, "key", &delete);
     apply_one_entry(&fixture, 1, &entry, 1);
     fixture_crash(&fixture, SIM_CRASH_LOSE);
     fixture_reopen(&fixture);
-    CHECK_EQ(storage_entry_begin(&entry, 101, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 101, /* version */ 1), ERR_OK);
     add_write(&entry, "key", &late);
     apply_one_entry(&fixture, 2, &entry, 1);
     CHECK_OK(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e), e);

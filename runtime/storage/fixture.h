@@ -82,7 +82,7 @@ static inline struct fixture fixture_ready(uint64_t seed)
     return fixture;
 }
 
-/* Opens the store; that must succeed. Closes nothing: the store must not be open. */
+/* Opens the store after a crash or a close, and checks that this succeeds. It does not close an open store. */
 static inline void fixture_reopen(struct fixture *fixture)
 {
     struct err e = { 0 };
@@ -132,7 +132,7 @@ static inline void fixture_entry(struct fixture *fixture, uint64_t region, raft_
     struct raft_hs hs = { .term = 1, .vote = 1, .commit = index - 1 };
     CHECK_EQ(storage_records_append(records, region, hs, &ent, 1), ERR_OK);
     CHECK_OK(storage_sync(fixture->store, records, &e), e);
-    CHECK_EQ(storage_apply_entry(apply, region, &ent, 1, slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, region, &ent, /* version */ 1, slot), ERR_OK);
     CHECK_OK(storage_apply_run(fixture->store, apply, &e), e);
     storage_records_free(records);
 }
@@ -157,8 +157,8 @@ static inline err_t fixture_append(struct fixture *fixture, uint64_t region, str
     return rc;
 }
 
-/* The state of one region. The caller sets `group.region`, and calls storage_each_region() with fixture_copy_region(),
- * which sets the rest. */
+/* A copy of the state of one region. The caller sets `group.region`, and passes this struct and the callback
+ * fixture_copy_region() to storage_each_region(). The callback sets the other fields. */
 struct fixture_region_copy {
     struct storage_region_state group; /* its pointers must not be used */
     struct buf meta;

@@ -9,8 +9,8 @@
  *   incarnation 0123456789abcdef      random; distinguishes the store from an earlier one with the same number
  *   crc32c 01234567                   of all lines above
  *
- * It is text, so that people can read it. ident_read() takes the values from the file and formats them again. If
- * this program may open the store, the result must be equal to the file, also in its checksum. */
+ * It is text, so that people can read it. To validate the file, ident_read() parses the values and prints them again:
+ * the result must equal the file, including the checksum. It skips this check if the store needs a newer program. */
 #pragma once
 
 #include "storage/store.h"

@@ -135,7 +135,7 @@ void layout_namespace_key(uint32_t id, uint8_t out[5])
 err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring, struct buf *ret)
 {
     bool has_function = mode.len > LAYOUT_MODE_MAX;
-    /* one byte each for the format and the length of the name; 4 or 1 for the length of the mode */
+    /* 6 or 3 bytes: 1 for the format, 1 for the length of the name, and 4 or 1 for the length of the mode */
     size_t len = (has_function ? 6 : 3) + name.len + mode.len;
     uint8_t *at = buf_reserve(ret, len);
     if (at == NULL)
@@ -190,6 +190,7 @@ enum { ESCAPED_ZERO = 255, END_OF_KEY = 1 };
 
 err_t layout_system_key(struct bytes key, uint64_t commit_ts, struct buf *ret)
 {
+    /* the worst case: each byte of the key is escaped; 2 more bytes mark its end */
     uint8_t *begin = buf_reserve(ret, 2 * key.len + 2 + sizeof commit_ts), *at = begin;
     if (begin == NULL)
         return ERR_NOMEM;
@@ -251,7 +252,7 @@ err_t layout_take_system(struct bytes encoded_key, struct bytes record, struct b
 
 struct bytes layout_system_bounds_key(void)
 {
-    return bytes_from("", 1);
+    return bytes_from("", 1); /* a single zero byte, which sorts before every encoded key */
 }
 
 void layout_system_bounds(uint64_t last_commit_ts, uint64_t floor,

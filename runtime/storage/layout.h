@@ -19,8 +19,8 @@
  *
  * Tombstones are in `meta`, because no value in `cas` can mark a deleted key: every byte string is a valid value, even
  * the empty one. A tombstone stays when its key is created again; the row in `cas` then has a higher version. So a
- * reader that first looks into `cas`, and then for the tombstone, gets a state that existed at some time during the
- * read (docs/internals/decisions/0001-tombstones-of-versioned-keys.md). */
+ * reader needs no snapshot. It reads `cas` first and the tombstone second, and gets a state that existed at some time
+ * between the start and the end of its read (docs/internals/decisions/0001-tombstones-of-versioned-keys.md). */
 #pragma once
 
 #include "base/buf.h"
@@ -45,7 +45,7 @@ enum layout_state {
     LAYOUT_META = 3,
 };
 
-/* What a region has applied: index and term of the last entry, and the newest stamp, packed. */
+/* What a region has applied: index and term of the last entry, and the newest HLC stamp (see hlc_pack()). */
 struct layout_apply_state {
     raft_index index;
     raft_term term;
@@ -78,9 +78,9 @@ void layout_tso(uint64_t window_end_ms, uint8_t out[9]);
 /* Decodes the TSO window. ERR_CORRUPTION: `in` is malformed. */
 MUST_USE err_t layout_take_tso(struct bytes in, uint64_t *window_end_ms);
 
-/* The system namespace. Rows are sorted by key, then by version, the newest first. Before them is one row with the
- * bounds of the history that is kept: the last commit, and the floor, below which reads fail. */
-enum { LAYOUT_SYSTEM_BOUNDS = 17 }; /* bytes of this row's value */
+/* The system namespace. Rows are sorted by key, then by version, the newest first. Before them is the "bounds row". It
+ * has two timestamps: that of the last commit, and the floor, which is the oldest timestamp that can be read. */
+enum { LAYOUT_SYSTEM_BOUNDS = 17 }; /* bytes of the value of the bounds row */
 struct layout_system_version {
     uint64_t commit_ts;
     bool removed;

@@ -70,14 +70,14 @@ TEST(system_rows_golden)
     buf_clear(&b);
     CHECK_EQ(layout_system_value(/* removed */ true, BYTES("v"), &b), ERR_OK);
     check_hex(buf_bytes(&b), "0101");
-    layout_system_bounds(9, 5, bounds);
+    layout_system_bounds(/* last_commit_ts */ 9, /* floor */ 5, bounds);
     check_hex(bytes_from(bounds, sizeof bounds), "0100000000000000090000000000000005");
     check_hex(layout_system_bounds_key(), "00");
     buf_free(&b);
 }
 
-/* Rows are sorted by key, then from the newest version to the oldest. The row with last commit and floor is before all
- * of them. Decoding returns what was encoded. */
+/* Rows are sorted by key, then from the newest version to the oldest. The row with the bounds of the history
+ * (layout_system_bounds_key()) is before all of them. Decoding returns what was encoded. */
 TEST(system_rows_sort_by_key_and_age)
 {
     static const char *const keys[] = { "",       "00",   "0000", "0001", "01", "61",  "6100",
@@ -189,7 +189,7 @@ TEST(truncated_states_and_namespaces_are_corruption)
     CHECK_EQ(id, 7);
     CHECK_BYTES(name, BYTES("orders"));
     CHECK_BYTES(mode, BYTES("strong"));
-    value.data[1] = 200; /* a length beyond the value */
+    value.data[1] = 200; /* the name's length now exceeds the whole value */
     CHECK_EQ(
         layout_take_namespace(bytes_from(key, 5), buf_bytes(&value), &id, &name, &mode, &restoring),
         ERR_CORRUPTION);

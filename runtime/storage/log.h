@@ -1,4 +1,5 @@
-/* The write-ahead log of a store, for Raft: the entries and hard states of all regions. Each turn writes one batch.
+/* The write-ahead log of a store, for Raft: the entries and hard states of all regions. Each turn of the event
+ * loop writes one batch.
  *
  *   records   APPEND(region 7, hard state, entries)  APPEND(region 12, ...)  LOCAL(HLC bound)      on the loop thread
  *      |
@@ -14,7 +15,7 @@
 
 #include "storage/store.h"
 
-/* The records that a turn collects for storage_sync(). */
+/* The records that one turn of the event loop collects. storage_sync() writes them as one batch. */
 struct storage_records;
 
 struct storage_records *storage_records_new(struct storage *store);
@@ -31,14 +32,15 @@ size_t storage_entry_max(const struct storage *store);
  * the batch first. ERR_NOMEM: reset the records before you use them again. */
 
 /* Adds hard state and `n` entries (may be 0) of a region. The entries have consecutive indexes, and continue the
- * region's log or replace its end; storage_sync() asserts that. Their data is borrowed until the reset. */
+ * region's log or replace its end; storage_sync() asserts that. Their data is borrowed until
+ * storage_records_reset(). */
 MUST_USE err_t storage_records_append(struct storage_records *records, uint64_t region,
                                       struct raft_hs hs, const struct raft_ent *ents, uint32_t n);
 /* Records that the installation of a snapshot at `index` begins. From now on the region's log begins after `index`.
  * With `keeps_log`, the entries after `index` stay (see storage_log_after()); otherwise the log becomes empty. Only the
- * region layer knows the format of `conf` (the region's peers) and `files` (the snapshot's id, stamp and size). They
- * are borrowed until the reset. After an open, storage_each_region() returns them, unless storage_records_compact() has
- * ended the installation. */
+ * region layer knows the format of `conf` (the region's peers) and `files` (the snapshot's id, stamp and size). Both
+ * are borrowed until storage_records_reset(). After a restart, storage_each_region() returns them, unless
+ * storage_records_compact() has ended the installation. */
 MUST_USE err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
                                         raft_index index, raft_term term, bool keeps_log,
                                         struct bytes conf, struct bytes files);
@@ -51,7 +53,7 @@ MUST_USE err_t storage_records_compact(struct storage_records *records, uint64_t
  * storage_region_state.removed_peer has it after each start, even if the region has a new peer on this store. */
 MUST_USE err_t storage_records_peer_removed(struct storage_records *records, uint64_t region,
                                             uint64_t peer, uint64_t conf_ver, uint64_t version);
-/* Adds a record about the store itself, not about a region. After an open, storage_local() returns the newest one of
+/* Adds a record about the store itself, not about a region. After a restart, storage_local() returns the newest one of
  * each kind. `value` (STORAGE_LOCAL_MAX bytes at most) is copied. */
 enum { STORAGE_LOCAL_MAX = 4096 };
 MUST_USE err_t storage_records_local(struct storage_records *records, enum storage_local kind,
@@ -62,7 +64,7 @@ MUST_USE err_t storage_records_local(struct storage_records *records, enum stora
  * returns ERR_OK. After any other error the store has failed. */
 MUST_USE err_t storage_sync(struct storage *store, struct storage_records *records, struct err *e);
 
-/* What an open finds */
+/* The state that storage_open() has found on the disk */
 
 /* A snapshot whose installation has begun and has not ended. */
 struct storage_pending_snapshot {
@@ -76,8 +78,8 @@ struct storage_removed_peer {
     uint64_t peer, conf_ver, version;
 };
 
-/* Entries of a region that are in the log and not yet applied, in the order of the log. The start keeps them in memory.
- * An entry replaces all earlier ones with the same or a higher index. */
+/* Entries of a region that are in the log and not yet applied, in the order of the log. storage_open() keeps them in
+ * memory. An entry replaces all earlier ones with the same or a higher index. */
 struct storage_unapplied {
     struct bytes rest, entries; /* unread records; unread entries of the current record */
     raft_index next;            /* index of the next entry in `entries` */
@@ -95,8 +97,8 @@ struct storage_region_state {
     raft_term base_term;
     const struct raft_run *runs; /* terms and kinds of those entries */
     uint32_t nruns;
-    /* No entry above this index changes the region itself: its peers (change of configuration) or its range
-     * (administrative command, see storage_entry_admin()). */
+    /* No entry above this index changes the region itself: none is a configuration change or an administrative
+     * command (see storage_entry_admin()). */
     raft_index last_change;
     raft_index applied;
     raft_term applied_term;
@@ -107,10 +109,11 @@ struct storage_region_state {
     struct bytes meta;
     /* a snapshot whose installation has begun and has not ended; `base` is at least its index. NULL: none */
     const struct storage_pending_snapshot *snap;
-    /* The last peer that was removed from this store; NULL: none. If the store has other data of the region, it belongs
-     * to a newer peer, or to the removed one and must still be deleted. */
+    /* The last peer that was removed from this store; NULL: none. The store may have other data of the region too. That
+     * data either belongs to a newer peer, or is left over from the removed peer and must still be deleted. */
     const struct storage_removed_peer *removed_peer;
-    struct storage_unapplied tail; /* unapplied entries; empty if the start had no room for them */
+    /* the unapplied entries; empty if storage_open() had no room to keep them in memory */
+    struct storage_unapplied tail;
 };
 /* Calls `each` for every region in log or engine, by ascending id. An error of `each` ends the loop. The first
  * call must come before the first sync, and frees the unapplied entries: later calls find `tail` empty. */
@@ -119,10 +122,11 @@ MUST_USE err_t storage_each_region(struct storage *store,
                                                  const struct storage_region_state *group,
                                                  struct err *e),
                                    void *user, struct err *e);
-/* Returns true if the engine had a batch when the store was opened. False: the store has the first on-disk format, in
- * which a new store had no batch and no region. If it still has no region, the caller must create region 1. */
+/* Returns true if the engine had a batch when the store was opened. storage_init() writes such a batch, so false means
+ * that the store was created in on-disk format 1, which began without a batch and without a region. If such a store
+ * still has no region, the caller must create region 1. */
 bool storage_has_first_batch(const struct storage *store);
-/* The newest stamp of all entries that the start has found in the log, packed; 0: no entry has
+/* The newest HLC stamp (see hlc_pack()) of all entries that storage_open() has found in the log; 0: no entry has
  * one. */
 uint64_t storage_log_hlc(const struct storage *store);
 
@@ -144,8 +148,8 @@ raft_index storage_durable_index(const struct storage *store, uint64_t region);
 /* Marks the region's entries up to `index` as no longer needed; `term` is the term of entry `index`. They must be
  * applied durably (storage_durable_index()). storage_maintain() frees their segments later. Any thread. */
 void storage_release(struct storage *store, uint64_t region, raft_index index, raft_term term);
-/* Returns true if the log has too many segments. Then `*region` gets a region that keeps an old segment although it has
- * applied its entries there durably. It should release them now, even if a slow follower then needs a snapshot. 0:
- * there is no such region, because the rows are not durable yet; storage_preallocate() then flushes the engine. Any
- * thread. */
+/* Returns true if the log has too many segments. Then `*region` gets a region whose entries pin an old segment,
+ * although they are applied durably. That region should call storage_release() now, even if a slow follower then needs
+ * a snapshot. `*region` is 0 if the entries that pin the segment are not applied durably yet; storage_preallocate()
+ * then flushes the engine. Any thread. */
 bool storage_log_is_long(const struct storage *store, uint64_t *region);

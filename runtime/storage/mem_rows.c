@@ -8,7 +8,7 @@ enum { HEIGHT_MAX = 16 };
 
 struct version {
     struct version *older;
-    uint64_t n;
+    uint64_t n; /* the number of the engine batch that wrote this version */
     bool deleted;
     size_t len;
     uint8_t data[];
@@ -19,7 +19,7 @@ struct node {
     struct node *next_stale; /* next node in the list rows->stale; valid while `stale` is set */
     enum engine_family family;
     bool stale; /* has versions that mem_rows_prune() may drop later */
-    bool cold;  /* counts as not cached */
+    bool cold;  /* not in the simulated cache: see mem_rows_get() */
     unsigned height;
     size_t key_len;
     uint8_t *key; /* stored after next[height] */
@@ -28,7 +28,7 @@ struct node {
 
 struct mem_rows {
     struct node *heads[ENGINE_FAMILIES];
-    struct node *stale;
+    struct node *stale;           /* list of the nodes that mem_rows_prune() must visit */
     uint64_t height_state, bytes; /* random state of draw_height(); result of mem_rows_bytes() */
 };
 
@@ -262,8 +262,8 @@ static void delete_node(struct mem_rows *rows, struct node *node)
     node_free(node);
 }
 
-/* Keeps all versions above `floor`, and the newest one at or below it unless that is a tombstone. If no
- * version is left, frees the node. */
+/* Frees the versions that no reader at batch `floor` or later needs. All versions above `floor` stay. Of the others
+ * only the newest stays, and only if it is not a tombstone. If no version is left, frees the node. */
 static void prune_node(struct mem_rows *rows, struct node *node, uint64_t floor)
 {
     struct version **at = &node->newest;

@@ -18,9 +18,9 @@ void mem_rows_free(struct mem_rows *rows);
  * ERR_NOMEM. */
 MUST_USE err_t mem_rows_set(struct mem_rows *rows, enum engine_family family, struct bytes key,
                             const struct bytes *value, uint64_t n);
-/* Finds the value that a reader at batch `as_of` sees. MEM_ROWS_COLD, only with `cached_only`: the key is not in the
- * simulated cache. mem_rows_clear_cache() empties this cache; mem_rows_set(), or a read without `cached_only`, caches
- * the key again. */
+/* Finds the value that a reader at batch `as_of` sees. The rows simulate a cache: with `cached_only`, a key that
+ * is not cached gives MEM_ROWS_COLD. mem_rows_clear_cache() empties the cache. mem_rows_set(), or a read without
+ * `cached_only`, caches the key again. */
 enum mem_rows_found { MEM_ROWS_ABSENT, MEM_ROWS_COLD, MEM_ROWS_FOUND };
 enum mem_rows_found mem_rows_get(struct mem_rows *rows, enum engine_family family, struct bytes key,
                                  uint64_t as_of, bool cached_only, struct bytes *value);

@@ -8,7 +8,7 @@
 #include "layout.h"
 
 struct table {
-    struct table *older;
+    struct table *older; /* the table that this one has replaced; kept until namespaces_close() */
     size_t count;
     const struct storage_namespace *rows[]; /* sorted by id; tables share rows */
 };
@@ -296,6 +296,6 @@ err_t namespaces_find(const struct namespaces *all, struct bytes name,
 
 uint32_t namespaces_next(const struct namespaces *all)
 {
-    const struct table *table = current_table(all);
+    const struct table *table = current_table(all); /* never empty: namespace 1 always exists */
     return table->rows[table->count - 1]->id + 1;
 }

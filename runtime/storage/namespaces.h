@@ -1,6 +1,6 @@
-/* The table of all namespaces, as of the last command that this store has applied. Any thread may read the current
- * table, which never changes. A command that creates or renames a namespace builds the next table, which becomes
- * current after the engine batch was written.
+/* The table of all namespaces, as of the last command that this store has applied. Tables are copy-on-write, so
+ * any thread may read the current one. A command that creates or renames a namespace builds a new, "staged" table,
+ * which becomes current after the engine batch was written.
  *
  *   current ──> { 1 default, 2 orders }        staged ──> { 1 default, 2 orders, 7 events }
  *

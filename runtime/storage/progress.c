@@ -16,8 +16,10 @@ struct progress {
      * is the first */
     struct progress_region **queue;
     uint32_t first, count, cap;
-    uint64_t refreshed_batch; /* the engine's durable() at the last refresh; 0: refresh again */
-    /* how many regions in the ring progress_refresh() still has to read; no other function uses it */
+    /* The engine's last durable batch at the last progress_refresh(). Setting it to 0 makes the next call read all
+     * queued regions again. */
+    uint64_t refreshed_batch;
+    /* how many queued regions progress_refresh() still has to read; no other function uses this field */
     uint32_t to_refresh;
     uint64_t durable_changes; /* see progress_durable_changes() */
 };
@@ -154,7 +156,7 @@ struct progress_region *progress_region(struct progress *progress, uint64_t id)
     return NULL;
 }
 
-/* Makes room for `more` regions in the ring. Call it with the lock held. */
+/* Makes room for `more` regions in the queue. Call it with the lock held. */
 static bool reserve_in_queue(struct progress *progress, uint32_t more)
 {
     if (more <= progress->cap - progress->count)
@@ -197,7 +199,8 @@ err_t progress_advance(struct progress *progress, uint64_t number,
         regions[i]->queued = true;
     }
     if (number <= progress->refreshed_batch)
-        /* the batch was already durable at the last refresh, which could not see these regions: refresh again */
+        /* The last progress_refresh() has already seen this batch as durable, but these regions were not queued yet. So
+         * the next call must read the queued regions, even if no further batch becomes durable. */
         progress->refreshed_batch = 0;
     env_lock_leave(progress->lock);
     return rc;
@@ -230,8 +233,8 @@ uint64_t progress_durable_changes(struct progress *progress)
     return durable_changes;
 }
 
-/* Reads the durable index of the region that has waited longest. Appends the region to the ring again if
- * not all of its entries are durable. `durable_batch`: the engine's durable(), read before this call. */
+/* Takes the first region from the queue, and reads its durable index. Queues the region again if some of its applied
+ * entries are not durable yet. `durable_batch`: the engine's last durable batch, read before this call. */
 static err_t refresh_one(struct progress *progress, uint64_t durable_batch, struct buf *scratch,
                          struct err *e)
 {
@@ -244,12 +247,14 @@ static err_t refresh_one(struct progress *progress, uint64_t durable_batch, stru
     err_t rc = read_durable(progress, region->id, scratch, &durable, e);
     env_lock_enter(progress->lock);
     if (durable_batch < region->deleted_batch)
-        durable = 0; /* it may be the index of the deleted replica */
+        /* the deletion of a replica is not durable yet, so the engine may have returned that replica's index */
+        durable = 0;
     if (rc == ERR_OK) {
         progress->durable_changes += durable != region->durable;
         region->durable = durable;
     } else if (err_is_shortage(rc)) {
-        /* the old index stays valid; the next refresh reads again, even if no more batches are durable */
+        /* The read has failed, but region->durable stays valid. The next refresh repeats the read, even if no further
+         * batch becomes durable. */
         progress->refreshed_batch = 0;
         rc = ERR_OK;
     }

@@ -19,7 +19,7 @@ struct progress_region {
     struct layout_apply_state applied;
     raft_index durable;
     /* The last engine batch that has deleted the region's replica; 0: none. Until this batch is durable, the engine
-     * still returns the durable index of the deleted replica, which must not count for the next one. */
+     * still returns the durable index of the deleted replica. A new replica of the region must not get that index. */
     uint64_t deleted_batch;
     /* Only for the apply thread (apply.c): the last batch that has changed the region, and the region's position among
      * all regions that this batch has changed. */

@@ -8,7 +8,7 @@ struct state {
     struct engine *engine;
     struct engine_batch *batch;
     struct progress *progress;
-    uint64_t number; /* of the last engine batch */
+    uint64_t number; /* the number of the last engine batch */
 };
 
 static struct engine_ops counting; /* engine_mem, but get_durable() counts its calls */
@@ -132,8 +132,8 @@ TEST(an_advance_after_the_refresh_causes_another_refresh)
     state_close(&s);
 }
 
-/* A replica is deleted, and the next one of its region begins with a lower index. Until the deletion is durable, the
- * engine still returns the index of the deleted replica as the durable one. */
+/* A replica is deleted, and a new replica of the same region begins with a lower index. Until the deletion is durable,
+ * the engine still returns the index of the deleted replica. progress_durable() must not report that index. */
 TEST(index_of_a_deleted_replica_is_not_durable_for_the_next_one)
 {
     struct state s;
@@ -144,10 +144,11 @@ TEST(index_of_a_deleted_replica_is_not_durable_for_the_next_one)
     flush_engine(&s);
     refresh(&s, 100);
     CHECK_EQ(progress_durable(s.progress, 1), 50);
+    /* makes a batch of another region durable: otherwise the next refresh would read nothing from the engine */
     put_state(&s, 2, 1);
     write_batch(&s);
     advance_region(&s, 2, 1);
-    flush_engine(&s); /* without a flush, the next refresh would read nothing from the engine */
+    flush_engine(&s);
     /* index 0: the replica is deleted */
     put_state(&s, 1, 0);
     write_batch(&s);
@@ -194,7 +195,8 @@ TEST(damaged_apply_states_are_reported)
     state_open(&s);
     progress_close(s.progress);
     s.progress = NULL;
-    /* a malformed key and a malformed value: the open reports the key, and without that row the value */
+    /* One row has a malformed key, another a malformed value. progress_open() reports the key. When that row is
+     * deleted, it reports the value. */
     engine_mem.put(s.batch, ENGINE_RAFT_STATE, (struct bytes){ 0 }, BYTES("x"));
     uint8_t key[9];
     layout_raft_state_key(5, LAYOUT_APPLY_STATE, key);

@@ -40,6 +40,7 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
     struct bytes key_start = bytes_from(tombstone_start.data + 1, tombstone_start.len - 1);
     struct bytes key_end =
         from->end_unbounded ? none : bytes_from(tombstone_end.data + 1, tombstone_end.len - 1);
+    /* the first range also has the rows of `meta` before and after the tombstones, and all of family `system` */
     bool has_system_rows = from->start.len == 0;
     add_part(&range, ENGINE_DEFAULT, key_start, key_end);
     add_part(&range, ENGINE_CAS, key_start, key_end);
@@ -49,11 +50,12 @@ err_t range_init(struct range *ret, const struct storage_range *from, struct err
              from->end_unbounded ? BYTES(LAYOUT_TOMBSTONES_END) : tombstone_end);
     if (has_system_rows) {
         add_part(&range, ENGINE_META, BYTES(LAYOUT_TOMBSTONES_END), none);
-        /* The row with the last commit and the floor is a part of its own, before the versions. storage_delete_range()
-         * begins with the last part, so it deletes this row after them. */
-        struct bytes versions = bytes_from("\0\0", 2);
-        add_part(&range, ENGINE_SYSTEM, BYTES(""), versions);
-        add_part(&range, ENGINE_SYSTEM, versions, none);
+        /* Family `system` has two parts: the row with the bounds of the history (key "\0"), and all other rows, which
+         * are valid only with the bounds. storage_delete_range() begins with the last part, so it deletes the bounds
+         * after the other rows. */
+        struct bytes after_bounds = bytes_from("\0\0", 2);
+        add_part(&range, ENGINE_SYSTEM, BYTES(""), after_bounds);
+        add_part(&range, ENGINE_SYSTEM, after_bounds, none);
     }
     if (from->region != 0)
         add_part(&range, ENGINE_SESSIONS, region_id,
@@ -86,7 +88,7 @@ int storage_key_compare(uint32_t ns, struct bytes key, struct bytes encoded)
     size_t compared_len = encoded.len < sizeof head ? encoded.len : sizeof head;
     int order = compared_len > 0 ? memcmp(head, encoded.data, compared_len) : 0;
     if (order != 0 || compared_len < sizeof head)
-        /* `encoded` may be shorter than a namespace id; if it is a prefix of `head`, it is the smaller key */
+        /* `encoded` may be shorter than a namespace id; if it is a prefix of `head`, it sorts before `key` */
         return order != 0 ? order : 1;
     return bytes_compare(key, bytes_from(encoded.data + sizeof head, encoded.len - sizeof head));
 }

@@ -20,8 +20,8 @@ struct range_part {
 };
 
 struct range {
-    /* The bytes to which the parts point: 't' and the start key, 't' and the end key, the region's id, and the next id.
-     * Keys of tombstones begin with 't'; deduplication records are between the two ids. */
+    /* The memory to which the bounds of the parts point:  't' start | 't' end | region id | region id + 1.
+     * With the prefix 't', the keys bound the tombstones. The two ids bound the deduplication records. */
     struct buf keys;
     unsigned count;
     struct range_part parts[RANGE_PARTS]; /* the first two: `default` and `cas` */
@@ -30,5 +30,5 @@ struct range {
 /* Computes the parts of a range. The caller frees `ret`. ERR_NOMEM. */
 MUST_USE err_t range_init(struct range *ret, const struct storage_range *from, struct err *e);
 void range_free(struct range *range); /* {0} is allowed */
-/* Returns true if the key lies in one of the parts. No row needs to have this key. */
+/* Returns true if the key lies in one of the parts. It does not check whether a row with this key exists. */
 bool range_holds(const struct range *range, enum engine_family family, struct bytes key);

@@ -29,9 +29,9 @@ struct storage_export {
     const struct engine_ops *ops;
     struct range range;
     struct engine_iter *iters[RANGE_PARTS];
-    unsigned at;     /* index of the part that is being read */
-    struct row held; /* the row that was read last; valid until the next one is read */
-    bool holds;      /* `held` did not fit into the last chunk, and belongs to the next one */
+    unsigned at;         /* index of the part that is being read */
+    struct row last_row; /* the row that was read last; valid until the next one is read */
+    bool has_leftover; /* `last_row` did not fit into the last chunk, and belongs to the next one */
     struct digest_state digest;
 };
 
@@ -116,16 +116,17 @@ err_t storage_export_next(struct storage_export *export, size_t max_bytes, struc
     bool ended = false;
     err_t rc = ERR_OK;
     for (;;) {
-        if (!export->holds)
-            rc = next_row(export, &export->held, &ended, e);
+        if (!export->has_leftover)
+            rc = next_row(export, &export->last_row, &ended, e);
         if (rc != ERR_OK || ended)
             break;
-        size_t chunk_bytes = out->len - before, row_bytes = row_size(&export->held);
-        export->holds =
+        size_t chunk_bytes = out->len - before, row_bytes = row_size(&export->last_row);
+        /* a row that does not fit is left for the next chunk; the first row of a chunk may have any size */
+        export->has_leftover =
             chunk_bytes > 0 && (chunk_bytes >= max_bytes || row_bytes > max_bytes - chunk_bytes);
-        if (export->holds)
+        if (export->has_leftover)
             break;
-        rc = put_row(out, &export->held);
+        rc = put_row(out, &export->last_row);
         if (rc != ERR_OK) {
             err_set(e, rc, "no memory for rows of a region");
             break;
@@ -205,8 +206,8 @@ static err_t row_writer_flush(struct row_writer *writer, struct err *e)
 }
 
 /* Deletes the next rows of a part, as one engine batch. `from`: the key at which they begin; it is advanced. `*end`:
- * the part has no more rows. Each call opens a new scan, because the engine cannot drop old versions of rows while a
- * scan is open. */
+ * the part has no more rows. Each call opens its own scan, because one long scan would keep the engine from dropping
+ * old versions of rows. */
 static err_t delete_batch(struct row_writer *writer, const struct range_part *part,
                           struct buf *from, bool *end, struct err *e)
 {
@@ -225,7 +226,7 @@ static err_t delete_batch(struct row_writer *writer, const struct range_part *pa
         buf_clear(from);
         rc = buf_append(from, key);
         if (rc == ERR_OK)
-            rc = buf_append(from, bytes_from("", 1)); /* the smallest key after this one */
+            rc = buf_append(from, bytes_from("", 1)); /* key + "\0" is the next key */
         if (rc != ERR_OK)
             err_set(e, rc, "no memory for a key");
     } else {
@@ -236,8 +237,9 @@ static err_t delete_batch(struct row_writer *writer, const struct range_part *pa
     return rc == ERR_OK ? row_writer_flush(writer, e) : rc;
 }
 
-/* Deletes the parts in reverse order, so that a start can read what a crash leaves: versions of the system namespace
- * are valid only with the row that has the last commit and the floor, so this row is deleted after them. */
+/* Deletes the parts in reverse order, so that the store can still start after a crash in the middle. The reason: the
+ * rows of the system namespace are valid only with the row that has the bounds of their history (layout.h). That row
+ * sorts first, and must be deleted after them. */
 err_t storage_delete_range(struct storage *store, const struct storage_range *range, struct err *e)
 {
     struct range parts = { 0 };

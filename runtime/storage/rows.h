@@ -21,7 +21,7 @@ struct storage_export;
 
 /* Begins an export of the rows as they are now, consistently over all families. Call it on the loop thread while no
  * apply changes rows of the range; it does not read the disk. `range` is copied. The engine keeps old versions of rows
- * until the close. */
+ * until storage_export_close(). */
 MUST_USE err_t storage_export_open(struct storage *store, const struct storage_range *range,
                                    struct storage_export **ret, struct err *e);
 /* Appends the next rows to `out`: at most max_bytes, but at least one row. `*end`: there are no
@@ -42,8 +42,9 @@ MUST_USE err_t storage_delete_range(struct storage *store, const struct storage_
  * ERR_NOMEM. */
 MUST_USE err_t storage_import_check(const struct storage_range *range, struct bytes chunk,
                                     struct err *e);
-/* BULK lane. Writes the rows of a chunk from storage_export_next(). ERR_CORRUPTION while storage_health() is ERR_OK:
- * the chunk is malformed or has a key outside of the range; nothing was written. Other errors: the store has failed. */
+/* BULK lane. Writes the rows of a chunk from storage_export_next(). If the chunk is malformed or has a key outside
+ * of the range, writes nothing and returns ERR_CORRUPTION; storage_health() then still returns ERR_OK. After any other
+ * error the store has failed. */
 MUST_USE err_t storage_import(struct storage *store, const struct storage_range *range,
                               struct bytes chunk, struct err *e);
 /* BULK lane. Reads namespaces, the TSO window and the system namespace into memory again. Call it after a range with

@@ -194,6 +194,8 @@ static void run_copy(struct storage *from, struct storage *to)
     CHECK_SAME(below_before, digest_range(to, &below.range));
     CHECK_SAME(above_before, digest_range(to, &above.range));
     CHECK_EQ(storage_get_raw(to, 1, BYTES("bb"), &got, &e), ERR_NOT_FOUND);
+    /* A key that is created again gets the version after that of its tombstone. So the versions show that the copy has
+     * removed the tombstone of "bc", and has added that of "b" (version 3). */
     cas(to, 1, "bc", 0, "its tombstone has gone too", 1);
     cas(to, 1, "b", 0, "and this one has come", 4);
     cas(to, 1, "c", 2, "live", 3);
@@ -217,17 +219,17 @@ static void run_copy_system(struct storage *from, struct storage *to)
     struct buf key = { 0 }, got = { 0 };
     /* `from` gets a TSO window, and a system row at timestamp 3; the last commit is 5, the floor 2 */
     layout_tso(4711, window);
-    layout_system_bounds(5, 2, bounds);
+    layout_system_bounds(/* last_commit_ts */ 5, /* floor */ 2, bounds);
     CHECK_EQ(layout_system_key(BYTES("s"), 3, &key), ERR_OK);
     from->ops->put(batch, ENGINE_META, BYTES(LAYOUT_TSO_KEY), bytes_from(window, sizeof window));
     from->ops->put(batch, ENGINE_SYSTEM, layout_system_bounds_key(),
                    bytes_from(bounds, sizeof bounds));
     from->ops->put(batch, ENGINE_SYSTEM, buf_bytes(&key), bytes_from("\x01\0value", 7));
-    CHECK_OK(apply_rows(from->apply, 0, batch, &e), e);
+    CHECK_OK(apply_rows(from->apply, /* region */ 0, batch, &e), e);
     from->ops->batch_free(batch);
     fill_namespaces(from, "new");
     CHECK_OK(storage_create_namespace(to, 3, BYTES("gone"), BYTES("strong"), &e), e);
-    /* the other range does not bring the namespaces; the first one does */
+    /* a copy of the range from "1:c" on does not include the namespaces; a copy of the range before it does */
     range_of("1:c", NULL, &rest);
     (void)copy_range(from, to, &rest.range, 100);
     CHECK_EQ(storage_namespace_find(to, BYTES("two"), &ns), ERR_NOT_FOUND);
@@ -363,18 +365,18 @@ TEST(a_malformed_chunk_writes_nothing)
         while (rest.len > 0 && take_u8(&rest, &family) && take_varint(&rest, &key_len) &&
                take_varint(&rest, &value_len) && key_len + value_len <= rest.len)
             rest = bytes_from(rest.data + key_len + value_len, rest.len - key_len - value_len);
-        /* a cut between two rows is only counted */
+        /* skips the cut if the loop above has consumed all bytes, as it does for a cut between two rows */
         if (rest.len == 0 && rest.data == chunk.data + n && ++valid_cuts)
             continue;
         check_refused(&fixture, bytes_from(chunk.data, n), "malformed at byte");
     }
     CHECK(valid_cuts >= 5);
     size_t valid_len = chunk.len;
-    /* a row with a key outside of the range */
+    /* a row outside of the range: family 0, key length 5, value length 0, namespace 1, key "d" */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x00\x05\x00\0\0\0\1d", 8)), ERR_OK);
     check_refused(&fixture, buf_bytes(&chunk), "one of family default");
     chunk.len = valid_len;
-    /* a row of a family that is part of no range */
+    /* a row of family 6 (`tick`), which is part of no range */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x06\x05\x00\0\0\0\1c", 8)), ERR_OK);
     check_refused(&fixture, buf_bytes(&chunk), "one of family tick");
     chunk.data[valid_len] = ENGINE_FAMILIES;
@@ -425,7 +427,7 @@ TEST(a_damaged_block_is_an_error_not_a_short_export)
         CHECK_OK(storage_export_open(fixture.store, &all.range, &export, &e), e);
         while (rc == ERR_OK) {
             CHECK(!end);
-            chunk.len = 4;
+            chunk.len = 4; /* only "kept": the call that fails must leave the buffer like this */
             rc = storage_export_next(export, 100, &chunk, &end, &e);
         }
         CHECK_EQ(rc, ERR_CORRUPTION);
@@ -601,7 +603,8 @@ static err_t install_snapshot(struct fixture *fixture, const struct storage_rang
     return rc == ERR_OK ? sync_record(fixture, WAL_COMPACT, e) : rc;
 }
 
-/* Sets `*user` to true if the installation of the snapshot has begun and has not ended. */
+/* Callback of storage_each_region(). Sets `*user` to true if the installation of the snapshot has begun and has not
+ * ended. */
 static err_t find_snapshot_record(void *user, const struct storage_region_state *group,
                                   struct err *e)
 {
@@ -619,7 +622,7 @@ static void fill_system(struct storage *store, uint64_t last)
     uint8_t bounds[LAYOUT_SYSTEM_BOUNDS];
     struct buf key = { 0 };
     struct err e = { 0 };
-    layout_system_bounds(last, 1, bounds);
+    layout_system_bounds(last, /* floor */ 1, bounds);
     store->ops->put(batch, ENGINE_SYSTEM, layout_system_bounds_key(),
                     bytes_from(bounds, sizeof bounds));
     for (uint64_t ts = last; ts > 1; ts--) {
@@ -627,13 +630,14 @@ static void fill_system(struct storage *store, uint64_t last)
         CHECK_EQ(layout_system_key(BYTES("s"), ts, &key), ERR_OK);
         store->ops->put(batch, ENGINE_SYSTEM, buf_bytes(&key), bytes_from("\x01\0value", 7));
     }
-    CHECK_OK(apply_rows(store->apply, 0, batch, &e), e);
+    CHECK_OK(apply_rows(store->apply, /* region */ 0, batch, &e), e);
     store->ops->batch_free(batch);
     buf_free(&key);
 }
 
-/* Stops the machine before the nth effect on its disk, for every n. After the restart, an installation that has begun
- * is repeated. Then the range has either its old rows or those of the snapshot, never a mixture. */
+/* Stops the machine before the nth operation that changes its disk (write, sync, rename ...), for every n. After the
+ * restart, an installation that has begun is repeated. Then the range has either its old rows or those of the snapshot,
+ * never a mixture. */
 TEST(d25_a_snapshot_is_installed_completely_after_any_crash)
 {
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE };

@@ -8,7 +8,7 @@
 
 enum { FORMAT = 1, ABSENT = 128, RUN_BYTES = 3 * VARINT_MAX + 1 /* the largest encoded run */ };
 
-static uint64_t last_of(const struct session_run *run)
+static uint64_t last_seq(const struct session_run *run)
 {
     return run->seq + run->count - 1;
 }
@@ -22,7 +22,7 @@ void session_free(struct session *s)
 
 /* Returns how many runs begin with write `seq` or an earlier one. Searches from the end, because most
  * writes are new. */
-static uint32_t place_of(const struct session *s, uint64_t seq)
+static uint32_t count_runs_up_to(const struct session *s, uint64_t seq)
 {
     uint32_t i = s->count;
     while (i > 0 && s->runs[i - 1].seq > seq)
@@ -32,13 +32,13 @@ static uint32_t place_of(const struct session *s, uint64_t seq)
 
 const struct session_run *session_find(const struct session *s, uint64_t seq)
 {
-    uint32_t i = place_of(s, seq);
-    return i > 0 && last_of(&s->runs[i - 1]) >= seq ? &s->runs[i - 1] : NULL;
+    uint32_t i = count_runs_up_to(s, seq);
+    return i > 0 && last_seq(&s->runs[i - 1]) >= seq ? &s->runs[i - 1] : NULL;
 }
 
 uint64_t session_newest(const struct session *s)
 {
-    return s->count > 0 ? last_of(&s->runs[s->count - 1]) : 0;
+    return s->count > 0 ? last_seq(&s->runs[s->count - 1]) : 0;
 }
 
 /* ---- Adding and forgetting ---- */
@@ -61,7 +61,7 @@ static void drop_first(struct session *s, uint32_t n)
 {
     if (n == 0)
         return;
-    uint64_t last = last_of(&s->runs[n - 1]);
+    uint64_t last = last_seq(&s->runs[n - 1]);
     s->floor = last > s->floor ? last : s->floor;
     s->count -= n;
     memmove(s->runs, s->runs + n, s->count * sizeof *s->runs);
@@ -71,14 +71,14 @@ static void drop_first(struct session *s, uint32_t n)
  * one run. */
 static bool continues_run(const struct session_run *run, const struct session_run *next)
 {
-    return last_of(run) + 1 == next->seq && run->version == next->version &&
+    return last_seq(run) + 1 == next->seq && run->version == next->version &&
            run->code == next->code && run->absent == next->absent;
 }
 
 err_t session_add(struct session *s, const struct session_run *run)
 {
-    uint32_t at = place_of(s, run->seq);
-    assert(run->count > 0 && (at == 0 || last_of(&s->runs[at - 1]) < run->seq));
+    uint32_t at = count_runs_up_to(s, run->seq);
+    assert(run->count > 0 && (at == 0 || last_seq(&s->runs[at - 1]) < run->seq));
     if (at > 0 && continues_run(&s->runs[at - 1], run)) {
         s->runs[at - 1].count += run->count;
         return ERR_OK;
@@ -97,7 +97,7 @@ err_t session_add(struct session *s, const struct session_run *run)
 void session_forget(struct session *s, uint64_t answered)
 {
     uint32_t n = 0;
-    while (n < s->count && last_of(&s->runs[n]) < answered)
+    while (n < s->count && last_seq(&s->runs[n]) < answered)
         n++;
     drop_first(s, n); /* a run that also has higher numbers is kept */
     if (answered > s->floor)
@@ -111,14 +111,15 @@ err_t session_merge(struct session *s, const struct session *from)
     err_t rc = ERR_OK;
     uint32_t i = 0, k = 0;
     while (rc == ERR_OK && (i < s->count || k < from->count)) {
+        /* takes the run that begins first, as in a merge sort */
         bool ours = k == from->count || (i < s->count && s->runs[i].seq <= from->runs[k].seq);
         struct session_run next = ours ? s->runs[i++] : from->runs[k++];
         /* both records may have the same results: adds only those that `merged` does not have yet */
         uint64_t newest = session_newest(&merged);
-        if (merged.count > 0 && last_of(&next) <= newest)
+        if (merged.count > 0 && last_seq(&next) <= newest)
             continue;
         if (merged.count > 0 && next.seq <= newest) {
-            next.count = last_of(&next) - newest;
+            next.count = last_seq(&next) - newest;
             next.seq = newest + 1;
         }
         rc = session_add(&merged, &next);
@@ -155,8 +156,8 @@ err_t session_encode(const struct session *s, struct buf *ret)
     return ERR_OK;
 }
 
-/* Decodes a run. `first`: it is the first run of the record. `*next`: the number after the previous run, 0 if there is
- * no higher number; it is advanced. */
+/* Decodes a run. `first`: it is the first run of the record. `*next` is the sequence number after the previous run, and
+ * is advanced past this run. It wraps to 0 after a run that ends at UINT64_MAX; then no further run is valid. */
 static bool take_run(struct bytes *in, bool first, uint64_t *next, struct session_run *ret)
 {
     uint64_t gap;

@@ -9,8 +9,8 @@
  *
  *   | 1 u8 | floor u64 | run run ... |     run | gap varint | count varint | code u8 + 128 if absent | version varint |
  *
- * The gap is how many numbers lie between a run and the one before it; that of the first run is the number of its first
- * write. The same calls give the same bytes on all replicas. */
+ * The gap is how many sequence numbers lie between a run and the run before it. For the first run, it is the sequence
+ * number of its first write. The same calls give the same bytes on all replicas. */
 #pragma once
 
 #include "base/buf.h"
@@ -42,8 +42,8 @@ uint64_t session_newest(const struct session *s);
 /* Adds a run of results. None of its writes may be recorded yet. ERR_NOMEM. */
 MUST_USE err_t session_add(struct session *s, const struct session_run *run);
 /* Call it when the client has received the results of all its writes below `answered`, and will not repeat them. Raises
- * the floor to the last of these writes, and deletes their results, except those in a run that also has later
- * writes. */
+ * the floor to `answered` - 1, and deletes the runs that end below `answered`. A run that also has later writes is kept
+ * whole. */
 void session_forget(struct session *s, uint64_t answered);
 /* Adds all results of `from`, a record of the same client, to `s`. If both records have a result
  * for a write, the two results are equal. ERR_NOMEM. */

@@ -69,7 +69,7 @@ TEST(session_truncated_bytes_are_refused_or_give_fewer_runs)
         session_free(&back);
     }
     back = (struct session){ 0 };
-    /* no run can follow the last one, which ends with the highest possible number */
+    /* appends a fourth run, which must be refused: the third one already ends at UINT64_MAX */
     CHECK_EQ(buf_append(&bytes, BYTES("\1\1\1\1")), ERR_OK);
     CHECK_EQ(session_decode(buf_bytes(&bytes), &back), ERR_CORRUPTION);
     buf_free(&bytes);

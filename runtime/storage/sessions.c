@@ -50,7 +50,7 @@ static err_t no_memory(struct err *e)
 /* ---- Tables ---- */
 
 /* Returns the position of the client's record, or where it must be inserted. */
-static uint32_t place_of(const struct table *t, uint64_t client)
+static uint32_t lower_bound(const struct table *t, uint64_t client)
 {
     uint32_t from = 0, to = t->count;
     while (from < to) {
@@ -65,7 +65,7 @@ static uint32_t place_of(const struct table *t, uint64_t client)
 
 static struct row *find_record(const struct table *t, uint64_t client)
 {
-    uint32_t at = place_of(t, client);
+    uint32_t at = lower_bound(t, client);
     return at < t->count && t->rows[at]->session.client == client ? t->rows[at] : NULL;
 }
 
@@ -79,7 +79,7 @@ static struct session *floor_record(const struct table *t)
 /* Adds an empty record for a client. NULL: out of memory. */
 static struct row *add_record(struct sessions *s, struct table *t, uint64_t client)
 {
-    uint32_t at = place_of(t, client);
+    uint32_t at = lower_bound(t, client);
     if (t->count == t->cap) {
         uint32_t cap = t->cap == 0 ? 4 : t->cap * 2;
         struct row **rows = realloc(t->rows, cap * sizeof *rows);
@@ -213,7 +213,8 @@ err_t sessions_check(struct sessions *s, uint64_t region, const struct command *
     *is_new = recorded == NULL && command->seq > session->floor;
     if (*is_new)
         return ERR_OK;
-    /* if the record has no result for this number, the write may have been applied, and its result deleted later */
+    /* A write without a recorded result is at or below the floor here. It is refused, because it may have been applied
+     * before, and its result deleted since. */
     *ret = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
     if (recorded != NULL)
         *ret = (struct storage_result){ .rc = (err_t)recorded->code,
@@ -270,9 +271,9 @@ err_t sessions_record(struct sessions *s, uint64_t region, const struct command 
 
 /* ---- Splits and merges ---- */
 
-/* Adds all records of `from` to `t`. The floor of a table counts for all clients that have no record in it. So if only
- * one table has a record of a client, the floor of this record is raised to that of the other table. This needs the old
- * floors of both tables, so the floors are merged last. */
+/* Adds all records of `from` to `t`. If a client has a record in only one table, the other table may have evicted its
+ * record, and refuses its writes up to that table's floor. These writes must stay refused, so the client's floor is
+ * raised to the floor of the other table. This needs the old floors of both tables, so these two are merged last. */
 static err_t merge_tables(struct sessions *s, struct table *t, const struct table *from,
                           struct err *e)
 {

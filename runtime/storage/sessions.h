@@ -11,7 +11,8 @@
  *    it is refused, even if it was never applied. So no write is applied twice. Before the record of a client is
  *    deleted, the region's floor is raised to the newest number in this record.
  * 2. The records depend only on the region's log, so replicas agree. If a region has too many records, it deletes the
- *    one whose newest write has the lowest number. Numbers follow the clock, so its client has been idle for longest.
+ *    one whose newest write has the lowest number. Clients derive their sequence numbers from the clock, so this is the
+ *    client that has been idle for longest.
  * 3. A split copies all records to both halves, and a merge unites them. So the result of a write is always in the
  *    region that has its key.
  *
@@ -31,7 +32,8 @@ struct sessions *sessions_new(const struct engine_ops *ops, struct engine *engin
 void sessions_free(struct sessions *sessions); /* NULL is allowed */
 
 /* Sets `*is_new` if the write is new: the caller applies it, then calls sessions_record(). Otherwise `ret` gets the
- * write's first result, without the value of a conflict, or ERR_SESSION_EXPIRED. Errors: a failed read, a damaged row,
+ * write's first result, or ERR_SESSION_EXPIRED if no result is recorded. For a conflict, that result lacks the key's
+ * value, which is not recorded. Errors: a failed read, a damaged row,
  * out of memory. */
 MUST_USE err_t sessions_check(struct sessions *sessions, uint64_t region,
                               const struct command *command, bool *is_new,

@@ -49,7 +49,7 @@ static struct storage_result write_times(struct regions *r, uint64_t region, str
     struct storage_apply *apply = storage_apply_new(r->fixture.store);
     struct buf entry = { 0 };
     uint32_t slot;
-    CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 1), ERR_OK);
     for (unsigned i = 0; i < times; i++)
         add_exactly_once(&entry, &c);
     storage_entry_end(&entry, (uint16_t)times);
@@ -125,8 +125,8 @@ TEST(sessions_results_that_the_client_has_are_deleted)
     regions_close(&r);
 }
 
-/* Rows and deduplication records are written in the same engine batch. So after a power cut, the region still
- * recognizes each write whose row is left. */
+/* Rows and deduplication records are written in the same engine batch. So after a power cut, the region must
+ * recognize the repetition of every write that has survived. */
 TEST(sessions_survive_a_crash_with_the_rows)
 {
     struct regions r = regions_open(3);
@@ -154,7 +154,7 @@ static void change_range(struct regions *r, enum range_change change)
     struct buf entry = { 0 };
     struct err e = { 0 };
     uint32_t slot;
-    CHECK_EQ(storage_entry_begin(&entry, 5, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 1), ERR_OK);
     CHECK_EQ(storage_entry_add(&entry, change == MERGE ? COMMAND_MERGE : COMMAND_SPLIT, BYTES("-")),
              ERR_OK);
     storage_entry_end(&entry, 1);
@@ -163,7 +163,7 @@ static void change_range(struct regions *r, enum range_change change)
     };
     struct raft_hs hs = { .term = 1, .vote = 1, .commit = ent.index - 1 };
     CHECK_OK(fixture_append(&r->fixture, REGION, hs, &ent, 1, &e), e);
-    CHECK_EQ(storage_apply_entry(apply, REGION, &ent, 1, &slot), ERR_OK);
+    CHECK_EQ(storage_apply_entry(apply, REGION, &ent, /* version */ 1, &slot), ERR_OK);
     (change == MERGE ? storage_apply_merge : storage_apply_split)(apply, RIGHT);
     CHECK_OK(storage_apply_run(r->fixture.store, apply, &e), e);
     storage_apply_free(apply);
@@ -232,7 +232,7 @@ TEST(sessions_are_part_of_an_export)
     struct digest a, b;
     struct err e = { 0 };
     bool last;
-    range.start.len = 4; /* BYTES() has stopped at the first zero byte */
+    range.start.len = 4; /* corrects the length: BYTES() stops at the first zero byte */
     CHECK_EQ(write_one(&from, REGION, cas(7, 1, "a", 0, "v")).rc, ERR_OK);
     CHECK_EQ(write_one(&to, REGION, cas(8, 1, "a", 0, "old")).rc, ERR_OK);
     CHECK_OK(storage_export_open(from.fixture.store, &range, &export, &e), e);
@@ -254,7 +254,8 @@ TEST(sessions_are_part_of_an_export)
 
 /* ---- Random writes, splits and merges ---- */
 
-/* The regions with the keys 0 to 99 split and merge. Clients write to random keys, and repeat earlier writes. */
+/* The keys 0 to 99 are divided among regions, which split and merge at random. Clients write to random keys, and repeat
+ * earlier writes. There are more clients than a region keeps records for. */
 enum { KEYS = 100, CLIENTS = 4 * SESSIONS_MAX, RECENT = 500, WRITES = 12000 };
 
 struct write {
@@ -376,8 +377,8 @@ static bool write_once(struct random_run *run, uint64_t region, uint64_t client,
     return is_new;
 }
 
-/* Region FORGETS has deleted the record of a client, and region KNOWS has a later write of this client. Whichever of
- * them is merged into the other, the client's old writes must stay refused. */
+/* A client writes to two regions. Region FORGETS then evicts the client's record, and region KNOWS keeps it. After a
+ * merge in either direction, neither of the two writes may be applied again. */
 TEST(sessions_a_merge_refuses_writes_that_either_half_has_forgotten)
 {
     enum { KNOWS = 1, FORGETS = 2, CLIENT = 5000 };
@@ -391,6 +392,7 @@ TEST(sessions_a_merge_refuses_writes_that_either_half_has_forgotten)
         for (uint64_t other = 1; other <= SESSIONS_MAX; other++)
             CHECK(write_once(&run, FORGETS, other, 100 + other));
         CHECK(!write_once(&run, FORGETS, CLIENT, 11));
+        /* KNOWS + FORGETS - into: the other one of the two regions */
         CHECK_OK(sessions_merge(run.sessions, into, KNOWS + FORGETS - into, run.batch, &e), e);
         CHECK(!write_once(&run, into, CLIENT, 1500) && !write_once(&run, into, CLIENT, 11));
         CHECK(write_once(&run, into, CLIENT, 2000));

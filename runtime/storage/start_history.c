@@ -44,15 +44,16 @@ err_t storage_starts_check(uint64_t store, const struct storage_starts *starts,
             store, "it has started %llu times, according to the other stores %llu times",
             starts->count, seen->starts, e);
     uint64_t starts_since = starts->count - seen->starts;
-    unsigned known = kept_starts(starts->count);
-    if (starts_since < known && starts->last[starts_since].id != seen->start_id)
+    unsigned kept = kept_starts(starts->count);
+    /* last[starts_since] is the start that the report names, if the history still has it */
+    if (starts_since < kept && starts->last[starts_since].id != seen->start_id)
         return refuse_older_copy(store, "start %llu was another one, number %llx", seen->starts,
                                  seen->start_id, e);
     if (starts_since == 0) /* the store has not been started again since the report */
         return ERR_OK;
-    /* The log's last batch at the first start after the report. If the history no longer has that start, the oldest
-     * start in it is used. */
-    uint64_t next_began = starts->last[starts_since < known ? starts_since - 1 : known - 1].began;
+    /* At the first start after the report, the log must still have had the batch that was reported as synced. If the
+     * history no longer has that start, its oldest start is checked instead. */
+    uint64_t next_began = starts->last[starts_since < kept ? starts_since - 1 : kept - 1].began;
     if (next_began < seen->synced)
         return refuse_older_copy(
             store, "its log went on from batch %llu, but had already written batch %llu",

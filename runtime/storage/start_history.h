@@ -7,8 +7,8 @@
  * When a store connects, it sends its start history. Its messages have the number of its last synced log batch. For
  * example, a receiver has seen "start 3, id c, batch 120". It accepts the store again only if start 3 in the history
  * has id c, and start 4 (if there is one) began at batch 120 or later. Otherwise the directory was restored from an
- * older copy: the store has lost votes and entries that it had acknowledged, and must not take part any more. Further
- * starts do not hide this while start 3 is among the 8 that are kept.
+ * older copy: the store has lost votes and entries that it had acknowledged, and must not take part any more. The check
+ * also works after further restarts of the restored store, as long as start 3 is among the 8 starts that are kept.
  *
  * A store makes its start durable before it sends a message, and its messages name only synced batches. So a crash
  * alone never looks like a restored copy, as long as the disk keeps synced data. */

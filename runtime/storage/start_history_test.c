@@ -25,7 +25,7 @@ static struct storage_last_report report_of(const struct store *s)
 static err_t check(const struct store *s, struct storage_last_report seen)
 {
     struct err e = { 0 };
-    err_t rc = storage_starts_check(7, &s->starts, &seen, &e);
+    err_t rc = storage_starts_check(/* store */ 7, &s->starts, &seen, &e);
     CHECK(rc == ERR_OK || (rc == ERR_DATA_LOSS && e.msg[0] != '\0'));
     return rc;
 }
@@ -49,7 +49,8 @@ TEST(starts_a_store_with_its_own_history_is_accepted)
     }
 }
 
-/* The directory is restored from a copy of a random earlier moment. Then the store starts and writes several times. */
+/* The directory is restored from a copy of a random earlier moment. Then the store starts and writes several times.
+ * Other stores must refuse it. */
 TEST(starts_d24_an_older_copy_is_refused)
 {
     struct prng p;
@@ -75,8 +76,8 @@ TEST(starts_d24_an_older_copy_is_refused)
             start(&copy, &p);
             copy.synced += prng_below(&p, 4);
         }
-        /* If the history no longer has the start in `seen`, only the log batch of its oldest start can show that this
-         * is an older copy. It does not always show it. */
+        /* The copy must be refused, with one exception: after so many starts that the one in `seen` has dropped out of
+         * the history, the check can only compare log batch numbers, and may accept the copy. */
         if (copy.starts.count - seen.starts < STORAGE_STARTS || copy.starts.count < seen.starts) {
             CHECK_EQ(check(&copy, seen), ERR_DATA_LOSS);
             refused++;
@@ -89,6 +90,7 @@ TEST(starts_d24_an_older_copy_is_refused)
 
 TEST(starts_a_refusal_has_the_reason)
 {
+    /* a start is { id, began }; a report is { starts, start_id, synced } */
     struct storage_starts starts = { .count = 3, .last = { { 30, 120 }, { 20, 97 }, { 10, 40 } } };
     static const struct {
         struct storage_last_report seen;

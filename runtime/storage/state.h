@@ -33,23 +33,25 @@ void storage_apply_free(struct storage_apply *apply); /* NULL is allowed */
 /* Drops entries and results; keeps the memory for the next turn. */
 void storage_apply_reset(struct storage_apply *apply);
 
-/* Adds a committed entry; its data is borrowed until the reset. An empty entry, or one without commands (type
- * RAFT_ENT_CONF), only advances the applied index. `version`: the region's epoch version at this entry.
- * `*slot` identifies the entry in the functions for results. ERR_NOMEM. */
+/* Adds a committed entry; its data is borrowed until storage_apply_reset(). An empty entry, or one without commands
+ * (type RAFT_ENT_CONF), only advances the applied index. `version`: the region's epoch version at this entry. `*slot`
+ * identifies the entry in the functions for results. ERR_NOMEM. */
 MUST_USE err_t storage_apply_entry(struct storage_apply *apply, uint64_t region,
                                    const struct raft_ent *ent, uint64_t version, uint32_t *slot);
-/* Sets the region's key range for the last added entry; the keys in `range` are borrowed until the run. Commands with
- * keys outside of the range are applied too, but counted (storage_apply_misplaced()).
+/* Sets the region's key range for the last added entry; the keys in `range` are borrowed until storage_apply_run().
+ * Commands with keys outside of the range are applied too, but counted (storage_apply_misplaced()).
  *
- * Leaders check keys before they propose an entry, so a new command of this kind is a bug of the region layer. But
- * leaders of the first release proposed and acknowledged some when a region was split under load. If new nodes skipped
- * them, these writes would be lost, and the replicas on old and new nodes would differ. */
+ * Leaders check keys before they propose an entry, so such a command in a new entry is a bug of the region layer. It
+ * is still applied, because leaders of the first release proposed and acknowledged such commands when a region was
+ * split under load. If new nodes skipped them, these writes would be lost, and the replicas on old and new nodes would
+ * differ. */
 void storage_apply_limit_keys(struct storage_apply *apply, const struct storage_range *range);
-/* After the run: the number of commands with a key outside of their region's range. */
+/* After storage_apply_run(): the number of commands with a key outside of their region's range. */
 uint32_t storage_apply_misplaced(const struct storage_apply *apply);
 /* Call storage_apply_split() if the last added entry splits its region; `right` is the new right half. Call
- * storage_apply_merge() if it merges `right` into its region; the log of `right` must be applied completely. The run
- * then also copies or moves the deduplication records of exactly-once writes, unless it skips the entry. */
+ * storage_apply_merge() if it merges `right` into its region; the log of `right` must be applied completely.
+ * storage_apply_run() then also copies or moves the deduplication records of exactly-once writes, unless it skips the
+ * entry. */
 void storage_apply_split(struct storage_apply *apply, uint64_t right);
 void storage_apply_merge(struct storage_apply *apply, uint64_t right);
 /* Sets the region's metadata, in the same engine batch as the entries; `meta` is copied. If `meta` is empty, the region
@@ -66,21 +68,23 @@ enum { STORAGE_FIRST_INDEX = 1, STORAGE_FIRST_TERM = 1 };
 MUST_USE err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region,
                                       raft_index index, raft_term term, uint64_t hlc);
 /* Call it after storage_apply_snapshot() for a new region that takes over keys of the region `from` without a split
- * entry. The run then copies the deduplication records of `from` to the new region, as at a split. */
+ * entry, as `flotilla recover` does. storage_apply_run() then copies the deduplication records of `from` to the new
+ * region, as at a split. */
 void storage_apply_take_over(struct storage_apply *apply, uint64_t from);
 uint32_t storage_apply_count(const struct storage_apply *apply); /* the number of added entries */
 size_t storage_apply_bytes(const struct storage_apply *apply);   /* the size of their payloads */
 
-/* True if the versioned keys and the deduplication records that the commands need are in memory, so that the run does
- * not read them from the disk. False also if there are more versioned keys than this function looks up. */
+/* True if the versioned keys and the deduplication records that the commands need are in memory, so that
+ * storage_apply_run() does not read them from the disk. The function looks up only a limited number of versioned keys:
+ * if the commands have more, it returns false. */
 bool storage_apply_is_cached(struct storage_apply *apply);
 
 /* Applies all added entries. On any error the store has failed. ERR_CORRUPTION: a committed entry
  * cannot be decoded, so this replica cannot continue. */
 MUST_USE err_t storage_apply_run(struct storage *store, struct storage_apply *apply, struct err *e);
 
-/* The number of the last engine batch that was written. A crash may undo the newest batches, but none that is older
- * than a surviving one. Any thread. */
+/* The number of the last engine batch that was written. A crash may undo the newest batches. If a batch
+ * survives, all older ones survive too. Any thread. */
 uint64_t storage_batch(const struct storage *store);
 /* Sets `ret` to the number of the last engine batch that survives a crash. Any thread; may read
  * the disk. */
@@ -91,7 +95,7 @@ MUST_USE err_t storage_durable_batch(struct storage *store, uint64_t *ret, struc
  * storage_maintain(), storage_durable_index() shows what is durable. On any error the store has failed. */
 MUST_USE err_t storage_flush(struct storage *store, struct err *e);
 
-/* After the run: ERR_OK, or ERR_EPOCH_NOT_MATCH if the entry was skipped. */
+/* After storage_apply_run(): ERR_OK, or ERR_EPOCH_NOT_MATCH if the entry was skipped. */
 err_t storage_apply_outcome(const struct storage_apply *apply, uint32_t slot);
 /* The number of commands in the entry; 0 if it was skipped. */
 uint32_t storage_apply_commands(const struct storage_apply *apply, uint32_t slot);
@@ -102,9 +106,9 @@ uint64_t storage_apply_hlc(const struct storage_apply *apply, uint32_t slot);
 const struct storage_result *storage_apply_result(const struct storage_apply *apply, uint32_t slot,
                                                   uint32_t i, const struct command **command);
 
-/* The end of the TSO window that this store has applied, in milliseconds. COMMAND_TSO raises it. If a store of the
- * first on-disk format has applied no COMMAND_TSO yet, the end is in a local record of its log (STORAGE_LOCAL_TSO). Any
- * thread. */
+/* The end of the TSO window that this store has applied, in milliseconds: the timestamp oracle gives no timestamp above
+ * it. COMMAND_TSO raises it. A store of the first on-disk format keeps this value in a local record of its log
+ * (STORAGE_LOCAL_TSO) until it applies its first COMMAND_TSO. Any thread. */
 uint64_t storage_tso_window(const struct storage *store);
 
 /* The system namespace as this store has applied it, with four hours of history. Any thread may read it. Its function
