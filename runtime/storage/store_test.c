@@ -1,4 +1,5 @@
-/* Tests what the store guarantees to callers of its blocking functions, on a simulated disk. */
+/* Tests what the store guarantees to callers of its blocking functions, on a simulated disk. All keys are in
+ * namespace 1. */
 #include "fixture.h"
 
 #include "store_int.h"
@@ -22,11 +23,12 @@ TEST(four_steps_on_a_fresh_directory)
     CHECK_BYTES(buf_bytes(&result.value), BYTES("v"));
     storage_result_free(&result);
 
+    /* In the engine, the row's key is the namespace and "k1". Its value is version 1 in 8 bytes, and "v" (0x76). */
     struct buf row = { 0 };
     CHECK_OK(engine_mem.get(fixture.store->engine, ENGINE_CAS, bytes_from("\0\0\0\1k1", 6),
                             ENGINE_READ_DISK, &row, &e),
              e);
-    struct buf want = test_hex("000000000000000176"); /* the stored row, byte for byte */
+    struct buf want = test_hex("000000000000000176");
     CHECK_BYTES(buf_bytes(&row), buf_bytes(&want));
     buf_free(&row);
     buf_free(&want);
@@ -43,7 +45,7 @@ static struct digest digest_of_store(const struct fixture *fixture)
 }
 
 /* Two stores that have applied the same entries have the same digest, even if one of them was killed and has replayed
- * its log. Another row gives another digest. */
+ * its log. Stores whose rows differ have different digests. */
 TEST(digest_covers_exactly_the_data_that_replicas_share)
 {
     struct fixture a = fixture_ready(3), b = fixture_ready(4);
@@ -67,7 +69,7 @@ TEST(digest_covers_exactly_the_data_that_replicas_share)
              e);
     of_a = digest_of_store(&a);
     of_b = digest_of_store(&b);
-    /* the same key and value, but one is raw and one versioned */
+    /* both stores have written "w" to "k", but `a` to the raw key and `b` to the versioned one */
     CHECK(!digest_equal(&of_a, &of_b));
     fixture_free(&a);
     fixture_free(&b);
@@ -82,6 +84,7 @@ TEST(writes_survive_a_clean_stop_a_kill_and_a_power_cut)
     storage_close(fixture.store);
     fixture_reopen(&fixture);
     CHECK_EQ(fixture.store->replayed, 0); /* because the close has flushed the engine */
+    /* the close has written the mark of a clean stop */
     CHECK_EQ(storage_local(fixture.store, STORAGE_LOCAL_CLEAN).len, 8);
     fixture_put(&fixture, "killed", "2");
     CHECK_OK(storage_cas(fixture.store, 1, BYTES("c"), /* expected */ 0, BYTES("x"),
@@ -90,7 +93,7 @@ TEST(writes_survive_a_clean_stop_a_kill_and_a_power_cut)
     fixture_crash(&fixture, SIM_CRASH_KILL);
     fixture_reopen(&fixture);
     CHECK_EQ(fixture.store->replayed, 2);
-    /* only a close sets the clean mark */
+    /* after a kill there is no mark of a clean stop */
     CHECK_EQ(storage_local(fixture.store, STORAGE_LOCAL_CLEAN).len, 0);
     fixture_put(&fixture, "cut", "3");
     fixture_crash(&fixture, SIM_CRASH_LOSE);

@@ -158,7 +158,7 @@ TEST(writers_share_syncs_and_no_write_is_lost)
     struct storage_stats before, stats;
     _Atomic unsigned started = 0;
     storage_stats(fixture.store, &before);
-    /* holds the log until all writers have started, so that their first writes share an entry */
+    /* locks the log until all writers have started, so that their first writes queue up and share a log entry */
     store_stage_enter(&fixture.store->log);
     for (unsigned i = 0; i <= WRITERS; i++) {
         writers[i] = (struct writer){ .fixture = &fixture, .id = i, .started = &started };
@@ -193,8 +193,8 @@ TEST(writers_share_syncs_and_no_write_is_lost)
     fixture_free(&fixture);
 }
 
-/* Writes large and small values in turn. The writes of all threads often do not fit into one log entry; then the rest
- * goes into the next one. */
+/* Writes large and small values in turn. The concurrent writes of all threads are often too large for one log
+ * entry, so the store must split them over several entries. */
 static void *write_large(void *arg)
 {
     struct writer *writer = arg;
@@ -229,15 +229,16 @@ TEST(groups_larger_than_an_entry_are_divided)
     fixture_free(&fixture);
 }
 
-/* Threads that use a store as a node does: one syncs records of some regions, one applies entries, two read entries
- * back, one runs the maintenance and releases durable entries, one reads statistics. */
+/* The functions lanes_*() use a store as the worker threads (lanes) of a node do. One thread writes and syncs entries
+ * of several regions, in LANES_TURNS batches. One applies the entries, two read them back, one runs the maintenance and
+ * releases durably applied entries, and one reads statistics. */
 enum { LANES_REGIONS = 6, LANES_TURNS = 1500 };
 
 struct lanes {
     struct fixture *fixture;
-    /* element r is for the region with the id r + 1 */
+    /* the last synced and the last applied index; element r is for the region with the id r + 1 */
     _Atomic raft_index synced[LANES_REGIONS], applied[LANES_REGIONS];
-    _Atomic bool done;
+    _Atomic bool done; /* lanes_sync() has ended */
     _Atomic uint64_t reads;
 };
 
@@ -255,7 +256,7 @@ static struct raft_ent lanes_entry(unsigned region, raft_index index, char out[4
                               .data = out };
 }
 
-/* Writes and syncs batches, each with one entry of every second region. */
+/* Writes and syncs batches, which alternate between the even and the odd regions: one entry for each of them. */
 static void *lanes_sync(void *arg)
 {
     struct lanes *lanes = arg;
@@ -298,7 +299,8 @@ static void *lanes_apply(void *arg)
                 char data[400];
                 uint32_t slot;
                 struct raft_ent ent = lanes_entry(r, ++at, data);
-                THREAD_CHECK(storage_apply_entry(apply, r + 1, &ent, 1, &slot) == ERR_OK);
+                THREAD_CHECK(storage_apply_entry(apply, r + 1, &ent, /* version */ 1, &slot) ==
+                             ERR_OK);
             }
         }
         THREAD_OK(storage_apply_run(store, apply, &e), e);
@@ -318,7 +320,8 @@ static void lanes_read_some(struct lanes *lanes, unsigned r, raft_index lo, stru
     struct err e = { 0 };
     uint32_t n = 0;
     buf_clear(bytes);
-    err_t rc = storage_entries(store, r + 1, lo, lo + 32, 1 << 20, 32, bytes, ents, &n, &e);
+    err_t rc = storage_entries(store, r + 1, lo, lo + 32, /* max_bytes */ 1 << 20, /* cap */ 32,
+                               bytes, ents, &n, &e);
     if (rc == ERR_NOT_FOUND && lo <= storage_durable_index(store, r + 1))
         return;
     THREAD_OK(rc, e);
@@ -333,7 +336,7 @@ static void lanes_read_some(struct lanes *lanes, unsigned r, raft_index lo, stru
     atomic_fetch_add(&lanes->reads, n);
 }
 
-/* Reads entries at scattered indexes, until lanes_sync() has ended. */
+/* Reads entries at pseudo-random indexes (a multiplicative hash of a counter), until lanes_sync() has ended. */
 static void *lanes_read(void *arg)
 {
     struct lanes *lanes = arg;
@@ -358,7 +361,7 @@ static void *lanes_maintain(void *arg)
         THREAD_OK(storage_maintain(store, &e), e);
         THREAD_OK(storage_preallocate(store, &e), e);
         for (unsigned r = 0; r < LANES_REGIONS; r++)
-            storage_release(store, r + 1, storage_durable_index(store, r + 1), 1);
+            storage_release(store, r + 1, storage_durable_index(store, r + 1), /* term */ 1);
         (void)storage_log_is_long(store, &holder);
     }
     return NULL;
@@ -400,12 +403,13 @@ TEST(readers_find_entries_beside_writers_and_freed_segments)
     print_message("%d entries read back, segments %d to %d\n", (int)lanes->reads,
                   (int)wal_oldest(fixture.store->wal), (int)wal_segment(fixture.store->wal));
     CHECK(lanes->reads > 0);
-    /* after a flush all entries are durable, and their segments can be freed */
+    /* Each region has an entry in every second batch. After a flush, all entries are applied durably, and their
+     * segments can be freed. */
     CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     for (unsigned r = 0; r < LANES_REGIONS; r++) {
         CHECK_EQ(storage_durable_index(fixture.store, r + 1), LANES_TURNS / 2);
-        storage_release(fixture.store, r + 1, LANES_TURNS / 2, 1);
+        storage_release(fixture.store, r + 1, LANES_TURNS / 2, /* term */ 1);
     }
     CHECK_OK(storage_maintain(fixture.store, &e), e);
     CHECK(wal_oldest(fixture.store->wal) > 5);

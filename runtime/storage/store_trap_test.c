@@ -13,16 +13,17 @@ static struct fixture open_store(uint64_t seed)
     struct err e = { 0 };
     struct fixture fixture = fixture_new(seed);
     fixture.config.without_raft = false;
-    /* when the simulated machine stops, the store sees a failed disk and writes PANIC: the next start accepts that */
+    /* When the simulated machine stops, the store sees a disk error and may leave the file PANIC. The next start must
+     * not be refused because of that file. */
     fixture.config.accept_panic = true;
     CHECK_OK(fixture_init(&fixture, &e), e);
     CHECK_OK(fixture_open(&fixture, &e), e);
     return fixture;
 }
 
-static const enum sim_crash kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE,
-                                        SIM_CRASH_PREFIX, SIM_CRASH_KEEP };
-enum { KINDS = sizeof kinds / sizeof kinds[0] };
+static const enum sim_crash crash_kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS, SIM_CRASH_LOSE,
+                                              SIM_CRASH_PREFIX, SIM_CRASH_KEEP };
+enum { CRASH_KINDS = sizeof crash_kinds / sizeof crash_kinds[0] };
 
 /* Builds an entry that raises the version of the region's key from index - 1 to `index`. Its command succeeds only if
  * every earlier entry was applied exactly once. */
@@ -37,7 +38,7 @@ static void build_increment(uint64_t region, raft_index index, struct raft_ent *
                            .value = BYTES("counted"),
                            .expected_version = index - 1 };
     buf_clear(data);
-    CHECK_EQ(storage_entry_begin(data, index, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(data, /* hlc */ index, /* version */ 1), ERR_OK);
     fixture_add(data, &cas);
     storage_entry_end(data, 1);
     *ent = (struct raft_ent){
@@ -71,10 +72,10 @@ static err_t apply_all(struct fixture *fixture, uint64_t region, raft_index appl
         struct raft_ent ents[8];
         uint32_t n = 0, slot;
         buf_clear(&bytes);
-        rc = storage_entries(fixture->store, region, applied + 1, last + 1, 1 << 20, 8, &bytes,
-                             ents, &n, e);
+        rc = storage_entries(fixture->store, region, applied + 1, last + 1, /* max_bytes */ 1 << 20,
+                             /* cap */ 8, &bytes, ents, &n, e);
         for (uint32_t i = 0; i < n && rc == ERR_OK; i++)
-            CHECK_EQ(storage_apply_entry(apply, region, &ents[i], 1, &slot), ERR_OK);
+            CHECK_EQ(storage_apply_entry(apply, region, &ents[i], /* version */ 1, &slot), ERR_OK);
         if (rc == ERR_OK)
             rc = storage_apply_run(fixture->store, apply, e);
         for (uint32_t i = 0; i < n && rc == ERR_OK; i++) {
@@ -89,8 +90,8 @@ static err_t apply_all(struct fixture *fixture, uint64_t region, raft_index appl
     return rc;
 }
 
-/* A store whose directory was made anew must not take over data of the old directory. Old and new store have the same
- * id, but different incarnations. The test fails if wal_segment_open() does not compare the incarnation. */
+/* A store is deleted and created again, with the same id but another incarnation. The new store must refuse a log
+ * segment of the old one. The test fails if wal_segment_open() does not compare the incarnation. */
 TEST(d24_a_new_store_takes_no_data_of_the_old_one)
 {
     struct fixture fixture = open_store(1);
@@ -142,7 +143,7 @@ TEST(d30_an_acknowledged_vote_is_durable)
         }
         CHECK_OK(storage_sync(fixture.store, records, &e), e);
         storage_records_free(records);
-        fixture_crash(&fixture, kinds[seed % KINDS]);
+        fixture_crash(&fixture, crash_kinds[seed % CRASH_KINDS]);
         fixture_reopen(&fixture);
         for (uint64_t region = 1; region <= 5; region++) {
             CHECK_EQ(fixture_region_state(&fixture, region).hs.term, 3 + region);
@@ -175,7 +176,7 @@ TEST(d31_hard_state_and_entries_are_written_atomically)
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + 2);
         CHECK(storage_sync(fixture.store, records, &e) != ERR_OK);
         storage_records_free(records);
-        fixture_crash(&fixture, kinds[seed % KINDS]);
+        fixture_crash(&fixture, crash_kinds[seed % CRASH_KINDS]);
         fixture_reopen(&fixture);
         struct storage_region_state a = fixture_region_state(&fixture, A),
                                     b = fixture_region_state(&fixture, B);
@@ -252,11 +253,14 @@ static raft_index apply_lost(struct fixture *fixture, const raft_index last[2])
     return lost;
 }
 
-/* The engine loses all batches of the test in the first run, and one less in each later run. No entry may be applied
- * twice or left out. The test fails if apply_commit() writes the apply states in a second batch. */
+/* A crash undoes the engine's batches after `last_kept`: all that the test has written in the first iteration, and one
+ * less in each later one. After the restart, no entry may be applied twice or left out. The test fails if
+ * apply_commit() writes the apply states in a second batch. */
 TEST(d33_applied_index_and_rows_are_one_batch)
 {
-    uint64_t batches = 1; /* the batch of storage_init(), which is durable */
+    /* Number of the engine's last batch; the first iteration finds it out. Batch 1 is from storage_init(), and is
+     * always durable. */
+    uint64_t batches = 1;
     for (uint64_t last_kept = 1; last_kept <= batches; last_kept++) {
         struct fixture fixture = open_store(9);
         struct err e = { 0 };
@@ -266,7 +270,7 @@ TEST(d33_applied_index_and_rows_are_one_batch)
         write_and_apply_both(&fixture, last, &rc, &e);
         CHECK_EQ(rc, ERR_OK);
         CHECK_OK(engine_mem.last(fixture.store->engine, &batches, &e), e);
-        /* engine_mem_crash() frees the engine, so what uses it is closed before */
+        /* engine_mem_crash() frees the engine, so its users are closed first */
         apply_close(fixture.store->apply);
         progress_close(fixture.store->progress);
         fixture.store->apply = NULL;
@@ -282,7 +286,8 @@ TEST(d33_applied_index_and_rows_are_one_batch)
     CHECK_EQ(batches, 1 + 24);
 }
 
-/* The machine crashes at each effect on the disk in turn. No entry may be applied twice or left out. */
+/* Iteration n crashes the machine before its nth effect (a write, sync or rename on the disk). After the restart, no
+ * entry may be applied twice or left out. */
 TEST(d33_a_crash_at_every_effect_counts_once)
 {
     unsigned crashes = 0;
@@ -300,7 +305,7 @@ TEST(d33_a_crash_at_every_effect_counts_once)
         }
         bool stopped = sim_disk_stopped(fixture.disk);
         CHECK(stopped || rc == ERR_OK);
-        fixture_crash(&fixture, kinds[n % KINDS]);
+        fixture_crash(&fixture, crash_kinds[n % CRASH_KINDS]);
         fixture_reopen(&fixture);
         applied_again += apply_lost(&fixture, last);
         fixture_free(&fixture);
@@ -337,6 +342,7 @@ static struct fixture store_with_three_regions(bool acknowledged, char path[64],
     CHECK_EQ(storage_records_append(records, 2, hs, &ent, 1), ERR_OK);
     CHECK_EQ(storage_records_append(records, 3, hs, NULL, 0), ERR_OK);
     segment_path(&fixture, path);
+    /* the next effect on the disk is the write of the batch, and the second is its sync */
     if (!acknowledged)
         sim_disk_stop_at(fixture.disk, sim_disk_effects(fixture.disk) + 2);
     CHECK_EQ(storage_sync(fixture.store, records, &e) == ERR_OK, acknowledged);
@@ -372,14 +378,16 @@ static void expect_with_last_batch(struct fixture *fixture)
     CHECK_EQ(fixture_region_state(fixture, 3).last, 3);
     for (uint64_t region = 1; region <= 3; region++)
         CHECK_EQ(fixture_region_state(fixture, region).hs.term, 2);
-    CHECK_OK(storage_entries(fixture->store, 1, 3, 4, 100, 1, &bytes, &ent, &n, &e), e);
+    CHECK_OK(storage_entries(fixture->store, /* region */ 1, /* lo */ 3, /* hi */ 4,
+                             /* max_bytes */ 100, /* cap */ 1, &bytes, &ent, &n, &e),
+             e);
     CHECK_BYTES(bytes_from(ent.data, ent.len), BYTES("other"));
     buf_free(&bytes);
 }
 
-/* Flips one bit in each run. If it is in the last batch, which was not synced, the store must drop the whole batch. If
- * it is in an earlier batch, the store must report data loss. The test fails if check_nothing_follows() returns ERR_OK
- * without checking. */
+/* Flips one bit of the log at a time, and opens the store. If the bit is in the last batch, which was not synced, the
+ * store must drop the whole batch. If it is in an earlier batch, the store must report data loss. The test fails if
+ * check_nothing_follows() returns ERR_OK without checking. */
 TEST(d34_an_incomplete_end_is_dropped_and_damage_is_reported)
 {
     char path[64];
@@ -392,6 +400,7 @@ TEST(d34_an_incomplete_end_is_dropped_and_damage_is_reported)
     uint32_t unpadded_len;
     memcpy(&unpadded_len, content.data + offset, sizeof unpadded_len);
     CHECK(unpadded_len > 200 && unpadded_len < len);
+    /* damages each byte of the last batch, and every 97th byte of its padding */
     for (uint64_t at = 0; at < len; at += at < unpadded_len ? 1 : 97) {
         struct fixture copy = fixture;
         copy.disk = sim_disk_copy(fixture.disk, at);
@@ -405,7 +414,8 @@ TEST(d34_an_incomplete_end_is_dropped_and_damage_is_reported)
             expect_with_last_batch(&copy); /* a damaged padding has no effect */
         fixture_free(&copy);
     }
-    for (uint64_t at = WAL_BLOCK; at < offset; at += 61) { /* damage in the middle of the log */
+    /* damages every 61st byte of the earlier batches */
+    for (uint64_t at = WAL_BLOCK; at < offset; at += 61) {
         struct fixture copy = fixture;
         struct err e = { 0 };
         uint32_t length;
@@ -507,6 +517,7 @@ TEST(d35_entries_of_an_idle_region_are_flushed)
     CHECK_OK(append_increments(&fixture, B, 1, 1, &e), e);
     CHECK_OK(apply_all(&fixture, B, 0, 1, &e), e);
     CHECK_EQ(storage_durable_index(fixture.store, B), 0);
+    /* makes the log too long, with records that belong to no region */
     for (unsigned i = 1; wal_segment(fixture.store->wal) < STORE_SEGMENTS_MAX + 2; i++)
         fixture_local(&fixture, STORAGE_LOCAL_HLC, bytes_from(&i, sizeof i));
     uint64_t holder;
@@ -524,8 +535,8 @@ TEST(d35_entries_of_an_idle_region_are_flushed)
     fixture_free(&fixture);
 }
 
-/* A write fails after a random part of its bytes. The store stops, and the next start continues the log after the last
- * complete batch. The test fails if replay_segment() sets `end_offset` after the incomplete batch. */
+/* A write fails when only a random part of its bytes is written. The store stops, and the next start continues the log
+ * after the last complete batch. The test fails if replay_segment() sets `end_offset` after the incomplete batch. */
 TEST(d95_the_log_continues_after_the_last_complete_batch)
 {
     unsigned torn = 0;
@@ -541,7 +552,7 @@ TEST(d95_the_log_continues_after_the_last_complete_batch)
         sim_disk_plan_fault(fixture.disk, SIM_FAULT_WRITE, ".seg", 1);
         CHECK_EQ(fixture_append(&fixture, A, hs, &ent, 1, &e), ERR_IO);
         CHECK_EQ(fixture_append(&fixture, A, hs, &ent, 1, &e), ERR_IO);
-        fixture_crash(&fixture, kinds[seed % KINDS]);
+        fixture_crash(&fixture, crash_kinds[seed % CRASH_KINDS]);
         fixture_reopen(&fixture);
         /* 3 if the whole batch was written before the error */
         raft_index last = fixture_region_state(&fixture, A).last;

@@ -7,8 +7,8 @@
  *   group                                       [H ...] - waits ...
  *
  * The first caller of a group leads it. The leader waits while another group is written to the log. Then it closes its
- * own group, writes and applies the commands of all callers in it, and wakes them. The next group is synced while this
- * one is applied. */
+ * own group to new callers, writes and applies the commands of all callers in it, and wakes them. The next group is
+ * synced while this one is applied. */
 #include <assert.h>
 #include <stdlib.h>
 
@@ -25,8 +25,8 @@ struct call {
 };
 
 struct store_write_group {
-    struct store_write_group *next_idle, *next_all;
-    struct env_lock *lock;
+    struct store_write_group *next_idle, *next_all; /* links in store->idle and store->groups */
+    struct env_lock *lock;       /* the callers wait on it until `generation` changes */
     _Atomic uint64_t generation; /* incremented when the group is done; the object is then reused */
     struct call *calls, **tail;
     uint32_t count;
@@ -114,10 +114,11 @@ static void fail_calls(struct call *calls, err_t rc, const struct err *why)
     }
 }
 
-/* Returns the stamp for a new log entry: the time of the wall clock, or the last stamp + 1 if that is higher. */
+/* Returns the stamp (hybrid logical clock) for a new log entry: the time of the wall clock, or the last stamp + 1 if
+ * that is higher. */
 static uint64_t next_stamp(struct storage *store)
 {
-    /* a stamp has the milliseconds above a counter of 16 bits */
+    /* a stamp is milliseconds << 16 | counter; env_wall() returns nanoseconds */
     uint64_t wall = env_wall(store->env) / 1000000 << 16, last = atomic_load(&store->stamp), next;
     do
         next = wall > last ? wall : last + 1;
@@ -288,8 +289,8 @@ static err_t write_in_group(struct storage *store, struct call *call, struct err
 
 /* ---- Blocking writes ---- */
 
-/* Returns ERR_NOT_FOUND if the namespace does not exist. In a node it checks nothing: the node's store may not know all
- * namespaces, and the caller has already checked this one. */
+/* Returns ERR_NOT_FOUND if the namespace does not exist. Only a store without Raft checks this. The store of a node may
+ * not know all namespaces, so there the caller has already checked the namespace. */
 err_t store_namespace_check(const struct storage *store, uint32_t ns, struct err *e)
 {
     if (!store->config.without_raft || namespaces_exists(store->namespaces, ns))

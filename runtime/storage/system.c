@@ -17,7 +17,8 @@ struct system {
     struct env_lock *lock;
     struct mvcc_mem *mem;
     uint64_t visible; /* the last commit that readers see */
-    bool staged; /* readers do not see the last commit yet; only the apply thread uses this field */
+    /* a commit waits for system_publish(); only the apply thread uses this field */
+    bool staged;
     struct mvcc interface;
     struct arena arena;    /* memory of the command that is being applied */
     struct buf key, value; /* for one row at a time, reused */
@@ -113,33 +114,34 @@ static err_t read_scan_at(void *self, const struct mvcc_range *range,
                           void *user, struct err *e)
 {
     struct system *system = self;
-    struct mvcc_range rest = *range;
+    struct mvcc_range remaining = *range;
     struct page page = { 0 };
     struct buf start = { 0 };
     uint64_t newest_ts = read_last_commit_ts(system);
     err_t rc = ERR_OK;
-    if (rest.ts > newest_ts)
-        rest.ts =
-            newest_ts; /* so that all pages show the same state, even if there are new commits */
+    /* fixes the timestamp, so that all pages show the same state even if there are new commits meanwhile */
+    if (remaining.ts > newest_ts)
+        remaining.ts = newest_ts;
     do {
         struct bytes key = { 0 }, value;
         uint32_t key_len, value_len;
-        rc = copy_page(system, &rest, &page, e);
+        rc = copy_page(system, &remaining, &page, e);
         struct bytes rows = buf_bytes(&page.rows);
         while (rc == ERR_OK && take_u32(&rows, &key_len) && take_u32(&rows, &value_len) &&
                take_bytes(&rows, key_len, &key) && take_bytes(&rows, value_len, &value))
             rc = each(user, key, value, e);
         if (rc == ERR_OK && page.full) {
+            /* the next page starts at the smallest key after the last row: its key with a zero byte appended */
             buf_clear(&start);
             rc = buf_append(&start, key);
             if (rc == ERR_OK)
-                rc = buf_append(&start, bytes_from("", 1)); /* the smallest key after this one */
+                rc = buf_append(&start, bytes_from("", 1));
             if (rc != ERR_OK)
                 err_set(e, rc, "no memory for a key");
         }
-        rest.start = buf_bytes(&start);
-        rest.limit -= page.count;
-    } while (rc == ERR_OK && page.full && rest.limit > 0);
+        remaining.start = buf_bytes(&start);
+        remaining.limit -= page.count;
+    } while (rc == ERR_OK && page.full && remaining.limit > 0);
     buf_free(&start);
     buf_free(&page.rows);
     return rc;
@@ -172,8 +174,8 @@ static err_t load_row(struct mvcc_mem_loader *loader, struct bytes encoded_key, 
                         : rc;
 }
 
-/* Loads the engine's family `system` into `mem`. Its first row has the timestamps of the last commit and of the oldest
- * state that can still be read (the floor). All others are versions of rows, in the order that mvcc_mem_load()
+/* Loads the engine's column family `system` into `mem`. Its first row has the timestamps of the last commit and of the
+ * oldest state that can still be read (the floor). All others are versions of rows, in the order that mvcc_mem_load()
  * needs. */
 static err_t load_rows(struct system *system, struct engine_iter *iter, struct mvcc_mem *mem,
                        struct err *e)
@@ -286,6 +288,7 @@ static err_t trim_history(struct system *system, struct engine_batch *batch,
     struct dropping dropping = { .system = system, .batch = batch };
     if (last_commit_ts / quarter_hour == commit_ts / quarter_hour || commit_ts <= SYSTEM_KEPT)
         return ERR_OK;
+    /* the new floor is the commit that was the newest one SYSTEM_KEPT ago, so its state stays readable */
     uint64_t floor = mvcc_mem_find_commit(system->mem, commit_ts - SYSTEM_KEPT);
     env_lock_enter(system->lock);
     mvcc_mem_trim_each(system->mem, floor, drop_row, &dropping);

@@ -1,5 +1,5 @@
 /* The system namespace of a store: the rows of the placement driver, with their history. They are in memory for
- * readers, and in the engine's family `system`.
+ * readers, and in the engine's column family `system`.
  *
  *   COMMAND_SYSTEM ──> mvcc_mem ──> new versions of rows ──> the engine batch that is being built
  *                         │                                          │ written
@@ -11,14 +11,15 @@
  *    commit has replaced it.
  * 3. A scan holds the lock while it copies a page of rows, but not while it calls the reader's function.
  *
- * Only the apply thread, the one in stage `applying` (store_int.h), changes the namespace. */
+ * Only the apply thread changes the namespace. That is the thread inside the store's critical section `applying`
+ * (store_int.h). */
 #pragma once
 
 #include "mvcc/history.h"
 #include "storage/command.h"
 #include "storage/engine.h"
 
-/* old versions are kept for at least this time: four hours, as a difference of timestamps */
+/* Old versions are kept for at least four hours. The unit is that of timestamps: milliseconds << 16. */
 #define SYSTEM_KEPT ((uint64_t)4 * 3600 * 1000 << 16)
 
 struct system;

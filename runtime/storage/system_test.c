@@ -30,7 +30,7 @@ struct entry {
 static void entry_begin(struct entry *entry, uint64_t hlc)
 {
     *entry = (struct entry){ .hlc = hlc };
-    CHECK_EQ(storage_entry_begin(&entry->data, hlc, 1), ERR_OK);
+    CHECK_EQ(storage_entry_begin(&entry->data, hlc, /* version */ 1), ERR_OK);
 }
 
 /* Adds a change, with the given mutations, to the entry. `start_ts`: the last commit that its writer has read; later
@@ -76,7 +76,7 @@ static err_t apply_some(struct fixture *fixture, struct entry *entries, raft_ind
         struct raft_ent ent = {
             .term = 1, .index = first + i, .len = (uint32_t)data->len, .data = data->data
         };
-        CHECK_EQ(storage_apply_entry(apply, 1, &ent, 1, &slot), ERR_OK);
+        CHECK_EQ(storage_apply_entry(apply, /* region */ 1, &ent, /* version */ 1, &slot), ERR_OK);
     }
     err_t rc = storage_apply_run(fixture->store, apply, e);
     for (uint32_t i = 0; i < n && rc == ERR_OK; i++)
@@ -109,11 +109,11 @@ static err_t log_and_apply(struct fixture *fixture, struct entry *entries, raft_
     return rc == ERR_OK ? apply_some(fixture, entries, first, n, results, e) : rc;
 }
 
-/* Creates a random entry with a few changes. `*hlc`: stamp of the previous entry; gets that of the new one, which is
- * sometimes hours later. `last_commit_ts`: timestamp of the last commit. Some changes have a lower `start_ts`, so they
- * may conflict. */
-static void draw_entry(struct entry *entry, struct prng *prng, uint64_t *hlc,
-                       uint64_t last_commit_ts)
+/* Creates a random entry with a few changes. Advances `*hlc` from the stamp of the previous entry to that of the new
+ * one, sometimes by hours. Most changes have `last_commit_ts` as their `start_ts`. Some have a lower one, so they may
+ * conflict. */
+static void make_random_entry(struct entry *entry, struct prng *prng, uint64_t *hlc,
+                              uint64_t last_commit_ts)
 {
     static const char *const values[] = { "", "a", "some value" };
     *hlc += prng_chance(prng, 1, 20) ? prng_below(prng, 3 * HOUR) : prng_below(prng, HOUR / 60);
@@ -125,7 +125,7 @@ static void draw_entry(struct entry *entry, struct prng *prng, uint64_t *hlc,
         unsigned count = (unsigned)prng_below(prng, 5);
         for (unsigned k = 0; k < count; k++) {
             size_t len = 1 + prng_below(prng, 2);
-            /* keys contain zeros, and one may be the beginning of another */
+            /* keys contain zeros, and one may be a prefix of another */
             memset(keys[k], 0, sizeof keys[k]);
             keys[k][0] = (char)prng_below(prng, KEYS / 2);
             mutations[k] = (struct mvcc_mutation){ .key = bytes_from(keys[k], len) };
@@ -203,7 +203,7 @@ static void install_snapshot(struct fixture *to, struct fixture *from, raft_inde
     buf_free(&chunk);
     CHECK_OK(storage_reload(to->store, &e), e);
     struct storage_apply *apply = storage_apply_new(to->store);
-    CHECK_EQ(storage_apply_snapshot(apply, 1, index, 1, hlc), ERR_OK);
+    CHECK_EQ(storage_apply_snapshot(apply, /* region */ 1, index, /* term */ 1, hlc), ERR_OK);
     CHECK_OK(storage_apply_run(to->store, apply, &e), e);
     storage_apply_free(apply);
 }
@@ -217,14 +217,14 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     struct fixture a = fixture_ready(1), b = fixture_ready(2), c = fixture_ready(3);
     struct prng prng;
     struct err e = { 0 };
-    uint64_t hlc = 100 * HOUR, stamps[LOG + 1] = { 0 };
+    uint64_t hlc = 100 * HOUR, commit_ts[LOG + 1] = { 0 };
     unsigned conflicts = 0, crashes = 0, trimmed = 0;
     prng_seed(&prng, 5);
     /* stores `a` and `c` */
     for (raft_index i = 1; i <= LOG; i++) {
-        draw_entry(&entries[i], &prng, &hlc, last_commit(a.store));
+        make_random_entry(&entries[i], &prng, &hlc, last_commit(a.store));
         CHECK_OK(log_and_apply(&a, entries, i, 1, STORE_RESULTS, &e), e);
-        stamps[i] = last_commit(a.store);
+        commit_ts[i] = last_commit(a.store);
         for (unsigned k = 0; k < entries[i].count; k++) {
             conflicts += entries[i].outcomes[k].rc == ERR_CONFLICT;
             CHECK(entries[i].outcomes[k].rc != ERR_OK || entries[i].outcomes[k].version >= hlc);
@@ -251,12 +251,12 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     check_same(&a, &c);
     /* all have the same history, and have trimmed only what is older than four hours */
     for (raft_index i = 1; i <= LOG; i += 7) {
-        struct buf want = rows_at(&a, stamps[i]), got_b = rows_at(&b, stamps[i]),
-                   got_c = rows_at(&c, stamps[i]);
+        struct buf want = rows_at(&a, commit_ts[i]), got_b = rows_at(&b, commit_ts[i]),
+                   got_c = rows_at(&c, commit_ts[i]);
         CHECK_BYTES(buf_bytes(&got_b), buf_bytes(&want));
         CHECK_BYTES(buf_bytes(&got_c), buf_bytes(&want));
         trimmed += bytes_equal(buf_bytes(&want), BYTES("trimmed"));
-        CHECK(!bytes_equal(buf_bytes(&want), BYTES("trimmed")) || stamps[i] + 4 * HOUR < hlc);
+        CHECK(!bytes_equal(buf_bytes(&want), BYTES("trimmed")) || commit_ts[i] + 4 * HOUR < hlc);
         buf_free(&want);
         buf_free(&got_b);
         buf_free(&got_c);
@@ -269,8 +269,8 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     fixture_free(&c);
 }
 
-/* In round n, the machine stops at the nth effect (concepts.md). After a restart, the store applies the rest of the
- * log, and must then equal a store that has never crashed. */
+/* Iteration n stops the machine before its nth effect (a write, sync or rename on the disk). After a restart, the store
+ * applies the rest of the log, and must then equal a store that has never crashed. */
 TEST(a_crash_at_every_effect_changes_nothing)
 {
     enum { LOG = 24 };
@@ -284,7 +284,7 @@ TEST(a_crash_at_every_effect_changes_nothing)
     prng_seed(&prng, 6);
     for (raft_index i = 1; i <= LOG; i++) {
         hlc += HOUR / 2; /* so that history is deleted too */
-        draw_entry(&entries[i], &prng, &hlc, last_commit(never_crashed.store));
+        make_random_entry(&entries[i], &prng, &hlc, last_commit(never_crashed.store));
         CHECK_OK(log_and_apply(&never_crashed, entries, i, 1, STORE_RESULTS, &e), e);
     }
     for (uint64_t n = 1;; n++) {
@@ -318,7 +318,8 @@ TEST(a_crash_at_every_effect_changes_nothing)
 /* ---- One store ---- */
 
 /* Two writers change the same key after both have read the same state. Their changes are in one entry (`apart` is 0),
- * in two entries of one batch (1), or in two batches (2). */
+ * in two entries of one batch (1), or in two batches (2). The first writer must win, and the second must get
+ * ERR_CONFLICT. A change of another key succeeds. */
 TEST(of_two_writers_one_wins)
 {
     for (unsigned apart = 0; apart < 3; apart++) {
@@ -341,6 +342,7 @@ TEST(of_two_writers_one_wins)
         CHECK(second->rc == ERR_CONFLICT && second->version == 5000);
         CHECK(other->rc == ERR_OK && other->version == 5001);
         struct buf rows = rows_at(&fixture, UINT64_MAX);
+        /* the keys "k" and "other", in hexadecimal */
         CHECK_BYTES(buf_bytes(&rows), BYTES("6b=first 6f74686572=is free "));
         buf_free(&rows);
         for (unsigned i = 1; i <= 2; i++)
@@ -385,7 +387,7 @@ TEST(scans_are_whole_over_many_pages)
     }
     /* few rows in each entry, because segments are small in this test */
     for (raft_index i = 1; i <= ROWS / AT_ONCE; i++) {
-        entry_begin(&entries[i], 9);
+        entry_begin(&entries[i], /* hlc */ 9);
         entry_add_change(&entries[i], rows + (i - 1) * AT_ONCE, AT_ONCE,
                          last_commit(fixture.store));
         CHECK_OK(log_and_apply(&fixture, entries, i, 1, STORE_RESULTS, &e), e);
@@ -432,19 +434,19 @@ TEST(history_keeps_the_commit_that_was_the_newest_four_hours_ago)
     struct err e = { 0 };
     static const uint64_t hours[] = { 100, 101, 120, 121, 125, 126 };
     struct entry entries[7];
-    uint64_t stamps[7];
+    uint64_t commit_ts[7];
     for (raft_index i = 1; i <= 6; i++) {
         char value[8];
         snprintf(value, sizeof value, "%d", (int)i);
         entry_begin(&entries[i], hours[i - 1] * HOUR);
         entry_put(&entries[i], "k", value, last_commit(fixture.store));
         CHECK_OK(log_and_apply(&fixture, entries, i, 1, STORE_RESULTS, &e), e);
-        stamps[i] = last_commit(fixture.store);
+        commit_ts[i] = last_commit(fixture.store);
         /* The state as of a commit can be read until four hours after the next commit. oldest[i]: the oldest commit
          * that can be read after commit i. */
         static const raft_index oldest[] = { 0, 1, 1, 2, 2, 4, 4 };
         for (raft_index at = 1; at <= i; at++) {
-            struct buf rows = rows_at(&fixture, stamps[at]);
+            struct buf rows = rows_at(&fixture, commit_ts[at]);
             char want[16];
             snprintf(want, sizeof want, at < oldest[i] ? "trimmed" : "6b=%d ", (int)at);
             CHECK_BYTES(buf_bytes(&rows), BYTES(want));
@@ -478,7 +480,7 @@ TEST(a_malformed_system_change_is_refused)
     struct command command;
     CHECK_EQ(command_decode(COMMAND_SYSTEM, BYTES("what"), &command, &e), ERR_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.msg, "malformed change of the system namespace");
-    entry_begin(&entries[1], 9);
+    entry_begin(&entries[1], /* hlc */ 9);
     CHECK_EQ(storage_entry_add(&entries[1].data, COMMAND_SYSTEM, BYTES("what")), ERR_OK);
     storage_entry_end(&entries[1].data, 1);
     CHECK_EQ(log_and_apply(&fixture, entries, 1, 1, COMPARE_RESULTS, &e), ERR_CORRUPTION);
@@ -489,10 +491,11 @@ TEST(a_malformed_system_change_is_refused)
 /* A store does not open if the row with the last commit and the floor is missing or damaged. */
 TEST(damaged_rows_are_refused)
 {
+    /* In hexadecimal. In the first case that row is missing: the only row is a version of the key "k". */
     static const struct {
         const char *key, *value;
-    } rows[] = { { "6b000100000000000000ff", "010076" }, /* missing: the first row is a version */
-                 /* the floor is above the last commit */
+    } rows[] = { { "6b000100000000000000ff", "010076" },
+                 /* the floor (6) is above the last commit (5) */
                  { "00", "0100000000000000050000000000000006" } };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct fixture fixture = fixture_ready(9);
@@ -500,7 +503,7 @@ TEST(damaged_rows_are_refused)
         struct buf key = test_hex(rows[i].key), value = test_hex(rows[i].value);
         struct engine_batch *batch = engine_mem.batch_new(fixture.store->engine);
         engine_mem.put(batch, ENGINE_SYSTEM, buf_bytes(&key), buf_bytes(&value));
-        CHECK_OK(apply_rows(fixture.store->apply, 0, batch, &e), e);
+        CHECK_OK(apply_rows(fixture.store->apply, /* region */ 0, batch, &e), e);
         engine_mem.batch_free(batch);
         CHECK_OK(engine_mem.flush(fixture.store->engine, &e), e);
         fixture_crash(&fixture, SIM_CRASH_LOSE);

@@ -39,13 +39,14 @@ static void *apply_changes(void *arg)
         buf_clear(&entry);
         THREAD_OK(mvcc_batch_encode(&batch, &body, &e), e);
         /* the stamps are a minute apart, so that history is deleted during the test */
-        THREAD_CHECK(storage_entry_begin(&entry, i * 60000 << 16, 1) == ERR_OK);
+        THREAD_CHECK(storage_entry_begin(&entry, i * 60000 << 16, /* version */ 1) == ERR_OK);
         THREAD_CHECK(storage_entry_add(&entry, COMMAND_SYSTEM, buf_bytes(&body)) == ERR_OK);
         storage_entry_end(&entry, 1);
         struct raft_ent ent = {
             .term = 1, .index = i, .len = (uint32_t)entry.len, .data = entry.data
         };
-        THREAD_CHECK(storage_apply_entry(apply, 1, &ent, 1, &slot) == ERR_OK);
+        THREAD_CHECK(storage_apply_entry(apply, /* region */ 1, &ent, /* version */ 1, &slot) ==
+                     ERR_OK);
         THREAD_OK(storage_apply_run(shared->store, apply, &e), e);
         THREAD_CHECK(storage_apply_result(apply, slot, 0, NULL)->rc == ERR_OK);
         storage_apply_reset(apply);
@@ -115,7 +116,7 @@ static void *move_rows(void *arg)
     struct buf chunk = { 0 }, exported = { 0 };
     struct err e = { 0 };
     for (uint32_t i = 0; i < ROWS; i++) {
-        /* family, length of the key, length of the value, key, value */
+        /* column family, length of the key, length of the value, key (namespace 9, then `i` at offset 7), value */
         uint8_t row[] = { ENGINE_DEFAULT, 8, 1, 0, 0, 0, 9, 0, 0, 0, 0, 'v' };
         store_u32_be(row + 7, i);
         THREAD_CHECK(buf_append(&chunk, bytes_from(row, sizeof row)) == ERR_OK);

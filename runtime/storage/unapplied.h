@@ -14,7 +14,7 @@
 
 struct unapplied {
     struct map regions; /* region id -> struct buf with the region's records (unapplied.c) */
-    /* bytes of all records, and their limit. A region whose entries have no room here reads them from the log */
+    /* Bytes of all records, and their limit. If a region's entries do not fit, the region reads them from the log. */
     size_t bytes, max;
 };
 

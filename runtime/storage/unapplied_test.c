@@ -13,7 +13,7 @@ static void add_entries(struct unapplied *unapplied, uint64_t region, raft_index
     uint8_t bytes[256], *at = bytes;
     for (unsigned i = 0; i < count; i++) {
         put_u64(&at, term);
-        put_u32(&at, 1);
+        put_u32(&at, 1); /* length of the data */
         put_u32(&at, 0); /* type, and fields that must be 0 */
         put_u8(&at, term);
     }
@@ -53,7 +53,8 @@ TEST(unapplied_entries_are_returned_in_log_order)
     unapplied_free(&unapplied);
 }
 
-/* New entries without room might replace earlier ones, so the earlier ones must not be used either. */
+/* New entries of a region exceed the memory limit. They might replace earlier entries of the region, so those must be
+ * dropped too. Other regions keep their entries. */
 TEST(unapplied_entries_without_room_drop_earlier_ones)
 {
     struct unapplied unapplied;

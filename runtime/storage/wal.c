@@ -126,8 +126,9 @@ static err_t ensure_room(struct wal *wal, struct wal_segment *segment, uint64_t 
                          struct err *e)
 {
     struct wal_segment made;
-    /* The file is closed only if an earlier call has failed to replace it. That call may have renamed the new file
-     * without a sync of the directory: a power cut would bring back the empty one. */
+    /* `file` is NULL only if an earlier call has failed to replace the segment. That call may have renamed the new file
+     * without syncing the directory. So the directory is synced now; otherwise a power cut could bring back the old,
+     * empty file after batches were written to the new one. */
     err_t rc = segment->file == NULL ? env_dir_sync(wal->env, wal->dir, e) : ERR_OK;
     if (rc == ERR_OK)
         rc = wal_segment_open(wal, segment, e);
@@ -217,10 +218,9 @@ size_t wal_capacity(const struct wal *wal)
     return room < WAL_BATCH_MAX ? (size_t)room : WAL_BATCH_MAX;
 }
 
-/* Called if the disk was full while a batch was written: checks how much of the batch is in the segment. Segments have
- * their full size from the beginning, so the disk can be full only on file systems that never write in place (btrfs,
- * ZFS). ERR_DISK_FULL: the batch is incomplete, and a start will ignore it. ERR_OK: the batch is complete, only padding
- * is missing. */
+/* Called if the disk was full while a batch was written: checks how much of the batch is in the segment. Segments are
+ * preallocated, so this happens only on copy-on-write file systems (btrfs, ZFS). ERR_DISK_FULL: the batch is
+ * incomplete, and a start will ignore it. ERR_OK: the batch is complete, only padding is missing. */
 static err_t check_partial_write(struct wal *wal, const struct wal_segment *segment, struct err *e)
 {
     struct wal_cursor cursor = { .wal = wal };
@@ -239,6 +239,7 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
     size_t bytes = wal_batch_bytes(batch);
     struct wal_segment *segment = &wal->live[wal->live_count - 1];
     err_t rc = ERR_OK;
+    /* a batch with an error needs no room: wal_batch_seal() below returns the error */
     if (batch->rc == ERR_OK && wal->end == WAL_BLOCK)
         /* The segment is still empty. If it is too small, it is replaced. Going on to the next segment would be wrong:
          * reading the log stops at an empty one. */

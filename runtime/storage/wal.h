@@ -11,8 +11,8 @@
  *    number follows, the log is damaged.
  * 3. A batch that does not fit into a segment of the usual size gets a larger segment.
  * 4. A failed write or sync is never retried: it breaks the log, and every later wal_write() returns an error. A
- *    shortage does not break the log: nothing has changed, and the call may be repeated. Functions that write files
- *    return ERR_DISK_FULL for it, also if inodes, descriptors or memory have run out (the text says which).
+ *    shortage (of disk space, inodes, descriptors or memory) does not break the log: nothing has changed, and the call
+ *    may be repeated. Functions that write files return ERR_DISK_FULL for any shortage; the error text says which.
  *
  * Threads: one thread at a time, the writer, may call wal_write() and wal_free_oldest(). Meanwhile any thread may call
  * wal_preallocate() and use cursors. */
@@ -26,7 +26,8 @@
 
 struct wal;
 
-/* The limit for wal_config.spares. It cannot be raised: older programs take more empty segments for damage. */
+/* The limit for wal_config.spares. It cannot be raised: older versions would report a log with more empty
+ * segments as damaged. */
 enum { WAL_SPARES_MAX = 16 };
 
 struct wal_config {
@@ -56,8 +57,8 @@ MUST_USE err_t wal_open(struct env *env, const struct wal_config *config, wal_vi
 void wal_close(struct wal *wal); /* closes files, writes nothing; NULL is allowed */
 
 /* Appends the batch and syncs it; `*number` gets its number. ERR_TOO_LARGE: it has more than wal_batch_max() bytes.
- * ERR_DISK_FULL: a shortage. After any other error, also ERR_NOMEM, wal_broken() tells whether the log can still
- * be written. */
+ * ERR_DISK_FULL: a shortage of disk space or another resource. After any other error, also ERR_NOMEM, wal_broken()
+ * tells whether the log can still be written. */
 MUST_USE err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, struct err *e);
 /* Returns the size of the largest batch, with padding, that fits into a segment of the configured size; at most
  * WAL_BATCH_MAX. */
@@ -68,8 +69,9 @@ bool wal_broken(const struct wal *wal);
  * wal_write(). */
 uint64_t wal_last_batch_offset(const struct wal *wal);
 
-/* A cursor reads batches of live segments while the writer appends new ones. Any thread may have cursors, but may not
- * share them. Initialize a cursor with { .wal, .ahead }: each read of the file fetches at least `ahead` bytes. */
+/* A cursor reads batches of live segments while the writer appends new ones. Any thread may have cursors, but threads
+ * must not share one. Initialize a cursor with { .wal, .ahead }: each read of the file fetches at least `ahead`
+ * bytes. */
 struct wal_cursor {
     struct wal *wal;
     size_t ahead;

@@ -126,7 +126,7 @@ static void record_begin(struct wal_batch *batch, enum wal_kind kind)
     batch->payload_start = batch->length;
 }
 
-/* Sets the record's length, which was not known when its header was written. */
+/* Sets the record's length, at offset 4 of its header. The length was not known when the header was written. */
 static void record_end(struct wal_batch *batch)
 {
     if (batch->rc != ERR_OK)
@@ -174,7 +174,7 @@ void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft
 
 void wal_batch_entry_end(struct wal_batch *batch)
 {
-    /* sets the length in the entry's header, which was not known when the header was written */
+    /* Sets the entry's length, at offset 8 of its header. The length was not known when the header was written. */
     if (batch->rc == ERR_OK)
         store_u32(batch->scratch.data + batch->entry_at + 8,
                   (uint32_t)(batch->length - batch->entry_data_start));
@@ -291,7 +291,8 @@ err_t wal_batch_seal(struct wal_batch *batch, uint64_t number, uint32_t seed, un
         batch->iov[i] = bytes_from(data, piece->len);
         crc = crc32c(crc, batch->iov[i]);
     }
-    store_u32(batch->scratch.data + 4, crc); /* the field `crc` counts as 0 in the checksum */
+    /* sets the header's field `crc`, which was 0 while the checksum was computed */
+    store_u32(batch->scratch.data + 4, crc);
     size_t padding = wal_batch_bytes(batch) - batch->length;
     batch->iov[batch->piece_count] = bytes_from(zeros, padding);
     *n = (unsigned)batch->piece_count + (padding > 0);

@@ -40,9 +40,10 @@ void wal_batch_free(struct wal_batch *batch);
  * ents[i].index is ignored. */
 void wal_batch_append(struct wal_batch *batch, uint64_t region, struct raft_hs hs, raft_index first,
                       const struct raft_ent *ents, uint32_t n);
-/* Add a single entry whose data comes in parts. Between wal_batch_entry_begin() and wal_batch_entry_end(), call one of
- * the other two for each part. wal_batch_reserve() returns a buffer for `n` bytes, which the caller fills. NULL: the
- * batch is too large, there is no memory, or an earlier call has failed. */
+/* These four functions add a single entry whose data comes in parts. Between wal_batch_entry_begin() and
+ * wal_batch_entry_end(), call wal_batch_part() or wal_batch_reserve() for each part. wal_batch_reserve() returns a
+ * buffer for `n` bytes, which the caller fills. It returns NULL if the batch is too large, there is no memory, or an
+ * earlier call has failed. */
 void wal_batch_entry_begin(struct wal_batch *batch, uint64_t region, struct raft_hs hs,
                            raft_term term, raft_index index, uint8_t type);
 uint8_t *wal_batch_reserve(struct wal_batch *batch, size_t n);
@@ -56,8 +57,9 @@ void wal_batch_snapshot(struct wal_batch *batch, uint64_t region, raft_index ind
 void wal_batch_peer_removed(struct wal_batch *batch, uint64_t region, uint64_t peer,
                             uint64_t conf_ver, uint64_t version);
 /* Add a copy of the region's newest SNAPSHOT or PEER_REMOVED record, before the segment with the original is freed.
- * Unlike the original, the copy leaves earlier records of the region valid. So wal_batch_snapshot_again() also serves
- * for a new snapshot, if the region keeps the log entries after it. */
+ * Unlike the original, the copy leaves earlier records of the region valid. For this reason
+ * wal_batch_snapshot_again() is also used for a new snapshot, if the region keeps its log entries after the snapshot's
+ * index. */
 void wal_batch_snapshot_again(struct wal_batch *batch, uint64_t region, raft_index index,
                               raft_term term, struct bytes conf, struct bytes files);
 void wal_batch_peer_removed_again(struct wal_batch *batch, uint64_t region, uint64_t peer,

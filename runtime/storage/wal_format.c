@@ -92,7 +92,7 @@ uint32_t wal_format_batch_crc(uint32_t seed, struct bytes whole)
 {
     static const uint8_t zero[4];
     assert(whole.len >= WAL_BATCH_HEADER);
-    /* bytes 4 to 7 are the field `crc`, which counts as 0 */
+    /* bytes 4 to 7 are the field `crc`, which is taken as 0 */
     uint32_t crc = crc32c(seed, bytes_from(whole.data, 4));
     crc = crc32c(crc, bytes_from(zero, sizeof zero));
     return crc32c(crc, bytes_from(whole.data + 8, whole.len - 8));

@@ -11,15 +11,15 @@
  *   COMPACT       region u64, index u64, term u64                                the region's log begins after `index`
  *   SNAPSHOT      region u64, index u64, term u64, length u32, conf, length u32, files
  *                   earlier entries of the region become invalid; only the region layer reads `conf` (the region's
- *                   meta) and `files` (no files, but the snapshot's id, newest stamp and size)
+ *                   meta) and `files` (despite its name, this has the snapshot's id, newest stamp and size)
  *   PEER_REMOVED  region u64, peer u64, conf_ver u64, version u64       earlier records of the region become invalid
  *   *_AGAIN       a copy of the region's newest SNAPSHOT or PEER_REMOVED, written before the segment with the original
  *                 was freed; earlier records of the region stay valid. SNAPSHOT_AGAIN also begins the installation of a
  *                 new snapshot if the region keeps the entries after it
  *   LOCAL         kind u32, 0 u32, then the value: the rest of the payload
  *
- * 1. `length` of a batch counts header and records, not the padding. `crc` covers the same bytes; the field itself
- *    counts as 0. `head` is the crc of `length`, `number` and `records`, so that a wrong length is detected before it
+ * 1. `length` of a batch counts header and records, not the padding. `crc` covers the same bytes, with the field itself
+ *    taken as 0. `head` is the crc of `length`, `number` and `records`, so that a wrong length is detected before it
  *    is used. The initial value of both checksums is the seed: the crc of the segment's number, the store's incarnation
  *    and the salt, a random number that each segment gets when it is created. So old content of a recycled file is
  *    never a valid batch, and clients cannot forge one, because they do not know the salt.
@@ -105,8 +105,8 @@ void wal_format_segment_header(const struct wal_segment_header *header, uint8_t 
 MUST_USE err_t wal_format_take_segment_header(struct bytes in, struct wal_segment_header *ret);
 
 /* Writes the header to `out`, which must have room for WAL_BATCH_HEADER bytes. `seed`: wal_format_seed() of the
- * segment. Computes `head`, the header's own checksum. Writes header->crc, the checksum of the whole batch, as it is:
- * the caller may set it later. */
+ * segment. Computes `head`, the header's own checksum. Does not compute the checksum of the whole batch: it copies
+ * header->crc, and the caller may overwrite that field in `out` later. */
 void wal_format_batch_header(const struct wal_batch_header *header, uint32_t seed, uint8_t *out);
 /* Decodes the header of a batch. ERR_SHORT; ERR_CORRUPTION: there is no batch with this seed, or it would exceed the
  * `room` bytes that are left in its segment. Does not check `crc`: the caller must read `length` bytes, and compare

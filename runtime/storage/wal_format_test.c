@@ -93,14 +93,15 @@ TEST(batch_golden_bytes)
     struct buf records = test_hex(GOLDEN_RECORDS);
     CHECK_EQ(batch.length, WAL_BATCH_HEADER + records.len);
     CHECK_BYTES(bytes_from(have.data + WAL_BATCH_HEADER, records.len), buf_bytes(&records));
-    /* builds the expected header by hand */
+    /* Builds the expected header by hand. At first, `head` holds only the input of the header's own checksum: `length`,
+     * `number` (42) and `records` (5). */
     uint8_t head[WAL_BATCH_HEADER];
     store_u32(head, (uint32_t)batch.length);
     store_u64(head + 4, 42);
     store_u32(head + 12, 5);
-    /* the crc of `length`, `number` and `records` */
     uint32_t head_crc = crc32c(seed, bytes_from(head, 16));
-    store_u32(head + 4, 0); /* the field `crc` counts as 0 */
+    /* now the real layout; the field `crc` is 0 while the batch's checksum is computed */
+    store_u32(head + 4, 0);
     store_u64(head + 8, 42);
     store_u32(head + 16, 5);
     store_u32(head + 20, head_crc);
@@ -320,9 +321,10 @@ TEST(rewritten_records_have_kinds_of_their_own)
     static const enum wal_kind kinds[] = { WAL_SNAPSHOT, WAL_SNAPSHOT_AGAIN, WAL_PEER_REMOVED,
                                            WAL_PEER_REMOVED_AGAIN };
     for (size_t k = 0; k < 4; k++) {
+        /* the payload has 42 bytes in these SNAPSHOT records, and 32 in a PEER_REMOVED */
         size_t size = WAL_RECORD_HEADER + (k < 2 ? 42 : 32);
         CHECK_EQ(in.data[0], kinds[k]);
-        /* after its kind, a copy equals the record before it */
+        /* except for its first byte, the kind, a copy equals the record before it */
         if (k % 2 == 1)
             CHECK_BYTES(bytes_from(in.data + 1, size - 1),
                         bytes_from(in.data + 1 - size, size - 1));
@@ -335,7 +337,8 @@ TEST(rewritten_records_have_kinds_of_their_own)
     wal_batch_free(&batch);
 }
 
-/* Counts and lengths that would overflow, or cause a huge allocation. */
+/* The payload has room for one entry without data. The rows claim more entries than that, an index of 0, an index that
+ * overflows, or data that is not there. Each must be refused as damage. */
 TEST(append_with_impossible_counts_is_refused)
 {
     uint8_t bytes[WAL_RECORD_HEADER + WAL_APPEND_HEADER + WAL_ENTRY_HEADER];
@@ -348,7 +351,7 @@ TEST(append_with_impossible_counts_is_refused)
         uint8_t *at = bytes;
         wal_format_put_record(&at, WAL_APPEND, WAL_APPEND_HEADER + WAL_ENTRY_HEADER);
         wal_format_put_append(&at, 1, hs, rows[i].first, rows[i].count);
-        wal_format_put_entry(&at, 1, 0, rows[i].length);
+        wal_format_put_entry(&at, /* term */ 1, /* type */ 0, rows[i].length);
         struct bytes in = bytes_from(bytes, sizeof bytes);
         struct wal_record record;
         CHECK_EQ(wal_format_take_record(&in, &record), ERR_CORRUPTION);
@@ -403,7 +406,7 @@ TEST(entry_in_parts_equals_entry_in_one)
     wal_batch_reset(&whole);
     wal_batch_append(&whole, 1, hs, 5, &ent, 1);
     wal_batch_reset(&parts);
-    wal_batch_entry_begin(&parts, 1, hs, 1, 5, RAFT_ENT_NORMAL);
+    wal_batch_entry_begin(&parts, /* region */ 1, hs, /* term */ 1, /* index */ 5, RAFT_ENT_NORMAL);
     uint8_t *room = wal_batch_reserve(&parts, 2);
     memcpy(room, "he", 2);
     wal_batch_part(&parts, BYTES("ad"));
@@ -411,7 +414,7 @@ TEST(entry_in_parts_equals_entry_in_one)
     wal_batch_part(&parts, BYTES("tail"));
     wal_batch_entry_end(&parts);
     struct buf a = bytes_of(&whole, 9, 1), b = bytes_of(&parts, 9, 1);
-    CHECK(parts.piece_count == 3);
+    CHECK(parts.piece_count == 3); /* copied bytes, the borrowed `big`, copied bytes */
     CHECK(bytes_equal(buf_bytes(&a), buf_bytes(&b)));
     buf_free(&a);
     buf_free(&b);
@@ -427,7 +430,7 @@ TEST(a_batch_has_a_limit)
     struct wal_batch batch = { 0 };
     unsigned n;
     wal_batch_reset(&batch);
-    /* a batch of exactly the limit has no room for another record */
+    /* A batch of exactly the limit has no room for another record. A LOCAL record has 8 bytes before its value. */
     wal_batch_local(&batch, 1,
                     bytes_from(zeros, WAL_BATCH_MAX - WAL_BATCH_HEADER - WAL_RECORD_HEADER - 8));
     CHECK_EQ(wal_batch_seal(&batch, 1, 1, &n), ERR_OK);

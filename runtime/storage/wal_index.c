@@ -119,7 +119,7 @@ static struct wal_index_region *region_for_record(struct wal_index *wal_index, u
     return region;
 }
 
-/* Returns the number of places that begin below `index`. */
+/* Returns how many of the region's APPEND records (`places`) begin with an entry below `index`. */
 static uint32_t places_below(const struct wal_index_region *region, raft_index index)
 {
     uint32_t lo = 0, hi = region->place_count;
@@ -151,7 +151,7 @@ raft_term wal_index_term(const struct wal_index_region *region, raft_index index
 {
     if (index == region->base)
         return region->base_term;
-    /* during a replay, there may be a gap between the base and the first place */
+    /* during a replay, entries may be missing between the base and the region's first record */
     if (index < region->base || index > region->last || index < region->places[0].first)
         return 0;
     return region->runs[runs_below(region, index)].term;
@@ -186,7 +186,7 @@ static void truncate_log(struct wal_index_region *region, raft_index index)
 /* Drops the entries up to `index`, which becomes the new base. */
 static void set_base(struct wal_index_region *region, raft_index index, raft_term term)
 {
-    /* drops the places that begin at or below entry index + 1 ... */
+    /* drops the records (`places`) that begin at or below entry index + 1 ... */
     uint32_t drop = index >= region->last ? region->place_count : places_below(region, index + 2);
     /* ... except for the last of them, which has that entry */
     if (index < region->last && drop > 0)
@@ -297,12 +297,15 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
         add_run(region, first - 1 + entries->runs[i].last, entries->runs[i].term,
                 entries->runs[i].conf);
     region->last = first + entries->count - 1;
-    /* the entry at `last_change` was replaced, but an earlier one may change the region too */
+    /* `last_change` is an upper bound for the entries that change the region's peers or range. If that entry was
+     * replaced, any earlier entry may still be such a change, so the bound falls only to the last entry that is
+     * kept. */
     if (region->last_change >= first)
         region->last_change = first - 1;
     if (entries->last_change != 0)
         region->last_change = entries->last_change;
-    /* in a replay, a later record may still replace all entries: there wal_index_end_replay() sets the base */
+    /* In a replay, a later record may still replace all entries. So the base is set only at its end, by
+     * wal_index_end_replay(). */
     if (!wal_index->replaying)
         set_base_after_split(region);
     return ERR_OK;
@@ -337,7 +340,7 @@ err_t wal_index_compact(struct wal_index *wal_index, uint64_t id, raft_index ind
     if (region == NULL)
         return ERR_NOMEM;
     if (index < region->base)
-        /* The base is already higher. It stays, because the log may no longer have the entries up to it. */
+        /* The record is ignored: the base must never decrease, because the entries up to it may be gone. */
         return ERR_OK;
     set_base(region, index, term);
     region->base_segment = newest_segment(wal_index)->segment;
@@ -471,9 +474,9 @@ static struct records_to_rewrite records_to_rewrite(const struct wal_index_regio
                                                     uint64_t segment)
 {
     raft_index last = last_entry_in(region, segment);
-    /* A COMPACT would end the installation of a snapshot. So none is written while a snapshot is being installed,
-     * unless the segment has entries after the snapshot's index: they are released, so the rows of the snapshot are
-     * durable too. */
+    /* A COMPACT record marks the installation of a snapshot as complete, so none is written during an installation.
+     * There is one exception: the segment has entries after the snapshot's index (last > 0). These entries are
+     * released, so they are applied durably, and so is the snapshot before them. A COMPACT is then safe. */
     bool installing = region->snap != NULL && last == 0;
     return (struct records_to_rewrite){
         .compact = last > 0 || (region->base_segment == segment && !installing),
@@ -485,7 +488,8 @@ static struct records_to_rewrite records_to_rewrite(const struct wal_index_regio
     };
 }
 
-/* the most bytes that the live records of a region take, without the `bytes` of its snapshot */
+/* The most bytes that rewrite_region() adds, without the `bytes` of a snapshot: four record headers, and the fixed
+ * parts of a SNAPSHOT (24 + 8), a COMPACT (24), an APPEND and a PEER_REMOVED (32). */
 enum { LIVE_BYTES_MAX = 4 * WAL_RECORD_HEADER + 24 + 8 + 24 + WAL_APPEND_HEADER + 32 };
 
 /* Adds the region's live records in `segment` to `batch`. */
@@ -506,7 +510,7 @@ static void rewrite_region(const struct wal_index_region *region, uint64_t segme
         wal_batch_peer_removed_again(batch, region->id, region->removed_peer->peer,
                                      region->removed_peer->conf_ver, region->removed_peer->version);
     if (live.hs)
-        wal_batch_append(batch, region->id, region->hs, region->last + 1, NULL, 0);
+        wal_batch_append(batch, region->id, region->hs, region->last + 1, /* ents */ NULL, 0);
 }
 
 bool wal_index_rewrite(const struct wal_index *wal_index, size_t *next, struct wal_batch *batch,

@@ -12,8 +12,8 @@
  *
  * 1. A region's log has the entries base + 1 ... last; COMPACT and SNAPSHOT records set `base`. If the log already has
  *    the index of an appended entry, the append replaces that entry and all later ones.
- * 2. Each segment has a list of the regions with records in it, so that not all regions are searched before it is
- *    freed.
+ * 2. Each segment has a list of the regions with records in it, so that only these regions are checked before
+ *    the segment is freed.
  * 3. The replay at a start calls the same functions as the writer.
  *
  * Only the log writer changes the index, except for `released`, which any thread may raise (storage_release()). Every
@@ -26,8 +26,8 @@
 
 enum { WAL_LOCAL_KINDS = 8 }; /* kinds of LOCAL records are below this */
 
-/* The location of a record with entries. Its entries begin at `first` and end before the `first` of the next place, or
- * at the region's last entry. */
+/* A place is the location of an APPEND record with entries. Its valid entries begin at index `first`. They end before
+ * the `first` of the region's next place, or at the region's last entry if there is no next place. */
 struct wal_index_place {
     raft_index first;
     uint64_t segment;
@@ -59,8 +59,8 @@ struct wal_index_region {
     /* segment of the COMPACT or SNAPSHOT record that has set `base`; 0: none */
     uint64_t base_segment;
     uint64_t listed_in; /* the newest segment whose list has this region */
-    /* Not 0: the unreleased entries were too large to be copied to the end of the log (store_relocate.c), and this was
-     * the first of them. When it is released, the others are checked again. */
+    /* Set if the unreleased entries were too large to be copied to the end of the log (store_relocate.c): the index of
+     * the first of them. When that entry is released, the size of the others is checked again. 0: not set. */
     raft_index too_large_from;
     /* No entry above this index changes the region itself (its peers, its range). Valid only at a start: after the
      * replay, and before the first write. */
@@ -150,17 +150,17 @@ void wal_index_end_replay(struct wal_index *wal_index);
 
 /* ---- Freeing segments ---- */
 
-/* Searches the region list of the oldest segment, from position `*next` on, for a region with unreleased entries in
- * that segment. `*next` gets the region's position, and `*index` its last entry in the segment. To find the next one,
- * call it again with `*next` + 1. NULL: there is no such region, or the log has only one segment. */
+/* Searches the region list of the oldest segment, from position `*next` on, for a holder: a region with unreleased
+ * entries in that segment. `*next` gets the region's position, and `*index` its last entry in the segment. To find the
+ * next one, call it again with `*next` + 1. NULL: there is no such region, or the log has only one segment. */
 struct wal_index_region *wal_index_next_holder(const struct wal_index *wal_index, size_t *next,
                                                raft_index *index);
 /* True if all entries in the oldest segment are released, so that it can be freed after wal_index_rewrite(). False if
  * the log has only one segment. */
 bool wal_index_oldest_is_unused(struct wal_index *wal_index);
-/* Adds live records of the oldest segment to `batch`: as many as fit into `max` bytes. True: write the batch, and call
- * this function again. False: nothing was added, because no live records are left; now the segment can be freed.
- * `*next` must be 0 in the first call; each call sets it for the next one. */
+/* Adds live (still needed) records of the oldest segment to `batch`: as many as fit into `max` bytes. True: write the
+ * batch, and call this function again. False: nothing was added, because no live records are left; now the segment can
+ * be freed. `*next` must be 0 in the first call; each call sets it for the next one. */
 bool wal_index_rewrite(const struct wal_index *wal_index, size_t *next, struct wal_batch *batch,
                        size_t max);
 /* Updates the index after a batch of wal_index_rewrite() was written to the newest segment. `from` and `to`: the value

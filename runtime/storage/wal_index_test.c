@@ -7,7 +7,8 @@
 
 enum { R = 7 }; /* the region of most tests */
 
-/* Appends `n` entries of one term to the log of region `id`, beginning with `first`. `want`: the expected result. */
+/* Appends `n` entries of one term to the log of region `id`, beginning with index `first`. `want`: the expected
+ * result. */
 static void append(struct wal_index *wal_index, uint64_t id, raft_index first, uint32_t n,
                    raft_term term, err_t want)
 {
@@ -50,7 +51,7 @@ TEST(appends_continue_or_replace_the_log)
     wal_index_init(&wal_index, 1);
     wal_index_begin_segment(&wal_index, 1);
     /* the log of a new region begins with entry 1, or with entry 2 after a split, never with entry 3 */
-    append(&wal_index, R, 3, 1, 1, ERR_DATA_LOSS);
+    append(&wal_index, R, /* first */ 3, /* n */ 1, /* term */ 1, ERR_DATA_LOSS);
     append(&wal_index, R, 1, 3, 1, ERR_OK);
     append(&wal_index, R, 4, 2, 1, ERR_OK);
     append(&wal_index, R, 7, 1, 1, ERR_DATA_LOSS); /* leaves a gap */
@@ -72,9 +73,9 @@ TEST(compact_keeps_the_record_with_the_next_entry)
     struct wal_index wal_index;
     wal_index_init(&wal_index, 1);
     wal_index_begin_segment(&wal_index, 1);
-    append(&wal_index, R, 1, 3, 1, ERR_OK);
+    append(&wal_index, R, /* first */ 1, /* n */ 3, /* term */ 1, ERR_OK);
     append(&wal_index, R, 4, 3, 2, ERR_OK);
-    CHECK_EQ(wal_index_compact(&wal_index, R, 2, 1), ERR_OK);
+    CHECK_EQ(wal_index_compact(&wal_index, R, /* index */ 2, /* term */ 1), ERR_OK);
     expect_log(&wal_index, R, "3-3:1 4-6:2 / 1 4");
     CHECK(place_of(&wal_index, 2) == UINT32_MAX && place_of(&wal_index, 3) == 0);
     CHECK_EQ(wal_index_compact(&wal_index, R, 3, 1), ERR_OK);
@@ -102,13 +103,14 @@ TEST(the_log_of_a_region_from_a_split_begins_with_entry_2)
         CHECK_EQ(wal_index_append(&wal_index, R, (struct raft_hs){ .term = 4 },
                                   &(struct wal_index_entries){ 0 }),
                  ERR_OK);
-        append(&wal_index, R, 2, 3, 4, ERR_OK);
+        append(&wal_index, R, /* first */ 2, /* n */ 3, /* term */ 4, ERR_OK);
         append(&wal_index, R, 5, 1, 4, ERR_OK);
         /* the entries of a new leader replace the whole log */
         append(&wal_index, R, 2, 2, 5, ERR_OK);
         append(&wal_index, R, 1, 1, 5, replaying ? ERR_OK : ERR_DATA_LOSS);
-        /* Only a replay accepts entry 1. Such an entry proves that no split has created region R: its earlier records
-         * were the end of a longer log. So the test needs another region from a split, R + 1. */
+        /* Only a replay accepts entry 1, because it has not set the base yet. The entry proves that region R is not
+         * from a split: its log only seemed to begin with entry 2, because older segments were freed. So the checks
+         * below use another region, R + 1, as the one from a split. */
         if (replaying) {
             expect_log(&wal_index, R, "1-1:5 / 1");
             append(&wal_index, R + 1, 2, 2, 5, ERR_OK);
@@ -132,7 +134,7 @@ TEST(a_replayed_log_may_begin_with_any_entry)
     wal_index_init(&wal_index, 1);
     wal_index.replaying = true;
     wal_index_begin_segment(&wal_index, 5);
-    append(&wal_index, R, 9, 2, 1, ERR_OK);
+    append(&wal_index, R, /* first */ 9, /* n */ 2, /* term */ 1, ERR_OK);
     append(&wal_index, R, 11, 1, 1, ERR_OK);
     /* a gap is allowed only before the first record */
     append(&wal_index, R, 13, 1, 1, ERR_DATA_LOSS);
@@ -168,7 +170,8 @@ TEST(a_snapshot_resets_the_log_and_its_copy_does_not)
     CHECK_EQ(wal_index_compact(&wal_index, R, 50, 2), ERR_OK);
     CHECK(wal_index_region(&wal_index, R)->snap == NULL);
     /* the removal of a peer resets the log too, and a copy of its record does not */
-    CHECK_EQ(wal_index_peer_removed(&wal_index, R, 3, 4, 5), ERR_OK);
+    CHECK_EQ(wal_index_peer_removed(&wal_index, R, /* peer */ 3, /* conf_ver */ 4, /* version */ 5),
+             ERR_OK);
     expect_log(&wal_index, R, "/");
     CHECK_EQ(wal_index_region(&wal_index, R)->hs_segment, 0);
     append(&wal_index, R, 1, 1, 1, ERR_OK);
@@ -184,7 +187,7 @@ TEST(entries_replace_the_rest_of_a_record_after_a_snapshot)
     struct wal_index wal_index;
     wal_index_init(&wal_index, 1);
     wal_index_begin_segment(&wal_index, 1);
-    append(&wal_index, R, 1, 9, 1, ERR_OK);
+    append(&wal_index, R, /* first */ 1, /* n */ 9, /* term */ 1, ERR_OK);
     CHECK_EQ(wal_index_snapshot(&wal_index, R, /* again */ true, 5, 1, BYTES("c"), BYTES("f")),
              ERR_OK);
     expect_log(&wal_index, R, "6-9:1 / 1");
@@ -207,7 +210,7 @@ TEST(live_records_are_rewritten_in_several_batches)
     for (uint64_t id = 1; id <= 300; id++)
         append(&wal_index, id, 1, 2, 1, ERR_OK);
     CHECK_EQ(wal_index_local(&wal_index, STORAGE_LOCAL_HLC, BYTES("bound")), ERR_OK);
-    /* there is only one segment */
+    /* the only segment is being written: no region is reported as keeping it, and it cannot be freed */
     CHECK(wal_index_next_holder(&wal_index, &at, &index) == NULL);
     CHECK(!wal_index_oldest_is_unused(&wal_index));
     wal_index_begin_segment(&wal_index, 2);

@@ -32,8 +32,8 @@ struct wal {
 
     /* protects the fields below, which wal_preallocate() changes on another thread */
     struct env_lock *lock;
-    /* One more than the limit: if a crash has undone the only batch of the last live segment, that
-     * segment becomes a spare one too. */
+    /* Empty segments that the log continues in. The array has room for one more than the limit: if a crash has undone
+     * the only batch of the last live segment, that segment becomes a spare one too. */
     struct wal_segment spares[WAL_SPARES_MAX + 1];
     size_t spare_count;
     bool last_spare_allowed; /* set by wal_allow_last_spare(); only the writer uses it */

@@ -14,7 +14,7 @@
 
 #include "base/codec.h"
 
-enum { WINDOW = 1 << 20 }; /* bytes of one read */
+enum { READ_AHEAD = 1 << 20 }; /* bytes of one read */
 
 /* Returns where the next batch begins, if the batch at `offset` has `length` bytes without its padding. */
 static uint64_t next_offset(uint64_t offset, uint32_t length)
@@ -36,7 +36,8 @@ struct replay {
     bool ended; /* a segment without a batch was found, so the log has ended */
 };
 
-/* Returns ERR_DATA_LOSS, with an error text that names the place of the damage. */
+/* Returns ERR_DATA_LOSS, with an error text that names the place of the damage. Here and below, `segment` is an index
+ * into wal->live, not a segment number. */
 static err_t damaged(const struct replay *replay, size_t segment, uint64_t offset, const char *why,
                      struct err *e)
 {
@@ -76,9 +77,9 @@ static err_t visit_batch(struct replay *replay, size_t segment, uint64_t offset,
     return ERR_OK;
 }
 
-/* Checks that the rest of the segment, from `offset` on, has no valid batch with a number above replay->number. Such a
- * batch shows that the log is damaged where it seems to end: at `end_segment` and `end_offset`, which the error
- * names. */
+/* Checks that the rest of the segment, from `offset` on, has no valid batch with a number above replay->number. If
+ * there is one, the apparent end of the log (`end_segment`, `end_offset`) is really damage, and the error names that
+ * position. */
 static err_t check_nothing_follows(struct replay *replay, size_t segment, uint64_t offset,
                                    size_t end_segment, uint64_t end_offset, struct err *e)
 {
@@ -119,6 +120,7 @@ static err_t replay_segment(struct replay *replay, size_t segment, struct err *e
             break;
         if (rc != ERR_OK)
             return rc;
+        /* Batch numbers must be consecutive. The first batch may have any number, because older segments were freed. */
         if (replay->number != 0 && header.number != replay->number + 1)
             break; /* check_nothing_follows() finds out whether this is the end or damage */
         rc = visit_batch(replay, segment, offset, &header, batch, e);
@@ -139,8 +141,8 @@ static err_t replay_segment(struct replay *replay, size_t segment, struct err *e
 }
 
 /* Makes the last batch durable: writes its bytes again, and syncs them. If the previous process has died before its
- * sync, the batch may be only in the page cache. A sync alone is not enough: after a failed one, the kernel may treat
- * these pages as written. */
+ * sync, the batch may be only in the page cache. A sync alone is not enough: if the sync of that process has
+ * failed, the kernel may have marked the pages as clean, and would not write them again. */
 static err_t sync_last_batch(struct replay *replay, struct err *e)
 {
     if (replay->number == 0)
@@ -164,7 +166,7 @@ err_t wal_replay(struct wal *wal, wal_visit *visit, void *user, struct err *e)
     struct replay replay = { .wal = wal,
                              .visit = visit,
                              .user = user,
-                             .cursor = { .wal = wal, .ahead = WINDOW },
+                             .cursor = { .wal = wal, .ahead = READ_AHEAD },
                              .end_offset = WAL_BLOCK };
     err_t rc = ERR_OK;
     for (size_t i = 0; i < wal->live_count && rc == ERR_OK; i++)

@@ -25,7 +25,7 @@ struct model {
     uint64_t rotations;   /* how often a write has begun a new segment */
 };
 
-/* Never returns 0, which means in the model that there is no such batch. */
+/* Sets the lowest bit of the checksum, because 0 means "no such batch" in the model. */
 static uint32_t checksum_of_records(struct bytes batch)
 {
     return crc32c(1, bytes_from(batch.data + WAL_BATCH_HEADER, batch.len - WAL_BATCH_HEADER)) | 1;
@@ -101,7 +101,7 @@ static void model_free(struct model *model)
 }
 
 /* Builds a batch of random records. Large values have whole blocks of zeros, which look like the end of the log. */
-static void draw_batch(struct model *model)
+static void build_random_batch(struct model *model)
 {
     static uint8_t value[WAL_BLOCK * 12];
     struct prng *prng = &model->prng;
@@ -128,14 +128,14 @@ static void draw_batch(struct model *model)
     }
 }
 
-/* Writes a random batch. The model gets its checksum before that, because the batch may be in the log even after an
- * error. */
+/* Writes a random batch. The model gets its checksum before the write, because the batch may be in the log even if
+ * the write fails. */
 static err_t write_one(struct model *model)
 {
     struct err e = { 0 };
     uint64_t number = 0;
     unsigned n;
-    draw_batch(model);
+    build_random_batch(model);
     struct buf all = { 0 };
     /* seals the batch only to get its bytes; wal_write() seals it again, with the real number and seed */
     CHECK_EQ(wal_batch_seal(&model->batch, 1, 0, &n), ERR_OK);
@@ -181,22 +181,24 @@ static void run_model(uint64_t seed)
     bool more;
     unsigned crashes = 0, freed = 0;
     for (unsigned i = 0; i < 250; i++) {
-        uint64_t what = prng_below(&model->prng, 20);
+        /* 0 to 13: write. 14 to 16: preallocate. 17, 18: free a segment if there are at least three, or else read.
+         * These actions are done four times. 19: read once. */
+        uint64_t action = prng_below(&model->prng, 20);
         err_t rc = ERR_OK;
         bool plans_stop = prng_chance(&model->prng, 1, 10);
         if (plans_stop)
             sim_disk_stop_at(model->disk,
                              sim_disk_effects(model->disk) + 1 + prng_below(&model->prng, 8));
         for (unsigned k = 0; k < 4 && rc == ERR_OK; k++) {
-            if (what < 14)
+            if (action < 14)
                 rc = write_one(model);
-            else if (what < 17)
+            else if (action < 17)
                 rc = wal_preallocate(model->wal, &more, &e);
-            else if (what < 19 && wal_segment(model->wal) > wal_oldest(model->wal) + 1)
+            else if (action < 19 && wal_segment(model->wal) > wal_oldest(model->wal) + 1)
                 rc = wal_free_oldest(model->wal, &e), freed++;
             else if (model->synced > 0)
                 read_one(model);
-            if (what == 19)
+            if (action == 19)
                 break;
         }
         if (plans_stop || rc != ERR_OK) {
@@ -232,7 +234,8 @@ TEST(a_large_batch_is_whole_or_absent)
         wal_batch_reset(&model->batch);
         wal_batch_local(&model->batch, 1, bytes_from(value, sizeof value));
         unsigned n;
-        CHECK_EQ(wal_batch_seal(&model->batch, 1, 0, &n), ERR_OK);
+        /* seals the batch only to get its bytes for the model's checksum */
+        CHECK_EQ(wal_batch_seal(&model->batch, /* number */ 1, /* seed */ 0, &n), ERR_OK);
         struct buf all = { 0 };
         for (unsigned i = 0; i < n; i++)
             CHECK_EQ(buf_append(&all, model->batch.iov[i]), ERR_OK);

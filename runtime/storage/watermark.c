@@ -7,8 +7,8 @@
 #include "base/crc32c.h"
 
 enum {
-    SLOT = 4096,       /* bytes of one of the two blocks */
-    HEADER_BYTES = 36, /* bytes before the start history; the last four are the first checksum */
+    BLOCK_BYTES = 4096, /* bytes of one of the two blocks */
+    HEADER_BYTES = 36,  /* bytes before the start history; the last four are the first checksum */
 };
 static const uint8_t magic[8] = { 'F', 'L', 'O', 'T', 'M', 'A', 'R', 'K' };
 
@@ -19,25 +19,25 @@ struct watermark {
 };
 
 /* Writes `mark` to one of the two blocks. Successive sequence numbers alternate between them. */
-static err_t write_slot(struct env_file *file, const struct watermark *mark, struct err *e)
+static err_t write_block(struct env_file *file, const struct watermark *mark, struct err *e)
 {
-    uint8_t slot[SLOT] = { 0 }, *at = slot;
+    uint8_t block[BLOCK_BYTES] = { 0 }, *at = block;
     put_bytes(&at, bytes_from(magic, sizeof magic));
     put_u64(&at, mark->sequence);
     put_u64(&at, mark->batch);
     put_u64(&at, mark->incarnation);
-    put_u32(&at, crc32c(0, bytes_from(slot, HEADER_BYTES - 4)));
+    put_u32(&at, crc32c(0, bytes_from(block, HEADER_BYTES - 4)));
     at += storage_starts_encode(&mark->starts, at);
-    put_u32(&at, crc32c(0, bytes_from(slot, (size_t)(at - slot))));
-    struct bytes all = bytes_from(slot, sizeof slot);
-    return env_file_write(file, mark->sequence % 2 * SLOT, &all, 1, e);
+    put_u32(&at, crc32c(0, bytes_from(block, (size_t)(at - block))));
+    struct bytes all = bytes_from(block, sizeof block);
+    return env_file_write(file, mark->sequence % 2 * BLOCK_BYTES, &all, 1, e);
 }
 
 /* Decodes the start history, which follows the first checksum. It begins with the number of starts, which determines
  * its length. False: the history is damaged. */
-static bool take_starts(struct bytes slot, struct storage_starts *ret)
+static bool take_starts(struct bytes block, struct storage_starts *ret)
 {
-    struct bytes in = bytes_from(slot.data + HEADER_BYTES, slot.len - HEADER_BYTES), peek = in,
+    struct bytes in = bytes_from(block.data + HEADER_BYTES, block.len - HEADER_BYTES), peek = in,
                  history;
     uint64_t count;
     uint32_t crc;
@@ -45,12 +45,12 @@ static bool take_starts(struct bytes slot, struct storage_starts *ret)
         return true;
     size_t len = storage_starts_size(count);
     return take_bytes(&in, len, &history) && take_u32(&in, &crc) &&
-           crc == crc32c(0, bytes_from(slot.data, HEADER_BYTES + len)) &&
+           crc == crc32c(0, bytes_from(block.data, HEADER_BYTES + len)) &&
            storage_starts_decode(history, ret) == ERR_OK;
 }
 
 /* Decodes a block. False: it is empty, damaged, or was not written completely. */
-static bool take_slot(struct bytes in, struct watermark *ret)
+static bool take_block(struct bytes in, struct watermark *ret)
 {
     *ret = (struct watermark){ 0 };
     struct bytes whole = in, found_magic;
@@ -70,8 +70,8 @@ err_t watermark_create(struct env *env, const char *path, uint64_t incarnation, 
     err_t rc = env_file_open(env, path, flags, &file, e);
     /* writes both blocks */
     for (uint64_t sequence = 1; sequence <= 2 && rc == ERR_OK; sequence++)
-        rc = write_slot(file,
-                        &(struct watermark){ .sequence = sequence, .incarnation = incarnation }, e);
+        rc = write_block(
+            file, &(struct watermark){ .sequence = sequence, .incarnation = incarnation }, e);
     if (rc == ERR_OK)
         rc = env_file_sync(file, e);
     env_file_close(file);
@@ -82,15 +82,16 @@ err_t watermark_open(struct env *env, const char *path, uint64_t incarnation,
                      struct watermark **ret, struct err *e)
 {
     struct env_file *file = NULL;
-    uint8_t slots[2 * SLOT];
+    uint8_t blocks[2 * BLOCK_BYTES];
     size_t got = 0;
     err_t rc = env_file_open(env, path, ENV_OPEN_READ | ENV_OPEN_WRITE, &file, e);
     if (rc == ERR_OK)
-        rc = env_file_read(file, 0, slots, sizeof slots, &got, e);
-    struct watermark newest = { 0 }, slot;
-    for (size_t at = 0; rc == ERR_OK && at < got; at += SLOT)
-        if (take_slot(bytes_from(slots + at, got - at), &slot) && slot.sequence > newest.sequence)
-            newest = slot;
+        rc = env_file_read(file, 0, blocks, sizeof blocks, &got, e);
+    struct watermark newest = { 0 }, block;
+    for (size_t at = 0; rc == ERR_OK && at < got; at += BLOCK_BYTES)
+        if (take_block(bytes_from(blocks + at, got - at), &block) &&
+            block.sequence > newest.sequence)
+            newest = block;
     if (rc == ERR_OK && newest.sequence == 0)
         rc = err_set(e, ERR_NOT_FOUND, "\"%s\" holds no watermark that validates", path);
     if (rc == ERR_OK && newest.incarnation != incarnation)
@@ -130,7 +131,7 @@ const struct storage_starts *watermark_starts(const struct watermark *mark)
 static err_t write_next(struct watermark *mark, struct watermark next, struct err *e)
 {
     next.sequence++;
-    err_t rc = write_slot(mark->file, &next, e);
+    err_t rc = write_block(mark->file, &next, e);
     if (rc == ERR_OK)
         rc = env_file_sync(mark->file, e);
     if (rc != ERR_OK)

@@ -3,8 +3,9 @@
  *   block 0   | "FLOTMARK" | sequence u64 | batch u64 | incarnation u64 | crc u32 | starts | crc u32 | zeros
  *   block 1   the same
  *
- * A log that has lost its last batches looks like a shorter log. So the number of the last synced batch is written here
- * within a second, and at every clean stop. If the log ends before that batch, the start fails with ERR_AMNESIA.
+ * The log alone cannot show that it has lost its last batches: it just looks shorter. So the number of the last synced
+ * batch is written here within a second, and at every clean stop. If the log ends before that batch, the store does not
+ * start (ERR_AMNESIA).
  *
  * Writes alternate between the blocks. The valid block with the higher `sequence` is used. Each checksum covers all
  * bytes before it. Numbers are little-endian. Older versions wrote zeros in place of `starts`. */

@@ -47,7 +47,8 @@ static bool add_host(GENERAL_NAMES *names, const char *text, size_t len)
     if (inet_pton(AF_INET, host, ip.s6_addr) == 1) {
         add_name(names, GEN_IPADD, bytes_from(ip.s6_addr, 4));
     } else if (inet_pton(AF_INET6, host, &ip) == 1) {
-        /* a listener on [::] sees an IPv4 peer as ::ffff:10.0.0.1 */
+        /* A listener on [::] sees an IPv4 peer as ::ffff:10.0.0.1. Such an address is stored as IPv4: its last 4
+         * bytes. */
         size_t skip = IN6_IS_ADDR_V4MAPPED(&ip) ? 12 : 0;
         add_name(names, GEN_IPADD, bytes_from(ip.s6_addr + skip, sizeof ip.s6_addr - skip));
     } else if (env_address_is_name(host)) {

@@ -1,4 +1,4 @@
-/* Makes the certificates of a cluster: an authority, and what it signs for nodes and users.
+/* Makes the certificates of a cluster: that of its certificate authority, and those of nodes and users.
  *
  *   all in one place                 tls_sign: a new key and its certificate
  *   the key stays with its owner     tls_make_request --request--> tls_sign_request --certificate--> the owner */
@@ -44,11 +44,12 @@ void tls_host_of(const char *address, char ret[TLS_HOST_MAX]);
 /* Writes the ids of a store as "flotilla://CLUSTER/store/ID". `store` 0: only "flotilla://CLUSTER". */
 void tls_node_uri(const uint8_t cluster_id[16], uint64_t store, char ret[TLS_URI_MAX]);
 
-/* Makes an authority: a key, and a certificate that this key signs. Here and below, `now` is in seconds since 1970, and
- * a certificate expires `days` days after `now`. */
+/* Makes a certificate authority (CA): a key and a self-signed certificate. Here and below, `now` is in seconds since
+ * 1970, and a certificate expires `days` days after `now`. */
 MUST_USE err_t tls_make_authority(const char *name, int64_t now, unsigned days,
                                   struct tls_pair *ret, struct err *e);
-/* ERR_INVALID_ARGUMENT: the first certificate in `authority` is not that of an authority, or the key is not its own. */
+/* Checks that the first certificate in `authority` is a CA certificate, and that the key belongs to it. Otherwise
+ * returns ERR_INVALID_ARGUMENT. */
 MUST_USE err_t tls_check_authority(const struct tls_pair *authority, struct err *e);
 /* Makes a key and its certificate, signed by `authority`. ERR_INVALID_ARGUMENT: `authority` has no valid certificate
  * and key, or a name in `subject` is not valid. */
