@@ -8,7 +8,7 @@
 
 static const char META[] = "script.u64", POOL[] = "script.u64.pool";
 
-/* The pool has one userdata for each number in use. Its keys are the bytes of the numbers. */
+/* Interns `x`: POOL, a table in the registry, maps the 8 bytes of each number in use to its only userdata. */
 void script_u64_push(lua_State *L, uint64_t x)
 {
     luaL_checkstack(L, 4, "u64");
@@ -23,7 +23,7 @@ void script_u64_push(lua_State *L, uint64_t x)
         lua_setmetatable(L, -2);
         lua_pushvalue(L, -2); /* stack: pool, key, object, key */
         lua_pushvalue(L, -2);
-        lua_rawset(L, -5);
+        lua_rawset(L, -5); /* pool[key] = object */
     }
     lua_replace(L, -3); /* of pool, key and object, only the object stays on the stack */
     lua_pop(L, 1);
@@ -47,6 +47,7 @@ bool script_u64_from(lua_State *L, int index, uint64_t *ret)
     if (lua_type(L, index) != LUA_TNUMBER)
         return script_u64_is(L, index, ret);
     lua_Number x = lua_tonumber(L, index);
+    /* written with `!`, so that NaN fails too */
     if (!(x >= 0 && x <= (lua_Number)SCRIPT_U64_EXACT) || x != floor(x))
         return false;
     *ret = (uint64_t)x;
@@ -152,6 +153,7 @@ static int l_new(lua_State *L)
     return 1;
 }
 
+/* Creates the metatable and the pool of u64 values. Adds the function u64() to the table on top of the stack. */
 void script_u64_open(lua_State *L)
 {
     static const luaL_Reg methods[] = { { "__lt", l_lt },        { "__le", l_le },
@@ -163,7 +165,7 @@ void script_u64_open(lua_State *L)
         lua_pushcfunction(L, methods[i].func);
         lua_setfield(L, -2, methods[i].name);
     }
-    lua_pushliteral(L, "u64");
+    lua_pushliteral(L, "u64"); /* getmetatable() gives scripts this string, not the metatable */
     lua_setfield(L, -2, "__metatable");
     lua_setfield(L, LUA_REGISTRYINDEX, META);
 

@@ -1,5 +1,6 @@
-/* The Lua type u64, for 64-bit ids and stamps: a double cannot hold them exactly. Equal numbers are the same userdata,
- * so `==` and table keys work. `<` and `<=` need a u64 on both sides. tostring() and `..` give decimal text. */
+/* The Lua type u64, for 64-bit ids and stamps, which a Lua number (a double) cannot hold exactly. Values are interned:
+ * equal numbers are the same userdata, so `==` and table keys work. `<` and `<=` need a u64 on both sides. tostring()
+ * and `..` give decimal text. */
 #pragma once
 
 #include "state.h"

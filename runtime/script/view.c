@@ -57,7 +57,7 @@ static struct sizes measure(const struct pd_view *v)
     return s;
 }
 
-/* Where the next item of each kind is copied to. */
+/* Write positions in the view's block: where the next item of each kind is copied to. */
 struct parts {
     struct pd_store_view *stores;
     struct pd_region_view *regions;
@@ -75,7 +75,7 @@ static void *reserve_bytes(struct view *view, size_t *used, size_t size)
     return at;
 }
 
-/* Reserves a hash table for `count` ids. */
+/* Reserves a hash table for `count` ids: at least 8 slots, and at least twice as many as ids. */
 static struct ids reserve_ids(struct view *view, size_t *used, size_t count)
 {
     struct ids ids = { .bits = 3 };
@@ -153,8 +153,8 @@ static void copy_region(struct parts *p, const struct pd_region_view *from)
         *p->samples++ = copy_bytes(p, from->samples[i]);
 }
 
-/* Returns `view` if its block is large enough. Otherwise replaces it by a new one with an eighth more than needed,
- * because clusters grow. NULL: out of memory. */
+/* Returns `view` if its block has at least `size` bytes. Otherwise frees it and returns a new view, whose block has an
+ * eighth to spare for the growth of the cluster. NULL: out of memory. */
 static struct view *make_room(struct view *view, size_t size)
 {
     if (view != NULL && view->capacity >= size)
@@ -170,6 +170,7 @@ err_t script_view_copy(const struct pd_view *from, struct view **ret)
 {
     struct parts parts;
     const struct sizes sizes = measure(from);
+    /* the first lay_out() only computes the size of the block, the second one sets the pointers into it */
     struct view *view = *ret = make_room(*ret, lay_out(NULL, from, &sizes, &parts));
     if (view == NULL)
         return ERR_NOMEM;
@@ -198,7 +199,7 @@ const struct pd_view *script_view_pd(const struct view *view)
 
 /* ---- Looking up ---------------------------------------------------------------------------- */
 
-/* Returns the slot where the search for an id begins. Consecutive ids are spread evenly. */
+/* Returns the slot where the search for an id begins. Fibonacci hashing spreads consecutive ids evenly. */
 static size_t first_slot(const struct ids *ids, uint64_t id)
 {
     return (size_t)((id * UINT64_C(0x9e3779b97f4a7c15)) >> (64 - ids->bits));
@@ -256,7 +257,8 @@ uint32_t script_view_find_region(struct view *view, uint64_t id)
 
 /* ---- Sums ---------------------------------------------------------------------------------- */
 
-/* Fills the region's summary and its store indexes, and adds the region to what its stores are expected to have. */
+/* Fills the region's summary and its store indexes, and adds the region to the sums in `view->expected`. A replica that
+ * is moving from store `r->from` to store `r->to` is counted only for `r->to`. */
 static void add_region(struct view *view, const struct pd_region_view *r,
                        struct script_view_summary *summary)
 {
@@ -288,6 +290,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
         view->expected[leader].leaders++;
         view->expected[leader].ops_per_s += summary->ops_per_s;
     }
+    /* count the replica that the directive has yet to create */
     uint32_t to = r->to != 0 && !arrived ? script_view_find_store(view, r->to) : SCRIPT_VIEW_NONE;
     if (to != SCRIPT_VIEW_NONE) {
         view->expected[to].regions++;

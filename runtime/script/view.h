@@ -1,9 +1,9 @@
-/* The view of a policy: a copy of the placement driver's view, for one plan.
+/* The stores and regions that a placement policy sees during one run (a plan): a copy of the placement driver's view.
  *
  *   loop thread      script_view_copy()    copies everything into one block
  *   script thread    hash tables and sums are computed when a policy first needs them (view_objects.c, filter.c)
  *
- * One thread uses it at a time. */
+ * Only one thread at a time may use a view. */
 #pragma once
 
 #include "base/err.h"
@@ -11,8 +11,8 @@
 
 struct view;
 
-/* Copies `from` to `*view`, which is NULL or an old view. The memory of the old view is reused, because new memory
- * pages would cost more time than the copy. On ERR_NOMEM `*view` becomes NULL. */
+/* Copies `from` to `*view`, which is NULL or an old view. The memory of the old view is reused, because the page
+ * faults of fresh memory would take longer than the copy itself. On ERR_NOMEM `*view` becomes NULL. */
 MUST_USE err_t script_view_copy(const struct pd_view *from, struct view **view);
 void script_view_free(struct view *view);                      /* NULL is allowed */
 const struct pd_view *script_view_pd(const struct view *view); /* the copied data */
@@ -25,9 +25,9 @@ uint32_t script_view_find_region(struct view *view, uint64_t id);
  * `region` must belong to `view`. */
 const uint32_t *script_view_store_indexes(struct view *view, const struct pd_region_view *region);
 
-/* What a store will have when all directives in the view are done. A region counts as led by its present leader, even
- * if a directive removes the leader's replica. All numbers are sums over the view's regions, not what the store has
- * reported, so they always agree with the regions. */
+/* What a store will have when all directives (replica moves in progress) are done. A region counts as led by its
+ * present leader, even if a directive removes the leader's replica. The numbers are sums over the view's regions, so
+ * they always agree with those regions. The store's own report is not used. */
 struct script_view_expected {
     uint64_t regions, leaders, bytes;
     double ops_per_s; /* of the regions that the store leads */
@@ -35,19 +35,19 @@ struct script_view_expected {
 /* `store`: the index of the store, not its id. */
 const struct script_view_expected *script_view_expected(struct view *view, uint32_t store);
 
-/* The properties of a region that most filters check. They are in an array of their own, in the order of the regions.
- * So a filter over 100,000 regions reads only 3 MB. */
+/* The properties of a region that most filters (filter.h) check. The summaries are a compact array, parallel to the
+ * view's regions, so a filter over 100,000 regions reads only 3 MB. */
 struct script_view_summary {
     double ops_per_s;
     uint64_t bytes, leader_store;
-    bool moves;    /* the region has a directive */
+    bool moves;    /* the region has a directive: a replica is being moved, added or removed */
     bool silent;   /* the leader receives nothing from at least one replica */
     bool measured; /* `bytes` was counted, not estimated */
-    /* the leader reports and most voters are alive, so the region can carry out a change */
+    /* the leader's store sends heartbeats and a majority of the voters is alive, so the region can make a change */
     bool quorum;
 };
 const struct script_view_summary *script_view_summaries(struct view *view);
 
-/* Sets `*ret` to a small view for the dry run of a bundle (sample_view.c). The view has an example of everything that
- * policies decide about. */
+/* Sets `*ret` to a small made-up view (sample_view.c), on which a newly loaded policy is tried in a dry run. The view
+ * has an example of everything that policies decide about. */
 MUST_USE err_t script_view_sample(struct view **ret);

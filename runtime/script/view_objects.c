@@ -9,10 +9,10 @@
 
 static const char VIEW[] = "script.view", STORE[] = "script.store", REGION[] = "script.region";
 
-/* The userdata of an object: the number of its plan, and the index of the store or region in the view. */
+/* The userdata behind a Lua object for the view, a store or a region. */
 struct handle {
-    uint64_t plan;
-    size_t index;
+    uint64_t plan; /* number of the run of the policy in which the object is valid */
+    size_t index;  /* of the store or region in the view */
 };
 
 /* Pushes an object of the current plan. `meta`: VIEW, STORE or REGION; `index`: the index of the store or region in the
@@ -43,10 +43,11 @@ static struct view *check_handle(lua_State *L, int stack_index, const char *meta
 /* A field of an object: a member of a struct in the view, or the result of a function. */
 struct field {
     const char *name;
+    /* ID becomes a u64; COUNT, COUNT32 and RATE become Lua numbers. With _OR_NIL, 0 or an empty key becomes nil. */
     enum { ID, ID_OR_NIL, COUNT, COUNT32, RATE, BOOLEAN, TEXT, KEY, KEY_OR_NIL, COMPUTED } kind;
     size_t at; /* offset in the struct */
-    void (*push)(lua_State *L, struct view *view,
-                 size_t index); /* for COMPUTED: pushes the value */
+    /* for COMPUTED: pushes the value for the store or region at `index` */
+    void (*push)(lua_State *L, struct view *view, size_t index);
 };
 
 static void push_bytes(lua_State *L, struct bytes b)
@@ -109,8 +110,8 @@ static void push_next(lua_State *L, struct view *view, size_t index)
         lua_pushnil(L);
 }
 
-/* Pushes the key at which the region should be split: the first key of a namespace that should have another number of
- * replicas than the namespaces before it. Pushes nil if no such split is needed. */
+/* A region must be split if its namespaces need different numbers of replicas. Pushes the key to split at, or nil if no
+ * such split is needed. The key is the id of the namespace that differs, because all keys begin with that id. */
 static void push_split_key(lua_State *L, struct view *view, size_t index)
 {
     const struct pd_region_view *r = region_at(view, index);
@@ -200,7 +201,7 @@ static void push_labels(lua_State *L, struct view *view, size_t index)
     }
 }
 
-/* Pushes what the store at `index` will hold when every directive is done (kv.Expected in lua/types/kv.lua). */
+/* Pushes what the store at `index` will hold when all replica moves are done (kv.Expected in lua/types/kv.lua). */
 static void push_expected(lua_State *L, struct view *view, size_t index)
 {
     const struct script_view_expected *expected = script_view_expected(view, (uint32_t)index);

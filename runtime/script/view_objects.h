@@ -1,6 +1,7 @@
 /* Lua objects for the view, its stores and its regions. An object has no copy of the data, only an index into the view.
- * So regions that a script does not read cost nothing. Each object has the number of its plan. A script that uses an
- * object of an earlier plan gets an error. All functions here may raise a Lua error. */
+ * So regions that a script does not read cost nothing. An object is valid only during the run of the policy (the
+ * plan) that created it: a script that uses it in a later plan gets an error. All functions here may raise a Lua
+ * error. */
 #pragma once
 
 #include "state.h"

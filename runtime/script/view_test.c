@@ -25,7 +25,7 @@ static const struct pd_label zone_a[] = { { "zone", "a" }, { "disk", "ssd" } },
         .id = (number), .store = (on), .alive = true, .leader = true                               \
     }
 
-/* Returns a view of the cluster that is described at the top of this file. */
+/* Returns a view of the cluster that is described at the top of this file. `decision`: its decision_id. */
 static struct view *cluster(uint64_t decision)
 {
     struct pd_store_view stores[] = {
@@ -112,7 +112,8 @@ static struct view *cluster(uint64_t decision)
     const struct pd_view plain = { 1234, decision, stores, 5, regions, 5, 99, 7 };
     struct view *view = NULL;
     CHECK_EQ(script_view_copy(&plain, &view), ERR_OK);
-    memset(stores, 0xff, sizeof stores); /* overwritten, because the copy must not point to them */
+    /* destroy the originals, so that the tests fail if the copy still points to them */
+    memset(stores, 0xff, sizeof stores);
     memset(samples, 0xff, sizeof samples);
     start[0] = middle[0] = 'z';
     return view;
@@ -122,23 +123,26 @@ static struct view *cluster(uint64_t decision)
  * result. */
 static struct script_plan run(const char *body, uint64_t decision)
 {
-    static const struct script_limits limits = { 32 << 20, /* instructions */ 20000000,
+    static const struct script_limits limits = { /* memory_bytes */ 32 << 20,
+                                                 /* instructions */ 20000000,
                                                  /* deadline_ms */ 0 };
     struct err e = { 0 };
     struct script_bundle *bundle = NULL;
     struct view *view = cluster(decision);
     struct script_plan plan;
     char text[4096];
-    /* script_bundle_build() first makes a dry run with another view, for which this policy returns nothing. */
+    /* script_bundle_build() tries the policy on a sample view. The check of region_count skips `body` in that run. */
     snprintf(
         text, sizeof text,
         "return { api = 1, name = 'pd', version = '1', kind = 'placement', plan = function(view)\n"
         "if view.region_count ~= 5 then return {} end\n%s\nend }",
         body);
-    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", BYTES(text)), &limits, NULL, 1,
-                                 NULL, NULL, NULL, &bundle, &e),
+    CHECK_OK(script_bundle_build(script_sources_embedded("pd.lua", BYTES(text)), &limits,
+                                 /* stop */ NULL, /* generation */ 1,
+                                 /* preferred */ NULL, /* params */ NULL, /* old */ NULL, &bundle,
+                                 &e),
              e);
-    script_policy_plan(bundle, NULL, view, &plan);
+    script_policy_plan(bundle, /* stop */ NULL, view, &plan);
     script_bundle_free(bundle);
     script_view_free(view);
     return plan;
@@ -228,7 +232,7 @@ TEST(view_expected_includes_open_directives)
 TEST(filter_returns_matching_regions)
 {
     static const struct {
-        const char *filter, *expected;
+        const char *filter, *expected; /* `expected`: the ids of the regions, one digit each */
     } cases[] = {
         { "", "12345" },
         { "{ limit = 2 }", "12" },
@@ -245,12 +249,13 @@ TEST(filter_returns_matching_regions)
         { "{ moving = false, store = 1 }", "14" },
         { "{ quorum = true }", "1234" },
         { "{ quorum = false }", "5" },
-        /* region 3: its leader receives nothing from store 4. Stores 3 (down) and 5 (draining) do not count */
+        /* Regions 1, 2 and 3 each have a replica that does not answer. Only that of region 3 is on a store that is
+         * up. */
         { "{ silent = true }", "3" },
         { "{ crowded = 'zone' }", "2" },
         { "{ crowded = 'zone', lost = { 4 } }", "" },
         { "{ crowded = 'disk' }", "" },
-        /* region 4 has one voter; region 3 has two and a learner */
+        /* not exactly 3 voters, the fewest first: region 4 has one; region 3 has two and a learner */
         { "{ unhealthy = 3 }", "43" },
         { "{ unwell = 3 }", "43" }, /* an alias of `unhealthy` */
         { "{ unwell = 3, moving = false }", "4" },
@@ -259,7 +264,7 @@ TEST(filter_returns_matching_regions)
         /* regions 1, 2 and 3 have too many replicas */
         { "{ unwell = 1 }", "123" },
         { "{ unwell = 1, limit = 1 }", "1" },
-        /* without store 1, region 4 has no voter and region 3 has one; 1 and 2 have replicas that should be removed */
+        /* without store 1, region 4 has no voter and region 3 has one; 1 and 2 have a replica too many */
         { "{ unwell = 2, lost = { u64(1) } }", "4312" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -283,7 +288,7 @@ TEST(filter_sampled_begins_at_a_random_region)
                 "return {}, s",
                 decision);
         CHECK_EQ(strlen(plan.pd.notes), 5);
-        /* the regions are in their order, and region 1 follows region 5 */
+        /* the result is a rotation of 12345 */
         CHECK(strstr("1234512345", plan.pd.notes) != NULL);
         first_regions |= 1u << (plan.pd.notes[0] - '1');
         script_policy_free(&plan);
@@ -291,6 +296,7 @@ TEST(filter_sampled_begins_at_a_random_region)
     CHECK_EQ(first_regions, 31); /* all five bits */
 }
 
+/* Runs `body` as a policy, which must fail with an error message that contains `expected`. */
 static void check_refused(const char *body, const char *expected)
 {
     struct script_plan plan = run(body, /* decision */ 77);

@@ -12,7 +12,7 @@
 #include "storage/state.h"
 
 /* A versioned key that the current batch has written. */
-struct row {
+struct overlay_row {
     uint64_t version;
     bool live;          /* the key has a value; false: a tombstone */
     struct bytes value; /* borrowed from the command */
@@ -21,8 +21,8 @@ struct row {
 
 enum {
     ROWS_FIRST = 64 << 10, /* bytes of `rows_first`: enough for the overlay of most batches */
-    OVERLAY_KEPT = 4096,   /* slots of the overlay; a larger one is freed after its batch */
-    /* limit for the bytes of current values that the conflicts of one batch return */
+    OVERLAY_MAX = 4096,    /* an overlay with more slots than this is freed, not reused */
+    /* A failed compare-and-swap may return the key's value. This limits the total size of such values in one batch. */
     CONFLICT_BYTES_MAX = 16 << 20,
 };
 
@@ -51,8 +51,8 @@ struct apply {
     struct arena rows;  /* memory of the overlay's rows */
     void *rows_first;   /* first block of `rows`, kept for all batches */
     bool single_versioned; /* the batch has at most one versioned command: no overlay is needed */
-    bool begun;
-    size_t conflict_bytes;       /* size of the current values that this batch's conflicts return */
+    bool begun;            /* between apply_begin() and apply_commit() */
+    size_t conflict_bytes; /* size of the current values that this batch's conflicts return */
     struct buf key, value, read; /* reused: an encoded key, an encoded value, and what was read */
 };
 
@@ -107,7 +107,7 @@ static void clear_overlay(struct apply *apply)
 {
     if (apply->overlay.count == 0)
         return;
-    if (apply->overlay.cap > OVERLAY_KEPT)
+    if (apply->overlay.cap > OVERLAY_MAX)
         map_free(&apply->overlay);
     else
         map_clear(&apply->overlay);
@@ -212,9 +212,11 @@ err_t apply_snapshot(struct apply *apply, uint64_t region, const struct layout_a
     struct layout_apply_state *next = next_state_of(apply, region);
     if (next == NULL)
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
-    /* The indexes are equal if a split has created this replica, and the leader took the snapshot right after the same
-     * split. After a crash, a split may be applied again while the engine still has an older replica of its right half,
-     * which had been removed before. The right half begins again at STORAGE_FIRST_INDEX then. */
+    /* The applied index normally grows here. There are two exceptions:
+     *   - It stays the same if a split has created this replica, and the leader took the snapshot right after that
+     *     split.
+     *   - It goes back to STORAGE_FIRST_INDEX if a split is applied again after a crash, while the engine still has an
+     *     older replica of the right half, which had been removed before. */
     assert(state->index >= next->index || state->index == STORAGE_FIRST_INDEX);
     *next = *state;
     return ERR_OK;
@@ -232,7 +234,7 @@ err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct
         return ERR_OK;
     }
     apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
-    *state = (struct layout_apply_state){ 0 };
+    *state = (struct layout_apply_state){ 0 }; /* index 0 makes put_state() delete it */
     return ERR_OK;
 }
 
@@ -264,6 +266,7 @@ err_t apply_commit(struct apply *apply, struct err *e)
                         (unsigned long long)next->regions[0]->id);
     apply->number++;
     apply->begun = false;
+    /* the batch is in the engine, so readers may now see its changes in memory too */
     namespaces_publish(apply->namespaces);
     system_publish(apply->system);
     atomic_store_explicit(&apply->tso, apply->tso_staged, memory_order_release);
@@ -274,6 +277,7 @@ err_t apply_commit(struct apply *apply, struct err *e)
 err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batch, struct err *e)
 {
     assert(!apply->begun);
+    /* `batch` may replace the region's deduplication records, so their copy in memory is dropped */
     sessions_unload(apply->sessions, region);
     err_t rc = apply->ops->write(apply->engine, batch, apply->number + 1, e);
     if (rc != ERR_OK)
@@ -354,7 +358,7 @@ static err_t read_current(struct apply *apply, const struct command *command, st
     err_t rc = layout_key(command->namespace_id, command->key, &apply->key);
     if (rc != ERR_OK)
         return err_set(e, rc, "no memory for a key");
-    const struct row *row =
+    const struct overlay_row *row =
         apply->overlay.count > 0 ? map_get(&apply->overlay, buf_bytes(&apply->key)) : NULL;
     if (row != NULL) {
         *ret = (struct current){ row->live, row->version, row->value };
@@ -369,7 +373,7 @@ static err_t read_current(struct apply *apply, const struct command *command, st
         return layout_take_cas_value(buf_bytes(&apply->read), &ret->version, &ret->value);
     }
     if (rc != ERR_NOT_FOUND)
-        /* a damaged block of the engine is a failure of this machine, not a result */
+        /* ERR_CORRUPTION would become the command's result, but a damaged block is a failure of this machine only */
         return rc == ERR_CORRUPTION ? ERR_IO : rc;
     /* the key has no value, but may have a tombstone */
     buf_clear(&apply->key);
@@ -393,7 +397,7 @@ static err_t add_to_overlay(struct apply *apply, const struct command *command, 
     if (apply->single_versioned)
         return ERR_OK;
     size_t len = LAYOUT_KEY_HEAD + command->key.len;
-    struct row *row = map_get(&apply->overlay, buf_bytes(&apply->key));
+    struct overlay_row *row = map_get(&apply->overlay, buf_bytes(&apply->key));
     if (row == NULL) {
         row = arena_alloc(&apply->rows, sizeof *row + len);
         if (row == NULL)
@@ -436,9 +440,9 @@ static err_t write_version(struct apply *apply, const struct command *command, b
     return ERR_OK;
 }
 
-/* Sets a conflict as the result, with the current value if the command requests it. The values that one batch returns
- * have a total limit, CONFLICT_BYTES_MAX: thousands of commands may request the same large value. Without the limit
- * every replica could run out of memory, and again after each restart. */
+/* Sets a conflict as the result, with the current value if the command requests it. One batch returns at most
+ * CONFLICT_BYTES_MAX bytes of such values, because thousands of commands may request the same large value. Without the
+ * limit every replica could run out of memory, and would do so again when it replays the log after a restart. */
 static void set_conflict(struct apply *apply, const struct command *command,
                          const struct current *now, struct storage_result *result)
 {
@@ -473,7 +477,7 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
             (struct storage_result){ .rc = ERR_NOT_FOUND, .version = now.version, .absent = true };
         return ERR_OK;
     }
-    /* a command expects version 0 for a key without a value, also if the key has a tombstone */
+    /* a key without a value matches only expected version 0, even if its tombstone has a version */
     bool match =
         now.live ? now.version == command->expected_version : command->expected_version == 0;
     if (erase && !command->conditional)
@@ -514,7 +518,7 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
             return ERR_OK;
         }
         if (eventual_row_compare(&stored, &incoming) >= 0)
-            return ERR_OK;
+            return ERR_OK; /* the stored row wins */
     }
     struct command row = *command;
     row.value = eventual_row_after_stamp(command->value);
@@ -523,8 +527,10 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
 }
 
 /* Stores a versioned row of a backup, unless the key already has this version or a newer one. So rows may come in any
- * order and more than once. If the key stays deleted although the row has a value, the result has a greater version
- * than the row: `flotilla restore` counts such keys. If tombstone and row have the same version, `is_tied` adds 1. */
+ * order and more than once. `command->expected_version` is the version of the row.
+ *
+ * `flotilla restore` counts the keys that stay deleted although their row has a value. It recognizes them by a result
+ * whose version is greater than the row's. So if a tombstone has exactly the row's version, the result gets 1 more. */
 static err_t apply_backup_row(struct apply *apply, const struct command *command,
                               struct storage_result *result, struct err *e)
 {
@@ -536,8 +542,9 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
     }
     if (rc != ERR_OK)
         return rc;
-    bool is_tied = !now.live && !command->deleted && now.version == command->expected_version;
-    result->version = now.version + is_tied;
+    bool ties_with_tombstone =
+        !now.live && !command->deleted && now.version == command->expected_version;
+    result->version = now.version + ties_with_tombstone;
     if (now.version >= command->expected_version)
         return ERR_OK;
     result->version = command->expected_version;
@@ -608,8 +615,8 @@ static err_t apply_rename(struct apply *apply, const struct command *command,
     return ERR_OK;
 }
 
-/* Raises the end of the TSO window, which never decreases. If the command does not raise it, the result is a conflict:
- * another leader has already raised it. */
+/* Raises the end of the TSO window, the upper bound for timestamps. If another leader has already raised it that far,
+ * the result is a conflict. */
 static void apply_tso_window(struct apply *apply, const struct command *command,
                              struct storage_result *result)
 {
@@ -652,8 +659,8 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
 
 /* ---- Exactly-once writes ---- */
 
-/* Adds the key's value to a recorded conflict, which does not include it. Adds nothing if the key no longer has the
- * version in the result. */
+/* For the retry of a write that ended in a conflict: its deduplication record has the key's version, but not the value.
+ * Adds the value to `result` if the key still has that version. */
 static err_t add_current_value(struct apply *apply, const struct command *command,
                                struct storage_result *result, struct err *e)
 {

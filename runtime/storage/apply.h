@@ -6,11 +6,12 @@
  *   apply_advance   sets the region's applied index
  *   apply_commit    writes the batch and the applied indexes, atomically
  *
- * 1. Versions are compared only here, where a command sees the writes of earlier commands of its batch. So if two
- *    compare-and-swaps of one batch expect the same version, only the first one succeeds.
+ * 1. The version that a compare-and-swap expects is checked only here, where a command sees the writes of earlier
+ *    commands of its batch. So if two compare-and-swaps of one batch expect the same version, only the first one
+ *    succeeds.
  * 2. Results depend only on the log and the rows. A command that cannot be applied gets a result with an error code,
- *    and changes nothing. After an error of this machine alone (a failed read, out of memory) there is no result:
- *    apply_command() returns the error, and the store fails.
+ *    and changes nothing. A local error (a failed read, out of memory) must not become a result, because other replicas
+ *    would get a different one. So apply_command() returns such an error, and the store fails.
  *
  * One thread at a time may call these functions, unless their comment says "any thread". */
 #pragma once
@@ -32,15 +33,16 @@ MUST_USE err_t apply_open(const struct engine_ops *ops, struct engine *engine,
                           struct err *e);
 void apply_close(struct apply *apply); /* NULL is allowed */
 
-/* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. */
+/* Begins a batch. `versioned`: how many of its commands write versioned keys or rows of eventual namespaces. With at
+ * most one, the overlay is skipped. */
 void apply_begin(struct apply *apply, uint32_t versioned);
 /* Applies one command. Key and value are borrowed until apply_commit(). `hlc`: stamp of the log entry. `result` gets
- * the outcome for the client. If the function does not return ERR_OK, the store has failed (see 2 above). */
+ * the outcome for the client. The function itself fails only on a local error, and then the store has failed. */
 MUST_USE err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
                              struct storage_result *result, struct err *e);
 /* Like apply_command(), for an exactly-once write to `region`. If the region has applied this write before, the
- * function changes no row and sets `result` to the first result. If that was a conflict, the key's current value is
- * added only if the key has not changed since. ERR_SESSION_EXPIRED in `result`: the region no longer knows whether it
+ * function changes no row and sets `result` to the recorded result. A recorded conflict includes the key's value only
+ * if the key has not changed since. ERR_SESSION_EXPIRED in `result`: the region no longer knows whether it
  * has applied the write. */
 MUST_USE err_t apply_deduplicated(struct apply *apply, uint64_t region,
                                   const struct command *command, uint64_t hlc,
@@ -56,7 +58,8 @@ MUST_USE err_t apply_advance(struct apply *apply, uint64_t region, raft_index in
  * the region. */
 MUST_USE err_t apply_snapshot(struct apply *apply, uint64_t region,
                               const struct layout_apply_state *state, struct err *e);
-/* Writes the region's meta. `meta` empty: the region was removed, so its meta and its apply state are deleted. */
+/* Writes the region's meta (range, epoch and peers). An empty `meta` means that the region was removed: its meta and
+ * its apply state are deleted. */
 MUST_USE err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct err *e);
 MUST_USE err_t apply_commit(struct apply *apply, struct err *e);
 size_t apply_bytes(const struct apply *apply); /* size of the batch so far */
@@ -72,13 +75,13 @@ MUST_USE err_t apply_reload(struct apply *apply, struct err *e);
 
 /* The number of the last engine batch. Any thread. */
 uint64_t apply_number(const struct apply *apply);
-/* The end of the applied TSO window, in milliseconds. Any thread. */
+/* The end of the applied TSO window, in milliseconds: the timestamp oracle gives no timestamp above it. Any thread. */
 uint64_t apply_tso_window_end(const struct apply *apply);
 
 /* Reads a versioned key from the engine. `*version` gets the version of its value or tombstone, or 0. `*live`: the key
- * has a value, which is appended to `ret` unless `ret` is NULL. Any thread: the function reads twice, and layout.h
- * explains why the result is consistent. ERR_CORRUPTION: the key's row or a block of the engine is damaged.
- * ERR_UNAVAILABLE: `cached_only` is set, and the key is not in memory. */
+ * has a value, which is appended to `ret` unless `ret` is NULL. Any thread: value and tombstone are two separate
+ * reads, but layout.h explains why a concurrent write does no harm. ERR_CORRUPTION: the key's row or a block of the
+ * engine is damaged. ERR_UNAVAILABLE: `cached_only` is set, and the key is not in memory. */
 MUST_USE err_t apply_read(const struct engine_ops *ops, struct engine *engine, uint32_t ns,
                           struct bytes key, bool cached_only, bool *live, uint64_t *version,
                           struct buf *ret, struct err *e);

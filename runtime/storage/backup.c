@@ -1,4 +1,4 @@
-/* Reads the rows of a store as they were at one moment. The format of `after`, where the next call continues:
+/* Reads the rows of a store as they were at one moment. `after` tells the next storage_backup_read() where to continue:
  *
  *   index of a part of the range (range.h) u8 | the engine's key of the last row that was read */
 #include "storage/backup.h"
@@ -40,8 +40,8 @@ static bool has_client_keys(const struct range_part *part)
             part->start.data[0] == LAYOUT_TOMBSTONE);
 }
 
-/* Returns the key of the row that a tombstone belongs to: its own key without the prefix LAYOUT_TOMBSTONE. */
-static struct bytes key_of_tombstone(struct bytes key)
+/* Converts the key of a tombstone to the matching key in family `cas`, by removing the prefix LAYOUT_TOMBSTONE. */
+static struct bytes cas_key_of_tombstone(struct bytes key)
 {
     return bytes_from(key.data + 1, key.len - 1);
 }
@@ -60,7 +60,7 @@ static err_t to_backup_row(enum engine_family family, struct bytes key, struct b
         ret->kind = BACKUP_DELETED;
         ret->value = (struct bytes){ 0 };
         rc = layout_take_tombstone(value, &ret->version);
-        key = key_of_tombstone(key);
+        key = cas_key_of_tombstone(key);
     }
     if (rc != ERR_OK || key.len <= LAYOUT_KEY_HEAD)
         return ERR_CORRUPTION;
@@ -79,45 +79,46 @@ struct cas_cursor {
 };
 
 /* Closes the iterator. Returns the error that has ended the iteration, if there was one. */
-static err_t cursor_close(struct cas_cursor *v, struct err *e)
+static err_t cursor_close(struct cas_cursor *cursor, struct err *e)
 {
-    const struct engine_ops *ops = v->backup->store->ops;
-    err_t rc = v->iter != NULL ? ops->iter_error(v->iter, e) : ERR_OK;
-    ops->iter_close(v->iter);
-    v->iter = NULL;
+    const struct engine_ops *ops = cursor->backup->store->ops;
+    err_t rc = cursor->iter != NULL ? ops->iter_error(cursor->iter, e) : ERR_OK;
+    ops->iter_close(cursor->iter);
+    cursor->iter = NULL;
     return rc;
 }
 
-static void cursor_next(struct cas_cursor *v)
+static void cursor_next(struct cas_cursor *cursor)
 {
     struct bytes value;
-    if (!v->backup->store->ops->iter_next(v->iter, &v->key, &value))
-        v->key = (struct bytes){ 0 }; /* cursor_close() checks whether this was an error */
+    if (!cursor->backup->store->ops->iter_next(cursor->iter, &cursor->key, &value))
+        cursor->key = (struct bytes){ 0 }; /* cursor_close() checks whether this was an error */
 }
 
 /* Returns true if the iterator is at a row before `key`. */
-static bool is_before(const struct cas_cursor *v, struct bytes key)
+static bool is_before(const struct cas_cursor *cursor, struct bytes key)
 {
-    return v->key.data != NULL && bytes_compare(v->key, key) < 0;
+    return cursor->key.data != NULL && bytes_compare(cursor->key, key) < 0;
 }
 
-/* Sets `*ret` to true if the key has a value. */
-static err_t has_cas_value(struct cas_cursor *v, struct bytes key, bool *ret, struct err *e)
+/* Sets `*ret` to true if `key` is in family `cas`. Steps the cursor forward to a key that is near; seeks to a key that
+ * is further away, by opening a new iterator there. */
+static err_t has_cas_value(struct cas_cursor *cursor, struct bytes key, bool *ret, struct err *e)
 {
-    enum { STEPS = 16 }; /* after so many rows another search is cheaper */
-    const struct storage_backup *b = v->backup;
-    for (unsigned i = 0; v->iter != NULL && i < STEPS && is_before(v, key); i++)
-        cursor_next(v);
-    if (v->iter == NULL || is_before(v, key)) {
-        err_t rc = cursor_close(v, e);
+    enum { STEPS = 16 }; /* for more rows than this, a seek is cheaper than stepping */
+    const struct storage_backup *b = cursor->backup;
+    for (unsigned i = 0; cursor->iter != NULL && i < STEPS && is_before(cursor, key); i++)
+        cursor_next(cursor);
+    if (cursor->iter == NULL || is_before(cursor, key)) {
+        err_t rc = cursor_close(cursor, e);
         if (rc == ERR_OK)
-            rc = b->store->ops->scan_at(b->store->engine, b->rows, ENGINE_CAS, key, v->end,
-                                        &v->iter, e);
+            rc = b->store->ops->scan_at(b->store->engine, b->rows, ENGINE_CAS, key, cursor->end,
+                                        &cursor->iter, e);
         if (rc != ERR_OK)
             return rc;
-        cursor_next(v);
+        cursor_next(cursor);
     }
-    *ret = v->key.data != NULL && bytes_equal(v->key, key);
+    *ret = cursor->key.data != NULL && bytes_equal(cursor->key, key);
     return ERR_OK;
 }
 
@@ -130,13 +131,13 @@ static err_t set_after(struct buf *after, unsigned part, struct bytes key)
     return rc == ERR_OK ? buf_append(after, key) : rc;
 }
 
-/* Writes the smallest key that follows the one in `after`. */
+/* Appends to `ret` the smallest key above the one in `after`: the same key plus a zero byte. */
 static err_t key_to_resume_at(const struct buf *after, struct buf *ret)
 {
-    struct bytes last_key =
-        bytes_from(after->data + 1, after->len - 1); /* follows the part's index */
+    /* the first byte of `after` is the index of the part */
+    struct bytes last_key = bytes_from(after->data + 1, after->len - 1);
     err_t rc = buf_append(ret, last_key);
-    return rc == ERR_OK ? buf_append(ret, bytes_from("", 1)) : rc; /* a zero byte */
+    return rc == ERR_OK ? buf_append(ret, bytes_from("", 1)) : rc;
 }
 
 /* Appends rows of one part of the range to `rows`. Begins after the row that `after` names, or with the first row if
@@ -150,7 +151,7 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     struct engine_iter *iter;
     struct bytes start = bounds->start, key, value;
     struct buf resume_key = { 0 };
-    /* parts[1] is that of family `cas` (range.h) */
+    /* parts[1] has the bounds of the range in family `cas` (range.h) */
     struct cas_cursor lookup = { .backup = backup, .end = range->parts[1].end };
     err_t rc = ERR_OK;
     *full = false;
@@ -170,10 +171,10 @@ static err_t read_part(const struct storage_backup *backup, const struct range *
     while (rc == ERR_OK && !*full && ops->iter_next(iter, &key, &value)) {
         struct backup_row row;
         bool has_value = false;
-        /* Rows of family `meta` are tombstones here. A tombstone stays when its key is created again (layout.h): then
-         * the backup has only the value. */
+        /* Rows of family `meta` are tombstones here. A tombstone stays when its key is created again (layout.h).
+         * Skip such an outdated tombstone, so that the backup has only the value. */
         if (bounds->family == ENGINE_META)
-            rc = has_cas_value(&lookup, key_of_tombstone(key), &has_value, e);
+            rc = has_cas_value(&lookup, cas_key_of_tombstone(key), &has_value, e);
         if (rc != ERR_OK || has_value)
             continue;
         rc = to_backup_row(bounds->family, key, value, &row);
@@ -208,6 +209,7 @@ err_t storage_backup_read(const struct storage_backup *backup, const struct stor
         rc = range_init(&parts, range, e);
     if (rc != ERR_OK)
         return rc;
+    /* `after` has the index of a part in its first byte, then the last key that was read */
     unsigned part = after->len > 0 ? after->data[0] : 0;
     struct bytes last_key =
         after->len > 0 ? bytes_from(after->data + 1, after->len - 1) : BYTES("");

@@ -1,10 +1,10 @@
 /* Reads the rows of a store as they were at one moment, for a backup.
  *
  *   storage_backup_open      loop thread, when the regions to be read have applied their whole logs
- *   storage_backup_read ...  BULK lane: the rows of one region, in parts
+ *   storage_backup_read ...  low-priority thread (lane BULK): the rows of one region, in several calls
  *   storage_backup_close
  *
- * The engine keeps old versions of rows until the close. Deduplication records and the system's rows are not read,
+ * The engine keeps old versions of rows until the close. Deduplication records and system metadata are not read,
  * because they would be wrong in another cluster. */
 #pragma once
 

@@ -30,8 +30,9 @@ static void apply_entry(struct fixture *fixture, raft_index index, struct buf *e
     buf_clear(entry);
 }
 
-/* Reads a range in parts of at least `part_bytes` bytes. `want` has "kind namespace/key=value@version " for each row;
- * the kinds are 1 for a raw value, 2 for a versioned one and 3 for a tombstone. `end` empty: the range has no end. */
+/* Reads the range [start, end), `part_bytes` bytes per call, and compares its rows with `want`. `want` has "kind
+ * namespace/key=value@version " for each row; the kinds are 1 for a raw value, 2 for a versioned one and 3 for a
+ * tombstone. `end` empty: the range has no end. */
 static void check_rows(const struct storage_backup *b, const char *start, const char *end,
                        size_t part_bytes, const char *want)
 {
@@ -74,8 +75,8 @@ TEST(backup_reads_the_rows_of_its_moment)
     fixture_put(&fixture, "a", "1");
     fixture_put(&fixture, "b", "2");
     fixture_put(&fixture, "c", "");
-    CHECK_EQ(storage_entry_begin(&entry, 900, 1), ERR_OK);
-    add_row(&entry, "b", 7, "seven");
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 900, /* version */ 1), ERR_OK);
+    add_row(&entry, "b", /* version */ 7, "seven");
     add_row(&entry, "gone", 9, NULL);
     apply_entry(&fixture, /* index */ 4, &entry, /* count */ 2, ERR_OK);
     struct storage_backup *b = storage_backup_open(fixture.store);
@@ -89,7 +90,7 @@ TEST(backup_reads_the_rows_of_its_moment)
     CHECK_EQ(storage_entry_begin(&entry, 901, 1), ERR_OK);
     add_row(&entry, "b", 8, NULL);
     add_row(&entry, "gone", 10, "back");
-    apply_entry(&fixture, 5, &entry, 2, ERR_OK);
+    apply_entry(&fixture, /* index */ 5, &entry, /* count */ 2, ERR_OK);
     check_rows(b, "", "", 1000, "1 1/a=1@0 1 1/b=2@0 1 1/c=@0 2 1/b=seven@7 3 1/gone=@9 ");
     storage_backup_close(b);
     b = storage_backup_open(fixture.store);
@@ -118,7 +119,7 @@ TEST(restored_rows_may_come_in_any_order_and_twice)
             /* odd versions are tombstones */
             add_row(&entry, "k", v, v % 2 == 1 ? NULL : v == 8 ? "eight" : "four");
             add_row(&entry, "other", 1 + i, "x");
-            apply_entry(&fixture, 1 + i, &entry, 2, ERR_OK);
+            apply_entry(&fixture, /* index */ 1 + i, &entry, /* count */ 2, ERR_OK);
         }
         CHECK_OK(storage_get_cas(fixture.store, 1, BYTES("k"), &version, &got, &e), e);
         CHECK_EQ(version, 8);
@@ -129,13 +130,14 @@ TEST(restored_rows_may_come_in_any_order_and_twice)
     }
 }
 
-/* If a key stays deleted although the restored row has a value, the result has a greater version than the row. This
- * must also hold if the tombstone has the same version as the row. */
+/* A key has a tombstone of version 5, and rows of a backup are restored over it. A value of version 4 or 5 loses
+ * against the tombstone. The result must then have a greater version than the row: this tells `flotilla restore` that
+ * the key has stayed deleted. */
 TEST(restored_row_does_not_count_as_stored_if_its_key_stays_deleted)
 {
     static const struct {
-        uint64_t version, result;
-        const char *value;
+        uint64_t version, result; /* the version of the row, and the version in the result */
+        const char *value;        /* NULL: the row is a tombstone */
     } rows[] = {
         { 4, 5, "four" }, { 5, 6, "five" }, { 5, 5, NULL }, { 6, 6, "six" }, { 6, 6, "six" }
     };
@@ -143,7 +145,7 @@ TEST(restored_row_does_not_count_as_stored_if_its_key_stays_deleted)
     struct buf entry = { 0 };
     CHECK_EQ(storage_entry_begin(&entry, 900, 1), ERR_OK);
     add_row(&entry, "k", 5, NULL);
-    apply_entry(&fixture, 1, &entry, 1, ERR_OK);
+    apply_entry(&fixture, /* index */ 1, &entry, /* count */ 1, ERR_OK);
     for (unsigned i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct storage_apply *apply = storage_apply_new(fixture.store);
         uint32_t slot;
@@ -159,7 +161,8 @@ TEST(restored_row_does_not_count_as_stored_if_its_key_stays_deleted)
     fixture_free(&fixture);
 }
 
-/* Adds a command that creates or renames a namespace. For a rename, `name` is the new name and `mode` the old one. */
+/* Adds a command that creates or renames a namespace. A new namespace is marked as being restored. For a rename,
+ * `name` is the new name, and `mode` carries the old name. */
 static void add_namespace_command(struct buf *entry, enum command_kind kind, uint32_t id,
                                   const char *name, const char *mode)
 {
@@ -179,7 +182,7 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
     CHECK_EQ(storage_entry_begin(&entry, 900, 1), ERR_OK);
     add_namespace_command(&entry, COMMAND_NAMESPACE, 2, "draft", "hash:8\nreturn function() end");
     add_namespace_command(&entry, COMMAND_NAMESPACE, 3, "other", "strong");
-    apply_entry(&fixture, 1, &entry, 2, ERR_OK);
+    apply_entry(&fixture, /* index */ 1, &entry, /* count */ 2, ERR_OK);
     /* the namespace is marked as being restored, also after a crash */
     for (int round = 0; round < 2; round++) {
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("draft"), &ns), ERR_OK);
@@ -190,12 +193,12 @@ TEST(namespace_gets_another_name_when_its_restore_ends)
     CHECK_EQ(storage_entry_begin(&entry, 901, 1), ERR_OK);
     /* refused, because namespace 3 has this name */
     add_namespace_command(&entry, COMMAND_RENAME, 2, "other", "draft");
-    apply_entry(&fixture, 2, &entry, 1, ERR_ALREADY_EXISTS);
+    apply_entry(&fixture, /* index */ 2, &entry, /* count */ 1, ERR_ALREADY_EXISTS);
     CHECK_EQ(storage_entry_begin(&entry, 902, 1), ERR_OK);
     add_namespace_command(&entry, COMMAND_RENAME, 2, "orders", "draft");
     /* refused, because no namespace is called "draft" any more */
     add_namespace_command(&entry, COMMAND_RENAME, 2, "again", "draft");
-    apply_entry(&fixture, 3, &entry, 2, ERR_NOT_FOUND);
+    apply_entry(&fixture, /* index */ 3, &entry, /* count */ 2, ERR_NOT_FOUND);
     for (int round = 0; round < 2; round++) {
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("draft"), &ns), ERR_NOT_FOUND);
         CHECK_EQ(storage_namespace_find(fixture.store, BYTES("orders"), &ns), ERR_OK);

@@ -1,5 +1,5 @@
 /* Tests compare-and-swap, also within one log entry and after a restart. Also tests log batches, namespaces and scans.
- * A name such as d50 is the number of a trap in docs/internals/traps.md. */
+ * A prefix such as d50 in a test's name refers to a known pitfall in docs/internals/traps.md. */
 #include "fixture.h"
 
 #include "store_int.h"
@@ -17,6 +17,7 @@ struct step {
 };
 
 static const struct step life_of_a_key[] = {
+    /* action, expected version, value; then the result: rc, version, absent */
     { DELETE, 0, "", ERR_NOT_FOUND, 0, true }, /* never written */
     { DELETE_IF, 0, "", ERR_NOT_FOUND, 0, true },
     { CAS, 1, "x", ERR_CONFLICT, 0, true },  /* a key that never existed has version 0, not 1 */
@@ -89,6 +90,7 @@ TEST(d50_life_of_a_versioned_key)
         struct buf got = { 0 };
         uint64_t version = 99;
         struct err e = { 0 };
+        /* after each step, a read must find the version and the value that the step has left */
         bool live = step->rc == ERR_OK ? step->action == CAS : !step->absent;
         CHECK_EQ(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e),
                  live ? ERR_OK : ERR_NOT_FOUND);
@@ -101,7 +103,8 @@ TEST(d50_life_of_a_versioned_key)
 }
 
 /* A conflict can return the key's current value, up to 1 MB. An entry can have 65535 such commands, so its results
- * could need 64 GB. Without a limit every replica would run out of memory, and again after every start. */
+ * could need 64 GB. Every replica would run out of memory, and would do so again when it replays the entry after a
+ * restart. So only the first 16 MB of values are returned; the other conflicts come without a value. */
 TEST(cas_values_of_one_entry_have_a_limit)
 {
     enum { CONFLICTS = 40 };
@@ -138,8 +141,8 @@ TEST(cas_values_of_one_entry_have_a_limit)
     fixture_free(&fixture);
 }
 
-/* Each command sees the writes of the commands before it, so the result is the same as if each command had an entry of
- * its own. */
+/* All steps of life_of_a_key are put into one log entry. Each command sees the writes of the commands before it, so the
+ * results must be the same as if each command had an entry of its own. */
 TEST(d49_commands_of_one_entry_see_each_other)
 {
     struct fixture fixture = fixture_ready(2);
@@ -212,7 +215,7 @@ static void write_engine_row(struct fixture *fixture, enum engine_family family,
     engine_mem.batch_free(batch);
     buf_free(&value);
     storage_abandon(fixture->store);
-    /* the store has not counted this batch; when it opens, it reads the number of the last one from the engine */
+    /* the write has bypassed the store, whose batch number is now stale; an open reads it from the engine again */
     fixture_reopen(fixture);
 }
 
@@ -223,8 +226,8 @@ TEST(d53_cas_fails_on_damaged_records_and_on_the_highest_version)
     struct storage_result result;
     struct buf got = { 0 };
     uint64_t version;
-    /* "short" and "bad": records that are too short for a version; "end" and "gone": a value and a
-     * tombstone with the highest version */
+    /* The value of "short" and the tombstone of "bad" are too short to hold a version. The value of "end" and the
+     * tombstone of "gone" have the highest version. Keys begin with the namespace, 1; those of tombstones with 't'. */
     write_engine_row(&fixture, ENGINE_CAS, bytes_from("\0\0\0\1short", 9), "00000000000001");
     write_engine_row(&fixture, ENGINE_CAS, bytes_from("\0\0\0\1end", 7), "ffffffffffffffff76");
     write_engine_row(&fixture, ENGINE_META, bytes_from("t\0\0\0\1gone", 9), "ffffffffffffffff");
@@ -334,7 +337,8 @@ TEST(a_log_batch_of_exactly_the_maximum_size_is_accepted)
     struct fixture fixture = fixture_ready(6);
     struct err e = { 0 };
     static uint8_t data[FIXTURE_SEGMENT];
-    /* At first the entry is one byte too large to leave room for a second record, even one without an entry. */
+    /* The batch gets two records: one with a large entry, and one without entries. At first they are one byte too large
+     * together, so the second is refused. With an entry that is one byte shorter, they fill the batch exactly. */
     size_t entry_max = storage_entry_max(fixture.store),
            empty_record_bytes = WAL_RECORD_HEADER + WAL_APPEND_HEADER;
     struct storage_records *records = storage_records_new(fixture.store);
@@ -359,7 +363,7 @@ TEST(a_log_batch_of_exactly_the_maximum_size_is_accepted)
 }
 
 /* A follower must accept an entry that is larger than its own log segments, because the leader may have larger ones.
- * Each round ends with another kind of crash. */
+ * The entry must survive a crash; `i` selects the kind of crash (enum sim_crash). */
 TEST(an_entry_may_be_larger_than_a_segment)
 {
     static uint8_t data[WAL_BATCH_MAX];
@@ -381,10 +385,12 @@ TEST(an_entry_may_be_larger_than_a_segment)
         data[COMMAND_ENTRY_MAX - 1] = 7;
         struct storage_records *records = storage_records_new(fixture.store);
         struct raft_hs hs = { 1, 1, 0 };
-        CHECK_EQ(storage_records_append(records, 9, hs, &ent, 1), ERR_OK);
-        CHECK_EQ(storage_records_append(records, 8, hs, NULL, 0), ERR_TOO_LARGE);
+        /* An oversized record fits as the first of a batch. After it, only a record about the store itself fits. */
+        CHECK_EQ(storage_records_append(records, /* region */ 9, hs, &ent, 1), ERR_OK);
+        CHECK_EQ(storage_records_append(records, /* region */ 8, hs, NULL, 0), ERR_TOO_LARGE);
         CHECK_EQ(storage_records_local(records, STORAGE_LOCAL_HLC, BYTES("ab")), ERR_OK);
-        /* in two rounds the store has no free file descriptor at first; then the same records are synced again */
+        /* for i = 2 and 3 the first sync fails for lack of a file descriptor; a retry with the same records must
+         * work */
         if (i / 2 == 1)
             sim_disk_plan_fault(fixture.disk, SIM_FAULT_DESCRIPTOR, "/store/wal", 1 + i % 2);
         err_t rc = storage_sync(fixture.store, records, &e);
@@ -395,7 +401,9 @@ TEST(an_entry_may_be_larger_than_a_segment)
         CHECK_OK(fixture_append(&fixture, 9, hs, &ent, 1, &e), e);
         fixture_crash(&fixture, (enum sim_crash)i);
         fixture_reopen(&fixture);
-        CHECK_OK(storage_entries(fixture.store, 9, 1, 2, SIZE_MAX, 1, &bytes, &got, &n, &e), e);
+        CHECK_OK(storage_entries(fixture.store, /* region */ 9, /* lo */ 1, /* hi */ 2, SIZE_MAX,
+                                 /* cap */ 1, &bytes, &got, &n, &e),
+                 e);
         CHECK_EQ(n, 1);
         CHECK_BYTES(bytes_from(got.data, got.len), bytes_from(data, COMMAND_ENTRY_MAX));
         buf_free(&bytes);
@@ -541,7 +549,8 @@ TEST(entry_stamps_always_increase)
 }
 
 /* Blocking writes, such as storage_put_raw(), first check that the namespace exists. Log entries are applied without
- * this check: most stores have no table of namespaces, and the result must be the same on every replica. */
+ * this check: most stores have no table of namespaces, so the check would give different results on different
+ * replicas. */
 TEST(only_blocking_writes_check_that_a_namespace_exists)
 {
     struct fixture fixture = fixture_ready(9);
@@ -586,7 +595,7 @@ static void check_scan(struct fixture *fixture, struct storage_scan scan, const 
 {
     struct err e = { 0 };
     struct buf rows = { 0 }, from = { 0 };
-    bool more = !next; /* the wrong value, so that the scan must set it */
+    bool more = !next; /* the opposite of what is expected, to see that the scan sets it */
     CHECK_OK(storage_scan(fixture->store, &scan, print_row, &rows, &more, &from, &e), e);
     CHECK_BYTES(buf_bytes(&rows), BYTES(want));
     CHECK_EQ(more, next != NULL);
@@ -627,7 +636,7 @@ TEST(scans)
     struct storage_scan raw = {
         .ns = 1, .start = none, .end = none, .limit = 100, .limit_bytes = all
     };
-    /* without the row of namespace 2 */
+    /* the scan ends with namespace 1: the row of namespace 2 is not returned */
     check_scan(&fixture, raw, "a/0=r c/0=r d/0=r e/0=r ", NULL);
     raw.end = end;
     check_scan(&fixture, raw, "a/0=r c/0=r ", NULL);

@@ -43,7 +43,7 @@ struct field {
         type, offsetof(struct command, member)                                                     \
     }
 
-enum { FIELDS_MAX = 11 }; /* above all protobuf numbers in these tables */
+enum { FIELDS_MAX = 11 }; /* the highest protobuf field number in these tables, plus 1 */
 /* The fields of each kind of command, by their protobuf numbers. */
 static const struct field fields[][FIELDS_MAX] = {
     [COMMAND_RAW_PUT] = { [1] = { FIELD_CONTEXT, 0 },
@@ -141,9 +141,10 @@ static err_t take_fields(struct bytes in, const struct field *table, struct comm
     bool has_context = false;
     while (in.len > 0) {
         uint64_t tag, number = 0;
+        /* five bytes leave 32 bits for the field number, as in protobuf-c */
         if (!take_loose_varint(&in, /* max_bytes */ 5, &tag))
             return err_set(e, ERR_INVALID_ARGUMENT, "malformed message: a tag is cut off");
-        const uint64_t id = tag >> 3; /* at most 32 bits, as in protobuf-c */
+        const uint64_t id = tag >> 3; /* the field number; the low 3 bits are the wire type */
         const struct field *field = id < FIELDS_MAX ? &table[id] : NULL;
         if (field == NULL || field->type == FIELD_NONE)
             return err_set(e, ERR_INVALID_ARGUMENT,
@@ -191,7 +192,8 @@ static err_t check_size(const char *what, size_t have, size_t max, struct err *e
                    max);
 }
 
-/* Returns true for a mode such as "hash:64" or "assertion:64". */
+/* Returns true for a mode such as "hash:64" or "assertion:64": a prefix, then a number of buckets without a leading
+ * 0. */
 static bool has_buckets(struct bytes mode)
 {
     static const char *const prefixes[] = { "assertion:", "hash:" };
@@ -209,7 +211,8 @@ static bool has_buckets(struct bytes mode)
 }
 
 /* Returns true if `mode` is a valid mode of a namespace. Stores of the first release know only "strong", and stop at a
- * log entry with another mode. So a node creates namespaces of other modes only if the cluster version allows them. */
+ * log entry with another mode. That is not checked here: the node that creates a namespace checks that the cluster
+ * version allows its mode. */
 static bool is_valid_mode(struct bytes mode)
 {
     const uint8_t *newline = mode.len > 0 ? memchr(mode.data, '\n', mode.len) : NULL;
@@ -217,7 +220,7 @@ static bool is_valid_mode(struct bytes mode)
         return bytes_equal(mode, BYTES("strong")) || bytes_equal(mode, BYTES("eventual")) ||
                has_buckets(mode);
     /* The source of a Lua function follows the newline. layout_namespace() recognises a mode with a function by its
-     * length, so it must be longer than any mode without one. */
+     * length, so such a mode must be longer than LAYOUT_MODE_MAX. */
     struct bytes head = bytes_from(mode.data, (size_t)(newline - mode.data));
     return mode.len > LAYOUT_MODE_MAX && mode.len <= LAYOUT_MERGE_MODE_MAX &&
            memchr(mode.data, '\0', mode.len) == NULL &&
@@ -323,8 +326,8 @@ void storage_result_free(struct storage_result *result)
 
 /* ---- Encoding ---- */
 
-/* Writes what the log needs of the context: the fields of an exactly-once write. Their numbers are
- * those of `context_fields`. */
+/* Writes the request's context as the submessage `id`. The log needs only its fields for exactly-once writes: 8, 9 and
+ * 10 in `context_fields`. */
 static void put_context(uint8_t **at, uint32_t id, const struct command *command)
 {
     size_t size = pb_fixed64_size(8, command->client_id) + pb_fixed64_size(9, command->seq) +
@@ -342,6 +345,7 @@ err_t command_encode(const struct command *command, struct buf *ret)
     /* SPLIT, MERGE, FENCE and SYSTEM have encoders of their own */
     assert(command->kind <= COMMAND_TSO || command->kind >= COMMAND_EVENTUAL);
     const struct field *table = fields[command->kind];
+    /* besides key and value, a field needs at most 5 bytes for its tag, and a varint for its number or length */
     uint8_t *begin =
         buf_reserve(ret, command->key.len + command->value.len + FIELDS_MAX * (5 + VARINT_MAX));
     if (begin == NULL)
@@ -396,8 +400,8 @@ void command_put_header(uint8_t *out, enum command_kind kind, uint32_t len)
     put_u32(&out, len);
 }
 
-/* Reads the rest of an entry's header: its stamp and epoch version. Entries of the first format have no epoch version;
- * for them it is 1. */
+/* Reads the rest of an entry's header: its stamp and epoch version. Format 1 has no epoch version, so `*version` is set
+ * to 1. */
 static bool take_hlc_and_version(struct bytes *in, uint8_t format, uint64_t *hlc, uint64_t *version)
 {
     uint32_t zero;

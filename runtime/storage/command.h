@@ -4,7 +4,7 @@
  *   command  | kind u8 | 0 u8 0 u8 0 u8 | len u32 | body: len bytes |
  *
  * `hlc` is the stamp of the entry. `version` is the epoch version that the region had when the entry was proposed.
- * The first format has no `version`, and 1 is used in its place:
+ * The first byte is the number of the format. Format 1 has no `version`; such entries are read as version 1:
  *
  *   entry    | 1 u8 | 0 u8 | count u16 | hlc u64 | command ... command |
  *
@@ -24,7 +24,8 @@ enum command_kind {
     COMMAND_CAS_DELETE = 4, /* CasDeleteRequest */
     COMMAND_NAMESPACE = 5,  /* pd.Namespace: creates a namespace */
     COMMAND_TSO = 6,        /* pd.TsoWindow: raises the end of the TSO window */
-    /* The commands of administrative entries. The region layer encodes and applies them; no request has them. */
+    /* SPLIT, MERGE and FENCE change the region itself; FENCE stops its writes before a merge. The region layer encodes
+     * and applies them. They never come from a request. */
     COMMAND_SPLIT = 7,
     COMMAND_MERGE = 8,
     COMMAND_FENCE = 9,
@@ -60,9 +61,9 @@ struct command {
     bool restoring;            /* NAMESPACE: a restore fills the namespace */
     uint64_t region_id, conf_ver, version, peer_id; /* from the request's Context; 0: not given */
     uint64_t client_hlc;                            /* a stamp that the client has seen; 0: none */
-    /* Reads only: a node decodes their requests as COMMAND_RAW_DELETE. Both 0: the leader answers. Otherwise any
-     * replica may answer once it has applied all writes up to the stamp `at`, and all that are older than `stale_ms`
-     * milliseconds. If one of the two is 0, only the other counts. */
+    /* For reads only. (A node decodes a read request as COMMAND_RAW_DELETE, which has the same fields.) If both are 0,
+     * only the leader may answer. Otherwise any replica may answer once it has applied all writes up to the stamp `at`,
+     * and all writes that are older than `stale_ms` milliseconds. A field that is 0 sets no condition. */
     uint64_t stale_ms, at;
     /* Exactly-once writes only, else 0. The client will not send a write with a `seq` below `answered` again. */
     uint64_t client_id, seq, answered;
@@ -87,8 +88,8 @@ struct storage_result {
     uint64_t version;
     /* CONFLICT, NOT_FOUND: the key has no value; `version` is that of its tombstone, or 0 */
     bool absent;
-    bool has_value;
-    /* CONFLICT with want_current: `value` was left out, because the values of one batch would exceed their limit */
+    bool has_value; /* `value` is set; it may be empty */
+    /* CONFLICT with want_current: `value` was left out, because of the limit on such values per batch (apply.c) */
     bool no_room;
     struct buf value; /* CONFLICT with want_current: the key's current value */
 };

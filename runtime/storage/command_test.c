@@ -112,7 +112,7 @@ static bool is_refused_on_purpose(enum command_kind kind, struct bytes in)
         in.data += len;
         in.len -= len;
         /* only requests, the kinds before NAMESPACE, have a context: field 1 */
-        contexts += tag >> 3 == 1 && kind < COMMAND_NAMESPACE;
+        contexts += tag >> 3 == 1 && kind < COMMAND_NAMESPACE; /* tag >> 3 is the field number */
         if (contexts > 1 || (bool_field != 0 && tag >> 3 == bool_field && wire != 0))
             return true;
     }
@@ -124,7 +124,7 @@ static bool has_unknown(const ProtobufCMessage *message, enum command_kind kind)
 {
     if (message->n_unknown_fields > 0)
         return true;
-    if (kind >= COMMAND_NAMESPACE)
+    if (kind >= COMMAND_NAMESPACE) /* these kinds have no context */
         return false;
     /* the struct of every request begins with its context, so any request type can be used here */
     const Flotilla__Kv__RawDeleteRequest *m = (const void *)message;
@@ -146,7 +146,7 @@ static bool check_agreement(enum command_kind kind, struct bytes body)
     struct command theirs = command_of(kind, message);
     if (has_unknown(message, kind) || is_refused_on_purpose(kind, body))
         CHECK_EQ(rc, ERR_INVALID_ARGUMENT);
-    /* the decoders may differ only in the limits, which protobuf-c does not know */
+    /* otherwise our result must be what command_check() says about the command that protobuf-c has decoded */
     else if (rc != command_check(&theirs, NULL))
         test_fail_bytes(__FILE__, __LINE__, e.msg, body, (struct bytes){ 0 });
     if (rc == ERR_OK)
@@ -183,10 +183,12 @@ static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
     for (uint64_t n = prng_below(prng, 8); n > 0; n--) {
         uint64_t id =
             prng_chance(prng, 1, 12) ? prng_below(prng, 1ull << 33) : 1 + prng_below(prng, 6);
-        /* wire type 2 is bytes with a length, 0 is a varint; field 1 of a request is its context */
+        /* One wire type in ten is random. Otherwise it is 2 (bytes with a length) for the context (field 1), the key
+         * (3) and the value (5), and 0 (varint) for the other fields. */
         unsigned wire = prng_chance(prng, 1, 10) ? (unsigned)prng_below(prng, 8)
                         : id == 3 || (id == 1 && depth == 0) || id == 5 ? 2
                                                                         : 0;
+        /* fields 2 and 4 are numbers in some kinds of commands, and bytes in others */
         if (prng_chance(prng, 1, 3) && (id == 4 || id == 2))
             wire = wire == 0 ? 2 : 0;
         put_loose_varint(b, prng, id << 3 | wire);
@@ -197,6 +199,7 @@ static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
             else
                 for (uint64_t k = prng_below(prng, 20); k > 0; k--)
                     CHECK_EQ(buf_append(&inner, bytes_from(&"strong"[k % 6], 1)), ERR_OK);
+            /* the length, which is sometimes too great */
             put_loose_varint(b, prng,
                              inner.len + (prng_chance(prng, 1, 30) ? prng_below(prng, 300) : 0));
             CHECK_EQ(buf_append(b, buf_bytes(&inner)), ERR_OK);
@@ -213,7 +216,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
     prng_seed(&prng, 1);
     unsigned accepted = 0, accepted_by_protobuf_c = 0;
     for (unsigned i = 0; i < 60000; i++) {
-        enum command_kind kind = (enum command_kind)(1 + i % 5);
+        enum command_kind kind = (enum command_kind)(1 + i % 5); /* RAW_PUT to NAMESPACE */
         struct buf drawn = { 0 };
         draw_message(&prng, &drawn, 0);
         /* some messages get a damaged byte, and some are cut off */
@@ -222,7 +225,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
         size_t len = drawn.len > 0 && prng_chance(&prng, 1, 5)
                          ? (size_t)prng_below(&prng, drawn.len)
                          : drawn.len;
-        /* of the exact size, so that the address sanitizer finds reads beyond the end */
+        /* a copy of the exact size, so that the address sanitizer finds reads beyond the end */
         uint8_t *exact = malloc(len + (len == 0));
         if (len > 0)
             memcpy(exact, drawn.data, len);
@@ -251,7 +254,8 @@ TEST(agrees_with_protobuf_c_on_random_bytes)
     }
 }
 
-/* Cases that random input rarely contains. */
+/* Cases that random input rarely contains. In the hex strings, 1a0141 is the key "A" (field 3), and 10 is the tag of
+ * the namespace (field 2). */
 TEST(agrees_with_protobuf_c_on_long_tags_and_numbers)
 {
     static const char *const hex[] = {
@@ -303,6 +307,7 @@ TEST(agrees_with_protobuf_c_on_the_malformed_corpus)
     fclose(file);
     text[n] = '\0';
     unsigned cases = 0;
+    /* each case in the JSON file has a member "hex": "..." with the bytes of the message */
     for (char *at = text; (at = strstr(at, "\"hex\"")) != NULL; at++) {
         char *from = strchr(at + 5, '"') + 1, *to = strchr(from, '"');
         *to = '\0';
@@ -432,6 +437,7 @@ TEST(entry_golden_bytes_and_every_truncation)
     command_put_header(entry + COMMAND_ENTRY_HEADER, COMMAND_RAW_PUT, (uint32_t)body.len);
     memcpy(entry + COMMAND_ENTRY_HEADER + COMMAND_HEADER, body.data, body.len);
     size_t len = COMMAND_ENTRY_HEADER + COMMAND_HEADER + body.len;
+    /* line by line: format and count; hlc; epoch version; the command's kind and length; its body */
     struct buf want = test_hex("0200010000000000"
                                "0807060504030201"
                                "1817161514131211"
@@ -456,7 +462,7 @@ TEST(entry_golden_bytes_and_every_truncation)
     entry[0] = 3; /* a later format */
     CHECK_EQ(command_take_entry(&in, &count, &hlc, &version, NULL), ERR_UPGRADE_REQUIRED);
     entry[0] = 2;
-    entry[5] = 1; /* in the u32 that must be 0 */
+    entry[5] = 1; /* bytes 4 to 7 of the header must be 0 */
     CHECK_EQ(command_take_entry(&in, &count, &hlc, &version, NULL), ERR_CORRUPTION);
     entry[5] = 0;
     entry[COMMAND_ENTRY_HEADER] = 99; /* an unknown command, which stops the replica */
@@ -469,9 +475,10 @@ TEST(entry_golden_bytes_and_every_truncation)
     buf_free(&want);
 }
 
-/* Entries of the first format have no epoch version; for them it is 1. */
+/* An entry of format 1 has no epoch version, and must be read as if it had version 1. Every truncation is refused. */
 TEST(entries_of_the_first_format_are_read)
 {
+    /* line by line: format and count; hlc; the command's kind and length; its body */
     struct buf old = test_hex("01000100"
                               "0807060504030201"
                               "0100000008000000"

@@ -39,7 +39,7 @@ err_t engine_find_current(struct env *env, const struct engine_config *config, b
         return err_set(e, rc, "no database directory at \"%s\": run init first", config->path);
     rc = buf_printf(&path, "%s/CURRENT", config->path);
     if (rc == ERR_OK)
-        rc = buf_append(&path, bytes_from("", 1));
+        rc = buf_append(&path, bytes_from("", 1)); /* the terminating NUL */
     if (rc == ERR_OK)
         rc = env_stat(env, (const char *)path.data, &is_dir, &size, e);
     buf_free(&path);

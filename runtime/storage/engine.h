@@ -69,7 +69,7 @@ struct engine_ops {
     err_t (*open)(struct env *env, const struct engine_config *config, struct engine **ret,
                   struct err *e);
     /* Closes the database without a flush: batches that are not durable may be lost, and the next start applies their
-     * entries again. After a failed flush or compaction the database stays open, and the process must exit. */
+     * entries again. If a flush or compaction has failed, close leaves the database open, and the process must exit. */
     void (*close)(struct engine *engine);
 
     /* Returns an empty batch. Aborts if out of memory: small allocations do not fail in practice. */
@@ -82,13 +82,13 @@ struct engine_ops {
     size_t (*batch_bytes)(const struct engine_batch *batch);
 
     /* Writes the batch as number `n`, which must be the last number + 1. After an error it is unknown whether the batch
-     * was written, and the process must exit. If the error is a shortage (err_is_shortage), the database is not
+     * was written, and the process must exit. If a resource has run out (err_is_shortage), the database is not
      * damaged, and the next start can open it. */
     err_t (*write)(struct engine *engine, struct engine_batch *batch, uint64_t n, struct err *e);
     /* Gets the number of the last batch, durable or not. 0: none. */
     err_t (*last)(struct engine *engine, uint64_t *n, struct err *e);
-    /* Gets the number of the last durable batch. 0: none. During a shortage it may be the number of an older durable
-     * batch. An error means that a flush or compaction has failed, and the process must exit. */
+    /* Gets the number of the last durable batch. 0: none. While disk space, file descriptors or memory are short, the
+     * number may lag behind. An error means that a flush or compaction has failed, and the process must exit. */
     err_t (*durable)(struct engine *engine, uint64_t *n, struct err *e);
     /* Requests a flush, and waits until everything written so far is durable. For shutdown, for tests, and when the log
      * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL: there is no room for the
@@ -121,8 +121,8 @@ struct engine_ops {
      * freed. Free it before the engine is closed. snapshot_free allows NULL. */
     struct engine_snapshot *(*snapshot)(struct engine *engine);
     void (*snapshot_free)(struct engine *engine, struct engine_snapshot *snapshot);
-    /* Like scan, over the rows of the snapshot. Adds nothing to the block cache, so that the blocks of other reads stay
-     * there. */
+    /* Like scan, over the rows of the snapshot. Does not fill the block cache, so that it evicts no blocks that other
+     * reads need. */
     err_t (*scan_at)(struct engine *engine, const struct engine_snapshot *snapshot,
                      enum engine_family family, struct bytes start, struct bytes end,
                      struct engine_iter **ret, struct err *e);

@@ -207,7 +207,7 @@ void engine_contract_create_then_reopen(subject_t t)
     CHECK_EQ(durable_of(t, engine), 1);
     check_get(t, engine, ENGINE_DEFAULT, BYTES("k1"), "v1");
     t->ops->close(engine);
-    /* an init that was interrupted continues with the existing database */
+    /* `create` must keep an existing database: an interrupted init is repeated that way */
     engine = engine_contract_create(t);
     check_get(t, engine, ENGINE_DEFAULT, BYTES("k1"), "v1");
     t->ops->close(engine);
@@ -418,7 +418,7 @@ void engine_contract_scan_bounds(subject_t t)
     for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++)
         put_one(t, engine, ENGINE_DEFAULT, keys[i], "1");
     put_one(t, engine, ENGINE_DEFAULT, "b", NULL);
-    for (int round = 0; round < 2; round++) {
+    for (int round = 0; round < 2; round++) { /* before and after a flush */
         check_iter(t, scan(t, engine, ENGINE_DEFAULT, "", NULL), "a=1 ab=1 a\xff=1 c=1");
         check_iter(t, scan(t, engine, ENGINE_DEFAULT, "a", "c"), "a=1 ab=1 a\xff=1");
         check_iter(t, scan(t, engine, ENGINE_DEFAULT, "a\xff", "d"), "a\xff=1 c=1");
@@ -492,7 +492,7 @@ void engine_contract_snapshot_keeps_its_rows(subject_t t)
     struct engine_snapshot *second = t->ops->snapshot(engine);
     put_one(t, engine, ENGINE_DEFAULT, "a", NULL);
     put_one(t, engine, ENGINE_DEFAULT, "b", "3");
-    for (int round = 0; round < 2; round++) {
+    for (int round = 0; round < 2; round++) { /* before and after a flush */
         check_iter(t, scan_at(t, engine, first, ENGINE_DEFAULT, "", NULL), "a=1 b=1");
         check_iter(t, scan_at(t, engine, first, ENGINE_CAS, "", NULL), "c=1");
         check_iter(t, scan_at(t, engine, second, ENGINE_DEFAULT, "a", "b"), "a=2 aa=2");
@@ -541,12 +541,15 @@ struct model {
     uint64_t random;
 };
 
+/* Returns a pseudo-random number less than `below`, from a linear congruential generator. */
 static uint32_t draw(struct model *model, uint32_t below)
 {
     model->random = model->random * 6364136223846793005u + 1442695040888963407u;
     return (uint32_t)(model->random >> 33) % below;
 }
 
+/* Formats key number `key` as a letter and two digits, such as "b07". The letter makes the order of the keys differ
+ * from that of their numbers. */
 static struct bytes model_key(char *out, size_t cap, uint32_t key)
 {
     snprintf(out, cap, "%c%02u", 'a' + (int)(key % 3), key);
@@ -567,6 +570,7 @@ static void model_write(subject_t t, struct engine *engine, struct model *model,
             t->ops->del(batch, (enum engine_family)family, k);
             model->history[n][family][key] = 0;
         } else {
+            /* the value is the batch number, a dash, and 1 to 200 zeros as padding */
             int len = snprintf(value, sizeof value, "%llu-%0*d", (unsigned long long)n,
                                (int)draw(model, 200) + 1, 0);
             t->ops->put(batch, (enum engine_family)family, k, bytes_from(value, (size_t)len));
@@ -588,6 +592,7 @@ static void model_check(subject_t t, struct engine_iter *iter, const uint32_t st
         CHECK(bytes_compare(BYTES(last_key), key) < 0);
         CHECK(key.len == 3);
         memcpy(last_key, key.data, 3);
+        /* a key is a letter and its number in two digits; a value begins with the number of its batch */
         uint32_t key_number = (uint32_t)(last_key[1] - '0') * 10 + (uint32_t)(last_key[2] - '0');
         CHECK(key_number < MODEL_KEYS);
         CHECK_EQ(strtoull((const char *)value.data, NULL, 10), state[key_number]);
@@ -638,7 +643,7 @@ void engine_contract_agrees_with_a_model(subject_t t)
     memset(&model, 0, sizeof model);
     model.random = 2;
     struct engine *engine = engine_contract_create(t);
-    /* a scan that stays open while batches after `open_scan_n` are written */
+    /* A scan that is opened after batch `open_scan_n`, and read some batches later. It must not see the later ones. */
     struct engine_iter *open_scan = NULL;
     uint64_t open_scan_n = 0, n = 0;
     for (int step = 0; step < 1200 && n < MODEL_BATCHES; step++) {
@@ -694,6 +699,7 @@ void engine_contract_stats_grow_with_the_data(subject_t t)
         put_one(t, engine, ENGINE_DEFAULT, key, value);
     }
     t->ops->stats(engine, &stats);
+    /* of each value of 4 KB, at least 3000 bytes remain after compression */
     CHECK(stats.approximate_bytes >= before + 50 * 3000);
     CHECK_EQ(stats.background_errors, 0);
     t->ops->close(engine);
@@ -757,7 +763,7 @@ void engine_contract_readers_see_whole_batches(subject_t t)
     err_t rc = ERR_OK;
     uint64_t n = 0;
     struct engine_batch *batch = t->ops->batch_new(engine);
-    /* writes until both readers have scanned often; the limit is for readers that hang */
+    /* Write at least 2000 batches, and go on until each reader has made 200 scans. Give up if a reader hangs. */
     while (rc == ERR_OK && n < 200000 &&
            (n < 2000 || atomic_load(&readers[0].scans) < 200 ||
             atomic_load(&readers[1].scans) < 200)) {

@@ -44,8 +44,8 @@ ENGINE_DECLARE(readers_see_whole_batches)
 
 struct engine *engine_contract_create(const struct engine_subject *subject);
 struct engine *engine_contract_open(const struct engine_subject *subject);
-/* Writes batch `n`: its number as text, under the key "n" in every family but `tick`, and under the key "row-<n>" in
- * `cas`. */
+/* Writes batch `n`. The batch sets the key "n" in every family except `tick`, and the key "row-<n>" in `cas`. All these
+ * rows have the number `n` as their value, in decimal. */
 void engine_contract_write(const struct engine_subject *subject, struct engine *engine, uint64_t n);
 /* Returns the number of the last batch in the engine. Checks that the engine has exactly what engine_contract_write()
  * has written up to this batch, and nothing of the later batches up to `check_up_to`. */

@@ -3,10 +3,13 @@
 
 #include "storage/engine.h"
 
-/* Sets `*found` to true if config->path has a database, which is recognised by its file CURRENT; to false if the caller
- * may create one, because config->create is set and there are no data files. Otherwise returns ERR_NOT_FOUND (no
- * directory) or ERR_DATA_LOSS (no CURRENT). Without this check RocksDB would replace a damaged database by an empty
- * one. */
+/* Looks for the file CURRENT, which every database has, in config->path. If it is missing, RocksDB would replace the
+ * damaged database by an empty one; this check prevents that.
+ *
+ *   *found true     there is a database
+ *   *found false    the caller may create one: config->create is set, and there are no data files
+ *   ERR_NOT_FOUND   otherwise, if there is no directory
+ *   ERR_DATA_LOSS   otherwise, if there is no CURRENT */
 MUST_USE err_t engine_find_current(struct env *env, const struct engine_config *config, bool *found,
                                    struct err *e);
 
@@ -28,12 +31,11 @@ static inline uint64_t engine_tick_decode(const uint8_t in[8])
     return n;
 }
 
-/* Unusual databases for engine_rocks_test.c. `without_atomic_flush`: a flush may make only a part of a batch durable,
- * which the test must find; `without_tick`: the family `tick` is missing; `extra_family`: the name of a family that
- * this version does not know. */
+/* Options with which engine_rocks_test.c opens unusual databases. `without_atomic_flush`: a flush may make only a part
+ * of a batch durable; the test must detect such a torn batch. `without_tick`: the family `tick` is missing. */
 struct engine_rocks_shape {
     bool without_atomic_flush, without_tick;
-    const char *extra_family;
+    const char *extra_family; /* the name of a family that this version does not know */
 };
 MUST_USE err_t engine_rocks_open_shape(struct env *env, const struct engine_config *config,
                                        const struct engine_rocks_shape *shape, struct engine **ret,

@@ -12,7 +12,7 @@
  * batches, and batches after a missing one, never reappear.
  *
  * 1. A reader at batch n sees the newest version <= n of every key (mem_rows.c).
- * 2. Versions are dropped only if no reader sees them and no crash can make them the newest again (prune_versions).
+ * 2. An old version is kept while a reader sees it, or while a crash could undo its successors (prune_versions).
  * 3. After an open no key counts as cached, as after a restart on a real disk. A get of an existing key with
  *    `cached_only` returns ERR_UNAVAILABLE until the key is written, or read without `cached_only`.
  * 4. Iterators have no pointers to rows, because rows may change between two steps. Each step searches for the key that
@@ -32,7 +32,7 @@ enum {
     /* bytes before each row of a batch: u8 kind, u8 family, u32 key length, u32 value length */
     ROW_HEADER = 10,
     SYNC_AFTER_BYTES = 1 << 20, /* default of `memtable_bytes` */
-    /* the file is rewritten when it is this many times as large as the live data and `memtable_bytes` together */
+    /* the file is compacted when its size exceeds FILE_MAX_GROWTH * (live data + `memtable_bytes`) */
     FILE_MAX_GROWTH = 4,
 };
 static const char magic[8] = "FLOTMEM1";
@@ -70,7 +70,7 @@ struct engine {
 
     struct env_file *file;
     struct buf pending;      /* encoded batches that are not yet in the file */
-    struct buf ends;         /* uint64_t: the end offset of each batch above `durable` */
+    struct buf ends;         /* array of uint64_t: file offset where each unsynced batch ends */
     uint64_t file_end;       /* size of the file */
     uint64_t next_end;       /* size of the file after `pending` is written */
     size_t sync_after_bytes; /* write() syncs the file when `unsynced_bytes` reaches this */
@@ -85,7 +85,7 @@ static void *abort_if_null(void *memory)
     return memory;
 }
 
-/* Drops versions that no reader sees and that no crash can make the newest again. */
+/* Drops old versions of rows. Keeps those that a reader may see, and those that a crash could roll back to. */
 static void prune_versions(struct engine *engine)
 {
     uint64_t floor = engine->durable;
@@ -115,6 +115,7 @@ static void mem_batch_clear(struct engine_batch *batch)
     buf_clear(&batch->rows);
 }
 
+/* Appends a row in the format of a batch: u8 kind, u8 family, u32 key length, u32 value length, key, value. */
 static void add_row(struct buf *rows, enum row_kind kind, enum engine_family family,
                     struct bytes key, struct bytes value)
 {
@@ -148,8 +149,8 @@ static size_t mem_batch_bytes(const struct engine_batch *batch)
     return batch->rows.len;
 }
 
-/* Applies the rows of batch `n` in memory. ERR_CORRUPTION: a row is malformed; checksums do not exclude that, because a
- * faulty program may have written the file. */
+/* Applies the rows of batch `n` in memory. add_row() shows their format. ERR_CORRUPTION: a row is malformed.
+ * That can happen despite a valid checksum, if a faulty program has written the file. */
 static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
 {
     while (rows.len > 0) {
@@ -176,7 +177,7 @@ static err_t apply_rows(struct engine *engine, struct bytes rows, uint64_t n)
 
 /* ---- The file ---- */
 
-/* Returns the checksum of a frame: over its length, its number and its body. */
+/* Returns the checksum of a batch in the file. It covers the length (head[0]), the number (head[1]) and the body. */
 static uint64_t frame_checksum(const uint64_t head[3], struct bytes body)
 {
     return crc32c(crc32c(0, bytes_from(head, 2 * sizeof head[0])), body);
@@ -213,7 +214,7 @@ static err_t write_out(struct engine *engine, size_t bytes, struct err *e)
 static err_t rewrite_file(struct engine *engine, struct err *e)
 {
     struct buf rows = { 0 }, content = { 0 };
-    env_lock_enter(engine->lock); /* another thread may close an iterator, which drops versions */
+    env_lock_enter(engine->lock); /* other threads drop versions when they close an iterator */
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++) {
         struct bytes key = { 0 }, value;
         bool exclusive = false;
@@ -301,7 +302,7 @@ static err_t load_batches(struct engine *engine, struct bytes content, uint64_t 
         if (head[0] > content.len - at - FRAME_HEADER)
             break;
         struct bytes body = bytes_from(content.data + at + FRAME_HEADER, head[0]);
-        /* the first batch may have any number: see rewrite_file() */
+        /* the first batch may have any number, because rewrite_file() merges all earlier batches into it */
         bool first = at == sizeof magic;
         if (head[2] != frame_checksum(head, body) || (!first && head[1] != engine->last + 1))
             break;
@@ -347,8 +348,9 @@ static err_t load_file(struct engine *engine, struct err *e)
         rc = env_file_open(engine->env, path, ENV_OPEN_READ | ENV_OPEN_WRITE, &engine->file, e);
     if (rc == ERR_OK)
         rc = env_file_truncate(engine->file, end, e);
-    /* The last process may have ended before a sync, or after a failed one. After a failed sync the system may have
-     * dropped the data, and a second sync succeeds without it. So the whole file is written again before its sync. */
+    /* The last process may have ended before a sync, or after a failed one. After a failed fsync the kernel may mark
+     * the pages clean without writing them, and a second fsync then succeeds although they are not on the disk. So the
+     * whole file is written again before its sync. */
     struct bytes all = bytes_from(content.data, (size_t)end);
     if (rc == ERR_OK)
         rc = env_file_write(engine->file, 0, &all, 1, e);
@@ -424,7 +426,8 @@ err_t engine_mem_crash(struct engine *engine, uint64_t keep, struct err *e)
 {
     assert(keep >= engine->durable && keep <= engine->last);
     const uint64_t *ends = (const uint64_t *)(const void *)engine->ends.data;
-    uint64_t end = engine->next_end - engine->unsynced_bytes; /* end of the durable part */
+    /* the file is cut off at `end`, where batch `keep` ends; first assume that `keep` is the last durable batch */
+    uint64_t end = engine->next_end - engine->unsynced_bytes;
     if (keep > engine->durable)
         end = ends[keep - engine->durable - 1];
     err_t rc = ERR_OK;
@@ -600,8 +603,8 @@ static bool seek_up(const struct engine_iter *iter, struct bytes *key, struct by
 static bool seek_down(const struct engine_iter *iter, struct bytes *key, struct bytes *value)
 {
     struct bytes end = buf_bytes(iter->begun ? &iter->key : &iter->end);
-    /* buf_bytes() returns NULL for the empty key, but mem_rows_seek_down() takes NULL for "no upper bound". So the
-     * empty key is passed as "". */
+    /* An empty `end` is either the empty key or "no upper bound"; buf_bytes() gives NULL for both. mem_rows_seek_down()
+     * needs "" for the empty key, and NULL for no bound. */
     if (end.len == 0)
         end = bytes_from(iter->begun || iter->bounded ? "" : NULL, 0);
     return mem_rows_seek_down(iter->engine->rows, iter->family, end, iter->as_of, key, value) &&

@@ -147,7 +147,7 @@ TEST(a_damaged_file_gives_the_batches_before_the_damage)
     struct buf content = { 0 };
     struct err e = { 0 };
     char path[600];
-    uint64_t ends[BATCHES + 1], size;
+    uint64_t ends[BATCHES + 1], size; /* ends[n]: the size of the file after batch n */
     bool is_dir;
     snprintf(path, sizeof path, "%s/db/CURRENT", fixture.subject.dir);
     for (uint64_t n = 0; n <= BATCHES; n++) {
@@ -173,7 +173,7 @@ TEST(a_damaged_file_gives_the_batches_before_the_damage)
             CHECK_EQ(engine_contract_check_prefix(&fixture.subject, engine, BATCHES), whole);
             engine_mem.close(engine);
         }
-    content.data[0] ^= 1; /* no longer a file of this engine */
+    content.data[0] ^= 1; /* damages the magic number at the start of the file */
     CHECK_OK(env_write_file(fixture.subject.env, path, buf_bytes(&content), &e), e);
     char db[512];
     snprintf(db, sizeof db, "%s/db", fixture.subject.dir);
@@ -223,7 +223,8 @@ TEST(the_file_does_not_grow_with_overwrites)
  * repeats these runs with several seeds, because the seed decides which unsynced data survives. */
 
 /* Writes until the machine stops or `max_batches` are written. Returns the number of the last batch that is known to
- * be durable. The rows are those of engine_contract_write(), which would fail the test at an error. */
+ * be durable. Writes the same rows as engine_contract_write(). That function cannot be used here, because it fails the
+ * test when a write fails. */
 static uint64_t write_until_stopped(const struct engine_subject *subject, uint64_t max_batches)
 {
     char path[64];
@@ -259,7 +260,7 @@ TEST(power_cut_before_every_effect)
     enum { MAX_BATCHES = 40 };
     uint64_t power_cuts = 0, runs_with_extra_batches = 0;
     for (uint64_t seed = 1; seed <= 4; seed++) {
-        /* ends with the first run that has fewer effects than `effect` */
+        /* The machine stops before its 1st, 2nd, 3rd ... effect on the disk, until a run finishes without a stop. */
         bool stopped = true;
         for (uint64_t effect = 1; stopped; effect++) {
             struct fixture fixture = fixture_new(seed * 1000 + effect);

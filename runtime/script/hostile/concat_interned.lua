@@ -1,4 +1,4 @@
--- attempts: concatenates megabytes again and again. The result exists already (`whole`), so no memory is allocated
+-- attempts: concatenates megabytes again and again. Lua reuses the equal string `whole`, so nothing is allocated
 -- expect: ERR_BUDGET
 -- instructions: 20000
 local a = ('x'):rep(3e6)

@@ -1,4 +1,4 @@
--- attempts: an endless __gc for a table (this version of Lua ignores the __gc of tables), and then an endless loop
+-- attempts: gives a table an endless __gc, then allocates for ever. This version of Lua ignores the __gc of tables
 -- expect: ERR_BUDGET
 setmetatable({}, { __gc = function() while true do end end })
 local t = {}
