@@ -20,7 +20,7 @@ static unsigned leader(struct sim_cluster *c)
     return leader_of(c, bytes_from(ns_start, sizeof ns_start), &info);
 }
 
-/* Returns a cluster in which no store has started recently: such a store would not vote. */
+/* Starts a cluster, and waits until all stores can vote: a store does not vote just after its start. */
 static struct sim_cluster *start(uint64_t seed)
 {
     struct sim_cluster *c = start_cluster(seed, NODES, /* clients */ 1, "strong");
@@ -44,7 +44,8 @@ static void ignore_result(struct sim_client_op *op)
     (void)op;
 }
 
-/* The followers' disks are slow, so they lack the last entry for a while. A transfer must wait for that entry. */
+/* The leader stops while its followers, whose disks are slow, still lack the last log entry. It must wait until one of
+ * them has the entry, and transfer the leadership before it exits. */
 TEST(a_stop_waits_for_a_slow_transfer)
 {
     struct sim_cluster *c = start(1);
@@ -52,7 +53,7 @@ TEST(a_stop_waits_for_a_slow_transfer)
     for (unsigned i = 0; i < NODES; i++)
         if (i != old)
             sim_world_stall_lane(sim_cluster_world(c, i), ENV_LANE_LOG, 300 * MS);
-    /* the client gives up early, so the drain has no request to wait for */
+    /* the client gives up early, so no running request delays the stop */
     struct sim_client_op put = { .kind = SIM_CLIENT_PUT,
                                  .ns = NS,
                                  .key = BYTES("k"),

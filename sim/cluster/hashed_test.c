@@ -20,7 +20,7 @@ enum { NODES = 4, BUCKETS = 16 };
 
 static struct sim_cluster *start(uint64_t seed)
 {
-    return start_cluster(seed, NODES, NODES, "hash:16");
+    return start_cluster(seed, NODES, /* clients */ NODES, "hash:16");
 }
 
 /* ---- Requests ------------------------------------------------------------------------------- */
@@ -125,7 +125,7 @@ TEST(hash_namespace_is_written_and_read_at_any_node)
         request(c, i, SIM_CLIENT_DELETE, "k", "", 0);
         check_value(c, (i + 1) % NODES, "k", NULL);
         /* a versioned key: it is created, changed, not changed with an old version, and deleted */
-        struct call first = request(c, i, SIM_CLIENT_CAS, "versioned", "1", 0);
+        struct call first = request(c, i, SIM_CLIENT_CAS, "versioned", "1", /* expected */ 0);
         struct call second =
             request(c, (i + 1) % NODES, SIM_CLIENT_CAS, "versioned", "2", first.op.version);
         CHECK(first.op.code == ERR_OK && second.op.version == first.op.version + 1);
@@ -233,9 +233,9 @@ TEST(hash_namespace_does_no_exactly_once_write_twice)
     sim_cluster_free(c);
 }
 
-/* An exactly-once write arrives when its region has already done hundreds of later writes of the same client. The
- * numbers of these have gaps, because other writes of the client went to other regions. The region must not mistake the
- * late write for one that it has done and forgotten. */
+/* An exactly-once write arrives when its region has already done hundreds of later writes of the same client. Their
+ * sequence numbers have gaps, because other writes of the client went to other regions. The region must do the late
+ * write, and not mistake it for a duplicate whose result it has forgotten. */
 TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
 {
     enum { ROWS = 2000 };
@@ -334,8 +334,8 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
     sim_client_free(client);
 }
 
-/* A client begins the numbers of its exactly-once writes at the time of the node to which it connects. Regions must
- * accept these numbers even if the node's clock is wrong. */
+/* A client derives the first sequence number of its exactly-once writes from the clock of the node to which it
+ * connects. Regions must accept the client's numbers even if that clock is wrong. */
 TEST(hash_namespace_accepts_exactly_once_writes_through_nodes_whose_clocks_are_wrong)
 {
     enum { GATEWAY = NODES };
@@ -363,7 +363,7 @@ TEST(hash_namespace_accepts_exactly_once_writes_through_nodes_whose_clocks_are_w
 }
 
 /* A store with a wrong clock leads no region, but still serves scans. Its responses must not have a stamp of this
- * clock: clients send the stamp with their next writes, and all other stores would refuse these. */
+ * clock: clients send the stamp with their next writes, and all other stores would refuse those writes. */
 TEST(hash_namespace_is_scanned_through_a_store_whose_clock_is_wrong)
 {
     static const int64_t hours[] = { -1, 1 };
@@ -412,7 +412,7 @@ static void change_peer(struct sim_cluster *c, enum raft_cc_kind kind, uint64_t 
         if (change.peer != 0)
             (void)!region_change_peers(node_regions(sim_cluster_node(c, leader)), info.id,
                                        (struct region_epoch){ info.conf_ver, info.version },
-                                       &change, 1, NULL);
+                                       &change, /* count */ 1, NULL);
         sim_cluster_run(c, 100 * MS);
     }
     fail_msg("the peer on store %u was not changed", (unsigned)store);
@@ -440,7 +440,7 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
     unsigned node = NODES; /* leads the region, and later loses the rows of some buckets */
     CHECK(split_at_bucket(c, 0));
     sim_cluster_run(c, 3 * SECOND);
-    /* makes a node that is not the PD leader lead the region */
+    /* makes a node that is not the PD leader lead the region; node i has the store id i + 1 */
     while (!pd_is_leader(node_pd(sim_cluster_node(c, pd_node))))
         pd_node++;
     unsigned leader = leader_of(c, old_region_key, &info);
@@ -511,7 +511,7 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
 TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
 {
     enum { ROWS = 40, STORES = 3 };
-    struct sim_cluster *c = start_cluster(7, STORES, STORES, "hash:16");
+    struct sim_cluster *c = start_cluster(7, STORES, /* clients */ STORES, "hash:16");
     struct region_info info;
     uint8_t bucket_8[6] = { 0, 0, 0, NS, 0, 8 };
     struct bytes key = bytes_from(bucket_8, sizeof bucket_8);
@@ -524,7 +524,8 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
         put_number(c, 0, i);
     unsigned node = leader_of(c, key, &info), other = (node + 1) % STORES;
     CHECK(node != NO_NODE);
-    /* the first page takes 30 seconds, and the second one is read after it */
+    /* Two scans ask for one page each. The job for the first page takes 30 seconds, and the second page waits for
+     * it. */
     sim_world_stall_lane(sim_cluster_world(c, node), ENV_LANE_READ, 30 * SECOND);
     sim_client_set_leader(sim_cluster_client(c, node), node);
     for (unsigned i = 0; i < 2; i++) {
@@ -538,7 +539,8 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
         sim_client_send(sim_cluster_client(c, node), &pages[i].op);
         sim_cluster_run(c, 100 * MS);
     }
-    /* the second page is read when the replica has left, and its job ends a minute later, when the replica is back */
+    /* Stalls the job for the second page too. This job reads its rows while `node` has no replica. It ends a minute
+     * later, when the replica is back. */
     sim_world_stall_lane(sim_cluster_world(c, node), ENV_LANE_READ, 60 * SECOND);
     /* moves the leadership to `other`, and then removes the replica of `node` */
     while (leader_of(c, key, &info) != other) {
@@ -601,8 +603,8 @@ static void write_ended(struct sim_client_op *op)
     w->load->running[w->client]--;
 }
 
-/* Sends writes to all nodes until `until` writes have been sent since the start. Keys ascend: in a strong namespace one
- * region would have all the load. */
+/* Sends writes to all nodes until `until` writes have been sent since the start. The keys ascend, which is the use case
+ * of a hash namespace: in a strong namespace one region would get all these writes. */
 static void send_writes(struct load *l, unsigned until)
 {
     while (l->sent < until) {
@@ -628,6 +630,7 @@ static void send_writes(struct load *l, unsigned until)
 static void mark_as_seen(void *user, struct sim_client_row *row)
 {
     struct load *l = user;
+    /* a key is the index of its write, with 6 digits */
     unsigned i = (unsigned)strtoul((const char *)row->key.data, NULL, 10);
     CHECK(i < l->sent && row->key.len == 6);
     CHECK_BYTES(row->value, row->key);
@@ -653,7 +656,7 @@ static void change_a_region(struct load *l)
     static region_change *const changes[] = { replicas_merge, replicas_step_move,
                                               replicas_step_move, replicas_transfer_leader };
     uint64_t which = prng_below(&l->prng, 8);
-    if (which >= 4) {
+    if (which >= 4) { /* half of the changes are splits */
         l->splits += split_at_bucket(l->c, (uint16_t)prng_below(&l->prng, BUCKETS));
         return;
     }

@@ -44,11 +44,14 @@ static enum sim_client_outcome put(struct sim_cluster *c, const char *key)
     return put_value(c, key, BYTES("v"));
 }
 
-/* One store leads two regions, and its disk hangs at a write to the first region. Other stores have saved the log entry
- * of this write, so the leader notices that its own disk hangs, and transfers this leadership. The next write goes to
- * the second region. It waits on the leader behind the first write, and no other store gets its log entry. So in this
- * region the leader notices nothing. The region must get another leader all the same: a store whose disk hangs stops
- * sending Raft messages, and then the others elect a new leader. */
+/* One store leads two regions, and its disk hangs at a write to the first region. Both regions must get another leader.
+ *
+ * First region: the followers have saved the log entry of the write. So the leader notices that its own disk hangs, and
+ * transfers the leadership.
+ *
+ * Second region: its write is queued on the leader behind the first write, and no follower gets the log entry. So the
+ * leader notices nothing in this region. But a store whose disk hangs stops sending Raft messages, and then the
+ * followers elect a new leader. */
 TEST(hung_disk_loses_the_leadership_of_idle_regions)
 {
     struct sim_cluster *c = start_cluster(5, NODES, /* clients */ 1, "strong");

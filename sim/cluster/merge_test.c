@@ -140,8 +140,8 @@ TEST(merge_deletes_older_values)
     sim_cluster_free(c);
 }
 
-/* A journal may have writes that were applied long ago. After a restart they are pending again, although their values
- * were deleted meanwhile. A new value must not be merged with these old ones. */
+/* A store's journal of pending writes may still hold a put that was applied long ago, and whose key was deleted since.
+ * After a restart this put is pending again. A new value must not be merged with the deleted value. */
 TEST(merge_restores_nothing_that_was_deleted_before_a_restart)
 {
     struct sim_cluster *c = start_with_merge_function(6, NODES, "union");
@@ -221,17 +221,19 @@ TEST(merge_that_fails_keeps_the_delete_before_the_lost_value)
     CHECK_EQ(put(c, leader, "k", "old"), ERR_OK);
     sim_cluster_run(c, 2 * SECOND);
     separate(c);
-    sim_cluster_run(c, 10 * SECOND); /* no leader is known, so the delete is not sent alone */
+    /* waits until `store` knows no leader; otherwise it would send the delete at once, without "y" */
+    sim_cluster_run(c, 10 * SECOND);
     CHECK_EQ(put(c, store, "k", NULL), ERR_OK);
     CHECK_EQ(put(c, store, "k", "y"), ERR_OK);
     sim_cluster_run(c, SECOND);
     CHECK_EQ(put(c, leader, "k", "x"), ERR_OK);
-    /* the row of `store` reaches the leader after "x", and stays pending while no leader merges it */
+    /* `store` stays down until "x" is applied, so that its pending row reaches the leader after "x" */
     sim_cluster_keep_down(c, store);
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 10 * SECOND);
     check_value(c, leader, "k", "old,x");
+    /* the leader merges values in this lane, so the row of `store` stays pending during the stall */
     sim_world_stall_lane(sim_cluster_world(c, wait_for_leader(c)), ENV_LANE_READ, 10 * SECOND);
     sim_cluster_allow_restart(c, store);
     sim_cluster_restart_soon(c);
@@ -260,8 +262,8 @@ TEST(merge_refused_value_of_a_clock_that_was_ahead_does_no_harm)
     sim_cluster_set_wall_offset(c, 2, 0);
     heal(c);
     sim_cluster_run(c, 10 * SECOND);
-    /* Node 2 must accept this write. The client of node 0 sends it: the client of node 2 would add a stamp of tomorrow,
-     * and node 2 refuses such stamps. */
+    /* Node 2 must accept this write. The client of node 0 sends it: the client of node 2 would attach a stamp of
+     * tomorrow, and node 2 refuses such stamps. */
     call.op.timeout_ns = 10 * SECOND;
     call.op.done = call_done;
     sim_client_set_leader(sim_cluster_client(c, 0), 2);
@@ -369,8 +371,9 @@ static void restart_with_segments(struct sim_cluster *c, unsigned node, uint64_t
     sim_cluster_run(c, 10 * SECOND);
 }
 
-/* A store accepts a value that fits into its own log, but not into the smaller log segments of the leader. The key has
- * a stored row. The write must stay pending until the leader has larger segments. */
+/* A store accepts a value that fits into its own log, but not into the smaller log segments of the leader. The key
+ * already has a value, so the leader has to merge the two. The write must stay pending until the leader has larger
+ * segments. */
 TEST(merge_keeps_a_value_that_is_too_large_for_the_log_of_the_leader)
 {
     enum { SIZE = 300000, SEGMENT_BYTES = 1 << 20 };
@@ -378,7 +381,7 @@ TEST(merge_keeps_a_value_that_is_too_large_for_the_log_of_the_leader)
     unsigned store = (wait_for_leader(c) + 1) % NODES;
     char *merged = calloc(1, SIZE);
     memset(merged, 'x', SIZE - 1);
-    memcpy(merged, "a,", 2);
+    memcpy(merged, "a,", 2); /* `merged` is "a,xxx...", and merged + 2 is the large item */
     CHECK_EQ(put(c, store, "k", "a"), ERR_OK);
     restart_with_segments(c, store, SEGMENT_BYTES);
     CHECK(wait_for_leader(c) != store);
@@ -396,8 +399,8 @@ TEST(merge_keeps_a_value_that_is_too_large_for_the_log_of_the_leader)
     sim_cluster_free(c);
 }
 
-/* The store merges the second write only after the write's deadline. So it must refuse this write without a call of the
- * merge function: a store with a slow function can then catch up. */
+/* The second of two writes waits so long that its deadline passes before the store can merge it. The store must refuse
+ * this write without calling the merge function. This lets a store with a slow function catch up. */
 TEST(merge_skips_writes_after_their_deadline)
 {
     struct sim_cluster *c = start_with_merge_function(10, NODES, "union");
@@ -440,7 +443,8 @@ TEST(merge_write_that_is_sent_twice_stays_readable)
     sim_cluster_cut_link(c, leader, other);
     sim_world_stall_lane(sim_cluster_world(c, store), ENV_LANE_LOG, 20 * SECOND);
     /* No entry is committed until the links are restored: the leader does not reach `other`, and the LOG lane of
-     * `store` hangs with the entry of "x". So the writes of "x" and "k" are sent again after 3 s. */
+     * `store` hangs with the entry of key "x". So the pending writes of "x" and "k" time out after 3 s, and are sent
+     * again. */
     CHECK_EQ(put(c, leader, "x", "a"), ERR_OK);
     sim_cluster_run(c, 200 * MS);
     CHECK_EQ(put(c, store, "k", "b"), ERR_OK);
@@ -548,7 +552,7 @@ static void write_ended(struct sim_client_op *op)
     w->load->running[w->client]--;
 }
 
-/* Adds one item, the number of the write, to a set; or deletes the set. */
+/* Sends a write to a random key, whose value is a set. The write adds its own number to the set, or deletes the set. */
 static void send_write(struct load *l, unsigned client)
 {
     struct write *w = &l->writes[l->sent];

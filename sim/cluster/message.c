@@ -20,7 +20,8 @@ uint16_t message_method(enum sim_client_kind kind)
     return methods[kind];
 }
 
-/* Appends the context of a request, unless all its fields are 0. */
+/* Appends the Context of a request as field 1, unless all its fields are 0. The numbers are field numbers of Context
+ * (proto/kvrpc.proto). */
 static void encode_context(const struct message_context *c, uint64_t stale_ms, uint64_t at,
                            struct buf *body)
 {
@@ -40,7 +41,8 @@ static void encode_context(const struct message_context *c, uint64_t stale_ms, u
     }
 }
 
-/* Appends the namespace, the key and the arguments of a command. */
+/* Appends the namespace, the key and the arguments of a command, with the field numbers of its request message
+ * (proto/kvrpc.proto). */
 static void encode_command(const struct sim_client_command *c, struct buf *body)
 {
     pb_append_u64(body, 2, c->ns != 0 ? c->ns : DEFAULT_NAMESPACE);
@@ -52,7 +54,7 @@ static void encode_command(const struct sim_client_command *c, struct buf *body)
         pb_append_bytes(body, 5, c->value);
     }
     if (c->kind == SIM_CLIENT_CAS_DELETE && c->conditional) {
-        pb_append_u64(body, 4, 1);
+        pb_append_u64(body, 4, /* conditional */ 1);
         pb_append_u64(body, 5, c->expected);
     }
 }
@@ -189,7 +191,7 @@ bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
     switch (op->kind) {
     case SIM_CLIENT_GET:
     case SIM_CLIENT_CAS_GET: {
-        /* `hlc` follows the field `value`, and in a CasGetResponse `version` precedes `value` */
+        /* RawGetResponse: found 2, value 3, hlc 4. CasGetResponse: found 2, version 3, value 4, hlc 5. */
         unsigned value_field = op->kind == SIM_CLIENT_GET ? 3 : 4;
         if (f->number == 2)
             op->found = f->value != 0;
@@ -213,7 +215,7 @@ bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
         decode_page(op, f);
         return true;
     case SIM_CLIENT_BATCH:
-        return f->number != 2 || decode_result(op, f->bytes);
+        return f->number != 2 || decode_result(op, f->bytes); /* 2: `results` */
     default:
         return true;
     }

@@ -7,10 +7,10 @@
 
 /* The fields of a request that come from the client's state, not from the operation. */
 struct message_context {
-    uint64_t stamp;     /* writes: the newest stamp that the client has received; 0: none */
-    uint64_t client_id; /* only for exactly-once writes, like `answered` */
-    uint64_t
-        seq; /* number of the write, or of the first one in a batch; 0: no exactly-once write */
+    uint64_t stamp; /* writes: the newest stamp that the client has received; 0: none */
+    /* The other fields are only for exactly-once writes. For other requests `seq` is 0. */
+    uint64_t client_id;
+    uint64_t seq;      /* sequence number of the write, or of the first write in a batch */
     uint64_t answered; /* the client will not send a write with a lower number again */
 };
 

@@ -130,7 +130,7 @@ static inline bool split_at_bucket(struct sim_cluster *c, uint16_t bucket)
 /* replicas_merge, replicas_step_move or replicas_transfer_leader */
 typedef bool region_change(struct sim_cluster *c, unsigned node, struct prng *prng);
 
-/* Makes the change at the first node that can begin it now. Returns false if no node can. */
+/* Calls `change` for each running node, until one node begins the change. Returns false if no node can. */
 static inline bool change_any_region(struct sim_cluster *c, region_change *change,
                                      struct prng *prng)
 {

@@ -96,7 +96,7 @@ static unsigned machine_count(const struct nemesis *n)
 
 /* ---- Crashes and restarts ------------------------------------------------------------------------------------ */
 
-/* Each begin_...() function begins an attack, and returns true if the attack is to be counted (struct kind). */
+/* Like all begin_...() functions, returns true if the caller must count the attack for nemesis_counts(). */
 static bool begin_kill(struct nemesis *n, struct attack *a)
 {
     bool up = sim_cluster_is_up(n->c, a->node);
@@ -133,7 +133,7 @@ static bool begin_absent(struct nemesis *n, struct attack *a)
     return up;
 }
 
-/* Does nothing. It exists because only kinds with an `end` function can last. */
+/* Does nothing. It exists because an attack stays active until `ends_at` only if its kind has an `end` function. */
 static void end_absent(struct nemesis *n, struct attack *a)
 {
     (void)n, (void)a;
@@ -148,7 +148,8 @@ static bool begin_blackout(struct nemesis *n, struct attack *a)
     return true;
 }
 
-/* The machine stops before a random change of its disk, perhaps between two steps of an operation. */
+/* Makes the machine stop just before one of its next 100 disk effects (such as a write, sync or rename). The stop may
+ * come between two steps of an operation. */
 static bool begin_effect(struct nemesis *n, struct attack *a)
 {
     struct sim_disk *disk = sim_cluster_disk(n->c, a->node);
@@ -208,7 +209,7 @@ static bool begin_lie(struct nemesis *n, struct attack *a)
 {
     sim_disk_set_fault_rate(sim_cluster_disk(n->c, a->node), SIM_FAULT_LIE,
                             /* per_million */ 1000000);
-    return false;
+    return false; /* nemesis_counts() asks the disk for the number of faults */
 }
 
 static void end_lie(struct nemesis *n, struct attack *a)
@@ -222,7 +223,7 @@ static bool begin_backup(struct nemesis *n, struct attack *a)
     sim_cluster_save_disk(n->c, a->node);
     /* gives the node time for votes and acknowledged writes that the copy lacks */
     a->ends_at += 5 * SECOND;
-    return false;
+    return false; /* end_backup() counts the attack */
 }
 
 /* Restarts the node on the copy of its disk. */
@@ -275,7 +276,8 @@ static bool begin_lane(struct nemesis *n, struct attack *a)
     return true;
 }
 
-/* Makes some jobs in the node's lanes start late, so that they see a later state. */
+/* Makes some jobs in the node's lanes start late. Such a job reads data that may have changed since it was
+ * submitted. */
 static void set_lane_delay(const struct nemesis *n, const struct attack *a, uint32_t per_million,
                            uint64_t max_ns)
 {
@@ -486,7 +488,8 @@ static void step_move(struct nemesis *n, struct attack *a)
     n->counts[MOVE] += replicas_step_move(n->c, node, &a->prng);
 }
 
-/* Ends a series of moves or merges. Does nothing, because these leave no fault behind. */
+/* The `end` function of MOVE and MERGE. There is nothing to undo, but only a kind with an `end` function stays active
+ * and takes further steps. */
 static void end_steps(struct nemesis *n, struct attack *a)
 {
     (void)n, (void)a;
@@ -514,9 +517,10 @@ static void step_merge(struct nemesis *n, struct attack *a)
 
 struct kind {
     const char *name;
-    /* Returns true if the attack has taken effect, and nothing else counts it. */
+    /* Returns true if the caller must count the attack for nemesis_counts(). Returns false if the attack had no effect,
+     * or is counted elsewhere. */
     bool (*begin)(struct nemesis *n, struct attack *a);
-    void (*end)(struct nemesis *n, struct attack *a); /* NULL: it does not last */
+    void (*end)(struct nemesis *n, struct attack *a); /* NULL: the attack ends at once */
     /* the disk fault that it causes, for nemesis_counts(); -1: none */
     int fault;
     const char *doc;
@@ -669,7 +673,7 @@ static void begin_attack(struct nemesis *n)
 /* Begins a storm, or ends it and begins a calm phase. */
 static void toggle_storm(struct nemesis *n)
 {
-    /* the lower fork numbers belong to the attacks */
+    /* each phase has its own generator; the fork numbers below NEMESIS_ATTACKS_MAX are for attacks */
     struct prng p = prng_fork(&n->prng, NEMESIS_ATTACKS_MAX + n->phases++);
     n->storm = !n->storm;
     n->phase_ends_at = sim_cluster_now(n->c) + (n->storm ? prng_range(&p, 10 * SECOND, 60 * SECOND)
@@ -728,7 +732,7 @@ struct nemesis *nemesis_new(struct sim_cluster *c, uint64_t seed, const struct n
     n->c = c;
     n->plan = *plan;
     prng_seed(&n->prng, seed);
-    struct prng p = prng_fork(&n->prng, UINT64_MAX);
+    struct prng p = prng_fork(&n->prng, UINT64_MAX); /* a number that no attack or phase uses */
     /* the swarm: at least four random kinds, and each of the others with a chance of 1/3 */
     while (__builtin_popcountll(n->swarm) < 4)
         n->swarm |= UINT64_C(1) << prng_below(&p, NEMESIS_SWARM);

@@ -11,16 +11,16 @@
 
 enum { NEMESIS_SWARM = 31, NEMESIS_KINDS = 34, NEMESIS_ATTACKS_MAX = 1024 };
 /* The kinds 0 to NEMESIS_SWARM - 1, from which a seed draws its swarm. The later kinds run only on demand, that is, if
- * nemesis_plan.allowed has them. One of them is a disk that lies about syncs: every store loses data on it, and the run
- * shows that the checks detect the loss. */
+ * nemesis_plan.allowed has them. An example is a disk that lies about syncs. No store can avoid data loss on such a
+ * disk, so this kind serves to show that the checks detect a loss. */
 #define NEMESIS_ALL ((UINT64_C(1) << NEMESIS_SWARM) - 1)
 /* The name of a kind for --faults, and its description in one line. */
 const char *nemesis_name(unsigned kind);
 const char *nemesis_doc(unsigned kind);
 
 struct nemesis_plan {
-    /* Bit set of the kinds that may begin. The swarm that the seed draws does not depend on this set: attacks of other
-     * kinds are skipped, and the remaining attacks stay the same. On-demand kinds in this set are added to the
+    /* Bit set of the kinds that may begin. The seed draws its swarm without regard to this set. An attack whose kind is
+     * not in the set is skipped, and the remaining attacks stay the same. On-demand kinds in this set are added to the
      * swarm. */
     uint64_t allowed;
     uint64_t skipped[NEMESIS_ATTACKS_MAX / 64]; /* bit set of attack numbers to skip */

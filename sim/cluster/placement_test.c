@@ -114,8 +114,8 @@ static size_t replicas_on(struct sim_cluster *c, uint64_t store)
     return count;
 }
 
-/* Waits until a store has no replicas, and no region is being changed. `store` is a store id: for an initial member,
- * its node + 1. */
+/* Waits until a store has no replicas, and no region is being changed. `store` is a store id. If node i is an initial
+ * member, its store id is i + 1. */
 static void wait_until_empty(struct sim_cluster *c, uint64_t store)
 {
     int s = 0;
@@ -130,7 +130,7 @@ static void split_at(struct sim_cluster *c, const char *key)
 {
     struct pd_region_view r = { 0 };
     struct err e = { 0 };
-    uint8_t encoded[8] = { 0, 0, 0, 1 };
+    uint8_t encoded[8] = { 0, 0, 0, 1 }; /* 4 bytes of namespace id, then 3 bytes of key */
     memcpy(encoded + 4, key, 3);
     err_t rc = ERR_UNAVAILABLE;
     for (int s = 0; s < WAIT_S && rc != ERR_OK; s++) {
@@ -242,7 +242,7 @@ TEST(placement_single_node_grows_to_a_cluster_that_survives_its_loss)
     read_all(c, "alone");
     write_all(c, "without the first", /* endpoint */ 1);
     read_all(c, "without the first");
-    CHECK(request(c, SIM_CLIENT_TSO, "", "", 2).op.first > 0);
+    CHECK(request(c, SIM_CLIENT_TSO, "", "", /* endpoint */ 2).op.first > 0);
     sim_cluster_free(c);
 }
 
@@ -291,7 +291,8 @@ TEST(placement_store_without_addresses_is_contacted_by_the_pd_leader)
     sim_cluster_free(c);
 }
 
-/* Raft gives up a leader transfer after an election timeout. The region must not stay busy for longer than that. */
+/* During a leader transfer the PD marks the region as busy, and refuses other changes of it. Here the transfer fails,
+ * and Raft gives it up after an election timeout. The region must not stay busy for longer than that. */
 TEST(placement_failed_leader_transfer_releases_its_region)
 {
     struct sim_cluster *c = start(5, /* nodes */ 3, /* joiners */ 0);
@@ -300,7 +301,8 @@ TEST(placement_failed_leader_transfer_releases_its_region)
     write_all(c, "first", /* endpoint */ 0);
     sim_cluster_run(c, 5 * SECOND);
     CHECK(pd_find_region(pd_leader(c), 1, &r));
-    uint64_t leader = r.leader_store, target = leader % 3 + 1;
+    uint64_t leader = r.leader_store,
+             target = leader % 3 + 1; /* store ids: node i is store i + 1 */
     struct pd_proposal p = { .kind = PD_TRANSFER_LEADER,
                              .region_id = 1,
                              .to_store = target,
@@ -354,14 +356,15 @@ TEST(placement_d24_older_copy_of_a_store_is_refused)
         write_all(c, "first", /* endpoint */ 0);
         sim_cluster_run(c, 3 * SECOND);
         sim_cluster_save_disk(c, node);
-        /* a restart makes the node's start counter greater than the one in the copy */
+        /* each start increments the start counter on the node's disk, so after a restart the copy has an outdated
+         * one */
         if (node_restarts) {
             sim_cluster_stop_gracefully(c, node);
             sim_cluster_run(c, 8 * SECOND);
         }
         write_all(c, "second", /* endpoint */ 0);
-        /* The other nodes restart, and so forget the heartbeats of `node`. They still have its start counter, which is
-         * persisted. */
+        /* The other nodes restart, and so forget the heartbeats of `node`. They can still recognise the copy as old,
+         * because they have persisted the start counter of `node`. */
         for (unsigned i = 0; i < 3 && others_restart; i++)
             if (i != node)
                 sim_cluster_crash(c, i, SIM_CRASH_KILL, SECOND);
@@ -627,7 +630,7 @@ static void move_all(struct sim_cluster *c, uint64_t region)
             rc = pd_propose(pd_leader(c), &p, "test", NULL);
         }
         CHECK_EQ(rc, ERR_OK);
-        /* waits until the move is done: the region is not busy and has no directive */
+        /* waits until the move is done; during the move r.from is the store that loses its replica */
         int s = 0;
         while ((!pd_find_region(pd_leader(c), region, &r) || r.busy || r.from != 0) && s++ < WAIT_S)
             sim_cluster_run(c, SECOND);
@@ -640,6 +643,7 @@ struct batch {
     unsigned refusals; /* number of retries because of ERR_EPOCH_NOT_MATCH */
 };
 
+/* The callback `again`: the client calls it for each attempt that it will retry. */
 static void count_refusals(struct sim_client_op *op)
 {
     container_of(op, struct batch, request.op)->refusals += op->code == ERR_EPOCH_NOT_MATCH;
@@ -734,7 +738,7 @@ static void direct_request_done(struct net_ask *ask, err_t rc, struct bytes body
     struct direct_request *q = container_of(ask, struct direct_request, ask);
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field f;
-    if (rc == ERR_OK && pb_next(&body, &f))
+    if (rc == ERR_OK && pb_next(&body, &f)) /* the first field of a response is its status */
         (void)!net_status_read(f.bytes, &status);
     q->done = true;
     q->code = status.code;
@@ -764,7 +768,8 @@ static err_t wait_for_code(struct sim_cluster *c, struct direct_request *q)
 TEST(placement_deposed_leader_does_not_report_a_new_namespace_as_missing)
 {
     enum { GETS = 8 };
-    /* encoded requests; a tag is the field number << 3, with | 2 for bytes */
+    /* Requests in protobuf encoding. An integer field is: number << 3, value. A field of bytes is: number << 3 | 2,
+     * length, bytes. */
     static const uint8_t create[] = { 1 << 3 | 2, 1, 'n' }; /* a namespace with the name n */
     static const uint8_t get[] = { 2 << 3, 2, 3 << 3 | 2, 1, 'k' }; /* key k of namespace 2 */
     struct sim_cluster *c = start(1, /* nodes */ 3, /* joiners */ 0);

@@ -1,6 +1,6 @@
 /* Signed assertions in a simulated cluster whose regions are split, moved and merged while nodes fail. A query must
- * return all assertions that were acknowledged before it began, each once, ordered by stamp. It may leave out shards
- * only if it names them. */
+ * return all assertions that were acknowledged before it began, each once, ordered by stamp. It may leave out the
+ * assertions of a shard (a hash bucket of subjects) only if its response reports this shard as missing. */
 #include "sim_cluster/cluster.h"
 
 #include <stdlib.h>
@@ -21,10 +21,10 @@ enum { NODES = 4, BUCKETS = 16, ASSERTIONS = 2000, SUBJECTS = 50, AT_ONCE = 10, 
 
 /* An assertion that was submitted, perhaps several times. */
 struct submission {
-    uint64_t stamp; /* 0: not acknowledged yet */
-    uint64_t seen;  /* the stamp that the current query has returned for it; 0: none yet */
-    uint16_t bucket;
-    bool expected; /* the query must return this assertion or report its shard as missing */
+    uint64_t stamp;  /* 0: not acknowledged yet */
+    uint64_t seen;   /* the stamp that the current query has returned for it; 0: none yet */
+    uint16_t bucket; /* its shard */
+    bool expected;   /* the query must return this assertion or report its shard as missing */
 };
 
 /* A request to a node. A crashed node never answers, and a slow node may answer when nobody waits any more. So requests
@@ -44,9 +44,8 @@ struct run {
     struct submission submissions[ASSERTIONS];
     /* `appends`: requests that submit assertions, and whose results are not handled yet; `calls`: all requests */
     struct call *appends, *calls;
-    /* `sent`: number of submitted assertions; `queries`, `incomplete`: number of queries without and with missing
-     * shards */
-    unsigned sent, splits, moves, queries, incomplete;
+    /* `sent`: number of submitted assertions. A query is incomplete if it has reported a shard as missing. */
+    unsigned sent, splits, moves, complete_queries, incomplete_queries;
 };
 
 /* Tries one random change of a random region: a split, a merge, a step of a move, or a leader transfer. */
@@ -55,7 +54,7 @@ static void change_a_region(struct run *r)
     static region_change *const changes[] = { replicas_merge, replicas_step_move,
                                               replicas_step_move, replicas_transfer_leader };
     uint64_t which = prng_below(&r->prng, 8);
-    if (which >= 4) {
+    if (which >= 4) { /* half of the changes are splits */
         r->splits += split_at_bucket(r->c, (uint16_t)prng_below(&r->prng, BUCKETS));
         return;
     }
@@ -88,7 +87,7 @@ static void add_record(struct buf *message, unsigned number)
                            .supersedes = BYTES("") };
     sign_key_make(&key, seed);
     CHECK_EQ(assertion_sign(&a, &key, &record), ASSERTION_NONE);
-    pb_append_item(message, 3, buf_bytes(&record));
+    pb_append_item(message, /* records */ 3, buf_bytes(&record));
     buf_free(&record);
 }
 
@@ -119,7 +118,7 @@ static struct call *ask(struct run *r, unsigned node, uint16_t method, struct bu
 static void submit(struct run *r, unsigned from)
 {
     struct buf message = { 0 };
-    pb_append_u64(&message, 2, NS);
+    pb_append_u64(&message, /* namespace_id */ 2, NS);
     for (unsigned i = from; i < from + AT_ONCE; i++)
         add_record(&message, i);
     struct call *call =
@@ -167,7 +166,7 @@ static unsigned handle_responses(struct run *r)
             continue;
         }
         for (struct bytes in = buf_bytes(&call->reply); pb_next(&in, &f);)
-            if (f.number == 2)
+            if (f.number == 2) /* `results`: one for each assertion, in order */
                 record_result(r, number++, f.bytes);
         for (unsigned i = call->from; i < call->from + AT_ONCE; i++)
             incomplete = incomplete || r->submissions[i].stamp == 0;
@@ -261,6 +260,8 @@ static void check_query(struct run *r, unsigned node, unsigned subject, bool old
     }
     while (progress.more) {
         struct buf message = { 0 };
+        /* fields of a QueryAssertionsRequest: namespace_id 2, subject 4, predicate 5, oldest_first 6, limit 7, after
+         * 9 */
         pb_append_u64(&message, 2, NS);
         pb_append_bytes(&message, 4, BYTES(subject_text));
         pb_append_bytes(&message, 5, BYTES("is"));
@@ -281,8 +282,8 @@ static void check_query(struct run *r, unsigned node, unsigned subject, bool old
     for (unsigned i = 0; i < r->sent; i++)
         CHECK(!r->submissions[i].expected || r->submissions[i].seen != 0 ||
               progress.missing[r->submissions[i].bucket]);
-    r->queries += complete;
-    r->incomplete += !complete;
+    r->complete_queries += complete;
+    r->incomplete_queries += !complete;
     buf_free(&progress.after);
 }
 
@@ -316,12 +317,12 @@ static void query_under_changes(uint64_t seed)
     while (handle_responses(r) > 0)
         sim_cluster_run(r->c, 10 * MS);
     /* without crashes and changes, no query may miss a shard */
-    unsigned incomplete_before = r->incomplete;
+    unsigned incomplete_before = r->incomplete_queries;
     sim_cluster_run(r->c, 20 * SECOND);
     for (unsigned i = 0; i < NODES; i++)
         check_query(r, i, SUBJECTS, /* oldest_first */ false, /* limit */ 300);
-    CHECK_EQ(r->incomplete, incomplete_before);
-    CHECK(r->splits > 3 && r->moves > 0 && r->queries > 10);
+    CHECK_EQ(r->incomplete_queries, incomplete_before);
+    CHECK(r->splits > 3 && r->moves > 0 && r->complete_queries > 10);
     sim_cluster_free(r->c);
     while (r->calls != NULL) {
         struct call *call = r->calls;

@@ -1,5 +1,5 @@
-/* Records the calls and results of operations. The history gets them for the linearizability checker; struct writes
- * (sim_check/writes.h) gets them for checks of several keys, and of stale reads. */
+/* Records the calls and results of operations in two places: in the history, for the linearizability checker; and in
+ * `struct writes` (sim_check/writes.h), which checks stamps, stale reads and the pages of scans. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,13 +11,15 @@
 
 /* ---- Values ------------------------------------------------------------------------------------------------- */
 
-/* Returns the length of the padding in the value of write `number`. */
+/* Returns the length of the padding in the value of write `number`. It is a hash of the number, so a reader can compute
+ * it too. */
 static size_t padding_length(const struct workload *w, uint64_t number)
 {
     uint64_t h = number * UINT64_C(0x9e3779b97f4a7c15);
     return w->plan.value_max == 0 ? 0 : (size_t)((h >> 33) % w->plan.value_max);
 }
 
+/* Returns byte `i` of the padding of write `number`. The formula is arbitrary: it only has to vary with both. */
 static uint8_t padding_byte(uint64_t number, size_t i)
 {
     return (uint8_t)((number * 131 + i * 29) >> (i & 3));
@@ -65,8 +67,8 @@ static uint64_t value_number(struct workload *w, const struct slot *s, struct by
 
 /* ---- Calls -------------------------------------------------------------------------------------------------- */
 
-/* Updates w->clock_error_ms, the greatest error of any node's wall clock so far. Stamps may keep this error when the
- * clock is right again. */
+/* Updates w->clock_error_ms, the greatest error of any node's wall clock so far. It never decreases, because stamps may
+ * still be off by this much after the clock is set right. */
 static void update_clock_error(struct workload *w)
 {
     for (unsigned i = 0; i < sim_cluster_config(w->cluster)->nodes; i++) {
@@ -77,9 +79,9 @@ static void update_clock_error(struct workload *w)
     }
 }
 
-/* Returns the stamp up to which a stale read must include all writes; 0: the operation is not a stale read. If the
- * read has a maximum age, the server computes the stamp with its own clock. So the returned stamp allows for a wrong
- * clock. */
+/* Returns the stamp up to which a stale read must include all writes; 0: the operation is not a stale read. If the read
+ * has a maximum age, the server turns this age into a stamp with its own clock, which may be wrong. So this function
+ * subtracts the greatest clock error so far, and a margin. */
 static uint64_t stale_read_limit(const struct slot *s)
 {
     enum { MARGIN_MS = 100 };
@@ -234,7 +236,7 @@ static void end_history_op(struct slot *s, const struct key_op *p, const struct 
 }
 
 /* Passes the outcome and the stamp of a write to the checks of stamps (sim_check/writes.h). If an earlier attempt may
- * have done the write, its stamp is uncertain, so it counts as undetermined. */
+ * have done the write, the stamp of the write is uncertain. The write is then recorded as undetermined. */
 static void end_write(struct slot *s, const struct key_op *p, const struct key_result *result)
 {
     char why[200];
@@ -248,8 +250,8 @@ static void end_write(struct slot *s, const struct key_op *p, const struct key_r
         report_error(s->w, s, why);
 }
 
-/* Checks that a stale read has returned a state that is recent enough. Skips a damaged value, which value_number() has
- * reported. */
+/* Checks that a stale read has returned a state that is recent enough. Skips a damaged value (`found` is set, but
+ * `number` is 0): value_number() has already reported it. */
 static void check_stale_read(struct slot *s, const struct key_op *p,
                              const struct key_result *result)
 {
@@ -261,8 +263,8 @@ static void check_stale_read(struct slot *s, const struct key_op *p,
         report_error(s->w, s, why);
 }
 
-/* Checks that all rows of a scanned page are from one moment. `numbers`: for each key, the number of the write whose
- * value was read; 0: none. */
+/* Checks that a scanned page is a consistent snapshot: if it shows one write of a batch, it shows no value that the
+ * batch has replaced. `numbers`: for each key, the number of the write whose value was read; 0: none. */
 static void check_page(struct slot *s, const uint64_t numbers[KEY_OPS_MAX])
 {
     char why[200];

@@ -54,7 +54,7 @@ static void compare_region(void *user, const struct region_info *info)
     struct first_replica *first = cmp->regions;
     while (first < cmp->regions + cmp->count && first->info.id != info->id)
         first++;
-    /* a full table of regions counts as an error too */
+    /* fails if the rows cannot be read, or if the region is new and cmp->regions is full */
     if (storage_digest_range(node_storage(cmp->node), &range, &digest, &e) != ERR_OK ||
         first == cmp->regions + REGIONS_MAX) {
         cmp->agree = false;
@@ -101,8 +101,8 @@ static void check_voters(struct comparison *cmp)
     }
 }
 
-/* The regions must cover all keys without a gap. Follows them from the empty key, each from the end key of the previous
- * one, until one is unbounded. */
+/* The regions must cover all keys without a gap. Walks from the region that starts at the empty key to the region that
+ * starts at its end key, and so on, until a region has no end key. */
 static void check_gaps(struct comparison *cmp)
 {
     struct bytes next_start = { 0 };
@@ -170,8 +170,8 @@ static struct region_epoch epoch_of(const struct region_info *info)
     return (struct region_epoch){ info->conf_ver, info->version };
 }
 
-/* Allocates `n` unused ids for regions and peers, in ascending order. Stores, regions and peers share one counter, so
- * this function asks for store ids. Returns false if there is no PD leader. */
+/* Allocates `n` unused ids for regions and peers, in ascending order. It asks the PD for store ids: these serve as
+ * well, because stores, regions and peers get their ids from one counter. Returns false if there is no PD leader. */
 static bool allocate_ids(struct sim_cluster *c, unsigned n, uint64_t *ret)
 {
     for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
@@ -248,13 +248,13 @@ bool replicas_step_move(struct sim_cluster *c, unsigned node, struct prng *prng)
     const struct region_peer_info *random_peer = &info.peers[random_bits % info.peer_count];
     /* every store has a replica: demotes a random peer, unless it is the leader */
     if (change.store == 0 && random_peer->id != info.peer_id)
-        change = (struct region_peer_change){ RAFT_CC_LEARNER, random_peer->id, 0 };
+        change = (struct region_peer_change){ RAFT_CC_LEARNER, random_peer->id, /* store */ 0 };
     for (unsigned i = 0; i < info.peer_count; i++)
         if (info.peers[i].learner)
             change = (struct region_peer_change){ promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE,
-                                                  info.peers[i].id, 0 };
+                                                  info.peers[i].id, /* store */ 0 };
     return region_change_peers(node_regions(sim_cluster_node(c, node)), info.id, epoch_of(&info),
-                               &change, 1, NULL) == ERR_OK;
+                               &change, /* count */ 1, NULL) == ERR_OK;
 }
 
 struct neighbours {

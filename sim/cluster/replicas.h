@@ -8,8 +8,8 @@
 #include "sim_cluster/cluster.h"
 
 /* Returns true if all nodes are up, the regions cover all keys, and each region has enough replicas, all of them voters
- * with the same rows. Otherwise `why` gets the reason. It may be temporary: for example, a replica is catching up. Call
- * this function only while no client writes. */
+ * with the same rows. Otherwise `why` gets the reason. The reason may be temporary: for example, a replica is catching
+ * up. Call this function only while no client writes. */
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len);
 
 /* Each function proposes a random change of a region that `node` leads, and returns true if the node accepted the

@@ -15,7 +15,7 @@ static const uint64_t step_ns = 20 * MS;
 /* How long the stages after the last fault may take. Election timeouts are 1 to 2 s, so there is time for many
  * elections. */
 static const uint64_t all_up_timeout_ns = 60 * SECOND;  /* until all nodes are up */
-static const uint64_t settle_ns = 20 * SECOND;          /* always this long: load without faults */
+static const uint64_t settle_ns = 20 * SECOND;          /* fixed time of load without faults */
 static const uint64_t idle_timeout_ns = 40 * SECOND;    /* until no operation is in flight */
 static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas are equal */
 
@@ -70,7 +70,8 @@ static void set_up(struct run *r)
                                          .events = r->output->events };
     r->cluster = sim_cluster_new(&config);
     workload_plan_random(&load, &prng);
-    /* not drawn from `prng`: an additional draw would change the other choices of every seed */
+    /* The number of clients that send exactly-once writes. It comes from the seed, not from `prng`: one more random
+     * number would change all later choices of every seed. */
     load.exactly_once = (unsigned)(r->plan->seed % (CLIENTS + 1));
     for (unsigned i = 0; i < config.nodes; i++) {
         struct err e = { 0 };
@@ -165,7 +166,8 @@ static void check_after_faults(struct run *r)
 
 /* ---- The verdict -------------------------------------------------------------------------------------------- */
 
-/* Fails the run if the history of the clients is not linearizable. If the checker gives up, the run is void. */
+/* Fails the run if the history of the clients is not linearizable. If the checker gives up, the verdict is RUN_VOID:
+ * the run proves nothing. */
 static void check_history(struct run *r)
 {
     struct buf why = { 0 };
@@ -180,7 +182,7 @@ static void check_history(struct run *r)
     buf_free(&why);
 }
 
-/* Makes a passed run void if it proves nothing. */
+/* Changes the verdict from RUN_PASSED to RUN_VOID if the run proves nothing. */
 static void check_void(struct run *r)
 {
     struct run_result *ret = r->ret;

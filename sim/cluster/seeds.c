@@ -36,7 +36,7 @@ static void child_run(void *arg, void *result)
     const struct child *c = arg;
     struct run_result *ret = result;
     uint64_t began = wall_ns();
-    /* line by line: a failed assertion would lose buffered lines */
+    /* makes the trace line-buffered, so that its last lines are not lost when a failed assertion aborts the process */
     if (c->output->trace != NULL)
         setvbuf(c->output->trace, NULL, _IOLBF, 1 << 16);
     run_one(&c->plan, c->output, ret);
@@ -290,7 +290,8 @@ static bool still_fails(struct shrinker *s, const struct run_plan *smaller)
     return true;
 }
 
-/* Tries to end the run right after the failure, then even earlier, in ever smaller steps. */
+/* Shortens a failing run. First tries to end it right after the failure. Then tries to cut off half of its time, a
+ * quarter, and so on. This search stops when half of SHRINK_RUNS_MAX runs are used. */
 static void shrink_time(struct shrinker *s)
 {
     struct run_plan smaller = s->plan;
@@ -306,10 +307,11 @@ static void shrink_time(struct shrinker *s)
     }
 }
 
-/* Leaves out the kinds of attack that the seed does not use. Then tries to leave out each of the others. */
+/* Leaves out the kinds of attack that are not in the swarm (the kinds that the seed uses). Then tries the run without
+ * each remaining kind, one at a time. */
 static void shrink_kinds(struct shrinker *s)
 {
-    /* the swarm is unknown, and 0, if the run's process ended without a result */
+    /* swarm 0 means unknown: the run's process ended without a result */
     s->plan.faults.allowed &= s->result.swarm != 0 ? s->result.swarm : NEMESIS_ALL;
     for (unsigned i = 0; i < NEMESIS_KINDS; i++) {
         struct run_plan smaller = s->plan;

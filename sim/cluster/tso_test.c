@@ -87,7 +87,8 @@ static void transfer_leadership(struct sim_cluster *c, unsigned from, unsigned t
 
 /* The leadership of region 1 goes from store A to store B and back. A's clock is 150 ms behind. A large write keeps
  * A's apply lane busy for a second, so a timestamp request still waits on A when B becomes the leader. B is asked for
- * timestamps `delay_ms` after that. When A leads again, its timestamps must be greater than those of B. */
+ * timestamps `delay_ms` after it has become the leader. When A leads again, its timestamps must be greater than those
+ * of B. */
 static void change_leader_twice(uint64_t seed, uint64_t delay_ms)
 {
     static uint8_t value[200 << 10];
@@ -139,7 +140,7 @@ static void check_with_wrong_clock(int64_t offset_ns)
     unsigned leader = find_leader(c);
     CHECK(llabs(ahead_ms(c, leader)) < 1000);
     sim_cluster_set_wall_offset(c, leader, offset_ns);
-    /* at once, before the other stores have noticed the wrong clock */
+    /* this timestamp is requested before the other stores have noticed the wrong clock */
     CHECK(llabs(ahead_ms(c, leader)) < 1000);
     for (int i = 0; i < 10; i++, sim_cluster_run(c, SECOND))
         CHECK(llabs(ahead_ms(c, leader)) < 1500);

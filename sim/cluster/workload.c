@@ -1,4 +1,5 @@
-/* Slots: which operations are sent, and when. workload.h has an overview. */
+/* Chooses which operations are sent, and when. Each client has several slots, and a slot has at most one operation in
+ * flight. workload.h has an overview. */
 #include "workload_int.h"
 
 #include <assert.h>
@@ -13,7 +14,8 @@ enum { STALE_MS_MAX = 3000, STAMPS_BACK_MAX = 30 };
 
 /* ---- Slots -------------------------------------------------------------------------------------------------- */
 
-/* Prints the part of a request that concerns one key: "k03", "k03 = 17", "k03 = 17 if 4" */
+/* Prints the part of a request that concerns one key: "k03", "k03 = 17", "k03 = 17 if 4". 17 is the number of the
+ * write, and 4 the expected version. */
 static int print_key_op(const struct key_op *p, char *out, size_t cap)
 {
     char value[32] = "", condition[32] = "";
@@ -54,7 +56,7 @@ static void print_rows(struct bytes rows, char *out, size_t cap)
     struct sim_client_row row;
     size_t len = 0;
     snprintf(out, cap, "nothing");
-    while (len + 40 < cap && sim_client_row(&rows, &row)) {
+    while (len + 40 < cap && sim_client_row(&rows, &row)) { /* a row takes fewer than 40 bytes */
         uint64_t number = 0;
         if (row.value.len >= NUMBER_BYTES)
             memcpy(&number, row.value.data, NUMBER_BYTES);
@@ -152,8 +154,8 @@ static void op_done(struct sim_client_op *op)
 
 /* ---- Choosing and sending operations ------------------------------------------------------------------------- */
 
-/* Adds one key to the operation of the slot. `batch`: number of the batch that writes it; 0: none. s->op.expected and
- * .conditional must be set. */
+/* Adds one key to the operation of the slot. `batch`: number of the batch that writes it; 0: none. The caller must set
+ * s->op.expected and s->op.conditional first. */
 static void add_key_op(struct slot *s, enum sim_client_kind kind, unsigned key, uint64_t batch)
 {
     struct workload *w = s->w;
@@ -237,7 +239,8 @@ static void start_op(struct slot *s, enum sim_client_kind kind, unsigned key)
     sim_client_send(sim_cluster_client(w->cluster, s->client), op);
 }
 
-/* Makes a third of the reads stale. Any server may answer a stale read. */
+/* Turns a third of the reads into stale reads, which any replica may answer. A stale read has either a maximum age, or
+ * the stamp of a recent write that it must see. */
 static void choose_staleness(struct slot *s, enum sim_client_kind kind)
 {
     struct prng *prng = &s->w->prng;
@@ -270,11 +273,12 @@ static void think_ended(struct env_timer *timer)
         return;
     unsigned key =
         prng_chance(&w->prng, w->plan.hot, 100) ? 0 : (unsigned)prng_below(&w->prng, w->plan.keys);
-    /* Usually expect the version that the client received last, sometimes a random one. */
+    /* A versioned write usually expects the version that the client received last. Sometimes it expects a random
+     * version, which causes conflicts. */
     uint64_t known = w->known_versions[s->client][key];
     s->op.expected = prng_chance(&w->prng, 1, 8) ? prng_below(&w->prng, known + 2) : known;
     s->op.conditional = prng_chance(&w->prng, 2, 3);
-    s->op.count = (uint32_t)prng_range(&w->prng, 1, 20);
+    s->op.count = (uint32_t)prng_range(&w->prng, 1, 20); /* timestamps, if it is SIM_CLIENT_TSO */
     s->op.timeout_ns = prng_range(&w->prng, 200 * MS, 6 * SECOND);
     enum sim_client_kind kind = choose_kind(w);
     choose_staleness(s, kind);
@@ -303,8 +307,8 @@ static void probe_next(struct workload *w)
         start_op(s, step % 2 == 1 ? SIM_CLIENT_GET : SIM_CLIENT_CAS_GET, (step - 3) / 2);
 }
 
-/* A request of the probe has ended: sends the next one, or a failed one again until w->probe_until. The first request
- * may fail although the node serves, because a crash has broken the old connection. */
+/* Called when a request of the probe has ended. Sends the next request. A failed request is retried until
+ * w->probe_until: it may have failed only because an earlier crash has broken the client's connection. */
 static void probe_answered(struct workload *w)
 {
     bool retry =
@@ -321,7 +325,7 @@ void workload_probe(struct workload *w, unsigned endpoint, bool all_keys)
     w->probe_until = sim_cluster_now(w->cluster) + PROBE_NS;
     sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), endpoint);
     w->probe_step = w->probe_failures = 0;
-    /* three first requests; with `all_keys` also two reads of each key, the probe's own included */
+    /* a put, a get and a timestamp request; with `all_keys` also two reads of each key, the probe's own key included */
     w->probe_end = all_keys ? 3 + 2 * (w->plan.keys + 1) : 3;
     probe_next(w);
 }
@@ -430,7 +434,7 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
     }
     for (unsigned i = 0; i < clients && i < plan->exactly_once; i++)
         sim_client_once_writes(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
-    slot_init(w, &w->probe, 0, w->slot_count);
+    slot_init(w, &w->probe, /* client */ 0, w->slot_count);
     w->probe.is_probe = true;
     return w;
 }

@@ -4,7 +4,7 @@
  *
  * Every value contains the number of its write, and padding derived from this number. So a read shows which write it
  * returned, and whether the value is complete. sim/check checks the history for linearizability. The workload itself
- * checks timestamps, stale reads, and what concerns several keys (sim_check/writes.h). */
+ * checks timestamps, stale reads, and rules that span several keys (sim_check/writes.h). */
 #pragma once
 
 #include "sim_cluster/cluster.h"
@@ -39,10 +39,10 @@ void workload_stop(struct workload *w);
 void workload_free(struct workload *w); /* call after the cluster is freed; NULL is allowed */
 /* Returns the number of operations in progress. */
 unsigned workload_in_flight(const struct workload *w);
-/* Starts a probe, which sends its requests to `endpoint` first: a put, a get and a timestamp request, and with
- * `all_keys` also a raw and a versioned read of every key. Call it after workload_stop(), when no operation is in
- * flight. The probe has ended when workload_in_flight() is 0 again. Then workload_probe_failures() returns the number
- * of failed requests. */
+/* Starts a probe, which tests that the cluster serves requests that go to `endpoint` first. It sends a put, a get and a
+ * timestamp request. With `all_keys` it also sends a raw and a versioned read of every key. Call it after
+ * workload_stop(), when no operation is in flight. The probe has ended when workload_in_flight() is 0 again. Then
+ * workload_probe_failures() returns the number of failed requests. */
 void workload_probe(struct workload *w, unsigned endpoint, bool all_keys);
 unsigned workload_probe_failures(const struct workload *w);
 void workload_counts(const struct workload *w, struct workload_counts *ret);

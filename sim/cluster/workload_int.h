@@ -22,10 +22,11 @@ struct key_op {
     size_t in_history; /* number of this operation in the history */
 };
 
+/* A sequence of operations of one client, with at most one operation in flight. */
 struct slot {
     struct workload *w;
     unsigned client, number; /* number: unique over all clients */
-    struct env_timer think;
+    struct env_timer think;  /* the pause before the next operation */
     struct sim_client_op op;
     struct key_op key_ops[KEY_OPS_MAX];
     unsigned key_op_count;
@@ -56,7 +57,7 @@ struct workload {
     char error[300];
     /* the probe (workload_probe): its slot and progress */
     struct slot probe;
-    unsigned probe_step, probe_end, probe_failures; /* requests: sent, to send in all, failed */
+    unsigned probe_step, probe_end, probe_failures; /* numbers of requests: sent, total, failed */
     uint64_t probe_until;                           /* failed requests are retried until then */
 };
 

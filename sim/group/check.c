@@ -1,6 +1,6 @@
 /* The global history of a group, and the invariants that it must satisfy. Each invariant has a number, which
- * docs/internals/mutations.md uses too; recovery.c has I20 to I22. Votes and durable logs are checked as well, because
- * they show a wrong quorum long before there are two leaders. */
+ * docs/internals/mutations.md uses too; recovery.c has I20 to I22. The checks also cover votes and durable logs: a bug
+ * in a quorum shows there long before it leads to two leaders. */
 #include "group_int.h"
 
 #include <stdlib.h>
@@ -106,8 +106,8 @@ static void check_quorum_log(struct member *m, const struct raft_status *s)
     for (unsigned i = 0; i < s->conf.n; i++) {
         const struct member *peer = &g->members[s->conf.id[i] - 1];
         raft_term durable;
-        /* The entry must be in the peer's snapshot or log. A peer in a later term counts too: a later leader may
-         * have replaced the entry after the peer had acknowledged it. */
+        /* The entry must be in the peer's snapshot or log. A peer in a later term is assumed to have it: the peer may
+         * have acknowledged the entry before a later leader replaced it. */
         if (s->commit < peer->durable_snap.index || peer->durable_hs.term > s->term ||
             (member_durable_term(peer, s->commit, &durable) && durable == term))
             have |= (uint16_t)(1u << i);
@@ -126,7 +126,8 @@ static void check_commit(struct member *m, const struct raft_status *s)
                    U(m->seen_commit), U(s->commit));
     if (s->commit == m->seen_commit)
         return;
-    /* only if it already led this term at the last check: otherwise another leader may have committed the entry */
+    /* Checks the quorum only if the member already led this term at the last check. Otherwise another leader may have
+     * committed the entry. */
     if (s->role == RAFT_LEADER && m->seen_role == RAFT_LEADER && m->seen_term == s->term)
         check_quorum_log(m, s);
     raft_index from = m->seen_commit + 1 > s->first ? m->seen_commit + 1 : s->first;
@@ -214,8 +215,8 @@ static void check_lease(struct member *m, const struct raft_status *s)
     }
 }
 
-/* A sleeping member must have nothing left to do. For a sleeping leader, all members must also have acknowledged its
- * whole log. */
+/* A sleeping member (hibernated: it has no timer running) must have nothing left to do. For a sleeping leader, all
+ * members must also have acknowledged its whole log. */
 static void check_sleep(struct member *m, const struct raft_status *s)
 {
     struct group *g = m->g;
@@ -274,13 +275,14 @@ void check_member(struct member *m)
     check_sleep(m, &s);
     m->seen_term = s.term;
     m->seen_role = s.role;
+    /* mixes the state into the hash of the run; the shifts only spread the fields over 64 bits */
     group_hash(g, s.term << 32 ^ s.commit << 8 ^ (uint64_t)s.role ^ m->id << 56);
 }
 
 /* ---- Sent messages and applied entries ----------------------------------------------------------------------- */
 
-/* A member votes for only one candidate in a term (I2). Before it votes or acknowledges entries, its disk has the term
- * (I18) and the entries (I12). */
+/* A member votes for only one candidate in a term (I2). Before it sends a vote or acknowledges entries, it must have
+ * persisted the term (I18) and the entries (I12). */
 void check_sent(struct group *g, const struct member *from, const struct raft_msg *m)
 {
     group_hash(g, (uint64_t)m->type ^ m->to << 8 ^ m->term << 16 ^ m->index << 32 ^
@@ -333,6 +335,7 @@ void check_applied(struct member *m, raft_index index, const struct group_ent *e
 
 /* ---- Reads (I16) -------------------------------------------------------------------------------------------- */
 
+/* Remembers the highest index that is committed when a read is requested. check_read_served() compares with it. */
 void check_read_requested(struct member *m, uint64_t ctx)
 {
     struct group *g = m->g;
@@ -369,8 +372,8 @@ void check_read_served(struct member *m, const struct raft_read *read)
 
 /* ---- Comparison of logs, and convergence --------------------------------------------------------------------- */
 
-/* If two logs have entries of the same term at an index, these entries are equal, and so are all earlier ones that are
- * still in both logs (I5). */
+/* Log matching: if two logs have entries of the same term at an index, these entries are equal, and so are all earlier
+ * ones that are still in both logs (I5). */
 void check_logs(struct group *g)
 {
     for (unsigned a = 0; a < g->swarm.members; a++)
@@ -380,6 +383,7 @@ void check_logs(struct group *g)
                 (x->durable_snap.index > y->durable_snap.index ? x : y)->durable_snap.index + 1;
             raft_index end_x = x->durable_snap.index + x->durable_count,
                        end_y = y->durable_snap.index + y->durable_count;
+            /* walks backwards over the indexes that both logs have; from the first equal term on, all must be equal */
             bool terms_matched = false;
             for (raft_index i = end_x < end_y ? end_x : end_y; i >= lo; i--) {
                 const struct group_ent *p = &x->durable_log[i - x->durable_snap.index - 1];
