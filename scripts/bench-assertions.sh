@@ -36,11 +36,13 @@ cpu() { # prints the CPU time of all processes in $servers, in clock ticks
 # check each signature. bench/assertion_bench.c explains SUBJECTS.
 measure() {
     local before alone rate
-    # measured again each time, because other work on the machine changes the result
+    # The baseline: signature checks alone. It is measured anew each time, because other work on the machine changes it.
     alone=$("$bench") || die 'the signature checks failed'
     before=$(cpu)
     rate=$("$bench" "$endpoint" "$@") || die 'the benchmark failed'
     printf '%s\n' "$rate"
+    # Takes three numbers from the output of $bench. `check`: CPU time of one signature check in us. `bare`: checks per
+    # second on all cores. From $rate: assertions per second. `each` is the servers' CPU time per assertion in us.
     awk -v used=$(($(cpu) - before)) -v ticks="$ticks" -v total="$4" -v checks="$checks" -v alone="$alone" -v rate="$rate" 'BEGIN {
         each = used / ticks / total * 1e6
         match(alone, /[0-9.]+ us of CPU/)
@@ -66,7 +68,8 @@ done
 
 echo "one subject: 10,000 assertions, while others are submitted to the 7 other shards"
 shards=facts-8 hot=hot:1
-for i in {1..7}; do # a region for each shard
+# Splits the namespace so that each shard has its own region. The keys of shard i begin with the two bytes 0 and i.
+for i in {1..7}; do
     key=$(printf "\\0\\x$i" | base64)
     "$flotilla" admin region.split "namespace=$shards" "key={\"base64\":\"$key\"}" >/dev/null || die 'a region was not split'
 done
@@ -103,7 +106,7 @@ measure facts 16 1 $((total / 4))
 measure facts 16 100 "$total"
 "$bench" "$endpoint" facts 16 1 "$total" >/dev/null &
 load_pid=$!
-sleep 2 # the load signs its assertions first
+sleep 2 # the load generator signs all its assertions before it submits any
 "$bench" "$endpoint" facts lag
 lag_code=$?
 kill $load_pid 2>/dev/null || echo "  the load ended too early for this check: choose a greater TOTAL"

@@ -2,8 +2,8 @@
 # Measures how many keys per second a backup and a restore handle, and the latency of clients, alternately without and
 # with a running backup. The backup is of a cluster of three nodes on this machine; it is restored into a single node.
 #
-# During the backup that is restored, a client writes (chain.sh), regions are split, and a node is killed. The script
-# fails unless the restored rows are those of one moment.
+# During the last backup a client writes (chain.sh), regions are split, and a node is killed. This backup is restored.
+# The script fails unless the restored rows are a consistent snapshot.
 #
 #   KEYS=1000000 REPS=3 RATE=1000 scripts/bench-backup.sh
 set -uo pipefail
@@ -34,7 +34,7 @@ measure() {
     printf '%-16s %9s %9s %9s %9s\n' "$1" "$ops" "$p50" "$p99" "$p999"
 }
 
-# Prints the number of loadgen's rows, and their checksum.
+# Prints the number of loadgen's rows, and their checksum. Its keys begin with "k", so they are in the range k to l.
 sum_rows() {
     local count sum
     count=$("$flotilla" kv scan --from k --to l --keys-only --limit 0 -o raw | wc -l) &&
@@ -48,7 +48,7 @@ split_and_kill() {
 }
 
 cluster_run "$tmp" 3 'storage = { ballast_bytes = 0 },'
-# Writes the keys: loadgen does that before it reads them.
+# Fills the cluster: with --op get, loadgen first writes all keys.
 "$loadgen" --op get --keys "$keys" --callers 256 --connections 4 --seconds 1 --brief >/dev/null || die 'the keys were not written'
 printf '%-16s %9s %9s %9s %9s\n' '' ops/s 'p50 ms' 'p99 ms' 'p99.9 ms'
 for ((rep = 0; rep < ${REPS:-3}; rep++)); do

@@ -5,7 +5,7 @@
 #   REPS=2 SECONDS_EACH=1 SUSTAINED=60 VALUES="128 1024" scripts/bench-cluster.sh
 #
 # Measures put, get and scan (100 rows) on 100,000 keys of 16 bytes with values of VALUES bytes, for 1 to 256 callers
-# on at most 4 connections; then SUSTAINED seconds of puts, each with a new key (0: none). Flotilla and etcd
+# on at most 4 connections. Then measures puts of new keys for SUSTAINED seconds (0 skips this). Flotilla and etcd
 # acknowledge a put when a majority has synced it, Tarantool when its master has. Progress is printed to stderr; the
 # results stay in build/release/bench-cluster.rows. The other systems are optional (make deps-bench).
 set -uo pipefail

@@ -2,8 +2,8 @@
 # Measures how much endless scripts slow down other requests. Five times, measures the p99 of GETs without such scripts,
 # then with four consoles that run them. Prints each p99, and the median of the ratios (goal: at most 1.25).
 #
-# The GETs start at fixed times, at 30 % of the peak rate. The peak is measured with pipelined requests; single ones
-# cost the node more. So some machines do not reach the 30 %: for these, RATE=20000 sets a lower rate.
+# The GETs start at fixed times, at 30 % of the peak rate. Some machines cannot keep up with this, because the peak is
+# measured with pipelined requests, which cost the node less. On such a machine set a lower rate, such as RATE=20000.
 set -uo pipefail
 # shellcheck source=lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -2,9 +2,9 @@
 # Measures this version beside the first release, each on a cluster of three nodes: puts and gets with one region and
 # with 64, and the time until all 64 regions accept writes again after kill -9 of a node under load.
 #
-# The speed of a shared machine changes within seconds. So both clusters run at the same time, and get the load in
-# turns: TURNS pairs of runs for each row and KILLS pairs of kills, and that on CLUSTERS new pairs of clusters. Prints
-# geometric means, and the 95 % confidence interval of each ratio.
+# The speed of a shared machine changes within seconds. So both clusters run at the same time, and get the load
+# alternately. Each cluster runs each load TURNS times, and has a node killed KILLS times. All this is done CLUSTERS
+# times, with new clusters. Prints geometric means, and the 95 % confidence interval of each ratio.
 #
 #   CLUSTERS=4 TURNS=8 KILLS=5 SECONDS_EACH=1 scripts/bench-release.sh [RELEASED_PROGRAM]
 #
@@ -42,7 +42,8 @@ split_keys() {
     spread_leaders
 }
 
-# Lets the three stores lead the regions in turn. A transfer to the store that leads already is refused.
+# Spreads the leaders over the three stores, round-robin by region id. Ignores errors, because a transfer to the current
+# leader is refused.
 spread_leaders() {
     local id
     for id in $("$flotilla" region list -o raw | cut -f3); do echo "$id $((id % 3 + 1))"; done |
@@ -84,7 +85,7 @@ on() {
 
 kill_clusters() {
     local name
-    cluster_kill_all # of a cluster that is still starting
+    cluster_kill_all # a cluster that is still starting is not in $pids yet
     for name in "${!pids[@]}"; do
         on "$name" cluster_kill_all
         rm -rf "${tmp:?}/$name"
@@ -92,7 +93,8 @@ kill_clusters() {
     pids=()
 }
 
-# in_turns ROW PAIRS COMMAND...: appends the results of the command to the files $tmp/NAME.ROW. The order is A B B A.
+# in_turns ROW PAIRS COMMAND...: runs the command PAIRS times on each of the two clusters, in the order A B B A ...
+# Appends its output to $tmp/released.ROW or $tmp/current.ROW. ROW is the number of a row in the final table.
 in_turns() {
     local pair name
     for ((pair = 0; pair < $2; pair++)); do
@@ -115,6 +117,8 @@ for ((rep = 1; rep <= ${CLUSTERS:-4}; rep++)); do
 done
 rows=('' 'one region, puts/s' 'one region, gets/s' "$regions regions, puts/s" "$regions regions, gets/s" 'ms after kill -9')
 printf '%-20s %9s %9s %6s %14s\n' '' released now ratio '95 % interval'
+# Averages logarithms, to get geometric means. `mean` is the mean of log(current / released), and `error` is half the
+# width of its confidence interval. NR is the number of pairs.
 for i in 1 2 3 4 5; do
     paste "$tmp/released.$i" "$tmp/current.$i" | awk -v row="${rows[i]}" '
         { old += log($1); new += log($2); squares += log($2 / $1) ^ 2 }

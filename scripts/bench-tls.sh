@@ -97,8 +97,9 @@ elections() {
     done | awk '$1 == "flotilla_elections_total" { sum += $2; nodes++ } END { print sum; exit nodes != 3 }'
 }
 
-# start_clients ADDRESS PER_SECOND SECONDS: prints the result of `handshakes`, with the times of its slowest process. A
-# process has at most 900 clients, and a client waits up to 5 s. So one process is sure to start only 150 a second.
+# start_clients ADDRESS PER_SECOND SECONDS: runs several `handshakes` processes. Prints the sums of their counts, and
+# their highest p50 and p99. Each process starts at most 150 clients a second. At a higher rate it could reach its limit
+# of 900 clients at a time, because a client may wait for 5 s.
 start_clients() {
     local i processes=$((($2 + 149) / 150))
     for ((i = 0; i < processes; i++)); do "$handshakes" "$1" "$tmp/user" $((($2 + i) / processes)) "$3" & done |
@@ -109,14 +110,15 @@ start_clients() {
 # The cluster has only region 1, so the node that leads a region is the PD leader.
 storm() {
     local rate=${STORM_RATE:-1000} seconds=${STORM_SECONDS:-10} leader address before after started served p50 p99 failed
-    sleep 2 # the metrics are a snapshot, which may be older than the first election
+    sleep 2 # the metrics are updated periodically: waits until they include the first election
     leader=$(cluster_leader) && before=$(elections) || die 'the cluster does not answer'
     address=$cluster_host:${cluster_ports[leader]}
     printf '\n%s new clients/s for %s s at the PD leader of three nodes\n' "$rate" "$seconds"
-    # The machine's openssl.cnf chooses the key exchange, and P-384 costs far more than X25519.
+    # Prints the key exchange, because the result depends on it: P-384 costs far more than X25519. The machine's
+    # openssl.cnf chooses it.
     openssl s_client -connect "$address" -brief </dev/null 2>&1 | sed -n 's/^.* Temp Key:/key exchange:/p'
     read -r started served p50 p99 failed < <(start_clients "$address" "$rate" "$seconds")
-    sleep 2 # the same for an election at the end of the storm
+    sleep 2 # waits until the metrics would include an election at the end of the storm
     after=$(elections) || die 'the cluster does not answer after the storm'
     echo "started $started/s, served $served/s, p50 $p50 ms, p99 $p99 ms, failed $failed"
     echo "elections: $before before, $after after; PD leader: node $leader before, node $(cluster_leader) after"

@@ -48,7 +48,7 @@ redis_start() {
     die "redis-server does not listen; see its output: $(tail -1 "$dir/redis.log")"
 }
 
-# cpu PID: prints the CPU seconds that a process has used so far.
+# cpu PID: prints the CPU seconds that a process has used so far. Fields 14 and 15: user and system time, in 1/100 s.
 cpu() { awk '{ print ($14 + $15) / 100 }' "/proc/$1/stat"; }
 
 # redis_run TEST CALLERS: prints the same columns as loadgen --brief: requests per second; p50, p99 and p99.9 in ms; CPU
@@ -60,6 +60,7 @@ redis_run() {
     before=$(cpu $redis_pid)
     line=$(redis-benchmark -p "$redis_port" -t "$1" -c "$2" -n "$count" -d 128 -r 100000 --csv -q 2>/dev/null | tail -1 | tr -d '"')
     after=$(cpu $redis_pid)
+    # CSV columns: $2 is requests per second, $5 is p50, $7 is p99
     awk -F, -v before="$before" -v after="$after" -v count="$count" '{
         printf "%.0f %s %s - %.1f\n", $2, $5, $7, (after - before) / count * 1e6 }' <<<"$line"
 }
@@ -91,7 +92,8 @@ node_part() {
         [ $have_redis = yes ] || break
     done >"$dir/node.rows"
     printf '\n%-9s %-9s %-4s %7s %12s %9s %9s %9s %10s\n' system sync op callers 'ops/s' 'p50 ms' 'p99 ms' 'p99.9 ms' 'cpu us/op'
-    # Of the repetitions with the same first four columns, prints the one with the median throughput.
+    # Rows with the same system, sync, op and callers (columns 1 to 4) are repetitions of one measurement. For each
+    # measurement, prints the row with the median throughput (column 5).
     sort -k1,4 -k5n "$dir/node.rows" | awk '
         { k = $1 " " $2 " " $3 " " $4; n[k]++; for (i = 5; i <= 9; i++) v[k, n[k], i] = $i; keys[k] = 1 }
         END { for (k in keys) { m = int((n[k] + 1) / 2); print k, v[k, m, 5], v[k, m, 6], v[k, m, 7], v[k, m, 8], v[k, m, 9] } }' |

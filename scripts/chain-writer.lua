@@ -9,6 +9,6 @@ local db = assert(flotilla.open { endpoint = arg[1] })
 local chain = assert(db:namespace 'chain')
 local number = 1
 while true do
-  -- A write that fails is repeated: it has the same value, so it may be applied twice.
+  -- A put that fails is retried. It is idempotent, so it does no harm if both tries take effect.
   if chain:put(('%02d/%d'):format(number % 16, number), tostring(number)) then number = number + 1 end
 end

@@ -1,11 +1,11 @@
-# Checks that a backup is the state of one moment, although it is made under writes, splits and faults. One client
+# Checks that a backup is a consistent snapshot, although it is made under writes, splits and faults. One client
 # writes a chain: the numbers 1, 2, 3, ... in several regions, each after the one before was acknowledged. So at any
 # moment the cluster has the numbers 1 to N, without a hole. Source this file after lib.sh.
 #
 #   chain_start                     creates the namespace `chain` with eight regions, and starts the writer
 #   chain_split KEY                 splits a region of the chain, at an odd key from 01 to 15
-#   chain_backup FILE COMMAND...    makes a backup, and runs the command before it reads its rows. Sets $chain_before to the
-#                                   greatest number that was written before the backup began
+#   chain_backup FILE COMMAND...    starts a backup, pauses it before it has any rows, runs the command, and lets the
+#                                   backup finish. Sets $chain_before to the last number written before the backup began
 #   chain_stop                      ends the writer, and a backup that still runs
 #   chain_check NAMESPACE MIN       succeeds if the namespace has the numbers 1 to N, and N is at least MIN
 chain_writer='' chain_backup_pid='' chain_before=0
@@ -25,14 +25,15 @@ chain_until() {
 
 chain_reaches() { [ "$(chain_end)" -ge "$1" ]; }
 
-# Waits until every region of the chain has new numbers.
+# Waits until the writer has written to every region: 32 more numbers use each of its 16 key prefixes twice.
 chain_grow() {
     local end
     end=$(chain_end)
     chain_until 'the chain grows' chain_reaches $((end + 32))
 }
 
-# A split that seems to fail may be done. Then the next try gets the error below.
+# Splits the chain at key $1. The error "not after the region's start" counts as success: it means that a region already
+# begins at this key, because an earlier try took effect although it reported a failure.
 chain_try_split() {
     local said
     said=$("$flotilla" -n chain region split "$1" 2>&1) || [[ $said == *"not after the region's start"* ]]
@@ -49,11 +50,12 @@ chain_start() {
     chain_grow
 }
 
-# Succeeds if the backup file $1 has only its first block, the head. The length of a block is at its byte 24.
+# Succeeds if the backup file $1 has only its first block, HEAD (docs/internals/backup.md). A block has a header of 36
+# bytes. The 8 bytes at offset 24 are the length of the content that follows the header.
 chain_has_no_rows() { [ -e "$1" ] && [ "$(stat -c %s "$1")" -le $(($(od -An -tu8 -j24 -N8 "$1") + 36)) ]; }
 
-# Starts a backup into the file $1, and pauses it when it has chosen its moment, but has no rows yet. If the pause comes
-# too late, lets the backup end, and fails.
+# Starts a backup into the file $1. Pauses it (SIGSTOP) when it has chosen the time of its snapshot, but has written no
+# rows yet. If the pause comes too late, lets the backup finish, and returns 1.
 chain_pause_backup() {
     chain_before=$(chain_end) || die 'the chain cannot be read'
     rm -f "$1"

@@ -63,7 +63,8 @@ for example in agent auditor; do
 done
 cmake -S examples/c -B "$work/cmake" -DCMAKE_PREFIX_PATH="$work/usr" >"$work/cmake.log" &&
     cmake --build "$work/cmake" >>"$work/cmake.log" || fail "the examples do not build with CMake: $(tail -5 "$work/cmake.log")"
-if [ -e .git ] && commit=$(git rev-parse HEAD); then # a clone lacks changes that are not committed
+# In a git checkout FetchContent clones HEAD, so this step does not test uncommitted changes.
+if [ -e .git ] && commit=$(git rev-parse HEAD); then
     sources="GIT_REPOSITORY \"file://$PWD\" GIT_TAG $commit"
 else
     say "SKIP: this is no git checkout, so FetchContent gets a folder instead of a git URL"
@@ -78,7 +79,7 @@ FetchContent_Declare(flotilla $sources OVERRIDE_FIND_PACKAGE)
 add_subdirectory("$PWD/examples/c" examples)
 install(TARGETS quickstart)
 CMAKE
-# MinSizeRel defines NDEBUG.
+# MinSizeRel defines NDEBUG, so this also tests that the library builds in a project that defines it.
 cmake -S "$work/fetch" -B "$work/fetched" -DCMAKE_BUILD_TYPE=MinSizeRel >"$work/cmake.log" &&
     cmake --build "$work/fetched" -j"$(nproc)" --target quickstart event_loop agent >>"$work/cmake.log" 2>&1 ||
     fail "the examples do not build with FetchContent: $(tail -5 "$work/cmake.log")"

@@ -40,6 +40,7 @@ leader=$(cluster_leader) || die "no leader was elected"
 echo "    node $leader was elected; every write is on a majority of the disks before it is acknowledged"
 
 step "2. Every stanza of $status, keyed by package"
+# Turns each stanza into one JSON line for `kv load`: the key is pkg/NAME, the value is the stanza's escaped text.
 awk '
     function flush() { if (name != "") { print name "\t" text } name = ""; text = "" }
     /^$/ { flush(); next }

@@ -43,7 +43,7 @@ done
 missing=()
 for package in "${wanted[@]}"; do
     state=$(dpkg-query -W -f '${db:Status-Abbrev}' "$package" 2>/dev/null || true)
-    [ "${state:0:2}" = ii ] || missing+=("$package")
+    [ "${state:0:2}" = ii ] || missing+=("$package") # ii: installed
 done
 if [ ${#missing[@]} -eq 0 ]; then
     echo "deps: all ${#wanted[@]} packages are installed"

@@ -92,8 +92,8 @@ power_on() {
         mount "$loop" "$mount"
 }
 
-# Creates a file system of 200 MB on a disk of 64 MB. The space for its tables and journal is reserved at once, so that
-# only writes of data can fail.
+# Creates a file system of 200 MB in a sparse image on a tmpfs of 64 MB. Its metadata and journal are at the start of
+# the image. dd rewrites these 8 MB to allocate them, so that only writes of file data can run out of space.
 thin_disk() {
     mount -t tmpfs -o size=64m tmpfs "$ram" && truncate -s 200M "$image" &&
         mkfs.ext4 -q -F -b 4096 -J size=4 -N 512 \
@@ -131,8 +131,8 @@ full_disk() {
     grep -q "$4" "$dir/writer.err"
 }
 
-# insist NAME FIRST LEFT_KB TEXT: repeats full_disk until the write that FIRST names is the first to fail, at most ten
-# times.
+# insist NAME FIRST LEFT_KB TEXT: repeats full_disk until the write that FIRST names is the first to fail,
+# at most ten times.
 insist() {
     local try
     for try in {1..10}; do

@@ -26,7 +26,7 @@ fi
 mkdir -p "$build/findings"
 seed=${FUZZ_SEED:-random}
 [ "$seed" != random ] || seed=$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')
-seed=$((seed % 2147483647 + 1)) # with 0 libFuzzer chooses a random seed
+seed=$((seed % 2147483647 + 1)) # 1 to INT_MAX; with 0 libFuzzer would choose a random seed
 [ "$seconds" -eq 0 ] || echo "fuzz: seed $seed"
 
 # Limits of every run: 1 GiB of memory, 64 MiB in one allocation, 10 s and 8 KiB for one input.

@@ -12,7 +12,8 @@ is_known() {
 }
 # Succeeds if region 1 has a replica on the new store and none on store 1.
 has_moved() {
-    local stores # with a comma before and after each
+    local stores # the stores of region 1, such as ",2,3,4,"
+    # columns of `region list`: $3 is the region's id, $8 its stores
     stores=$("$flotilla" region list -o raw | awk -F'\t' '$3 == 1 { gsub(/[^0-9,]/, "", $8); print "," $8 "," }')
     [[ $stores == *",$new,"* && $stores != *,1,* ]]
 }

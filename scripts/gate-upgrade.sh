@@ -52,7 +52,8 @@ for name in one two three; do
     kill $changer 2>/dev/null
     wait $changer 2>/dev/null
     cluster_kill_all
-    # The first two rounds restart the released version, so that its logs are longer when this version opens them.
+    # After "one" and "two" the released version is restarted. This version starts only after "three", when the logs
+    # are longer.
     [ "$name" != three ] || flotilla=$current
     for i in 1 2 3 4; do cluster_start "$i" || die "node $i does not open the data of the released version"; done
     for seen in one two three; do
@@ -70,8 +71,8 @@ cluster_ports=() cluster_pids=()
 flotilla=$released
 cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
 for i in 1 2 3 4; do cluster_start "$i" || die "node $i did not start"; done
-# Waits for the first election, which must not count as a pause. Nor must the first two seconds of the released version,
-# in which a split or a transfer keeps writes waiting for a second.
+# The client starts only after the first election and two more seconds, so that it does not measure the pauses of the
+# start. In its first two seconds, the released version delays writes for a second after a split or a leader transfer.
 cluster_leader >/dev/null || die 'the new cluster has no leader'
 sleep 2
 export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$root/build/release/lib/libflotilla.so}
@@ -81,9 +82,10 @@ leads_nothing() {
     "$flotilla" region list -o json >"$gate_dir/regions" && ! grep -qE "\"leader\": *$1\b" "$gate_dir/regions"
 }
 
-# replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile clients write, among
-# others the rows NAME/..., and regions change. The released version keeps its leaderships when it stops. So while
-# $drain_first is true, the store is drained for that time, as docs/operations.md advises.
+# replace PROGRAM NODE NAME: stops the node cleanly and starts PROGRAM on its data. Meanwhile regions change, the rows
+# NAME/... are written, and steady-client.lua runs. Exits if this client sees an error or a long pause.
+# If $drain_first is true, drains the store before the stop, and undoes this after the start (docs/operations.md). The
+# released version needs this, because it does not transfer its leaderships when it stops.
 drain_first=true
 replace() {
     local node=$2 name=$3 writer changer steady code

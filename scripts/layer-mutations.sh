@@ -15,6 +15,7 @@ names=("$@")
 [ ${#names[@]} -gt 0 ] || mapfile -t names < <(cd "$source/mutations" && ls ./*.txt | sed 's,^\./,,; s/\.txt$//')
 cmake --preset dev >/dev/null && cmake --build --preset dev --target layer_uv layer_sim_world layer_mvcc layer_test >/dev/null || exit 1
 
+# faces/LAYER has the public headers of a layer (cmake/layers.cmake).
 faces=(-I"$build/faces/$layer" -I$build/faces/base -I$build/faces/env -I$build/faces/mvcc -I$build/faces/sim_world -I$build/faces/uv)
 flags=(-std=gnu11 -O1 -g -w -D_GNU_SOURCE -fsanitize=address,undefined -fno-sanitize-recover=all)
 libs=($build/runtime/mvcc/liblayer_mvcc.a $build/sim/world/liblayer_sim_world.a $build/runtime/uv/liblayer_uv.a $build/runtime/env/liblayer_env.a

@@ -105,12 +105,12 @@ node_stop() {
 cluster_dir='' cluster_ports=() cluster_pids=()
 cluster_host=127.0.0.1 # the address of all nodes
 
-# Prints a free port. Reads the kernel's list of used ports. Connecting to a port would also show whether it is used,
-# but would disturb the program there.
+# Prints a free port. Looks in the kernel's list of used ports instead of trying to connect, because a connection would
+# disturb the program that listens there.
 free_port() {
     local port
     for port in $(shuf -n 50 -i 20000-30000); do
-        [[ " ${cluster_ports[*]} " != *" $port "* ]] || continue # that of a node which does not run yet
+        [[ " ${cluster_ports[*]} " != *" $port "* ]] || continue # already given to a node
         if ! grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; then
             echo "$port"
             return 0

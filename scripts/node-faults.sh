@@ -24,11 +24,13 @@ if [ -z "${OWN_NETWORK:-}" ]; then
     [ "$(id -u)" -eq 0 ] || own+=(--map-root-user)
     export OWN_NETWORK=yes
     if command -v ip >/dev/null && "${own[@]}" true 2>/dev/null; then exec "${own[@]}" "$0" "$@"; fi
-    OWN_NETWORK=no # not possible here
+    OWN_NETWORK=no # `ip` or `unshare` does not work here: continues without namespaces
 fi
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/flotilla-faults-XXXXXX")
-clean_up() { # without its own namespaces, nodes may still run
+# Kills the nodes that still run, which is possible with OWN_NETWORK=no. A process id may have been reused, so a process
+# is killed only if its command line contains $dir.
+clean_up() {
     local pid
     for pid in $(cat "$dir"/*/pids 2>/dev/null); do
         ! grep -q "$dir" "/proc/$pid/cmdline" 2>/dev/null || kill -9 "$pid"

@@ -67,6 +67,7 @@ for ((round = 0; round < rounds; round++)); do
         cat "$dir/why" "$dir/writer.err"
         exit 1
     }
+    # an acknowledgement has 16 bytes (struct ack in power_store.c)
     echo "powercut: round $round: $(($(stat -c %s "$dir/acks.$round") / 16)) acknowledged in it; all so far: $result"
     # The check has opened the store, which replayed its log. After every second round, cut the power at this point too.
     [ $((round % 2)) -eq 0 ] || { "$program" cut "$mount" && umount "$mount" && power_on; } || exit 2

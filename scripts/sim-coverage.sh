@@ -62,6 +62,7 @@ for layer in "${layers[@]}"; do
                 missing += /never executed$/ || / taken 0( |$)/
                 next
             }
+            # A source line: "COUNT:LINE_NUMBER:TEXT". COUNT is ##### or ===== if the line never ran.
             /^ *[-0-9#=*]+: *[0-9]+:/ {
                 flush()
                 split($0, part, ":")

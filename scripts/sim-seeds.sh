@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Runs simulations: those in sim/seeds.txt, each of which has failed once; COUNT seeds, beginning with FIRST; and storms
-# (flotilla sim --storm) with seeds 12 to 31, none of which is void.
+# Runs three sets of simulations:
+#   - the regression runs in sim/seeds.txt, each of which has failed in the past
+#   - COUNT seeds, beginning with FIRST
+#   - storms (flotilla sim --storm) with seeds 12 to 31. None of these is void (too little happens to prove anything).
 #
 #   scripts/sim-seeds.sh [FIRST] [COUNT]      default: seeds 1 to 10
 set -uo pipefail

@@ -36,7 +36,8 @@ link() {
 }
 
 # find_failure PROGRAM: runs seeds, ten at a time. Prints the first failure and returns 0, or returns 1 if no seed fails
-# in time. A void run is not a failure, and neither is a seed that also fails without the mutation.
+# in time. Ignores void runs (exit code 3: too little happened to prove anything), and batches of seeds that also fail
+# without the mutation.
 find_failure() {
     local seed status void=3 ends=$((SECONDS + limit))
     for ((seed = 1; SECONDS < ends; seed += 10)); do

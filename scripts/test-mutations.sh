@@ -35,6 +35,7 @@ done
 
 # try NAME: runs the unit tests, the Raft scripts and the simulator against this mutation, and prints a table row.
 try() {
+    # `cases` and `scripts`: numbers of failed unit tests and Raft scripts. `sim`: why the simulator failed. "-": none.
     local name=$1 dir=$work/$1 code why cases=- scripts=- sim=- detected=no
     rm -rf "$dir"
     luajit tools/mutate.lua "runtime/raft/mutations/$name.txt" runtime/raft "$dir" || return 2
@@ -63,6 +64,7 @@ try() {
     timeout "$seconds" "$dir/raft_sim" --seed 1 --seeds 100000 --events 20000 --first >"$dir/sim.log" 2>&1
     code=$?
     if [ $code -eq 1 ] || [ $code -ge 128 ]; then # failed or crashed
+        # takes a short reason for the table from the log
         sim=$(grep -m1 -oE '\(([ID][0-9]+[^)]*)\)|Assertion|broke|does not open' "$dir/sim.log" | tr -d '()' | head -1)
         sim=${sim:-crash}
     fi

@@ -29,7 +29,7 @@ build() { (cd "$copy" && cmake --build --preset dev --target "$@" >build/mutatio
 fails() {
     local test
     for test in "$@"; do
-        # In a separate shell, so that its message about a crash goes to the log.
+        # Runs the test in a shell of its own, so that the shell's message about a crash goes to the log.
         timeout 120 sh -c '"$0" "$1" || exit 1' "$copy/build/dev/bin/$(program_of "${test% *}")" "${test#* }" \
             >"$copy/build/test.log" 2>&1 || return 0
     done
@@ -53,7 +53,8 @@ try() {
     else
         verdict="**green**"
     fi
-    cp "$file" "$copy/$file" # the original again, newer than its object file: the next build compiles it
+    # Restores the original file. It is now newer than its object file, so the next build compiles it again.
+    cp "$file" "$copy/$file"
     printf '%s %s: %s\n' "$trap" "$(basename "$mutation" .txt)" "$verdict"
     [ "$verdict" = red ]
 }

@@ -31,6 +31,7 @@ echo "node    $pid at $endpoint"
 first=$("$flotilla" tso --count 1 -o raw) || die "tso failed"
 second=$("$flotilla" tso --count 1 -o raw) || die "tso failed"
 [ "$second" -gt "$first" ] && [ "$first" -gt 0 ] || die "tso: $second is not above $first"
+# Above its 18 logical bits, a timestamp is the Unix time in ms. ${behind#-} is the absolute value.
 behind=$(($(date +%s%3N) - (first >> 18)))
 [ ${behind#-} -lt 1000 ] || die "tso: its physical part is $behind ms from this clock"
 echo "ok      tso: $first < $second"

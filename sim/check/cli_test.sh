@@ -29,8 +29,9 @@ op 3 get '' 5 6 ',"saw":"b"' >"$dir/new"
 op 3 get '' 5 6 ',"saw":"a"' >"$dir/stale"
 cat "$dir/front" "$dir/new" >"$dir/good"
 cat "$dir/front" "$dir/stale" >"$dir/bad"
-# No order explains the last swap in "hard". But the swaps before it form a circle (v1 to v2, ..., v6 to v1), so a
-# search with --budget 1 cannot prove that.
+# The history "hard" is not linearizable: at its end, two swaps in a row both find v1, although the first replaces it.
+# Before them come concurrent puts and swaps (v1 to v2, ..., v6 to v1) with many possible orders. So a search with
+# --budget 1 ends undecided.
 for i in 1 2 3 4 5 6; do
     op $i swap "\"wanted\":\"v$i\",\"value\":\"v$((i % 6 + 1))\"," 10 90 ''
     op $i put "\"value\":\"v$i\"," 10 90 ''

@@ -1,7 +1,7 @@
 /* Reduces a history that is not linearizable to its core: a few operations that contradict each other.
  *
- * A linearizable history stays linearizable in each of these steps. So if the core is not linearizable, the whole
- * history is not.
+ * None of the three steps below can make a linearizable history non-linearizable. So a core that is not linearizable
+ * proves that the whole history is not.
  *
  * 1. Keep the shortest prefix that is not linearizable. It ends with the return of an operation. Operations that return
  *    later become undetermined.
@@ -11,7 +11,7 @@
  *    needs. Try large groups first, and single operations at the end.
  *
  * Undetermined writes stay as long as they might explain an answer. If no remaining operation saw their values, the
- * explanation only counts them. */
+ * explanation prints only their number. */
 #include "explain.h"
 
 #include <inttypes.h>
@@ -172,7 +172,8 @@ static struct version *list_versions(const struct model *m, size_t *count)
     return versions;
 }
 
-/* Returns a copy of the model that has only these operations:
+/* An operation "needs" version v if the register must be at v just before it (model_required_state()).
+ * Returns a copy of the model that has only these operations:
  * - those that need a version greater than `above` and not greater than `to`
  * - those that need an unknown version, except answered reads
  * - `first`, the write that replaces version `above`. If it is NULL, the range has no lower limit. */
@@ -201,7 +202,8 @@ static struct model versions_after(const struct model *m, const struct version *
 {
     const struct model_op *first = &m->ops[v->replaced_by];
     struct model ret = version_range(m, first, v->number, UINT64_MAX);
-    /* the register begins as `first` has found it: absent, or with a value that no answer shows */
+    /* The register starts in the state before `first`: absent if `first` creates the key. Otherwise it has some value
+     * that no answer shows (MODEL_UNSEEN). */
     bool creates = first->kind == HISTORY_CAS && first->expected == 0;
     ret.start = (struct model_state){ v->number, creates ? MODEL_ABSENT : MODEL_UNSEEN };
     return ret;
@@ -210,7 +212,7 @@ static struct model versions_after(const struct model *m, const struct version *
 /* Returns a copy of the model without the operations that need a later version than `v`. */
 static struct model versions_until(const struct model *m, const struct version *v)
 {
-    return version_range(m, NULL, 0, v->number);
+    return version_range(m, /* first */ NULL, /* above */ 0, /* to */ v->number);
 }
 
 /* Returns how many of the oldest versions can be removed so that the rest is still not linearizable. */
@@ -270,8 +272,8 @@ static void narrow_versions(struct model *m, struct search_limits *limits)
 
 /* ---- 3. Fewer operations ------------------------------------------------------------------- */
 
-/* Returns for each value the number of answered operations that need it. Dropped ones do not count. The caller frees
- * the result. */
+/* Returns for each value how many answered operations need the register to have it. Skips the operations that are
+ * marked in `dropped`. The caller frees the result. */
 static uint32_t *count_readers(const struct model *m, const bool *dropped)
 {
     uint32_t *readers = calloc_or_abort(m->values, sizeof *readers);
@@ -282,7 +284,7 @@ static uint32_t *count_readers(const struct model *m, const bool *dropped)
     return readers;
 }
 
-/* Marks in `dropped` which operations from `from` to `to` - 1 are reads. Returns the number of reads. */
+/* Marks in `dropped` the reads with an index in [from, to). Returns their number. */
 static size_t drop_reads(const struct model *m, size_t from, size_t to, bool *dropped)
 {
     size_t count = 0;
@@ -293,8 +295,8 @@ static size_t drop_reads(const struct model *m, size_t from, size_t to, bool *dr
     return count;
 }
 
-/* Marks in `dropped` the writes from `from` to `to` - 1 whose value no remaining operation needs. Returns their number.
- * Marks none if the register is not plain. */
+/* Marks in `dropped` the writes with an index in [from, to) whose value no remaining operation needs. Returns their
+ * number. Marks none unless the register is plain (has only put, delete and get). */
 static size_t drop_writes(const struct model *m, size_t from, size_t to, bool *dropped)
 {
     if (m->family != MODEL_PLAIN)
@@ -310,8 +312,9 @@ static size_t drop_writes(const struct model *m, size_t from, size_t to, bool *d
     return count;
 }
 
-/* Drops some of the operations `from` to `to` - 1: all reads, and the writes whose value no remaining operation needs.
- * Keeps the smaller model only if its operations still contradict each other. Returns true in that case. */
+/* Builds a smaller model: of the operations with an index in [from, to), drops all reads, and the writes whose value no
+ * remaining operation needs. If the smaller model is still not linearizable, it replaces `*m`, and the function returns
+ * true. */
 static bool try_without(struct model *m, size_t from, size_t to, struct search_limits *limits)
 {
     bool *dropped = calloc_or_abort(m->count, sizeof *dropped);
@@ -335,7 +338,9 @@ static bool try_without(struct model *m, size_t from, size_t to, struct search_l
 static void shrink(struct model *m, struct search_limits *limits)
 {
     for (size_t chunk = m->count; chunk > 0; chunk /= 2) {
-        bool retry = true; /* a write can be removed only after the reads that need it */
+        /* Removing reads can make the writes of their values removable. So a pass that has removed something is
+         * repeated, up to 4 passes. */
+        bool retry = true;
         for (int pass = 0; retry && pass < 4; pass++) {
             retry = false;
             for (size_t at = 0; at < m->count && limits->work_done < WORK_MAX;) {
@@ -351,7 +356,8 @@ static void shrink(struct model *m, struct search_limits *limits)
 
 /* ---- Text ---------------------------------------------------------------------------------- */
 
-/* Prints one operation as a row of a table. `last` marks it with `>`. */
+/* Prints one operation as a row of a table. If `last` is true, the row is marked with `>`: the return of this operation
+ * made the history non-linearizable. */
 static void print_row(const struct history *h, uint32_t number, bool last, struct buf *out)
 {
     const struct history_op *op = &h->ops[number];
@@ -383,7 +389,8 @@ static bool is_seen(const struct model *m, const struct model_op *write)
     return false;
 }
 
-/* Returns false for an unanswered write whose value nobody saw: such writes are only counted. */
+/* Returns true if print_core() prints a row for the operation. Unanswered writes whose value no operation of the core
+ * saw get no row: only their number is printed. */
 static bool is_shown(const struct model *core, const struct model_op *op)
 {
     return is_answered(op) || is_seen(core, op);
@@ -448,8 +455,8 @@ static void print_origin(const struct history *h, const struct model *core, uint
         ADD(out, "  No operation writes the value that number %" PRIu32 " saw.\n", last);
 }
 
-/* Prints the operations that were concurrent with `last` and are not in the core. The first pass of the loop prints the
- * answered ones, the second pass the unanswered writes. */
+/* Prints the operations that were concurrent with `last` and are not in the core. The loop goes through all operations
+ * twice: the first pass prints the answered operations, the second pass the unanswered writes. */
 static void print_concurrent(const struct history *h, const struct model *all,
                              const struct model *core, const struct model_op *last, struct buf *out)
 {

@@ -154,7 +154,8 @@ struct fixture {
     uint64_t now;
 };
 
-/* Stages of a client: it has no operation, has called one, or waits for its return after the execution. */
+/* Stages of a client. IDLE: it has no operation. BEGUN: it has called one. DONE: the register has executed the
+ * operation or skipped it, and only the return is still to be recorded. */
 enum fixture_stage { FIXTURE_IDLE, FIXTURE_BEGUN, FIXTURE_DONE };
 enum fixture_fate { FIXTURE_ANSWERED, FIXTURE_LOST, FIXTURE_FAILED };
 
@@ -197,7 +198,7 @@ static inline void fixture_begin(struct fixture *f, struct fixture_client *c, un
                                .kind = fixture_random_kind(f),
                                .call = f->now };
     const struct fixture_register *r = &f->registers[op->key];
-    /* put, append, swap and cas write a value */
+    /* true for the kinds that write a value: put, append, swap and cas */
     if (op->kind != HISTORY_GET && op->kind != HISTORY_DELETE && op->kind < HISTORY_CAS_DELETE)
         fixture_random_value(f, op->value);
     if (op->kind == HISTORY_SWAP)
@@ -226,6 +227,7 @@ static inline void fixture_end(struct fixture *f, struct fixture_client *c)
     else if (c->fate == FIXTURE_FAILED)
         fixture_set_outcome(op, HISTORY_FAILED);
     else if (prng_below(&f->prng, 1000) < f->plan.incomplete && op->kind >= HISTORY_CAS) {
+        /* an incomplete answer: it loses its version, and keeps its value if it has one */
         bool keeps_value =
             op->has_saw && (op->outcome == HISTORY_CONFLICT || prng_chance(&f->prng, 1, 2));
         op->has_version = op->absent = false;
@@ -235,8 +237,9 @@ static inline void fixture_end(struct fixture *f, struct fixture_client *c)
     c->stage = FIXTURE_IDLE;
 }
 
-/* Does the next step of a client: call, execution or return. An operation whose answer is lost takes effect now, later
- * or never. `pending` has the numbers of those that take effect later: a later step of any client executes them. */
+/* Does the next step of a client: call, execution or return. An operation whose answer is lost takes effect in its
+ * execution step, later, or never. `pending` lists the operations that are to take effect later. Each step of any
+ * client may execute one of them. */
 static inline void fixture_step(struct fixture *f, struct fixture_client *c, unsigned client,
                                 unsigned *pending, unsigned *pending_count)
 {
@@ -274,7 +277,8 @@ static inline void fixture_run(struct fixture *f, const struct fixture_plan *pla
     struct fixture_client *clients = calloc(plan->clients, sizeof *clients);
     unsigned *pending = calloc(plan->ops, sizeof *pending), pending_count = 0;
     CHECK(f->registers != NULL && f->ops != NULL && clients != NULL && pending != NULL);
-    unsigned busy = 1; /* clients with an operation; counted only after the last one has begun */
+    /* number of clients with an unfinished operation; counted only after all operations have begun */
+    unsigned busy = 1;
     while (f->count < plan->ops || busy > 0) {
         unsigned client = (unsigned)prng_below(&f->prng, plan->clients);
         fixture_step(f, &clients[client], client, pending, &pending_count);

@@ -163,7 +163,8 @@ static void end_op(struct history *h, struct history_op *op, const struct histor
         op->saw = texts_add(&h->texts, a->value);
 }
 
-/* Returns `at`, or the next free time if an event at or after `at` is already recorded. */
+/* Returns the time to record for a new event, and stores it in `h->last`. It is `at`, or `h->last` + 1 if an event at
+ * or after `at` is already recorded. */
 static uint64_t next_time(struct history *h, uint64_t at)
 {
     h->last = h->count > 0 && at <= h->last ? h->last + 1 : at;

@@ -72,17 +72,17 @@ struct history *history_new(void);
 void history_free(struct history *h); /* NULL is allowed */
 
 /* history_begin_call() records a call, before its request is sent, and returns the operation's number (0, 1, 2, ...).
- * history_end_call() records the answer after it has arrived. Call them in the order of the events: a time that is not
- * greater than the last one is increased to just above it, so that events with equal times keep their order. Both
+ * history_end_call() records the answer after it has arrived. Call them in the order of the events. If `at` is not
+ * greater than the last recorded time, they record that time plus 1, so events with equal times keep their order. Both
  * functions assert that their arguments are valid: see history_check_call() and history_check_answer(). An operation
  * must not end twice. */
 size_t history_begin_call(struct history *h, const struct history_call *call);
 void history_end_call(struct history *h, size_t number, const struct history_answer *answer);
 
-/* Adds an operation: its call and its answer at once. Operations may be added in any order. One that is called at the
- * time at which another returns counts as concurrent with it. `answer` is NULL for an operation that never ended.
- * Returns the operation's number. Asserts that the call and the answer are valid, and that the operation does not end
- * before it begins. */
+/* Adds an operation: its call and its answer at once. Operations may be added in any order. If the call time of one
+ * operation equals the return time of another, the two are concurrent. `answer` is NULL for an operation that never
+ * ended. Returns the operation's number. Asserts that the call and the answer are valid, and that the operation does
+ * not end before it begins. */
 size_t history_add(struct history *h, const struct history_call *call,
                    const struct history_answer *answer);
 

@@ -222,7 +222,7 @@ static err_t read_object(const struct value *map, struct history *h, struct err 
         for (enum field f = RETURN; f <= SAW && rc == ERR_OK; f++)
             rc = check_presence(&line, f, /* required */ false, e);
         if (rc == ERR_OK)
-            history_add(h, &call, NULL);
+            history_add(h, &call, /* answer */ NULL);
         return rc;
     }
     rc = read_answer(&line, &call, &answer, e);

@@ -136,7 +136,7 @@ TEST(history_written_and_read_back_is_the_same)
     CHECK_EQ(history_count(h), 14);
     CHECK_EQ(history_write(h, &out), ERR_OK);
     CHECK_BYTES(buf_bytes(&out), BYTES(lines));
-    /* the last newline is optional */
+    /* the last newline is optional: "- 2" cuts off the newline and the NUL */
     CHECK_OK(history_read(bytes_from(lines, sizeof lines - 2), h, &e), e);
     CHECK_EQ(history_count(h), 28);
     buf_free(&out);

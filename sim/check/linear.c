@@ -6,12 +6,13 @@
 #include "explain.h"
 #include "search.h"
 
-enum { OPERATIONS_MAX = 1 << 30 }; /* the search numbers calls and returns in 32 bits */
+/* The search gives each call and each return a 32-bit index. This limit prevents an overflow. */
+enum { OPERATIONS_MAX = 1 << 30 };
 
 /* Operations grouped by register. If the key's text has the id k, register 2k is the raw key, and register 2k + 1 the
  * versioned key. */
 struct registers {
-    /* operation numbers, register after register, each in the order of the history */
+    /* the numbers of all operations, sorted by register, and within a register in the order of the history */
     uint32_t *numbers;
     uint32_t *ends; /* for each register: where its operations end in `numbers` */
     size_t count;

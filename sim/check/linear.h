@@ -33,9 +33,9 @@ struct linear_register {
 
 struct linear_report {
     enum linear_verdict verdict; /* NO if any register has NO, else UNKNOWN if any has */
-    /* numbers of operations by outcome; if too few are answered, the verdict proves nothing */
+    /* Number of all operations, and by outcome. If too few are answered, LINEAR_YES proves nothing. */
     size_t operations, answered, undetermined, failed;
-    /* ordered by where the text of the key first occurs in the history, even if it is a value there */
+    /* `count` registers, ordered by the first occurrence of their key's bytes in the history, as a key or as a value */
     struct linear_register *registers;
     size_t count;
 };
@@ -46,5 +46,5 @@ enum linear_verdict linear_check(const struct history *h, const struct linear_op
                                  struct linear_report *ret);
 void linear_report_free(struct linear_report *r);
 
-/* "linearizable", "NOT linearizable", "undecided". Static. */
+/* Returns a static string: "linearizable", "NOT linearizable" or "undecided". */
 const char *linear_verdict_name(enum linear_verdict v);

@@ -134,7 +134,8 @@ struct row {
     const char *saw;
 };
 
-/* as `expected`: a cas_delete without a condition; as `version`: an answer without a version */
+/* In `row.expected`, ANY means a cas_delete without a condition. In `row.version`, it means an answer without a
+ * version. */
 #define ANY UINT64_MAX
 
 static struct history *history_of(const struct row *rows, size_t count)
@@ -180,8 +181,11 @@ static void check_rows(const struct row *rows, size_t count, enum linear_verdict
     check_rows((const struct row[]){ __VA_ARGS__ },                                                \
                sizeof((const struct row[]){ __VA_ARGS__ }) / sizeof(struct row), want)
 
-/* Operations with their answers. `call` and `ret`, or `c` and `r`, are the times of call and return, `e` is the
- * expected version, and `v` is the version in the answer. */
+/* Initializers of `struct row`. Their parameters:
+ * - `call` or `c`: time of the call
+ * - `ret` or `r`: time of the return
+ * - `e`: expected version
+ * - `v`, `saw`: version and value in the answer */
 #define PUT(value, call, ret)                                                                      \
     {                                                                                              \
         HISTORY_PUT, 0, value, call, ret, HISTORY_OK, 0, NULL                                      \
@@ -268,7 +272,8 @@ TEST(linear_undetermined_writes_take_effect_at_most_once)
     check_rows(failed, 2, LINEAR_NO); /* a failed write never happens */
 }
 
-/* Expected version 0 means an absent key, a delete creates a new version, and versions never repeat. */
+/* Expected version 0 means an absent key, a delete creates a new version, and versions never repeat.
+ * Arguments: CAS(expected version, value, call time, return time, version in the answer). */
 TEST(linear_versions_continue_after_a_delete)
 {
     CHECK_ROWS(LINEAR_YES, CAS_GET_ABSENT(1, 2, 0), CAS(0, "a", 3, 4, 1), CAS_DELETE(1, 5, 6, 2),
@@ -284,7 +289,8 @@ TEST(linear_versions_continue_after_a_delete)
     CHECK_ROWS(LINEAR_NO, CAS(0, "a", 3, 4, 0));
 }
 
-/* Only one of two operations that expect the same version succeeds. A conflict returns the current version. */
+/* Only one of two operations that expect the same version succeeds. A conflict returns the current version.
+ * Arguments: CAS(expected version, value, call time, return time, version in the answer). */
 TEST(linear_cas_succeeds_once_per_version)
 {
     CHECK_ROWS(LINEAR_NO, CAS(0, "a", 1, 9, 1), CAS(0, "b", 1, 9, 1)); /* both succeed */
@@ -416,7 +422,8 @@ static void check_refused(struct fixture *f, const unsigned *numbers, size_t cou
     CHECK_EQ(report.registers[0].verdict, LINEAR_NO);
     CHECK(count_lines(*why) < 30);
     CHECK_EQ(buf_append(why, bytes_from("", 1)), ERR_OK);
-    /* searches only the text from the core up to the list of concurrent operations */
+    /* The numbers must be in the list of operations that "contradict each other", or in the writes listed after it.
+     * The last part of the explanation, "Also concurrent with ...", is cut off. */
     char *core = strstr((char *)why->data, "contradict"), *also = strstr((char *)why->data, "Also");
     CHECK(core != NULL);
     if (also != NULL)
@@ -447,7 +454,7 @@ TEST(linear_finds_and_explains_a_stale_read)
     fixture_run(&f, &plan);
     unsigned get = find_op(&f, HISTORY_GET, HISTORY_OK, DEEP_OPS / 2);
     unsigned old = find_op(&f, HISTORY_GET, HISTORY_OK, DEEP_OPS / 4);
-    strcpy(f.ops[get].saw, f.ops[old].saw);
+    strcpy(f.ops[get].saw, f.ops[old].saw); /* a value that was overwritten long ago */
     check_refused(&f, &get, 1);
 }
 
@@ -460,7 +467,7 @@ TEST(linear_finds_and_explains_a_read_of_a_failed_write)
     for (unsigned i = 0; i < f.count; i++)
         if (strcmp(f.ops[i].value, f.ops[get].saw) == 0) /* the write whose value was read */
             fixture_set_outcome(&f.ops[i], HISTORY_FAILED);
-    check_refused(&f, NULL, 0);
+    check_refused(&f, /* numbers */ NULL, /* count */ 0);
 }
 
 TEST(linear_finds_and_explains_a_cas_that_succeeded_twice)
@@ -482,6 +489,7 @@ TEST(linear_finds_and_explains_a_read_from_the_future)
     struct fixture_plan plan = hot_key_plan(FIXTURE_VERSIONED);
     fixture_run(&f, &plan);
     unsigned get = find_op(&f, HISTORY_CAS_GET, HISTORY_OK, DEEP_OPS / 2);
+    /* moves the read to a time long before the version that it saw was written */
     f.ops[get].call = f.ops[DEEP_OPS / 4].call;
     f.ops[get].ret = f.ops[get].call + 1;
     check_refused(&f, &get, 1);
@@ -513,8 +521,9 @@ TEST(linear_explanation_has_the_expected_text)
 
 /* ---- Undecided ----------------------------------------------------------------------------- */
 
-/* No order explains the last swap. The swaps before it have only three different values, so the search has many orders
- * to try: a budget of 1 does not suffice for a verdict, the default budget does. */
+/* The history is not linearizable: its last swap finds the value "z", which no other operation writes. The operations
+ * before it use only three values, so the search has many orders to try. With a budget of 1 the verdict must be
+ * LINEAR_UNKNOWN, with the default budget LINEAR_NO. */
 TEST(linear_exceeded_budget_is_undecided)
 {
     struct fixture f;

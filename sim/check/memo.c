@@ -15,18 +15,19 @@ static uint64_t scramble(uint64_t x)
 
 struct fingerprint fingerprint_of(uint64_t first, uint64_t second)
 {
+    /* the constant is arbitrary: without it, the pair (x, x) would give two equal halves */
     uint64_t a = scramble(scramble(first) + second);
     return (struct fingerprint){ a, scramble(scramble(second ^ 0x5851f42d4c957f2d) + first) };
 }
 
 /* Returns the index of the fingerprint in the table, or of the free entry where it belongs. */
-static size_t place_of(const struct memo *m, struct fingerprint fingerprint)
+static size_t slot_of(const struct memo *m, struct fingerprint fingerprint)
 {
-    size_t place = fingerprint.a & (m->cap - 1);
-    while ((m->table[place].a | m->table[place].b) != 0 &&
-           (m->table[place].a != fingerprint.a || m->table[place].b != fingerprint.b))
-        place = (place + 1) & (m->cap - 1);
-    return place;
+    size_t slot = fingerprint.a & (m->cap - 1);
+    while ((m->table[slot].a | m->table[slot].b) != 0 &&
+           (m->table[slot].a != fingerprint.a || m->table[slot].b != fingerprint.b))
+        slot = (slot + 1) & (m->cap - 1);
+    return slot;
 }
 
 static void grow(struct memo *m)
@@ -36,7 +37,7 @@ static void grow(struct memo *m)
     m->table = calloc_or_abort(m->cap, sizeof *m->table);
     for (size_t i = 0; i < old.cap; i++)
         if ((old.table[i].a | old.table[i].b) != 0)
-            m->table[place_of(m, old.table[i])] = old.table[i];
+            m->table[slot_of(m, old.table[i])] = old.table[i];
     free(old.table);
 }
 
@@ -46,10 +47,10 @@ bool memo_add(struct memo *m, struct fingerprint fingerprint)
         fingerprint.b = 1; /* {0, 0} marks free entries of the table */
     if (2 * m->count >= m->cap)
         grow(m);
-    size_t place = place_of(m, fingerprint);
-    if ((m->table[place].a | m->table[place].b) != 0)
+    size_t slot = slot_of(m, fingerprint);
+    if ((m->table[slot].a | m->table[slot].b) != 0)
         return false;
-    m->table[place] = fingerprint;
+    m->table[slot] = fingerprint;
     m->count++;
     return true;
 }

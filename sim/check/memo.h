@@ -3,8 +3,8 @@
  * A search state is the set of operations that the search has put into an order so far, and the register's value and
  * version after them. (Papers call it a configuration.) Its fingerprint is the exclusive or of one random number for
  * each of these operations and one for the value and version. The probability that any two of c search states share a
- * fingerprint is below c^2 / 2^129: less than 10^-24 for the default budget. A collision could only hide an existing
- * order, never produce a wrong one. */
+ * fingerprint is below c^2 / 2^129: less than 10^-24 for the default budget. A collision makes the search skip a
+ * state. So it could cause a wrong LINEAR_NO, but never a wrong LINEAR_YES. */
 #pragma once
 
 #include <stdbool.h>

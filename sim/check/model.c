@@ -19,7 +19,8 @@ void model_value_map_free(struct model_value_map *value_map)
     *value_map = (struct model_value_map){ 0 };
 }
 
-/* Gives the text a value of its own in the current register, unless it has one. */
+/* Gives the byte string with the id `text` a value number in the current register, unless it has one. Id 0 means no
+ * string. */
 static void add_value(struct model *m, struct model_value_map *value_map, uint32_t text)
 {
     if (text == 0 || value_map->owner[text] == value_map->registers)
@@ -28,8 +29,8 @@ static void add_value(struct model *m, struct model_value_map *value_map, uint32
     value_map->local[text] = m->values++;
 }
 
-/* Returns the value that add_value() gave the text in the current register, or MODEL_UNSEEN if it gave none. In a
- * register with appends the value is the id of the text. */
+/* Returns the value number that add_value() gave the id `text` in the current register, or MODEL_UNSEEN if it gave
+ * none. In a register with appends, returns the id itself. */
 static uint32_t value_of(const struct model *m, const struct model_value_map *value_map,
                          uint32_t text)
 {
@@ -121,6 +122,7 @@ static void find_identical_writes(struct model *m)
         if (model_is_read(op))
             continue;
         all[i] = write_identity_of(op, i);
+        /* the key is all fields before `first` */
         struct bytes key = bytes_from(&all[i], offsetof(struct write_identity, first));
         const struct write_identity *before = map_get(&seen, key);
         if (before != NULL)
@@ -135,9 +137,9 @@ static void find_identical_writes(struct model *m)
 /* What is known about a value of a versioned register. */
 struct origin {
     uint32_t writers; /* number of writes of this value */
-    bool seen;
-    /* a version with which the value was read. Used only if the value has one writer: reads with different versions
-     * then contradict each other anyway. */
+    bool seen;        /* a read returned this value together with a version */
+    /* The version that such a read returned. It is used only if the value has one writer. Which read does not matter:
+     * if two of them return different versions, the history is not linearizable anyway. */
     uint64_t version;
 };
 
@@ -240,7 +242,7 @@ static bool accepts_versioned(const struct model_op *op, struct model_state s)
                (!op->has_version || op->absent == !exists);
     case HISTORY_NOT_FOUND:
         return !exists && matches_answer(op, s);
-    default:
+    default: /* OK or UNDETERMINED */
         if (op->kind == HISTORY_CAS_GET)
             return exists && matches_answer(op, s);
         return condition_holds(op, s) && (!op->has_version || op->version == s.version + 1);
@@ -298,7 +300,8 @@ static bool required_version(const struct model_op *op, uint64_t *ret)
         *ret = model_is_read(op) ? op->version : op->version - 1;
         return true;
     }
-    /* otherwise only a write with a condition tells the version; a cas that expects 0 fits every tombstone */
+    /* Without a version in the answer, only a conditional write needs a known version: the one that it expects. A cas
+     * that expects 0 is an exception: it succeeds on an absent key, whatever version its tombstone has. */
     bool has_exact_version = op->outcome != HISTORY_CONFLICT && op->outcome != HISTORY_NOT_FOUND &&
                              ((op->kind == HISTORY_CAS && op->expected > 0) ||
                               (op->kind == HISTORY_CAS_DELETE && op->conditional));

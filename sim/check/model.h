@@ -4,9 +4,10 @@
  *   write    accepted in some states, and changes the state          put, cas with the answer ok, ...
  *   read     accepted in some states, and changes nothing            get, cas with the answer conflict, ...
  *
- * Values are small numbers, which each register assigns anew. A value has its own number if some answer showed it or
- * some swap expected it. All other values are MODEL_UNSEEN, because no operation can distinguish them. In a register
- * with appends, the number of a value is the id of its text. */
+ * The model replaces the bytes of each value by a small number, which is valid only within one register. A value has
+ * its own number if some answer showed it or some swap expected it. All other values share the number MODEL_UNSEEN,
+ * because no operation can distinguish them. Exception: in a register with appends, the number of a value is the id of
+ * its bytes in `struct texts` (texts.h). */
 #pragma once
 
 #include "history_int.h"
@@ -50,11 +51,12 @@ struct model {
     struct texts appended;     /* values made by appends; their ids follow those of `known` */
 };
 
-/* Maps the texts of a history to the values of one register. Allocated once and reused for each register. */
+/* Maps the ids of a history's byte strings (texts.h) to the value numbers of the current register. It is allocated once
+ * and reused for each register without being cleared: local[id] is valid only if owner[id] equals `registers`. */
 struct model_value_map {
-    uint32_t *local;    /* for each text: its value in register `owner` */
-    uint32_t *owner;    /* for each text: number of the last register that has used it */
-    uint32_t registers; /* number of registers so far */
+    uint32_t *local;    /* for each id: its value number in register owner[id] */
+    uint32_t *owner;    /* for each id: number of the last register that has used it */
+    uint32_t registers; /* number of the current register; counts from 1 */
 };
 void model_value_map_init(struct model_value_map *value_map, const struct history *h);
 void model_value_map_free(struct model_value_map *value_map);
@@ -77,7 +79,8 @@ struct model_state model_apply(struct model *m, const struct model_op *op, struc
 /* Finds the value (in a versioned register: the version) that the register must have before the operation. Sets `*ret`
  * to it and returns true. Returns false if several are possible, and always in a register with appends. */
 bool model_required_state(const struct model *m, const struct model_op *op, uint64_t *ret);
-/* Returns the value that the operation writes. MODEL_NONE: it is a read, or the register has appends or versions. */
+/* Returns the value that the operation writes. Returns MODEL_NONE for a read, and for every operation of a register
+ * with appends or versions. */
 uint32_t model_written_value(const struct model *m, const struct model_op *op);
 /* Removes the answer of the operation, so that it may take effect at any time after its call, or never. */
 void model_make_undetermined(struct model_op *op);

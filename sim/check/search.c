@@ -73,8 +73,9 @@ struct search {
     uint64_t value_count; /* number of values or versions */
     /* number of values that have readers and no writers */
     size_t unsatisfiable_count;
-    /* for each version: a linked list of the undetermined operations that need it. They can no longer take effect when
-     * a write has replaced the version */
+    /* For each version: a linked list of the undetermined operations that need it. They expire (can no longer take
+     * effect) when a write replaces the version. `expiring_first` is indexed by version, `expiring_next` by operation.
+     * MODEL_NONE ends a list. */
     uint32_t *expiring_first, *expiring_next;
     bool *lifted;           /* for each operation: true if it is not in the list */
     bool has_impossible_op; /* an answered operation needs a version that can never exist */
@@ -86,24 +87,25 @@ struct search {
     struct fingerprint fingerprint; /* of the set of operations in the trail */
     struct frame *frames; /* `depth` frames: the search states on the way to the current one */
     size_t depth, frames_cap;
-    uint32_t *candidates;
+    uint32_t *candidates; /* a stack: the writes that may come next, frame after frame */
     size_t candidates_len, candidates_cap;
-    size_t open_candidates; /* number of untried candidates in all frames */
-    uint64_t round;         /* number of calls of collect_enabled() */
-    /* for each group of identical writes: index in `candidates` of the one that is tried, and the round in which this
-     * was set */
+    size_t untried_candidates; /* number of untried candidates in all frames */
+    /* Incremented by each collect_enabled(). This invalidates `identical_at` and `enabled_reads` without clearing them:
+     * an element is valid only if its stamp in the matching *_generation array equals `generation`. */
+    uint64_t generation;
+    /* for each group of identical writes: the index in `candidates` of the write that is tried, and its stamp */
     size_t *identical_at;
-    uint64_t *identical_round;
-    /* for each value: number of enabled reads (those that may come next in the order) that need it, and the round in
-     * which they were counted */
+    uint64_t *identical_generation;
+    /* for each value: number of enabled reads (those that may come next in the order) that need it, and its stamp */
     uint32_t *enabled_reads;
-    uint64_t *enabled_reads_round;
+    uint64_t *enabled_reads_generation;
     struct memo memo;
     uint64_t search_states; /* number of visited search states */
 };
 
 #define NO_VALUE UINT64_MAX
 
+/* In the list, entry 2i + 1 is the call of operation i, and entry 2i + 2 is its return. */
 static bool is_call(uint32_t entry)
 {
     return entry % 2 == 1;
@@ -131,6 +133,8 @@ static void unlink_entry(struct search *s, uint32_t entry)
     s->prev[s->next[entry]] = s->prev[entry];
 }
 
+/* Undoes unlink_entry(), which leaves the entry's own `next` and `prev` intact. So entries must be relinked in the
+ * reverse order of their removal. */
 static void relink_entry(struct search *s, uint32_t entry)
 {
     s->next[s->prev[entry]] = entry;
@@ -250,7 +254,8 @@ static void init_versions(struct search *s)
         }
 }
 
-/* Rule 5 (at the top of this file): removes operations that need not be in the order. */
+/* Rule 5 (at the top of this file): before the search, removes undetermined reads. In a plain register it also removes
+ * undetermined writes whose value was never read. No valid order needs these operations. */
 static void remove_irrelevant(struct search *s)
 {
     for (uint32_t i = 0; i < s->m->count; i++) {
@@ -266,7 +271,8 @@ static void remove_irrelevant(struct search *s)
 
 /* ---- Lifting and backtracking -------------------------------------------------------------- */
 
-/* Takes operation `i` out of the list, and appends it to the trail with the flag `how`. */
+/* Takes the call (entry 2i + 1) and the return (2i + 2) of operation `i` out of the list. Appends the operation to the
+ * trail, the undo log for backtrack(). `how` is LINEARIZED or WITHOUT_EFFECT. */
 static void lift(struct search *s, uint32_t i, uint32_t how)
 {
     unlink_entry(s, 2 * i + 1);
@@ -322,10 +328,10 @@ static bool expire_version(struct search *s, uint64_t version)
     return true;
 }
 
-/* Rule 4 (at the top of this file) for values: returns false if an answered operation in the list needs a value that
- * no write in the list makes. This is so even if the register has the value now: rule 1 has already placed all enabled
- * reads, and the next write replaces the value. Exception: the next write may be a swap that expects the current
- * value. */
+/* Rule 4 (at the top of this file) for values: returns false if a remaining answered operation needs a value that no
+ * remaining write makes. It does not help that the register has this value now: take_reads() has already taken every
+ * read that may come next, so a write comes next and replaces the value. Exception: in a register with swaps the
+ * current value may still be needed, because the next write may be a swap that expects it. */
 static bool is_feasible(const struct search *s)
 {
     if (!tracks_values(s))
@@ -365,8 +371,8 @@ static void add_write_candidate(struct search *s, uint32_t i)
 {
     const struct model_op *ops = s->m->ops;
     uint32_t first_identical = ops[i].first_identical;
-    if (s->identical_round[first_identical] != s->round) {
-        s->identical_round[first_identical] = s->round;
+    if (s->identical_generation[first_identical] != s->generation) {
+        s->identical_generation[first_identical] = s->generation;
         s->identical_at[first_identical] = s->candidates_len;
         add_candidate(s, i);
     } else if (ops[i].ret < ops[s->candidates[s->identical_at[first_identical]]].ret) {
@@ -381,8 +387,8 @@ static void count_enabled_read(struct search *s, uint32_t i)
     if (s->m->family != MODEL_PLAIN)
         return;
     uint64_t value = s->needs[i];
-    if (s->enabled_reads_round[value] != s->round) {
-        s->enabled_reads_round[value] = s->round;
+    if (s->enabled_reads_generation[value] != s->generation) {
+        s->enabled_reads_generation[value] = s->generation;
         s->enabled_reads[value] = 0;
     }
     s->enabled_reads[value]++;
@@ -394,7 +400,7 @@ static void count_enabled_read(struct search *s, uint32_t i)
 static uint32_t collect_enabled(struct search *s)
 {
     uint32_t entry = s->next[0];
-    s->round++;
+    s->generation++;
     for (; is_call(entry); entry = s->next[entry]) {
         uint32_t i = op_of(entry);
         const struct model_op *op = &s->m->ops[i];
@@ -407,19 +413,20 @@ static uint32_t collect_enabled(struct search *s)
 }
 
 /* Returns true if rule 3 (at the top of this file) forces write `i`: all reads of its value can follow it directly.
- * They can if all of them are enabled. Taking the write and its enabled reads enables further ones only if one of
- * these operations has the first return in the list. In this case the function takes them, checks whether a read of the
- * value is left, and backtracks. */
+ * `first_return` is the list entry of the earliest remaining return, or 0 if there is none. */
 static bool is_forced(struct search *s, uint32_t i, uint32_t first_return)
 {
     uint64_t value = s->m->ops[i].value;
     uint32_t enabled_reads =
-        s->enabled_reads_round[value] == s->round ? s->enabled_reads[value] : 0;
+        s->enabled_reads_generation[value] == s->generation ? s->enabled_reads[value] : 0;
     if (s->readers[value] == enabled_reads)
         return true;
+    /* Some reads of the value are not enabled: they were called after `first_return`. They can become enabled only if
+     * this return leaves the list, so it must belong to write `i` or to a read of its value. */
     uint32_t first = op_of(first_return);
     if (first_return == 0 || (first != i && s->needs[first] != value))
         return false;
+    /* Takes the write and its reads on trial, to see whether a read of the value is left. */
     size_t trail = s->trail_len;
     struct model_state state = s->state;
     take_write(s, i);
@@ -477,7 +484,7 @@ static void push_frame(struct search *s)
     s->frames[s->depth++] = (struct frame){
         .trail = s->trail_len, .state = s->state, .at = from, .end = s->candidates_len
     };
-    s->open_candidates += s->candidates_len - from;
+    s->untried_candidates += s->candidates_len - from;
     s->search_states++;
 }
 
@@ -485,9 +492,9 @@ static void push_frame(struct search *s)
  * nothing is stored: the search cannot backtrack, so it reaches no state again. */
 static bool add_search_state(struct search *s)
 {
-    if (s->open_candidates == 0)
+    if (s->untried_candidates == 0)
         return true;
-    /* 1 + value: the pairs (i, 0) are the fingerprints of operations */
+    /* Adds 1 to the value, so that the pair differs from all pairs (i, 0), which lift() uses for operations. */
     return memo_add(&s->memo, fingerprint_xor(s->fingerprint, fingerprint_of(s->state.version,
                                                                              1 + s->state.value)));
 }
@@ -549,9 +556,10 @@ static void search_begin(struct search *s, struct model *m)
     s->expiring_next = calloc_or_abort(n, sizeof *s->expiring_next);
     s->lifted = calloc_or_abort(n, sizeof *s->lifted);
     s->trail = calloc_or_abort(n, sizeof *s->trail);
-    s->identical_round = calloc_or_abort(n, sizeof *s->identical_round);
+    s->identical_generation = calloc_or_abort(n, sizeof *s->identical_generation);
     s->identical_at = calloc_or_abort(n, sizeof *s->identical_at);
-    s->enabled_reads_round = calloc_or_abort(s->value_count, sizeof *s->enabled_reads_round);
+    s->enabled_reads_generation =
+        calloc_or_abort(s->value_count, sizeof *s->enabled_reads_generation);
     s->enabled_reads = calloc_or_abort(s->value_count, sizeof *s->enabled_reads);
     find_needs(s);
     init_versions(s);
@@ -568,8 +576,8 @@ static void search_end(struct search *s)
                     s->needs,          s->readers,
                     s->writers,        s->expiring_next,
                     s->expiring_first, s->lifted,
-                    s->trail,          s->identical_round,
-                    s->identical_at,   s->enabled_reads_round,
+                    s->trail,          s->identical_generation,
+                    s->identical_at,   s->enabled_reads_generation,
                     s->enabled_reads,  s->frames,
                     s->candidates };
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
@@ -594,7 +602,7 @@ static enum linear_verdict search(struct search *s, uint64_t max_states)
             pop_frame(s);
             continue;
         }
-        s->open_candidates--;
+        s->untried_candidates--;
         /* no frame is needed if the new search state is infeasible, complete, or was visited before */
         if (!take_write(s, s->candidates[top->at++]) || s->answered_left == 0 ||
             !add_search_state(s))
