@@ -1,5 +1,5 @@
-/* Compares the verdicts of the search with those of has_order(), which tries all orders of small histories on the
- * register of fixture.h. */
+/* Compares the linearizability checker, linear_check(), with a brute-force search, has_order(). The latter tries all
+ * orders of a small history on the register of fixture.h. */
 #include "fixture.h"
 
 enum {
@@ -9,8 +9,8 @@ enum {
 
 /* ---- All orders ---------------------------------------------------------------------------- */
 
-/* Returns true if the register gave the recorded answer when the operation was executed. Fields that were not recorded
- * are not compared. */
+/* Returns true if `executed`, a replay of the operation on the model register, has the same answer as `recorded`.
+ * Fields that were not recorded are not compared. */
 static bool matches(const struct fixture_op *recorded, const struct fixture_op *executed)
 {
     if (recorded->outcome != executed->outcome)
@@ -27,7 +27,8 @@ static bool is_answered(const struct fixture_op *op)
     return op->outcome >= HISTORY_OK;
 }
 
-/* Returns true if operation `i` may come next in the order, after those in the bit set `used`. */
+/* Returns true if operation `i` may come next in the order, after those in the bit set `used`. It may not if it is
+ * used already or has failed, or if an unused operation had returned an answer before `i` was called. */
 static bool may_follow(const struct fixture *f, unsigned used, unsigned i)
 {
     if (used >> i & 1 || f->ops[i].outcome == HISTORY_FAILED)
@@ -79,6 +80,7 @@ static void corrupt_answer(struct fixture *f, struct fixture_op *op)
         fixture_set_outcome(op, op->outcome == HISTORY_OK ? HISTORY_CONFLICT : HISTORY_OK);
 }
 
+/* Moves the operation to a random time in the history. It may also become shorter. */
 static void corrupt_times(struct fixture *f, struct fixture_op *op)
 {
     uint64_t len = op->ret - op->call, end = f->now;
@@ -119,6 +121,7 @@ static enum linear_verdict checker_verdict(const struct fixture *f)
     struct linear_options options = { .explanations = 1 };
     enum linear_verdict verdict = linear_check(h, &options, &report);
     CHECK_EQ(report.operations, f->count);
+    /* the report has an explanation if and only if the history is not linearizable */
     CHECK_EQ(verdict == LINEAR_NO, report.count > 0 && report.registers[0].why.len > 0);
     linear_report_free(&report);
     history_free(h);
@@ -162,7 +165,7 @@ static void compare(enum fixture_family family, unsigned histories)
         fixture_run(&f, &plan);
         for (uint64_t corruptions = seed % 4 * 2; corruptions > 0; corruptions--)
             corrupt(&f);
-        bool want = has_order(&f, 0, (struct fixture_register){ 0 });
+        bool want = has_order(&f, /* used */ 0, (struct fixture_register){ 0 });
         enum linear_verdict have = checker_verdict(&f);
         if (have != (want ? LINEAR_YES : LINEAR_NO))
             print_fixture(&f);

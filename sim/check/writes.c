@@ -11,11 +11,11 @@ struct write {
     struct writes_key key;
     bool deletes;
     bool had_no_effect; /* the result is WRITES_NOT_DONE */
-    bool exact_stamp;   /* `stamp` is the one with which it took effect */
+    bool exact_stamp;   /* the write is known to have taken effect at `stamp` */
     uint64_t stamp, batch;
     uint64_t previous_write; /* number of the previous write to this key; 0: none */
-    /* times of writes->clock; `returned` is 0 until the write has a result. It stays 0 if the result is
-     * WRITES_UNDETERMINED without a stamp. */
+    /* Logical times of the call and the result (writes->clock). `returned` is 0 until the write has a result. It stays
+     * 0 if the result is WRITES_UNDETERMINED without a stamp. */
     uint64_t called, returned;
     /* the newest stamps that its key and its client had when it was called: its own stamp must be greater */
     uint64_t key_stamp, client_stamp;
@@ -25,7 +25,7 @@ struct writes {
     struct write *all; /* write `number` is all[number - 1] */
     size_t count, cap;
     uint64_t clock; /* grows by one with each recorded call and result */
-    /* number of the last write to each raw key, and to each versioned key */
+    /* number of the last write to each key; the first index is 0 for raw keys, 1 for versioned keys */
     uint64_t last_writes[2][KEYS];
     /* newest stamp in a result for each key, and for each client */
     uint64_t key_stamps[2][KEYS], client_stamps[CLIENTS];
@@ -148,7 +148,7 @@ static const struct write *newest_until(const struct writes *w, struct writes_ke
     return newest;
 }
 
-/* Returns true if some delete may have taken effect after this write. */
+/* Returns true if a delete of the same key may have taken effect after `put`. */
 static bool deleted_since(const struct writes *w, const struct write *put)
 {
     for (const struct write *write = last_write(w, put->key); write != NULL;
@@ -200,6 +200,7 @@ bool writes_check_page(const struct writes *w, uint64_t a, uint64_t b, char why[
      * write of this batch has replaced `other`. */
     for (const struct write *write = last_write(w, other->key); write != NULL && write != other;
          write = previous_write(w, write)) {
+        /* skips all but the writes of this batch that have certainly come after `other` */
         if (write->batch != seen->batch || write->returned == 0 || write->had_no_effect ||
             other->returned > write->called)
             continue;

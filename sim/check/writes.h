@@ -23,8 +23,8 @@ struct writes_key {
     unsigned client, key;
     bool versioned; /* a raw key and a versioned key with the same number are different keys */
 };
-/* Records the call of a write. All writes of a batch have the same number `batch`; 0: the write is in no batch. Returns
- * the write's number: 1, 2, 3, ... */
+/* Records the call of a write, and returns the write's number: 1, 2, 3, ... `batch` is an id that all writes of one
+ * batch share; 0: the write is in no batch. */
 uint64_t writes_begin(struct writes *w, struct writes_key key, bool deletes, uint64_t batch);
 enum writes_outcome {
     WRITES_DONE,
@@ -43,8 +43,9 @@ uint64_t writes_recent_stamp(const struct writes *w, uint64_t back);
 /* Returns a logical time, which grows with the recorded calls and results. Call it when a read begins: its check needs
  * this time as `called`. */
 uint64_t writes_now(const struct writes *w);
-/* Checks a read at `stamp` that began at time `called` and returned the value of write `number`; 0: the key was absent.
- * Returns false, with a reason in `why`, if this result is older than the stamp, or if the write had no effect. */
+/* Checks a read at `stamp` that began at time `called`. `number`: the write whose value the read returned; 0: the key
+ * was absent. Returns false, with a reason in `why`, if write `number` had no effect, or if the read has missed a write
+ * that it must see ("stale read" at the top of this file). */
 bool writes_check_stale_read(const struct writes *w, struct writes_key key, uint64_t stamp,
                              uint64_t called, uint64_t number, char why[200]);
 /* Checks a page of a scan that has the values of writes `a` and `b`. Returns false, with a reason in `why`, if another

@@ -1,4 +1,4 @@
-/* The checks of sim_check/writes.h report the errors that are certain, and nothing that may be correct. */
+/* The checks of sim_check/writes.h must report results that are certainly wrong, and accept all that may be correct. */
 #include "sim_check/writes.h"
 
 #include "base/test.h"
@@ -48,10 +48,10 @@ TEST(writes_stale_read_may_be_newer_than_its_stamp_but_not_older)
     CHECK(stale_read_ok(w, 20, put(w, A, /* stamp */ 30)));
     /* A delete explains why the key is absent, even while the result of the delete is unknown. */
     CHECK(!stale_read_ok(w, 30, ABSENT));
-    uint64_t open_delete = begin_delete(w, 1, A);
+    uint64_t pending_delete = begin_delete(w, 1, A);
     CHECK(stale_read_ok(w, 30, ABSENT));
     char why[200];
-    CHECK(writes_end(w, open_delete, WRITES_NOT_DONE, 0, why));
+    CHECK(writes_end(w, pending_delete, WRITES_NOT_DONE, 0, why));
     CHECK(!stale_read_ok(w, 30, ABSENT));
     CHECK(writes_end(w, begin_delete(w, 0, A), WRITES_DONE, 40, why));
     CHECK(stale_read_ok(w, 30, ABSENT) && stale_read_ok(w, 50, ABSENT) &&
@@ -60,7 +60,8 @@ TEST(writes_stale_read_may_be_newer_than_its_stamp_but_not_older)
     CHECK(stale_read_ok(w, 50, refused)); /* no result yet: a read may show it */
     CHECK(writes_end(w, refused, WRITES_NOT_DONE, 0, why));
     CHECK(!stale_read_ok(w, 50, refused));
-    CHECK(!stale_read_ok(w, 9, refused)); /* also before the first write of the key */
+    /* not even a read at a stamp below all writes of the key may show the refused write */
+    CHECK(!stale_read_ok(w, 9, refused));
     writes_free(w);
 }
 
@@ -70,6 +71,7 @@ TEST(writes_in_progress_during_a_stale_read_may_be_missing)
     char why[200];
     uint64_t first = put(w, A, /* stamp */ 10), called = writes_now(w);
     put(w, A, /* stamp */ 20);
+    /* a read that began before the second put may miss that put; a read that begins now may not */
     CHECK(writes_check_stale_read(w, (struct writes_key){ .key = A }, 30, called, first, why));
     CHECK(!stale_read_ok(w, 30, first));
     writes_free(w);

@@ -65,7 +65,8 @@ static void stop_all(struct sim_cluster *c)
     sim_cluster_run(c, 5 * SECOND);
 }
 
-/* Starts a node with a new address. The only addresses of other nodes in its config are those in `join`. */
+/* Starts node `i` with the new address 10.9.0.<i + 1>:7800. The only addresses of other nodes in its config are those
+ * in `join`. */
 static void start_elsewhere(struct sim_cluster *c, unsigned i, const char *join)
 {
     struct config *o = sim_cluster_node_config(c, i);
@@ -127,7 +128,7 @@ TEST(addresses_are_found_with_one_list_for_all_nodes)
 TEST(addresses_change_while_a_gateway_is_down)
 {
     struct sim_cluster *c = start(/* seed */ 3, /* fourth */ "gateway", /* log */ NULL);
-    const char *address = "10.9.0.4:7800";
+    const char *address = "10.9.0.4:7800"; /* of the gateway, after start_elsewhere() */
     wait_until_known(c, 0, STORES + 1);
     stop_all(c);
     for (unsigned i = 0; i < STORES; i++)
@@ -135,7 +136,8 @@ TEST(addresses_change_while_a_gateway_is_down)
     wait_until_known(c, 0, STORES);
     start_elsewhere(c, FOURTH, "10.9.0.2:7800");
     wait_until_known(c, FOURTH, FOURTH + 1);
-    struct sim_client *client = sim_client_new(sim_cluster_client_env(c, 0), 1, &address, 1);
+    struct sim_client *client =
+        sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
     put(c, client);
     sim_client_stop(client);
     sim_cluster_free(c);
@@ -192,7 +194,7 @@ TEST(addresses_of_a_store_and_the_pd_leader_change)
 }
 
 /* Store 2 is dead, and store 3 restarts with the address that store 2 had. Store 1 still tries to reach store 2 at that
- * address. This must not break the connection between stores 1 and 3. */
+ * address. This must not break the connection between stores 1 and 3. (Store N runs on node N - 1.) */
 TEST(addresses_of_a_dead_store_may_be_used_by_another)
 {
     char *log = NULL;

@@ -68,7 +68,7 @@ static inline bool send_request(struct sim_cluster *c, unsigned node, uint16_t m
     return true;
 }
 
-/* Returns the signed assertion that `subject` is `object`. */
+/* Returns the record of a signed assertion with this subject and object, and the predicate "is". */
 static inline struct buf sign(const char *subject, const char *object)
 {
     static const uint8_t seed[SIGN_SEED_SIZE] = { 9 };
@@ -119,7 +119,8 @@ static inline struct buf append_request(const struct buf *record, uint64_t seen)
 /* Decodes the response to append_request(). */
 static inline struct appended read_appended(struct bytes reply)
 {
-    struct net_status status = status_of(reply); /* of the request, and then of the record */
+    /* the status of the whole request; the status of the record replaces it, if the response has one */
+    struct net_status status = status_of(reply);
     struct appended ret = { 0 };
     struct pb_field f, g;
     while (pb_next(&reply, &f))
@@ -189,14 +190,14 @@ static inline unsigned count_by_subject(struct sim_cluster *c, unsigned node, co
 
 static inline unsigned leader_of_bucket(struct sim_cluster *c, uint16_t bucket)
 {
-    uint8_t key[6];
+    uint8_t key[6]; /* where the bucket begins: the namespace id, then the bucket number */
     struct region_info info;
     store_u32_be(key, NS);
     store_u16_be(key + 4, bucket);
     return leader_of(c, bytes_from(key, sizeof key), &info);
 }
 
-/* Returns a subject that belongs to a shard. */
+/* Finds a subject that hashes to shard `bucket`, writes it to `ret`, and returns `ret`. */
 static inline const char *subject_in(uint16_t bucket, char ret[16])
 {
     unsigned number = 0;
@@ -215,7 +216,8 @@ static inline void split_into_regions(struct sim_cluster *c, uint16_t per_region
     sim_cluster_run(c, 3 * SECOND);
 }
 
-/* Transfers leaderships until shard 0 and the last shard, which must be in two regions, have different leaders. */
+/* Transfers leaderships until shard 0 and the last shard have different leaders. The two shards must be in different
+ * regions. */
 static inline void separate_leaders(struct sim_cluster *c)
 {
     struct prng prng;

@@ -27,7 +27,8 @@ struct load {
     struct sim_cluster *c;
     struct prng prng;
     unsigned sent; /* number of assertions that were submitted */
-    /* `searches`: complete ones; `duplicates`: how often a response said that an assertion was already stored */
+    /* Counts of events. `searches`: searches that all shards have answered. `duplicates`: how often a response said
+     * that an assertion was already stored. */
     unsigned splits, moves, searches, duplicates;
     struct submission *submissions;
     uint64_t stamps[ASSERTIONS]; /* 0: the assertion is not acknowledged */
@@ -47,7 +48,8 @@ static void print_subject(unsigned assertion, char ret[16])
     snprintf(ret, 16, "subject %u", assertion % SUBJECTS);
 }
 
-/* Stores the stamps of a response. An assertion that is submitted again must get the same stamp again. */
+/* Called with the response to submit(): stores the stamps. An assertion that is submitted again must get the same stamp
+ * again. */
 static void submitted(void *user, struct bytes reply)
 {
     const struct submission *s = user;
@@ -164,12 +166,12 @@ static bool check_page(struct load *l, unsigned node, const char *subject, bool 
     return complete;
 }
 
-/* Searches all assertions or those of one subject, in pages of a random size. Each one that was acknowledged before
- * must be found. Returns false if a page was incomplete. */
+/* Searches all assertions or those of one subject, in pages of a random size. The search must find each matching
+ * assertion that was acknowledged before it began. Returns false if a page was incomplete. */
 static bool search(struct load *l, unsigned node)
 {
     bool oldest_first = prng_chance(&l->prng, 1, 2), complete = true;
-    /* number of a subject; from SUBJECTS on: all subjects */
+    /* the subject to search for; half of the values are SUBJECTS or more, which means all subjects */
     unsigned searched_subject = (unsigned)prng_below(&l->prng, 2 * SUBJECTS);
     unsigned limit = (unsigned)prng_range(&l->prng, searched_subject < SUBJECTS ? 1 : 20, 300);
     char subject[16] = "";
@@ -211,7 +213,7 @@ static void disturb(struct load *l, unsigned node)
         sim_cluster_restore_links(l->c);
 }
 
-/* Runs the test below with one seed. */
+/* Submits and searches assertions while regions change and nodes fail. Then ends the faults, and searches again. */
 static void append_under_changes(uint64_t seed)
 {
     struct load *l = calloc(1, sizeof *l);

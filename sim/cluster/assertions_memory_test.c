@@ -1,4 +1,5 @@
-/* Queries of many clients at once, at nodes that have room for only a few responses. */
+/* Queries of many clients at once, at nodes whose memory limit allows only a few responses at a time. In this file,
+ * "room" is that memory (limits.inflight_bytes_max). Each query of a client reserves one page of it. */
 #include "sim_cluster/cluster.h"
 
 #include <stdlib.h>
@@ -20,7 +21,7 @@ enum {
     ROOM_PAGES = 8, /* a node's memory for requests and responses, in pages */
     CLIENTS = 5 * ROOM_PAGES,
     LAST_SHARD = BUCKETS - 1,
-    ALL_SHARDS = BUCKETS,
+    ALL_SHARDS = BUCKETS, /* in place of a shard number: the query reads all shards */
 };
 
 /* Starts `stores` stores. If `nodes` is one more, the last node is a gateway. */
@@ -63,7 +64,7 @@ struct query {
     bool running;
     err_t rc;
     size_t bytes;            /* of the response */
-    unsigned found, missing; /* numbers of assertions and of shards */
+    unsigned found, missing; /* assertions in the response; shards that did not answer */
 };
 
 static void query_done(struct net_ask *ask, err_t rc, struct bytes body)
@@ -118,6 +119,7 @@ static void status_done(void *user, err_t rc, const char *error, struct value *r
     value_free(result);
 }
 
+/* Returns how many requests the node is serving now, according to the admin command "status". */
 static uint64_t running_requests(struct sim_cluster *c, unsigned node)
 {
     uint64_t count = UINT64_MAX;
@@ -132,25 +134,27 @@ TEST(burst_of_large_queries_stays_within_the_room_for_responses)
 {
     struct sim_cluster *c = start(1, /* stores */ 1, /* nodes */ 1, /* scripts */ true);
     struct query queries[CLIENTS];
-    uint64_t most = 0;
+    uint64_t running_max = 0;
     fill_shard(c, 0, /* count */ 5, /* bytes */ PAGE_BYTES / 4);
-    /* So slow that many queries wait for more than a second. None of them may be given up. */
+    /* Reads are so slow that many queries wait for more than a second. The node must still answer all of them: it must
+     * not mistake the slow shard for one that does not answer. */
     slow_down_reads(c, 0, 400 * MS);
     for (unsigned i = 0; i < CLIENTS; i++)
-        query_start(c, 0, 0, &queries[i]);
+        query_start(c, /* node */ 0, /* shard */ 0, &queries[i]);
     for (const struct query *q = queries; q < queries + CLIENTS; q++) {
         for (; q->running; sim_cluster_run(c, 50 * MS)) {
             uint64_t running = running_requests(c, 0);
-            most = running > most ? running : most;
+            running_max = running > running_max ? running : running_max;
         }
         CHECK_EQ(q->rc, ERR_OK);
         CHECK(q->bytes >= PAGE_BYTES);
     }
-    CHECK(most > 1 && most <= ROOM_PAGES);
+    CHECK(running_max > 1 && running_max <= ROOM_PAGES);
     sim_cluster_free(c);
 }
 
-/* All clients of each store ask for the shard that the other store leads. */
+/* The clients of each of two stores query a shard that the other store leads, and use up their store's memory for
+ * requests. Each store must still answer the queries that the other one forwards. Otherwise they would deadlock. */
 TEST(stores_whose_clients_have_all_the_room_answer_each_other)
 {
     struct sim_cluster *c = start(2, NODES, NODES, /* scripts */ false);
@@ -175,7 +179,8 @@ TEST(stores_whose_clients_have_all_the_room_answer_each_other)
     sim_cluster_free(c);
 }
 
-/* Returns the size of the response to a query for a single shard, as a node sends it for a region of this shard. */
+/* A node divides a query of all shards into one part for each region. Sends such a part, for a region that has only
+ * this shard, and returns the size of the response. */
 static size_t bytes_of_part(struct sim_cluster *c, uint16_t shard)
 {
     struct buf message = { 0 }, reply = { 0 };
@@ -190,7 +195,8 @@ static size_t bytes_of_part(struct sim_cluster *c, uint16_t shard)
     return bytes;
 }
 
-/* The parts of a query are in memory at the same time, but only one page is reserved for them. */
+/* A query reads eight regions, each of which has enough assertions to fill a page. Their results are in memory at the
+ * same time, but the query reserves only one page. So each region must return only a fraction of a page. */
 TEST(regions_of_a_query_do_not_each_read_a_whole_page)
 {
     struct sim_cluster *c = start(5, /* stores */ 1, /* nodes */ 1, /* scripts */ false);
@@ -203,7 +209,7 @@ TEST(regions_of_a_query_do_not_each_read_a_whole_page)
     }
     CHECK(bytes < 3 * PAGE_BYTES);
     /* a query for a subject reads a single region, which may fill the page */
-    query_start(c, 0, 0, &q);
+    query_start(c, /* node */ 0, /* shard */ 0, &q);
     query_wait(c, &q);
     CHECK_EQ(q.found, 16);
     sim_cluster_free(c);
@@ -226,7 +232,8 @@ static void key_request_done(struct sim_client_op *op)
 /* Sends a put or a get to the gateway, and checks that it succeeds. */
 static void request_key(struct sim_cluster *c, enum sim_client_kind kind)
 {
-    static const uint8_t value[16 << 10]; /* so large that the response to a get needs room */
+    /* so large that the gateway must reserve memory for the response to a get */
+    static const uint8_t value[16 << 10];
     struct key_request r = { .op = { .kind = kind,
                                      .key = BYTES("k"),
                                      .value = bytes_from(value, sizeof value),
@@ -254,7 +261,8 @@ static uint64_t time_of_other_requests(struct sim_cluster *c)
     return sim_cluster_now(c) - begun;
 }
 
-/* The gateway cannot reach the leader of the shards 4 to 7. Many clients ask for `shard` again and again. */
+/* The gateway cannot reach the leader of the shards 4 to 7. Many clients query `shard` again and again. Their
+ * waiting queries must not use up the gateway's memory: requests for other data must stay fast. */
 static void check_others_do_not_wait(uint64_t seed, uint16_t shard)
 {
     struct sim_cluster *c = start(seed, NODES, NODES + 1, /* scripts */ false);
@@ -266,8 +274,9 @@ static void check_others_do_not_wait(uint64_t seed, uint16_t shard)
     sim_cluster_cut_link(c, leader_of_bucket(c, LAST_SHARD), GATEWAY);
     for (unsigned i = 0; i < CLIENTS; i++)
         query_start(c, GATEWAY, shard, &queries[i]);
-    CHECK(time_of_other_requests(c) < 2 * SECOND); /* until the gateway has noticed it */
-    /* for longer than a query waits */
+    /* other requests may be slow at first, until the gateway notices that the shards do not answer */
+    CHECK(time_of_other_requests(c) < 2 * SECOND);
+    /* repeats the queries for 15 s, which is longer than a query waits for a shard */
     for (uint64_t end = sim_cluster_now(c) + 15 * SECOND; sim_cluster_now(c) < end;) {
         for (struct query *q = queries; q < queries + CLIENTS; q++) {
             if (q->running)
@@ -279,7 +288,7 @@ static void check_others_do_not_wait(uint64_t seed, uint16_t shard)
         CHECK(time_of_other_requests(c) < 500 * MS);
         sim_cluster_run(c, 200 * MS);
     }
-    /* When the shard answers again, no query gives it up. */
+    /* When the shards answer again, new queries must not skip them. */
     sim_cluster_restore_links(c);
     for (unsigned i = 0; i < CLIENTS; i++)
         query_wait(c, &queries[i]);

@@ -17,6 +17,7 @@
 
 enum { GATEWAY = NODES };
 
+/* Checks that the cluster has `expected` assertions about the subject "s". */
 static void check_stored(struct sim_cluster *c, unsigned expected)
 {
     uint64_t newest = 0;
@@ -34,6 +35,7 @@ static const enum assertion_fault faults[] = { ASSERTION_WRONG_SIGNATURE, ASSERT
 static struct buf bad_record(enum assertion_fault fault)
 {
     struct buf record = sign("s", "bad");
+    /* a record begins with the format prefix and the author's key, and ends with the signature */
     if (fault == ASSERTION_WRONG_SIGNATURE)
         record.data[record.len - 1] ^= 1;
     else if (fault == ASSERTION_TRUNCATED)
@@ -68,7 +70,8 @@ static struct appended append_as_client(struct sim_cluster *c, unsigned node,
     return append(c, node, record, /* seen */ 0, 20 * SECOND);
 }
 
-/* The gateway gets no responses of the stores, so a record that it forwards ends as UNDETERMINED. */
+/* The links from the stores to the gateway are blocked, so each record that the gateway forwards ends as UNDETERMINED.
+ * Bad records must get INVALID_ARGUMENT instead, which shows that the gateway itself has refused them. */
 TEST(gateway_forwards_no_bad_record)
 {
     struct sim_cluster *c = start_with_gateway(1, NODES, "assertion:8");
@@ -98,7 +101,8 @@ static void forwarded_done(struct net_peer_call *call, err_t rc, struct bytes bo
     f->done = true;
 }
 
-/* Forwards a record to `node`, as the next store would if it checked nothing. */
+/* Forwards a record to `node` without checking it. The sender poses as a store: it uses the identity of the next
+ * node. */
 static struct appended append_as_store(struct sim_cluster *c, unsigned node,
                                        const struct buf *record)
 {
@@ -119,7 +123,8 @@ static struct appended append_as_store(struct sim_cluster *c, unsigned node,
                                      .done = forwarded_done } };
     struct net_peers *peers;
     struct err e = { 0 };
-    CHECK_OK(net_peers_open(sim_cluster_client_env(c, 0), NULL, &config, &peers, &e), e);
+    CHECK_OK(net_peers_open(sim_cluster_client_env(c, 0), /* log */ NULL, &config, &peers, &e), e);
+    /* the store id of a node is its number + 1 */
     net_peers_set_address(peers, node + 1, sim_cluster_address(c, node));
     net_peers_call(peers, node + 1, &f.call);
     while (!f.done)
@@ -143,7 +148,8 @@ TEST(leader_checks_the_records_that_a_store_forwards)
     sim_cluster_free(c);
 }
 
-/* The sender has old routes: the store that it has chosen leads another shard. */
+/* A store with stale routes forwards an assertion to the leader of another shard. That leader must answer NOT_LEADER,
+ * and must neither store the assertion nor forward it again. */
 TEST(d90_store_refuses_a_forwarded_assertion_of_a_shard_that_it_does_not_lead)
 {
     struct sim_cluster *c = start_with_gateway(3, NODES, "assertion:8");
@@ -182,7 +188,7 @@ TEST(d89_gateway_reports_what_the_leader_has_refused)
     struct sim_cluster *c = start_with_gateway(4, NODES, "assertion:8");
     struct buf record = sign("s", "a");
     uint64_t now = region_hlc(node_regions(sim_cluster_node(c, wait_for_leader(c))));
-    uint64_t in_an_hour = now + (UINT64_C(3600000) << 16);
+    uint64_t in_an_hour = now + (UINT64_C(3600000) << 16); /* a stamp is ms << 16, plus a counter */
     CHECK_EQ(append(c, GATEWAY, &record, in_an_hour, 20 * SECOND).rc, ERR_HLC_REFUSED);
     check_stored(c, 0);
 
@@ -204,7 +210,8 @@ TEST(d89_gateway_reports_that_the_leader_is_busy)
     };
     struct sim_cluster *c = sim_cluster_new(&config);
     strcpy(sim_cluster_node_config(c, GATEWAY)->role, "gateway");
-    for (unsigned i = 0; i < NODES; i++) /* too low: each assertion has three commands */
+    /* an assertion is written as three commands, so with this limit the leader refuses it */
+    for (unsigned i = 0; i < NODES; i++)
         sim_cluster_node_config(c, i)->region.uncommitted_max = 2;
     start_nodes(c, "assertion:8");
     struct buf record = sign("s", "a");

@@ -23,6 +23,8 @@ struct placement {
     unsigned holders[REGIONS]; /* bit i: node i has a replica */
 };
 
+/* Asks each running store which regions it has. A region is found by a key: all zeros for region 1, the namespace id
+ * and the shard number for a shard. */
 static struct placement placement_of(struct sim_cluster *c)
 {
     struct placement ret = { 0 };
@@ -113,7 +115,7 @@ TEST(assertions_are_spread_evenly_over_shards_and_stores)
     struct sim_cluster *c = start(1);
     struct buf message = { 0 }, reply = { 0 };
     struct pb_field f, g;
-    unsigned of_shard[BUCKETS] = { 0 }, of_leader[STORES] = { 0 };
+    unsigned count_by_shard[BUCKETS] = { 0 }, count_by_leader[STORES] = { 0 };
     pb_append_u64(&message, APPEND_NAMESPACE, NS);
     for (unsigned i = 0; i < SUBJECTS; i++) {
         char subject[16];
@@ -131,20 +133,21 @@ TEST(assertions_are_spread_evenly_over_shards_and_stores)
         while (pb_next(&f.bytes, &g))
             shard = g.number == RESULT_SHARD ? g.value : shard;
         CHECK(shard < BUCKETS);
-        of_shard[shard]++;
+        count_by_shard[shard]++;
     }
     double chi_square = 0;
     for (uint16_t shard = 0; shard < BUCKETS; shard++) {
-        double deviation = (double)of_shard[shard] - PER_SHARD;
+        double deviation = (double)count_by_shard[shard] - PER_SHARD;
         unsigned leader = leader_of_bucket(c, shard);
         chi_square += deviation * deviation / PER_SHARD;
         CHECK(leader < STORES);
-        of_leader[leader] += of_shard[shard];
+        count_by_leader[leader] += count_by_shard[shard];
     }
-    CHECK(chi_square < 24.3); /* true for 999 of 1,000 even distributions over 8 shards */
+    /* chi-squared test for a uniform distribution: 7 degrees of freedom, p = 0.001 */
+    CHECK(chi_square < 24.3);
     for (unsigned i = 0; i < STORES; i++) {
-        /* from one shard to three */
-        CHECK(of_leader[i] > 0 && of_leader[i] < 3.5 * PER_SHARD);
+        /* each store leads one to three shards */
+        CHECK(count_by_leader[i] > 0 && count_by_leader[i] < 3.5 * PER_SHARD);
         CHECK(abs((int)replicas_on(c, i) - REPLICAS / STORES) <= 1);
     }
     buf_free(&reply);
@@ -178,7 +181,7 @@ TEST(shards_accept_assertions_while_another_one_is_lost)
 {
     struct sim_cluster *c = start(3);
     struct placement p = placement_of(c);
-    /* Two stores fail, of which only one has region 1. */
+    /* Two stores fail: `first` has a replica of region 1, `second` has none. So region 1 keeps its quorum. */
     unsigned first = (unsigned)__builtin_ctz(p.holders[0]),
              second = (unsigned)__builtin_ctz(~p.holders[0]);
     unsigned down = 1u << first | 1u << second, lost = 0;

@@ -89,8 +89,9 @@ static unsigned just_elected(struct sim_cluster *c)
     return NO_NODE;
 }
 
-/* The stores restart while they are separated, so none has a confirmed clock. The first leader gets the request right
- * after its election. */
+/* The stores restart while they are separated, so they cannot confirm each other's clocks. A client's stamp does not
+ * raise an unconfirmed clock. The first leader gets a request with a stamp that is ahead, right after its election. The
+ * assertion must still get a greater stamp. */
 TEST(new_leader_stamps_an_assertion_above_what_its_author_has_read)
 {
     for (uint64_t seed = 20; seed < 24; seed++) {
@@ -143,8 +144,8 @@ TEST(assertions_do_not_exclude_a_store_whose_clock_was_ahead)
     sim_cluster_free(c);
 }
 
-/* Only stores that share regions compare their clocks. So nothing notices that the clock of a gateway is wrong, and the
- * stores must accept its requests all the same. */
+/* Stores compare their clocks with each other, but gateways do not. So nothing notices that the clock of a gateway is
+ * wrong. The stores must still accept its requests. */
 TEST(assertions_are_accepted_through_a_gateway_whose_clock_is_wrong)
 {
     enum { GATEWAY = NODES };
@@ -184,7 +185,8 @@ TEST(assertions_are_accepted_through_a_store_whose_clock_is_wrong)
     }
 }
 
-/* After a split, a gateway may know the smaller range of the old region before it knows the new region. */
+/* After a split, a gateway may know the smaller range of the old region before it knows the new region. Meanwhile it
+ * has no route for some shards. Assertions for these shards must not fail. */
 TEST(assertions_are_accepted_through_a_gateway_while_regions_are_split)
 {
     enum { GATEWAY = NODES };
@@ -405,7 +407,7 @@ TEST(many_assertions_are_stored_by_nodes_with_small_log_segments)
     sim_cluster_free(c);
 }
 
-/* Submits assertions until they are stored, and then the next ones. */
+/* A client that repeats its request until all its assertions are stored, and then sends a new request. */
 struct caller {
     struct request request;
     struct buf message;
@@ -413,7 +415,8 @@ struct caller {
 };
 
 /* A hundred callers submit more than a gateway can check before their deadline, and repeat what was refused. The
- * gateway must not spend its time on requests whose callers have given up: it would store nothing more. */
+ * gateway must not spend its time on requests whose callers have given up. Otherwise no request would
+ * succeed any more. */
 TEST(assertions_are_stored_while_a_gateway_is_overloaded)
 {
     enum { GATEWAY = NODES, CALLERS = 100, PER_REQUEST = 16, HALF_TIME_MS = 30000, STEP_MS = 10 };
@@ -421,7 +424,7 @@ TEST(assertions_are_stored_while_a_gateway_is_overloaded)
     struct caller *callers = calloc(CALLERS, sizeof *callers);
     unsigned next_request = 0, stored = 0;
     CHECK(callers != NULL);
-    /* checks 5 requests a second: each has two jobs */
+    /* limits the gateway to 5 requests a second: each request needs two jobs of 100 ms in the READ lane */
     sim_world_set_lane_time(sim_cluster_world(c, GATEWAY), ENV_LANE_READ, 100 * MS, 100 * MS);
     for (unsigned ms = 0; ms < 2 * HALF_TIME_MS; ms += STEP_MS, sim_cluster_run(c, STEP_MS * MS)) {
         /* only the second half counts, when the overload has built up */
@@ -574,7 +577,8 @@ TEST(assertion_is_found_by_its_id_while_other_shards_are_unreachable)
     sim_cluster_cut_link(c, cut_off, GATEWAY);
     struct assertion a;
     CHECK_EQ(assertion_decode(buf_bytes(&unreachable), &a), ASSERTION_NONE);
-    /* not UNDETERMINED, which means that something may have been written */
+    /* A query of an unreachable shard must fail with UNAVAILABLE. UNDETERMINED would be wrong: a query writes
+     * nothing. */
     struct net_status status = query_subject(c, GATEWAY, a.subject);
     CHECK_EQ(status.code, ERR_UNAVAILABLE);
     CHECK(status.backoff_ms > 0);
@@ -602,6 +606,7 @@ static void delete_index_rows(struct sim_cluster *c, const struct buf *record, u
         struct buf body = { 0 };
         assertion_row_index((enum assertion_index)index, assertion_row_bucket(a.subject, BUCKETS),
                             &a, stamp, &id, &key);
+        /* RawDeleteRequest: namespace_id 2, key 3 */
         pb_append_u64(&body, 2, NS);
         pb_append_bytes(&body, 3, bytes_from(key.data, key.len));
         write_to_region_1(c, COMMAND_RAW_DELETE, buf_bytes(&body));
@@ -668,7 +673,8 @@ static unsigned count_by_predicate(struct sim_cluster *c)
     return n;
 }
 
-/* `uncommitted_max`: the option region.uncommitted_max of all nodes. */
+/* Stores assertions, deletes their index rows, and checks that assertion.reindex brings the rows back.
+ * `uncommitted_max`: the option region.uncommitted_max of all nodes. */
 static void check_reindex(uint32_t uncommitted_max)
 {
     /* Half of the assertions have one subject, so that their shard needs more than one page. */
@@ -694,7 +700,7 @@ static void check_reindex(uint32_t uncommitted_max)
     CHECK_EQ(count_by_subject(c, /* node */ 0, "frequent", &newest), 0);
     CHECK_EQ(count_by_predicate(c), 0);
 
-    /* Later rounds meet more regions, and must not add anything. */
+    /* The first reindex restores all rows. The later ones run after more splits, and must not add any rows. */
     for (int round = 0; round < ROUNDS; round++) {
         CHECK_EQ(reindex_while_regions_change(c, &prng), ASSERTIONS);
         CHECK_EQ(count_by_subject(c, /* node */ 0, "frequent", &newest), ASSERTIONS / 2);

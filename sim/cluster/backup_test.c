@@ -44,7 +44,7 @@ static const struct pair_key pair_keys[PAIRS][2] = {
 struct writer {
     struct sim_client_op op;
     unsigned pair, next_key; /* next_key: which key of the pair is written next, 0 or 1 */
-    uint64_t number;         /* `i` at the top of this file */
+    uint64_t number;         /* written to both keys; grows by one after each write of key B */
     char text[24];           /* the value: `number` as text */
     bool running;
 };
@@ -86,7 +86,8 @@ static void write_next(struct run *r, struct writer *w)
                                     .timeout_ns = 60 * SECOND,
                                     .done = write_ended };
     w->running = true;
-    /* the clients from NODES on do not number their writes: eventual namespaces refuse exactly-once writes */
+    /* Eventual namespaces refuse exactly-once writes, so they get the clients from NODES on, which send plain
+     * writes. */
     sim_client_send(sim_cluster_client(r->c, p->ns == EVENTUAL ? client + NODES : client), &w->op);
 }
 
@@ -153,6 +154,7 @@ static void create_eventual(struct sim_cluster *c, uint32_t id, const char *name
     struct buf body = { 0 };
     struct err e = { 0 };
     unsigned leader = 0;
+    /* the message Namespace: id 1, name 2, mode 3, restoring 4 */
     pb_append_u64(&body, 1, id);
     pb_append_bytes(&body, 2, BYTES(name));
     pb_append_bytes(&body, 3, BYTES("eventual"));
@@ -448,10 +450,11 @@ static void restore_row(struct run *r, const char *key, const char *value, uint6
     const struct eventual_row row = { .stamp = stamp, .node = 1, .value = BYTES(value) };
     struct buf stored = { 0 }, command = { 0 }, body = { 0 }, reply = { 0 };
     CHECK_EQ(eventual_row_put(&stored, &row), ERR_OK);
+    /* RestoredRow: namespace_id 2, key 3, version 4, value 5 */
     pb_append_u64(&command, 2, RESTORING);
     pb_append_bytes(&command, 3, BYTES(key));
     pb_append_u64(&command, 4, stamp);
-    /* the row without its stamp, which has a field of its own */
+    /* the row without its first 8 bytes: they are the stamp, which is sent as the version */
     pb_append_bytes(&command, 5, bytes_from(stored.data + 8, stored.len - 8));
     pb_append_head(&body, 2, pb_item_size(COMMAND_ROW, command.len));
     pb_append_item(&body, COMMAND_ROW, buf_bytes(&command));
@@ -511,6 +514,7 @@ TEST(restored_values_are_older_than_later_writes)
 static err_t restore_raw(struct run *r, const char *key, const char *value, uint64_t number)
 {
     struct buf context = { 0 }, command = { 0 }, body = { 0 }, reply = { 0 };
+    /* Context: client_id 8, seq 9. RawPutRequest: context 1, namespace_id 2, key 3, value 4. */
     pb_append_fixed64(&context, 8, 7); /* any client id */
     pb_append_fixed64(&context, 9, number);
     if (number != 0)
@@ -530,6 +534,7 @@ static err_t restore_raw(struct run *r, const char *key, const char *value, uint
 TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
 {
     struct run r = start(/* seed */ 4);
+    /* the sequence number of an exactly-once write must be a stamp near the current time */
     uint64_t number = region_hlc(node_regions(sim_cluster_node(r.c, 0)));
     CHECK_EQ(restore_raw(&r, "k", "restored", /* number */ 0), ERR_INVALID_ARGUMENT);
     CHECK_EQ(restore_raw(&r, "k", "restored", number), ERR_OK);
@@ -543,8 +548,9 @@ TEST(late_duplicates_of_restored_rows_do_not_replace_newer_values)
     sim_cluster_free(r.c);
 }
 
-/* A store that has never started may run an earlier version, which stops at a log entry with a row of a backup. So rows
- * are refused, also if the client has left out RestoreBegin. */
+/* One store has never started, so its software version is unknown. An earlier version would stop at a log entry with a
+ * restored row. So the cluster must refuse restored rows until that store has started, even if the client has skipped
+ * the request RestoreBegin. */
 TEST(restored_rows_are_refused_until_the_cluster_has_their_version)
 {
     struct sim_cluster_config config = { .seed = 5, .nodes = NODES, .clients = 2 * NODES };
@@ -562,7 +568,7 @@ TEST(restored_rows_are_refused_until_the_cluster_has_their_version)
     sim_cluster_free(r.c);
 }
 
-/* Crashes all nodes that have a replica of the region of key "e", except one. Returns that one. */
+/* Crashes all nodes that have a replica of the region of key "e", except one. Returns the surviving node. */
 static unsigned crash_all_replicas_but_one(struct run *r)
 {
     static const uint8_t key[] = { 0, 0, 0, EVENTUAL, 'e' };
@@ -661,8 +667,9 @@ static uint64_t count_left_out(struct bytes begin, struct bytes key, err_t code)
 }
 
 /* The disk of a leader is full, so it refuses puts that another store has accepted. The backup is made without these
- * puts, and reports them. Until the backup has begun, at most one new write takes longer than a second. A write that
- * times out in this time must not be done later: it would replace what its client has written since. */
+ * puts, and reports them. While the backup is beginning, the store holds new writes back. At most one of them may
+ * take longer than a second. A write that times out while it is held back must not be done later: it would replace
+ * what its client has written since. */
 TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
 {
     static const uint8_t key[] = { 0, 0, 0, EVENTUAL, 'e' };
@@ -698,8 +705,8 @@ TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
         sim_cluster_run(r.c, MS);
     }
     CHECK(node_pending_writes(sim_cluster_node(r.c, follower)) > 0);
-    /* The backup begins, while the puts go on. As soon as one of them is held, the write `late` is sent once, with
-     * a timeout that ends while it is held too. */
+    /* The backup begins, while the puts go on. When a put has waited for 100 ms, the backup is holding writes back.
+     * Then the write `late` is sent once. It is held back too, for longer than its timeout. */
     net_ask(sim_cluster_client_env(r.c, 0), &call.ask);
     for (uint64_t waited = 0, waited_before = 0; !call.done; waited_before = waited) {
         waited = put_again(&r, &p);
@@ -740,7 +747,7 @@ TEST(backup_leaves_out_eventual_writes_that_a_leader_refuses)
 /* Returns the node that leads the region of a key. */
 static unsigned leader_of(struct run *r, const char *key)
 {
-    uint8_t row[8] = { 0, 0, 0, 1 };
+    uint8_t row[8] = { 0, 0, 0, 1 }; /* the id of the namespace "default"; the key follows */
     struct region_info info;
     CHECK(4 + strlen(key) <= sizeof row);
     memcpy(row + 4, key, strlen(key));
@@ -755,9 +762,9 @@ static unsigned leader_of(struct run *r, const char *key)
     }
 }
 
-/* A backup keeps old versions of rows, which cost disk space. When the disk of a store becomes nearly full, writes are
- * refused, so the store ends this backup. A backup that begins while the disk is full is not ended: it hardly makes it
- * fuller. */
+/* A backup keeps old versions of rows, which cost disk space. A store whose disk becomes nearly full refuses writes, so
+ * it must end the backup to free this space. It must not end a backup that begins while the disk is full: such a backup
+ * needs hardly any more space. */
 TEST(store_ends_a_backup_when_its_disk_becomes_full)
 {
     struct run r = start(/* seed */ 8);
@@ -783,8 +790,8 @@ TEST(store_ends_a_backup_when_its_disk_becomes_full)
     sim_cluster_free(r.c);
 }
 
-/* The client must not fill the disk of a store so far that the store refuses writes. The stores may have different
- * configs. */
+/* The client may write the backup file to the disk of a store. It must leave the store's disk reserve free, or the
+ * store would refuse writes. The stores may have different reserves, so the response must name the greatest one. */
 TEST(backup_begins_with_the_greatest_disk_reserve_of_the_stores)
 {
     struct run r = start(/* seed */ 9);
@@ -825,7 +832,8 @@ TEST(writes_do_not_wait_again_and_again_for_a_store_that_applies_slowly)
     unsigned slow = leader_of(&r, "a");
     CHECK(slow != leader_of(&r, "z"));
     sim_world_set_lane_time(sim_cluster_world(r.c, slow), ENV_LANE_APPLY, 1500 * MS, 1500 * MS);
-    static uint8_t large[200000]; /* too large for the loop thread: the slow lane applies it */
+    /* The event loop applies small writes itself. This value is so large that it goes to the slow APPLY lane. */
+    static uint8_t large[200000];
     struct putter slow_writers[2];
     for (unsigned i = 0; i < 2; i++)
         slow_writers[i] = (struct putter){ .client = 2 + i,

@@ -13,7 +13,7 @@
 #define MS UINT64_C(1000000)
 static const uint64_t connect_timeout = 1000 * MS, backoff_min = 50 * MS, backoff_max = 400 * MS;
 
-enum { ROOM = 8192 }; /* bytes for each read from a connection */
+enum { READ_BYTES = 8192 }; /* bytes for each read from a connection */
 
 enum conn_state {
     CONN_IDLE,
@@ -55,10 +55,10 @@ struct sim_client {
     uint64_t next_id;
     uint64_t stamp;     /* newest stamp that an operation has returned; sent with later writes */
     uint64_t client_id; /* for exactly-once writes; 0: it sends none */
-    uint64_t last_seq;  /* last number that a write has got */
-    /* the newest stamp in any response, also to HELLO; new numbers must be greater */
+    uint64_t last_seq;  /* sequence number of the last exactly-once write */
+    /* the newest stamp in any response, including those to HELLO; new sequence numbers must be greater */
     uint64_t seq_above;
-    struct list exactly_once; /* operations in the order of their numbers */
+    struct list exactly_once; /* unfinished exactly-once writes, by sequence number */
     struct sim_client_counts counts;
 };
 
@@ -143,8 +143,8 @@ static void op_pause_ended(struct env_timer *timer)
 
 /* ---- Connections -------------------------------------------------------------------------------------------- */
 
-/* Called when the server of `from` does not lead or has failed. If it is believed to lead, the next endpoint takes its
- * place. */
+/* Called when the server of `from` does not lead or has failed. If the client believed this server to lead, it tries
+ * the next endpoint from now on. */
 static void try_next_leader(struct sim_client *c, const struct conn *from)
 {
     if (c->leader == from->index)
@@ -227,8 +227,9 @@ static void conn_send(struct conn *conn, const struct net_frame *f)
     env_stream_write(conn->stream, &iov, 1, &o->write);
 }
 
-/* Gives a write a number if the client numbers its writes. As docs/wire.md requires, the number is greater than all
- * earlier numbers of the client and than the newest stamp received. A batch takes one number for each command. */
+/* Gives a write a sequence number if the client sends exactly-once writes; a retry keeps its number. As docs/wire.md
+ * requires, the number is greater than all earlier numbers of the client and than the newest stamp received. A batch
+ * takes one number for each command. */
 static void assign_number(struct sim_client *c, struct sim_client_op *op)
 {
     if (c->client_id == 0 || op->seq != 0 || !sim_client_kind_writes(op->kind))
@@ -249,7 +250,7 @@ static void send_op(struct conn *conn, struct sim_client_op *op)
         .client_id = c->client_id,
         .seq = op->seq,
     };
-    /* sends the lowest number that is still in use: all writes with lower numbers have ended */
+    /* `answered` is the sequence number of the oldest unfinished write: all writes with lower numbers have ended */
     if (op->seq != 0)
         context.answered =
             container_of(c->exactly_once.next, struct sim_client_op, exactly_once)->seq;
@@ -349,7 +350,8 @@ static void handle_status(struct conn *conn, struct sim_client_op *op,
         op_end(op, SIM_CLIENT_NOT_DONE);
         break;
     case ERR_SESSION_EXPIRED:
-        /* The server has forgotten this number. A new one is safe unless an earlier attempt may have been done. */
+        /* The server no longer has the result for this sequence number. A retry with a new number is safe only if no
+         * earlier attempt may have been done. */
         if (op->maybe_done) {
             op_end_undetermined(op);
             break;
@@ -413,6 +415,7 @@ static bool handle_frame(struct conn *conn, const struct net_frame *f)
     } else if (f->kind == NET_FRAME_RESPONSE && f->method == NET_HELLO) {
         struct bytes in = f->body;
         struct pb_field field;
+        /* HelloResponse: status 1, hlc 10 */
         bool ok = pb_next(&in, &field) && field.number == 1 &&
                   message_decode_status(field.bytes, &s) && s.code == ERR_OK;
         while (pb_next(&in, &field))
@@ -436,10 +439,10 @@ static struct env_room conn_room(void *user, size_t suggested)
 {
     struct conn *conn = user;
     (void)suggested;
-    uint8_t *room = buf_reserve(&conn->in, ROOM);
+    uint8_t *room = buf_reserve(&conn->in, READ_BYTES);
     if (room == NULL)
         abort();
-    return (struct env_room){ room, ROOM };
+    return (struct env_room){ room, READ_BYTES };
 }
 
 /* Handles the complete frames among the received bytes. `len` 0: the server or an error has ended the connection. */
@@ -547,7 +550,8 @@ static void op_deadline(struct env_timer *timer)
         op_end_undetermined(op);
     else
         op_end(op, SIM_CLIENT_NOT_DONE);
-    /* nothing was received since the request: the server may be down */
+    /* Nothing was received since the request, so the server may be down. The state is checked again, because the
+     * operation's callback has run meanwhile. */
     if (is_silent && conn->state == CONN_READY)
         conn_drop(conn, /* not_done */ false);
 }

@@ -62,12 +62,12 @@ struct sim_client_op {
     uint32_t ns;             /* 0: "default"; BATCH: unused, each command has its own */
     struct bytes key, value; /* borrowed until `done` */
     uint64_t expected;       /* CAS, and CAS_DELETE if `conditional`: the expected version */
-    bool conditional;
-    uint32_t count;   /* number of timestamps (TSO), rows (SCAN) or commands (BATCH) */
-    struct bytes end; /* SCAN: end key, exclusive */
+    bool conditional;        /* CAS_DELETE: deletes only if the key has the version `expected` */
+    uint32_t count;          /* number of timestamps (TSO), rows (SCAN) or commands (BATCH) */
+    struct bytes end;        /* SCAN: end key, exclusive */
     struct sim_client_command *commands; /* BATCH: borrowed until `done` */
-    /* Reads: `stale_ms` allows a state that is at most this old, `at` a state that is complete up to this stamp. If one
-     * of them is not 0, any server may answer. */
+    /* For stale reads. `stale_ms`: the result may be at most this old. `at`: the result must include all writes up to
+     * this stamp. If one of the two is not 0, any server may answer. */
     uint64_t stale_ms, at;
     uint64_t timeout_ns;
     void (*done)(struct sim_client_op *op);
@@ -100,7 +100,7 @@ struct sim_client_op {
     uint64_t seq; /* number of an exactly-once write; 0: none */
     /* in client->exactly_once, from the assignment of `seq` until the operation ends */
     struct list exactly_once;
-    bool maybe_done; /* it has a number, and an earlier attempt may have been done */
+    bool maybe_done; /* an earlier attempt of this exactly-once write may have been done */
     /* server for the next attempt: its endpoint + 1; 0: the one that is believed to lead */
     unsigned next_endpoint;
 };
@@ -124,11 +124,11 @@ struct sim_client;
  * which server gets a read that any server may answer. */
 struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *const *addresses,
                                   unsigned count);
-/* Numbers the client's writes from now on, so that it can retry undetermined ones. `id` must be unique in the cluster,
- * and not 0. */
+/* Makes all later writes exactly-once writes: they get sequence numbers, so the client can retry undetermined ones. The
+ * client id `id` must be unique in the cluster, and not 0. */
 void sim_client_once_writes(struct sim_client *c, uint64_t id);
-/* Stops the client: pending operations never end. Afterwards crash its sim_world and close it. Free the client last,
- * because the sim_world still refers to its streams. */
+/* Stops the client: pending operations never end. Afterwards crash and close the client's sim_world. Call
+ * sim_client_free() last, because the sim_world refers to the client's streams. */
 void sim_client_stop(struct sim_client *c);
 void sim_client_free(struct sim_client *c); /* NULL is allowed */
 void sim_client_send(struct sim_client *c, struct sim_client_op *op);

@@ -15,7 +15,8 @@ struct fake {
     struct sim_world *world;
     struct net_server *server;
     struct net_handler handlers[2];
-    /* if it is not NULL: respond with NOT_LEADER and this leader; "": without a leader */
+    /* the address that the server names as the leader in a NOT_LEADER response; "": NOT_LEADER without a leader; NULL:
+     * the server leads */
     const char *hint;
     bool silent;  /* accept requests and never respond */
     err_t refuse; /* respond with this code; 0: serve requests */
@@ -23,7 +24,7 @@ struct fake {
     unsigned requests, held_call_count;
 };
 
-/* Appends the Status that the test has chosen. The Status OK is empty. */
+/* Appends the fields of the Status message that the test has chosen: code 1, not_leader 6. OK has no fields. */
 static void fake_status(struct fake *f, struct buf *out)
 {
     struct buf hint = { 0 };
@@ -237,8 +238,8 @@ TEST(sim_client_reports_unanswered_writes_as_undetermined)
     }
 }
 
-/* An exactly-once write is retried. A successful response settles it. If the retry is refused, the first attempt may
- * still have been done. */
+/* The connection breaks before an exactly-once write is answered, so the client retries it. If the retry succeeds, the
+ * write is done. If the retry is refused, the write is undetermined: the first attempt may have been done. */
 TEST(sim_client_retries_an_undetermined_exactly_once_write)
 {
     for (int retry_refused = 0; retry_refused < 2; retry_refused++) {

@@ -180,7 +180,7 @@ static void node_stopped(void *user, enum node_exit code)
     m->exit_code = code;
 }
 
-/* Restarts the node after a random time of at most `max_ns`. */
+/* Makes check_machine() restart the node after a random time of at most `max_ns`. */
 static void schedule_restart(struct machine *m, uint64_t max_ns)
 {
     m->start_at = sim_cluster_now(m->cluster) + prng_range(&m->cluster->prng, max_ns / 10, max_ns);
@@ -465,7 +465,7 @@ static void check_machine(struct machine *m)
             finish_joining(m);
         return;
     }
-    /* sim_disk_stop_at() may have stopped the machine */
+    /* A machine can crash without sim_cluster_crash(): sim_disk_stop_at() stops it at a disk operation. */
     if (m->state == MACHINE_UP && sim_world_crashed(m->world))
         sim_cluster_crash(c, m->index, SIM_CRASH_RANDOM, 5 * SECOND);
     else if (m->state == MACHINE_UP && m->stopped && !sim_world_frozen(m->world))
@@ -494,8 +494,8 @@ static struct sim_world *machine_world(struct sim_cluster *c, unsigned i)
                                : c->client_machines[i - c->config.nodes].world;
 }
 
-/* Blocks or restores the link from one machine to another. Also records this, so that the link is still blocked after a
- * restart of either machine. */
+/* Blocks or restores the link from one machine to another. Records the link's state in `c->cut`, so that the link is
+ * still blocked after a restart of either machine. */
 static void set_link(struct sim_cluster *c, unsigned from, unsigned to, bool cut)
 {
     struct sim_world *a = machine_world(c, from), *b = machine_world(c, to);
@@ -566,18 +566,20 @@ static void set_config(struct machine *m)
     snprintf(config->init.cluster_id, sizeof config->init.cluster_id, "%032" PRIx64,
              c->config.seed);
     snprintf(config->address, sizeof config->address, "10.0.0.%u:7700", m->index + 1);
-    unsigned first_members = c->config.nodes - c->config.joiners;
-    for (unsigned i = 0; i < first_members; i++) {
+    unsigned initial_members = c->config.nodes - c->config.joiners;
+    for (unsigned i = 0; i < initial_members; i++) {
         struct config_store *s = &config->cluster.stores[i];
         s->id = i + 1;
         snprintf(s->address, sizeof s->address, "10.0.0.%u:7700", i + 1);
-        if (m->index >= first_members) /* a joiner: lists the addresses in `join`, with commas */
+        /* a joiner gets the addresses in `join`, separated by commas */
+        if (m->index >= initial_members)
             snprintf(config->cluster.join + strlen(config->cluster.join),
                      sizeof config->cluster.join - strlen(config->cluster.join), "%s%s",
                      i > 0 ? "," : "", s->address);
     }
     /* neither a joiner nor a node that founds a cluster alone has a list of members */
-    config->cluster.count = first_members == 1 || m->index >= first_members ? 0 : first_members;
+    config->cluster.count =
+        initial_members == 1 || m->index >= initial_members ? 0 : initial_members;
     config->policy.params.items[config->policy.params.count++] = (struct config_param){
         .script = "placement", .name = "max_down_ms", .kind = CONFIG_PARAM_NUMBER, .number = DOWN_MS
     };
@@ -587,7 +589,7 @@ static void set_config(struct machine *m)
 static void randomize_limits(struct machine *m)
 {
     struct config *config = &m->config;
-    /* a generator of its own, so that the other random choices are the same without random limits */
+    /* a separate generator, so that all other random choices of the run are the same with and without random limits */
     struct prng p = prng_fork(&m->cluster->prng, m->index);
     limits_draw(&p, &m->limits);
     m->memtable_bytes = limits_random(&p, 1 << 10, 64 << 10);

@@ -56,9 +56,9 @@ TEST(eventual_stamps_of_a_clock_that_was_ahead_do_not_exclude_the_store)
 }
 
 /* A store starts without the others, and its clock is a day ahead. It accepts a client's stamp that is at most 500 ms
- * ahead of this clock, but must not raise its hybrid logical clock to the stamp. The test is about the limit: 500 ms
- * and a part of a millisecond. The client gets its stamp while the clock is 8 s further ahead. Then the client sends a
- * request in each millisecond, until the store accepts the stamp. */
+ * ahead of this clock, but must not raise its hybrid logical clock to the stamp. The test hits the edge case, a stamp
+ * that is between 500 and 501 ms ahead. The client gets its stamp while the clock is 8 s further ahead. Then it sends
+ * this stamp once a millisecond, until the clock is close enough and the store accepts it. */
 TEST(eventual_stamps_at_the_limit_do_not_raise_the_clock)
 {
     enum { REQUESTS = 10000 };
@@ -120,7 +120,7 @@ TEST(eventual_client_with_wrong_stamps_does_not_delay_others)
     CHECK(wrong_puts != NULL && bodies != NULL && calls != NULL && keys != NULL);
     for (unsigned i = 0; i < DURATION_MS; i++) {
         uint64_t wrong_stamp = hlc_pack(env_wall(env) / MS + AHEAD_MS, 0);
-        /* a RawPutRequest: a context with the stamp, the namespace, and the key */
+        /* RawPutRequest: context 1 { hlc 5 }, namespace_id 2, key 3 */
         pb_append_head(&bodies[i], 1, pb_u64_size(5, wrong_stamp));
         pb_append_u64(&bodies[i], 5, wrong_stamp);
         pb_append_u64(&bodies[i], 2, NS);
@@ -221,9 +221,10 @@ static bool has_journal_file(struct sim_cluster *c, unsigned node, unsigned numb
            ERR_OK;
 }
 
-/* A separated store's clock is two minutes ahead, and two files of its journal have values of "k". The store is killed
- * while it replaces the stamps. The first file stays longer in use, because the stamp of "kept" is right by now. It
- * must not outlast the second file: its value of "k" would win against the later one, whose new stamp is lower. */
+/* A separated store's clock is two minutes ahead. File 1 of its journal of pending writes has "kept" and k = "first",
+ * file 2 has k = "last". When the clock is corrected, the store gives k = "last" a new, lower stamp, and is killed
+ * during this work. "kept" needs no new stamp, because the true time has reached its stamp, so it keeps file 1 in use.
+ * The store must still remove file 1 before file 2. Otherwise k = "first" would win after the restart. */
 TEST(eventual_last_write_wins_after_a_crash_while_stamps_are_replaced)
 {
     struct sim_cluster *c = start(24);
@@ -252,9 +253,9 @@ TEST(eventual_last_write_wins_after_a_crash_while_stamps_are_replaced)
     sim_cluster_free(c);
 }
 
-/* A separated store's clock is an hour ahead, and two files of its journal have values of "k". The first file is not
- * needed, but its removal fails. It must be gone before the last value gets a new stamp, which is lower: otherwise a
- * restart brings the first value back. */
+/* A separated store's clock is an hour ahead, and two files of its journal have values of "k". The first file is no
+ * longer needed, but its removal fails. When the clock is corrected, the last value gets a new, lower stamp. The store
+ * must remove the first file before that. Otherwise the first value would win after a restart. */
 TEST(eventual_last_write_wins_after_a_journal_file_could_not_be_removed)
 {
     struct sim_cluster *c = start(28);
@@ -264,7 +265,7 @@ TEST(eventual_last_write_wins_after_a_journal_file_could_not_be_removed)
     CHECK_EQ(put(c, 2, "k", "first"), ERR_OK);
     /* after a restart the journal begins its second file */
     restart_with_clock(c, 2, 3600 * (int64_t)SECOND);
-    sim_disk_plan_fault(disk, SIM_FAULT_NAME, "/eventual/0000000000000001.log", 1);
+    sim_disk_plan_fault(disk, SIM_FAULT_NAME, "/eventual/0000000000000001.log", /* nth */ 1);
     CHECK_EQ(put(c, 2, "k", "last"), ERR_OK);
     sim_cluster_run(c, 10 * SECOND);
     CHECK_EQ(sim_disk_fault_count(disk, SIM_FAULT_NAME), 1);
@@ -422,7 +423,7 @@ static void write_while_a_clock_is_ahead(uint64_t seed)
         sim_cluster_run(l->c, 60 * SECOND);
         wait_until_equal(l->c);
         check_nothing_pending(l->c);
-        /* each round has a spare client for this, which has seen no stamps yet */
+        /* client NODES + round is unused so far, so it has seen no stamps of the wrong clock */
         overwrite_all_keys(l, NODES + round, other);
         sim_cluster_run(l->c, 3 * SECOND);
         /* after the restart, the node's journal must not bring back stamps of the wrong clock */

@@ -50,7 +50,7 @@ static inline void separate(struct sim_cluster *c)
                 sim_cluster_cut_link(c, i, j);
 }
 
-/* Causes fault `fault`, which is below FAULTS: separates all nodes, cuts a link of `node`, or crashes `node`. */
+/* Causes one of FAULTS faults. `fault` 0 separates all nodes, 1 cuts a link of `node`, 2 crashes `node`. */
 enum { FAULTS = 3 };
 static inline void cause_fault(struct sim_cluster *c, struct prng *prng, unsigned node,
                                uint64_t fault)

@@ -188,7 +188,8 @@ static uint64_t applied_commands(struct load *l, unsigned node)
     return region_stats(node_regions(sim_cluster_node(l->c, node)))->writes;
 }
 
-/* The writes reach the log twice, in different orders: after a restart a store sends its whole journal again. */
+/* Separated stores accept writes, which then reach the Raft log twice, in different orders: first when the links are
+ * restored, and again when each store restarts and resends its whole journal. The duplicates must change no row. */
 TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
 {
     struct load l = load_new(5, NODES);
@@ -201,14 +202,14 @@ TEST(eventual_replicas_are_equal_after_10000_writes_while_separated)
     for (unsigned i = 0; i < NODES; i++)
         pending += node_pending_writes(sim_cluster_node(l.c, i));
     CHECK(pending > WRITES / 2);
-    /* the first time */
+    /* the stores send their writes for the first time */
     sim_cluster_restore_links(l.c);
     sim_cluster_run(l.c, 20 * SECOND);
     check_nothing_pending(l.c);
     for (unsigned i = 0; i < NODES; i++)
         CHECK_EQ(check_rows(&l, i), KEYS);
-    /* The second time, one store after the other. So some duplicates arrive after writes that win against them, and
-     * no duplicate of the winner follows. */
+    /* The stores restart one after the other, and send their writes again. The rows are checked after each restart: a
+     * duplicate that had wrongly replaced a newer write could later be hidden by the duplicate of that write. */
     uint64_t duplicates = 0;
     for (unsigned i = 0; i < NODES; i++) {
         unsigned other = (i + 1) % NODES;
@@ -381,10 +382,10 @@ TEST(eventual_region_without_a_quorum_does_not_delay_others)
         (void)change_any_region(c, replicas_step_move, &l.prng);
         sim_cluster_run(c, 2 * SECOND);
     }
-    /* `node` has replicas of both regions, `other` only of that of "9"; the remaining two nodes go down */
-    unsigned other = node_with(has_1, has_9, false, true),
-             down[2] = { node_with(has_1, has_9, true, false) };
-    unsigned node = node_with(has_1, has_9, true, true);
+    /* `node` has replicas of both regions, `other` only of the region of "9"; the remaining two nodes go down */
+    unsigned other = node_with(has_1, has_9, /* has_a */ false, /* has_b */ true),
+             down[2] = { node_with(has_1, has_9, /* has_a */ true, /* has_b */ false) };
+    unsigned node = node_with(has_1, has_9, /* has_a */ true, /* has_b */ true);
     for (down[1] = node + 1; !has_1[down[1]] || !has_9[down[1]];) /* the second node with both */
         down[1]++;
     for (unsigned i = 0; i < 2; i++) {

@@ -37,7 +37,7 @@ struct load {
     struct key keys[NODES_MAX][KEYS];
 };
 
-/* Returns true if the key's node has a replica of its region. Other nodes pass requests on. */
+/* Returns true if the key's node has a replica of its region. A node without a replica forwards the request. */
 static bool has_replica(const struct key *k)
 {
     struct sim_cluster *c = k->load->c;
@@ -63,6 +63,8 @@ static unsigned value_read(const struct sim_client_op *op)
     return (unsigned)atoi(text);
 }
 
+/* After a put, records its value. After a read, checks that it is not older than the recorded value. Only requests that
+ * the key's own node has served are recorded and checked. */
 static void request_ended(struct sim_client_op *op)
 {
     struct key *k = (struct key *)(void *)op;
@@ -178,8 +180,9 @@ static bool has_region_of(struct sim_cluster *c, unsigned node, struct bytes key
     return region_info_at(node_regions(sim_cluster_node(c, node)), key, &info) == ERR_OK;
 }
 
-/* A separated store misses a split, and gets both regions as snapshots. Between the two it has no replica of the key of
- * its pending write. With some seeds, the leader acknowledges the write after it has taken the second snapshot. */
+/* A separated store has a pending write and misses a split. Later it gets the left region as a snapshot, and then the
+ * right one, which has the key of the write. In between it has no replica of that key. With some seeds, the write
+ * reaches the leader too late to be in the second snapshot. A read at the store must still show the write. */
 static void get_split_as_snapshots(uint64_t seed)
 {
     enum { SIZE = 150000, WRITES = 100 };
@@ -190,6 +193,7 @@ static void get_split_as_snapshots(uint64_t seed)
     for (unsigned i = 0; i < NODES; i++)
         sim_cluster_node_config(c, i)->region.behind_max = 10;
     start_nodes(c, "eventual");
+    /* `left` and `right`: the nodes that will lead the two regions after the split */
     unsigned left = wait_for_leader(c), right = (left + 1) % NODES, store = (left + 2) % NODES;
     char *large = calloc(1, SIZE);
     memset(large, 'v', SIZE - 1);
@@ -198,7 +202,7 @@ static void get_split_as_snapshots(uint64_t seed)
     cut_both_ways(c, store, left);
     cut_both_ways(c, store, right);
     CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
-    /* the connections end: an open one would deliver the split when its link is restored */
+    /* the crash closes the store's connections: an open one would deliver the split when its link is restored */
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     sim_cluster_run(c, 10 * SECOND);
     CHECK(split_at_key(c, 5));
@@ -210,10 +214,12 @@ static void get_split_as_snapshots(uint64_t seed)
         CHECK_EQ(region_transfer(node_regions(sim_cluster_node(c, left)), info.id, right + 1, NULL),
                  ERR_OK);
     sim_cluster_run(c, 2 * SECOND);
+    /* the store reaches only `left`, so it gets only the snapshot of the left region */
     sim_cluster_restore_links(c);
     cut_both_ways(c, store, right);
     sim_cluster_run(c, 10 * SECOND);
     CHECK(!has_region_of(c, store, key));
+    /* now it gets the second snapshot, slowly, and sends its write meanwhile */
     sim_world_set_lane_time(sim_cluster_world(c, store), ENV_LANE_BULK, SECOND, SECOND);
     sim_cluster_restore_links(c);
     for (unsigned i = 0; i < 600000 && !has_region_of(c, store, key); i++)
@@ -253,6 +259,7 @@ static void change_peer(struct sim_cluster *c, struct bytes key, enum raft_cc_ki
     if (leader == NO_NODE)
         return;
     const struct region_peer_info *peer = peer_on(&info, node);
+    /* An existing peer is named by its id. A new peer is named by its store, and gets a new id from the PD. */
     struct region_peer_change change = { kind, peer != NULL ? peer->id : 0,
                                          peer != NULL ? 0 : node + 1 };
     if (peer != NULL || pd_allocate_store_id(pd, STORAGE_VERSION, &change.peer, NULL) == ERR_OK)
@@ -261,7 +268,8 @@ static void change_peer(struct sim_cluster *c, struct bytes key, enum raft_cc_ki
                                    NULL);
 }
 
-/* Moves the replica of an encoded key's region from one node, which does not lead it, to another one. */
+/* Moves the replica of an encoded key's region from node `from`, which must not lead it, to node `to`. The steps: add a
+ * learner, promote it, demote the old peer, remove it. */
 static void move_replica(struct sim_cluster *c, struct bytes key, unsigned from, unsigned to)
 {
     struct region_info info;
@@ -279,9 +287,9 @@ static void move_replica(struct sim_cluster *c, struct bytes key, unsigned from,
     fail_msg("the replica was not moved");
 }
 
-/* A store loses its replica before it can send its write, and then becomes a member again. It does not reach the PD
- * leader, so its route does not show that. With some seeds, the leader acknowledges the write while the store fetches a
- * snapshot without it. */
+/* A store loses its replica before it can send its pending write, and is then added to the region again. It does not
+ * reach the PD leader, so its cached route does not show the new replica. With some seeds, the leader acknowledges the
+ * write while the store fetches a snapshot that lacks the write. A read at the store must still show the write. */
 static void get_replica_back(uint64_t seed)
 {
     const struct bytes key = bytes_from("\0\0\0\0027", 5); /* key "7" of namespace NS */
@@ -304,7 +312,7 @@ static void get_replica_back(uint64_t seed)
 
     cut_both_ways(c, store, leader);
     CHECK_EQ(put(c, store, "7", "new"), ERR_OK);
-    /* the connections end: an open one would deliver the write when its link is restored */
+    /* the crash closes the store's connections: an open one would deliver the write when its link is restored */
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
     sim_cluster_run(c, 10 * SECOND);
     move_replica(c, key, store, /* to */ NODES);

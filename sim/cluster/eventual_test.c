@@ -91,7 +91,7 @@ TEST(eventual_scan_skips_deleted_keys)
     }
     sim_cluster_run(c, 2 * SECOND);
     check_first_two(c, "d099", "d199");
-    /* so that the next writes stay pending, and scans have to merge them with the stored rows */
+    /* without a quorum the next writes stay pending, so scans have to merge them with the stored rows */
     separate(c);
     CHECK_EQ(put(c, 0, "d150", "v"), ERR_OK);
     check_first_two(c, "d099", "d150");
@@ -194,7 +194,7 @@ TEST(eventual_batches_reach_the_last_replica_through_another_store)
     struct call call = { .op = { .kind = SIM_CLIENT_BATCH, .count = 2, .commands = commands } };
     struct region_info info;
     unsigned without_replica = 0;
-    /* id of the last store with a replica, which is its node + 1; the second loop stops the other two */
+    /* Store id (node + 1) of the last node with a replica. The `for` loop below kills the other two. */
     unsigned survivor_id = 0;
     while (region_info_at(node_regions(sim_cluster_node(c, without_replica)),
                           bytes_from(key, sizeof key), &info) == ERR_OK)
@@ -230,7 +230,7 @@ TEST(eventual_gateway_answers_without_a_quorum)
     start_nodes(c, "eventual");
     unsigned survivor = (wait_for_leader(c) + 1) % NODES;
     for (unsigned i = 0; i < NODES; i++) {
-        sim_cluster_cut_link(c, NODES + 1 + GATEWAY, i); /* its client reaches no store */
+        sim_cluster_cut_link(c, /* from the gateway's client */ NODES + 1 + GATEWAY, i);
         if (i == survivor)
             continue;
         sim_cluster_keep_down(c, i);
@@ -270,7 +270,7 @@ TEST(d66_eventual_writes_are_refused_when_too_many_are_pending)
     sim_cluster_free(c);
 }
 
-/* A batch that exceeds the limit of pending writes by itself can never be accepted, so its client must not wait. */
+/* A batch that alone exceeds the limit of pending writes never fits. It must get TOO_LARGE, so that nobody retries. */
 TEST(eventual_batch_above_the_limit_of_pending_writes_is_too_large)
 {
     enum { COUNT = 60000 }; /* about 2 MiB in the request, and more than twice as much as rows */
@@ -317,7 +317,7 @@ TEST(eventual_writes_are_passed_on_over_a_slow_link)
     enum { SIZE = 10000, COUNT = 200 };
     struct sim_cluster_config config = { .seed = 27, .nodes = NODES, .clients = NODES };
     struct sim_cluster *c = sim_cluster_new(&config);
-    for (unsigned i = 0; i < NODES; i++) /* so that a flight can have 1 MiB, as by default */
+    for (unsigned i = 0; i < NODES; i++) /* allows 1 MiB of writes per request, as by default */
         sim_cluster_node_config(c, i)->storage.segment_bytes = 4 << 20;
     start_nodes(c, "eventual");
     struct sim_net slow = sim_world_net_default();
@@ -330,7 +330,7 @@ TEST(eventual_writes_are_passed_on_over_a_slow_link)
         snprintf(key, sizeof key, "%u", i);
         CHECK_EQ(put(c, store, key, value), ERR_OK);
     }
-    /* the connections end: an open one would deliver its old requests when its link is restored */
+    /* the crash closes the store's connections: an open one would deliver its old requests when its link is restored */
     sim_cluster_crash(c, store, SIM_CRASH_LOSE, SECOND);
     sim_cluster_run(c, 20 * SECOND);
     slow.latency_min_ns = slow.latency_max_ns = 30 * MS;
@@ -430,7 +430,7 @@ static uint64_t fill_disk(struct sim_cluster *c, unsigned node)
     return total;
 }
 
-/* A full disk refuses puts. Deletes make room, so they are accepted and passed on. */
+/* A store with a full disk refuses puts. Deletes make room, so it must accept them and pass them on to the leader. */
 TEST(eventual_deletes_are_done_when_disks_are_full)
 {
     struct sim_cluster *c = start(12);
@@ -629,7 +629,7 @@ TEST(eventual_journal_files_are_removed_when_the_disk_is_full)
         sim_client_send(sim_cluster_client(c, 1), &calls[i]->op);
         sim_cluster_run(c, 100 * MS);
     }
-    sim_disk_plan_fault(sim_cluster_disk(c, 1), SIM_FAULT_FULL, "/eventual/", 1);
+    sim_disk_plan_fault(sim_cluster_disk(c, 1), SIM_FAULT_FULL, "/eventual/", /* nth */ 1);
     sim_cluster_run(c, 10 * SECOND);
     CHECK(begins_file.done && finds_disk_full.done);
     CHECK_OK(env_dir_list(sim_world_env(sim_cluster_world(c, 1)), "/store/eventual",
@@ -720,8 +720,9 @@ TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
     sim_cluster_free(c);
 }
 
-/* The replica of a store applies nothing, while the leader acknowledges more flights than the store checks at a time.
- * Their writes stay pending until the replica has them, and no longer. */
+/* The replica of a store applies nothing, while the leader acknowledges the store's writes one by one. They are more
+ * than the store checks in one pass (CHECKS_MAX in eventual/send.c). The writes must stay pending until the replica has
+ * applied them, and no longer. */
 TEST(eventual_writes_stay_pending_until_a_replica_that_lags_has_them)
 {
     enum { SIZE = 150000, WRITES = 300 };
@@ -730,7 +731,7 @@ TEST(eventual_writes_stay_pending_until_a_replica_that_lags_has_them)
     char *large = calloc(1, SIZE), key[8];
     memset(large, 'v', SIZE - 1);
     sim_world_stall_lane(sim_cluster_world(c, store), ENV_LANE_APPLY, 20 * SECOND);
-    /* the large value is applied in the lane, and the small ones wait for it */
+    /* the first value is so large that it goes to the stalled APPLY lane; the small ones wait behind it */
     for (unsigned i = 0; i < WRITES; i++) {
         snprintf(key, sizeof key, "%u", i);
         CHECK_EQ(put(c, store, key, i == 0 ? large : "v"), ERR_OK);
@@ -745,8 +746,9 @@ TEST(eventual_writes_stay_pending_until_a_replica_that_lags_has_them)
     sim_cluster_free(c);
 }
 
-/* A store passes on a write of its last run, applies it, and removes the journal. Then it is killed, and starts without
- * the others. It must still have the write, although no later log entry says that the write is committed. */
+/* A store restarts with a pending write in its journal. It sends the write to the leader, applies it, and removes the
+ * journal. Then it is killed, and starts without the others. It must still have the write, although no later log entry
+ * says that the write is committed. */
 TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)
 {
     struct sim_cluster *c = start(26);
@@ -760,7 +762,7 @@ TEST(eventual_store_that_starts_alone_has_the_writes_of_a_removed_journal)
     sim_cluster_crash(c, store, SIM_CRASH_LOSE, SECOND);
     sim_cluster_restart_soon(c);
     sim_cluster_run(c, 10 * SECOND);
-    /* the store passes it on; waits until the journal has no files */
+    /* lets the store send the write, and waits until its journal has no files */
     sim_cluster_restore_links(c);
     for (unsigned ms = 0; files > 0; ms++) {
         CHECK(ms < 30000);
