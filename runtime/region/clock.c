@@ -281,6 +281,12 @@ bool region_compares_clocks(const struct region_store *rs)
     return !rs->clock.confirmed && rs->clock.checks_left > 0;
 }
 
+/* Returns true if more of the other stores have stamps far behind the time `ms` than near it. */
+static bool is_contradicted(const struct region_store *rs, uint64_t ms)
+{
+    return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near;
+}
+
 /* Returns true if no stamp may be made now, because the wall clock is wrong or may be wrong. It may be wrong if this
  * store has just started and has not compared clocks yet, or if more of the other stores have stamps far behind this
  * clock than near it. If this store made a stamp that is too far ahead, the others would refuse its messages until
@@ -294,9 +300,7 @@ static bool must_wait_for_clock(struct region_store *rs)
         return false;
     if (rs->clock.suspect || region_compares_clocks(rs))
         return true;
-    uint64_t ms = stamp_clock_ms(rs);
-    return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near &&
-           !is_the_cluster(rs);
+    return is_contradicted(rs, stamp_clock_ms(rs)) && !is_the_cluster(rs);
 }
 
 bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
@@ -363,17 +367,23 @@ static err_t refuse_stamp(struct region_store *rs, uint64_t stamp, uint64_t now,
         (unsigned long long)(hlc_physical(stamp) - now), rs->config.max_offset_ms);
 }
 
-err_t region_hlc_observe(struct region_store *rs, uint64_t stamp, struct err *e)
-{
-    uint64_t now = limit_clock_ms(rs);
-    return hlc_observe(&rs->clock.hlc, now, stamp) == ERR_OK ? ERR_OK
-                                                             : refuse_stamp(rs, stamp, now, e);
-}
-
 /* Returns true if a stamp is greater than our last one, and too far ahead of `now`, our time in ms. */
 static bool is_far(const struct region_store *rs, uint64_t stamp, uint64_t now)
 {
     return hlc_physical(stamp) > now + rs->config.max_offset_ms && stamp > hlc_last(&rs->clock.hlc);
+}
+
+err_t region_hlc_observe(struct region_store *rs, uint64_t stamp, struct err *e)
+{
+    uint64_t now = limit_clock_ms(rs);
+    /* The stamp may come from this store's wrong clock, by a write to an eventual namespace. If it raised the clock, it
+     * would do the same harm as a stamp that this store makes. */
+    if (must_wait_for_clock(rs) && stamp > hlc_last(&rs->clock.hlc) && !is_far(rs, stamp, now) &&
+        is_contradicted(rs, hlc_physical(stamp)))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "the clock of this machine may be wrong: try another node");
+    return hlc_observe(&rs->clock.hlc, now, stamp) == ERR_OK ? ERR_OK
+                                                             : refuse_stamp(rs, stamp, now, e);
 }
 
 /* Like is_far(), for a client's stamp. Clients get stamps from stores. So while this store compares clocks with others,

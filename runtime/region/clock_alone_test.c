@@ -186,6 +186,33 @@ TEST(clock_that_the_only_answer_contradicts_makes_no_stamps)
     cluster_free(c);
 }
 
+/* As above, but a write brings a stamp of the wrong clock, as a pending write of an eventual namespace does. That stamp
+ * must not raise the hybrid logical clock either. */
+TEST(clock_that_the_only_answer_contradicts_is_not_raised_by_a_request)
+{
+    struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);
+    struct machine *m = machine(c, 1), *other = machine(c, 2);
+    struct put p;
+    share_no_region(c, m, other);
+    for (unsigned i = 3; i <= 5; i++)
+        machine_crash(machine(c, i), SIM_CRASH_KILL);
+    restart_with_clock(m, (int64_t)(3600 * SECOND));
+    run_for(c, 5 * SECOND);
+    put_start(m, &p, "k7", "v", SECOND);
+    wait_for(c, &p);
+    /* the same write again, now with a stamp */
+    p.done = false;
+    p.command.client_hlc = region_hlc(m->regions);
+    p.write.deadline = env_now(m->env) + SECOND;
+    region_propose(m->regions, &p.write);
+    wait_for(c, &p);
+    CHECK(p.write.rc != ERR_OK);
+    step_clock(m, -(int64_t)(3600 * SECOND));
+    run_for(c, 3 * SECOND);
+    CHECK(!is_suspect(m) && !stamps_are_ahead(m));
+    cluster_free(c);
+}
+
 /* A store starts with a wrong clock, and only one store answers. Then the two no longer share a region, so that store
  * sends nothing more. What it has reported about its clock must still count. */
 TEST(clock_that_a_former_member_has_contradicted_makes_no_stamps)
