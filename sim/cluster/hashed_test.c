@@ -7,6 +7,7 @@
 
 #include "assert/assertion_row.h"
 #include "base/codec.h"
+#include "base/hlc.h"
 #include "base/pb.h"
 #include "base/test.h"
 #include "pd/pd.h"
@@ -332,6 +333,75 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
     sim_client_stop(client);
     sim_cluster_free(c);
     sim_client_free(client);
+}
+
+/* Removes all replicas of the region of `key` except that of its leader, which is not the PD leader then. Returns the
+ * leader's node. */
+static unsigned keep_one_replica(struct sim_cluster *c, struct bytes key)
+{
+    struct region_info info;
+    for (int tries = 0; tries < 1000; tries++, sim_cluster_run(c, 10 * MS)) {
+        unsigned node = leader_of(c, key, &info);
+        if (node == NO_NODE)
+            continue;
+        if (info.peer_count == 1)
+            return node;
+        unsigned i = info.peers[0].id == info.peer_id;
+        if (node == wait_for_leader(c)) {
+            (void)!region_transfer(node_regions(sim_cluster_node(c, node)), info.id,
+                                   info.peers[i].store, NULL);
+            sim_cluster_run(c, 3 * SECOND);
+            continue;
+        }
+        struct region_peer_change change = { .kind = info.peers[i].learner ? RAFT_CC_REMOVE
+                                                                           : RAFT_CC_LEARNER,
+                                             .peer = info.peers[i].id };
+        (void)!region_change_peers(node_regions(sim_cluster_node(c, node)), info.id,
+                                   (struct region_epoch){ info.conf_ver, info.version }, &change, 1,
+                                   NULL);
+    }
+    fail_msg("the region keeps its replicas");
+    return NO_NODE;
+}
+
+/* A store with the only replica of the buckets starts with a clock that is an hour ahead, and answers a gateway's scan
+ * before it knows that. The gateway must not get a stamp of that clock. It would pass the stamp on to all
+ * its clients, and the stores would refuse their writes for an hour. */
+TEST(hash_namespace_is_scanned_on_a_store_that_starts_ahead)
+{
+    enum { GATEWAY = NODES };
+    static const uint8_t first_bucket[] = { 0, 0, 0, NS, 0, 0 };
+    struct sim_cluster *c = start_with_gateway(8, NODES, "hash:16");
+    const char *address = sim_cluster_address(c, GATEWAY);
+    struct sim_client *clients[2];
+    for (unsigned i = 0; i < 2; i++)
+        clients[i] =
+            sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
+    CHECK(split_at_bucket(c, 0));
+    sim_cluster_run(c, 3 * SECOND);
+    (void)ask_with(c, clients[0], SIM_CLIENT_PUT, "a");
+    unsigned node = keep_one_replica(c, bytes_from(first_bucket, sizeof first_bucket));
+    /* only the PD leader reaches the store, so no majority of the clocks is against it */
+    for (unsigned i = 0; i < NODES; i++)
+        if (i != node && i != wait_for_leader(c))
+            sim_cluster_cut_link(c, i, node);
+    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
+    sim_cluster_set_wall_offset(c, node, 3600 * (int64_t)SECOND);
+    struct call rows = ask_with(c, clients[0], SIM_CLIENT_SCAN, " ");
+    buf_free(&rows.op.have);
+    sim_cluster_set_wall_offset(c, node, 0);
+    sim_cluster_restore_links(c);
+    sim_cluster_run(c, 20 * SECOND);
+    CHECK(hlc_physical(region_hlc(node_regions(sim_cluster_node(c, node)))) <
+          env_wall(sim_cluster_client_env(c, 0)) / MS + 1000);
+    /* another client, which has not scanned */
+    sim_client_once_writes(clients[1], 1);
+    (void)ask_with(c, clients[1], SIM_CLIENT_PUT, "b");
+    for (unsigned i = 0; i < 2; i++)
+        sim_client_stop(clients[i]);
+    sim_cluster_free(c);
+    for (unsigned i = 0; i < 2; i++)
+        sim_client_free(clients[i]);
 }
 
 /* A client derives the first sequence number of its exactly-once writes from the clock of the node to which it

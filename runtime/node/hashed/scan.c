@@ -249,7 +249,7 @@ static void answer_store(struct hashed_scan *op, err_t rc)
     pb_append_u64(&out, 3, page->more);
     if (page->more)
         pb_append_bytes(&out, 4, buf_bytes(&page->next));
-    pb_append_u64(&out, 5, region_hlc(op->owner->node->regions));
+    pb_append_u64(&out, 5, region_hlc_certain(op->owner->node->regions));
     node_call_reply(&op->call, ERR_OK, &out);
     buf_free(&out);
 }
