@@ -123,6 +123,31 @@ TEST(merge_fence_is_removed_although_the_left_region_has_moved)
     }
 }
 
+/* As in the second round above, the right region must get a leader on another store. One of its two other voters has a
+ * wrong clock, and declines. Each of them has that role once. */
+TEST(merge_fence_is_removed_although_a_voter_declines_to_lead)
+{
+    for (uint64_t wrong = 2; wrong <= MEMBERS; wrong++) {
+        struct cluster *c = cluster_of(1712, /* stores */ 4, /* behind_max */ 0);
+        struct machine *m = machine(c, 1);
+        put_many(leader(c), 10);
+        run_for(c, 3 * SECOND);
+        split_at(c, 1, "k5", 20);
+        change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 44, /* store */ 4);
+        run_for(c, 3 * SECOND);
+        change_one(c, 1, RAFT_CC_VOTER, /* peer */ 44, /* store */ 4);
+        hand_over(c, 1, machine(c, 4));
+        hand_over(c, 20, m);
+        remove_peer(c, 1, info_of(m, 1).peer_id);
+        sim_world_step_wall(machine(c, wrong)->world, (int64_t)(3600 * SECOND));
+        run_for(c, 3 * SECOND);
+        fence(c, m, /* left */ 1, /* right */ 20);
+        run_for(c, 60 * SECOND);
+        CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
+        cluster_free(c);
+    }
+}
+
 /* A region that has given up a merge refuses right neighbours up to a certain version (merge_refused_up_to). After a
  * split its new right neighbour may have such a version. Then a request to merge the two must fail before the neighbour
  * is fenced. */

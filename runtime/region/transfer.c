@@ -50,23 +50,51 @@ err_t region_transfer(struct region_store *rs, uint64_t id, uint64_t store, stru
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "the transfer was not started");
 }
 
-/* Returns the place in the configuration of the active and connected voter with the longest log, other than this
- * replica and those that were tried. Its log must reach `match_min`. -1: there is no such voter. */
+/* Returns true if the member at place `i` of the configuration is another voter, is connected, and was not tried. */
+static bool is_untried_voter(const struct region *r, const struct raft_conf *conf, unsigned i)
+{
+    return ((conf->voters & ~r->tried.places) >> i & 1) != 0 && conf->id[i] != r->peer &&
+           is_connected(r->rs, region_meta_store(&r->meta, conf->id[i]));
+}
+
+/* Returns the place in the configuration of the active untried voter with the longest log. Its log must reach
+ * `match_min`. -1: there is no such voter. */
 static int best_target(const struct region *r, const struct raft_status *status,
                        raft_index match_min)
 {
     int best = -1;
     for (unsigned i = 0; i < status->conf.n; i++) {
-        raft_id peer = status->conf.id[i];
-        bool is_untried_voter = (status->conf.voters & ~r->tried.places) >> i & 1;
-        if (is_untried_voter && peer != r->peer && status->peers[i].heard &&
-            status->peers[i].match >= match_min &&
-            is_connected(r->rs, region_meta_store(&r->meta, peer))) {
+        if (is_untried_voter(r, &status->conf, i) && status->peers[i].heard &&
+            status->peers[i].match >= match_min) {
             best = (int)i;
             match_min = status->peers[i].match;
         }
     }
     return best;
+}
+
+/* Returns the place in the configuration of the first active untried voter after this replica; -1: there is none. */
+static int next_target(const struct region *r, const struct raft_status *status)
+{
+    const struct raft_conf *conf = &status->conf;
+    unsigned self = 0;
+    while (self < conf->n && conf->id[self] != r->peer)
+        self++;
+    for (unsigned step = 1; step < conf->n; step++) {
+        unsigned i = (self + step) % conf->n;
+        if (is_untried_voter(r, conf, i) && status->peers[i].heard)
+            return (int)i;
+    }
+    return -1;
+}
+
+static int choose_target(const struct region *r, const struct raft_status *status,
+                         enum region_transfer_target target)
+{
+    if (target == REGION_TO_NEXT_VOTER)
+        return next_target(r, status);
+    /* `stable`: the last entry that is durable on this store */
+    return best_target(r, status, target == REGION_TO_LONGER_LOG ? status->stable + 1 : 0);
 }
 
 void region_transfer_away(struct region *r, enum region_transfer_target target)
@@ -78,12 +106,10 @@ void region_transfer_away(struct region *r, enum region_transfer_target target)
     raft_status(r->raft, &status);
     if (status.transferee != RAFT_NONE)
         return;
-    /* `stable`: the last entry that is durable on this store */
-    raft_index match_min = target == REGION_TO_LONGER_LOG ? status.stable + 1 : 0;
     /* A target may decline, so each voter is tried before any is tried again. */
-    if (r->tried.term != status.term || best_target(r, &status, match_min) < 0)
+    if (r->tried.term != status.term || choose_target(r, &status, target) < 0)
         r->tried = (struct region_tried_targets){ .term = status.term };
-    int place = best_target(r, &status, match_min);
+    int place = choose_target(r, &status, target);
     if (place >= 0 && raft_transfer(r->raft, status.conf.id[place]) == ERR_OK)
         r->tried.places |= (uint16_t)(1u << place);
 }
