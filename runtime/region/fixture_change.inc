@@ -21,13 +21,14 @@ static inline struct region_epoch epoch_of(const struct region_info *info)
     return (struct region_epoch){ info->conf_ver, info->version };
 }
 
-/* Returns a key of namespace 1 in the encoding that regions use. The last eight results are valid. */
+/* Returns a key of namespace 1 in the encoding that regions use. The result is in a static buffer, which
+ * the eighth call after this one overwrites. */
 static inline struct bytes encoded(const char *key)
 {
     static char text[8][64];
     static unsigned at;
     char *to = text[at++ % 8];
-    memcpy(to, "\0\0\0\1", 4);
+    memcpy(to, "\0\0\0\1", 4); /* the namespace, big-endian */
     size_t len = strlen(key);
     memcpy(to + 4, key, len);
     return bytes_from(to, 4 + len);
@@ -46,7 +47,7 @@ static inline struct machine *third_member(struct cluster *c, const struct machi
     return machine(c, 6 - a->id - b->id); /* the ids 1, 2 and 3 add up to 6 */
 }
 
-/* Returns the set that has only the store of `m` (see STORES_1_TO_3). */
+/* Returns the bit of the store of `m` in a bit mask of stores, such as STORES_1_TO_3. */
 static inline unsigned bit(const struct machine *m)
 {
     return 1u << m->id;
@@ -82,7 +83,7 @@ static inline void split_at(struct cluster *c, uint64_t region, const char *key,
         struct region_info info = info_of(m, region);
         uint64_t peers[RAFT_MAX_PEERS];
         for (unsigned k = 0; k < info.peer_count; k++)
-            peers[k] = right * 10 + k;
+            peers[k] = right * 10 + k; /* ids for the new region's peers */
         rc = region_split(m->regions, region, epoch_of(&info), encoded(key), right, peers,
                           (unsigned)info.peer_count, &e);
         env_timer_start(m->env, &m->kick, 0);
@@ -152,7 +153,8 @@ static inline void write_until_behind(struct cluster *c, struct machine *away, u
 {
     raft_index last = info_of(away, region).last;
     if (last < STORAGE_FIRST_INDEX)
-        /* `away` has no replica yet, and a split will begin its log after this index */
+        /* `away` has no replica yet. When it applies the split that creates one, the new log begins after this
+         * index. */
         last = STORAGE_FIRST_INDEX;
     for (int i = 0; i < 20 && info_of(leader_of(c, region), region).first <= last + 1; i++) {
         struct err e = { 0 };
@@ -178,7 +180,8 @@ static inline void settle(struct cluster *c, uint64_t region, unsigned stores)
             struct region_info info = info_of(&c->machines[k], region);
             bool wanted = (stores >> (k + 1) & 1) != 0;
             settled = settled && (info.id != 0) == wanted &&
-                      (!wanted || (info.applied == on_leader.applied && info.conf_ver == on_leader.conf_ver));
+                      (!wanted ||
+                       (info.applied == on_leader.applied && info.conf_ver == on_leader.conf_ver));
         }
         if (settled)
             return;
@@ -248,7 +251,8 @@ static inline void wait_until_removed(struct cluster *c, uint64_t region)
 static inline void compare(struct cluster *c, uint64_t region)
 {
     struct region_info on_leader = info_of(leader_of(c, region), region);
-    struct storage_range range = { on_leader.start, on_leader.end, on_leader.end_unbounded, region };
+    struct storage_range range = { on_leader.start, on_leader.end, on_leader.end_unbounded,
+                                   region };
     struct digest first = { 0 }, other;
     struct err e = { 0 };
     struct storage_size size;
@@ -263,16 +267,19 @@ static inline void compare(struct cluster *c, uint64_t region)
             buf_free(&size.middle);
             continue;
         }
-        if (info_of(m, region).applied != on_leader.applied || info_of(m, region).version != on_leader.version)
+        if (info_of(m, region).applied != on_leader.applied ||
+            info_of(m, region).version != on_leader.version)
             show_all(c);
-        if (info_of(m, region).applied != on_leader.applied || info_of(m, region).version != on_leader.version)
+        if (info_of(m, region).applied != on_leader.applied ||
+            info_of(m, region).version != on_leader.version)
             fail_msg(
                 "region %llu: store %llu has applied %llu of %llu, epoch {%llu,%llu}, not {%llu,%llu}",
                 (unsigned long long)region, (unsigned long long)m->id,
-                (unsigned long long)info_of(m, region).applied, (unsigned long long)on_leader.applied,
+                (unsigned long long)info_of(m, region).applied,
+                (unsigned long long)on_leader.applied,
                 (unsigned long long)info_of(m, region).conf_ver,
-                (unsigned long long)info_of(m, region).version, (unsigned long long)on_leader.conf_ver,
-                (unsigned long long)on_leader.version);
+                (unsigned long long)info_of(m, region).version,
+                (unsigned long long)on_leader.conf_ver, (unsigned long long)on_leader.version);
         CHECK_OK(storage_digest_range(m->store, &range, has_first ? &other : &first, &e), e);
         CHECK(!has_first || digest_equal(&first, &other));
         has_first = true;
@@ -287,7 +294,8 @@ static inline void merge_start(struct cluster *c, uint64_t region, uint64_t righ
     for (int i = 0; i < WAIT_STEPS; i++) {
         struct machine *m = leader_of(c, region);
         struct region_info info = info_of(m, region), other = info_of(m, right);
-        /* only if necessary: a transfer wakes the region, which then does not know yet which members are active */
+        /* One store must lead both regions. Avoid a needless transfer: it wakes the region, and a leader that has just
+         * woken up does not know yet which members are active. */
         if (leader_of(c, right) != m)
             (void)!region_transfer(leader_of(c, right)->regions, right, m->id, NULL);
         err_t rc = region_merge(m->regions, region, epoch_of(&info), epoch_of(&other), &e);

@@ -122,9 +122,10 @@ static inline void try_to_split(struct chaos *x)
     for (unsigned i = 0; i < info.peer_count; i++)
         peers[i] = ++x->ids;
     snprintf(key, sizeof key, "k%u", 9 - 2 * (unsigned)(x->regions - 1));
+    /* new regions get the ids 20, 21, ... */
     if (region_split(m->regions, 1, epoch_of(&info), encoded(key), 19 + x->regions, peers,
                      (unsigned)info.peer_count, NULL) == ERR_OK)
-        x->regions++; /* the split may be lost with its leader: then there is one region less */
+        x->regions++; /* even if the split is never committed: its id then stays unused */
     env_timer_start(m->env, &m->kick, 0);
 }
 
@@ -144,6 +145,7 @@ static inline void try_to_move(struct chaos *x)
     for (unsigned i = 0; i < info.peer_count; i++) {
         const struct region_peer_info *p = &info.peers[i];
         stores_with_peer |= 1u << p->store;
+        /* only a learner that is at most 10 entries behind may be promoted */
         bool promote =
             p->learner && p->match + 10 >= info.committed && prng_chance(&x->c->prng, 1, 2);
         /* The learner is the new replica of a move, or the old one. The test does not know which, so chance decides
@@ -175,7 +177,7 @@ static inline void try_to_merge(struct chaos *x)
     if (m == NULL)
         return;
     struct region_info info = info_of(m, 1);
-    for (uint64_t id = 20; id < 19 + x->regions; id++) {
+    for (uint64_t id = 20; id < 19 + x->regions; id++) { /* all regions that splits have created */
         struct region_info right = info_of(m, id);
         if (right.id == 0 || info.end_unbounded || !bytes_equal(info.end, right.start))
             continue;

@@ -22,16 +22,17 @@ void region_heartbeat_find_stores(struct region_store *rs)
     if (!rs->links.members_changed)
         return;
     rs->links.members_changed = false;
-    bool shares = false;
+    bool shares_any_region = false;
     for (size_t i = 0; i < rs->links.count; i++)
         rs->links.items[i]->shared = rs->links.items[i]->asks_time = false;
     list_for_each(node, &rs->regions) {
         const struct region_meta *m = &container_of(node, struct region, node)->meta;
         for (unsigned k = 0; k < m->conf.n; k++)
             if (m->store[k] != rs->store_id)
-                region_link_of(rs, m->store[k])->shared = shares = true;
+                region_link_of(rs, m->store[k])->shared = shares_any_region = true;
     }
-    for (unsigned i = 0; i < rs->clock.other_count && !shares; i++)
+    /* a store that shares no region gets no heartbeats, so it must ask other stores for their time */
+    for (unsigned i = 0; i < rs->clock.other_count && !shares_any_region; i++)
         region_link_of(rs, rs->clock.others[i])->asks_time = true;
 }
 
@@ -104,7 +105,8 @@ void region_heartbeat_tick(struct region_store *rs)
 void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t starts)
 {
     struct region_link *link = region_link_of(rs, store);
-    /* After a restart, a store campaigns in its regions, which wakes them. But it may have lost some replicas. */
+    /* If the store has restarted, wake the regions that it led. Its own campaigns would wake most of them, but not
+     * those whose replicas it has lost. */
     if (starts != link->starts)
         wake_regions_led_by(rs, store);
     link->starts = starts;

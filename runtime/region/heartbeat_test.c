@@ -80,7 +80,8 @@ TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
     cluster_free(c);
 }
 
-/* The restart of its former leader wakes the replica. The other stores must still know that its region has ended. */
+/* Store 4 has a hibernating replica of region 20, which no longer exists. The other stores restart, which wakes the
+ * replica. They must remember that region 20 has ended, and tell store 4, so that it deletes the replica. */
 TEST(heartbeat_hibernating_replica_of_a_merged_region_is_deleted_after_a_restart_of_the_others)
 {
     struct cluster *c = cluster_with_forgotten_replica(811);

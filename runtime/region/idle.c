@@ -53,15 +53,15 @@ static bool has_unsaved_commit(const struct region *r)
 
 /* Makes the commit index durable after a second without new commits. Without this it would be written only with the
  * region's next entry (log.c). If the store then lost its power, and started without the others, it would not know that
- * the last entry is committed, and eventual namespaces would show older rows. Returns true if there is nothing to
- * write. */
+ * the last entry is committed, and eventual namespaces would show older rows. Returns true if the commit index
+ * was saved before this call, or need not be saved. */
 static bool save_commit_index(struct region *r)
 {
-    bool advances = r->hs.commit != r->log.last_commit;
+    bool has_new_commits = r->hs.commit != r->log.last_commit;
     r->log.last_commit = r->hs.commit;
     if (!has_unsaved_commit(r))
         return true;
-    if (!advances)
+    if (!has_new_commits)
         region_log_save_commit(r);
     return false;
 }

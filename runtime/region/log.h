@@ -107,7 +107,7 @@ uint64_t region_log_room(const struct region *r);
 /* Starts to write the queued appends, unless a batch is being written. */
 void region_log_flush(struct region_store *rs);
 /* Called when the store stops, after the LOG lane was closed. If `clean` is true, writes the remaining appends and the
- * last stamp. */
+ * last stamp of the hybrid logical clock. */
 void region_log_finish(struct region_store *rs, bool clean);
 /* Every second: frees entries in memory, and lets the log delete entries that no member needs (log_trim.c). */
 void region_log_trim_tick(struct region_store *rs);

@@ -11,7 +11,7 @@ struct region_log_state {
     uint32_t nruns;
 };
 
-/* Fills `logged` with a copy of what `group` has from the log. */
+/* Copies the fields of `group` that describe the region's log into `logged`. */
 void region_log_state_copy(struct region_log_state *logged,
                            const struct storage_region_state *group);
 /* Frees logged->runs. NULL and {0} are allowed. */

@@ -40,9 +40,9 @@ TEST(log_store_starts_after_a_crash_between_two_parts_of_an_append)
     cluster_free(c);
 }
 
-/* If a candidate requested votes before its own vote was durable, a crash could undo that vote, and the last entries of
- * its log. The candidate could then campaign again in the same term, and count votes that were granted because of the
- * lost entries. */
+/* A candidate must request votes only after its own vote is durable. Otherwise a crash could undo that vote, and the
+ * last entries of its log. The candidate could then campaign again in the same term, and count votes that were granted
+ * because of the lost entries. */
 TEST(log_votes_are_requested_only_after_our_own_vote_is_durable)
 {
     struct cluster *c = cluster_new(806);
@@ -78,7 +78,8 @@ TEST(log_nothing_is_written_after_a_batch_that_waits_for_space)
     uint64_t available, total;
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, 3 * SECOND);
-    away->isolated = true; /* the log is kept for this member, so no segment can be used again */
+    /* the others keep all log entries that `away` lacks, so they cannot reuse old segments */
+    away->isolated = true;
     CHECK_OK(env_disk_free(f->env, "/store", &available, &total, &e), e);
     sim_disk_set_capacity(f->disk, total - available + (900 << 10)); /* less than a segment */
     /* writes until a write gets no quorum, because the log of `f` needs a new segment */
@@ -191,7 +192,7 @@ TEST(log_follower_with_smaller_segments_accepts_all_entries_of_its_leader)
     cluster_free(c);
 }
 
-/* A follower needs entries that the leader must read from its disk, and no descriptor is free for that. The leader must
+/* A follower needs entries that the leader must read from its disk, and no file descriptor is free. The leader must
  * not try again without a pause: its event loop would do nothing else. */
 TEST(log_entries_that_cannot_be_read_now_are_read_later)
 {

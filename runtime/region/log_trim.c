@@ -3,7 +3,7 @@
 
 #include "base/container.h"
 
-/* A log that stays long is reported once. It is reported again only after it was not long for at least this time. */
+/* A log that stays too long is reported once. Before the next warning, its length must be normal for this time. */
 #define LENGTH_WARNING_INTERVAL_NS (60000 * UINT64_C(1000000))
 
 /* On the leader: finds the last entry that all members have. The followers get its index with the leader's messages. */
@@ -32,7 +32,7 @@ static void release_entries(struct region *r, bool log_is_long)
 {
     struct region_store *rs = r->rs;
     raft_index release_to = storage_durable_index(rs->store, r->meta.id),
-               sent_snapshot = region_snapshot_floor(r);
+               snapshot_index = region_snapshot_floor(r);
     raft_index replicated = r->log.replicated, behind_max = rs->config.behind_max;
     raft_index keep_after = r->applied > behind_max ? r->applied - behind_max : 0;
     raft_term term;
@@ -40,13 +40,13 @@ static void release_entries(struct region *r, bool log_is_long)
         replicated = keep_after;
     if (!log_is_long && replicated < release_to)
         release_to = replicated;
-    if (sent_snapshot < release_to)
-        release_to = sent_snapshot;
+    if (snapshot_index < release_to)
+        release_to = snapshot_index;
     if (release_to == 0 && r->meta.conf.learners != 0 && r->applied > 0)
         /* A learner without rows needs a snapshot. Raft offers one only if the log lacks entry 1, so entry 1 is
          * dropped. */
         (void)!raft_compacted(r->raft, 1);
-    /* The region came with a snapshot, whose record SNAPSHOT is still in the log. No entries are released until
+    /* This replica was made from a snapshot, whose record SNAPSHOT is still in the log. No entries are released until
      * snapshot/install.c has removed this record. */
     if (r->merge.snapshot_hlc != 0)
         return;
@@ -60,13 +60,13 @@ static void release_entries(struct region *r, bool log_is_long)
 /* Returns true if the log is too long, and warns about it. */
 static bool log_is_long(struct region_store *rs)
 {
-    uint64_t holder = 0, now = env_now(rs->env);
-    if (!storage_log_is_long(rs->store, &holder))
+    uint64_t pinning_region = 0, now = env_now(rs->env);
+    if (!storage_log_is_long(rs->store, &pinning_region))
         return false;
     if (now >= rs->maintenance.next_length_warning_ns)
         logger_warn(rs->log, "the log is long: members that are behind will get snapshots",
                     logger_u64("segments", rs->maintenance.storage.segments),
-                    logger_u64("region", holder));
+                    logger_u64("region", pinning_region));
     rs->maintenance.next_length_warning_ns = now + LENGTH_WARNING_INTERVAL_NS;
     return true;
 }

@@ -76,7 +76,7 @@ static void keep_entries(struct region_window *w)
     w->hi = w->lo + n;
 }
 
-/* Called when the job has ended. If it has read the entries, the region continues to apply them, and to send them to
+/* Called when read_run() has ended. If it has read the entries, the region continues to apply them, and to send them to
  * members that lack them. */
 static void read_done(struct env_job *job)
 {

@@ -106,7 +106,7 @@ static bool contains(const struct region_meta *meta, const struct region_sole *w
             (!w->end_unbounded && bytes_compare(w->end, buf_bytes(&meta->end)) <= 0));
 }
 
-/* Returns true if an earlier call has already made this change. */
+/* Returns true if an earlier call of region_make_sole() has already changed or created the region `w`. */
 static bool is_done(struct region_store *rs, const struct region_sole *w)
 {
     const struct region *r = region_find(rs, w->region);
@@ -135,7 +135,7 @@ static const struct region_sole *find_wanted(const struct region_sole *wanted, s
 }
 
 /* Returns NULL if this store can create the new region: no region here has its keys, or a replica in `wanted` gives
- * them up. Otherwise returns the reason. */
+ * them up. Otherwise returns why it cannot. */
 static const char *check_new(struct region_store *rs, const struct region_sole *w,
                              const struct region_sole *wanted, size_t count)
 {
@@ -223,7 +223,8 @@ static err_t add_writes(struct region *r, const struct region_sole *w, struct st
          rc == ERR_OK && i <= w->last && (entry = region_payload(r, i)) != NULL; i++) {
         struct raft_ent ent = region_entry_ent(entry);
         bool has_effect = keeps_whole_range && !region_admin_is_entry(&ent);
-        /* version 0: the entry has no effect, because it was proposed for another version */
+        /* An entry changes rows only if it was proposed for the region version that is passed here. So with version 0
+         * it only advances the applied index. */
         rc = storage_apply_entry(apply, meta->id, &ent, has_effect ? meta->version : 0, &slot);
     }
     return rc;
@@ -277,13 +278,13 @@ static err_t delete_rows(struct region_store *rs, const struct region_sole *want
         const struct region_sole *w = &wanted[i];
         struct storage_range keys = keys_of(w);
         size_t at = region_ranges_first(&rs->ranges, keys.start);
-        bool owned =
+        bool overlaps_replica =
             at < rs->ranges.count && region_ranges_overlap(&rs->ranges.items[at]->keys, &keys);
         if (w->refused || is_done(rs, w))
             continue;
         if (w->last != 0) /* an existing replica */
             rc = delete_rows_given_up(rs, &region_find(rs, w->region)->meta, wanted, count, e);
-        else if (!owned)
+        else if (!overlaps_replica)
             rc = storage_delete_range(rs->store, &keys, e);
     }
     return rc;

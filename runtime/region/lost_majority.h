@@ -20,9 +20,9 @@
 struct region_sole {
     uint64_t region;
     raft_id peer;
-    /* Index of the replica's last log entry when the recovery was planned. 0: the region is new. It takes over
-     * the rows of its keys and the deduplication records if a replica in the same call of region_make_sole() gives
-     * the keys up. Otherwise it begins empty. */
+    /* Index of the replica's last log entry when the recovery was planned. 0: the region is new. If a replica in the
+     * same call of region_make_sole() gives up the keys of a new region, the new region takes over their rows and the
+     * deduplication records. Otherwise it begins empty. */
     raft_index last;
     uint64_t conf_ver, version; /* the new epoch */
     /* The region's range: encoded keys, borrowed. It may be only a part of the replica's old range, if newer regions
@@ -32,8 +32,8 @@ struct region_sole {
     bool refused; /* set by region_make_sole(): the region was not changed */
 };
 
-/* Returns the number of the last recovery that has changed the region; 0: none has. This number is the upper half of
- * `conf_ver`, and also of the region's version. */
+/* Returns the number of the last recovery that has changed the region; 0: none has. This number is the upper 32 bits
+ * of `conf_ver`, and also of the region's version. */
 static inline uint64_t region_recoveries(uint64_t conf_ver)
 {
     return conf_ver >> 32;

@@ -62,12 +62,13 @@ static struct bytes copy_key(struct recovery *r, struct bytes key)
     return bytes_from(copy, key.len);
 }
 
+/* Callback of region_each() in list_replicas(): appends one replica of machine r->asked to r->replicas. */
 static void add_replica(void *user, const struct region_info *info)
 {
     struct recovery *r = user;
     CHECK(r->count < REPLICAS_MAX);
     struct recover_replica *x = &r->replicas[r->count++];
-    /* true even if the replica's own removal, and later entries, are not applied */
+    /* a log also counts as applied if the replica has stopped before the entry that would remove it */
     bool log_is_applied = region_log_is_applied(r->asked->regions, info->id);
     *x = (struct recover_replica){ .store = r->asked->id,
                                    .region = info->id,
@@ -241,6 +242,7 @@ static void carry_out_on(struct recovery *r, struct machine *m)
     reopen(m);
 }
 
+/* Carries out the plan on each remaining store, with random pauses between the stores. */
 static void carry_out(struct recovery *r)
 {
     for (unsigned i = 0; i < r->x.c->count; i++)
@@ -280,7 +282,7 @@ static bool recover(struct recovery *r)
             carry_out(r);
         if (interrupted || prng_chance(&c->prng, 1, 4))
             crash_some(r);
-        run_for(c, 2 * SECOND); /* the nodes connect */
+        run_for(c, 2 * SECOND); /* time for the stores to reconnect */
         list_replicas(r);
         delete_removed(r);
         run_for(c, SECOND);
@@ -340,6 +342,7 @@ static void repair(struct recovery *r)
         }
         for (size_t k = 0; k < r->count; k++) {
             const struct recover_replica *x = &r->replicas[k];
+            /* a leader repairs its region; for other replicas it is enough that their region has a leader */
             bool good = x->leads ? repair_step(r, machine(r->x.c, x->store), x->region)
                                  : leading_replica(r, x->region) != NULL;
             done = done && good;

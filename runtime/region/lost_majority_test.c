@@ -113,6 +113,7 @@ TEST(sole_replica_survives_a_crash_at_any_step)
         /* after the crash, the recovery is repeated */
         restart(survivor, SIM_CRASH_LOSE);
         wanted = sole_with_all_keys(survivor, REGION_SYSTEM);
+        /* if region_make_sole() has returned ERR_OK, its change must have survived the crash */
         CHECK(rc != ERR_OK || info_of(survivor, REGION_SYSTEM).peer_count == 1);
         if (info_of(survivor, REGION_SYSTEM).peer_count != 1)
             commit_log(c, survivor, REGION_SYSTEM);
@@ -223,9 +224,10 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     settle(c, 20, bit(late) | bit(other));
     CHECK_STR(get_now(c, late, "k7"), "0123456789012345678901234567890");
 
-    /* Now region 20 ends for good. Its leader has led since the store was opened, so it checks its quorum in the same
-     * ticks in which region_merge_tick() runs. Just after such a check no other member counts as `active`, but the
-     * merge must still succeed. */
+    /* Now region 20 is merged again, and must stay removed. This also tests an unlucky timing. The region's leader has
+     * led since the store was opened, so it checks its quorum in the same ticks in which region_merge_tick() runs. Each
+     * such check clears the `active` flags of the other members. The merge must succeed although these flags are
+     * clear. */
     change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 501, other->id);
     settle(c, 1, bit(late) | bit(other));
     change_one(c, 20, RAFT_CC_VOTER, /* peer */ 500, /* store */ 0);
@@ -242,7 +244,7 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
 
 /* Store `former_holder` has deleted its replica of region 20, and all other replicas are lost. The recovery creates the
  * region anew on store `survivor`, with a log that begins at a low index again. Then `former_holder` gets a replica of
- * the new region. The higher indexes of its old replica must not count for the new one. */
+ * the new region. It must not mistake the higher log indexes of its old replica for those of the new one. */
 TEST(sole_region_that_is_new_gets_a_replica_on_a_store_that_had_it_before)
 {
     struct err e = { 0 };
@@ -287,8 +289,9 @@ TEST(sole_region_that_is_new_gets_a_replica_on_a_store_that_had_it_before)
     cluster_free(c);
 }
 
-/* A newer region has the keys from "k3" to "k5", so the keys after them get a new region. It must know the writes that
- * were done to its keys, because their clients may repeat them. */
+/* The recovered replica keeps only the keys before "k3", as if a newer region had those from "k3" to "k5". Its keys
+ * from "k5" on go to a new region 20. Then a client repeats an exactly-once write to "k7" from before the recovery.
+ * Region 20 must return the first result, and not execute the write again. */
 TEST(sole_region_that_takes_over_keys_does_not_repeat_their_writes)
 {
     struct err e = { 0 };

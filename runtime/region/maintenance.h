@@ -24,7 +24,8 @@ struct region_maintenance {
 /* The job that creates log segments in advance, in the BULK lane. */
 struct region_preallocation {
     struct env_job job;
-    bool running; /* the job is queued or runs; it may block apply on the loop thread */
+    /* The job is queued or runs. Meanwhile no entries are applied on the loop thread: the job could delay them. */
+    bool running;
     bool no_room; /* the last job found no room for a segment */
     err_t rc;
     struct err error;
@@ -37,5 +38,5 @@ void region_maintenance_stop(struct region_store *rs);
 void region_mark_busy(struct region *r);
 /* Called every second, after all other periodic work: updates rs->busy, the list of regions that need this work. */
 void region_idle_tick(struct region_store *rs);
-/* Frees memory that only a working region needs. */
+/* Frees memory that an idle region does not need, such as its applied log entries. */
 void region_idle_shrink(struct region *r);

@@ -19,7 +19,7 @@ enum region_fence_command_kind {
 struct region_fence_command {
     enum region_fence_command_kind kind;
     uint64_t conf_ver, version; /* the region's epoch when the command was proposed */
-    uint64_t other;
+    uint64_t other;             /* its meaning depends on `kind`, see above */
 };
 MUST_USE err_t region_fence_command_encode(const struct region_fence_command *f,
                                            struct buf *ret); /* appends */

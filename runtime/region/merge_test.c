@@ -25,7 +25,8 @@ static void fence(struct cluster *c, struct machine *m, uint64_t left, uint64_t 
     run_for(c, SECOND);
 }
 
-/* Region 20 merges with region 30, and region 1 with region 20. So regions 20 and 30 are fenced at the same time. */
+/* Region 20 merges with region 30, and region 1 with region 20. So regions 20 and 30 are fenced at the same time. The
+ * two merges must not deadlock: in the end every key can be written. */
 TEST(merge_two_merges_at_once_do_not_wait_for_each_other)
 {
     for (uint64_t seed = 1700; seed < 1703; seed++) {
@@ -98,9 +99,9 @@ TEST(merge_merged_region_is_removed_after_its_left_neighbour_was_removed)
     cluster_free(c);
 }
 
-/* The left region is led by a store without a replica of the right region. In the second round, the left region also
- * has no replica on the store that leads the right one. So no store can lead both regions without other changes, but
- * the fence must be removed. Found by flotilla sim --storm. */
+/* The right region is fenced, but the left one is led by a store without a replica of the right one. With
+ * `left_is_removed`, the store that leads the right region also has no replica of the left one, so neither leader can
+ * hand its region over to the other. In both cases the fence must be removed. */
 TEST(merge_fence_is_removed_although_the_left_region_has_moved)
 {
     for (unsigned left_is_removed = 0; left_is_removed < 2; left_is_removed++) {
@@ -177,7 +178,7 @@ TEST(merge_that_would_be_refused_sets_no_fence)
  * region waits for a snapshot that includes both regions. */
 TEST(merge_without_its_right_region_waits_for_a_snapshot)
 {
-    unsigned reached = 0;
+    unsigned seeds_with_loss = 0;
     for (uint64_t seed = 807; seed < 811; seed++) {
         struct cluster *c = cluster_of(seed, MEMBERS, /* behind_max */ 50);
         put_many(leader(c), 10);
@@ -201,13 +202,13 @@ TEST(merge_without_its_right_region_waits_for_a_snapshot)
             CHECK_EQ(region_stats(f->regions)->missing_regions, 1);
             restart(f, SIM_CRASH_LOSE);
             CHECK_EQ(put_now(c, leader_of(c, 1), "k7", "new"), ERR_OK);
-            reached++;
+            seeds_with_loss++;
         }
         settle(c, 1, STORES_1_TO_3);
         compare(c, 1);
         cluster_free(c);
     }
-    CHECK(reached > 0);
+    CHECK(seeds_with_loss > 0);
 }
 
 /* Store `f` has the fence, but lacks later entries of the right region, which the leader's log has dropped. So `f` gets
@@ -315,7 +316,8 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
                         (!merges_both || info_of(f, 20).id != 0);
              i++)
             run_for(c, MS);
-        m->isolated = !merges_both;
+        m->isolated =
+            !merges_both; /* only `m` has applied the merge, and could tell `f` about it */
         if (restarts) {
             CHECK_OK(storage_flush(f->store, &e), e);
             run_for(c, 3 * SECOND);
@@ -373,9 +375,9 @@ static void merge_while_two_are_late(struct cluster *c, struct machine *m, struc
 }
 
 /* The right region gets a new leader on store `f`, which has the fence in its log but has not applied it yet. Then `f`
- * gets the left region by a snapshot. First round: the new leader proposes a write, whose stamp is newer than the
- * snapshot. Second round: `f` removes its replica of the right region, and a crash restores it. In both rounds the
- * fence must stay. */
+ * gets the left region by a snapshot. Without `crashes`, the new leader proposes a write, whose stamp is newer than the
+ * snapshot. With `crashes`, `f` removes its replica of the right region, and a crash restores it. In both cases the
+ * fence must stay, because the other store has merged the region. */
 TEST(merge_fence_stays_also_if_it_is_applied_late)
 {
     for (unsigned crashes = 0; crashes < 2; crashes++) {
@@ -468,8 +470,8 @@ TEST(merge_with_another_neighbour_leaves_no_fence_behind)
 
 /* Region 20 merges with region 30, and later region 1 with region 20. Store `f` got region 20 by a snapshot that was
  * made between these merges. So it has not applied the first merge, and still has region 30. A crash undoes the second
- * merge on `f`, and the start repeats it. Then `f` must still know that it may have missed the first merge, and keep
- * region 30 fenced. */
+ * merge on `f`, and `f` applies it again when it restarts. Then `f` must still know that it may have missed the first
+ * merge, and keep region 30 fenced. */
 TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
 {
     struct cluster *c = cluster_of(1770, MEMBERS, /* behind_max */ 10);

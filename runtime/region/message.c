@@ -9,6 +9,7 @@
 
 #include "base/pb.h"
 
+/* Field numbers of a batch. */
 enum {
     BATCH_FROM = 1,
     BATCH_TO,
@@ -22,6 +23,7 @@ enum {
     BATCH_STARTS,
     BATCH_FIELDS
 };
+/* Field numbers of a message. */
 enum {
     REGION = 1,
     FROM,
@@ -45,13 +47,13 @@ enum {
     PART,
     LAST,
     ROWS,
-    NUMBERS = ROWS /* length of an array with all integer fields, indexed by field number */
+    INT_FIELDS = ROWS /* length of an array with all integer fields, indexed by field number */
 };
 enum { ENTRY_TERM = 1, ENTRY_TYPE, ENTRY_DATA };
 enum { SNAP_INDEX = 1, SNAP_TERM, SNAP_CONF, SNAP_DATA };
 enum { CONF_MEMBER = 1, CONF_AUTO_LEAVE };
 enum { MEMBER_ID = 1, MEMBER_SETS };
-enum { SET_VOTER = 1, SET_OUTGOING = 2, SET_LEARNER = 4, SET_LEARNER_NEXT = 8, SETS = 15 };
+enum { SET_VOTER = 1, SET_OUTGOING = 2, SET_LEARNER = 4, SET_LEARNER_NEXT = 8, ALL_SETS = 15 };
 
 static const uint64_t number_max = UINT64_MAX >> 1; /* largest value of ids, terms and indexes */
 
@@ -91,10 +93,10 @@ struct sizes {
 };
 
 /* Fills `v` with the message's integer fields, indexed by field number. */
-static void collect_numbers(const struct region_message *m, uint64_t v[NUMBERS])
+static void collect_numbers(const struct region_message *m, uint64_t v[INT_FIELDS])
 {
     const struct raft_msg *r = &m->raft;
-    const uint64_t all[NUMBERS] = {
+    const uint64_t all[INT_FIELDS] = {
         [REGION] = m->region_id,
         [FROM] = r->from,
         [TO] = r->to,
@@ -118,17 +120,17 @@ static void collect_numbers(const struct region_message *m, uint64_t v[NUMBERS])
     memcpy(v, all, sizeof all);
 }
 
-/* Returns the sets of the configuration that contain the member at `place`, as SET_ bits. */
-static unsigned sets_of(const struct raft_conf *c, unsigned place)
+/* Returns the sets of the configuration that contain the member c->id[member], as SET_ bits. */
+static unsigned sets_of(const struct raft_conf *c, unsigned member)
 {
-    unsigned bit = 1u << place;
+    unsigned bit = 1u << member;
     return (c->voters & bit ? SET_VOTER : 0) | (c->outgoing & bit ? SET_OUTGOING : 0) |
            (c->learners & bit ? SET_LEARNER : 0) | (c->learners_next & bit ? SET_LEARNER_NEXT : 0);
 }
 
-static size_t member_size(const struct raft_conf *c, unsigned place)
+static size_t member_size(const struct raft_conf *c, unsigned member)
 {
-    return pb_u64_size(MEMBER_ID, c->id[place]) + pb_u64_size(MEMBER_SETS, sets_of(c, place));
+    return pb_u64_size(MEMBER_ID, c->id[member]) + pb_u64_size(MEMBER_SETS, sets_of(c, member));
 }
 
 static size_t entry_size(const struct raft_ent *ent)
@@ -148,10 +150,10 @@ static void snap_size(const struct region_message *m, struct sizes *s)
               pb_item_size(SNAP_CONF, s->conf) + pb_bytes_size(SNAP_DATA, m->snap_data.len);
 }
 
-static struct sizes message_size(const struct region_message *m, const uint64_t v[NUMBERS])
+static struct sizes message_size(const struct region_message *m, const uint64_t v[INT_FIELDS])
 {
     struct sizes s = { 0 };
-    for (uint32_t i = 1; i < NUMBERS; i++)
+    for (uint32_t i = 1; i < INT_FIELDS; i++)
         s.message += pb_u64_size(i, v[i]);
     for (uint32_t i = 0; i < m->raft.nents; i++)
         s.message += pb_item_size(ENTRIES, entry_size(&m->raft.ents[i]));
@@ -219,7 +221,7 @@ err_t region_batch_begin(struct buf *out, uint64_t from_store, uint64_t to_store
 
 err_t region_batch_add(struct buf *out, const struct region_message *m)
 {
-    uint64_t v[NUMBERS];
+    uint64_t v[INT_FIELDS];
     assert_valid(m);
     collect_numbers(m, v);
     struct sizes s = message_size(m, v);
@@ -237,7 +239,7 @@ err_t region_batch_add(struct buf *out, const struct region_message *m)
         put_entry(&at, &m->raft.ents[i]);
     if (m->raft.snap != NULL)
         put_snap(&at, m, &s);
-    for (uint32_t i = SNAPSHOT + 1; i < NUMBERS; i++)
+    for (uint32_t i = SNAPSHOT + 1; i < INT_FIELDS; i++)
         pb_put_u64(&at, i, v[i]);
     pb_put_bytes(&at, ROWS, m->part.rows);
     assert(at == out->data + out->len + size);
@@ -341,7 +343,7 @@ static err_t read_member(struct bytes in, struct raft_conf *c, struct err *e)
         return rc;
     if (c->n == RAFT_MAX_PEERS)
         return MALFORMED(e, "a configuration of more than %d members", (int)RAFT_MAX_PEERS);
-    if (id > number_max || sets > SETS)
+    if (id > number_max || sets > ALL_SETS)
         return MALFORMED(e, "a member %llu in sets %#x", (unsigned long long)id, sets);
     uint16_t bit = (uint16_t)(1u << c->n);
     c->voters |= sets & SET_VOTER ? bit : 0;
@@ -410,7 +412,7 @@ static err_t read_snap(struct bytes in, struct raft_snap *ret, struct bytes *dat
 
 /* The fields of a message, as read_fields() finds them. The entries and the snapshot are still encoded. */
 struct found {
-    uint64_t v[NUMBERS];
+    uint64_t v[INT_FIELDS];
     uint64_t entries;         /* number of entries */
     struct bytes first, snap; /* `first`: the message's bytes from its first entry on */
     struct bytes rows;
@@ -433,11 +435,12 @@ static err_t read_fields(struct bytes in, struct found *found, struct err *e)
             found->snap = f.bytes;
         } else if (f.number == ROWS) {
             found->rows = f.bytes;
-        } else if (f.number < NUMBERS) {
+        } else if (f.number < INT_FIELDS) {
             found->v[f.number] = f.value;
         }
     }
-    found->v[TYPE] &= UINT32_MAX; /* as protobuf libraries read a uint32 and a bool */
+    /* like protobuf libraries: a uint32 keeps its low 32 bits, and a bool is true if any bit is set */
+    found->v[TYPE] &= UINT32_MAX;
     found->v[REJECT] = found->v[REJECT] != 0;
     found->v[FORCED] = found->v[FORCED] != 0;
     found->v[LAST] = found->v[LAST] != 0;
@@ -454,7 +457,7 @@ static err_t check_numbers(const struct found *found, struct err *e)
         return MALFORMED(e, "a message of type %llu", (unsigned long long)v[TYPE]);
     if (v[REGION] == 0 || v[FROM] == RAFT_NONE || v[TO] == RAFT_NONE)
         return MALFORMED(e, "a message without a region or without peers");
-    for (unsigned i = 1; i < NUMBERS; i++)
+    for (unsigned i = 1; i < INT_FIELDS; i++)
         if (i != CTX && i != SNAPSHOT_ID && v[i] > number_max)
             return MALFORMED(e, "field %u of a message is 2^63 or above", i);
     uint8_t type = type_of_wire[v[TYPE]];
@@ -544,7 +547,8 @@ static err_t read_message(struct region_batch_reader *r, struct bytes in,
     return rc;
 }
 
-/* Stores a field of the batch itself; messages are skipped. Returns false if a known field has the wrong type. */
+/* Copies a top-level field of the batch into `r`; messages are skipped. Returns false if a known field has the wrong
+ * type. */
 static bool take_field(struct region_batch_reader *r, const struct pb_field *f)
 {
     bool fixed = f->number == BATCH_HLC || f->number == BATCH_CLOCK || f->number == BATCH_CERTAIN;

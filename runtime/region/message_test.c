@@ -39,6 +39,7 @@ struct drawn {
     uint8_t text[TEXT];
 };
 
+/* Returns a number below 2^63 with a random count of bits, so that varints of all lengths occur. */
 static uint64_t draw_number(struct prng *p)
 {
     return prng_chance(p, 1, 4) ? 0 : prng_u64(p) >> (1 + prng_below(p, 63));
@@ -60,6 +61,7 @@ static void draw_conf(struct prng *p, struct raft_conf *c)
         /* 0: voter; 1: learner. In a joint configuration also 2: voter before and after the change; 3: voter only
          * before it; 4: voter before it, learner after it */
         unsigned what = i == 0 ? 0 : (unsigned)prng_below(p, joint ? 5 : 2);
+        /* ids must ascend; each step is at most 2^58, so they all stay below 2^63 */
         c->id[i] = (i == 0 ? 0 : c->id[i - 1]) + 1 + (prng_u64(p) >> (6 + prng_below(p, 58)));
         c->voters |= what == 0 || what == 2 ? bit : 0;
         c->learners |= what == 1 ? bit : 0;
@@ -250,6 +252,7 @@ static bool message_sane(const Flotilla__Raft__RaftMessage *p)
             return false;
     if (p->region_id == 0 || p->from_peer == 0 || p->to_peer == 0 || p->type < 1 || p->type > TYPES)
         return false;
+    /* only proposals (type 1) and appends (type 2) may have entries */
     if (p->n_entries > 0 && (p->type > WIRE_APPEND || p->index > INT64_MAX - p->n_entries))
         return false;
     for (size_t i = 0; i < p->n_entries; i++)
@@ -362,8 +365,8 @@ TEST(batch_has_the_same_bytes_as_from_protobuf_c)
     buf_free(&out);
 }
 
-/* First cuts the whole batch, at every place: its incomplete message must not be returned. Then cuts only the message,
- * and puts it into a batch with the correct length: message.c must agree with protobuf-c. */
+/* First truncates a batch to every length: its incomplete message must not be returned. Then truncates only the
+ * message, and puts it into a batch with the correct length: message.c must agree with protobuf-c. */
 TEST(batch_cut_at_any_place_is_refused_or_gives_whole_messages)
 {
     static struct drawn d;
@@ -623,8 +626,8 @@ TEST(batch_refuses_a_configuration_with_17_members)
             pb_append_item(&conf, 1, buf_bytes(&member));
             buf_free(&member);
         }
-        pb_append_u64(&snap, 1, 5); /* index 5 */
-        pb_append_item(&snap, 3, buf_bytes(&conf));
+        pb_append_u64(&snap, 1, 5);                 /* index 5 */
+        pb_append_item(&snap, 3, buf_bytes(&conf)); /* its configuration */
         pb_append_item(&m, FIELD_SNAPSHOT, buf_bytes(&snap));
         for (size_t i = 0; i < m.len; i++)
             CHECK_EQ(buf_printf(&hex, "%02x", m.data[i]), ERR_OK);
@@ -729,7 +732,7 @@ TEST(batch_limits_the_size_of_an_entry)
         struct region_batch_reader r = { 0 };
         struct region_message m;
         struct buf entry = { 0 }, body = { 0 }, out = { 0 };
-        pb_append_bytes(&entry, 3, bytes_from(zeros, len));
+        pb_append_bytes(&entry, /* field `data` */ 3, bytes_from(zeros, len));
         for (uint32_t i = 1; i <= FIELD_TO_PEER; i++)
             pb_append_u64(&body, i, i);
         pb_append_u64(&body, FIELD_TYPE, WIRE_APPEND);
@@ -788,10 +791,10 @@ TEST(batch_exact_bytes_of_an_append)
                                           .commit = 7,
                                           .nents = 1,
                                           .ents = &ent } };
-    struct buf out = { 0 }, want = test_hex("0807"
-                                            "10ac02"
-                                            "19efcdab8967452301"
-                                            "221e"
+    struct buf out = { 0 }, want = test_hex("0807"               /* from store 7 */
+                                            "10ac02"             /* to store 300 */
+                                            "19efcdab8967452301" /* hlc */
+                                            "221e"               /* a message of 30 bytes */
                                             "0801"
                                             "1002"
                                             "1803"
@@ -802,7 +805,7 @@ TEST(batch_exact_bytes_of_an_append)
                                             "4004"
                                             "4808"
                                             "5007"
-                                            "7208"
+                                            "7208" /* an entry of 8 bytes */
                                             "0805"
                                             "1001"
                                             "1a027879");

@@ -37,6 +37,7 @@ err_t region_meta_encode(const struct region_meta *meta, struct buf *ret)
 {
     const struct raft_conf *c = &meta->conf;
     bool merging = meta->fence.by != 0 || meta->merge_refused_up_to != 0;
+    /* 8: the lengths of the two keys */
     size_t len = META_HEAD + (size_t)c->n * META_PEER + 8 + meta->start.len + meta->end.len +
                  (merging ? META_MERGING : 0);
     uint8_t *at = buf_reserve(ret, len);
@@ -101,7 +102,8 @@ static bool take_merging(struct bytes *in, struct region_meta *m)
     if (by != 0)
         m->fence = (struct region_fenced){ by, index_or_since, term_or_merge };
     else if ((uint32_t)term_or_merge == (uint32_t)m->version) {
-        /* the stored version is the region's, so no store of the first release has changed the region since */
+        /* The version in this part matches the region's, so the part is up to date. A store of the first release may
+         * change the region without updating it (meta.h). */
         m->unmerged_since = index_or_since;
         m->merged_with = (uint32_t)(term_or_merge >> 32);
     }
@@ -248,11 +250,12 @@ void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t m
         meta->unmerged_since = 0;
         meta->merged_with = 0;
     } else if (merged_with != 0 || meta->unmerged_since == 0) {
-        /* the entry is a merge, or the first one after which it is known that the region has not merged */
+        /* The entry is a merge, or `unmerged_since` was unknown so far. In both cases the region has not merged after
+         * this entry. */
         meta->unmerged_since = hlc;
         meta->merged_with = short_id(merged_with);
-        /* `unmerged_since` is stored only if `merge_refused_up_to` is not 0. The value 1 refuses no merge, because all
-         * right neighbours have greater versions. */
+        /* region_meta_encode() stores `unmerged_since` only if `merge_refused_up_to` is not 0, so make it at least 1.
+         * The value 1 refuses no merge, because all right neighbours have greater versions. */
         if (meta->merge_refused_up_to == 0)
             meta->merge_refused_up_to = 1;
     }

@@ -8,8 +8,8 @@
  *     | merge_refused_up_to u64 | fence.by u64 | fence.index u64 | fence.term u64 |                       fenced region
  *     | merge_refused_up_to u64 | 0 u64 | unmerged_since u64 | version u32 | merged_with u32 |            other region
  *
- * Stores of the first release do not update `unmerged_since` when they merge regions. So `unmerged_since` is valid only
- * if the version that is stored after it is the region's version.
+ * Stores of the first release do not update `unmerged_since` when they merge regions. To detect a stale value, the low
+ * 32 bits of the region's version are stored after it. `unmerged_since` is valid only if they still match the version.
  *
  * Keys are encoded: the namespace, big-endian, then the user's bytes. A key is in the range if start <= key < end; with
  * `end_unbounded` there is no end. The masks `voters` to `learners_next` are those of struct raft_conf: bit i stands
@@ -21,7 +21,7 @@
 #include "raft/raft.h"
 #include "storage/state.h"
 
-enum { REGION_KEY_MAX = 4 + 4096 };
+enum { REGION_KEY_MAX = 4 + 4096 }; /* bytes: the namespace and the user's key */
 
 /* The fence of a region that its left neighbour is about to take over (merge.c). Meanwhile the region serves only reads
  * at a stamp that its replica has applied. */
@@ -41,8 +41,8 @@ struct region_meta {
     struct region_fenced fence;
     /* the region must not merge with a right neighbour of this version or a lower one; 0: no limit */
     uint64_t merge_refused_up_to;
-    /* Stamp of the region's last merge with a right neighbour. If `merged_with` is 0: the region has not merged with
-     * one since this stamp. 0: not known, or the region is fenced. */
+    /* The region has not merged with a right neighbour after this stamp. If `merged_with` is not 0, this is the stamp
+     * of the last merge. A stamp of 0 means: not known, or the region is fenced. */
     uint64_t unmerged_since;
     /* short form of the id of the right neighbour in the last merge, for region_meta_merged_with() */
     uint32_t merged_with;
