@@ -99,10 +99,10 @@ void group_send(struct group *g, const struct raft_msg *m, const struct member *
     }
     bool election = m->type == RAFT_MSG_TIMEOUT_NOW || m->type == RAFT_MSG_VOTE;
     if (g->swarm.echo > 0 && prng_chance(&g->prng, election ? 8 : 1, 16)) {
-        /* for redeliver_old_message() */
-        struct group_msg **place = &g->old_messages[prng_below(&g->prng, OLD_MESSAGES_MAX)];
-        msg_free(*place);
-        *place = msg_copy(msg);
+        /* keeps a copy for redeliver_old_message(): of 1 in 2 election messages, of 1 in 16 others */
+        struct group_msg **slot = &g->old_messages[prng_below(&g->prng, OLD_MESSAGES_MAX)];
+        msg_free(*slot);
+        *slot = msg_copy(msg);
     }
     /* Election messages are rare, and do most harm when they are late, so they are delayed more often. The worst one is
      * a late TIMEOUT_NOW: it starts an election even while a leader holds a lease. So is_held_back() may release a
@@ -201,8 +201,8 @@ static unsigned zero_or_random(struct prng *p, unsigned max)
 }
 
 /* Draws parameters for a run with leases. Members get leases only while the group is mostly healthy, so there are
- * fewer faults than in other runs. Those that can break a lease remain: late TIMEOUT_NOW messages, restarts of voters,
- * and a member that reaches all others except the leader. */
+ * fewer faults than in other runs. The faults that can break a lease remain: late TIMEOUT_NOW messages, restarts of
+ * voters, and a member that reaches all others except the leader. */
 static void randomize_lease_swarm(struct prng *p, struct group_swarm *s)
 {
     s->members = s->voters = prng_chance(p, 2, 3) ? 3 : 5;
@@ -290,8 +290,8 @@ const char *const group_switches[GROUP_SWITCHES] = {
     "transfer", "read",      "compact", "forget", "stall", "hold", "sleep",   "skew",
 };
 
-/* Switches off the faults whose bits are set in `without`. Bit i stands for group_switches[i]. The last one, skew, has
- * no rate: it lets clocks run at different speeds. */
+/* Switches off the faults whose bits are set in `without`. Bit i stands for group_switches[i]. The last switch, "skew",
+ * has no rate: switching it off gives all clocks the same speed. */
 static void switch_off(struct group_swarm *s, unsigned without)
 {
     unsigned *const rates[GROUP_SWITCHES] = {
@@ -448,7 +448,7 @@ static void crash_or_restart(struct group *g, struct member *m)
         restart(m);
         return;
     }
-    member_crash(m, (unsigned)prng_below(&g->prng, m->nwrites + 1));
+    member_crash(m, /* keep */ (unsigned)prng_below(&g->prng, m->nwrites + 1));
     if (prng_chance(&g->prng, 1, 2))
         restart(m);
 }
@@ -500,6 +500,7 @@ static void inject_faults(struct group *g)
         m->stalled_until = g->event + prng_range(&g->prng, 100, 3000);
         g->ret->counts.stalls++;
     }
+    /* random reports of the transport, which need not be true: a peer is unreachable; a snapshot transfer has ended */
     if (chance(g, 5))
         raft_unreachable(m->r, prng_range(&g->prng, 1, s->members));
     if (chance(g, 5))
@@ -578,7 +579,7 @@ void group_run(const struct group_plan *plan, FILE *trace, struct group_result *
     }
     for (unsigned i = 0; i < g->swarm.members; i++)
         member_create(g, i + 1, i < g->swarm.voters ? &conf : NULL);
-    static const raft_index room = 2000; /* log indexes that are left for recovery_check() */
+    static const raft_index room = 2000; /* log indexes that are reserved for recovery_check() */
     for (; g->event < plan->events && !group_failed(g) && g->committed + room < GROUP_INDEX_MAX;
          g->event++) {
         if (prng_chance(&g->prng, 1, 10))
@@ -606,11 +607,11 @@ void group_run(const struct group_plan *plan, FILE *trace, struct group_result *
 /* Runs the plan. If it fails, `ret` gets the result. */
 static bool still_fails(const struct group_plan *plan, struct group_result *ret)
 {
-    struct group_result one;
-    group_run(plan, NULL, &one);
-    if (one.failed)
-        *ret = one;
-    return one.failed;
+    struct group_result result;
+    group_run(plan, /* trace */ NULL, &result);
+    if (result.failed)
+        *ret = result;
+    return result.failed;
 }
 
 void group_shrink(struct group_plan *plan, struct group_result *ret)

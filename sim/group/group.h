@@ -54,23 +54,26 @@ struct group_swarm {
     uint16_t election_tick, heartbeat_tick;
     uint32_t max_inflight;
     uint64_t max_msg_bytes, max_inflight_bytes, max_apply_bytes, max_unapplied;
-    unsigned lose, duplicate, late; /* `late`: a random message overtakes older ones */
-    unsigned echo;                  /* an old message is delivered again */
-    /* a message takes very long; if this rate is not 0, so do about a third of the election messages */
+    /* fault rates; `late`: a random message is delivered before older ones */
+    unsigned lose, duplicate, late;
+    unsigned echo; /* an old message is delivered again */
+    /* a message is delayed for a long time; if this rate is not 0, a third of the election messages are delayed too */
     unsigned hold;
     unsigned isolate; /* a leader is cut off from one or all members, and still accepts proposals */
     unsigned crash;   /* a crash loses none, some or all of the unsynced writes, the newest first */
     unsigned cut, heal; /* block links, restore all links */
     /* weights of the ordinary events; the delivery of a message has DELIVER_WEIGHT (group.c) */
     unsigned ready, write, apply, tick, propose;
-    /* rates again; `forget`: a member forgets its leader; `stall`: a member does nothing for a while */
+    /* Rates of rare events. `change`: a configuration change is proposed; `forget`: a member forgets its leader;
+     * `stall`: a member does nothing for a while. */
     unsigned change, transfer, read, compact, forget, stall;
     unsigned sleep; /* an idle member goes to sleep */
     /* in runs with leases: by how many percent one clock may be faster than another */
     unsigned clock_skew;
     /* in runs with leases: how far a tick event may advance true time, in hundredths of a tick */
     unsigned time_step_max;
-    /* in other runs: speed of each member's clock, from 1 (a tick event is one tick) to 4 (it is mostly two ticks) */
+    /* In runs without leases: speed of each member's clock, from 1 (a tick event is always one tick) to 4 (a tick event
+     * is mostly two ticks). */
     unsigned clock_rate[GROUP_MEMBERS_MAX];
 };
 

@@ -70,7 +70,8 @@ struct member {
     raft_index seen_commit, seen_last;
     raft_term seen_last_term;
     enum raft_role seen_role;
-    /* the last term that it led; `seen_match` has the match indexes of this term, and may not decrease in it */
+    /* The last term in which this member was leader. `seen_match[i]` is its match index for peer `seen_match_id[i]` in
+     * that term. A match index must not decrease within a term. */
     raft_term led_term;
     raft_index seen_match[RAFT_MAX_PEERS];
     raft_id seen_match_id[RAFT_MAX_PEERS];
@@ -86,7 +87,8 @@ struct member {
 
 struct group_pending_read {
     raft_id member;
-    uint64_t crash_count; /* crashes of the member before the request: a later one ends the read */
+    /* crashes of the member before the request; another crash cancels the read */
+    uint64_t crash_count;
     uint64_t ctx;         /* identifies the read */
     raft_index committed; /* highest commit index of any member when the read was requested */
 };

@@ -27,7 +27,7 @@ static const char usage[] =
     "\n"
     "faults:";
 
-/* Adds the counts as arrays, because all their fields are uint64_t. */
+/* Adds `one` to `sum`, field by field. All fields are uint64_t, so the structs can be treated as arrays. */
 static void add_counts(struct group_counts *sum, const struct group_counts *one)
 {
     uint64_t *to = (uint64_t *)sum;

@@ -49,7 +49,7 @@ static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
     }
     for (uint32_t i = 0; i < n; i++) {
         struct group_ent ent = { .type = ents[i].type };
-        if (ents[i].len == sizeof ent)
+        if (ents[i].len == sizeof ent) /* the payload is a struct group_ent */
             memcpy(&ent, ents[i].data, sizeof ent);
         else if (ent.type == RAFT_ENT_CONF &&
                  raft_cc_decode(ents[i].data, ents[i].len, &ent.cc) != ERR_OK)
@@ -230,7 +230,7 @@ static void queue_write(struct member *m, bool has_hs, struct raft_hs hs, struct
         memcpy(w->resp, resp, nresp * sizeof *w->resp);
 }
 
-/* Replaces the state machine by a snapshot that has become durable. */
+/* Replaces the state machine by a snapshot that has become durable, unless the state machine is at least as new. */
 static void install_snapshot(struct member *m, const struct raft_snap *snap, uint64_t state_hash)
 {
     if (snap->index <= m->applied)
@@ -256,7 +256,7 @@ bool member_write_one(struct member *m)
         install_snapshot(m, &w.snap, w.snap_state_hash);
     for (uint32_t i = 0; i < w.nresp; i++) {
         w.resp[i].snap = NULL;
-        if (w.resp[i].to == m->id) {
+        if (w.resp[i].to == m->id) { /* a message to the member itself bypasses the network */
             check_sent(m->g, m, &w.resp[i]);
             (void)!raft_step(m->r, &w.resp[i]);
         } else {
@@ -289,7 +289,7 @@ static void apply(struct member *m, struct raft_range range, const struct group_
                        (unsigned long)i, (unsigned long)m->applied);
             return;
         }
-        /* `| 1`: the hash is never 0, which stands for "not applied" in state_hash_at */
+        /* Mixes the entry into the hash. `| 1` keeps the hash from being 0: in state_hash_at, 0 means "not applied". */
         uint64_t x = m->state_hash ^ (ent.value * 0x9e3779b97f4a7c15u) ^ (ent.term << 40) ^ i ^
                      (uint64_t)ent.type << 60;
         m->state_hash = (x ^ (x >> 29)) * 0xbf58476d1ce4e5b9u | 1;
@@ -357,13 +357,13 @@ void member_compact(struct member *m)
 
 /* ---- Ready -------------------------------------------------------------------------------------------------- */
 
-/* Rarely crashes the member while it handles a Ready. Returns true if it has crashed. */
+/* With a small chance, crashes the member while it handles a Ready. Returns true if it has crashed. */
 static bool maybe_crash(struct member *m)
 {
     struct group *g = m->g;
     if (g->swarm.crash == 0 || !prng_chance(&g->prng, g->swarm.crash, 20000))
         return false;
-    member_crash(m, (unsigned)prng_below(&g->prng, m->nwrites + 1));
+    member_crash(m, /* keep */ (unsigned)prng_below(&g->prng, m->nwrites + 1));
     return true;
 }
 
@@ -399,6 +399,7 @@ static void ready_async(struct member *m, const struct raft_ready *rd)
         const struct raft_msg *msg = &rd->msgs[i];
         if (msg->to == RAFT_APPEND_THREAD) {
             struct raft_range ents = { msg->first, msg->first + msg->nents };
+            /* a write without a hard state has 0 in all three fields */
             bool has_hs = msg->term != 0 || msg->vote != 0 || msg->commit != 0;
             queue_write(m, has_hs, (struct raft_hs){ msg->term, msg->vote, msg->commit }, ents,
                         msg->snap, msg->resp, msg->nresp);

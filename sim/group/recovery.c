@@ -8,9 +8,9 @@
 #include "group_int.h"
 
 enum {
-    TICKS_MAX = 4000,   /* time in which the group must recover */
-    STEPS_MAX = 100000, /* rounds of run_until_idle() */
-    ENTRIES = 8,        /* entries proposed to measure the cost */
+    TICKS_MAX = 4000,   /* ticks within which the group must recover */
+    STEPS_MAX = 100000, /* limit on the iterations of run_until_idle() */
+    ENTRIES = 8,        /* proposals (of 1 to 4 entries) that measure the message cost */
     /* messages per entry and member: append, commit index, a retry if the window was full, and their responses */
     ENTRY_MESSAGES_MAX = 6,
     ISOLATION_TIMEOUTS = 4, /* election timeouts for which a member is isolated */
@@ -57,16 +57,16 @@ static void tick_all(struct group *g)
 
 /* ---- Progress (I20) ------------------------------------------------------------------------------------------ */
 
-/* In some rounds, proposes entries and requests a read, as clients do, or reports lost snapshots, as the transport
- * does. */
-static void send_requests(struct group *g, struct member *m, unsigned round)
+/* Acts as the clients and the transport of `m`. Every 16th tick, proposes entries and requests a read. Every 64th tick,
+ * reports that all snapshots sent by `m` have failed. `ticks`: the ticks since the faults ended. */
+static void send_requests(struct group *g, struct member *m, unsigned ticks)
 {
     member_update_clock(m);
-    /* the leader sends a lost snapshot again only after such a report */
-    if (round % 64 == 63)
+    /* the leader resends a lost snapshot only after it is told that the transfer has failed */
+    if (ticks % 64 == 63)
         for (unsigned to = 1; to <= g->swarm.members; to++)
             raft_snap_done(m->r, to, /* ok */ false);
-    if (round % 16 == 3) { /* a proposal and a read, repeated until both succeed */
+    if (ticks % 16 == 3) { /* a proposal and a read, repeated until both succeed */
         uint64_t ctx = ++g->last_value;
         group_propose(m);
         check_read_requested(m, ctx);
@@ -80,13 +80,13 @@ static void check_progress(struct group *g)
     const char *why = NULL;
     raft_index committed_before = g->committed;
     uint64_t served_before = g->ret->counts.reads_served;
-    for (unsigned round = 0; round < TICKS_MAX && !group_failed(g); round++) {
+    for (unsigned ticks = 0; ticks < TICKS_MAX && !group_failed(g); ticks++) {
         run_until_idle(g);
         if (g->committed > committed_before && g->ret->counts.reads_served > served_before &&
             check_converged(g, NULL))
             return;
         for (unsigned i = 0; i < g->swarm.members && !group_failed(g); i++)
-            send_requests(g, &g->members[i], round);
+            send_requests(g, &g->members[i], ticks);
         tick_all(g);
     }
     if (group_failed(g))
@@ -121,7 +121,7 @@ static void check_message_cost(struct group *g)
 {
     struct raft_status s;
     struct member *leader = find_leader(g, &s);
-    /* the counters so far; after the proposals, by how much they have grown */
+    /* these two hold the totals first; after the proposals they hold what was sent in between */
     uint64_t entries = g->sent_entries, messages = g->sent;
     raft_index last_before = s.last;
     for (unsigned i = 0; i < ENTRIES && !group_failed(g); i++) {
@@ -174,8 +174,8 @@ static bool can_lose_member(const struct raft_status *leader, raft_id id)
            2 * other_voters > (unsigned)__builtin_popcount(leader->conf.voters);
 }
 
-/* Isolates a member, lets it return, and removes it. The leader and the term must stay the same. Only groups with the
- * flags `needed` guarantee that. */
+/* Isolates a member, lets it return, and removes it. The leader and the term must stay the same. Raft guarantees this
+ * only with PreVote and CheckQuorum, so a group without these flags is not checked. */
 static void check_stability(struct group *g)
 {
     const unsigned needed = RAFT_PREVOTE | RAFT_CHECK_QUORUM;

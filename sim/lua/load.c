@@ -25,6 +25,7 @@ struct load {
     struct load_counts counts;
     struct prng prng;
     struct env_timer timer;
+    /* `sent`: number of operations sent; `end`: time from which no more operations are started */
     uint64_t sent, end;
     unsigned in_flight;
     struct buf value;

@@ -20,7 +20,7 @@ struct load_counts {
 };
 
 struct load;
-/* Starts a load. `env` must be that of the client. */
+/* Starts a load. `env` must be the env that `client` uses. */
 struct load *load_new(struct env *env, struct sim_client *client, const struct load_plan *plan);
 /* Returns true when the time of the load is over and all its operations have ended. */
 bool load_ended(const struct load *l);

@@ -37,18 +37,18 @@ struct lua_cluster {
 
 static struct lua_cluster *check_cluster(lua_State *L)
 {
-    struct lua_cluster *r = luaL_checkudata(L, 1, META);
-    if (r->c == NULL)
+    struct lua_cluster *self = luaL_checkudata(L, 1, META);
+    if (self->c == NULL)
         luaL_error(L, "the cluster is closed");
-    return r;
+    return self;
 }
 
 /* Returns the index (from 0) of the node whose number (from 1) is argument `at`. */
 static unsigned node_argument(lua_State *L, int at)
 {
-    const struct lua_cluster *r = check_cluster(L);
+    const struct lua_cluster *self = check_cluster(L);
     lua_Number n = luaL_checknumber(L, at);
-    luaL_argcheck(L, n >= 1 && n <= sim_cluster_config(r->c)->nodes, at, "unknown node");
+    luaL_argcheck(L, n >= 1 && n <= sim_cluster_config(self->c)->nodes, at, "unknown node");
     return (unsigned)n - 1;
 }
 
@@ -62,12 +62,13 @@ static int push_error(lua_State *L, err_t rc, const char *why)
 
 /* ---- Time ----------------------------------------------------------------------------------- */
 
+/* run(seconds): advances virtual time. */
 static int l_run(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     double seconds = luaL_checknumber(L, 2);
     luaL_argcheck(L, seconds >= 0 && seconds <= 1e7, 2, "expected seconds from 0 to 1e7");
-    sim_cluster_run(r->c, (uint64_t)(seconds * (double)SECOND));
+    sim_cluster_run(self->c, (uint64_t)(seconds * (double)SECOND));
     return 0;
 }
 
@@ -154,9 +155,9 @@ static uint64_t size_field(lua_State *L, int at, const char *name, uint64_t defa
  * are optional. Call it while the node is down. */
 static int l_configure(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
-    struct config *config = sim_cluster_node_config(r->c, node);
+    struct config *config = sim_cluster_node_config(self->c, node);
     luaL_checktype(L, 3, LUA_TTABLE);
     const char *labels = text_field(L, 3, "labels"), *join = text_field(L, 3, "join"),
                *dir = text_field(L, 3, "lua_dir");
@@ -166,7 +167,8 @@ static int l_configure(lua_State *L)
         snprintf(config->cluster.join, sizeof config->cluster.join, "%s", join);
     if (dir != NULL)
         snprintf(config->policy.lua_dir, sizeof config->policy.lua_dir, "%s", dir);
-    sim_disk_set_capacity(sim_cluster_disk(r->c, node), size_field(L, 3, "capacity", DISK_BYTES));
+    sim_disk_set_capacity(sim_cluster_disk(self->c, node),
+                          size_field(L, 3, "capacity", DISK_BYTES));
     config->policy.instructions = size_field(L, 3, "instructions", config->policy.instructions);
     config->policy.memory_bytes = size_field(L, 3, "memory_bytes", config->policy.memory_bytes);
     lua_getfield(L, 3, "params");
@@ -180,22 +182,23 @@ static int l_configure(lua_State *L)
 /* write(node, path, text) -> true: writes a file on the node's disk. */
 static int l_write(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     struct err e = { 0 };
     size_t len;
     const char *path = luaL_checkstring(L, 3), *text = luaL_checklstring(L, 4, &len);
-    err_t rc = sim_cluster_write(r->c, node_argument(L, 2), path, bytes_from(text, len), &e);
+    err_t rc = sim_cluster_write(self->c, node_argument(L, 2), path, bytes_from(text, len), &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
 }
 
+/* start(node) -> true: starts the node, and allows it to restart after an exit. */
 static int l_start(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     struct err e = { 0 };
     unsigned node = node_argument(L, 2);
-    sim_cluster_allow_restart(r->c, node);
-    err_t rc = sim_cluster_start(r->c, node, &e);
+    sim_cluster_allow_restart(self->c, node);
+    err_t rc = sim_cluster_start(self->c, node, &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
 }
@@ -203,39 +206,40 @@ static int l_start(lua_State *L)
 /* kill(node): power cut; the node stays down. */
 static int l_kill(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
-    sim_cluster_keep_down(r->c, node);
-    sim_cluster_crash(r->c, node, SIM_CRASH_LOSE, /* max_ns */ SECOND);
+    sim_cluster_keep_down(self->c, node);
+    sim_cluster_crash(self->c, node, SIM_CRASH_LOSE, /* max_ns */ SECOND);
     return 0;
 }
 
 /* keep_down(node): the node does not restart after it has exited. */
 static int l_keep_down(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
-    sim_cluster_keep_down(r->c, node_argument(L, 2));
+    struct lua_cluster *self = check_cluster(L);
+    sim_cluster_keep_down(self->c, node_argument(L, 2));
     return 0;
 }
 
 /* stop(node): stops the node as SIGTERM does; it does not restart. */
 static int l_stop(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
-    sim_cluster_keep_down(r->c, node);
-    sim_cluster_stop_gracefully(r->c, node);
+    sim_cluster_keep_down(self->c, node);
+    sim_cluster_stop_gracefully(self->c, node);
     return 0;
 }
 
 /* store(node) -> its store id; nil, code, text while it is down. */
 static int l_store(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
-    if (!sim_cluster_is_up(r->c, node))
-        return push_error(L, ERR_UNAVAILABLE, sim_cluster_start_error(r->c, node));
-    lua_pushnumber(L, (double)storage_ident(node_storage(sim_cluster_node(r->c, node)))->store_id);
+    if (!sim_cluster_is_up(self->c, node))
+        return push_error(L, ERR_UNAVAILABLE, sim_cluster_start_error(self->c, node));
+    lua_pushnumber(L,
+                   (double)storage_ident(node_storage(sim_cluster_node(self->c, node)))->store_id);
     return 1;
 }
 
@@ -248,9 +252,9 @@ static int l_address(lua_State *L)
 /* pd_leader() -> the number of the node that is the PD leader; nothing if there is none. */
 static int l_pd_leader(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
-    for (unsigned i = 0; i < sim_cluster_config(r->c)->nodes; i++) {
-        struct node *n = sim_cluster_node(r->c, i);
+    struct lua_cluster *self = check_cluster(L);
+    for (unsigned i = 0; i < sim_cluster_config(self->c)->nodes; i++) {
+        struct node *n = sim_cluster_node(self->c, i);
         if (n != NULL && pd_is_leader(node_pd(n))) {
             lua_pushinteger(L, (lua_Integer)i + 1);
             return 1;
@@ -262,8 +266,8 @@ static int l_pd_leader(lua_State *L)
 /* cut(from, to) blocks the link in one direction. heal() restores all links. */
 static int l_cut(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
-    sim_cluster_cut_link(r->c, node_argument(L, 2), node_argument(L, 3));
+    struct lua_cluster *self = check_cluster(L);
+    sim_cluster_cut_link(self->c, node_argument(L, 2), node_argument(L, 3));
     return 0;
 }
 
@@ -282,30 +286,31 @@ struct pending_call {
     struct value *result;
 };
 
-static void pending_call_free(struct pending_call *q)
+static void pending_call_free(struct pending_call *call)
 {
-    value_free(q->result);
-    free(q);
+    value_free(call->result);
+    free(call);
 }
 
+/* Called by the node with the result of the call that l_call() has started. Takes ownership of `result`. */
 static void call_done(void *user, err_t rc, const char *error, struct value *result)
 {
-    struct pending_call *q = user;
-    q->done = true;
-    q->rc = rc;
-    q->result = result;
-    snprintf(q->error, sizeof q->error, "%s", error);
-    if (q->abandoned)
-        pending_call_free(q);
+    struct pending_call *call = user;
+    call->done = true;
+    call->rc = rc;
+    call->result = result;
+    snprintf(call->error, sizeof call->error, "%s", error);
+    if (call->abandoned)
+        pending_call_free(call);
 }
 
 /* call(node, name, arguments) -> the result; or nil, code, text */
 static int l_call(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     unsigned node = node_argument(L, 2);
     const char *name = luaL_checkstring(L, 3);
-    struct node *n = sim_cluster_node(r->c, node);
+    struct node *n = sim_cluster_node(self->c, node);
     if (n == NULL || node_scripts(n) == NULL)
         return push_error(L, ERR_UNAVAILABLE, "the node is down");
     lua_settop(L, 4);
@@ -316,20 +321,21 @@ static int l_call(lua_State *L)
     }
     if (arguments->kind == VALUE_NIL)
         value_put_map(arguments);
-    struct pending_call *q = calloc(1, sizeof *q);
-    assert(q != NULL);
-    script_call_node(node_scripts(n), "spec", name, arguments, call_done, q);
-    for (unsigned i = 0; i < TIMEOUT_S * 100 && !q->done; i++)
-        sim_cluster_run(r->c, 10 * MS);
-    q->abandoned = !q->done;
-    if (q->abandoned)
+    struct pending_call *call = calloc(1, sizeof *call);
+    assert(call != NULL);
+    script_call_node(node_scripts(n), "spec", name, arguments, call_done, call);
+    /* waits up to TIMEOUT_S of virtual time, in steps of 10 ms */
+    for (unsigned i = 0; i < TIMEOUT_S * 100 && !call->done; i++)
+        sim_cluster_run(self->c, 10 * MS);
+    call->abandoned = !call->done;
+    if (call->abandoned)
         return push_error(L, ERR_DEADLINE_EXCEEDED, "there was no response within 30 s");
     int results = 1;
-    if (q->rc == ERR_OK)
-        values_push(L, q->result);
+    if (call->rc == ERR_OK)
+        values_push(L, call->result);
     else
-        results = push_error(L, q->rc, q->error);
-    pending_call_free(q);
+        results = push_error(L, call->rc, call->error);
+    pending_call_free(call);
     return results;
 }
 
@@ -345,36 +351,36 @@ static void sync_op_done(struct sim_client_op *op)
     container_of(op, struct sync_op, op)->done = true;
 }
 
-/* op("put", key, value) and op("delete", key) -> true; op("get", key) -> the value, or false if there is none; nil,
- * code, text after an error */
+/* op("put", key, value) and op("delete", key) return true. op("get", key) returns the value, or false if there is none.
+ * After an error, all return nil, code, text. */
 static int l_op(lua_State *L)
 {
     static const char *const kinds[] = { "put", "get", "delete", NULL };
     static const enum sim_client_kind kind_of[] = { SIM_CLIENT_PUT, SIM_CLIENT_GET,
                                                     SIM_CLIENT_DELETE };
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     int kind = luaL_checkoption(L, 2, NULL, kinds);
     size_t key_len, value_len;
     const char *key = luaL_checklstring(L, 3, &key_len),
                *value = luaL_optlstring(L, 4, "", &value_len);
-    struct sync_op one = { .op = { .kind = kind_of[kind],
-                                   .key = bytes_from(key, key_len),
-                                   .value = bytes_from(value, value_len),
-                                   .timeout_ns = TIMEOUT_S * SECOND,
-                                   .done = sync_op_done } };
-    sim_client_send(sim_cluster_client(r->c, CLIENT_OPS), &one.op);
-    while (!one.done) /* the operation ends at its timeout at the latest */
-        sim_cluster_run(r->c, MS);
-    if (one.op.outcome != SIM_CLIENT_DONE)
+    struct sync_op request = { .op = { .kind = kind_of[kind],
+                                       .key = bytes_from(key, key_len),
+                                       .value = bytes_from(value, value_len),
+                                       .timeout_ns = TIMEOUT_S * SECOND,
+                                       .done = sync_op_done } };
+    sim_client_send(sim_cluster_client(self->c, CLIENT_OPS), &request.op);
+    while (!request.done) /* the operation ends at its timeout at the latest */
+        sim_cluster_run(self->c, MS);
+    if (request.op.outcome != SIM_CLIENT_DONE)
         return push_error(
-            L, one.op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
-            err_name((err_t)one.op.code));
-    if (kind_of[kind] == SIM_CLIENT_GET && one.op.found)
-        lua_pushlstring(L, one.op.have.len > 0 ? (const char *)one.op.have.data : "",
-                        one.op.have.len);
+            L, request.op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
+            err_name((err_t)request.op.code));
+    if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
+        lua_pushlstring(L, request.op.have.len > 0 ? (const char *)request.op.have.data : "",
+                        request.op.have.len);
     else
         lua_pushboolean(L, kind_of[kind] != SIM_CLIENT_GET);
-    buf_free(&one.op.have);
+    buf_free(&request.op.have);
     return 1;
 }
 
@@ -392,7 +398,7 @@ static double number_field(lua_State *L, const char *name, double min, double ma
 /* load{ prefix, first, keys, rate, seconds, bytes, reads }: all fields are required. Returns the number of the load. */
 static int l_load(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     luaL_checktype(L, 2, LUA_TTABLE);
     const char *prefix = text_field(L, 2, "prefix");
     struct load_plan plan = {
@@ -402,27 +408,27 @@ static int l_load(lua_State *L)
         .length_ns = (uint64_t)(number_field(L, "seconds", 0, 1e6) * (double)SECOND),
         .value_bytes = (uint32_t)number_field(L, "bytes", 0, 1 << 20),
         .reads_percent = (uint32_t)(number_field(L, "reads", 0, 1) * 100),
-        .seed = r->seed + r->load_count,
+        .seed = self->seed + self->load_count,
     };
     if (prefix == NULL || strlen(prefix) >= sizeof plan.prefix)
         return luaL_error(L, "load: prefix must be a text of at most 63 bytes");
-    if (r->load_count == LOADS_MAX)
+    if (self->load_count == LOADS_MAX)
         return luaL_error(L, "load: more than %d in one cluster", LOADS_MAX);
     snprintf(plan.prefix, sizeof plan.prefix, "%s", prefix);
-    r->loads[r->load_count++] = load_new(sim_cluster_client_env(r->c, CLIENT_LOAD),
-                                         sim_cluster_client(r->c, CLIENT_LOAD), &plan);
-    lua_pushinteger(L, r->load_count);
+    self->loads[self->load_count++] = load_new(sim_cluster_client_env(self->c, CLIENT_LOAD),
+                                               sim_cluster_client(self->c, CLIENT_LOAD), &plan);
+    lua_pushinteger(L, self->load_count);
     return 1;
 }
 
 /* load_result(number) -> ended, done, failed, undetermined, skipped */
 static int l_load_result(lua_State *L)
 {
-    struct lua_cluster *r = check_cluster(L);
+    struct lua_cluster *self = check_cluster(L);
     lua_Integer i = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, i >= 1 && i <= (lua_Integer)r->load_count, 2, "unknown load");
-    const struct load_counts *n = load_counts(r->loads[i - 1]);
-    lua_pushboolean(L, load_ended(r->loads[i - 1]));
+    luaL_argcheck(L, i >= 1 && i <= (lua_Integer)self->load_count, 2, "unknown load");
+    const struct load_counts *n = load_counts(self->loads[i - 1]);
+    lua_pushboolean(L, load_ended(self->loads[i - 1]));
     lua_pushnumber(L, (double)n->done);
     lua_pushnumber(L, (double)n->failed);
     lua_pushnumber(L, (double)n->undetermined);
@@ -448,29 +454,29 @@ static int l_new(lua_State *L)
     if (level != NULL && logger_level_parse(level, &config.log, &e) != ERR_OK)
         return luaL_argerror(L, 4, e.msg);
     config.trace = level != NULL ? stderr : NULL;
-    struct lua_cluster *r = lua_newuserdata(L, sizeof *r);
-    *r = (struct lua_cluster){ .seed = config.seed };
+    struct lua_cluster *self = lua_newuserdata(L, sizeof *self);
+    *self = (struct lua_cluster){ .seed = config.seed };
     luaL_getmetatable(L, META);
     lua_setmetatable(L, -2);
-    r->c = sim_cluster_new(&config);
+    self->c = sim_cluster_new(&config);
     for (unsigned i = 0; i < config.nodes; i++)
-        sim_cluster_keep_down(r->c, i);
+        sim_cluster_keep_down(self->c, i);
     for (unsigned i = 0; i < CLIENTS; i++)
-        sim_client_once_writes(sim_cluster_client(r->c, i), /* id */ i + 1);
+        sim_client_once_writes(sim_cluster_client(self->c, i), /* id */ i + 1);
     return 1;
 }
 
 static int l_close(lua_State *L)
 {
-    struct lua_cluster *r = luaL_checkudata(L, 1, META);
-    for (unsigned i = 0; i < r->load_count; i++)
-        load_stop(r->loads[i]);
-    sim_cluster_free(r->c);
-    r->c = NULL;
-    /* only now: until the cluster is freed, operations of the loads may be in progress */
-    for (unsigned i = 0; i < r->load_count; i++)
-        load_free(r->loads[i]);
-    r->load_count = 0;
+    struct lua_cluster *self = luaL_checkudata(L, 1, META);
+    for (unsigned i = 0; i < self->load_count; i++)
+        load_stop(self->loads[i]);
+    sim_cluster_free(self->c);
+    self->c = NULL;
+    /* the loads are freed after the cluster: as long as it exists, their operations may be in progress */
+    for (unsigned i = 0; i < self->load_count; i++)
+        load_free(self->loads[i]);
+    self->load_count = 0;
     return 0;
 }
 

@@ -47,8 +47,8 @@ local function read(path)
   return text
 end
 
--- Adds the .lua files of a folder and its subfolders to `files` (path -> text), and returns `files`. A node finds the
--- scripts of its lua_dir in the same way.
+-- Adds the .lua files of a folder and its subfolders to `files` (`prefix` .. relative path -> text), and returns
+-- `files`. Skips names that begin with a dot. A node finds the scripts of its lua_dir in the same way.
 local function read_folder(dir, prefix, files)
   local lfs = require 'lfs' -- installed with busted, which depends on it
   for name in lfs.dir(dir) do
@@ -62,8 +62,8 @@ local function read_folder(dir, prefix, files)
   return files
 end
 
--- Loads the verbs of the built-in admin.lua. That script uses the globals `u64` and `keys`, which only nodes have. With
--- the stand-ins here, ids are plain numbers.
+-- Loads the built-in admin.lua, which implements the verbs (subcommands) of `flotilla admin`. That script uses the
+-- globals `u64` and `keys`, which only nodes have, so it gets stubs. The stub for `u64` returns ids as plain numbers.
 local function load_verbs()
   local files, loaded = core.scripts(), {}
   local function id(x)
@@ -174,7 +174,7 @@ function cluster:run(seconds)
   local deadline = self:now() + seconds
   while deadline - self:now() > 1e-6 do
     self.core:run(math.min(STEP, deadline - self:now()))
-    self:copy_decisions(8)
+    self:copy_decisions(--[[ limit ]] 8)
   end
 end
 
@@ -246,7 +246,7 @@ function cluster:partition(...)
   local groups = { ... }
   for a, from in ipairs(groups) do
     for b, to in ipairs(groups) do
-      for _, one in ipairs(a ~= b and from or {}) do
+      for _, one in ipairs(a ~= b and from or {}) do -- links within a group stay
         for _, other in ipairs(to) do self.core:cut(node_of(self, one), node_of(self, other)) end
       end
     end
@@ -291,14 +291,15 @@ function cluster:stores()
   return stores
 end
 
-local NAMESPACE = '\0\0\0\1' -- the id of the namespace `default`. The bounds of regions have such an id before the key
+-- The id of the namespace `default`. The start key and the end key of a region begin with a namespace id.
+local NAMESPACE = '\0\0\0\1'
 
 -- Returns the regions that the PD leader knows, in the order of their keys; with `prefix` only those that may have keys
 -- with this prefix. Fields of a region:
 --
 --   id, bytes, keys, reads_per_s, writes_per_s
 --   leader     the store that leads it
---   from, to   the old and the new store of a replica that a directive moves
+--   from, to   while the placement driver moves a replica: its old and its new store
 --   peers      a list of { store, zone, role = 'voter' or 'learner', alive, behind }; `behind` counts the log entries
 --              that the replica lacks
 function cluster:regions(prefix)
@@ -341,9 +342,9 @@ end
 
 -- ---- Decisions ------------------------------------------------------------------------------------------------
 
--- Copies new decisions from the PD leader. This must be done often: the PD leader keeps only the newest ones, and the
--- next PD leader does not have them. `limit`: how many of the newest decisions to request. If even the oldest of these
--- is new, requests 64, because there may be more.
+-- Copies new decisions from the PD leader to `self.recorded`. This must be done often: the PD leader keeps only its
+-- newest decisions, and the next PD leader does not have them. Requests the newest `limit` decisions. If the oldest of
+-- these is not recorded yet, older ones may be missing too, so it requests 64 instead.
 function cluster:copy_decisions(limit)
   local node = self.core:pd_leader()
   local list = node and self.core:call(node, 'policy.decisions', { limit = limit }) or {}
@@ -399,6 +400,7 @@ function cluster:policy() return self:ask 'policy.list' end
 -- Runs an operation of the client: its kind, the key, and for a put the value. Raises an error if it fails.
 local function run_operation(self, ...)
   local answer, code, why = self.core:op(...)
+  -- the message begins with the kind and the key; level 3 reports the error at the line of the spec
   if code then error(('%s %s: %s: %s'):format((...), (select(2, ...)), code, why), 3) end
   return answer
 end
@@ -419,8 +421,9 @@ function cluster:get(key) return run_operation(self, 'get', key) or nil end
 --   reads        fraction of the operations that read, from 0 to 1; default: 0
 --   background   true: c:load() returns at once, and the load runs while c:run() advances time
 --
--- Returns { ended, done, failed, doubtful, late }: `doubtful` counts operations that may have been done, `late` those
--- that were skipped because too many were in progress. With `background`, returns a function that returns this table.
+-- Returns { ended, done, failed, doubtful, late }. `doubtful` counts the operations whose outcome is unknown. `late`
+-- counts the operations that were skipped because too many were in progress. With `background`, returns a function that
+-- returns this table.
 function cluster:load(load)
   local seconds, keys = load.seconds or 10, load.keys or 1000
   local number = self.core:load {

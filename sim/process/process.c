@@ -58,7 +58,8 @@ static int wait_for(pid_t pid)
 }
 
 /* Makes the heap use huge pages. A run allocates about 30 MB in small pieces, and huge pages save a third of its
- * processor time. The memory that is freed here stays in the heap. */
+ * processor time. One large block is allocated, marked for huge pages and freed. With the two mallopt() settings this
+ * block stays in the heap, so later allocations use it. */
 static void prepare_memory(void)
 {
     enum { HUGE_PAGE = 2 << 20, HEAP = 15 * HUGE_PAGE };
@@ -66,7 +67,7 @@ static void prepare_memory(void)
         return; /* not the allocator of glibc */
     char *heap = malloc(HEAP);
     if (heap != NULL) {
-        size_t skip = HUGE_PAGE - (uintptr_t)heap % HUGE_PAGE;
+        size_t skip = HUGE_PAGE - (uintptr_t)heap % HUGE_PAGE; /* to the next huge page boundary */
         (void)madvise(heap + skip, HEAP - HUGE_PAGE, MADV_HUGEPAGE);
     }
     free(heap);

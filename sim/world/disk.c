@@ -184,7 +184,8 @@ static struct disk_name_op *name_op_new(struct sim_disk *disk)
     return op;
 }
 
-/* Adds a change to the operation and applies it to the current names. */
+/* Adds a change to the operation and applies it to the current names: `name` in `dir` now refers to `inode`, or is
+ * removed if `inode` is NULL. */
 static void name_op_add(struct disk_name_op *op, struct disk_inode *dir, const char *name,
                         struct disk_inode *inode)
 {
@@ -215,11 +216,12 @@ void disk_name_op_free(struct disk_name_op *op)
     free(op);
 }
 
-/* Begins an effect that changes a name. Fails if the machine has stopped, or if SIM_FAULT_NAME occurs. */
+/* Begins an effect (a numbered disk operation, disk.h) that changes a name. Fails if the machine has stopped, or if
+ * SIM_FAULT_NAME occurs. */
 static err_t begin_name_effect(struct sim_disk *disk, const char *what, const char *path,
                                uint64_t id, struct err *e)
 {
-    err_t rc = disk_begin_effect(disk, what, path, id, 0, 0, e);
+    err_t rc = disk_begin_effect(disk, what, path, id, /* offset */ 0, /* len */ 0, e);
     if (rc != ERR_OK)
         return rc;
     if (disk_inject(disk, SIM_FAULT_NAME, path))
@@ -278,7 +280,7 @@ err_t disk_rename(struct sim_disk *disk, const char *from, const char *to, struc
     if (rc != ERR_OK || replaced == inode)
         return rc;
     struct disk_name_op *op = name_op_new(disk);
-    /* so that the inode is not freed between the removal of the old name and the addition of the new one */
+    /* this reference keeps the inode alive between the removal of the old name and the addition of the new one */
     disk_inode_ref(inode);
     name_op_add(op, from_dir, from_name, NULL);
     name_op_add(op, to_dir, to_name, inode);

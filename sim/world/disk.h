@@ -51,12 +51,13 @@ enum sim_crash {
     SIM_CRASH_LOSE, /* power cut after which no unsynced operation survives */
     /* power cut: only the oldest unsynced operations of the disk survive, up to a random one, which may be torn */
     SIM_CRASH_PREFIX,
-    /* power cut: each sector keeps a random one of its versions since the last sync; a name operation may survive */
+    /* Power cut: each sector keeps a random one of its versions since the last sync. Each unsynced name operation
+     * (create, rename, remove, mkdir) survives with a chance of 1 in 2. */
     SIM_CRASH_SECTORS,
     SIM_CRASH_COUNT
 };
 /* Crashes the disk: discards what this kind of crash loses. Files that were open return ERR_IO from now on, their
- * locks are released, and a stop (sim_disk_stop_at) ends. */
+ * locks are released. A disk that sim_disk_stop_at() has stopped works again. */
 void sim_disk_crash(struct sim_disk *disk, enum sim_crash how);
 /* Returns the number of effects so far. */
 uint64_t sim_disk_effects(const struct sim_disk *disk);
@@ -88,8 +89,8 @@ enum sim_fault {
     SIM_FAULT_COUNT
 };
 const char *sim_fault_name(enum sim_fault fault);
-/* Plans one fault. It occurs at the `nth` operation from now that it can affect; 1: the next. Only operations whose
- * path contains `path_part` count; NULL: all count. Several faults may be planned. */
+/* Plans one fault. It occurs at the `nth` matching operation from now; 1: the next. An operation matches if the fault
+ * can affect it and its path contains `path_part` (NULL: any path). Several faults may be planned. */
 void sim_disk_plan_fault(struct sim_disk *disk, enum sim_fault fault, const char *path_part,
                          uint64_t nth);
 /* Sets the probability, in parts per million, that `fault` occurs at an operation that it can affect. 0: never. */

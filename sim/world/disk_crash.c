@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 /* What survives a crash. `seq_end` is for SIM_CRASH_PREFIX and SIM_CRASH_KEEP: all unsynced operations with a lower
- * number survive, and a part of the write with this number may survive. */
+ * sequence number survive, and a part of the write with this number may survive. */
 struct crash_outcome {
     enum sim_crash how;
     uint64_t seq_end;
@@ -53,9 +53,10 @@ static void crash_sectors(struct disk_inode *inode)
                 truncate_lost = true;
                 break;
             }
-            disk_apply_write(inode, &inode->durable, w, 0, 0);
+            disk_apply_write(inode, &inode->durable, w, /* from */ 0, /* len */ 0);
             continue;
         }
+        /* sector by sector; once a sector has lost a write, it loses all later writes too */
         for (size_t from = 0; from < w->len;) {
             uint64_t sector = (w->offset + from) / SIM_SECTOR;
             size_t len = (size_t)((sector + 1) * SIM_SECTOR - (w->offset + from));
@@ -85,7 +86,7 @@ static void crash_prefix(struct disk_inode *inode, uint64_t seq_end)
         if (w->seq == seq_end) {
             if (w->is_truncate)
                 return;
-            /* a random part of the write, up to the end of a sector */
+            /* a torn write: a random prefix survives, rounded down to a sector boundary */
             uint64_t torn_len = prng_below(&inode->disk->prng, w->len + 1);
             uint64_t edge = (w->offset + torn_len) / SIM_SECTOR * SIM_SECTOR;
             len = edge <= w->offset ? 0 : (size_t)(edge - w->offset);
@@ -132,7 +133,7 @@ static void for_all_inodes(struct sim_disk *disk, const struct crash_outcome *ou
         disk_inode_ref(container_of(at, struct disk_inode, link));
     list_for_each(at, &disk->inodes)
         each(container_of(at, struct disk_inode, link), outcome);
-    /* Each unref may free several inodes, so it must not happen while disk->inodes is iterated. */
+    /* Releases the references from a copy of the list: an unref may free several inodes, which changes disk->inodes. */
     size_t count = 0;
     list_for_each(at, &disk->inodes)
         count++;
@@ -223,7 +224,7 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *from, uint64_t seed)
         struct disk_inode *old = container_of(at, struct disk_inode, link);
         struct disk_inode *inode = old == from->root ? to->root : disk_inode_new(to, old->is_dir);
         old->copy = inode;
-        disk_inode_ref(inode); /* released when the names are copied */
+        disk_inode_ref(inode); /* released below, once the copied names refer to the inode */
         inode->id = old->id;
         disk_pages_copy(&inode->current, &old->current);
         disk_pages_copy(&inode->durable, &old->durable);
@@ -383,7 +384,7 @@ err_t sim_disk_remove_name(struct sim_disk *disk, const char *path)
     list_for_each_safe(at, &disk->name_ops) {
         struct disk_name_op *op = container_of(at, struct disk_name_op, link);
         for (unsigned i = 0; i < op->count; i++)
-            /* an unsynced operation must not add the name again: it removes the name instead */
+            /* an unsynced operation on this name could bring it back, so it is turned into a removal */
             if (op->changes[i].dir == dir && strcmp(op->changes[i].name, name) == 0) {
                 disk_inode_unref(op->changes[i].inode);
                 op->changes[i].inode = NULL;

@@ -1,4 +1,4 @@
-/* Planned and random faults, and the numbering of effects. */
+/* Planned and random faults, and the numbering of effects (operations that change the disk, see disk.h). */
 #include "disk_int.h"
 
 #include <stdlib.h>

@@ -16,7 +16,7 @@ struct disk_pages {
 /* One unsynced change of a file's content: a write or a truncate. */
 struct disk_write {
     struct list link; /* in inode->unsynced */
-    uint64_t seq;     /* place in the order of all unsynced changes, to contents and to names */
+    uint64_t seq;     /* sequence number; content and name changes share one sequence */
     bool is_truncate; /* truncate to `offset`; `data` is empty */
     bool is_zeros;    /* `len` zeros; `data` is empty */
     uint64_t offset;
@@ -43,7 +43,7 @@ struct disk_inode {
     /* number of current and durable names, unsynced name operations, open files and watches that refer to the inode */
     unsigned refs;
     struct disk_pages current, durable; /* contents; no crash loses `durable` */
-    /* struct disk_write, in order; `current` is `durable` with these changes, except when `diverged` */
+    /* List of struct disk_write, oldest first. Unless `diverged` is set, `current` is `durable` plus these changes. */
     struct list unsynced;
     bool diverged; /* a sync has failed, so `current` has changes that a power cut loses */
     struct disk_names current_names, durable_names;
@@ -90,13 +90,14 @@ struct sim_disk {
     struct disk_inode *root;
     struct list inodes, name_ops, plans;
     uint64_t seq, next_id; /* numbers for the next unsynced change and the next inode */
-    /* number of crashes; a file that was opened before the last one returns ERR_IO */
+    /* number of crashes; a file that was opened before the last crash returns ERR_IO */
     uint64_t generation;
     uint64_t effects, stop_at;
     size_t open_files;
     bool stopped;
     uint64_t used, capacity, stall_ns;
-    uint32_t per_million[SIM_FAULT_COUNT];
+    uint32_t per_million[SIM_FAULT_COUNT]; /* rate of each fault */
+    /* how often each fault and each kind of crash has occurred */
     uint64_t count[SIM_FAULT_COUNT], crashes[SIM_CRASH_COUNT];
     struct disk_host host;
 };

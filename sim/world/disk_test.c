@@ -128,7 +128,7 @@ TEST(disk_name_without_dir_sync_may_be_lost)
     reboot(&f, SIM_CRASH_LOSE);
     check_content(&f, "old", "1");
     CHECK(!exists(&f, "new"));
-    /* so is a remove */
+    /* a remove is lost without a dir_sync too */
     CHECK_OK(env_remove(f.env, "old", &f.e), f.e);
     reboot(&f, SIM_CRASH_LOSE);
     check_content(&f, "old", "1");
@@ -229,11 +229,11 @@ TEST(disk_sector_is_in_one_of_its_versions)
         struct buf have = { 0 };
         CHECK_OK(env_read_file(f.env, "a", 100, &have, &f.e), f.e);
         static const char *const versions[] = { "0000", "1100", "1122" };
-        bool known = false;
+        bool is_a_version = false;
         for (size_t i = 0; i < 3; i++)
             if (bytes_equal(buf_bytes(&have), BYTES(versions[i])))
-                known = seen[i] = true;
-        CHECK(known);
+                is_a_version = seen[i] = true;
+        CHECK(is_a_version);
         buf_free(&have);
         end(&f);
     }
@@ -317,7 +317,8 @@ TEST(disk_write_beyond_the_capacity_fails)
     end(&f);
 }
 
-/* A shortage damages nothing: files keep their content, and later calls work again. */
+/* Running out of inodes, file descriptors or space damages nothing: files keep their content, and later calls work
+ * again. */
 TEST(disk_shortages_change_nothing)
 {
     struct fixture f;
@@ -376,7 +377,7 @@ TEST(disk_operations_fail_between_stop_and_crash)
     struct fixture f;
     start(&f, 1);
     struct env_file *file = durable_file(&f, "a", "old");
-    /* before the sync, which is the second effect from now */
+    /* the machine stops after the write below and before the sync, which is the second disk operation from now */
     sim_disk_stop_at(f.disk, sim_disk_effects(f.disk) + 2);
     write_file(&f, file, 0, "new");
     struct bytes b = BYTES("x");
@@ -437,6 +438,7 @@ TEST(disk_copy_is_independent_and_damage_is_exact)
     reboot(&g, SIM_CRASH_LOSE);
     struct buf have = { 0 };
     CHECK_EQ(sim_disk_read_file(g.disk, "d/a", &have), ERR_OK);
+    /* the flipped bit has turned '0' into '1', the '8' is zeroed, and the '9' is cut off */
     CHECK_BYTES(buf_bytes(&have), bytes_from("1123xyz7\0", 9));
     buf_free(&have);
     CHECK_EQ(sim_disk_remove_name(g.disk, "d/a"), ERR_OK);
@@ -483,7 +485,7 @@ TEST(disk_same_seed_gives_same_history)
     for (int run = 0; run < 3; run++) {
         struct fixture f;
         start(&f, run == 2 ? 6 : 5); /* runs 0 and 1 have the same seed */
-        sim_disk_set_fault_rate(f.disk, SIM_FAULT_WRITE, 100000);
+        sim_disk_set_fault_rate(f.disk, SIM_FAULT_WRITE, /* per_million */ 100000);
         for (int i = 0; i < 50; i++)
             (void)!env_write_file(f.env, i % 2 ? "a" : "b", BYTES("some text"), NULL);
         CHECK(sim_disk_fault_count(f.disk, SIM_FAULT_WRITE) > 0);

@@ -287,15 +287,16 @@ void sim_file_stop_watches(struct sim_world *world)
 
 /* ---- Callbacks of the disk ---- */
 
-/* Called when a disk operation took `ns`. If a job of a lane is running, the job takes that much longer. If not, the
- * clock of the simulation advances. */
+/* Called when a disk operation took `ns`. If a job of a lane (a simulated worker thread) is running, the job takes that
+ * much longer. If not, the clock of the simulation advances. */
 static void elapsed(void *user, uint64_t ns)
 {
     struct sim *sim = ((struct sim_world *)user)->sim;
     *(sim->job_running ? &sim->job_ns : &sim->now) += ns;
 }
 
-/* Called when a directory has changed: schedules the callbacks of its watches. */
+/* Called when a directory has changed: schedules the callback of each of its watches for up to 1 ms later, unless that
+ * callback is scheduled already. */
 static void changed(void *user, const struct disk_inode *dir)
 {
     struct sim_world *world = user;

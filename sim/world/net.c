@@ -21,7 +21,7 @@ struct listener {
 };
 
 struct pending_connect {
-    struct sim_event event; /* first the arrival of the SYN, then the result */
+    struct sim_event event; /* fires for the arrival of the SYN, then for the result */
     struct list link;       /* in world->connects */
     struct sim_world *world;
     struct env_connect *user;
@@ -216,7 +216,8 @@ static void syn_arrives(struct sim_event *event)
     struct pending_connect *c = container_of(event, struct pending_connect, event);
     struct sim *sim = c->world->sim;
     struct listener *l = find_listener(c->world, c->address, c->is_unix);
-    /* without a listener there is no other machine that could be silent: the connect is refused */
+    /* Without a listener the server's machine is unknown, so no fault of that machine applies. The client's own world
+     * stands in for it, and the connect is refused below. */
     struct sim_world *server = l == NULL ? c->world : l->world;
     bool cut = sim_net_is_cut(c->world, server) || sim_net_is_cut(server, c->world);
     if (cut || server->is_frozen || (sim_world_crashed(server) && server->power_lost)) {
@@ -244,7 +245,8 @@ static void syn_arrives(struct sim_event *event)
     sim_stream_pair(c->world, server, &client_sees, &server_sees, stream_ends);
     c->stream = sim_stream_of(stream_ends[0]);
     finish_connect(c, ERR_OK, latency(sim));
-    /* so that the server's turn hooks run too: `event` belongs to the client's world */
+    /* Only a world that had an event runs its hooks at the end of the turn (sim.c). `event` belongs to the client's
+     * world, but accept() runs in the server's, so the server is marked here. */
     server->had_event = true;
     l->accept(l->user, sim_stream_of(stream_ends[1]));
 }
@@ -304,7 +306,7 @@ size_t sim_world_reset_streams(struct sim_world *world)
 /* Called when a world is closed: calls done() of its cancelled connects, so that their owners can free them. */
 static void report_cancelled(struct sim_world *world)
 {
-    /* searches again after each one, because its done() may change the list */
+    /* restarts the search after each connect, because its done() may change the list */
     for (;;) {
         struct pending_connect *found = NULL;
         list_for_each(at, &world->connects) {

@@ -32,6 +32,7 @@ void sim_free(struct sim *sim)
     free(sim);
 }
 
+/* Removes the event from its world's list of events that wait for the end of a freeze, if it is in that list. */
 static void leave_frozen_list(struct sim_event *event)
 {
     if (event->frozen_link.next != NULL)
@@ -78,7 +79,7 @@ void sim_hash_bytes(struct sim *sim, const void *data, size_t len)
         memcpy(&word, at, sizeof word);
         mix(sim, word);
     }
-    uint64_t rest = len;
+    uint64_t rest = len; /* packs the number of remaining bytes (0 to 7) and these bytes */
     while (len > 0)
         rest = rest << 8 | at[--len];
     mix(sim, rest);

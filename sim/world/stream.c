@@ -40,8 +40,9 @@ struct sim_stream_end {
     struct bytes *iov;              /* their unsent bytes, from `iov_at` on */
     size_t iov_len, iov_at, iov_cap;
     size_t backlog; /* number of unsent bytes */
-    /* `written`: number of bytes in all writes since the connect; `sent`: how many of them were sent. A pending write
-     * is complete when `sent` reaches the number in its field `world`: the value of `written` after this write. */
+    /* `written`: number of bytes in all writes since the connect; `sent`: how many of them were sent. Each pending
+     * write stores its end offset (`written` after that write) in env_write.world, a field for the env's private use.
+     * The write is complete when `sent` reaches this offset. */
     uint64_t written, sent;
     size_t in_flight; /* bytes on their way to this end */
     struct buf in;    /* received bytes; those from `in_at` on are unread */
@@ -217,7 +218,7 @@ static void arrive(struct sim_event *event)
 static void release(struct sim_event *event)
 {
     struct sim_stream_end *end = container_of(event, struct sim_stream_end, release);
-    end->connection->refs++; /* keeps the connection alive, because the last segment may free it */
+    end->connection->refs++; /* the last segment may hold the only other reference */
     while (!list_empty(&end->held_back) && !is_blocked(end))
         receive_segment(container_of(end->held_back.next, struct segment, link));
     connection_unref(end->connection);
@@ -239,7 +240,7 @@ void sim_stream_release(struct sim_world *from, struct sim_world *to)
 static void drop_held_back(struct sim_stream_end *end)
 {
     end->lost = end->lost || !list_empty(&end->held_back);
-    end->connection->refs++; /* keeps the connection alive, because the last segment may free it */
+    end->connection->refs++; /* the last segment may hold the only other reference */
     list_for_each_safe(at, &end->held_back)
         drop_segment(container_of(at, struct segment, link));
     connection_unref(end->connection);
@@ -267,7 +268,7 @@ static bool drop_held_back_of_next_stream(struct sim_world *world)
 /* Calls done() of the writes whose bytes were all sent. If `rc` is an error, calls done() of all pending writes. */
 static void finish_writes(struct sim_stream_end *end, err_t rc)
 {
-    /* the field `world` of a write is the value of `sent` at which the write is complete */
+    /* env_write.world holds no pointer here: sim_stream_write() stores the write's end offset in the stream in it */
     while (end->first != NULL &&
            (rc != ERR_OK || (uint64_t)(uintptr_t)end->first->world <= end->sent)) {
         struct env_write *write = end->first;
@@ -277,7 +278,7 @@ static void finish_writes(struct sim_stream_end *end, err_t rc)
 }
 
 /* Sends the bytes of pending writes in segments, as far as the window has room. Sends a FIN after the last byte if the
- * owner has finished writing. Then calls done() of the completed writes or, after a reset, of all. */
+ * owner has finished writing. Then calls done() of the completed writes. After a reset, fails all pending writes. */
 static void pump(struct sim_event *event)
 {
     struct sim_stream_end *end = container_of(event, struct sim_stream_end, pump),
@@ -340,7 +341,7 @@ void sim_stream_write(struct env_stream *stream, const struct bytes *iov, unsign
         end->backlog += iov[i].len;
         end->written += iov[i].len;
     }
-    write->world = (void *)(uintptr_t)end->written; /* for finish_writes() */
+    write->world = (void *)(uintptr_t)end->written; /* its end offset, for finish_writes() */
     if (!end->closing)
         schedule_soon(end, &end->pump);
 }
@@ -514,8 +515,8 @@ size_t sim_stream_reset_all(struct sim_world *world)
     return count;
 }
 
-/* A machine has crashed. Its kernel still resets its connections, unless the power was cut. What was sent to the
- * machine is lost. */
+/* Called when a machine crashes. If only the process has died, the kernel sends a reset on each connection. After a
+ * power cut nothing is sent. Segments on their way to the machine are lost. */
 void sim_stream_crash(struct sim_world *world)
 {
     list_for_each(at, &world->stream_ends) {
@@ -532,7 +533,7 @@ void sim_stream_crash(struct sim_world *world)
 
 void sim_stream_run_closing(struct sim_world *world)
 {
-    /* searches again after each one, because a close may change the list */
+    /* restarts the search after each stream, because a close may change the list */
     for (;;) {
         struct sim_stream_end *found = NULL;
         list_for_each(at, &world->stream_ends) {
@@ -562,7 +563,7 @@ bool sim_stream_cleanup(struct sim_world *world)
         sim_cancel(world->sim, &end->close);
         sim_cancel(world->sim, &end->release);
         list_remove(&end->link);
-        end->connection->refs++; /* until the end of this loop body */
+        end->connection->refs++; /* keeps the connection alive until the end of this iteration */
         drop_held_back(end);
         drop_held_back(other_end(end));
         end->world = NULL;
