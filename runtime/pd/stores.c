@@ -72,7 +72,7 @@ static err_t check_identity(const struct pd_store_status *s, const struct pd_hea
                             struct err *e)
 {
     const struct pd_store *store = &heartbeat->store;
-    struct storage_last_report known = { s->store.starts, s->store.start_id, s->synced };
+    struct storage_last_report last_report = { s->store.starts, s->store.start_id, s->synced };
     if (s->saved_state == PD_STORE_REMOVED)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "store %llu was removed from the cluster, and its data is obsolete: move "
@@ -93,7 +93,7 @@ static err_t check_identity(const struct pd_store_status *s, const struct pd_hea
                        "store %llu has data, and cannot become a gateway: drain and remove it, or "
                        "give the gateway a directory of its own",
                        (unsigned long long)store->id);
-    return storage_starts_check(store->id, &heartbeat->starts, &known, e);
+    return storage_starts_check(store->id, &heartbeat->starts, &last_report, e);
 }
 
 err_t pd_stores_check_identity(const struct pd_stores *t, const struct pd_heartbeat *heartbeat,
@@ -125,7 +125,7 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     }
     s->last_heartbeat = now;
     s->has_reported = true;
-    /* a row that says that the store is silent must be written again */
+    /* the store is no longer silent: if its row records a silence, the row must be written again */
     s->saved = s->saved && s->saved_silence_ms == 0;
     s->silent_before_ms = s->saved_silence_ms = 0;
     s->suspect = heartbeat->suspect;

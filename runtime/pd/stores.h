@@ -3,7 +3,8 @@
  *   record (store_record.h)    identity, address, desired state: durable, and sent to all stores
  *   last heartbeat             disk, load, liveness: not durable, except how long the store has been silent
  *
- * Gateways are in the table too. They have no row, and are removed when their heartbeats end.
+ * Each record is saved as a row of the system region. Gateways are in the table too, but have no row: they are removed
+ * when their heartbeats end. A "session" is the time in which this store is the PD leader without a break.
  *
  * A store is identified by its data directory, not by its address, which may change. Another directory with the same id
  * is refused for good: it lacks the votes and log entries that the first directory has acknowledged. */
@@ -17,7 +18,7 @@
 struct pd_store_status {
     struct pd_store store;
     bool saved; /* its row is up to date, or will be after the write under way */
-    enum pd_desired_state saved_state; /* the desired state in its row: plans use only this one */
+    enum pd_desired_state saved_state; /* as in its row; policies see only this state */
     /* env_now() at its last heartbeat; before the first one in this session: when it was added to the table */
     uint64_t last_heartbeat;
     bool has_reported; /* it has sent a heartbeat in this session */
@@ -66,8 +67,8 @@ bool pd_stores_is_up(const struct pd_store_status *s, uint64_t now);
 /* Returns for how many ms the store has sent no heartbeat. Silence in earlier PD sessions counts only if the store is
  * down: before that, it may just not have found the new PD leader yet. */
 uint64_t pd_stores_silence_ms(const struct pd_store_status *s, uint64_t now);
-/* Makes the next write save how long the stores that are down have been silent, so that the next PD leader knows it.
- * Repeats this for each store every PD_DOWN_MS, until its row has `enough_ms`. */
+/* Marks the rows of stores that are down as unsaved. The next write then records how long they have been silent, for
+ * the next PD leader. A row is marked once per PD_DOWN_MS of silence, until the recorded time reaches `enough_ms`. */
 void pd_stores_save_silence(struct pd_stores *t, uint64_t now, uint64_t enough_ms);
 /* Removes gateways without a heartbeat for PD_DOWN_NS. */
 void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now);

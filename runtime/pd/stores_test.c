@@ -33,7 +33,8 @@ TEST(stores_a_changed_address_is_sent_to_all_stores)
     struct pd_heartbeat b = heartbeat(3, 111, "127.0.0.1:1");
     CHECK_OK(pd_stores_handle_heartbeat(&t, &b, SECOND, &e), e);
     pd_stores_find(&t, 3)->saved = true;
-    /* the version of the table decides whether stores get the records: the same heartbeat must not change it */
+    /* a new version of the table sends the records to all stores, so a repeated heartbeat must not change the
+     * version */
     uint64_t version = t.version;
     CHECK_OK(pd_stores_handle_heartbeat(&t, &b, SECOND, &e), e);
     CHECK_EQ(t.version, version);
@@ -45,8 +46,8 @@ TEST(stores_a_changed_address_is_sent_to_all_stores)
     pd_stores_free(&t);
 }
 
-/* A store of the config file is known before its first heartbeat. The data directory that sends this heartbeat gets the
- * store's id, and any other one is refused from then on. */
+/* A store that the config file names is in the table before its first heartbeat. The first data directory that reports
+ * with this store's id is accepted. Any other directory is refused from then on. */
 TEST(stores_of_a_config_get_the_first_directory_that_joins)
 {
     struct pd_stores t = { 0 };
@@ -65,7 +66,8 @@ TEST(stores_state_shows_desired_state_and_liveness)
 {
     struct pd_stores t = { 0 };
     struct err e = { 0 };
-    for (uint64_t id = 9; id < 10; id -= 2) { /* 9, 7, 5, 3, 1: each is inserted at the front */
+    /* ids 9, 7, 5, 3, 1: each is inserted at the front. The loop ends when `id` wraps around */
+    for (uint64_t id = 9; id < 10; id -= 2) {
         struct pd_heartbeat b = heartbeat(id, id, "a");
         b.store.desired_state = PD_STORE_REMOVED; /* the store cannot set its desired state */
         CHECK_OK(pd_stores_handle_heartbeat(&t, &b, SECOND, &e), e);
@@ -131,8 +133,9 @@ TEST(stores_gateways_have_no_row_and_are_removed_when_silent)
     pd_stores_free(&t);
 }
 
-/* The PD leader compares the start history of a store with the last start and the last synced log batch that the store
- * has reported. A new PD leader knows only the last start, from the row. */
+/* A store that starts from an old copy of its data directory must be refused. To detect the copy, the PD leader
+ * compares the start history in the heartbeat with the last start and the last synced log batch that the store has
+ * reported before. A new PD leader knows only the last start, from the store's row. */
 TEST(stores_d24_an_older_copy_is_refused)
 {
     struct pd_stores t = { 0 }, next_leader = { 0 };
@@ -153,7 +156,7 @@ TEST(stores_d24_an_older_copy_is_refused)
     uint64_t version = t.version;
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);
     CHECK_EQ(t.version, version); /* the row is written once for each start */
-    /* the next PD leader has only the row of the store, and tells the two apart too */
+    /* the next PD leader has only the row of the store, and can still tell the copy from the real store */
     struct buf row = { 0 };
     struct pd_store from_row;
     pd_store_put(&row, &pd_stores_find(&t, 3)->store);

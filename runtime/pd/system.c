@@ -28,9 +28,9 @@ struct pd_system_region {
     uint64_t last_stamp;
 };
 
-/* Returns true and sets `term` if this store leads region 1, and no earlier write can still change rows. If a write of
- * the same term has ended without a known result, this function returns false until this store has applied everything
- * that the log had when the write ended. A leader of a later term has applied all entries of earlier terms. */
+/* Returns true and sets `term` if this store leads region 1, and no earlier write can still change rows. A write that
+ * has ended with ERR_UNDETERMINED may still be applied, so this function returns false until the log is applied up to
+ * `uncertain_index`. In a later term no such wait is needed: the leader has applied all entries of earlier terms. */
 static bool leads(void *self, raft_term *term)
 {
     struct pd_system_region *s = self;

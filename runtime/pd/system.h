@@ -28,7 +28,8 @@ struct pd_system {
     const struct mvcc *rows; /* for reading only */
     /* Calls w->done once: before it returns if the write is refused, else later. */
     void (*write)(void *self, struct pd_write *w);
-    /* Returns a new stamp. It is greater than all earlier ones, also those of former PD leaders. */
+    /* Returns a new stamp (hybrid logical clock). It is greater than all earlier ones, also those of former PD
+     * leaders. */
     uint64_t (*stamp)(void *self);
     /* Moves the hybrid logical clock past a stamp of another store. ERR_HLC_REFUSED: that store's clock is too far
      * ahead. */
@@ -36,8 +37,8 @@ struct pd_system {
     /* Returns the version of the list of namespaces. `known`: the version that the receiver has. If the two differ,
      * appends every namespace (pd.Namespace) to `out` as field `number`. */
     uint64_t (*namespaces)(void *self, uint64_t known, uint32_t number, struct buf *out);
-    /* Returns how often region 1 was recovered after the loss of its majority (region/lost_majority.h). The pointer
-     * may be NULL: region 1 was never recovered. */
+    /* Returns how often region 1 was recovered after the loss of its majority (region/lost_majority.h). This function
+     * pointer may be NULL, which counts as 0 recoveries. */
     uint64_t (*recoveries)(void *self);
     void *self;
 };

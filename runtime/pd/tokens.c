@@ -8,8 +8,8 @@
 #include "pd_int.h"
 
 #define DAY_MS (UINT64_C(24) * 3600 * 1000)
-/* A used token expires after this time, because each repetition of its request gets a new certificate. A joining node
- * repeats the request for 30 s (node/cluster/join.h). */
+/* A token expires at most this long after its first use. The time is short, because each retry of the join request gets
+ * a new certificate. It must cover the 30 s for which a joining node retries (node/cluster/join.h). */
 #define REPEAT_MS UINT64_C(60000)
 
 void pd_tokens_free(struct pd_tokens *t)
@@ -92,10 +92,10 @@ err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err *e)
 
 bool pd_tokens_has_unsaved(const struct pd_tokens *t)
 {
-    bool some = false;
+    bool has_unsaved = false;
     for (size_t i = 0; i < t->count; i++)
-        some = some || !t->items[i].saved || t->items[i].removed;
-    return some;
+        has_unsaved = has_unsaved || !t->items[i].saved || t->items[i].removed;
+    return has_unsaved;
 }
 
 void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)

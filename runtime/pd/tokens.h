@@ -1,7 +1,7 @@
 /* Join tokens, with which new nodes are accepted (tls/token.h). Only a hash of each token's secret is kept.
  *
- *   new --a request uses it--> used: only the same request may use it again, because its response may have been lost.
- *                                    The token expires within a minute
+ *   new --a request uses it--> used: expires within a minute. Until then the same request may be repeated (its response
+ *                                    may have been lost); other requests are refused
  *
  * Tokens are rows of the system region, so each works once, whichever store is the PD leader. The row of an expired
  * token is kept for at least a day, so that an attempt to use the token gets an error that says when it expired. Older
@@ -18,7 +18,7 @@ struct pd_token {
     uint64_t expires_ms;  /* on the hybrid logical clock */
     uint64_t store;       /* id of the store that has joined with it; 0: not used yet */
     struct digest key;    /* hash of the request that has used it */
-    /* fingerprint of the authority for which it was made */
+    /* fingerprint of the cluster's certificate authority at the time when the token was made */
     struct digest authority;
     bool gateway; /* only gateways may use it */
     /* `saved`: its row is written, or is being written; `removed`: its row is to be deleted */

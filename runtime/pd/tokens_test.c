@@ -63,7 +63,7 @@ TEST(a_token_works_once_whoever_is_the_pd_leader)
     CHECK_CONTAINS(e.msg, "does not know");
     CHECK_OK(use_token(r, "two", "another key", &again, &e), e);
     CHECK(again != first);
-    /* the use by "another key" is not saved yet, but counts already */
+    /* the use by "another key" is not saved yet, but other requests are refused already */
     CHECK_EQ(use_token(r, "two", "key", &again, &e), ERR_PERMISSION_DENIED);
     fixture_free(r);
 }
@@ -106,7 +106,8 @@ TEST(a_token_for_gateways_lets_no_store_in)
     fixture_free(r);
 }
 
-/* If the authority's key is stolen, the authority is replaced. The thief may have made a token before that. */
+/* If the authority's key is stolen, the authority is replaced. The thief may have made a token before that, so
+ * all tokens that were made under the old authority must be refused, used or not. */
 TEST(a_token_ends_when_the_authority_is_replaced)
 {
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);
@@ -126,7 +127,8 @@ TEST(a_token_ends_when_the_authority_is_replaced)
     fixture_free(r);
 }
 
-/* The thief of a store's disk can write rows of the system region, so a token's row may name no authority. */
+/* The thief of a store's disk can write rows of the system region, and so can add a token that names no
+ * authority (a fingerprint of zeros). Such a token must be refused. */
 TEST(a_token_without_an_authority_is_refused)
 {
     struct fixture *r = fixture_new(/* seed */ 3, /* stores */ 3);

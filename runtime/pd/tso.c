@@ -12,7 +12,7 @@
 /* time limit for saving a window, and for a proof of leadership */
 #define TIMEOUT_NS UINT64_C(5000000000)
 #define AGAIN_NS   UINT64_C(1000000) /* pause before an inconclusive proof is repeated */
-/* If the wall clock is behind the hybrid logical clock by more than this, somebody has set it back. */
+/* A wall clock that is behind the hybrid logical clock by more than this is assumed to have been set back. */
 enum { BEHIND_MS = 1000 };
 
 struct pd_tso {
@@ -31,7 +31,7 @@ struct pd_tso {
     /* term in which this store led when the proof began; 0: it did not lead, or had applied no entry of its term yet */
     raft_term proof_term;
 
-    struct region_write save; /* of a new window; the next three fields are its content */
+    struct region_write save; /* writes a new window; the next 3 fields are its content */
     struct command command;
     struct buf body;
     struct bytes body_bytes;
@@ -76,6 +76,7 @@ static void refuse(struct pd_tso *t, struct list *requests, err_t rc,
  * they have waited longest. */
 static void wait_for_next_proof(struct pd_tso *t)
 {
+    /* list_splice() can only append: join the two lists in `being_proved`, then move the result */
     list_splice(&t->being_proved, &t->waiting);
     list_splice(&t->waiting, &t->being_proved);
 }
@@ -150,8 +151,8 @@ static void save_window(struct pd_tso *t, uint64_t window_end_ms)
 
 /* Starts the oracle in a new term. This store leads region 1, and has applied everything that was committed before,
  * including the former leader's window. storage_init() writes the first window, so a missing window means that data was
- * lost. The only exception is a region 1 that has applied no write yet: an earlier version has created it, without a
- * window. */
+ * lost. The only exception is a region 1 that has applied no write yet: an earlier version of Flotilla may have
+ * created it without a window. */
 static err_t start_oracle(struct pd_tso *t, raft_term term, struct err *e)
 {
     struct region_info info = { 0 };
@@ -229,7 +230,7 @@ static void timer_fire(struct env_timer *timer)
     prove(container_of(timer, struct pd_tso, timer));
 }
 
-/* ---- The proof ---------------------------------------------------------------------------- */
+/* ---- The proof of leadership (a region_barrier(), like a ReadIndex) ----------------------- */
 
 /* Returns true if this store has led without a break since the proof began, and had applied an entry of its term at
  * that time. Sets `term` to this term. False: another store may have led and given timestamps meanwhile, and this store
@@ -262,7 +263,7 @@ static void proof_ended(struct region_barrier *b)
             serve(t);
         else
             refuse(t, &t->being_proved, rc, NULL, b->error.msg);
-    } else { /* a window of an earlier term is being saved: its result must come first */
+    } else { /* a window of an earlier term is being saved: start the oracle after that write */
         t->term = 0;
         wait_for_next_proof(t);
     }
@@ -276,7 +277,8 @@ static bool proof_has_to_wait(const struct pd_tso *t)
            (t->saving_ms != 0 && (t->term == 0 || t->needs_window));
 }
 
-/* Starts one proof for all waiting requests. Requests that arrive later need the next proof (Raft thesis 6.4). */
+/* Starts one proof of leadership for all waiting requests; proof_ended() continues. Requests that arrive later need the
+ * next proof (Raft thesis 6.4). */
 static void prove(struct pd_tso *t)
 {
     if (proof_has_to_wait(t) || list_empty(&t->waiting))

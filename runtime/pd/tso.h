@@ -7,6 +7,9 @@
  *                                         v
  *                       COMMAND_TSO through the region's log, applied --> prove again
  *
+ * A "window" is a durable upper bound for timestamps. A "proof" is a region_barrier(): it confirms that this store
+ * still leads, like a ReadIndex.
+ *
  * 1. Every timestamp is below a window that is committed, and a new leader starts from the window of the former one. So
  *    timestamps grow, even if nodes restart, the leader changes or a wall clock is set back (base/tso.h).
  * 2. A request gets timestamps only after a barrier that has begun after the request. So if a new leader has already
@@ -30,8 +33,8 @@ struct pd_tso_config {
 /* `regions` and `store` must outlive the result. */
 struct pd_tso *pd_tso_open(struct env *env, struct logger *log, struct storage *store,
                            struct region_store *regions, const struct pd_tso_config *config);
-/* Ends the waiting requests with UNAVAILABLE. region_store_stop() must follow: it ends the requests whose proof is
- * under way. */
+/* Ends the waiting requests with UNAVAILABLE. region_store_stop() must follow: it ends the requests that wait
+ * for a region_barrier() under way. */
 void pd_tso_stop(struct pd_tso *t);
 /* After region_store_stop(): frees. NULL is allowed. */
 void pd_tso_close(struct pd_tso *t);
@@ -39,8 +42,8 @@ void pd_tso_close(struct pd_tso *t);
 /* Owned by the caller, who keeps it until `done` is called. */
 struct pd_tso_request {
     uint32_t count;
-    /* env_now() after which the request gets no timestamps. It still waits for the next proof that this store leads,
-     * and ends with DEADLINE_EXCEEDED, or with the error of the proof */
+    /* env_now() after which the request gets no timestamps. A late request does not end at once, but after the next
+     * proof that this store leads: with DEADLINE_EXCEEDED, or with the error of the proof */
     uint64_t deadline;
     void (*done)(struct pd_tso_request *q);
     /* OK; INVALID_ARGUMENT, SERVER_IS_BUSY, DEADLINE_EXCEEDED, UNAVAILABLE, NOT_LEADER; DATA_LOSS: the window is

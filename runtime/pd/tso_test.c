@@ -95,6 +95,7 @@ static void machine_free(struct machine *m)
     free(m);
 }
 
+/* A request for timestamps. */
 struct ask {
     struct pd_tso_request request;
     bool done;
@@ -170,7 +171,7 @@ TEST(pd_tso_waiting_is_limited_and_count_0_refused)
     /* after a restart, ten requests come at once */
     machine_end(m, /* clean */ true);
     machine_start(m);
-    for (int i = 0; i < 10; i++) /* no timestamps before the first window is saved */
+    for (int i = 0; i < 10; i++) /* none can be served before a new window is saved */
         ask_start(m, &a[i], 65536);
     CHECK_EQ(a[9].request.rc, ERR_SERVER_IS_BUSY);
     CHECK(a[8].done && !a[7].done); /* waiting_max is 8 */
@@ -180,6 +181,7 @@ TEST(pd_tso_waiting_is_limited_and_count_0_refused)
         CHECK(a[i].done);
         CHECK_EQ(a[i].request.rc, ERR_OK);
         CHECK(a[i].request.first > last);
+        /* all timestamps of one request have the same millisecond */
         CHECK_EQ(tso_physical(a[i].request.first), tso_physical(a[i].request.first + 65535));
         last = a[i].request.first + 65535;
     }

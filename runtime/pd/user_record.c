@@ -67,8 +67,9 @@ static struct bytes copy(struct pd_users *u, struct bytes from)
     return bytes_from(to, from.len);
 }
 
-/* Makes room for a new element at index `at` of an array with `count` elements, and returns the array. Its capacity is
- * a power of two, and doubles, because the arena does not free the smaller copies. */
+/* Makes room for a new element at index `at` of an array with `count` elements, and returns the array, which may have
+ * moved. The capacity is not stored: it is a power of two, and doubles when the array may be full. Growing in smaller
+ * steps would waste memory, because the arena never frees the old copies. */
 static void *make_room(struct pd_users *u, void *array, size_t count, size_t at, size_t size)
 {
     uint8_t *ret = array;
@@ -282,8 +283,8 @@ err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, struct err *e
 uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32_t number,
                                  struct buf *out)
 {
-    /* Versions that no saved row has. 0 cannot be used: it would mean that the PD leader runs an earlier version, which
-     * has no users. Then everybody would have all rights. */
+    /* Special versions, which no saved row has. Neither can be 0: the receiver would take 0 to mean that the PD leader
+     * runs an older Flotilla without users, and would give everybody all rights. */
     static const uint64_t NO_ROW = 1, UNREADABLE = UINT64_MAX;
     struct buf row = { 0 };
     struct err e = { 0 };
@@ -463,11 +464,12 @@ static bool ends_within_prefix(const struct bytes *end, struct bytes prefix)
 {
     uint8_t next[PD_PREFIX_MAX];
     size_t len = prefix.len;
-    /* `next` is the prefix with its last byte increased; a 0xff cannot be increased, and is dropped */
+    /* `next` becomes the prefix without trailing 0xff bytes, and with the last remaining byte incremented */
     while (len > 0 && prefix.data[len - 1] == 0xff)
         len--;
+    /* `len` 0: the prefix is empty or all 0xff, so every key from `prefix` on begins with it */
     if (len == 0 || end == NULL)
-        return len == 0; /* `len` 0: no key is after those that begin with `prefix` */
+        return len == 0;
     memcpy(next, prefix.data, len);
     next[len - 1]++; /* the first key after those with the prefix */
     return bytes_compare(*end, bytes_from(next, len)) <= 0;

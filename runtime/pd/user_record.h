@@ -52,10 +52,11 @@ void pd_users_put(struct buf *out, const struct pd_users *users);
 void pd_users_free(struct pd_users *users); /* resets to {0}; {0} is allowed */
 /* Reads the users from their row in the system region. If there is no row, `ret` is empty. */
 MUST_USE err_t pd_users_load(const struct mvcc *rows, struct pd_users *ret, struct err *e);
-/* For the response to a store that has version `known` of the users. If the system region has another version, appends
- * the row to `out` as field `number`. Returns the version that the store then has; 1: there is no row.
- * If the row cannot be read, appends nothing, so that the store keeps its users, and returns `known`. If `known` is 0,
- * returns UINT64_MAX, because 0 would mean that there are no users. */
+/* Adds the users to the response to a store, unless the store is up to date. `known`: the version of the users that the
+ * store has. If the system region has another version, appends the row to `out` as field `number`. Returns the version
+ * that the store then has; 1: there is no row.
+ * If the row cannot be read, appends nothing, so that the store keeps its users. The result is then `known`, or
+ * UINT64_MAX if `known` is 0: a result of 0 would tell the store that there are no users. */
 uint64_t pd_users_put_if_changed(const struct mvcc *rows, uint64_t known, uint32_t number,
                                  struct buf *out);
 

@@ -15,7 +15,7 @@ static struct pd_grant grant(uint32_t ns, const char *prefix, bool write)
 static void give_grant(struct pd_users *u, const char *name, struct pd_grant g)
 {
     struct err e = { 0 };
-    CHECK_OK(pd_users_grant(u, BYTES(name), 0, &g, &e), e);
+    CHECK_OK(pd_users_grant(u, BYTES(name), /* right */ 0, &g, &e), e);
 }
 
 /* Makes two users: anna, the administrator, and bob. In namespace 1, bob may write the keys that begin with a/, and
@@ -157,7 +157,7 @@ TEST(user_without_the_right_to_write_may_still_read)
     struct err e = { 0 };
     struct pd_grant g = grant(1, "a/", WRITE);
     make_users(&u);
-    CHECK_OK(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), e);
+    CHECK_OK(pd_users_revoke(&u, BYTES("bob"), /* right */ 0, &g, &e), e);
     CHECK(pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), READ));
     CHECK(!pd_user_may_use_key(pd_users_find(&u, BYTES("bob")), 1, BYTES("a/x"), WRITE));
     CHECK_EQ(pd_users_revoke(&u, BYTES("bob"), 0, &g, &e), ERR_NOT_FOUND);
@@ -213,7 +213,8 @@ TEST(user_row_is_read_as_it_was_written_and_damage_is_found)
     buf_free(&again);
 }
 
-/* In a later version a new field may restrict the rights of a grant. This version cannot check that field. */
+/* In a later version a new field may restrict the rights of a grant. This version cannot check that field, so it
+ * must ignore the whole grant. */
 TEST(user_grant_with_an_unknown_field_is_left_out)
 {
     /* user b may write in namespace 1; the grant also has the unknown field 4, "x" */
@@ -227,7 +228,8 @@ TEST(user_grant_with_an_unknown_field_is_left_out)
     pd_users_free(&u);
 }
 
-/* Every node keeps all users in memory. The row has room for about 5,000 users without rights. */
+/* Every node keeps all users in memory. A full row, about 5,000 users without rights, must need less than 2 MiB
+ * there. */
 TEST(user_list_needs_memory_in_proportion_to_its_row)
 {
     struct pd_users u = { 0 };
@@ -260,8 +262,8 @@ static err_t fail_to_read(void *self, struct bytes key, uint64_t ts, struct buf 
     return err_set(e, ERR_NOMEM, "no memory");
 }
 
-/* Version 0 would tell a node that there are no users, and then everybody may do everything. So the node must get
- * another version if the PD leader cannot read the list. */
+/* Version 0 would tell a node that there are no users, and then everybody may do everything. So if the PD leader
+ * cannot read the list, it must send no users, and a version other than 0. */
 TEST(user_list_that_cannot_be_read_has_a_version_and_is_sent_later)
 {
     const struct mvcc rows = { .get_at = fail_to_read, .last_commit_ts = no_commit };

@@ -30,7 +30,7 @@ static void begin_next(struct pd_user_writer *w);
 static void end_change(struct pd_user_writer *w, err_t rc, const struct err *e)
 {
     struct pd_change *c = container_of(list_pop_front(&w->waiting), struct pd_change, node);
-    /* taken out of `w`, because `done` may begin the next change, which sets w->users */
+    /* the users are moved out of `w`, because `done` may begin the next change, which sets w->users */
     struct pd_users users = w->users;
     w->users = (struct pd_users){ 0 };
     w->waiting_count--;
@@ -73,8 +73,8 @@ static err_t check_caller(const struct pd_users *u, const struct pd_change *c, s
     return ERR_OK;
 }
 
-/* Sets all users of a cluster that has none. A caller who is not trusted must be an administrator among them, or would
- * have no rights afterwards. */
+/* Sets all users of a cluster that has none. A caller who is not trusted must be an administrator among the imported
+ * users. Otherwise the import would lock the caller out. */
 static err_t import_users(struct pd_users *u, const struct pd_change *c, struct err *e)
 {
     struct pd_users new;
@@ -133,7 +133,7 @@ static err_t put_users(struct pd_user_writer *w, struct pd_rows *rows, struct er
                     "some, or let programs share one",
                     row.len, (int)PD_USERS_BYTES_MAX);
     else
-        pd_rows_put(rows, PD_ROW_USERS, 0, buf_bytes(&row));
+        pd_rows_put(rows, PD_ROW_USERS, /* id */ 0, buf_bytes(&row));
     buf_free(&row);
     return rc;
 }
@@ -193,8 +193,8 @@ static void begin_next(struct pd_user_writer *w)
     while (!w->stopped && !w->writing && !env_timer_active(&w->again) && !list_empty(&w->waiting)) {
         const struct pd_change *c = container_of(w->waiting.next, struct pd_change, node);
         raft_term term;
-        /* The change is tried again, because this store may become the PD leader soon: it may lead region 1 already,
-         * and still have to apply the earlier writes. */
+        /* If this store is not the PD leader, the change is retried, not refused at once. The store may have won the
+         * election in region 1 already, and only have to apply the earlier writes. */
         if (!w->system.leads(w->system.self, &term)) {
             err_set(&e, ERR_NOT_LEADER, "another store is the PD leader");
             try_again(w, ERR_NOT_LEADER, &e);
@@ -212,7 +212,7 @@ static void begin_next(struct pd_user_writer *w)
     }
 }
 
-static void again_fired(struct env_timer *timer)
+static void retry_timer_fired(struct env_timer *timer)
 {
     begin_next(container_of(timer, struct pd_user_writer, again));
 }
@@ -240,7 +240,7 @@ struct pd_user_writer *pd_user_writer_new(struct env *env, const struct pd_syste
         abort(); /* not even memory for a small struct */
     w->env = env;
     w->system = *system;
-    w->again.fire = again_fired;
+    w->again.fire = retry_timer_fired;
     list_init(&w->waiting);
     return w;
 }

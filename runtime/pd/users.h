@@ -14,7 +14,7 @@
 
 struct pd_change {
     enum {
-        PD_CHANGE_NONE, /* no change of users: only the record is written */
+        PD_CHANGE_NONE, /* no change of users: only the audit record is written */
         PD_CHANGE_CREATE,
         PD_CHANGE_REMOVE,
         PD_CHANGE_GRANT,

@@ -11,6 +11,7 @@
 
 #define SECOND UINT64_C(1000000000)
 
+/* A user writer on a fake region 1 (pd_system): the rows are in memory, and a write takes 1 ms. */
 struct fake {
     struct sim_world *world;
     struct mvcc_mem *mem;
@@ -86,9 +87,10 @@ static void fake_free(struct fake *f)
     free(f);
 }
 
+/* Implements pd_change.done. Clears the name, so that tests can see that the change has ended. */
 static void mark_done(struct pd_change *c)
 {
-    c->name = (struct bytes){ 0 }; /* shows that `mark_done` was called */
+    c->name = (struct bytes){ 0 };
 }
 
 /* Returns a change that the user `by` requests; "": a trusted caller without a name. */
@@ -153,7 +155,8 @@ TEST(users_only_administrators_change_them_and_the_first_one_is_whoever_creates_
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "anna", "bob")), ERR_FAILED_PRECONDITION);
     CHECK_OK(run(f, change(PD_CHANGE_CREATE, "anna", "anna")), (struct err){ 0 });
     CHECK_OK(run(f, change(PD_CHANGE_CREATE, "anna", "bob")), (struct err){ 0 });
-    /* The PD leader must refuse these changes: the node that forwards them may not have received the new users yet. */
+    /* bob and carl are not administrators. The PD leader must check that itself, because the node that forwards a
+     * change may have an old list of users. */
     CHECK_EQ(run(f, change(PD_CHANGE_CREATE, "bob", "carl")), ERR_PERMISSION_DENIED);
     CHECK_EQ(run(f, change(PD_CHANGE_REMOVE, "carl", "anna")), ERR_PERMISSION_DENIED);
     CHECK_OK(run(f, change(PD_CHANGE_REMOVE, "", "bob")), (struct err){ 0 });
@@ -202,16 +205,16 @@ TEST(users_change_is_repeated_after_a_conflict_and_ends_when_another_store_leads
 TEST(users_all_waiting_changes_are_answered_when_the_node_stops)
 {
     struct fake *f = fake_new();
-    struct pd_change some[3];
+    struct pd_change changes[3];
     for (unsigned i = 0; i < 3; i++) {
-        some[i] = change(PD_CHANGE_NONE, "", "x");
-        pd_users_change(f->writer, &some[i]);
+        changes[i] = change(PD_CHANGE_NONE, "", "x");
+        pd_users_change(f->writer, &changes[i]);
     }
     pd_user_writer_stop(f->writer);
-    CHECK(some[1].rc == ERR_UNAVAILABLE && some[2].rc == ERR_UNAVAILABLE);
-    CHECK(some[0].name.data != NULL); /* the first change is being written, and goes on */
+    CHECK(changes[1].rc == ERR_UNAVAILABLE && changes[2].rc == ERR_UNAVAILABLE);
+    CHECK(changes[0].name.data != NULL); /* the first change is being written, and goes on */
     sim_world_run_for(f->world, SECOND);
-    CHECK(some[0].name.data == NULL && some[0].rc == ERR_OK);
+    CHECK(changes[0].name.data == NULL && changes[0].rc == ERR_OK);
     fake_free(f);
 }
 
@@ -248,7 +251,8 @@ TEST(audit_log_shows_a_record_that_was_changed_or_removed)
         uint8_t *byte = memchr(row.data, 'p', row.len); /* of "split" */
         *byte = 'q';
         put_row(f, PD_ROW_AUDIT_RECORD, i, &row);
-        /* the next record has the hash of this one; the hash of the newest record is in a row of its own */
+        /* The chain breaks at the next record, which has the hash of this one. The newest record is reported itself:
+         * its hash is in a separate row. */
         CHECK_EQ(verify(f).broken, i < 5 ? i + 1 : 5);
         put_row(f, PD_ROW_AUDIT_RECORD, i, NULL);
         CHECK_EQ(verify(f).broken, i);

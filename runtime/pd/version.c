@@ -18,7 +18,7 @@ void pd_version_update(struct pd *pd)
     for (size_t i = 0; i < pd->stores.count; i++) {
         const struct pd_store_status *s = pd->stores.items[i];
         if (limits_version(s) && s->min_version < lowest)
-            lowest = s->min_version; /* 0: this store has sent no heartbeat yet */
+            lowest = s->min_version; /* 0 before its first heartbeat: the version cannot grow */
     }
     if (lowest != UINT32_MAX && lowest > pd->version.next)
         pd->version.next = lowest;
@@ -85,7 +85,7 @@ uint32_t pd_version(struct pd *pd)
 
 err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
 {
-    bool may_go_back = false;
+    bool downgrade_possible = false;
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     if (pd->version.saved >= version)
@@ -105,9 +105,9 @@ err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
                            "store %llu runs an earlier version: upgrade it, then run flotilla "
                            "cluster finalize",
                            ID(s->store.id));
-        may_go_back = may_go_back || s->min_version < version;
+        downgrade_possible = downgrade_possible || s->min_version < version;
     }
-    if (may_go_back)
+    if (downgrade_possible)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "the stores may still be taken back to the earlier version: run flotilla "
                        "cluster finalize when that is not needed any more");

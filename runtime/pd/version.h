@@ -38,7 +38,7 @@ MUST_USE err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e);
 uint32_t pd_version(struct pd *pd);
 
 struct pd_finalization {
-    uint32_t version, target; /* now, and after the upgrade; equal: the upgrade is final */
+    uint32_t version, target; /* cluster version now and after the upgrade; equal: it is final */
     uint64_t waits_for;       /* a store that has not raised its min_version yet; 0: none */
 };
 /* Makes all stores raise their min_version to the newest version that any of them knows. Call it again until the

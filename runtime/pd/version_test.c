@@ -26,7 +26,7 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     fixture_run(r, 11 * SECOND);
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "store 3 sends no heartbeats");
-    /* with all stores up it can: they are told to raise their min_version */
+    /* with all stores up, pd_finalize() succeeds, and the stores are told to raise their min_version */
     r->stores[2].up = true;
     fixture_run(r, SECOND);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
@@ -96,8 +96,9 @@ static uint64_t one_recovery(void *self)
     return 1;
 }
 
-/* After a recovery of region 1 its rows may be old. So the PD leader gets the removed stores from its node, and skips
- * ids that may have been allocated. */
+/* After region 1 was recovered from the loss of its majority, its rows may lack recent changes. The PD leader must
+ * still refuse removed stores, which it learns from its node (config.removed_stores). It must also skip all ids that
+ * may have been allocated before the recovery. */
 TEST(pd_believes_the_node_about_removed_stores)
 {
     struct fixture *r = fixture_new(/* seed */ 5, /* stores */ 3);

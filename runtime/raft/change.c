@@ -4,10 +4,11 @@
  * conf.c computes configurations; change_allowed() in leader.c says when a change may be proposed. */
 #include "raft_int.h"
 
-/* Replaces the configuration. `added`: mask of the new members. They count as active until the next check of the
- * quorum. The leader first sends them the end of the log; their rejections show which entries they lack. */
+/* Replaces the configuration. `added`: mask of the new members. A new member counts as active until the next check of
+ * the quorum. The leader first probes it with the last log entry; its rejection shows which entries it lacks. */
 static err_t replace_conf(struct raft *r, const struct raft_conf *conf, uint16_t added)
 {
+    /* + 1: the size must not be 0, for which mem() returns NULL */
     struct raft_peer *peers = r->cfg.mem(r->cfg.mem_ctx, NULL, (conf->n + 1u) * sizeof *peers);
     uint16_t granted = 0, rejected = 0;
     if (peers == NULL)
@@ -18,10 +19,10 @@ static err_t replace_conf(struct raft *r, const struct raft_conf *conf, uint16_t
         peers[i] = (struct raft_peer){ .next = last > 1 ? last : 1, .active = true };
         if (old_place < 0)
             continue;
-        /* the member's answer to a running vote moves to its new place */
+        /* an election may be under way: move the member's vote from its old bit of the masks to bit i */
         granted |= (uint16_t)((r->granted >> old_place & 1) << i);
         rejected |= (uint16_t)((r->rejected >> old_place & 1) << i);
-        if (added & conf_bit(i)) /* removed and added again by the same change */
+        if (added & conf_bit(i)) /* removed and re-added by one change: its progress is reset */
             continue;
         peers[i] = r->peers[old_place];
         r->peers[old_place].flight.ring = NULL; /* it belongs to peers[i] now */
@@ -63,6 +64,7 @@ err_t raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf
     err_t rc = raft_reserve(r, /* runs */ 0);
     if (rc != ERR_OK)
         return rc;
+    /* `overtaken`: a newer snapshot has arrived while this entry was being applied */
     if (r->log.overtaken != 0)
         /* the configuration came with a snapshot, which includes this change */
         return ERR_FAILED_PRECONDITION;

@@ -12,7 +12,7 @@ static void check_log_positions(const struct raft *r)
     raft_index last = raft_log_last(l);
     assert(l->applied <= l->applying && l->applying <= l->commit && l->commit <= last);
     assert(l->base <= l->stable && l->stable <= l->staged && l->staged <= last);
-    /* only the end of `runs`: most calls change no more than the last two elements */
+    /* to save time, only the last two runs are checked: most calls change no others */
     for (uint32_t i = l->nruns > 2 ? l->nruns - 2 : 1; i < l->nruns; i++) {
         assert(l->runs[i].last > l->runs[i - 1].last);
         assert(l->runs[i].term >= l->runs[i - 1].term);

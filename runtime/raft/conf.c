@@ -47,7 +47,8 @@ const char *raft_conf_why_invalid(const struct raft_conf *c)
     return NULL;
 }
 
-/* insert_place() makes room for a member at `place` in a mask; remove_place() removes that place. */
+/* A member's place is its index in raft_conf.id, and its bit in the masks. insert_place() inserts a 0 bit at `place`,
+ * and shifts the higher bits up. remove_place() deletes that bit, and shifts the higher bits down. */
 static uint16_t insert_place(uint16_t mask, unsigned place)
 {
     uint16_t below = (uint16_t)(conf_bit(place) - 1);
@@ -60,7 +61,7 @@ static uint16_t remove_place(uint16_t mask, unsigned place)
     return (uint16_t)((mask & below) | ((mask >> 1) & ~below));
 }
 
-/* Applies `move`, one of the two functions above, to all masks. */
+/* Applies `move`, which is insert_place() or remove_place(), to all masks. */
 static void shift_masks(struct work *w, unsigned place, uint16_t (*move)(uint16_t, unsigned))
 {
     w->c.voters = move(w->c.voters, place);
@@ -70,7 +71,7 @@ static void shift_masks(struct work *w, unsigned place, uint16_t (*move)(uint16_
     w->added = move(w->added, place);
 }
 
-/* Returns the place of member `id`, and adds the member if it is new. -1: the configuration is full. */
+/* Returns the index of member `id` in w->c.id, and adds the member if it is new. -1: the configuration is full. */
 static int find_or_add(struct work *w, raft_id id)
 {
     int found = conf_find(&w->c, id);
@@ -109,8 +110,8 @@ static const char *work_make_voter(struct work *w, raft_id id)
     return NULL;
 }
 
-/* Makes the member a learner. An outgoing voter becomes one when the joint state is left; until
- * then it counts as a voter. */
+/* Makes the member a learner. A voter of the outgoing (old) configuration becomes a learner only when the joint state
+ * is left; until then it counts as a voter. */
 static const char *work_make_learner(struct work *w, raft_id id)
 {
     int place = find_or_add(w, id);
@@ -230,7 +231,7 @@ const char *conf_leave_joint(const struct raft_conf *c, struct raft_conf *ret, u
     w.c.learners |= w.c.learners_next;
     w.c.learners_next = w.c.outgoing = 0;
     w.c.auto_leave = false;
-    /* drops the members that were only outgoing voters; from the end, because a drop moves the later places */
+    /* Drops the members that were only outgoing voters. Goes backwards, because a drop shifts the later members. */
     for (unsigned place = w.c.n; place > 0; place--)
         if (!((w.c.voters | w.c.learners) & conf_bit(place - 1)))
             work_drop(&w, place - 1);
@@ -275,7 +276,7 @@ size_t raft_cc_encode(const struct raft_cc *cc, uint8_t out[RAFT_CC_BYTES_MAX])
     if (conf_leaves(cc))
         return 0;
     uint8_t *at = out;
-    put_u8(&at, 1);
+    put_u8(&at, /* version */ 1);
     put_u8(&at, (uint8_t)cc->transition);
     put_u8(&at, cc->n);
     for (unsigned i = 0; i < cc->n; i++) {

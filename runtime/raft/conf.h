@@ -20,7 +20,7 @@ static inline bool conf_joint(const struct raft_conf *c)
 /* The next four functions compute the configuration after a change. They fill `ret` and return NULL, or change nothing
  * and return why the change is refused (static text). `added` (may be NULL) gets the mask of the added members.
  *
- * conf_simple() does without a joint state, so it refuses to change more than one voter. */
+ * conf_simple() uses no joint state, so it refuses to change more than one voter. */
 const char *conf_simple(const struct raft_conf *c, const struct raft_cc_one *change, unsigned n,
                         struct raft_conf *ret, uint16_t *added);
 const char *conf_enter_joint(const struct raft_conf *c, bool auto_leave,

@@ -10,6 +10,7 @@ static struct raft_conf random_conf(struct prng *p)
     struct raft_cc_one first = { RAFT_CC_VOTER, 1 };
     CHECK(conf_simple(&c, &first, 1, &c, NULL) == NULL);
     for (unsigned i = 0; i < 6; i++) {
+        /* adds a voter, adds a learner, or removes a member */
         struct raft_cc_one one = { (enum raft_cc_kind)prng_below(p, 3), prng_range(p, 1, 9) };
         struct raft_conf next;
         if (conf_simple(&c, &one, 1, &next, NULL) == NULL)
@@ -71,7 +72,7 @@ TEST(conf_random_changes_give_valid_configurations)
                 continue;
             }
             CHECK(raft_conf_why_invalid(&c) == NULL && c.voters != 0);
-            CHECK((added & ~((1u << c.n) - 1)) == 0); /* only places of members */
+            CHECK((added & ~((1u << c.n) - 1)) == 0); /* no bit beyond the last member */
         }
     }
     CHECK(refused > 100);
@@ -84,12 +85,13 @@ TEST(conf_codec_round_trips_and_refuses_every_truncation)
                           .change = { { RAFT_CC_VOTER, 7 }, { RAFT_CC_REMOVE, 1ull << 63 } } };
     uint8_t bytes[RAFT_CC_BYTES_MAX];
     size_t len = raft_cc_encode(&cc, bytes);
+    /* version 1, EXPLICIT, two changes; then the kind (1 byte) and the id (8 bytes) of each */
     CHECK_BYTES(bytes_from(bytes, len),
                 bytes_from("\x01\x02\x02\x00\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x80", 21));
     for (size_t n = 1; n < len; n++) {
         struct raft_cc out = { .n = 9 };
         CHECK_EQ(raft_cc_decode(bytes, n, &out), ERR_CORRUPTION);
-        CHECK_EQ(out.n, 9);
+        CHECK_EQ(out.n, 9); /* `out` is unchanged */
     }
     struct raft_cc out;
     CHECK_EQ(raft_cc_decode(bytes, len, &out), ERR_OK);

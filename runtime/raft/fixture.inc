@@ -46,7 +46,7 @@ static struct raft *member_with(struct raft_snap *snap, unsigned flags, raft_ter
     for (; *log != '\0'; log++) {
         bool conf = log[1] == 'C';
         runs[boot.nruns++] = (struct raft_run){ ++index, (raft_term)(*log - '0'), conf };
-        log += conf;
+        log += conf; /* skips the C */
     }
     for (unsigned i = 0; i < 3; i++)
         boot.snap.conf.id[i] = i + 1;
@@ -82,8 +82,8 @@ static void handle_readys(struct raft *r)
     (void)sent(r, RAFT_NONE);
 }
 
-/* Passes a message to the node. Of its entries, at most 8, only term and type count: they get their indexes here, and
- * no data. */
+/* Passes a message with at most 8 entries to the node. The caller sets only the term and type of each entry. This
+ * function numbers the entries from m.index + 1 on, and gives them no data. */
 static void step(struct raft *r, struct raft_msg m)
 {
     struct raft_ent ents[8];

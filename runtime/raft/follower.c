@@ -38,7 +38,7 @@ static bool append_new_entries(struct raft *r, const struct raft_msg *m)
 void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
 {
     raft_term hint_term;
-    /* A late message. The response has our commit index, up to which the logs are equal. */
+    /* A stale append, which begins below our commit index. Acknowledge that index: up to there the logs are equal. */
     if (m->index < r->log.commit) {
         ack(r, m->from, r->log.commit);
         return;
@@ -66,7 +66,8 @@ void raft_follower_handle_append(struct raft *r, const struct raft_msg *m)
 void raft_follower_handle_heartbeat(struct raft *r, const struct raft_msg *m)
 {
     if (m->commit > raft_log_last(&r->log)) {
-        /* This log has lost entries that it had acknowledged. The rejection makes the leader send them again. (etcd's
+        /* The commit index in a heartbeat is never beyond what this node has acknowledged. So this node has lost
+         * acknowledged entries. The rejection makes the leader send them again. (etcd's
          * library panics here, which ends the whole process: etcd-io/raft#197.) */
         raft_term hint_term;
         raft_index last = raft_log_last(&r->log);

@@ -70,14 +70,15 @@ static void broadcast_soon(struct raft *r)
 void raft_leader_send_heartbeats(struct raft *r)
 {
     if (raft_flag(r, RAFT_LEASE_READ) && r->lease_seq == 0 && r->transferee == RAFT_NONE) {
-        r->lease_seq = ++r->read_seq; /* only one round of heartbeats at a time renews the lease */
+        /* No renewal of the lease is under way (lease_seq is 0), so this round of heartbeats starts one. */
+        r->lease_seq = ++r->read_seq;
         r->lease_sent = r->ticks;
     }
     for (unsigned i = 0; i < r->conf.n; i++) {
         struct raft_peer *p = &r->peers[i];
         if (r->conf.id[i] == r->cfg.id)
             continue;
-        /* Not beyond the member's match index: after it, the member's entries may differ from ours. */
+        /* The commit index is capped at the member's match index: its later entries may differ from ours. */
         raft_index commit = p->match < r->log.commit ? p->match : r->log.commit;
         raft_send(r, (struct raft_msg){ .type = RAFT_MSG_HEARTBEAT,
                                         .to = r->conf.id[i],
@@ -202,13 +203,16 @@ static void append_rejected(struct raft *r, unsigned place, const struct raft_ms
     raft_index hint = m->hint;
     raft_term ignored;
     if (m->index == 0 && p->state != RAFT_SNAPSHOT) {
-        /* An append after index 0 fits every log. A member that rejects it needs a snapshot, because it has lost
-         * rows. It may also lack entries after the snapshot, so the leader forgets what the member has acknowledged. */
+        /* An append after index 0 matches every log, so this rejection is no log conflict. It is how a member that has
+         * lost its rows requests a snapshot. The member may also lack entries after the snapshot, so the leader forgets
+         * what the member has acknowledged. */
         p->match = 0;
         (void)raft_leader_send_snapshot(r, place);
         return;
     }
-    if (m->log_term > 0) /* skips all terms that the member cannot have (thesis 3.5, end) */
+    /* The member's entry at m->hint has the term m->log_term, so our entries with later terms cannot match there or
+     * before. Skip them all in one step (thesis 3.5, end). */
+    if (m->log_term > 0)
         hint = raft_log_conflict(&r->log, m->hint, m->log_term, &ignored);
     if (!raft_peer_rejected(p, m->index, hint))
         return;
@@ -231,7 +235,7 @@ static void append_acked(struct raft *r, unsigned place, const struct raft_msg *
     if (p->state == RAFT_PROBE) {
         raft_peer_replicate(p);
     } else if (p->state == RAFT_SNAPSHOT) {
-        if (p->match >= r->log.base) /* the member has all entries that this log no longer has */
+        if (p->match >= r->log.base) /* the member has all compacted entries: appends can resume */
             raft_peer_replicate(p);
     } else {
         raft_peer_free_to(p, m->index);
@@ -253,7 +257,7 @@ static void heartbeat_answered(struct raft *r, unsigned place, const struct raft
 {
     struct raft_peer *p = &r->peers[place];
     p->active = true;
-    /* The append that has no answer yet may be lost, so the leader may send another one. */
+    /* The member is reachable. An unanswered append may have been lost, so allow another one. */
     p->paused = false;
     if (p->state == RAFT_SNAPSHOT && p->match >= p->pending_snap)
         /* the member already has all entries up to the snapshot, so no new ack would end this state */
@@ -269,8 +273,8 @@ static void heartbeat_answered(struct raft *r, unsigned place, const struct raft
 
 /* ---- Transfer (thesis 3.10) ---- */
 
-/* Ends the transfer, if there is one. Later heartbeats have its number: they tell the members that a delayed TimeoutNow
- * or vote request of this transfer may no longer bypass the lease (vote.c). */
+/* Ends the transfer, if there is one. Transfers are numbered, and later heartbeats carry this one's number. They tell
+ * the members that a delayed TimeoutNow or vote request of this transfer may no longer bypass the lease (vote.c). */
 void raft_leader_transfer_end(struct raft *r)
 {
     r->transferee = RAFT_NONE;
@@ -328,7 +332,8 @@ err_t raft_leader_step(struct raft *r, const struct raft_msg *m)
             raft_read_request(r, m->from, m->ctx);
         return ERR_OK;
     case RAFT_MSG_TRANSFER: /* `from` is not the sender, but the member that is to lead */
-        /* `ctx`: the transfer that its target declines; 0: not sent. A later transfer must go on. */
+        /* A target declines a transfer by handing the leadership back: `from` is this leader, and `ctx` is the number
+         * of the transfer. Ignore the message if a later transfer has begun. `ctx` is 0 in an ordinary request. */
         if (m->ctx == 0 || m->ctx == r->transfers)
             raft_leader_transfer(r, m->from);
         return ERR_OK;

@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <string.h>
 
-/* Returns the place in l->runs of the run (entries with the same term and kind, see log.h) that contains `index`.
+/* Returns the position in l->runs of the run (entries with the same term and kind, see log.h) that contains `index`.
  * Requires base < index <= last. */
 static uint32_t run_of(const struct raft_log *l, raft_index index)
 {
@@ -54,7 +54,7 @@ raft_index raft_log_conflict(const struct raft_log *l, raft_index index, raft_te
     *ret_term = 0;
     if (index > raft_log_last(l) || index < l->base)
         return index; /* outside of this log: the caller's index is the best guess */
-    /* backwards from the run of `index`; `run` is one more than the place of the run that is looked at */
+    /* goes backwards from the run that contains `index`; each iteration examines l->runs[run - 1] */
     for (uint32_t run = index == l->base ? 0 : run_of(l, index) + 1; run > 0; run--) {
         if (l->runs[run - 1].term <= term) {
             *ret_term = l->runs[run - 1].term;

@@ -27,7 +27,8 @@ struct raft_log {
     uint64_t apply_bytes, apply_bytes_max;
     /* the driver gets no more entries to apply until it has applied some */
     bool apply_paused;
-    /* Entries up to this index were being applied when a newer snapshot arrived; 0: none. */
+    /* If a snapshot arrives while the driver is applying older entries: the index of the last of these entries, until
+     * it is applied. Else 0. */
     raft_index overtaken;
     struct raft_snap *snap; /* received, not yet durable; NULL: none */
     bool snap_staged;       /* the driver was told to install `snap` */
@@ -47,8 +48,8 @@ bool raft_log_match(const struct raft_log *l, raft_index index, raft_term term);
 /* Returns true if a log that ends at (index, term) is at least as up-to-date as `l` (thesis 3.6.1). */
 bool raft_log_up_to_date(const struct raft_log *l, raft_index index, raft_term term);
 /* Finds where this log may agree with another one, whose term at `index` is at most `term`. Returns the largest index
- * <= `index` at which this log's term is <= `term`, and sets `ret_term` to the term there. `ret_term` 0: this log does
- * not have such an entry, and the result is a guess. */
+ * <= `index` at which this log's term is <= `term`, and sets `ret_term` to the term there. `ret_term` 0: `index` is
+ * outside of this log, or no known entry qualifies; the result is then a guess. */
 raft_index raft_log_conflict(const struct raft_log *l, raft_index index, raft_term term,
                              raft_term *ret_term);
 /* True if there is a configuration change in (lo, hi]. */

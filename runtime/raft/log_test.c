@@ -56,6 +56,7 @@ static void compare(const struct raft_log *l, const struct model *m, struct prng
         CHECK_EQ(raft_log_conflict(l, i, term, &found_term),
                  model_conflict(m, i, term, &want_term));
         CHECK_EQ(found_term, want_term);
+        /* is there a configuration change in (lo, i]? */
         raft_index lo = prng_below(p, i + 1);
         bool conf = false;
         for (raft_index k = lo < m->base ? m->base + 1 : lo + 1; k <= i && k <= m->last; k++)
@@ -90,7 +91,7 @@ TEST(raft_log_agrees_with_a_simple_model)
                 l.commit = prng_range(&p, l.commit, m->last);
                 l.applied = l.applying = l.commit;
                 break;
-            case 3:
+            case 3: /* compact */
                 if (l.applied > m->base && prng_chance(&p, 1, 3)) {
                     m->base = prng_range(&p, m->base, l.applied);
                     raft_log_compact(&l, m->base);

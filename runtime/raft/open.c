@@ -52,6 +52,7 @@ err_t raft_open(const struct raft_cfg *cfg, const struct raft_boot *boot, struct
         return ERR_INVALID_ARGUMENT;
     void *(*mem)(void *, void *, size_t) = cfg->mem != NULL ? cfg->mem : mem_default;
     struct raft *r = mem(cfg->mem_ctx, NULL, sizeof *r);
+    /* + 1: the size must not be 0, for which mem() returns NULL */
     struct raft_peer *peers = mem(cfg->mem_ctx, NULL, (boot->snap.conf.n + 1u) * sizeof *peers);
     if (r == NULL || peers == NULL) {
         mem(cfg->mem_ctx, r, 0);
@@ -72,7 +73,7 @@ err_t raft_open(const struct raft_cfg *cfg, const struct raft_boot *boot, struct
                                       .first = cfg->first_inflight_bytes,
                                       .mem = mem,
                                       .mem_ctx = cfg->mem_ctx };
-    /* all members have the same seed: the id is mixed in, so that their election timeouts differ */
+    /* all members have the same seed: the id is mixed in (Fibonacci hashing), so that their election timeouts differ */
     prng_seed(&r->prng, cfg->seed ^ cfg->id * 0x9e3779b97f4a7c15u);
 
     struct raft_log *l = &r->log;

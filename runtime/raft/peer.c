@@ -28,7 +28,7 @@ void raft_peer_probe(struct raft_peer *p)
     raft_index sent_snapshot = p->state == RAFT_SNAPSHOT ? p->pending_snap : 0;
     enter_state(p, RAFT_PROBE);
     p->acked_bytes = 0;
-    /* the snapshot may have arrived although no answer came */
+    /* probe after a snapshot that was sent: it may have arrived although no answer came */
     p->next = max_index(p->match, sent_snapshot) + 1;
     p->sent_commit = min_index(p->sent_commit, p->next - 1);
 }
@@ -126,7 +126,7 @@ bool raft_peer_rejected(struct raft_peer *p, raft_index rejected, raft_index hin
     } else {
         if (p->next - 1 != rejected)
             return false; /* the answer to an older probe */
-        /* back to the hint, and by at least one entry, but not to entries that the member has acknowledged */
+        /* `next` moves back to hint + 1, and by at least one entry, but stays above `match` */
         p->next = max_index(min_index(rejected, hint + 1), p->match + 1);
         p->paused = false;
     }

@@ -40,7 +40,7 @@ struct raft_peer {
     uint8_t state;        /* enum raft_peer_state */
     bool paused;          /* an append is unanswered (probe), or the window is full (replicate) */
     bool active;          /* a message has come since the last check of the quorum */
-    bool heard;           /* a message had come between the last two checks */
+    bool heard;           /* `active` as it was just before that check */
     uint32_t acked_bytes; /* acknowledged since the last probe; at most UINT32_MAX */
 };
 
@@ -54,8 +54,8 @@ struct raft_window {
     void *mem_ctx;
 };
 
-/* The next three functions enter the state that their name ends with. `index`: that of the snapshot that is being
- * sent. */
+/* These three functions enter the states PROBE, REPLICATE and SNAPSHOT. `index`: the index of the snapshot that is
+ * being sent. */
 void raft_peer_probe(struct raft_peer *p);
 void raft_peer_replicate(struct raft_peer *p);
 void raft_peer_snapshot(struct raft_peer *p, raft_index index);
@@ -77,7 +77,8 @@ bool raft_peer_acked(struct raft_peer *p, raft_index index);
 bool raft_peer_rejected(struct raft_peer *p, raft_index rejected, raft_index hint);
 /* Removes the appends up to `index` from the unanswered ones. */
 void raft_peer_free_to(struct raft_peer *p, raft_index index);
-/* True if an append would bring the member a newer commit index. */
+/* True if an append would bring the member a newer commit index. A member commits only entries that it has, so it must
+ * also have been sent entries after `sent_commit`. */
 static inline bool raft_peer_wants_commit(const struct raft_peer *p, raft_index commit)
 {
     return commit > p->sent_commit && p->sent_commit < p->next - 1;

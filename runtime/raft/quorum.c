@@ -19,7 +19,7 @@ static raft_index half_committed(uint16_t half, const raft_index value[RAFT_MAX_
     unsigned n = 0;
     if (half == 0)
         return UINT64_MAX; /* so the other half decides */
-    /* an insertion sort; each round takes the voter with the lowest bit out of `left` */
+    /* an insertion sort; each iteration takes the lowest set bit (one voter) out of `left` */
     for (uint16_t left = half; left != 0; left &= (uint16_t)(left - 1)) {
         raft_index v = value[__builtin_ctz(left)];
         unsigned at = n++;

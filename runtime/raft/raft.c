@@ -31,8 +31,8 @@ static bool are_numbers_valid(const struct raft_msg *m)
 /* True if a correct node could have sent the message. */
 static bool is_message_valid(const struct raft_msg *m)
 {
-    /* The types from STORE_APPEND on come from the storage threads, and no others do. The types up to APP (PROP and
-     * APP) must bring their entries. */
+    /* The sender must be a storage thread if and only if the type is STORE_* (>= STORE_APPEND). PROP and APP (<= APP)
+     * must bring their entries. */
     if (m->type >= RAFT_MSG_TYPES || m->from == RAFT_NONE ||
         is_storage_thread(m->from) != (m->type >= RAFT_MSG_STORE_APPEND) ||
         (m->nents > 0 && m->type <= RAFT_MSG_APP && m->ents == NULL))
@@ -66,6 +66,7 @@ static bool is_response(uint8_t type)
  * adds to the log. */
 static uint32_t max_new_runs(const struct raft_msg *m)
 {
+    /* one run for the first entry, one for each change of term or type, and a spare one */
     uint32_t n = 1;
     for (uint32_t i = 1; m->type == RAFT_MSG_APP && i < m->nents; i++)
         n += m->ents[i].term != m->ents[i - 1].term || m->ents[i].type != m->ents[i - 1].type;
@@ -151,7 +152,8 @@ static err_t dispatch(struct raft *r, const struct raft_msg *m)
     case RAFT_MSG_STORE_APPLY_RESP:
         /* `hint`: the payload of the applied entries, in bytes */
         r->unapplied -= m->hint < r->unapplied ? m->hint : r->unapplied;
-        /* `overtaken`: the last entry that was being applied when a newer snapshot arrived; 0 when it is applied */
+        /* `overtaken` is the last entry that was being applied when a newer snapshot arrived. Once it is applied,
+         * raft_apply_conf() may accept changes again. */
         if (m->first + m->nents > r->log.overtaken)
             r->log.overtaken = 0;
         applied_to(r, m->first + m->nents - 1, m->hint);
@@ -174,7 +176,7 @@ static err_t dispatch(struct raft *r, const struct raft_msg *m)
 /* Applies the rules for terms, which decide whether the message reaches dispatch(). */
 static err_t step(struct raft *r, const struct raft_msg *m)
 {
-    /* messages of other terms count too: a committed entry is committed in every term */
+    /* The commit index in a vote message is valid whatever the message's term is: a committed entry stays committed. */
     raft_vote_learn_commit(r, m);
     if (m->term > r->term) {
         if (!accept_newer_term(r, m))
@@ -189,6 +191,7 @@ static err_t step(struct raft *r, const struct raft_msg *m)
 /* Proposes the entries that a follower has forwarded. Copies them, because raft_propose() fills in fields. */
 static err_t step_proposal(struct raft *r, const struct raft_msg *m)
 {
+    /* + 1: the size must not be 0, for which mem() returns NULL */
     struct raft_ent *ents = r->cfg.mem(r->cfg.mem_ctx, NULL, (m->nents + 1u) * sizeof *ents);
     if (ents == NULL)
         return ERR_NOMEM;

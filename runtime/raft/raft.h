@@ -32,8 +32,8 @@
  *    The speeds of the members' clocks may differ by a tenth. boot.restarted is set whenever a replica is opened again.
  * 7. Asynchronous mode: a snapshot may arrive while older entries are being applied. The driver sends the usual
  *    response for these entries (STORE_APPLY_RESP), and then installs the snapshot. raft_apply_conf() refuses
- *    configuration changes among them. After such a refusal the driver applies nothing more before it installs the
- *    snapshot: rows must not become durable without the configuration that belongs to them.
+ *    the configuration changes among these entries. After such a refusal the driver applies nothing more before it
+ *    installs the snapshot: rows must not become durable without the configuration that belongs to them.
  *
  * Errors. A call that returns an error changes nothing, but it may wake a sleeping group. A situation that the protocol
  * forbids stops this group (raft_broken()): it sends and answers nothing any more, and most calls return ERR_DATA_LOSS.
@@ -152,8 +152,8 @@ enum raft_msg_type {
 struct raft_msg {
     uint8_t type;
     bool reject;
-    /* A leadership transfer has caused this vote request. A lease is then no reason to refuse it, unless the leader has
-     * given the transfer up. */
+    /* A leadership transfer has caused this vote request. Voters may grant it even during the leader's lease, unless
+     * the leader has aborted the transfer. */
     bool forced;
     raft_id from, to; /* TRANSFER: `from` is the member that is to lead */
     raft_id vote;     /* STORE_APPEND: the vote of the hard state */
@@ -174,10 +174,11 @@ struct raft_msg {
     raft_term commit_term;
     /* A number, whose meaning depends on the type:
      *
-     *   HEARTBEAT, HEARTBEAT_RESP    the round of heartbeats (read.c); `hint` of a HEARTBEAT: the last transfer that
-     *                                has ended
-     *   READ, READ_RESP              the request, as in raft_read_index()
-     *   TIMEOUT_NOW, `forced` VOTE   the leadership transfer */
+     *   HEARTBEAT, HEARTBEAT_RESP    the sequence number of the round of heartbeats (read.c)
+     *   READ, READ_RESP              the id of the request, as passed to raft_read_index()
+     *   TIMEOUT_NOW, `forced` VOTE   the sequence number of the leadership transfer
+     *
+     * A HEARTBEAT also has the number of the last transfer that has ended, in `hint`. */
     uint64_t ctx;
     raft_index first;
     uint32_t nents;
@@ -230,9 +231,9 @@ struct raft_cfg {
     /* limit for the payload of one append; its first entry is sent even if it is larger; 0: no limit */
     uint64_t max_msg_bytes;
     uint32_t max_inflight_msgs; /* unanswered appends to one follower; 0: 256 */
-    /* Limit for the unanswered bytes to a follower that may have lost an append. Without this limit, a slow follower
-     * could get the same entries again and again. The limit grows with each acknowledgement, up to max_inflight_bytes.
-     * 0: max_inflight_bytes from the beginning */
+    /* Slow start, as in TCP: the initial limit for the unanswered bytes to a follower that may have lost an append. It
+     * grows with each acknowledgement, up to max_inflight_bytes. Without it, a slow follower could get the same entries
+     * again and again. 0: no slow start */
     uint32_t first_inflight_bytes;
     uint64_t max_inflight_bytes; /* 0: no limit */
     /* Limit for the payload that this leader has proposed and not applied yet; 0: no limit. Empty entries are always
@@ -326,9 +327,9 @@ MUST_USE err_t raft_propose_conf(struct raft *r, const struct raft_cc *cc, struc
  * configuration has arrived (duty 7 of the driver, at the top of this file). */
 MUST_USE err_t raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct raft_conf *ret);
 
-/* Commits the log up to (index, term), because the driver knows from elsewhere that this entry is committed. For
- * example, the other members no longer exist, so no leader reports the commit. ERR_NOT_FOUND: the log does not have
- * that entry. */
+/* Commits the log up to (index, term), because the driver knows from elsewhere that this entry is committed. This
+ * is needed, for example, if the other members no longer exist, so that no leader reports the commit. ERR_NOT_FOUND:
+ * the log does not have that entry. */
 MUST_USE err_t raft_commit_known(struct raft *r, raft_index index, raft_term term);
 
 /* Requests a linearizable read (thesis 6.4). The answer comes in Ready.reads with the same `ctx`. The read sees
@@ -346,8 +347,7 @@ MUST_USE err_t raft_campaign(struct raft *r);
 /* Starts to transfer the leadership to member `to`. The leader gives up after one election timeout. No effect if `to`
  * is no voter. A follower forwards the request to its leader. ERR_UNAVAILABLE: no leader is known. */
 MUST_USE err_t raft_transfer(struct raft *r, raft_id to);
-/* Forgets a leader that is known to be dead, without a new term. ERR_FAILED_PRECONDITION with
- * LEASE_READ. */
+/* Forgets a leader that is known to be dead, without a new term. ERR_FAILED_PRECONDITION: RAFT_LEASE_READ is set. */
 MUST_USE err_t raft_forget_leader(struct raft *r);
 /* Reports to the group that a message to `peer` could not be sent. */
 void raft_unreachable(struct raft *r, raft_id peer);
@@ -395,8 +395,8 @@ struct raft_peer_status {
     /* `paused`: the member gets no appends now; `full`: the limit of unanswered appends is reached */
     bool learner, paused, full;
     /* On a leader, `active`: a message has come since the last check of the quorum, which happens every election
-     * timeout. So right after a check no other member is active. `heard`: a message has come since the check before
-     * that one; use this to show whether a member is alive. */
+     * timeout. So right after a check no other member is active. `heard`: a message has come since the
+     * second-to-last check; use this to show whether a member is alive. */
     bool active, heard;
     uint32_t inflight; /* unanswered appends */
 };

@@ -76,10 +76,10 @@ struct raft {
     struct raft_waiting_read *waiting_reads; /* oldest first */
     uint32_t nwaiting_reads, waiting_reads_cap;
     uint64_t ticks;                 /* since the group was opened */
-    uint64_t lease_seq, lease_sent; /* the round that may renew the lease, and when it was sent */
+    uint64_t lease_seq, lease_sent; /* the heartbeat round that renews the lease; its send tick */
     uint64_t lease_until;           /* ticks; 0: no lease */
-    /* On a leader: how many transfers it has started in its term. With `takeover_pending`: the number of the transfer
-     * to this node. */
+    /* On a leader: the sequence number of its last leadership transfer, counted per term. On a node with
+     * `takeover_pending`: the number of the transfer to this node. */
     uint64_t transfers;
     struct raft_promise promise; /* a leader uses only `ended_transfer`, for its own transfers */
     /* after a restart: this node neither votes nor campaigns before `ticks` reaches this value */
@@ -155,11 +155,12 @@ enum raft_campaign_kind {
 };
 /* Starts an election. `transfer`: the number of the leadership transfer that has caused it; 0: none. */
 void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t transfer);
-/* Makes `leader` end its transfer to this node, which has the number `transfer`. Otherwise it would accept no proposals
- * for an election timeout. */
+/* Tells `leader` to abort its leadership transfer to this node. `transfer`: the number of that transfer. Without this
+ * message the leader would accept no proposals for an election timeout. */
 void raft_vote_decline_transfer(struct raft *r, raft_id leader, uint64_t transfer);
-/* Continues a transfer to this node that had to wait for entries to be applied. `give_back`: a tick has passed, so this
- * node declines the transfer, and the old leader stays the leader. */
+/* Continues a leadership transfer to this node that had to wait for entries to be applied: tries again to campaign.
+ * With `give_back` it declines the transfer instead, and the old leader stays. That is for a wait that has lasted until
+ * the next tick. */
 void raft_vote_continue_transfer(struct raft *r, bool give_back);
 /* True if this node must ignore the vote request, because messages from a leader arrive, or because
  * it has promised a leader not to vote. */

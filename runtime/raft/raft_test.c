@@ -157,9 +157,9 @@ TEST(a_commit_index_in_a_vote_is_used_only_if_the_log_has_that_entry)
     raft_close(r);
 }
 
-/* The commit index in a response can show a candidate that a configuration change is committed. The candidate then
- * steps down, and campaigns again when it has applied the change. But the target of a leadership transfer, which
- * campaigns without pre-votes, would lose its election. So a granted vote has no commit index. */
+/* A candidate steps down if the commit index in a response shows it a committed configuration change that it has not
+ * applied. After a pre-vote that is harmless: it campaigns again later. But the target of a leadership transfer skips
+ * the pre-vote, and the transfer would fail if it stepped down. So a granted vote must have no commit index. */
 TEST(a_granted_pre_vote_has_the_commit_index_and_a_vote_has_none)
 {
     struct raft *r = member(RAFT_COMMIT_IN_VOTE, /* term */ 2, /* commit */ 3, "112");
@@ -400,7 +400,7 @@ TEST(a_snapshot_that_overtakes_apply_brings_the_configuration)
 {
     struct raft *r = member(RAFT_ASYNC, /* term */ 2, /* commit */ 2, "1C2");
     const struct raft_ready *rd = raft_ready(r);
-    CHECK_EQ(rd->committed.hi, 3);
+    CHECK_EQ(rd->committed.hi, 3); /* exclusive: entries 1 and 2 are to be applied */
     /* the response of STORE_APPLY is held back, so entries 1 and 2 are still being applied */
     struct raft_msg apply_done = rd->msgs[rd->nmsgs - 1].resp[0];
     raft_advance(r);
@@ -415,7 +415,7 @@ TEST(a_snapshot_that_overtakes_apply_brings_the_configuration)
     CHECK_EQ(raft_apply_conf(r, &joint, NULL), ERR_FAILED_PRECONDITION);
     CHECK_EQ(status(r).conf.n, 3);
     CHECK(!raft_broken(r));
-    /* the older entries are applied, so the next change comes from an entry after the snapshot */
+    /* once the older entries are applied, changes are accepted again: they come from entries after the snapshot */
     CHECK_EQ(raft_step(r, &apply_done), ERR_OK);
     struct raft_cc leave = { 0 };
     CHECK_EQ(raft_apply_conf(r, &leave, NULL), ERR_OK);
@@ -472,12 +472,12 @@ TEST(the_election_of_a_transfer_bypasses_lease_and_pre_vote)
 
     /* after the leader has given transfer 1 up, only the vote request of transfer 2 is granted */
     r = member(flags, /* term */ 2, /* commit */ 0, "12");
-    heartbeat.hint = 1;
+    heartbeat.hint = 1; /* the number of the last transfer that has ended */
     step(r, heartbeat);
     handle_readys(r);
     step(r, ask);
     CHECK_EQ(status(r).term, 2);
-    ask.ctx = 2;
+    ask.ctx = 2; /* the number of the transfer */
     step(r, ask);
     CHECK_EQ(status(r).vote, 3);
     raft_close(r);
