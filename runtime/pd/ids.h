@@ -8,22 +8,22 @@
 #include <stdint.h>
 
 enum {
-    /* The bound to save is `next` plus this number. A new PD leader begins at the saved bound, so the unused ids below
-     * it are lost. */
+    /* Ids are reserved in batches: the new `end` to save is `next` plus this number. A new PD leader begins at the
+     * saved `end`, so the unused ids below it are lost. */
     PD_IDS_AHEAD = 1000
 };
 
 #define PD_IDS_END (UINT64_C(1) << 62) /* this id and all greater ones are never allocated */
 
 struct pd_ids {
-    uint64_t next, end;
+    uint64_t next, end; /* the next id, and the bound: only ids below it may be allocated */
 };
 
 /* Begins a PD session. `stored`: the last saved bound, below which ids may have been allocated; 0: there is none. No id
  * can be allocated until the next bound is saved. */
 void pd_ids_start(struct pd_ids *ids, uint64_t stored);
-/* Ensures that the id `taken` is not allocated from now on. It is in use, but perhaps was never allocated, such as the
- * id of a store in a config file. */
+/* Ensures that the id `taken` is not allocated from now on. An id can be in use without coming from this allocator,
+ * such as the id of a store in a config file. */
 void pd_ids_mark_used(struct pd_ids *ids, uint64_t taken);
 /* Returns the bound to save now; 0: enough ids are left. */
 uint64_t pd_ids_next_bound(const struct pd_ids *ids);

@@ -28,7 +28,7 @@ TEST(ids_are_not_reused_by_the_next_leader)
         pd_ids_start(&ids, saved_bound);
         for (int i = 0; i < 700; i++) {
             uint64_t bound = pd_ids_next_bound(&ids);
-            if (bound != 0 && i % 3 == 0) { /* a save ends only in some rounds */
+            if (bound != 0 && i % 3 == 0) { /* saving the bound may take some iterations */
                 saved_bound = bound;
                 pd_ids_saved(&ids, bound);
             }
@@ -39,7 +39,7 @@ TEST(ids_are_not_reused_by_the_next_leader)
             CHECK(highest_taken < saved_bound);
         }
     }
-    CHECK(highest_taken > 20 * 700); /* many rounds have got their ids */
+    CHECK(highest_taken > 20 * 700); /* the test has really allocated many ids */
 }
 
 TEST(ids_used_elsewhere_are_skipped)

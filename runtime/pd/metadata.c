@@ -43,7 +43,7 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     struct pd_cursor c = m->cursor;
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
-    c.part_next = m->parts.len + 1; /* never 0, which means that a store accepts no parts */
+    c.part_next = m->parts.len + 1; /* plus 1, because 0 means "cannot receive parts" */
     c.revoked = m->revoked.version;
     return c;
 }
@@ -73,7 +73,8 @@ unsigned pd_metadata_stores_after(const struct pd_metadata *m, uint64_t id, uint
     return count;
 }
 
-/* Copies from `newer` to `s` the address, and the counter and id of the start in which the store announced it. */
+/* Copies the address from `newer` to `s`. Also copies the start counter and start id, which tell how recent the address
+ * is. */
 static void copy_address(struct pd_store *s, const struct pd_store *newer)
 {
     memcpy(s->address, newer->address, sizeof s->address);
@@ -250,9 +251,9 @@ static err_t update_users(struct pd_metadata *m, struct bytes in, struct pd_curs
 {
     err_t rc = pd_metadata_read_users(m, in, changed, e);
     if (rc != ERR_OK)
-        cursor->users = 0;
+        cursor->users = 0; /* version 0: the next heartbeat requests the users again */
     if (rc == ERR_OK && cursor->users == 0 && !m->users_known)
-        /* a PD leader of an earlier version sends no users: there are none */
+        /* the PD leader runs an earlier version, which has no users: so the list is known to be empty */
         m->users_known = *changed = true;
     return rc;
 }
@@ -379,13 +380,13 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
         *p = (struct location){ leader, region.len };
         memcpy(p->region, region.data, region.len);
         if (map_put_u64(&m->locations, region_id(region), p, &old) != ERR_OK)
-            old = p; /* it was not added, so it is freed */
+            old = p; /* `p` was not added: free it instead */
         free(old);
     }
 }
 
-/* Drops the locations of merged regions, which are no longer in the catalog. Does nothing until there are many
- * (LOCATIONS_SPARE). */
+/* Drops the locations of merged regions, which are no longer in the catalog. Does nothing until the locations far
+ * outnumber the regions. */
 static void drop_stale_locations(struct pd_metadata *m)
 {
     const struct catalog_table *table = catalog_reader_enter(m->reader);
@@ -450,8 +451,9 @@ err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_respon
     update_locations(m, in);
     m->term = response.term;
     m->cursor = response.cursor;
-    /* The next heartbeat reports the version that the catalog really has, not the one in this cursor
-     * (pd_metadata_cursor()). So if this update fails, the PD leader sends the changes again. */
+    /* The cursor may be stored before the catalog is updated: pd_metadata_cursor() takes the catalog's version from the
+     * catalog itself. So if the update fails, the next heartbeat reports the old version, and the PD leader sends the
+     * changes again. */
     err_t catalog_rc = update_catalog(m, in, e);
     drop_stale_locations(m);
     return catalog_rc != ERR_OK ? catalog_rc : rc;

@@ -31,14 +31,14 @@ struct pd_metadata {
     struct buf functions;
     size_t namespace_count;
     struct pd_users users;
-    bool users_known; /* `users` is valid: it was received, and may be empty */
+    bool users_known; /* false: the list of users has not been received yet */
     /* Grows whenever `users` is replaced. Pointers to the former users are invalid then. */
     uint64_t users_changes;
     struct pd_revoked revoked;
     struct map locations; /* by region id */
     struct catalog_engine *catalog;
-    struct catalog_reader *reader; /* with which the loop thread reads `catalog` */
-    struct buf parts;              /* the received beginning of a long catalog snapshot */
+    struct catalog_reader *reader; /* the event loop's handle for reading `catalog` */
+    struct buf parts;              /* parts of a long catalog snapshot received so far */
     uint64_t parts_version;        /* version of that snapshot */
 };
 
@@ -56,8 +56,8 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m);
 
 /* Encodes the stores for the file STORES. */
 void pd_metadata_put_stores(const struct pd_metadata *m, struct buf *out);
-/* Replaces the stores by those in `in`, from the file STORES or a response. Keeps the known address of a store if that
- * is from a later start (pd_store.starts). */
+/* Replaces the stores by those in `in`, from the file STORES or a response. A store keeps its cached address if that is
+ * newer than the one in `in`, judged by the store's start counter (pd_store.starts). */
 MUST_USE err_t pd_metadata_read_stores(struct pd_metadata *m, struct bytes in, struct err *e);
 /* Encode the namespaces for the file STORES, and decode them. False: `in` has none, and nothing was changed. */
 void pd_metadata_put_namespaces(const struct pd_metadata *m, struct buf *out);
@@ -71,13 +71,13 @@ MUST_USE err_t pd_metadata_read_users(struct pd_metadata *m, struct bytes in, bo
 void pd_metadata_put_revoked(const struct pd_metadata *m, struct buf *out);
 MUST_USE err_t pd_metadata_read_revoked(struct pd_metadata *m, struct bytes in, bool *changed,
                                         struct err *e);
-/* Adds the store if it is not known. Otherwise replaces only the known address, and only if that is empty or from an
- * earlier start (pd_store.starts). */
+/* Adds the store if it is not known. For a known store, only the address is updated: if the cached address is empty,
+ * or `store` has a higher start counter (pd_store.starts). */
 void pd_metadata_add_store(struct pd_metadata *m, const struct pd_store *store);
 /* Returns NULL for an unknown store. */
 const struct pd_store *pd_metadata_find_store(const struct pd_metadata *m, uint64_t id);
-/* Writes the ids of at most `max` other stores to `ret`, and returns their number. The store with the next higher id
- * comes first; the lowest id follows the highest. Removed stores are left out. */
+/* Writes to `ret` the ids of at most `max` stores that follow the store `id`, and returns their number. The ids ascend,
+ * and wrap around to the lowest. `id` itself and removed stores are left out. */
 unsigned pd_metadata_stores_after(const struct pd_metadata *m, uint64_t id, uint64_t *ret,
                                   unsigned max);
 

@@ -60,7 +60,7 @@ TEST(metadata_the_latest_start_of_a_store_has_its_address)
     pd_metadata_add_store(&metadata, &from_config);
     pd_metadata_add_store(&metadata, &before_move);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
-    /* nor by a whole list of stores from before the move */
+    /* a whole list of stores from before the move does not bring the old address back either */
     CHECK_OK(pd_metadata_read_stores(&metadata, buf_bytes(&old_list), &e), e);
     CHECK_STR(pd_metadata_find_store(&metadata, 3)->address, "new:1");
     CHECK_EQ(pd_metadata_find_store(&metadata, 3)->starts, 5);

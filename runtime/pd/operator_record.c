@@ -13,7 +13,7 @@ void pd_operator_put(struct buf *out, uint32_t number, const struct pd_operator 
     pb_append_u64(&body, 1, o->id);
     pb_append_u64(&body, 2, o->kind);
     pb_append_u64(&body, 3, o->region);
-    /* pb_append_head() begins a nested message, whose fields follow: here the epoch */
+    /* the epoch is a nested message: first its tag and length, then its two fields */
     pb_append_head(&body, 4, pb_u64_size(1, o->conf_ver) + pb_u64_size(2, o->version));
     pb_append_u64(&body, 1, o->conf_ver);
     pb_append_u64(&body, 2, o->version);
@@ -153,7 +153,7 @@ err_t pd_operator_result_read(struct bytes in, struct pd_operator_result *ret, s
             o.id = f.value;
         else if (f.number == 2)
             o.rc = err_is_wire((unsigned)f.value) ? (err_t)f.value : ERR_INTERNAL;
-        else if (f.number == 3)
+        else if (f.number == 3) /* 159 is sizeof o.text - 1 */
             snprintf(o.text, sizeof o.text, "%.*s", (int)(f.bytes.len < 159 ? f.bytes.len : 159),
                      (const char *)f.bytes.data);
     }

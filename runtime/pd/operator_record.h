@@ -14,7 +14,8 @@ enum pd_operator_kind {
     PD_OPERATOR_CHANGE_PEERS = 2,
     PD_OPERATOR_TRANSFER_LEADER = 3, /* to the peer on `store` */
     /* Deletes the replica of a peer that was removed from the region. `store` is the id of this peer, not of a store.
-     * `conf_ver` 0: the region was merged. Stores of the first release ignore that. */
+     * With `conf_ver` 0, it deletes the replica of a region that was merged into another one. Stores of the first
+     * release ignore this second form. */
     PD_OPERATOR_DELETE_REPLICA = 4,
     PD_OPERATOR_MERGE = 5, /* with the neighbour `right` */
 };

@@ -85,7 +85,7 @@ static err_t make_split(struct pd_operator *o, const struct pd_region_view *r, s
     return ERR_OK;
 }
 
-/* Sets the fields of the operator that depend on the kind of the proposal. For a merge, make_merge() does this. */
+/* Sets the fields of the operator that depend on the kind of the proposal. Not for merges: see make_merge(). */
 static err_t make_operator(struct pd_operator *o, const struct pd_proposal *p,
                            const struct pd_region_view *r, struct pd_ids *ids, struct err *e)
 {
@@ -139,7 +139,7 @@ err_t pd_operators_add(struct pd_operators *t, const struct pd_proposal *p,
     err_t rc = ERR_OK;
     if (p->kind == PD_MERGE) {
         make_merge(&o, right);
-        /* the merge is done when the end key of the left region is greater than this key */
+        /* has_taken_effect() needs this key: the merge is done when the left region extends beyond it */
         key = right->start_key;
     } else {
         rc = make_operator(&o, p, r, ids, e);
@@ -180,7 +180,7 @@ static bool has_taken_effect(const struct pd_running_operator *running,
         return r->leader_store == running->to;
     case PD_ADD:
         return to != NULL;
-    case PD_SWAP:
+    case PD_SWAP: /* `to` has become a voter, and `from` is no longer one */
         return (running->to == 0 || (to != NULL && !to->learner)) &&
                (from == NULL || from->learner);
     case PD_REMOVE:
@@ -194,7 +194,8 @@ enum pd_progress pd_operators_progress(const struct pd_running_operator *running
                                        const struct pd_region_view *r, uint64_t now)
 {
     bool epoch_changed = r->conf_ver != running->op.conf_ver || r->version != running->op.version;
-    /* a leader transfer does not change the epoch */
+    /* While the region's peers are being changed (`busy`), the outcome is not known yet. Every operator but
+     * a leader transfer changes the epoch. */
     if (!r->busy && (epoch_changed || running->kind == PD_TRANSFER_LEADER) &&
         has_taken_effect(running, r))
         return PD_PROGRESS_DONE;

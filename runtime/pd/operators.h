@@ -3,7 +3,7 @@
  *   accepted proposal --> operator for the region's current epoch --> next heartbeat response to its leader
  *        DONE        the region shows the result of the operator
  *        STALE       another change has given the region a new epoch; the operator has no effect
- *        TIMED_OUT   PD_OPERATOR_TIMEOUT_NS have passed without one of these; the change may still be under way
+ *        TIMED_OUT   neither DONE nor STALE after PD_OPERATOR_TIMEOUT_NS; the change may still be under way
  *
  * Each region has at most one operator. Operators are not persisted: the next PD leader continues from the directives
  * and the state of the regions. */
@@ -22,8 +22,8 @@ struct pd_running_operator {
     uint64_t from, to;     /* stores, as in the proposal */
     struct pd_operator op; /* `op.key` points into `key` */
     struct buf key;
-    uint64_t started; /* env_now() */
-    struct pd_origin origin;
+    uint64_t started;        /* env_now() */
+    struct pd_origin origin; /* the record of its proposal, which gets the result */
 };
 struct pd_operators {
     struct list items; /* struct pd_running_operator.node */

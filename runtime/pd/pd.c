@@ -57,6 +57,7 @@ static void load_cooldown(struct pd *pd, uint64_t id, struct bytes row)
         if (f.number != PD_ROW_REGION_COOLDOWN || f.type != PB_FIXED64 || f.value <= now_ms)
             continue;
         uint64_t left_ms = f.value - now_ms < PD_COOLDOWN_MS ? f.value - now_ms : PD_COOLDOWN_MS;
+        /* now, minus the part of the cooldown that has passed */
         pd_regions_find(&pd->regions, id)->admin_moved_at =
             env_now(pd->env) - (PD_COOLDOWN_MS - left_ms) * PD_MS;
     }
@@ -142,8 +143,8 @@ static void add_config_stores(struct pd *pd)
         pd_ids_mark_used(&pd->ids, pd->stores.items[i]->store.id);
 }
 
-/* Callback of config.removed_stores(). The next write saves that the store was removed, unless its row says so
- * already. */
+/* config.removed_stores() calls this for each removed store. Marks the store as removed at once. If its row does not
+ * say so yet, the next write updates the row. */
 static void add_removed_store(struct pd *pd, const struct pd_store *store)
 {
     struct pd_store_status *s = pd_stores_add(&pd->stores, store, env_now(pd->env));
@@ -152,8 +153,8 @@ static void add_removed_store(struct pd *pd, const struct pd_store *store)
     pd_ids_mark_used(&pd->ids, store->id);
 }
 
-/* After a recovery of region 1 from the loss of its majority (region/lost_majority.h) its rows may be old, and with
- * them the bound of ids. So after the n-th recovery ids begin above n * 2^40, and none is allocated twice. */
+/* A recovery of region 1 from the loss of its majority (region/lost_majority.h) may lose the latest writes. Ids above
+ * the saved bound may then be in use. To avoid them, ids begin above n * 2^40 after the n-th recovery. */
 static void skip_lost_ids(struct pd *pd)
 {
     uint64_t recoveries =
@@ -224,7 +225,8 @@ bool pd_is_leader(struct pd *pd)
 {
     raft_term term;
     bool leads_region_1 = !pd->stopped && pd->system.leads(pd->system.self, &term);
-    /* pd->leads: a PD session runs. In a new term it ends, and another one begins. */
+    /* pd->leads is true while a PD session runs. A session lasts for one Raft term: if this store is elected again, the
+     * old session ends and a new one begins. */
     if (pd->leads && (!leads_region_1 || term != pd->term)) {
         logger_info(pd->log, "this store is no longer the PD leader");
         pd_step_down(pd, ERR_NOT_LEADER);
@@ -248,6 +250,7 @@ struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *s
     pd->config = *config;
     if (policy != NULL)
         pd_set_policy(pd, policy);
+    /* + 1: for a count of 0, calloc() may return NULL */
     pd->config_stores = calloc(config->store_count + 1, sizeof *pd->config_stores);
     if (pd->config_stores == NULL)
         abort();
@@ -296,7 +299,8 @@ err_t pd_allocate_store_id(struct pd *pd, uint32_t version, uint64_t *store_id, 
                        "this program is too old (version %u) for the cluster (version %u): install "
                        "the one that the other nodes run",
                        version, pd->version.next);
-    /* A gateway may have one of the next ids, if the stores were started on older copies of their directories. */
+    /* Skip ids that a gateway has already. That happens if the stores were started on older copies of their data
+     * directories: the counter of ids then goes back, and the heartbeat of a gateway does not raise it. */
     uint64_t id;
     do {
         if (!pd_ids_take(&pd->ids, 1, &id))

@@ -37,8 +37,9 @@ struct pd_config {
     /* Moves a split key to a near key where the region may be split, so that rows that are written together stay in one
      * region. NULL: a region may be split at any key. */
     void (*align_split)(void *user, struct bytes region_start, struct buf *key);
-    /* Calls `add` for every store that this node knows to be removed. After a recovery of region 1, its rows may be so
-     * old that they lack the removal, or even the store. NULL: the node knows of no removed store. */
+    /* Called when a PD session begins. Calls `add` for every store that this node knows to be removed. The rows of
+     * region 1 are not enough: after a recovery from a lost majority they may be so old that they lack the removal, or
+     * even the store. NULL: the node knows of no removed store. */
     void (*removed_stores)(void *user, void (*add)(struct pd *pd, const struct pd_store *store),
                            struct pd *pd);
     uint32_t part_bytes; /* a longer catalog snapshot is sent in parts of this size. 0: 4 MiB */
@@ -48,14 +49,14 @@ struct pd_config {
     void *user;
 };
 
-/* `policy` NULL: the built-in policy is used. `system`, `policy` and `config` are copied. What they refer to must
- * outlive the result, except config->stores; so must `env` and `log`. */
+/* `policy` NULL: the built-in policy is used. `system`, `policy`, `config` and config->stores are copied. Everything
+ * else that they point to must outlive the result, and so must `env` and `log`. */
 struct pd *pd_new(struct env *env, struct logger *log, const struct pd_system *system,
                   const struct pd_policy *policy, const struct pd_config *config);
 /* Replaces the policy, from the next plan on. */
 void pd_set_policy(struct pd *pd, const struct pd_policy *policy);
-/* Ends the PD session; no other one begins. Callers of pd_wait() get ERR_UNAVAILABLE. If a write with their changes is
- * under way, they get its result instead. That write must have ended before pd_close(). */
+/* Ends the PD session, and prevents new ones. Callers of pd_wait() get ERR_UNAVAILABLE. If a write with their changes
+ * is under way, they get its result instead. That write must have ended before pd_close(). */
 void pd_stop(struct pd *pd);
 void pd_close(struct pd *pd); /* NULL is allowed */
 /* Returns true if this store is the PD leader. First begins or ends the PD session if the leadership of region 1 has
@@ -85,8 +86,8 @@ void pd_put_stores(const struct pd *pd, uint32_t number, struct buf *out);
  *
  *   `secret`    hash of the token's secret
  *   `key`       hash of the new node's request, which has the node's public key
- *   `authority` fingerprint of the authority that signs certificates now. A token ends when the authority is replaced:
- *               somebody who had the key of the old one may have made it */
+ *   `authority` fingerprint of the authority that signs certificates now. Replacing the authority invalidates
+ *               all tokens, because somebody who had its private key may have made them */
 
 /* Adds a token that expires after `ttl_ms`, and sets `expires_ms` to that time on the hybrid logical clock. `gateway`:
  * only a gateway can join with it. ERR_RESOURCE_EXHAUSTED: there are too many tokens. */
@@ -161,8 +162,8 @@ MUST_USE err_t pd_get_view(struct pd *pd, struct pd_view *ret, struct err *e);
 /* Finds a region by its id, or by an encoded key. False: no such region is known, or another store is the PD leader. */
 bool pd_find_region(struct pd *pd, uint64_t id, struct pd_region_view *ret);
 bool pd_find_region_by_key(struct pd *pd, struct bytes key, struct pd_region_view *ret);
-/* Returns true in the first two seconds of a PD session. A region that the former PD leader has not saved is unknown
- * until its leader's first heartbeat. */
+/* Returns true in the first two seconds of a PD session, when some regions may be missing from the table: a region that
+ * the former PD leader has not saved is unknown until its leader's first heartbeat. */
 bool pd_may_lack_regions(const struct pd *pd);
 
 enum { PD_PROPOSALS_KEPT = 16, PD_DECISIONS_KEPT = 64, PD_TEXT_MAX = 512 };
@@ -173,7 +174,7 @@ struct pd_decision {
     err_t rc;                          /* result of the plan */
     char error[PD_TEXT_MAX];           /* why the plan failed; "": it did not */
     char notes[PD_TEXT_MAX];           /* further remarks of the policies */
-    uint64_t instructions, elapsed_ns; /* what the policies have used for the plan */
+    uint64_t instructions, elapsed_ns; /* Lua instructions and time that the plan took */
     /* `count`: proposals in the array; `left_out`: further ones, for which it has no room */
     unsigned count, left_out;
     struct pd_proposal_record {
@@ -190,12 +191,12 @@ struct pd_decision {
     } proposals[PD_PROPOSALS_KEPT];
 };
 /* Returns the newest decision for `back` 0, the one before it for 1, and so on; NULL if there is none. A decision
- * without proposals is overwritten by the next one, unless its plan failed with an error that the decision before it
- * does not have. */
+ * without proposals is overwritten by the next one. Exception: of a series of plans that fail with the same error, the
+ * first decision is kept. */
 const struct pd_decision *pd_decision(const struct pd *pd, unsigned back);
 
 struct pd_stats {
-    uint64_t plans, failed;     /* `failed`: those for which the policies have failed */
+    uint64_t plans, failed;     /* `failed`: plans in which the policies failed */
     uint64_t accepted, refused; /* proposals */
     uint64_t heartbeats;
     /* `operators`: all that were begun; `operators_failed`: those that became stale, timed out or were refused */

@@ -14,7 +14,7 @@
 #include "pd/tokens.h"
 #include "pd/version.h"
 
-#define PD_MS UINT64_C(1000000) /* ns */
+#define PD_MS UINT64_C(1000000) /* one millisecond in nanoseconds */
 
 /* The write of everything that has changed since the previous write (save.c). At most one is under way. */
 struct pd_save {
@@ -63,9 +63,9 @@ struct pd {
     struct pd_revoked revoked;
     struct pd_replicas replicas;
     struct catalog catalog;
-    struct catalog_identity head; /* of the catalog as it was saved last */
-    /* The catalog was compared with all regions, which happens once in a session. Later only changed regions are
-     * compared with it. */
+    struct catalog_identity head; /* identifies the last saved version of the catalog */
+    /* To find the routes that need an update, the catalog is compared with all regions once in a session. True: that is
+     * done, and from now on only changed regions are compared. */
     bool catalog_compared;
     struct catalog_journal *journal;
     /* the encoded catalog, for stores that are too far behind to get deltas from the journal */
@@ -137,8 +137,8 @@ struct pd_region_view pd_view_region(const struct pd *pd, const struct pd_region
 /* decisions.c: adds an empty decision. It replaces the previous one if that has no proposals and no new error. The
  * result is valid until the next call. */
 struct pd_decision *pd_decisions_new(struct pd *pd, uint64_t id, const char *by);
-/* Adds a proposal, and returns its place in the decision for the next two functions. A full decision only counts the
- * proposal. */
+/* Adds a proposal to a decision. Returns a reference to its record, for pd_decisions_set_verdict() and
+ * pd_decisions_set_result(). If the decision is full, only increments `left_out`. */
 struct pd_origin pd_decisions_add(struct pd_decision *d, const struct pd_proposal *p);
 void pd_decisions_set_verdict(struct pd_decision *d, const struct pd_origin *origin, err_t rc,
                               const char *verdict);

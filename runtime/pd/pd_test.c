@@ -4,6 +4,8 @@
 
 /* ---- The cluster as the PD leader knows it ------------------------------------------------ */
 
+/* Gateways send heartbeats with ids that were never allocated: the next free id, and a huge one. The allocator must
+ * skip the first, and must not jump past the second. */
 TEST(pd_gateways_use_up_no_ids_but_their_own)
 {
     struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
@@ -102,14 +104,14 @@ static void check_catalog_reaches_stores(uint32_t part_bytes)
     fixture_stop(f);
     f->config.part_bytes = part_bytes;
     fixture_start(f);
-    f->lost_of_ten = 3;
+    f->lost_of_ten = 3; /* 30% of the heartbeat responses are lost */
     fixture_run(f, 2 * SECOND);
     for (int i = 0; i < 30; i++) {
-        /* falling keys, so that each one is still in the first region */
+        /* descending keys, so that each one is still in the first region */
         snprintf(key, sizeof key, "0000%02d", 90 - i * 2);
         /* store 4 is away until the journal no longer has the deltas that it needs */
         f->stores[3].up = i < 5 || i > 20;
-        if (i % 7 == 6) {
+        if (i % 7 == 6) { /* now and then the PD leader changes */
             fixture_stop(f);
             fixture_start(f);
             fixture_run(f, 2 * SECOND);
@@ -149,14 +151,15 @@ TEST(pd_sends_a_long_catalog_in_parts)
     check_catalog_reaches_stores(100); /* parts of 100 bytes; a route has some 50 bytes */
 }
 
-/* Here a region may be split only at keys of six bytes: the four of a namespace, and two more. */
+/* A pd_config.align_split that cuts a split key to six bytes: the four of the namespace id, and two more. */
 static void align_to_six_bytes(void *user, struct bytes region_start, struct buf *key)
 {
     (void)user, (void)region_start;
     key->len = 6;
 }
 
-/* Rows that are written together stay in one region, whatever key was proposed. */
+/* A proposed split key is aligned first, here cut to six bytes. So rows with the same first six bytes stay in one
+ * region. A split is refused if its aligned key is the region's start key. */
 TEST(pd_splits_where_a_region_may_be_split)
 {
     struct fixture *f = fixture_new(/* seed */ 3, /* stores */ 3);
@@ -337,7 +340,8 @@ TEST(pd_the_next_pd_leader_continues_directives_at_any_step)
     CHECK(unfinished >= 5 && unfinished < 25);
 }
 
-/* Without a cooldown, the balance policies would undo the move at once. */
+/* An administrator transfers a leader. The region gets a cooldown, or the balance policies would undo the transfer at
+ * once. The cooldown must survive a change of the PD leader, and then run out. */
 TEST(pd_a_region_that_an_administrator_moved_has_a_cooldown)
 {
     struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 3);
@@ -425,7 +429,7 @@ TEST(pd_d79_a_directive_can_be_given_up_at_any_step)
     CHECK(cancelled >= 3 && stayed >= 2);
 }
 
-/* Stores with version 1 can mistake a finished merge for a failed one. */
+/* A cluster of version 1 must refuse merges: stores of that version can mistake a finished merge for a failed one. */
 TEST(pd_merges_nothing_before_the_upgrade_is_finalized)
 {
     struct fixture *f = fixture_new(/* seed */ 11, /* stores */ 3);
@@ -494,7 +498,8 @@ static bool has_replica(struct fixture *f, uint64_t region, uint64_t store)
     return pd_check_find_peer(&fixture_region(f, region)->view, store) != NULL;
 }
 
-/* Each PD leader is replaced before the store has been silent for down_ms. */
+/* Store 2 is down, and the PD leader changes every 15 s, so no single PD leader sees it silent for down_ms (40 s). The
+ * silence must add up across PD leaders, so that the store's replica is replaced in the end. */
 TEST(pd_replaces_a_lost_store_although_pd_leaders_change_often)
 {
     struct fixture *f = fixture_new(/* seed */ 6, /* stores */ 4);
@@ -514,8 +519,8 @@ TEST(pd_replaces_a_lost_store_although_pd_leaders_change_often)
     f->stores[1].up = true;
     fixture_run(f, SECOND);
     f->stores[1].up = false;
-    /* Each PD leader stays for 15 s. The replica must outlast two of them, and be replaced by the seventh at the
-     * latest. */
+    /* Each PD leader stays for 15 s. Store 2 must keep its replica during the first two PD sessions, and must
+     * have lost it by the end of the seventh. */
     for (int i = 0; i < 8 && has_replica(f, FIRST_REGION, /* store */ 2); i++) {
         CHECK(i < 7);
         fixture_run(f, 15 * SECOND);
@@ -588,8 +593,8 @@ TEST(pd_drains_a_store_and_removes_it_for_good)
     fixture_free(f);
 }
 
-/* Store 2 is down, and may be removed. But not while store 3 is down too: region 1 then needs one of the two for a
- * majority, and a removal is final. */
+/* Store 2 is down, and may be removed. While store 3 is down too, the removal must be refused: region 1 needs one of
+ * the two back for a majority, and a removed store can never come back. */
 TEST(pd_removes_no_store_that_a_majority_needs)
 {
     struct fixture *f = fixture_new(/* seed */ 7, /* stores */ 3);
@@ -632,7 +637,7 @@ static void check_write_is_repeated(err_t refused)
     pd_wait(f->pd, &w.wait);
     fixture_run(f, SECOND / 2);
     CHECK_OK(pd_get_view(f->pd, &view, &e), e);
-    CHECK_STR(view.stores[1].state, "up"); /* the new state counts only when its row is saved */
+    CHECK_STR(view.stores[1].state, "up"); /* "draining" shows only after the row is saved */
     CHECK(!w.done);
     f->write_rc = ERR_OK;
     fixture_run(f, SECOND / 5);

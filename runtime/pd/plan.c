@@ -14,11 +14,11 @@
 #include "base/utf8.h"
 #include "pd/check_proposal.h"
 
-#define SOON_NS (100 * PD_MS)
+#define SOON_NS (100 * PD_MS) /* delay from a change to the next plan */
 /* A store without a heartbeat for this long gets a request to send one (pd_config.wake). */
 #define SILENT_NS (3000 * PD_MS)
 /* A directive that has had no operator for this long is continued by the built-in policy. */
-#define UNTOUCHED_NS (30000 * PD_MS)
+#define DIRECTIVE_IDLE_NS (30000 * PD_MS)
 enum { BUILT_IN_MAX = 64 }; /* limit for the proposals in one plan of the built-in policy */
 
 /* Whether a view has the gateways. */
@@ -295,7 +295,8 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
     bool is_inside = align_split(pd, &r->view, &aligned.split_key);
     struct bytes proposed = buf_bytes(&p->split_key);
     bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
-    /* The proposed key is in the region, and the aligned one is not inside it: this gets an error of its own. */
+    /* The proposed key was in the region, but aligning has moved it to the region's start or out of the region. Say so:
+     * the general check would complain about a key that nobody has proposed. */
     err_t rc = has_moved && !is_inside && contains_key(&r->view, proposed)
                    ? err_set(e, ERR_INVALID_ARGUMENT,
                              "the region cannot be split at this key: the bucket or shard that has "
@@ -390,8 +391,8 @@ static void run_built_in_policy(struct pd *pd, struct pd_decision *d, bool fallb
         (void)handle_proposal(pd, d, &proposals[i], &e);
 }
 
-/* Continues directives that have had no operator for UNTOUCHED_NS: perhaps the policies do not handle directives at
- * all. If they wait on purpose, this does no harm, because the checks refuse a step that must not be done yet. */
+/* Continues directives that have had no operator for DIRECTIVE_IDLE_NS: perhaps the policies do not handle directives
+ * at all. This is safe even if the policies wait on purpose, because the checks refuse a step that comes too early. */
 static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
 {
     struct pd_proposal step;
@@ -400,11 +401,12 @@ static void continue_idle_directives(struct pd *pd, struct pd_decision *d)
         struct pd_directive *directive = container_of(node, struct pd_directive, node);
         const struct pd_region *r = pd_regions_find(&pd->regions, directive->region);
         if (directive->state != PD_DIRECTIVE_SAVED || r == NULL ||
-            env_now(pd->env) - directive->last_step < UNTOUCHED_NS)
+            env_now(pd->env) - directive->last_step < DIRECTIVE_IDLE_NS)
             continue;
         struct pd_region_view region = pd_view_region(pd, r);
         directive->last_step = env_now(pd->env);
-        /* for each directive again, because handle_proposal() fills pd->store_views with gateways too */
+        /* Rebuild the view of the stores in each iteration: handle_proposal() overwrites pd->store_views with a list
+         * that includes the gateways. */
         size_t stores = view_stores(pd, WITHOUT_GATEWAYS);
         struct pd_view view = { .stores = pd->store_views, .store_count = stores };
         if (!region.busy && pd_repair_step(&view, &region, &pd->config.repair, &step))
@@ -418,8 +420,8 @@ static void plan_done(void *user, const struct pd_plan *plan)
     struct pd *pd = user;
     struct err e = { 0 };
     pd->planning = false;
-    /* If the leadership of region 1 has changed, pd_is_leader() ends the PD session and frees its tables. That must not
-     * happen later, while the proposals are checked: the checks hold pointers into these tables. */
+    /* Call pd_is_leader() first. If the leadership of region 1 has changed, it ends the PD session and frees its
+     * tables. That must not happen later, inside the checks of the proposals, which hold pointers into these tables. */
     if (!pd_is_leader(pd))
         return;
     struct pd_decision *d = pd_decisions_new(pd, pd->plan_id, "policies");

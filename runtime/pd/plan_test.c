@@ -65,7 +65,8 @@ static void begin_slow_plan(void *self, const struct pd_view *v,
 }
 
 /* While the plan runs, the store loses the leadership of region 1 and gets it back. The placement driver notices that
- * only when the plan ends. */
+ * only when the plan ends. It must then begin a new PD session, and check the proposals against that session's tables,
+ * not against the freed ones. */
 TEST(pd_a_plan_that_ends_in_a_later_term_uses_the_regions_of_the_new_session)
 {
     struct fixture *f = fixture_new(/* seed */ 12, /* stores */ 3);

@@ -21,7 +21,7 @@ enum {
     /* pd_peer_view.behind of a replica that has not acknowledged anything to this leader yet */
     PD_BEHIND_ALL = 1 << 30,
     PD_DOWN_MS = 10000, /* a store without a heartbeat for this long is "down" */
-    /* after this time a new PD leader has reports of all stores, and knows the leaders of all regions */
+    /* time that a new PD leader needs to get the reports of all stores, and so to learn the leaders of all regions */
     PD_REPORTS_MS = 3000,
 };
 struct pd_peer_view {
@@ -46,11 +46,11 @@ struct pd_region_view {
     struct bytes middle_key; /* half of the region's bytes are before it; empty: not known */
     const struct pd_peer_view *peers;
     size_t peer_count;
-    /* since the region was created or split, as far as this PD leader knows, or since a merge of it was given up */
+    /* time since the region was created or split, as far as this PD leader knows; an aborted merge resets it to 0 */
     uint64_t age_ms;
     uint64_t reported_ms; /* since the last heartbeat of its leader's store */
-    /* The region's directive moves a replica from store `from` to store `to`. Only `from` 0: it adds a replica; only
-     * `to` 0: it removes one; both 0: the region has no directive. */
+    /* The region's directive moves a replica from store `from` to store `to`. If `from` is 0, it only adds a replica.
+     * If `to` is 0, it only removes one. If both are 0, the region has no directive. */
     uint64_t from, to;
     /* how long balance policies must still leave the region alone, because an administrator has moved a replica or the
      * leader */
@@ -61,8 +61,8 @@ struct pd_region_view {
     uint64_t differing;
     /* voters that the region should have (replica_counts.h); 0: as many as are configured */
     uint32_t replicas;
-    /* The region should be split where this namespace begins, because it should have another number of replicas than
-     * the namespaces before it. 0: no such split is needed. */
+    /* Id of a namespace that needs a different number of replicas than the namespaces before it in this region. The
+     * region should be split where this namespace begins. 0: no such split is needed. */
     uint32_t split_namespace;
 };
 struct pd_label {
@@ -123,7 +123,7 @@ struct pd_proposal {
     uint64_t conf_ver, version;
     struct buf split_key;
     char reason[240];
-    /* an administrator accepts fewer replicas than are configured; a policy cannot set this */
+    /* a removal may leave the region with fewer replicas than are configured; only an administrator can set this */
     bool forced;
 };
 

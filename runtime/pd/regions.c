@@ -20,7 +20,7 @@ static struct bytes copy_bytes(uint8_t **at, struct bytes from)
     return to;
 }
 
-/* Adds the region to the loads of its stores (`by` 1), or subtracts it (-1). */
+/* Adds the region to the replica and leader counts of its stores (`by` 1), or subtracts it (-1). */
 static void change_loads(struct pd_regions *t, const struct pd_region_view *r, int by)
 {
     for (size_t i = 0; i < r->peer_count; i++) {
@@ -232,7 +232,8 @@ static bool has_peer(const struct pd_region_view *r, uint64_t peer)
     return false;
 }
 
-/* Records that the region's epoch or leader has changed. Stores receive the changes in the order of their numbers. */
+/* Records that the region's epoch or leader has changed. The change gets the next sequence number. Heartbeat responses
+ * pass the changes on to the stores in this order. */
 static void record_change(struct pd_regions *t, struct pd_region *r)
 {
     r->change = ++t->change;
@@ -240,8 +241,8 @@ static void record_change(struct pd_regions *t, struct pd_region *r)
     list_push_back(&t->changes, &r->changes_node);
 }
 
-/* Returns the part of the region's reads per second that former leaders have served. It falls to a third within a
- * minute. Without it a busy region would look idle after a leader change, and would be merged. */
+/* Returns the part of the region's reads per second that former leaders have served. It decays exponentially, to 37%
+ * in a minute. Without this part a busy region would look idle after a leader change, and would be merged. */
 static double former_leaders_reads(const struct pd_region *r, uint64_t now)
 {
     return r->former_reads * exp(-(double)(now - r->leader_since) / (double)(60000 * MS));
@@ -257,7 +258,8 @@ static void change_leader(struct pd_region *r, double reads, uint64_t now)
     r->view.reads_per_s = 0;
 }
 
-/* Replaces the view, but keeps measured sizes of the same range: a new leader has only estimates. */
+/* Replaces the view by the reported one. If the report has only estimated sizes, as that of a new leader does, sizes
+ * that were measured earlier for the same range are kept. */
 static void apply_statistics(struct pd_regions *t, struct pd_region *r,
                              const struct pd_report *report)
 {
@@ -292,7 +294,7 @@ static void apply_epoch(struct pd_regions *t, struct pd_region *r, const struct 
     apply_statistics(t, r, report);
     if (!r->has_range)
         add_range(t, r);
-    t->unsaved += r->saved; /* unless it is counted already */
+    t->unsaved += r->saved; /* adds 0 if the region is unsaved already */
     r->saved = false;
     record_change(t, r);
 }
@@ -318,8 +320,8 @@ static void clear_leader(struct pd_regions *t, struct pd_region *r)
 }
 
 /* Returns true if the region was merged into another one. A region keeps its start key as long as it exists, and each
- * split and merge gives the regions that take part a greater version. So the region has ended if another one has its
- * start key and a greater version. */
+ * split and merge gives the regions that take part a greater version. So the region was merged if its start key is
+ * now in the range of another region with a greater version. */
 static bool was_merged(const struct pd_regions *t, const struct pd_region_view *reported)
 {
     const struct pd_region *r = pd_regions_find_by_key(t, reported->start_key);
@@ -373,8 +375,8 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
     if (newer_epoch) {
         apply_epoch(t, r, report, now);
     } else {
-        /* A fence comes with a new epoch. But a new PD session knows this epoch already from the region's row, which
-         * does not say whether the region is fenced. */
+        /* Normally `fenced` changes only together with the epoch. But a new PD session reads the epoch from the
+         * region's row, which lacks `fenced`. So it may learn of a fence only here, and must then update the route. */
         if (r->has_range && r->view.fenced != reported->fenced)
             note_route_change(t, reported->id);
         apply_statistics(t, r, report);
@@ -440,7 +442,7 @@ void pd_regions_restored(struct pd_regions *t)
         while (wins && t->count > 0 &&
                !ends_before(&(last_kept = t->items[t->count - 1])->view, r->view.start_key)) {
             wins = last_kept->view.version < r->view.version;
-            t->count -= wins;
+            t->count -= wins; /* if `r` wins, `last_kept` is dropped from `items` */
             resolve_overlap(t, wins ? last_kept : r, wins ? r : last_kept);
         }
         if (!wins)
@@ -455,7 +457,7 @@ void pd_regions_restored(struct pd_regions *t)
 void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now)
 {
     r->admin_moved_at = now;
-    t->unsaved += r->saved; /* unless it is counted already */
+    t->unsaved += r->saved; /* adds 0 if the region is unsaved already */
     r->saved = false;
 }
 

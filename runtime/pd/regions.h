@@ -7,9 +7,8 @@
  * epoch is used, and if the epochs are equal, the one with the later term. An epoch is older if one of its two counters
  * is smaller.
  *
- * If two regions overlap, the one with the greater version is right. If its range contains that of the other region,
- * the other region was merged, and is removed. Otherwise the other region was split, and has no range in this table
- * until its next report. */
+ * If two regions overlap, the one with the greater version wins. If the winner's range contains the loser's, the loser
+ * was merged, and is removed. Otherwise the loser was split, and has no range in this table until its next report. */
 #pragma once
 
 #include "base/list.h"
@@ -24,13 +23,15 @@ struct pd_region {
     void *memory;
     raft_term term;       /* of its leader's last report; 0: none in this PD session */
     uint64_t last_report; /* env_now() when its leader reported last, or when its row was read */
-    /* env_now() when an administrator moved a replica or the leader; 0: never. A new PD leader calculates it back from
-     * the region's row, which may underflow. So use it only as `env_now() - admin_moved_at`. */
+    /* env_now() when an administrator moved a replica or the leader; 0: never. A new PD leader derives it from the
+     * cooldown in the region's row. That subtraction may wrap around, so use the value only as
+     * `env_now() - admin_moved_at`. */
     uint64_t admin_moved_at;
     /* env_now() from which pd_region_view.age_ms counts */
     uint64_t created;
     bool measured; /* its sizes were counted, not estimated */
-    /* Each leader counts only the reads that it serves itself, so the mean of a new leader starts from 0. */
+    /* Each leader counts only the reads that it serves itself, so the read rate of a new leader starts from 0. The next
+     * two fields carry the former rate over a leader change. */
     double former_reads;   /* reads per second of former leaders when the leader changed last */
     uint64_t leader_since; /* env_now() when the leader changed last */
     bool has_range;        /* it is in pd_regions.items */

@@ -29,7 +29,7 @@ static struct pd_report report(uint64_t id, uint64_t conf_ver, uint64_t version,
 
 static enum pd_report_effect handle_report(struct pd_regions *t, struct pd_report r)
 {
-    return pd_regions_handle_report(t, &r, 1000);
+    return pd_regions_handle_report(t, &r, /* now */ 1000);
 }
 
 /* Checks that the table counts the replicas and leaders of each store correctly. */
@@ -112,6 +112,7 @@ TEST(regions_older_terms_and_epochs_are_ignored)
 {
     struct pd_regions t;
     pd_regions_init(&t, 1);
+    /* report(id, conf_ver, version, start key, end key, term) */
     CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, report(1, 1, 3, "", NULL, 7)), PD_REPORT_STATISTICS);
     /* an earlier term; then a later term with an older `version` */
@@ -221,8 +222,9 @@ TEST(regions_d22_the_report_of_a_removed_replica_is_recognized)
     pd_regions_free(&t);
 }
 
-/* Region 2 was merged into region 1, which was split at the same key again. A store that was down has still a replica
- * of region 2, and all members that this replica knows have left the region before the merge. */
+/* Region 2 was merged into region 1, which was split at the same key again. A store that was down still has a replica
+ * of region 2. No peer can tell it about the merge: all that it knows have left the region before. So the PD leader
+ * must recognize from the replica's report that its region was merged. */
 TEST(regions_the_replica_of_a_merged_region_is_recognized)
 {
     struct pd_regions t;
@@ -233,7 +235,7 @@ TEST(regions_the_replica_of_a_merged_region_is_recognized)
              PD_REPORT_CHANGED); /* nothing is known about its range yet */
     CHECK_EQ(handle_report(&t, report(7, 1, 5, "m", NULL, 4)), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, left_over), PD_REPORT_OF_MERGED_REGION);
-    /* another region has its range with the same version, so region 2 may be the newer one */
+    /* with the same version as region 7, which has its range, region 2 may be the newer one: it is not called merged */
     left_over.region.version = 5;
     CHECK_EQ(handle_report(&t, left_over), PD_REPORT_STALE);
     CHECK_EQ(t.count, 2);
@@ -246,8 +248,8 @@ TEST(regions_a_new_pd_leader_starts_from_the_saved_rows)
     struct pd_report whole = report(1, 1, 1, "", NULL, 9), right = report(2, 2, 2, "m", NULL, 9);
     for (int right_first = 0; right_first < 2; right_first++) {
         pd_regions_init(&t, 1);
-        pd_regions_restore(&t, right_first ? &right : &whole, 5);
-        pd_regions_restore(&t, right_first ? &whole : &right, 5);
+        pd_regions_restore(&t, right_first ? &right : &whole, /* now */ 5);
+        pd_regions_restore(&t, right_first ? &whole : &right, /* now */ 5);
         pd_regions_restored(&t);
         check_table(&t);
         CHECK_EQ(t.count, 1); /* the row of region 1 is from before the split */
@@ -313,7 +315,7 @@ TEST(regions_any_order_of_reports_ends_with_the_newest)
                 if (history[i].region.id == id && (row == NULL || prng_chance(&p, 2, 3)))
                     row = &history[i];
             if (id == 1 || prng_chance(&p, 9, 10))
-                pd_regions_restore(&t, row, 5);
+                pd_regions_restore(&t, row, /* now */ 5);
         }
         pd_regions_restored(&t);
         check_table(&t);

@@ -66,8 +66,8 @@ static unsigned shared_with_peers(const struct pd_view *view, const struct pd_re
     return sum;
 }
 
-/* Returns how many replicas the store will have when all directives are done. A learner that a directive has already
- * added counts twice. */
+/* Returns how many replicas the store will have when all directives are done. The result is too high by one for each
+ * replica that a running directive has added already: it is in both `region_count` and `incoming`. */
 static uint64_t replicas_after_moves(const struct pd_store_view *s)
 {
     return s->region_count + s->incoming -
@@ -98,7 +98,7 @@ static struct pd_store_view *best_store(const struct pd_view *view, struct pd_st
     unsigned best_shared = 0;
     for (size_t i = 0; i < view->store_count; i++) {
         struct pd_store_view *s = &stores[i];
-        /* the limit for repairs is twice that for other moves */
+        /* 2 *: for repairs, a store may take part in twice as many concurrent moves as usual */
         if (!is_up(s) || pd_check_find_peer(r, s->id) != NULL ||
             !pd_repair_has_room(s, r, free_min) ||
             s->incoming + s->outgoing >= 2 * PD_STORE_MOVES_MAX)
@@ -192,7 +192,7 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
 }
 
 /* Returns true if the region has a directive, and the last report of its leader is too old. Such a directive is
- * cancelled: it makes no progress, but still counts as a move (PD_STORE_MOVES_MAX). */
+ * cancelled: it makes no progress, but counts against the limit of concurrent moves (PD_STORE_MOVES_MAX). */
 static bool is_stuck(const struct pd_region_view *r, const struct pd_repair_config *config)
 {
     return (r->from != 0 || r->to != 0) && r->reported_ms > PD_REPORT_AGE_MAX_MS &&
@@ -225,7 +225,8 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
 
 struct health { /* of one region's replicas */
     unsigned voters, learners;
-    /* stores of a learner, of a voter that must be replaced, and of a voter that may be removed; 0: none */
+    /* Ids of stores; 0: none. `learner` has a learner, `lost` has a voter that must be replaced, and `surplus` has the
+     * voter to remove if there are too many. */
     uint64_t learner, lost, surplus;
     const char *why; /* why the voter on `lost` must be replaced */
 };
@@ -252,7 +253,7 @@ static struct health check_health(const struct pd_view *view, const struct pd_re
         /* a replica on a draining store still works, so one on a lost store is replaced first */
         if (why != NULL && (h.lost == 0 || strcmp(h.why, "draining") == 0))
             h.lost = p->store, h.why = why;
-        if (p->leader || s == NULL)
+        if (p->leader || s == NULL) /* not a candidate for h.surplus */
             continue;
         uint64_t store_replicas = replicas_after_moves(s);
         if (h.surplus == 0 || (surplus_alive && !p->alive) ||

@@ -6,8 +6,8 @@
  *   too many voters                        one is removed
  *   a directive                            gets its next step
  *
- * It is the only policy of a cluster without scripts. It also replaces scripts that have failed, but then removes no
- * surplus voters. The log and the decisions show such a failure. The built-in policy never balances stores. The same
+ * It is the only policy of a cluster without scripts. It is also the fallback when the scripts fail, but then removes
+ * no surplus voters. The log and the decisions show such a failure. The built-in policy never balances stores. The same
  * view and configuration always lead to the same proposals. */
 #pragma once
 
@@ -19,7 +19,7 @@ struct pd_repair_config {
     uint64_t down_ms; /* a store without a heartbeat for this long is lost */
     /* fraction of its disk that a store keeps free: a replica that would need this space goes elsewhere */
     double free_min;
-    /* the built-in policy replaces scripts that have failed, so it removes no surplus voters */
+    /* true: the built-in policy runs only because the scripts have failed, and must not remove surplus voters */
     bool fallback;
 };
 
@@ -30,8 +30,9 @@ unsigned pd_repair_wanted_replicas(const struct pd_region_view *region,
 bool pd_repair_has_room(const struct pd_store_view *store, const struct pd_region_view *region,
                         double free_min);
 
-/* Writes at most `max` proposals to `ret` and returns how many. `stores`: view->stores, or a copy of it. The
- * function adds each proposed replica to `incoming` of its store there, so that not all replicas go to one store. */
+/* Writes at most `max` proposals to `ret` and returns how many. `stores`: a writable pointer to view->stores, or to a
+ * copy of it. For each proposed replica, the function increments `incoming` of the target in `stores`, so that not all
+ * replicas go to one store. */
 size_t pd_repair(const struct pd_view *view, struct pd_store_view *stores,
                  const struct pd_repair_config *config, struct pd_proposal *ret, size_t max);
 /* Sets `ret` to the next step of the region's directive. False: there is nothing to do now. */

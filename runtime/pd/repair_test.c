@@ -239,7 +239,8 @@ TEST(repair_replaces_what_a_lost_store_held)
     check_replicas(m, 3, /* except */ 2);
     /* one directive for each replica that store 2 had */
     CHECK_EQ(m->directives, REGIONS * 3 / 5);
-    /* the most and the fewest replicas on one store; the lost store 2 does not count */
+    /* Finds the most and the fewest replicas on one store. The lost store 2 is skipped: taking `most` for it changes
+     * neither result. */
     uint64_t most = 0, least = REGIONS;
     for (uint64_t id = 1; id <= 5; id++) {
         uint64_t n = id == 2 ? most : store_of(m, id)->region_count;
@@ -271,8 +272,8 @@ TEST(repair_d78_one_plan_uses_all_stores)
     free(m);
 }
 
-/* Without a leader a region cannot carry out its directive, but the directive still counts as a move, and the number of
- * moves is limited. So it is cancelled after a while. */
+/* Without a leader a region cannot carry out its directive, but the directive still counts against the limit of
+ * concurrent moves. So it must be cancelled when the leader has not reported for down_ms. */
 TEST(repair_gives_up_directives_of_regions_without_a_leader)
 {
     struct model *m = model_new(/* stores */ 5, /* regions */ 2, /* replicas */ 3);
@@ -370,7 +371,7 @@ TEST(repair_spreads_over_zones)
     check_replicas(m, 3, /* except */ 0);
     for (size_t i = 0; i < m->region_count; i++) {
         const struct pd_region_view *r = &m->regions[i];
-        unsigned seen = 0;
+        unsigned seen = 0; /* one bit for each zone; store n is in zone (n - 1) % 3 */
         for (size_t k = 0; k < 3; k++)
             seen |= 1u << (r->peers[k].store - 1) % 3;
         CHECK_EQ(seen, 7); /* one replica in each zone */

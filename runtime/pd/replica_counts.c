@@ -62,8 +62,8 @@ void pd_replicas_set(struct pd_replicas *r, uint32_t namespace_id, uint32_t repl
 
 /* ---- Regions ------------------------------------------------------------------------------- */
 
-/* Returns how many replicas a namespace should have. The system's namespace, 0, should have as many as the namespace
- * with the most. */
+/* Returns how many replicas a namespace should have. The system's namespace, 0, gets the highest count of all
+ * namespaces, because they all depend on it. */
 static uint32_t wanted_replicas(const struct pd_replicas *r, uint32_t configured,
                                 uint32_t namespace_id)
 {
@@ -81,7 +81,7 @@ static uint32_t last_namespace(const struct pd_region_view *region)
     if (region->end_key.len < NAMESPACE_BYTES)
         return 0;
     uint32_t end = load_u32_be(region->end_key.data);
-    /* an end key that is only an id is the first key of that namespace, so the region has none of its keys */
+    /* The end key is exclusive. If it is only a namespace id, the region ends just before that namespace. */
     return region->end_key.len == NAMESPACE_BYTES && end > 0 ? end - 1 : end;
 }
 
@@ -97,8 +97,9 @@ void pd_replicas_of_region(const struct pd_replicas *r, uint32_t configured,
     uint32_t last = last_namespace(region),
              replicas_of_first = wanted_replicas(r, configured, first);
     region->replicas = replicas_of_first;
-    /* r->items has only namespaces with a number of their own. All namespaces between two items have the configured
-     * number, so the loop checks the first of them and skips the others. */
+    /* Goes through the region's other namespaces, to find the highest replica count and the first change of the count.
+     * r->items has only namespaces with a count of their own. All namespaces between two items have the configured
+     * count, so the loop checks the first of them and skips the others. */
     for (uint64_t id = (uint64_t)first + 1; id <= last;) {
         size_t at = find_index(r, (uint32_t)id);
         bool is_item = at < r->count && r->items[at].namespace_id == id;
@@ -159,7 +160,7 @@ void pd_replicas_save(struct pd_replicas *r, struct pd_rows *rows)
         pb_append_u64(&row, 1, one->namespace_id);
         pb_append_u64(&row, 2, one->replicas);
     }
-    pd_rows_put(rows, PD_ROW_REPLICAS, 0, buf_bytes(&row));
+    pd_rows_put(rows, PD_ROW_REPLICAS, /* id */ 0, buf_bytes(&row));
     r->unsaved = false;
     buf_free(&row);
 }

@@ -2,8 +2,8 @@
  *
  *   row !pd|replicas in the system region:   orders 5, logs 1        every other namespace: the configured number
  *
- * A region may have keys of several namespaces. Then it has as many replicas as the namespace with the most, until the
- * region is split where the number changes:
+ * A region may have keys of several namespaces. Then it gets the highest of their replica counts, until it is split at
+ * the namespace where the count changes:
  *
  *   [ default 3      | orders 5   | logs 1 )  5 replicas
  *                    ^ pd_region_view.split_namespace */

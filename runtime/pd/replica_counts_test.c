@@ -16,7 +16,7 @@ static void expect(const struct pd_replicas *all, struct bytes start, struct byt
                    unsigned replicas, unsigned split_namespace)
 {
     struct pd_region_view r = { .start_key = start, .end_key = end, .end_unbounded = end.len == 0 };
-    pd_replicas_of_region(all, 3, &r);
+    pd_replicas_of_region(all, /* configured */ 3, &r);
     CHECK_EQ(r.replicas, replicas);
     CHECK_EQ(r.split_namespace, split_namespace);
 }
@@ -30,7 +30,7 @@ TEST(a_region_has_as_many_replicas_as_its_namespace_with_the_most)
     pd_replicas_set(&all, 7, 1);
     pd_replicas_set(&all, 5, 4);
     pd_replicas_set(&all, 5, 5);
-    expect(&all, KEY("\0\0\0\5a"), KEY("\0\0\0\5b"), 5, 0);
+    expect(&all, KEY("\0\0\0\5a"), KEY("\0\0\0\5b"), /* replicas */ 5, /* split_namespace */ 0);
     expect(&all, KEY("\0\0\0\5"), KEY("\0\0\0\6"), 5, 0); /* the end key is not in the region */
     expect(&all, KEY("\0\0\0\5"), KEY("\0\0\0\6a"), 5, 6);
     expect(&all, KEY("\0\0\0\1"), KEY("\0\0\0\5"), 3, 0);
@@ -39,7 +39,7 @@ TEST(a_region_has_as_many_replicas_as_its_namespace_with_the_most)
     expect(&all, KEY("\0\0\0\7x"), none, 3, 8);
     expect(&all, KEY("\0\0\0\7x"), KEY("\0\0\0\7y"), 1, 0);
     expect(&all, KEY("\0\0\0\10"), none, 3, 0);
-    /* the system's namespace needs as many as any other */
+    /* the system's namespace, 0, gets the highest count of all namespaces */
     expect(&all, none, KEY("\0\0\0\1"), 5, 0);
     expect(&all, none, none, 5, 1);
     pd_replicas_set(&all, 5, 0);
@@ -65,7 +65,8 @@ TEST(the_number_stays_when_the_pd_leader_changes)
     struct err e = { 0 };
     fixture_run(r, 5 * SECOND);
     CHECK_EQ(voters(r), 3);
-    CHECK_EQ(pd_set_replicas(r->pd, 9, PD_REPLICAS_MAX + 1, &e), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(pd_set_replicas(r->pd, /* namespace_id */ 9, PD_REPLICAS_MAX + 1, &e),
+             ERR_INVALID_ARGUMENT);
     /* namespace 9, which is in region 1, gets five replicas; then the PD leader changes */
     CHECK_OK(pd_set_replicas(r->pd, 9, 5, &e), e);
     fixture_run(r, SECOND);
@@ -87,7 +88,7 @@ TEST(the_number_is_refused_while_an_earlier_version_may_become_the_pd_leader)
     struct err e = { 0 };
     r->min_version = PD_VERSION_FIRST;
     fixture_run(r, 2 * SECOND);
-    CHECK_EQ(pd_set_replicas(r->pd, 9, 5, &e), ERR_UPGRADE_REQUIRED);
+    CHECK_EQ(pd_set_replicas(r->pd, /* namespace_id */ 9, 5, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "flotilla cluster finalize");
     CHECK_EQ(pd_get_replicas(r->pd, 9), 0);
     fixture_free(r);

@@ -5,7 +5,7 @@
 
 enum { VOTER = 0, LEARNER = 1 };     /* kv.Peer.role */
 static const double thousand = 1000; /* rates are sent as operations per 1000 seconds */
-static const uint64_t rate_max = UINT64_C(1) << 50; /* exact in a double */
+static const uint64_t rate_max = UINT64_C(1) << 50; /* cap; a double holds it exactly */
 
 /* ---- kv.Region ---------------------------------------------------------------------------- */
 
@@ -19,9 +19,10 @@ void pd_report_put_region(struct buf *out, const struct pd_region_view *r)
     pb_append_u64(out, 1, r->id);
     pb_append_bytes(out, 2, r->start_key);
     if (r->end_unbounded)
-        pb_append_u64(out, 4, 1);
+        pb_append_u64(out, 4, /* true */ 1);
     else
         pb_append_item(out, 3, r->end_key);
+    /* the epoch and each peer are nested messages: first their tag and length, then their fields */
     pb_append_head(out, 5, pb_u64_size(1, r->conf_ver) + pb_u64_size(2, r->version));
     pb_append_u64(out, 1, r->conf_ver);
     pb_append_u64(out, 2, r->version);
@@ -131,7 +132,7 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
     pb_append_u64(out, 9, r->writes);
     pb_append_u64(out, 10, encode_rate(r->reads_per_s));
     pb_append_u64(out, 11, encode_rate(r->writes_per_s));
-    for (size_t i = 0; i < r->peer_count; i++) {
+    for (size_t i = 0; i < r->peer_count; i++) { /* a nested PeerReport for each peer */
         pb_append_head(out, 12,
                        pb_u64_size(1, r->peers[i].behind) + pb_u64_size(2, r->peers[i].alive));
         pb_append_u64(out, 1, r->peers[i].behind);

@@ -3,8 +3,8 @@
  *   sent by                      content
  *   leader                       epoch, range, peers, sizes and rates. If several stores claim to lead the region,
  *                                the newest epoch counts, then the latest term
- *   other replica                epoch, range, peers and its own peer id. It reports only if it knows no leader, or has
- *                                led until now. Perhaps it was removed from the region and does not know it */
+ *   other replica                epoch, range, peers and its own peer id. It reports only if it has just lost the
+ *                                leadership, or knows no leader: it may have been removed without being told */
 #pragma once
 
 #include "base/buf.h"

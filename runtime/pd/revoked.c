@@ -133,7 +133,7 @@ void pd_revoked_save(struct pd_revoked *r, struct pd_rows *rows)
     if (!r->unsaved)
         return;
     pd_revoked_put(&row, r);
-    pd_rows_put(rows, PD_ROW_REVOKED, 0, buf_bytes(&row));
+    pd_rows_put(rows, PD_ROW_REVOKED, /* id */ 0, buf_bytes(&row));
     r->unsaved = false;
     buf_free(&row);
 }

@@ -15,7 +15,7 @@ enum {
 };
 
 /* Revokes the certificate with this serial number. If `serial` is "", revokes all certificates with this common name
- * that were made until `time_ms`. Their owner can get a new certificate with the same name. */
+ * that were issued up to `time_ms`. A later certificate with the same name is accepted. */
 struct pd_revocation {
     char name[PD_REVOKED_NAME + 1];
     /* hexadecimal digits in capital letters, as `openssl x509 -serial` prints them */

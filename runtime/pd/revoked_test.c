@@ -73,8 +73,9 @@ TEST(a_node_keeps_the_list_for_its_next_start)
     pd_metadata_put_revoked(&before, &file);
     CHECK_OK(pd_metadata_read_revoked(&after, buf_bytes(&file), &changed, &e), e);
     CHECK(changed && after.revoked.version == 7 && after.revoked.count == 1);
-    /* A truncated list is refused, unless it ends before the first revocation. The file begins with 3 bytes of tag and
-     * length, then come 9 bytes of version. */
+    /* The list is cut off at every length. It must be refused, unless the cut is before the first revocation: then it
+     * may be read as an empty list. In `file`, 3 bytes of tag and length come before the list, whose first 9 bytes are
+     * its version. */
     for (size_t len = 3; len < file.len; len++) {
         struct buf part = { 0 };
         pb_append_item(&part, PD_RESPONSE_REVOKED, bytes_from(file.data + 3, len - 3));

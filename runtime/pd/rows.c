@@ -68,7 +68,7 @@ static void add_mutation(struct pd_rows *rows, enum pd_row kind, uint64_t id,
 {
     uint8_t key[PD_ROW_KEY_MAX];
     if (rows->memory.cap == 0)
-        arena_init(&rows->memory, SIZE_MAX, NULL, 0);
+        arena_init(&rows->memory, SIZE_MAX, NULL, 0); /* at the first use; no size limit */
     struct mvcc_mutation m = { .remove = value == NULL };
     m.key = copy_bytes(rows, bytes_from(key, make_key(kind, id, key)));
     if (value != NULL)
@@ -101,7 +101,8 @@ struct scan {
     enum pd_row kind;
     err_t (*each)(void *user, uint64_t id, struct bytes value, struct err *e);
     void *user;
-    /* the last key that was read and a zero byte: the next page begins there */
+    /* The last key that was read, followed by a zero byte. That is the next possible key, where the next page
+     * begins. */
     uint8_t last[PD_ROW_KEY_MAX + 1];
     size_t rows; /* how many were read in this page */
 };
@@ -144,7 +145,7 @@ err_t pd_rows_each(const struct mvcc *store, enum pd_row kind,
     do {
         s.rows = 0;
         rc = store->scan_at(store->self, &range, scan_row, &s, e);
-        /* the last key (prefix and id) and a zero byte */
+        /* the next page begins right after the last key: its prefix, its 8-byte id, and a zero byte */
         range.start = bytes_from(s.last, prefix.len + 8 + 1);
     } while (rc == ERR_OK && s.rows == PAGE);
     return rc;

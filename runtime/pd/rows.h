@@ -1,6 +1,6 @@
 /* The rows of the placement driver in the system namespace, beside those of the route catalog (catalog/record.h).
  *
- *   !pd|numbers              pd.NumberBound
+ *   !pd|numbers              pd.NumberBound: the bound of allocated ids (ids.h)
  *   !pd|version              pd.ClusterVersion
  *   !pd|store| id be64       pd.Store, and PD_ROW_STORE_SILENCE
  *   !pd|region| id be64      kv.Region with the newest reported epoch, and PD_ROW_REGION_COOLDOWN
@@ -32,7 +32,7 @@ enum pd_row {
     PD_ROW_REVOKED,
     PD_ROW_REPLICAS,
 };
-enum { PD_ROW_KEY_MAX = 12 + 8 };
+enum { PD_ROW_KEY_MAX = 12 + 8 }; /* the longest prefix, and an id */
 /* The row of a region is a kv.Region. If an administrator has moved the region lately, the row has one more field, a
  * fixed64 with this number: the time when the region's cooldown ends, in ms of the hybrid logical clock. Earlier
  * versions ignore the field. */

@@ -47,8 +47,9 @@ static void add_stores(struct pd *pd, struct pd_rows *rows)
         struct pd_store_status *s = pd->stores.items[i];
         if (s->saved)
             continue;
-        /* In a new session a store counts as up before its first heartbeat. Its row then keeps the silence that earlier
-         * sessions have saved. */
+        /* The row has the time since the store's last heartbeat, for the next PD leader. At the start of a session
+         * every store is assumed to be up. For a store that is up, the row keeps `silent_before_ms`: the time that
+         * earlier sessions have saved, or 0 once the store has sent a heartbeat. */
         s->saved_silence_ms =
             pd_stores_is_up(s, now) ? s->silent_before_ms : pd_stores_silence_ms(s, now);
         buf_clear(&value);
@@ -60,8 +61,8 @@ static void add_stores(struct pd *pd, struct pd_rows *rows)
     buf_free(&value);
 }
 
-/* Adds the rows of unsaved regions, until `rows` has REGIONS_BYTES. The list is in the order of changes, so most
- * unsaved regions are near its end: the loop begins there. */
+/* Adds the rows of unsaved regions, until `rows` has REGIONS_BYTES. The loop goes backwards through the list of
+ * changes, because most unsaved regions have changed recently, and are near its end. */
 static void add_regions(struct pd *pd, struct pd_rows *rows)
 {
     struct buf value = { 0 };
@@ -123,7 +124,7 @@ static void add_id_bound(struct pd *pd, struct pd_rows *rows)
     if (pd->save.ids_end == 0)
         return;
     pb_append_fixed64(&value, 1, pd->save.ids_end);
-    pd_rows_put(rows, PD_ROW_NUMBERS, 0, buf_bytes(&value));
+    pd_rows_put(rows, PD_ROW_NUMBERS, /* id */ 0, buf_bytes(&value));
     buf_free(&value);
 }
 
@@ -172,7 +173,7 @@ static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct
         uint64_t id = t->changed_routes[i];
         const struct pd_region *r = pd_regions_find(t, id);
         if (i + 1 < t->changed_routes_count && t->changed_routes[i + 1] == id)
-            continue; /* the same id follows */
+            continue; /* a duplicate: only its last occurrence is handled */
         if (r != NULL && r->has_range)
             routes[put_count++] = route_of(&r->view);
         else
@@ -273,7 +274,7 @@ static void write_done(struct pd_write *w)
     err_t rc = w->rc;
     bool same_session = pd->leads && pd->session == pd->save.session;
     if (same_session && rc == ERR_EPOCH_NOT_MATCH) {
-        /* region 1 was split or has other peers by now */
+        /* region 1 was split or has other peers by now: retry at once */
         write_rows(pd);
         return;
     }
@@ -343,7 +344,8 @@ static void begin_write(struct env_timer *timer)
     struct err e = { 0 };
     if (!pd_is_leader(pd))
         return;
-    if (env_timer_active(timer)) /* pd_is_leader() has begun a session, and started the timer */
+    /* If pd_is_leader() has just begun a new session, it has restarted this timer. The write then waits for it. */
+    if (env_timer_active(timer))
         return;
     if (pd->save.refused) {
         pd->save.refused = false;
