@@ -69,7 +69,7 @@ case_of 'two stores join'
 config 2
 run 2 "$f" init --config "$tmp/2.lua" --join 10.99.0.1:7700
 errs 'flotilla cluster token'
-first=$(token 1) # a token; $second and $third are ids of stores
+first=$(token 1) # $first is a token, whereas $second and $third below are store ids
 # with_package COMMAND...: runs the command on a machine whose /etc has only the config $tmp/etc/flotilla/node.lua.
 with_package() { unshare --mount sh -c 'mount --bind "$0" /etc && exec "$@"' "$tmp/etc" "$@"; }
 mkdir -p "$tmp/etc/flotilla"
@@ -86,14 +86,15 @@ cluster_start 2 || die 'the second store did not start'
 run 0 names_of 2
 is "IP Address:10.99.0.2, URI:$cluster/store/$second"
 config 3
-until_says A token 2 --ttl 10m # store 2 is not the PD leader, and can make a token as soon as it knows the PD leader
+# Store 2 is not the PD leader. It can make a token as soon as it knows the PD leader. The token is left in $out.
+until_says A token 2 --ttl 10m
 # Passes the token through standard input, so that the list of processes does not show it.
 joins_by_pipe() { printf '%s\n' "$2" | joins "$1" - "$3"; }
 run 0 joins_by_pipe 3 "$out" 2
 third=$(created_id)
 # Without the authority's key, store 3 cannot renew its own certificate: the PD leader has to do it, as for a gateway.
-# The renewal is due at once, because the ca.crt of store 3 now begins with another authority. This is also the case
-# when an authority is replaced.
+# To make store 3 renew at once, the test puts another authority at the beginning of its ca.crt. The file looks the same
+# when an administrator replaces the authority.
 run 0 "$f" cert authority "$tmp/other"
 rm "$tmp/3/tls/ca.key"
 cat "$tmp/other/ca.crt" "$tmp/1/tls/ca.crt" >"$tmp/3/tls/ca.crt"
@@ -117,17 +118,20 @@ gateway_token=$(token 1 --gateway)
 run 3 joins 6 "$gateway_token"
 errs 'is for a gateway'
 config 6 "role = 'gateway', advertise_address = '10.99.0.2:7700', cluster = { join = '10.99.0.1:7700' },"
-run 3 joins 6 "$gateway_token" # its certificate would have the name of a store, and could not be revoked
+# A gateway with the address of store 2 is refused. Its certificate would have the name of that store, and so could not
+# be revoked.
+run 3 joins 6 "$gateway_token"
 errs "store ${second:?} has the address"
 config 6 "role = 'gateway', cluster = { join = '10.99.0.1:7700' },"
 run 0 joins 6 "$gateway_token"
 run 1 test -e "$tmp/6/tls/ca.key"
 of_gateway() { openssl x509 -noout -subject -in "$tmp/6/tls/node.pem" | grep 'OU = Flotilla gateway'; }
 run 0 of_gateway
-# It does not get the host that it names, but the one from which it connects. On one machine that is the server's.
+# The certificate has the IP address from which the gateway has connected, not the one in its config. Here all nodes are
+# on one machine, so a connection to node 1 also comes from 10.99.0.1.
 run 0 names_of 6
 is "IP Address:10.99.0.1, DNS:node.invalid, URI:$cluster"
-# The gateway renews its certificate at once, for the same reason as store 3 above.
+# Another authority at the beginning of ca.crt makes the gateway renew its certificate at once.
 cat "$tmp/other/ca.crt" "$tmp/1/tls/ca.crt" >"$tmp/6/tls/ca.crt"
 cp "$tmp/6/tls/node.pem" "$tmp/before.pem"
 cluster_start 6 || die 'the gateway did not start'
@@ -182,6 +186,8 @@ case_of 'a node that was away while a certificate was revoked'
 cluster_kill 2
 until_does "$f" cert revoke eve # may fail at first: the second store may have been the PD leader
 cluster_start 2 || die 'the second store did not start again'
+# The name eve has two certificates. Store 2 must refuse $tmp/eve at once, since it was revoked before the kill. It must
+# refuse $tmp/again when it has learnt of the new revocation.
 run 4 "$f" --certs "$tmp/eve" -e 10.99.0.2:7700 kv get k
 refuses() { ! "$f" --certs "$tmp/again" -e 10.99.0.2:7700 kv get k; }
 until_does refuses
@@ -271,7 +277,8 @@ run 3 joins 4 "$old_token"
 errs 'another cluster'
 
 case_of 'a web page whose name was given the address of a node that other machines may use'
-# DNS rebinding: `stranger.example` resolves to the address of node 8, so browsers take the node for that site.
+# DNS rebinding: if `stranger.example` resolves to the address of node 8, a browser lets that site read from the node.
+# So the node must refuse requests with that Host header, except for /metrics.
 code_of() { curl --noproxy '*' -s -o /dev/null -w '%{http_code}' "http://10.99.0.8:7780$1" "${@:2}"; }
 until_says 404 code_of /assertions # there is no such namespace
 run 0 code_of /assertions -H 'Host: stranger.example'
@@ -280,11 +287,13 @@ run 0 code_of /metrics -H 'Host: stranger.example'
 is 200
 
 case_of 'a port that was forwarded by a proxy, as rootless Podman does'
-# Such a proxy connects from the address of the container, so the node sees its own address.
+# Such a proxy connects from the address of the container, so a remote client seems to have the node's own address. The
+# node must not treat that client as local: it must refuse the web page, which a client on loopback gets.
 config 5 'allow_remote = true'
 sed -i "s/address = '127.0.0.1:0'/address = '0.0.0.0:7781', allow_remote = true/" "$tmp/5.lua"
 run 0 "$f" init --config "$tmp/5.lua"
 cluster_start 5 || die 'the store with HTTP on all addresses did not start'
+# answer_to FROM TO PATH: sends a GET from the address FROM to the address TO, and prints the HTTP status.
 answer_to() { curl --noproxy '*' -s -o /dev/null -w '%{http_code}' --interface "$1" "http://$2:7781$3"; }
 run 0 answer_to 10.99.0.5 10.99.0.5 /
 is 403

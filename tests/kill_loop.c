@@ -30,10 +30,11 @@ enum { KEYS = 12, BATCHES = 4, BATCH_KEYS = 3, VALUE_MAX = 3000 };
  * no two keys of a writer have the same values. */
 enum { FIRST_BATCH_KEY = 100, FIRST_CAS_KEY = 200 };
 
-/* What a key, or all keys of a batch, must have: the value `number` (0: no value), and for a versioned key `version`.
- * `undecided`: a write was interrupted, so the key may have the value `maybe` and the next version instead. */
+/* The expected state of a key, or of all keys of a batch. */
 struct state {
+    /* `version`: only checked for versioned keys. `number`: identifies the value, see value_make(); 0: no value */
     uint64_t version, number, maybe;
+    /* A write was interrupted. If it has happened, the key has the value with the number `maybe`, and `version` + 1. */
     bool undecided;
 };
 struct writer {
@@ -136,8 +137,8 @@ static bool update_state(struct writer *w, struct state *s, uint64_t number, int
 
 /* ---- Checking after a restart ------------------------------------------------------------- */
 
-/* Reads the raw key KIND/WRITER/`i`, and sets `*ret` to the number of its value. `value_key`: its key number for
- * value_make(). Returns false if the key cannot be read. */
+/* Reads the writer's raw key number `i` of this `kind`, and sets `*ret` to the number of its value (value_number()).
+ * `value_key`: the argument `key` with which value_make() has made the value. Returns false if the read fails. */
 static bool read_raw_key(struct writer *w, struct flotilla *db, const char *kind, unsigned i,
                          unsigned value_key, uint64_t *ret)
 {
@@ -245,13 +246,15 @@ static bool write_cas(struct writer *w, struct flotilla *db)
     size_t len = value_make(value, w->id, FIRST_CAS_KEY + i, number);
     int code;
     if (number == 0)
-        code = flotilla_cas_delete(db, FLOTILLA_NAMESPACE, k, &s->version, &version, NULL, &e);
-    else
+        code = flotilla_cas_delete(db, FLOTILLA_NAMESPACE, k, &s->version, &version,
+                                   /* current */ NULL, &e);
+    else /* the expected version 0 means that the key must have no value */
         code = flotilla_cas_put(db, FLOTILLA_NAMESPACE, k, s->number == 0 ? 0 : s->version,
-                                flotilla_bytes(value, len), &version, NULL, &e);
+                                flotilla_bytes(value, len), &version, /* current */ NULL, &e);
     if (!update_state(w, s, number, code, &e))
         return false;
-    if (code != FLOTILLA_OK || version != s->version) /* no other writer uses this key */
+    /* No other writer uses this key, so the CAS must succeed and raise the version by exactly 1. */
+    if (code != FLOTILLA_OK || version != s->version)
         fail(w, "new version", key, version, s->version, (uint64_t)code);
     return true;
 }
@@ -289,7 +292,7 @@ static bool increment_counter(struct writer *w, struct flotilla *db)
     char text[24];
     snprintf(text, sizeof text, "%llu", n + 1);
     int code = flotilla_cas_put(db, FLOTILLA_NAMESPACE, FLOTILLA_TEXT("counter"), v.version,
-                                FLOTILLA_TEXT(text), NULL, NULL, &e);
+                                FLOTILLA_TEXT(text), /* version */ NULL, /* current */ NULL, &e);
     flotilla_value_free(&v);
     enum outcome outcome = classify_result(w, code, &e);
     if (code == FLOTILLA_OK)
@@ -305,7 +308,7 @@ static void *writer_run(void *arg)
     struct writer *w = arg;
     struct flotilla *db;
     struct flotilla_error e;
-    /* The checks have a long timeout. */
+    /* This long timeout is for the reads of check_raw() and check_cas(). */
     struct flotilla_options o = { .size = sizeof o, .endpoint = endpoint, .timeout_ms = 20000 };
     if (flotilla_open(&o, &db, &e) != FLOTILLA_OK) {
         if (!atomic_load(&stopping))

@@ -47,8 +47,8 @@ node_new "$tmp/n" || failed 'init fails because of lost+found'
 run 0 find "$tmp/n/data" -type f -perm /077
 is ''
 
-# Succeeds once the node $pid handles SIGTERM; until then the signal would end it with an error. The process begins as a
-# copy of this shell, which handles SIGTERM too, so its name is also checked.
+# Succeeds once the node $pid has a handler for SIGTERM (bit 0x4000 of SigCgt). An earlier SIGTERM would end it with an
+# error. The name of the process is checked too: before exec it is a copy of this shell, which also has such a handler.
 takes_signals() {
     grep -qx flotilla "/proc/$pid/comm" && (( 0x$(awk '/^SigCgt/ { print $2 }' "/proc/$pid/status") & 0x4000 ))
 }
@@ -86,7 +86,7 @@ node_new "$tmp/pipe" "storage = { ballast_bytes = 0 }, log = { file = '$log' },"
 rm "$log" && mkfifo "$log"
 run 124 timeout 3 "$f" start --config "$tmp/pipe/node.lua"
 errs 'waiting for its reader'
-exec {reader}<>"$log" # for writing too, so that this does not wait for a writer
+exec {reader}<>"$log" # read-write: opening a pipe read-only would block until it has a writer
 node_start || die 'the node did not start although the pipe has a reader'
 mv "$log" "$log.old" && mkfifo "$log" # the new pipe has no reader, so the log must stay in the old one
 kill -HUP "$pid"
@@ -103,8 +103,8 @@ node_new "$tmp/large" "memory_bytes = '16TiB', storage = { ballast_bytes = 0 }, 
 run 0 grep "$too_much" "$node_dir/log"
 node_kill
 
-# The node may exceed memory_bytes by its code, its stacks, and freed memory that malloc keeps, so the check allows twice
-# as much. A node that keeps all these values in its caches takes about 270 MiB.
+# Writes and reads 200 values of 1 MB. The node's peak memory must stay below twice memory_bytes: the margin is for its
+# code, its stacks, and freed memory that malloc keeps. A node that cached all the values would take about 270 MiB.
 case_of 'large values with little memory'
 node_new "$tmp/small" "memory_bytes = '96MiB', storage = { ballast_bytes = 0 },
     policy = { memory_bytes = '16MiB', session_memory_bytes = '16MiB' }," && node_start || die 'the node did not start'
@@ -119,6 +119,8 @@ run 1 grep "$too_much" "$node_dir/log"
 node_kill
 node_dir=$tmp/n
 
+# 150 HTTP connections send nothing. The node must still answer health checks, and must not drop the connection $busy,
+# which is in the middle of a request.
 case_of 'silent HTTP connections'
 mkdir "$tmp/n/data/wal/lost+found"
 node_start || die 'the node did not start'
@@ -134,7 +136,7 @@ for path in healthz readyz; do
     says ' 200 '
     exec {probe}>&-
 done
-printf '{}' >&"$busy" # the rest of a request that began before the others connected
+printf '{}' >&"$busy" # the body of the POST that began before the idle connections were opened
 read -r -t 5 out <&"$busy"
 command='POST /assertions'
 says ' 400 '

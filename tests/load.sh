@@ -26,7 +26,7 @@ loader=$!
 exec 9>"$tmp/fifo"
 head -1000 "$tmp/rows" >&9
 until_says 1000 sh -c "'$f' kv dump --cas | wc -l"
-kill -STOP "${cluster_pids[$leader]}" # so the leader does not answer the next rows
+kill -STOP "${cluster_pids[$leader]}" # the next rows stay unanswered until the kill
 sed -n '1001,2000p' "$tmp/rows" >&9
 sleep 1
 cluster_kill "$leader"

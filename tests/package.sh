@@ -2,9 +2,9 @@
 # Makes the Debian packages, and installs, uses and removes them as an administrator would. This machine stays
 # unchanged: the test works on an overlay of its file system, in a network namespace of its own.
 #
-# Then three such overlays become the hosts of a cluster, within five minutes, by commands that the test reads from
-# docs/deploy.md. It adds a fourth host and a user, restores a backup into another cluster, upgrades all hosts, and
-# removes the fourth one.
+# Then the test builds a cluster of three hosts, each with its own overlay, with the commands that it reads from
+# docs/deploy.md. This must take less than five minutes. Finally the test adds a fourth host and a user, restores a
+# backup into another cluster, upgrades all hosts, and removes the fourth host.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 skip() {
@@ -91,7 +91,8 @@ read_commands() {
 declare make_package install edit init_with_sudo enable init make_token join make_user show_status
 read_commands 'Install' make_package install edit init_with_sudo enable
 read_commands 'Start a cluster' init make_token join make_user show_status
-# The test cannot run these three, so it does what they do: with cpack above, and in host_new and host_start.
+# The test cannot run these three commands. It imitates them with cpack (above), host_new and host_start, and only
+# checks here that docs/deploy.md still has them.
 run 0 test "$make_package" = 'make package'
 run 0 test "$edit" = 'editor /etc/flotilla/node.lua'
 run 0 test "$enable" = 'systemctl enable --now flotilla'
@@ -100,8 +101,9 @@ case_of 'three hosts'
 # Each host has its own overlay and its own address. A bridge connects the hosts, and nothing else.
 mount -t tmpfs none /run && mkdir /run/netns || exit 2 # where ip netns keeps its names
 ip link add bridge0 type bridge && ip link set bridge0 up || exit 2
+# on N COMMAND...: runs the command on host N.
 on() { ip netns exec "host$1" chroot "$tmp/host$1" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
-# shell_on N USER LINE: runs a command of the page in the folder of the config
+# shell_on N USER LINE: runs a command line from docs/deploy.md on host N as USER, in /etc/flotilla.
 shell_on() { on "$1" runuser -u "$2" -- sh -c "cd /etc/flotilla && $3"; }
 host_new() { # N: makes a host with the address 10.0.0.N, and installs the package there
     ip netns add "host$1" && ip link add "port$1" type veth peer name eth0 netns "host$1" &&
@@ -168,7 +170,8 @@ third=$store
 host_join 4
 fourth=$store
 until_says 10.0.0.4:7700 anna store list
-# It gets a replica, which its removal must move away again.
+# Moves a replica of region 1 to the fourth store, so that the later removal of this store has something to move away.
+# Succeeds once the replica is there.
 move_to_fourth() { [[ $(replicas_of_region_1) = *[[,]${fourth}[],]* ]] || { anna region move 1 "$third" "$fourth" && false; }; }
 until_does move_to_fourth
 

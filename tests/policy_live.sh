@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Replaces the placement policy of a cluster that is under load. A valid version is used from the next plan on. A
-# version that fails when a node checks it is not used: the last valid one stays. If a version fails only in the real
-# cluster, the built-in policy does what is urgent. Users can see the reason each time, and no request fails.
+# Replaces the placement policy of a cluster that is under load. A valid version is used from the next policy run on.
+# Each node first tries a new version on a made-up cluster. If it fails there, the last valid version stays in use. If
+# it fails only in the real cluster, the built-in policy does the urgent work. Users must be able to see the reason of
+# each failure, and no request may fail.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 clean_up() { # ends the load before setup.sh kills the nodes
@@ -51,10 +52,11 @@ use_policy_with_note 'the second version'
 until_says 'the second version' plan
 
 # Before a node uses a new script, it runs the script once on a made-up cluster of five stores: the trial run. The first
-# loop makes scripts that fail there. Those of the second loop fail only if there are fewer than five stores, so they
-# pass the trial run and fail in the real cluster.
+# `for` loop below makes scripts that fail there. The scripts of the second loop fail only if there are fewer than five
+# stores, so they pass the trial run and fail in the real cluster.
 kinds=('a syntax error' 'a runtime error' 'an endless loop' 'all memory')
 lines=('this is no Lua' "error('on purpose')" 'while true do end' "local all = 'x' while true do all = all .. all end")
+# the error message that users must see for each kind
 told=('expected near' 'on purpose' 'instructions is used up' 'not enough memory')
 for i in 0 1 2 3; do
     case_of "${kinds[i]} in the trial run: the last valid version stays in use"

@@ -1,26 +1,28 @@
 #!/usr/bin/env bash
-# Tests `flotilla recover` with real processes: two of three stores are lost for good, and the third one still has all
-# regions. Then, in another cluster, the only replica of some keys is lost twice. In a third one the command is
-# interrupted.
+# Tests `flotilla recover` with real processes, in three clusters:
+#
+#   1. Two of three stores are lost for good, and the remaining store has all regions.
+#   2. A region loses its only replica, and is recreated empty. Then the same happens again.
+#   3. The command is interrupted, and a second run must finish the recovery.
 . "$(dirname "$0")/../scripts/gate.sh"
 gate_begin 3
 gate_write before
 "$flotilla" region split before/01500 >/dev/null || die 'no split'
 sleep 0.5 # the last writes reach all stores
 
-# No replica of a healthy region is dropped, also not that of a follower.
+# Region 1 is healthy, so every store must refuse to drop its replica: the followers as well as the leader.
 for i in 1 2 3; do
     "$flotilla" -e "127.0.0.1:${cluster_ports[i]}" admin recover.drop region=1 >"$gate_dir/said" 2>&1
     grep -q 'leads region 1' "$gate_dir/said" || die "store $i has dropped its replica: $(cat "$gate_dir/said")"
 done
 
-# Store 3 still answers, so it is not given up.
+# Store 2 is down, but store 3 still answers. The command must refuse to treat store 3 as lost.
 cluster_kill 2
 "$flotilla" recover --lost 3 2>"$gate_dir/said" && die 'a store was given up that answers'
 grep -q 'store 3 is not lost' "$gate_dir/said" || die "the refusal does not name the store: $(cat "$gate_dir/said")"
 cluster_kill 3
 
-# Store 2 comes back while the command waits for a confirmation, so store 2 is not given up either.
+# Store 2 comes back while the command waits for the user's confirmation. The command must notice this, and refuse.
 export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[1]}
 mkfifo "$gate_dir/answer"
 "$flotilla" recover --lost 2,3 <"$gate_dir/answer" >/dev/null 2>"$gate_dir/question" &
@@ -55,13 +57,15 @@ cluster_pids[2]=''
 
 # A new machine gets replicas.
 cluster_join "$gate_dir" 4 "$gate_config" && cluster_start 4 || die 'node 4 did not join'
+# Succeeds if every region's list of stores (column 8) has a comma, that is, at least two stores.
 has_replicas() { ! "$flotilla" region list -o raw | awk -F'\t' '{ print $8 }' | grep -qv ,; }
 gate_until 'all regions have a second replica' has_replicas
 gate_read before
 cluster_stop || die 'a node did not exit cleanly'
 
-# After the second loss no replica has the epoch of the first recovery. The second one must choose a greater epoch all
-# the same, or the placement driver ignores the new region.
+# A region loses its only replica, and a recovery recreates it empty, with a greater epoch. Then the new region loses
+# its only replica too, so no remaining replica has that epoch. The second recovery must still choose a greater one.
+# Otherwise the placement driver would ignore the region that it creates.
 rm -rf "${gate_dir:?}"/*
 cluster_ports=() cluster_pids=()
 gate_config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' },
@@ -70,8 +74,10 @@ gate_begin 1
 for i in 2 3; do cluster_join "$gate_dir" $i "$gate_config" && cluster_start $i || die "node $i did not join"; done
 export FLOTILLA_ENDPOINT=127.0.0.1:${cluster_ports[1]}
 "$flotilla" region split m >/dev/null || die 'no split'
+# last_region COLUMN: prints a column of the last row of `region list`. Column 3 is the id, and 8 the stores.
 last_region() { "$flotilla" region list -o raw | tail -1 | cut -f "$1"; }
 is_on() { [ "$(last_region 8)" = "[$1]" ]; }
+# move_to STORE: succeeds if the last region is on STORE. Otherwise asks for a move from store 1, and fails.
 move_to() { is_on "$1" || { "$flotilla" region move "$(last_region 3)" 1 "$1" && false; }; }
 has_only_region_1() { "$flotilla" admin recover.inspect -o json | grep -c '"conf_ver"' | grep -qx 1; }
 plan_for() { grep -oP 'This is plan \K[0-9a-f]+' < <("$flotilla" recover --lost "$1" --create-empty </dev/null 2>&1); }
@@ -87,8 +93,9 @@ for lost in 2 3; do
 done
 cluster_stop || die 'a node did not exit cleanly'
 
-# The command is killed when region 1 is back, before store 4 has started again. Store 4 still has the routes of the
-# lost PD leader, and accepts no others. So the next run must start it again, although all regions have a majority.
+# The command is killed after it has restarted store 1, which recovers region 1, but before it restarts store 4. Until
+# its restart, store 4 keeps the routes from the lost PD leader, and accepts no other routes. So a second run of the
+# command must restart store 4, although all regions have a majority by then.
 rm -rf "${gate_dir:?}"/*
 cluster_ports=() cluster_pids=()
 gate_config="storage = { ballast_bytes = 0, segment_bytes = '4MiB' }, policy = { params = { balance = { moves_max = 0 } } },"

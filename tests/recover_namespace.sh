@@ -6,8 +6,8 @@ gate_begin 3
 cluster_join "$gate_dir" 4 "$gate_config" && cluster_start 4 || die 'node 4 did not join'
 "$flotilla" region split m >"$gate_dir/split" || die 'no split'
 right=$(awk '$1 == "new_region" { print $2 }' "$gate_dir/split")
-# Returns 0 if region $1 is on the stores $2, $3 and $4, and not on store $5. Otherwise asks for a move from store $5 to
-# each of the three that has no replica, and returns 1.
+# has_moved REGION TO TO TO FROM: succeeds if the region has three replicas (two commas in its list of stores), and none
+# on store FROM. Otherwise asks for a move from store FROM to each store TO that has no replica, and fails.
 has_moved() {
     local stores store
     stores=$("$flotilla" region list -o raw | awk -F'\t' -v id="$1" '$3 == id { print $8 }')
@@ -20,8 +20,8 @@ has_moved() {
 # Each try checks both regions: the policies may move the first one again while the second one moves.
 both_have_moved() { has_moved 1 1 2 3 4 && has_moved "$right" 2 3 4 1; }
 gate_until 'region 1 is on the first three stores, and the other region on the last three' both_have_moved
-# Store 1 is down while the namespace is created. Then stores 2 and 3 are lost: store 1 has an old replica of region 1,
-# and store 4 has a new one of the other region.
+# Store 1 is down while the namespace is created. Then stores 2 and 3 are lost. What remains is an outdated replica of
+# region 1 on store 1, without the namespace, and a current replica of the other region on store 4, with its key.
 cluster_kill 1
 gate_until 'there is a namespace' "$flotilla" namespace create late
 gate_until 'it has a key' "$flotilla" -n late kv put k v

@@ -20,15 +20,16 @@ check() { # WHAT NUMBER OPERATOR NUMBER
     test "$2" "$3" "$4" || failed "$1: $2 is not $3 $4"
 }
 key_of() { printf '{"base64":"%s"}' "$(printf "\\0\\x$1" | base64)"; } # SHARD: prints its start key
-# holders VERB ARGUMENT...: prints the leader, and then all stores, of the region that this admin verb shows.
+# holders VERB ARGUMENT...: runs an admin command that shows a region. Prints the store id of the region's leader, and
+# then the store ids of all its replicas.
 holders() { "$f" admin "$@" -o json | tr -d ' "\n' | grep -oE '(leader|store):[0-9]+' | cut -d: -f2 | paste -sd' '; }
 all_holders() { # sets holders_of[SHARD] for each shard, and $system for region 1, to what holders() prints
     local i
     for ((i = 0; i < shards; i++)); do holders_of[i]=$(holders region.find namespace=facts "key=$(key_of "$i")"); done
     system=$(holders region.show id=1)
 }
-# Succeeds if every region has three replicas. While a replica moves, its region has four, even if the policies have
-# nothing more to propose.
+# Succeeds if every region has exactly three replicas. This shows that no move is still running: during a move the
+# region has four replicas, although the policies may already propose nothing.
 all_have_three() { "$f" region list -o raw | awk '!/\t\[[0-9]+,[0-9]+,[0-9]+\]\t/ { bad = 1 } END { exit bad || !NR }'; }
 # until_calm [COMMAND...]: waits until three checks in a row find that the command succeeds, every region is healthy and
 # has three replicas, and the policies propose nothing.
@@ -44,6 +45,7 @@ until_calm() {
     done
 }
 moves() { cat "$tmp"/*.log | grep -c 'a directive is done'; }
+# new SUBJECT PREDICATE OBJECT [OPTION...]: signs an assertion, and submits it through the gateway.
 new() { "$f" -n facts assert new --key "$tmp/key" -o raw -e "$gateway" "$@"; }
 
 case_of 'even load'
@@ -80,8 +82,8 @@ beside() {
     wait $load || failed 'not all assertions were accepted'
 }
 if [ "${1:-}" = limited ]; then
-    # All processes share the cores of this machine, so any load makes the 1,000 assertions slower. So the test
-    # compares their latency during load on one subject with that during the same load on many subjects.
+    # All processes share the cores of this machine, so any load slows the other shards down. The baseline for their
+    # latency is therefore not an idle cluster, but the same load spread over many subjects.
     beside even "without=$shards:hot:1" 1
     beside hot only=hot:1 1
     echo "the others beside many subjects: $(cat "$tmp/even")"
@@ -108,7 +110,7 @@ until_calm has_share
 check 'moved replicas' $(($(moves) - before)) -le $(((replicas + 4) / 5))
 
 case_of 'a store is killed, and then a second one'
-declare -A node_of=([1]=1 [2]=2 [3]=3 [4]=4 ["$(joined)"]=5)
+declare -A node_of=([1]=1 [2]=2 [3]=3 [4]=4 ["$(joined)"]=5) # store id -> node number
 holders_of=() system=''
 all_holders
 # are_majority STORE STORE LEADER HOLDER...: succeeds if both STOREs are among the three HOLDERs of a region.
@@ -136,14 +138,15 @@ choose() {
     die "void: no two stores have the quorum of some shards only: ${holders_of[*]}"
 }
 choose
-subject_of=() # a subject for each shard
+subject_of=() # a subject for each shard; column 3 of the output of new() is the shard
 for ((i = 0; i < 200 && ${#subject_of[@]} < shards; i++)); do subject_of[$(new "s:$i" is "$i" | cut -f3)]=s:$i; done
 check 'shards with a subject' ${#subject_of[@]} = $shards
 cluster_kill "${node_of[$first]}"
 run 0 new "${subject_of[led]}" is 'accepted by another leader'
 cluster_kill "${node_of[$second]}"
 for i in "${kept[@]}"; do run 0 new "${subject_of[i]}" is 'not disturbed'; done
-# 5: the shard still had a leader, which could not store the assertion any more
+# Shards without a quorum must fail. The exit code is 5 instead of 4 if the shard still had a leader, which took the
+# assertion but could not commit it.
 for i in "${lost[@]}"; do run '4|5' new "${subject_of[i]}" is lost --timeout 1000; done
 run 4 "$f" -n facts assert query --predicate is --timeout 3000 -e "$gateway"
 errs "${#lost[@]} of $shards shards did not answer"

@@ -120,12 +120,14 @@ refused() {
 }
 case_of 'an older copy of a data directory'
 id=$("$f" admin store.list -o raw | awk -v port=":${cluster_ports[4]}$" '$2 ~ port { print $1 }')
+# the start counter of store 4, as the cluster knows it before the copy is made
 known=$("$f" store show "$id" -o json | sed -n 's/.*"starts": *\([0-9]*\).*/\1/p')
 cluster_kill 4
 cp -a "$tmp/4" "$tmp/older"
 cluster_start 4 || die 'node 4 did not start again'
 run 0 "$f" kv put k1 later
-until_says "\"starts\": $((known + 1))" "$f" store show "$id" -o json # a heartbeat has told the cluster of this start
+# Waits until a heartbeat has reported this start. From then on, the lower start counter shows that the copy is older.
+until_says "\"starts\": $((known + 1))" "$f" store show "$id" -o json
 until_says '"ok": true' "$f" admin region.check -o json
 before=$(data)
 cluster_kill 4

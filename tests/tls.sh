@@ -24,7 +24,8 @@ case_of 'certificates'
 run 0 "$f" cert authority "$tmp/ca"
 run 3 "$f" cert authority "$tmp/ca"
 errs 'nothing is written over'
-# A gateway has the certificate of the authority, but not its key. Another key there would stop the gateway's renewals.
+# The directory of a gateway has the authority's certificate, but not its key. The commands below must write nothing
+# into it: the key of another authority there would keep the gateway from renewing its certificate.
 mkdir "$tmp/gateway" && cp "$tmp/ca/ca.crt" "$tmp/gateway/"
 run 2 "$f" cert user "$tmp/gateway" "$tmp/anna"
 errs 'the key is on every store'
@@ -44,7 +45,8 @@ run 0 "$f" cert authority "$tmp/others"
 run 0 "$f" cert user "$tmp/others" "$tmp/eve"
 run 0 stat -c %a "$tmp/store/node.key"
 is 600
-# After exit code 1, systemd starts the node again. Another program may have written the certificates by then.
+# A node whose certificate files are missing must exit with 1, so that systemd restarts it. Another program may have
+# written the files by then.
 echo "return { data_dir = '$tmp/late', $(files "$tmp/later" node) }" >"$tmp/late.lua"
 run 1 "$f" start --config "$tmp/late.lua"
 errs 'could not read the certificates'

@@ -22,7 +22,8 @@ unset FLOTILLA_CERTS
 "$f" cert node "$tmp/ca" "$tmp/gateway" --gateway >/dev/null
 for user in anna bob eve; do "$f" cert user "$tmp/ca" "$tmp/$user" >/dev/null; done
 tls="tls = { cert_file = '$tmp/node/node.crt', key_file = '$tmp/node/node.key', ca_file = '$tmp/node/ca.crt' },"
-patient="policy = { session_deadline_ms = '100s', session_instructions = 1000000000000 }," # for statements that never end
+# High limits for the console, so that the endless loops of this test run until something else stops them.
+patient="policy = { session_deadline_ms = '100s', session_instructions = 1000000000000 },"
 cluster_new "$tmp" 3 "$tls $patient" || die 'init failed'
 for i in 1 2 3; do
     port=${cluster_ports[i]}
@@ -57,8 +58,9 @@ says admin
 for i in 1 2 3 4; do # until a node knows the first user, it lets everybody in
     until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' -e 10.99.0.1:${cluster_ports[i]} kv get a/1 2>&1"
 done
+# Eve has a valid certificate, but is not a user. Such clients may only send small frames, so 20 kB are refused.
 eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
-run 0 grep 'no user of this cluster' "$tmp/large.err" # the node takes no large frames from her
+run 0 grep 'no user of this cluster' "$tmp/large.err"
 run 0 anna kv get a/1
 is v
 run 0 local_ kv get a/1
@@ -147,7 +149,7 @@ guess() { with "$RANDOM$RANDOM" bob -e "$one" kv get a/1 2>&1; }
 until_says 'too many logins' guess
 # Bob has logged in from this address before, so wrong guesses do not lock him out here.
 run 0 with 'first one' bob -e "$one" kv get a/1
-# A statement that is running ends with the password. It would otherwise run until its time limit.
+# Removing Bob's password must end the console statement that he is running with it, here an endless loop.
 with 'first one' bob console --eval "admin.log.level{ level = 'info' } while true do status() end" 2>"$tmp/console.err" &
 console=$!
 until_says 'log.level level=info' anna audit list -o raw
@@ -212,6 +214,7 @@ for user in ida kim; do until_does "$f" cert user "$tmp/$user" --config "$tmp/ow
 console=$!
 until_says $'console\tOK' "$f" --certs "$tmp/ida" audit list -o raw
 run 0 "$f" --certs "$tmp/ida" cert revoke kim
+# Kim's session must end: the only one left is the session in which Ida asks.
 until_says true "$f" --certs "$tmp/ida" console --eval "metrics('flotilla_script_sessions')[1].value == 1"
 wait $console
 run 1 grep deadline "$tmp/console.err"

@@ -49,7 +49,8 @@ run 0 http 1 /api/decisions
 says "split region 1 at default:$markup"
 
 case_of 'who may read it'
-# DNS rebinding: the name of a foreign site resolves to this machine.
+# DNS rebinding: the name of a foreign site resolves to this machine. Except for /metrics, the node must refuse requests
+# with such a name in their Host header.
 run 0 code_of 1 /api/cluster -H 'Host: stranger.example'
 is 403
 run 0 code_of 1 / -H 'Host: stranger.example'
@@ -75,7 +76,7 @@ case $out in *Access-Control*) failed 'another site may read it' ;; esac
 
 case_of 'metrics of the alerts and the dashboard'
 http 1 /metrics >"$tmp/metrics"
-# exported only while a client's certificate expires soon
+# Nodes export this metric only while a client's certificate is about to expire. So its name is taken from the source.
 grep -o 'flotilla_client_certificate_expiry_timestamp_seconds' runtime/node/monitoring/metrics.c | sed 's/$/ 0/' >>"$tmp/metrics"
 names=$(grep -ohE '\b(flotilla|raft|assertions)_[a-z_]+' config/monitoring/* | sort -u)
 for name in $names; do
@@ -101,7 +102,7 @@ until_says '3 stores, 2 regions' browser_js "$rows"
 # $markup, the key with HTML, must be shown as text: the page has no image, and the script in the key has not run.
 run 0 browser_js "return document.querySelector('#regions tbody').textContent.includes(\"default:$markup\")"
 is true
-# without the number of alerts, which a busy machine may cause
+# The pattern removes a prefix such as "(2) " from the title: the number of alerts, which a busy machine may cause.
 run 0 browser_js 'return document.title.replace(/^.[0-9]+. /, "") + document.images.length'
 is '"Flotilla0"'
 run 0 browser_js 'document.querySelector("[name=search]").value = "zebra"; document.querySelector("#filter").dispatchEvent(new Event("input"))'
@@ -128,7 +129,8 @@ says RawPut
 until_says 'Most now: ' text_of '#heat-cell'
 says 'writes/s'
 # The cluster measures its load only every 30 s, so the colours are checked with made-up loads. The last column has the
-# full load in its upper row, and a quarter of it in its lower one. Prints their opacities, and that of an empty cell.
+# highest load in its upper cell, and a quarter of that in its lower cell. The script prints the opacities of these two
+# cells and of an empty one, in percent. Opacity grows with the square root of the load, so a quarter gives 50.
 run 0 browser_js "return import('/heat.js').then((heat) => {
     heat.showHeat({ of: 'writes', step_ms: 30000, columns: [{ at_ms: 600000, loads: [400, 100] }], rows: [{ start: '', part: 0.5 }, { start: 'm', part: 0.5 }] });
     const canvas = document.querySelector('#heat'), { width, height } = canvas;
@@ -143,7 +145,8 @@ for scheme in light dark; do
     browser_media $scheme 1280
     browser_shot "$tmp/$scheme.png"
 done
-# Text and lines keep the mean away from that of an empty page: 255 in the light one, 23 in the dark one.
+# An empty page has the mean brightness 255 in the light scheme, and 23 in the dark one. The pictures must be near these
+# values, but must differ from them, which shows that the page has text and lines.
 run 0 browser_brightness "$tmp/light.png"
 [ "$out" -gt 200 ] && [ "$out" -lt 254 ] || failed "the light picture has the brightness $out"
 run 0 browser_brightness "$tmp/dark.png"

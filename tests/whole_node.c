@@ -109,7 +109,7 @@ static void *requester_run(void *arg)
             }
             r->sent++;
         }
-        flotilla_wait(db, -1);
+        flotilla_wait(db, /* until the next deadline */ -1);
     }
     flotilla_close(db);
     return NULL;
@@ -169,7 +169,7 @@ TEST(timestamps_of_16_threads_are_unique_and_ordered_across_restarts)
     fixture_free(&r);
 }
 
-/* ---- Stamps of writes --------------------------------------------------------------------- */
+/* ---- Stamps of writes: their times on the hybrid logical clock (HLC) ---------------------- */
 
 struct writer {
     pthread_t thread;
@@ -207,7 +207,7 @@ static void *writer_run(void *arg)
         w->done = false;
         w->code = flotilla_submit(db, &op, write_done, w, &e);
         while (w->code == FLOTILLA_OK && !w->done)
-            flotilla_wait(db, -1);
+            flotilla_wait(db, /* until the next deadline */ -1);
         if (w->code != FLOTILLA_OK)
             break;
         w->bad += w->hlc <= before;
@@ -491,7 +491,8 @@ TEST(failed_starts_name_the_port_or_store_and_have_their_own_exit_codes)
 
 /* ---- Services ----------------------------------------------------------------------------- */
 
-/* `systemctl restart` waits for this message. So an upgrade continues with the next node only when this one serves. */
+/* A node must send "READY=1" to $NOTIFY_SOCKET once it serves. `systemctl restart` waits for that message, so a rolling
+ * upgrade goes on to the next node only when the restarted one is ready. */
 TEST(systemd_is_told_when_the_node_serves)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };

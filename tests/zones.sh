@@ -7,7 +7,8 @@
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 
-# The shipped parameters, with shorter times and smaller sizes. A long cooldown would hide needless moves.
+# The shipped parameters, with shorter times and smaller sizes. The cooldown is short so that the test sees needless
+# moves: a long one would delay them until after the checks.
 quick="storage = { ballast_bytes = 0, segment_bytes = '8MiB' }, policy = { interval_ms = 300, params = {
   pd = { cooldown_ms = 1000 }, placement = { max_down_ms = 5000, weigh_bytes = 1048576 },
   split = { max_bytes = 1048576, min_bytes = 16384, max_ops = 150, settle_ms = 1000 } } },"
@@ -34,8 +35,8 @@ is_spread() {
     done < <(regions)
     [ $count -gt 0 ]
 }
-# Succeeds if the size of every region was counted. After a split it is only an estimate, and policies wait for the
-# count before they split the region again.
+# Succeeds if the size of every region has been measured. After a split the size is only an estimate, and policies do
+# not split the region again until it is measured.
 is_measured() {
     "$f" console --eval "(function()
         for _, r in ipairs(admin.region.list { limit = 10000 }) do assert(admin.region.show { id = r.id }.measured) end
@@ -76,7 +77,7 @@ rows() { # PREFIX COUNT BYTES TIMES: prints COUNT rows for `kv load` TIMES times
     awk -v p="$1" -v n="$2" -v size="$3" -v times="$4" 'BEGIN { v = sprintf("%" size "s", ""); gsub(/ /, "v", v)
         while (times--) for (i = 0; i < n; i++) printf "{\"key_text\":\"%s%06d\",\"value_text\":\"%s\"}\n", p, i, v }'
 }
-# moved: for each replica that was moved since the last call of mark(), prints the id of its region.
+# mark: remembers how many moves the logs have so far. moved: prints the id of the region of each move since then.
 mark() { marked=$(cat "$tmp"/*.log | grep -c 'a directive is done'); }
 moved() { cat "$tmp"/*.log | grep 'a directive is done' | sort | tail -n +$((marked + 1)) | sed 's/.* region=\([0-9]*\).*/\1/'; }
 # parts PREFIX FIELD: looks at the regions whose start key has the prefix. Prints how many there are (FIELD 1), or how

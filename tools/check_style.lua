@@ -131,8 +131,8 @@ local function check_size(file)
   end
 end
 
--- Words that announce later work, and paths that exist on one machine only. Each is written in two halves, so that this
--- file itself passes the check.
+-- Markers of unfinished work, and paths that exist on one machine only. Here and in `private_words`, each entry is
+-- written in two halves, so that this file itself passes the check.
 local forbidden = { 'TO' .. 'DO', 'FIX' .. 'ME', 'XX' .. 'X:', '/wo' .. 'rk/', '/tm' .. 'p/w/', '/home' .. '/%l+/' }
 -- Words that must not be used, and what to write instead. Remove a word from the tree before you add it here.
 local private_words = {
@@ -249,8 +249,9 @@ local function check_mutation(file)
   if parts == 0 then bad(file.path, 2, 'is not a mutation (see tools/mutate.lua)') end
 end
 
--- A trap is a known way to lose data. docs/internals/traps.md must have a row for each trap. Each test that a row names
--- must exist, and have the number of the trap in its name. `trap_ranges`: the numbers of all traps.
+-- A trap is a known way to lose data. docs/internals/traps.md must have a row for each trap. Each test that a row links
+-- to must exist, and have the number of the trap in its name (_d07_ for trap D7).
+-- `trap_ranges`: the numbers of all traps.
 local trap_ranges = { { 1, 80 }, { 89, 95 } }
 local function check_traps(files)
   local page, text, tests, rows = 'docs/internals/traps.md', nil, {}, {}
@@ -277,7 +278,8 @@ local function check_traps(files)
   end
 end
 
--- Clients get the faults of an assertion as numbers, so docs/assertions.md must have a row for each.
+-- A fault is a reason to reject an assertion; assertion.h lists each as X(number, NAME, ...). Clients get only the
+-- number, so docs/assertions.md must have a row for each fault.
 local function check_faults()
   local page = 'docs/assertions.md'
   local text, header = read(page) or '', read 'runtime/assert/assertion.h' or ''

@@ -78,7 +78,8 @@ end
 
 -- ---- Messages ----------------------------------------------------------------------------------------------------
 
--- The proto files. Where a second text is given, the messages after it are used only between stores, and are left out.
+-- The proto files, each as { name, marker }. The marker is optional: a line in the file after which all messages are
+-- used only between stores. Those messages are left out of the page.
 local files = { { 'kvrpc' }, { 'pdpb', '// ---- Between stores' }, { 'adminpb' }, { 'assertpb' },
   { 'backuppb', '// ---- Between stores' } }
 
@@ -98,7 +99,8 @@ local function messages()
     local text = read(('%s/proto/%s.proto'):format(root, file[1]))
     if file[2] then text = text:sub(1, assert(text:find(file[2], 1, true)) - 1) end
     for name, body in text:gmatch '\nmessage ([%w_]+) (%b{})' do
-      if name ~= 'TsoWindow' then lines[#lines + 1] = ('| `%s` | %s |'):format(name, fields_of(body)) end -- stored, not sent
+      -- TsoWindow is only stored, and never sent to a client
+      if name ~= 'TsoWindow' then lines[#lines + 1] = ('| `%s` | %s |'):format(name, fields_of(body)) end
     end
   end
   return table.concat(lines, '\n') .. '\n'

@@ -14,7 +14,7 @@
 --   >>>>
 --
 -- The old lines must occur exactly once in the source file; otherwise this program fails. The part from "file:" on may
--- be repeated: some bugs have an effect only if another check is changed too.
+-- be repeated: some bugs have an effect only if the code is changed in several places.
 
 local function read(path)
   local file = assert(io.open(path, 'rb'))

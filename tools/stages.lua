@@ -4,8 +4,8 @@
 --
 -- How the stage of a sample is found depends on where its innermost function is:
 --
---   in our program   by the folder of its source file; a checksum by the thread
---   in a library     by the library, or RocksDB if one of its functions is on the stack
+--   in our program   by the folder of its source file. CRC-32C counts as "log" on the log thread, else as "network"
+--   in a library     by the library. If a function of RocksDB is anywhere on the stack, the stage is "engine"
 --   in the kernel    by the names of all functions on the stack
 --
 -- The unit is microseconds per operation.
@@ -24,7 +24,7 @@ local stages = {
   { 'kernel: threads', 'wakes, switches, page faults, all else' },
 }
 
--- A part of the path of source files, and the stage of their functions. The first match counts.
+-- Pairs { part of a path, stage }. A function has the stage of the first pair that matches the path of its source file.
 local layers = {
   { 'runtime/base/pb', 'protobuf' }, { 'proto/', 'protobuf' }, { 'runtime/base/hlc', 'raft' },
   { 'runtime/base/', 'memory' },
@@ -104,10 +104,10 @@ local function stage_of(sample)
   return 'network'
 end
 
-local spent, total = { {}, {} }, { 0, 0 } -- [1]: the leader, [2]: the other nodes
+local stage_samples, total = { {}, {} }, { 0, 0 } -- [1]: the leader, [2]: the other nodes
 for _, sample in ipairs(samples) do
   local who, stage = sample.pid == leader and 1 or 2, stage_of(sample)
-  spent[who][stage] = (spent[who][stage] or 0) + 1
+  stage_samples[who][stage] = (stage_samples[who][stage] or 0) + 1
   total[who] = total[who] + 1
 end
 
@@ -116,7 +116,7 @@ local function us(count) return (count or 0) / rate / operations * 1e6 end
 local line = '%-16s %9.2f %5.1f %%  %9.2f %5.1f %%   %s'
 print(('%-16s %17s  %17s'):format('us an operation', 'leader', 'two followers'))
 for _, stage in ipairs(stages) do
-  local on_leader, on_others = spent[1][stage[1]] or 0, spent[2][stage[1]] or 0
+  local on_leader, on_others = stage_samples[1][stage[1]] or 0, stage_samples[2][stage[1]] or 0
   print(line:format(stage[1], us(on_leader), on_leader / math.max(total[1], 1) * 100,
     us(on_others), on_others / math.max(total[2], 1) * 100, stage[2]))
 end

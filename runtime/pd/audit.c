@@ -23,7 +23,8 @@ static bool read_digest(struct bytes in, struct digest *ret)
     return in.len == sizeof ret->bytes;
 }
 
-/* Reads the row PD_ROW_AUDIT_LOG. If there is none, the log is empty. */
+/* Reads the row PD_ROW_AUDIT_LOG, with the field numbers of pd_audit_append(). If there is no such row, the log is
+ * empty. */
 static err_t read_log(const struct mvcc *rows, struct audit_log *ret, struct err *e)
 {
     struct buf row = { 0 };
@@ -156,10 +157,10 @@ err_t pd_audit_verify(const struct mvcc *rows, struct pd_audit_check *ret, struc
         rc = get_record(rows, i, &row, &r, e);
         if (rc != ERR_OK && rc != ERR_CORRUPTION)
             break;
-        /* `previous` of record 1 is zero. If the log begins with a later record, the `previous` of that one cannot be
-         * checked: the record before it was deleted. */
-        bool follows = i == log.first && i > 1 ? true : digest_equal(&r.previous, &previous_hash);
-        if (rc != ERR_OK || !follows)
+        /* In record 1, `previous` must be zero. Once old records were deleted, `previous` of the oldest remaining
+         * record cannot be checked, and is accepted. */
+        bool chain_ok = i == log.first && i > 1 ? true : digest_equal(&r.previous, &previous_hash);
+        if (rc != ERR_OK || !chain_ok)
             c.broken = i;
         rc = ERR_OK;
         previous_hash = digest_of(buf_bytes(&row));

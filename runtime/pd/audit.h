@@ -1,9 +1,10 @@
 /* The audit log in the system region: who has run which administrative commands, or tried to.
  *
- *   !pd|audited   first 3, next 6, hash of 5
- *   !pd|audit|3   who, from where, what, result, hash of 2
- *   !pd|audit|4   ..................................  hash of 3
- *   !pd|audit|5   ..................................  hash of 4
+ *   key           value, in a log that has the records 3 to 5
+ *   !pd|audited   first = 3, next = 6, hash of record 5
+ *   !pd|audit|3   who, from where, what, result, hash of record 2
+ *   !pd|audit|4   ..............................  hash of record 3
+ *   !pd|audit|5   ..............................  hash of record 4
  *
  * Each record has the hash of the record before it. If a record is changed, removed or inserted, the hash in the next
  * one is wrong. The log keeps the newest PD_AUDIT_KEPT records. */
@@ -30,9 +31,9 @@ struct pd_audit_record {
 MUST_USE err_t pd_audit_append(const struct mvcc *rows, struct pd_rows *out,
                                const struct pd_audit_record *record, struct err *e);
 
-/* Calls `each` for at most `limit` records, the newest first. `before`: only for records with a lower number; 0: for
- * all. `record` and its hash are valid only while `each` runs. ERR_CORRUPTION: a record is missing or damaged; `each`
- * was called for the newer ones. */
+/* Calls `each` for at most `limit` records, the newest first. If `before` is not 0, skips the records whose number is
+ * `before` or higher. `record` and `hash` are valid only while `each` runs. ERR_CORRUPTION: a record is missing or
+ * damaged; `each` was called for the newer ones. */
 MUST_USE err_t pd_audit_each(const struct mvcc *rows, uint64_t before, uint64_t limit,
                              void (*each)(void *user, const struct pd_audit_record *record,
                                           const struct digest *hash),

@@ -88,8 +88,8 @@ static err_t check_transfer(const struct pd_view *view, const struct pd_region_v
 
 /* ---- Directives --------------------------------------------------------------------------- */
 
-/* Checks that a majority of the voters would be alive and caught up after a change that gives the replica on `to` a
- * vote and takes away that of the replica on `from`. 0: no store. */
+/* Checks that a majority of the voters would be alive and caught up after this change: the replica on store `to`
+ * becomes a voter, and the replica on store `from` stops voting. Either may be 0, for no such replica. */
 static err_t check_majority(const struct pd_region_view *r, uint64_t from, uint64_t to,
                             struct err *e)
 {
@@ -130,7 +130,7 @@ static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to,
                            "%u replicas come to store %llu or leave it already: later",
                            s->incoming + s->outgoing, ID(s->id));
     }
-    /* not incoming + outgoing, because a move between two stores is in both */
+    /* The sum would count a move between two stores twice, so the greater number is used. */
     unsigned all = incoming > outgoing ? incoming : outgoing;
     if (all >= factor * PD_CLUSTER_MOVES_MAX)
         return err_set(e, ERR_SERVER_IS_BUSY, "%u replicas are moving already: later", all);
@@ -163,9 +163,10 @@ static unsigned count_stores(const struct pd_view *view, uint64_t down_ms)
     return count;
 }
 
-/* Checks that the replica on `from` may be removed, or stop voting, without a replacement. The region must keep as many
- * voters as it should have, or one on each store if there are fewer stores. If the replica on `from` is alive, only
- * live voters count, so that no healthy voter is removed instead of a dead one. A learner may always be removed. */
+/* Checks that the replica on `from` may be removed, or stop voting, without a replacement. The remaining voters must be
+ * at least the configured number of replicas, or the number of stores if that is smaller. If the replica on `from` is
+ * alive, dead voters are not counted: otherwise a healthy voter could be removed while a dead one stays. A learner may
+ * always be removed. */
 static err_t check_voter_count(const struct pd_view *view, const struct pd_region_view *r,
                                uint64_t from, const struct pd_repair_config *config, struct err *e)
 {
@@ -219,8 +220,8 @@ static err_t check_move(const struct pd_view *view, const struct pd_region_view 
                        "a move has a source and a target, or one of them, and they are two stores");
     if (from != 0 && pd_check_find_peer(r, from) == NULL)
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica of it", ID(from));
-    err_t rc =
-        to != 0 ? check_target(view, r, to, config->free_min, e) : check_majority(r, from, 0, e);
+    err_t rc = to != 0 ? check_target(view, r, to, config->free_min, e)
+                       : check_majority(r, from, /* to */ 0, e);
     if (rc == ERR_OK && to == 0 && !p->forced)
         rc = check_voter_count(view, r, from, config, e);
     return rc == ERR_OK ? check_quota(view, from, to, e) : rc;
@@ -237,7 +238,8 @@ static err_t check_add(const struct pd_view *view, const struct pd_region_view *
     return check_target(view, r, to, free_min, e);
 }
 
-/* Checks an exchange of votes: the learner on `to` becomes a voter, and the voter on `from` a learner. 0: no store. */
+/* Checks an exchange of votes: the learner on `to` becomes a voter, and the voter on `from` a learner. One of the
+ * two may be 0: then only the other replica changes. */
 static err_t check_swap(const struct pd_view *view, const struct pd_region_view *r, uint64_t from,
                         uint64_t to, const struct pd_repair_config *config, struct err *e)
 {
@@ -256,9 +258,9 @@ static err_t check_swap(const struct pd_view *view, const struct pd_region_view 
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "store %llu leads the region: transfer its leadership first", ID(from));
     err_t rc = check_majority(r, from, to, e);
-    /* If `from` stops voting without a replacement, enough voters must be left. The replacement is `to`, or the target
-     * of the directive if that votes already. If the directive has no target, the number of voters was checked when the
-     * directive was created. */
+    /* The voters need not be counted if this step promotes a learner, or if the directive's target is a voter already.
+     * Nor if the directive has no target: check_move() has checked that removal. In the remaining case `from` would
+     * stop voting before its replacement votes, so enough other voters must be left. */
     const struct pd_peer_view *target = r->to != 0 ? pd_check_find_peer(r, r->to) : NULL;
     bool enough_stay = to != 0 || r->to == 0 || (target != NULL && !target->learner);
     return rc == ERR_OK && !enough_stay ? check_voter_count(view, r, from, config, e) : rc;

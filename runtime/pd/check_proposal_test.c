@@ -146,7 +146,8 @@ TEST(check_d73_the_last_healthy_replicas_are_not_removed)
     expect(&r, p, ERR_OK, "");
     p.from_store = 2;
     expect(&r, p, ERR_FAILED_PRECONDITION, "only 1 are alive");
-    /* The step of a directive that exists already is refused too. */
+    /* If the directive to remove the replica on store 2 was accepted earlier, its step is refused for the same
+     * reason. */
     r.from = 2, r.to = 0;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_FAILED_PRECONDITION, "only 1 are alive");
 }
@@ -170,8 +171,8 @@ TEST(check_keeps_the_configured_number_of_replicas)
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_FAILED_PRECONDITION,
            "2 replicas would be left, 3");
 
-    /* A step cannot take the vote of the old replica away before the new one votes: the directive may be given up after
-     * this step. */
+    /* In a move from store 2 to store 4, the old replica must not lose its vote before the new one votes. If the
+     * directive were given up after such a step, only two voters would be left. */
     r = fresh_region();
     r.peer_count = 4, r.from = 2, r.to = 4;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_FAILED_PRECONDITION,
@@ -179,7 +180,8 @@ TEST(check_keeps_the_configured_number_of_replicas)
     expect(&r, proposal(PD_SWAP, 2, 4), ERR_OK, "");
     peers[3].learner = false;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_OK, "");
-    /* a directive without a target: when it was created, the number of remaining voters was checked */
+    /* A directive that only removes a replica was checked when it was created, so its step does not count the
+     * voters. */
     r.to = 0, peers[3].learner = true;
     expect(&r, proposal(PD_SWAP, 2, NO_STORE), ERR_OK, "");
 }
@@ -189,7 +191,7 @@ TEST(check_keeps_the_configured_number_of_replicas)
 TEST(check_keeps_as_many_replicas_as_there_are_stores)
 {
     struct pd_region_view r = fresh_region();
-    /* only stores 1 and 2 count */
+    /* Stores 3 to 6 have been silent for `down_ms`. Only two stores count, so two replicas are enough. */
     for (int i = 2; i < 6; i++)
         stores[i].last_heartbeat_ms = config.down_ms;
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_OK, "");
@@ -203,7 +205,8 @@ TEST(check_keeps_as_many_replicas_as_there_are_stores)
 TEST(check_d77_repairs_have_their_own_limit)
 {
     struct pd_region_view r = fresh_region();
-    /* Store 4 is at its limit for moves. An added replica, or one from a store that is down, is a repair. */
+    /* Store 4 is at its limit for ordinary moves, but must still accept repairs. A move is a repair if it only adds a
+     * replica, or if its source is down. */
     stores[3].incoming = PD_STORE_MOVES_MAX;
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "come to store 4");
     expect(&r, proposal(PD_MOVE, NO_STORE, 4), ERR_OK, "");

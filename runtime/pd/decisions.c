@@ -25,9 +25,9 @@ const struct pd_decision *pd_decision(const struct pd *pd, unsigned back)
     return &pd->decisions[(pd->decision_count - 1 - back) % PD_DECISIONS_KEPT];
 }
 
-/* Returns true if the next decision may overwrite the newest one. The newest one must have no proposals, and either its
- * plan succeeded, or the decision before it has the same error. So of equal failures in a row, the first and the last
- * are kept. */
+/* Returns true if the newest decision adds no information, so that the next one may overwrite it. This is so if it is a
+ * successful plan without proposals, or if it has no proposals and repeats the error of the decision before it. Of a
+ * series of equal failures, the first and the last are thus kept. */
 static bool newest_is_redundant(const struct pd *pd)
 {
     const struct pd_decision *newest = pd_decision(pd, 0), *before = pd_decision(pd, 1);
@@ -115,8 +115,9 @@ void pd_decisions_adopt_directives(struct pd *pd)
     }
 }
 
-/* Called at the end of a PD session. Accepted proposals without a result get the result "not known", except a transfer
- * of the leadership of region 1, which has itself ended the session. */
+/* Called when this store stops being the PD leader. It will not learn the results of the accepted proposals that are
+ * still under way, so they get the result "not known". The exception is a leader transfer of region 1: the leader of
+ * that region is the PD leader, so the transfer is taken to have succeeded. */
 void pd_decisions_mark_unknown(struct pd *pd)
 {
     for (unsigned i = 0; i < PD_DECISIONS_KEPT; i++) {

@@ -29,7 +29,7 @@ struct pd_directive {
     uint64_t last_step;
     /* ENDED: done or given up; its row is not deleted yet */
     enum { PD_DIRECTIVE_NEW, PD_DIRECTIVE_SAVED, PD_DIRECTIVE_ENDED } state;
-    bool in_write; /* the write that is under way saves the present `state` */
+    bool in_write; /* a write that saves the present `state` is in flight */
 };
 struct pd_directives {
     struct list items; /* struct pd_directive.node, the oldest first */

@@ -2,8 +2,8 @@
  *
  *   stores, namespaces,   all of a kind, if any of them has changed
  *   users, revocations
- *   the catalog           deltas from where the store is; a snapshot if it is too far behind (catalog/journal.h), in
- *                         parts if it is long
+ *   the catalog           the deltas after the store's version. A store that is too far behind gets a snapshot
+ *                         (catalog/journal.h); a long snapshot is sent in parts
  *   locations             regions whose epoch or leader has changed since the last response, the oldest change first,
  *                         a limited number
  *   operators             for regions that the store leads, the oldest first. They are repeated until they have ended,
@@ -15,7 +15,8 @@
 
 /* Limits in bytes. If a response reaches one, its `more` is true, and the store requests the rest at once. */
 enum { LOCATIONS_BYTES = 256 << 10, DELTAS_BYTES = 1 << 20, PART_BYTES = 4 << 20 };
-/* The largest snapshot for stores of earlier versions, which accept no parts: a frame has at most 16 MiB. */
+/* Stores of earlier versions cannot receive a snapshot in parts. This is the largest snapshot that they get in one
+ * piece; it must fit into a frame of 16 MiB. */
 enum { WHOLE_SNAPSHOT_MAX = 14 << 20 };
 
 /* ---- The catalog -------------------------------------------------------------------------- */
@@ -95,7 +96,8 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
                     logger_u64("bytes", snapshot.len));
         return;
     }
-    /* `part_next` is one more than the number of bytes that the store has */
+    /* If the store is receiving this same snapshot, continue after the `part_next` - 1 bytes that it has. Otherwise
+     * begin at offset 0. */
     if (store_cursor->part_version == part.version && store_cursor->part_next - 1 < snapshot.len)
         part.offset = store_cursor->part_next - 1;
     part.bytes = bytes_from(snapshot.data + part.offset, snapshot.len - part.offset);
@@ -118,8 +120,8 @@ static void put_catalog(struct pd *pd, const struct pd_cursor *store_cursor,
         put_deltas(pd, &cursor, response, out);
     if (rc == ERR_OK && how == CATALOG_RESUME_SNAPSHOT && (rc = update_snapshot(pd, &e)) == ERR_OK)
         put_snapshot(pd, store_cursor, response, out);
-    /* ERR_CATALOG_CURSOR_AHEAD is harmless: the receiver has a newer catalog from a new PD leader, and ignores this
-     * response. This store has not noticed yet that it is no longer the PD leader. */
+    /* ERR_CATALOG_CURSOR_AHEAD is harmless. It means that this node is no longer the PD leader, but has not noticed
+     * yet. The store that sent the heartbeat has a newer catalog from the new PD leader, and ignores this response. */
     if (rc != ERR_OK && rc != ERR_CATALOG_CURSOR_AHEAD)
         logger_warn(pd->log, "a store cannot follow the catalog", logger_err(&e));
 }

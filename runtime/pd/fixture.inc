@@ -60,7 +60,7 @@ struct fixture {
     struct prng prng;
     uint64_t (*recoveries)(void *self); /* as in struct pd_system */
     unsigned lost_of_ten;               /* how many of ten responses are lost */
-    /* what each store reports, as in struct pd_heartbeat */
+    /* every store reports the following values in its struct pd_heartbeat */
     uint32_t version, min_version;
     uint64_t pending_writes;
     uint64_t undeleted_replicas; /* reported as `regions` */
@@ -114,7 +114,7 @@ static inline uint64_t fixture_stamp(void *self)
 static inline err_t fixture_observe(void *self, uint64_t stamp, struct err *e)
 {
     struct fixture *f = self;
-    if (stamp > f->stamp + ((uint64_t)60000 << 16))
+    if (stamp > f->stamp + ((uint64_t)60000 << 16)) /* the lowest 16 bits are the logical counter */
         return err_set(e, ERR_HLC_REFUSED, "a clock is a minute ahead");
     f->stamp = stamp > f->stamp ? stamp : f->stamp;
     return ERR_OK;
@@ -216,7 +216,8 @@ static inline void fixture_change_peers(struct fixture_region *region, const str
         if (p == NULL) {
             CHECK(change->store != 0 && change->role == PD_ROLE_LEARNER);
             CHECK(pd_check_find_peer(&region->view, change->store) == NULL);
-            CHECK(region->peers[region->view.peer_count - 1].id < change->peer); /* peer ids ascend */
+            CHECK(region->peers[region->view.peer_count - 1].id <
+                  change->peer); /* peer ids ascend */
             p = &region->peers[region->view.peer_count++];
             *p = (struct pd_peer_view){ .id = change->peer, .store = change->store };
         }
@@ -231,8 +232,8 @@ static inline void fixture_change_peers(struct fixture_region *region, const str
     region->view.conf_ver++;
 }
 
-/* Carries out an operator on store `s`. The store refuses a change of a region that it does not lead, or whose epoch is
- * another one by now. */
+/* Carries out an operator on store `s`. The store refuses a change of a region that it does not lead, or whose epoch
+ * differs from the operator's. */
 static inline void fixture_carry_out(struct fixture *f, struct fixture_store *s,
                                      const struct pd_operator *o)
 {
@@ -377,14 +378,14 @@ static inline struct fixture *fixture_new(uint64_t seed, size_t stores)
     }
     struct fixture_region *region = &f->regions[f->region_count++];
     *region = (struct fixture_region){ .view = { .id = 1,
-                                            .conf_ver = 1,
-                                            .version = 1,
-                                            .start_key = bytes_from(region->start, 0),
-                                            .end_unbounded = true,
-                                            .approx_bytes = 1000,
-                                            .peers = region->peers,
-                                            .peer_count = stores < 3 ? stores : 3 },
-                                  .term = 1 };
+                                                 .conf_ver = 1,
+                                                 .version = 1,
+                                                 .start_key = bytes_from(region->start, 0),
+                                                 .end_unbounded = true,
+                                                 .approx_bytes = 1000,
+                                                 .peers = region->peers,
+                                                 .peer_count = stores < 3 ? stores : 3 },
+                                       .term = 1 };
     for (size_t i = 0; i < region->view.peer_count; i++)
         region->peers[i] = (struct pd_peer_view){ .id = i + 1, .store = i + 1, .alive = true };
     fixture_start(f);

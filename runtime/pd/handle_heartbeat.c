@@ -80,8 +80,8 @@ static void end_work_of_merged_regions(struct pd *pd, size_t first)
 
 /* ---- Reports ------------------------------------------------------------------------------ */
 
-/* Marks the ids in a report as used, so that no new region or peer gets one of them. Some were never allocated: the
- * peers of a cluster's first region have the ids of their stores. */
+/* Marks the ids in a report as used, so that no new region or peer gets one of them. This is needed because not all
+ * ids come from the id allocator: the peers of a cluster's first region have the ids of their stores. */
 static void mark_ids_used(struct pd *pd, const struct pd_region_view *r)
 {
     pd_ids_mark_used(&pd->ids, r->id);
@@ -100,8 +100,8 @@ static bool has_target_caught_up(struct pd *pd, uint64_t region, const struct pd
     return to != NULL && to->learner && pd_check_is_caught_up(to);
 }
 
-/* Appends the operator with which the sender of the report deletes its replica. `r`: the region, from which the
- * sender's peer was removed; NULL: the region was merged. */
+/* Appends an operator that tells the sender of the report to delete its replica. `r`: the present state of the region,
+ * which no longer has the sender's peer; NULL: the region was merged into another one. */
 static void append_delete_operator(const struct pd_report *report, const struct pd_region *r,
                                    struct buf *response)
 {
@@ -143,7 +143,8 @@ static void handle_report(struct pd *pd, const struct pd_report *report, struct 
 }
 
 /* Removes from a report the middle key and the sampled keys at which the region cannot be split, so that policies do
- * not propose them again and again. A region with a single bucket cannot be split at any key. */
+ * not propose them again and again. For example, a bucket of a hash namespace must stay in one region, so a region that
+ * has only one bucket cannot be split at any key. */
 static void drop_invalid_split_keys(struct pd *pd, struct pd_report *report)
 {
     struct pd_region_view *r = &report->region;
@@ -165,7 +166,7 @@ static void handle_reports(struct pd *pd, uint64_t store, struct bytes heartbeat
     struct err e = { 0 };
     while (pd_next_item(&heartbeat, PD_HEARTBEAT_REPORT, &item)) {
         err_t rc = pd_report_read(item, &report, &e);
-        /* only a report of the leader has a term */
+        /* A report with a term claims to be from the region's leader, so the leader must be on the sending store. */
         if (rc == ERR_OK && report.term != 0 && report.region.leader_store != store)
             rc = err_set(&e, ERR_INVALID_ARGUMENT,
                          "store %llu reports region %llu as its leader, and has no replica of it",
@@ -210,7 +211,8 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         rc = pd_version_admit(pd, heartbeat.store.id, heartbeat.version, e);
     if (rc == ERR_OK)
         rc = pd->system.observe(pd->system.self, heartbeat.hlc, e);
-    /* A store whose disk hangs counts as silent: it gets no leaderships, and its replicas are replaced. */
+    /* The heartbeat of a store whose disk hangs is not recorded. So the store is treated as if it sent none: it gets no
+     * leaderships, and its replicas are replaced. */
     if (rc == ERR_OK && !heartbeat.disk_hangs)
         rc = pd_stores_handle_heartbeat(&pd->stores, &heartbeat, env_now(pd->env), e);
     if (rc != ERR_OK)
@@ -219,7 +221,8 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
     pd_stores_remove_silent_gateways(&pd->stores, env_now(pd->env));
     pd_stores_save_silence(&pd->stores, env_now(pd->env), pd->config.repair.down_ms);
     pd_version_update(pd);
-    /* A gateway has no regions. Its id is not marked, because a stolen one could name the last id that there is. */
+    /* A gateway has no regions to report. Its id is not marked as used: a compromised gateway could claim the greatest
+     * possible id, and so leave no ids to allocate. */
     if (!heartbeat.store.gateway) {
         pd_ids_mark_used(&pd->ids, heartbeat.store.id);
         handle_reports(pd, heartbeat.store.id, in, response);

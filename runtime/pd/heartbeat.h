@@ -41,12 +41,13 @@ struct pd_heartbeat {
     struct storage_starts starts;
     uint64_t synced; /* number of the last synced log batch: storage_synced() */
     bool suspect;    /* its clock is wrong, so it serves nothing */
-    bool disk_hangs; /* it only requests the metadata, and counts as silent */
-    /* `version`: the newest cluster version that its program knows (STORAGE_VERSION); `min_version`: programs that know
-     * only earlier versions cannot open its data directory */
+    bool disk_hangs; /* it only wants the metadata, and is treated as if it sent no heartbeats */
+    /* `version`: the newest cluster version that its program knows (STORAGE_VERSION). `min_version`: a program must
+     * know at least this cluster version to open its data directory. */
     uint32_t version, min_version;
     uint64_t uncertainty_ms; /* region_uncertainty_ms(); 0: the store runs an earlier version */
-    uint64_t pending_writes; /* writes of eventual namespaces that the cluster may lack */
+    /* how many writes to eventual namespaces the store has accepted that may not have reached their regions yet */
+    uint64_t pending_writes;
     double reads_per_s, writes_per_s;
     struct pd_cursor cursor;
 };
@@ -57,6 +58,6 @@ void pd_heartbeat_put(struct buf *out, const struct pd_heartbeat *heartbeat);
 /* Decodes a heartbeat without its region reports and operator results, which pd_next_item() reads.
  * ERR_INVALID_ARGUMENT: it is malformed. */
 MUST_USE err_t pd_heartbeat_read(struct bytes in, struct pd_heartbeat *ret, struct err *e);
-/* Finds the next field `number` of type bytes in `in`. Sets `ret` to its content, and moves `in` behind the field.
+/* Finds the next field `number` of type bytes in `in`. Sets `ret` to its content, and advances `in` past the field.
  * False: there is none; then `in` is empty, unless the message is malformed. */
 MUST_USE bool pd_next_item(struct bytes *in, uint32_t number, struct bytes *ret);

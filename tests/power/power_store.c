@@ -9,7 +9,7 @@
  *
  * A writer repeats four operations on its own keys: put a new key, overwrite one of sixteen, CAS a counter, delete an
  * old key. It waits for each one. So after a cut its keys must have the state after the last acknowledged operation, or
- * after the next one, which was in flight.
+ * after the next one, which was in flight. The four operations are a "cycle". One run of `write` is a "round".
  *
  * Exit codes: 0 passed, 1 lost or wrong data, 2 wrong usage or another error, 3 the store stopped after a failed
  * write, 4 the store refuses to open because of a panic mark. If the environment variable ACCEPT_PANIC is set, the
@@ -127,9 +127,11 @@ static uint64_t count_deleted(uint64_t done)
 
 /* ---- Writing ----------------------------------------------------------------------------------------------------- */
 
-/* Returns the config of the store. `fails_first`: what should fail first when the disk is full. "log": a new log
- * segment, because the engine keeps its data in memory for long. "flush": a flush of the engine, because enough log
- * segments exist already. NULL: either. */
+/* Returns the config of the store. `fails_first`: what should fail first when the disk is full.
+ *
+ *   "log"     the creation of a log segment. A large memtable delays the flushes of the engine
+ *   "flush"   a flush of the engine. Many spare log segments are created in advance
+ *   NULL      either */
 static struct storage_config config_of(const char *dir, const char *fails_first)
 {
     bool log_fails = fails_first != NULL && strcmp(fails_first, "log") == 0;
@@ -245,7 +247,7 @@ static bool state_matches(struct check *check, uint32_t round, uint32_t writer, 
     char name[48], want[2048];
     uint64_t new_puts = count_step(done, PUT_NEW), overwrites = count_step(done, OVERWRITE),
              version = count_step(done, SWAP_COUNTER), deleted = count_deleted(done);
-    /* the new keys, and the next two, which must not exist yet */
+    /* the key of each PUT_NEW so far, and the keys of the next two cycles, which must not exist yet */
     for (uint64_t cycle = 0; cycle < new_puts + 2; cycle++) {
         struct bytes key = fresh_key(name, round, writer, cycle);
         bool exists = cycle >= deleted && cycle < new_puts;
@@ -258,7 +260,7 @@ static bool state_matches(struct check *check, uint32_t round, uint32_t writer, 
             return false;
         }
     }
-    /* each overwritten key must have the value of the last cycle that wrote it */
+    /* Cycle c overwrites slot c % SLOTS. Each slot must have the value of the last cycle that wrote it. */
     for (uint64_t slot = 0; slot < SLOTS; slot++) {
         struct bytes key = slot_key(name, round, writer, slot);
         uint64_t slot_writes = overwrites > slot ? (overwrites - slot + SLOTS - 1) / SLOTS : 0;
@@ -269,7 +271,7 @@ static bool state_matches(struct check *check, uint32_t round, uint32_t writer, 
             return false;
         }
     }
-    /* the counter */
+    /* the counter: each CAS has raised its version by 1, and the last one has written its value */
     struct buf have = { 0 };
     uint64_t have_version = 0;
     struct bytes key = counter_key(name, round, writer);
@@ -367,7 +369,8 @@ static int run_check(struct storage *store, char **paths, int rounds)
         if (code != 0)
             return code;
         check_round(&check, (uint32_t)round, done[round]);
-        /* the raw keys that must exist: without the operation in flight (`min_keys`), and with it (`max_keys`) */
+        /* Counts the raw keys that must exist if the operations in flight have not happened (`min_keys`), and if they
+         * have (`max_keys`). */
         for (uint32_t writer = 0; writer < WRITERS; writer++)
             for (uint64_t in_flight = 0; in_flight < 2; in_flight++) {
                 uint64_t ops = done[round][writer] + in_flight,
