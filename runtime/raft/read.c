@@ -41,8 +41,8 @@ static void answer_read(struct raft *r, const struct raft_waiting_read *w)
                    .type = RAFT_MSG_READ_RESP, .to = w->from, .index = w->index, .ctx = w->ctx });
 }
 
-/* Starts a round of heartbeats for the waiting reads. If the leader is the only voter, it needs none:
- * raft_read_confirmed() answers the reads at once. */
+/* Starts a round of heartbeats for the waiting reads. A leader that is the only voter needs no heartbeats: in that case
+ * raft_read_confirmed() answers the reads at once, so their number drops. */
 static void begin_round(struct raft *r)
 {
     uint32_t waiting = r->nwaiting_reads;
@@ -95,6 +95,7 @@ void raft_read_confirmed(struct raft *r)
         acks[i] = r->conf.id[i] == r->cfg.id ? r->read_seq : r->peers[i].read_ack;
     /* the last round that a quorum has responded to: it is computed like a commit index */
     uint64_t confirmed = quorum_committed(r->conf.voters, r->conf.outgoing, acks);
+    /* `lease_seq`: the round that renews the lease; 0: no such round is in progress */
     if (r->lease_seq != 0 && confirmed >= r->lease_seq) {
         /* The lease begins when the round was sent, not when the responses came. Each voter that has responded grants
          * no votes for one election timeout (election_tick). The lease is one tick shorter, because a voter's first
@@ -102,6 +103,7 @@ void raft_read_confirmed(struct raft *r)
         r->lease_until = r->lease_sent + (uint64_t)(r->cfg.election_tick - 1) * 9 / 10;
         r->lease_seq = 0;
     }
+    /* the reads are ordered oldest first; those with `seq` 0 still wait for the first commit of the term */
     uint32_t done = 0;
     while (done < r->nwaiting_reads && r->waiting_reads[done].seq != 0 &&
            r->waiting_reads[done].seq <= confirmed)
@@ -124,9 +126,10 @@ void raft_read_end_lease(struct raft *r)
     r->lease_until = 0;
 }
 
-/* There is no lease while a change of configuration is committed and not applied. Another member may have applied it,
- * and be the only voter since then: after a restart, such a member does not keep its promise (open.c). For the same
- * reason a leader that is no voter has no lease. */
+/* A lease relies on the voters' promise not to vote or campaign for one election timeout. A group's only voter does not
+ * keep that promise after a restart (open.c). So the lease is invalid whenever another member may be the only voter:
+ * - this leader is not a voter;
+ * - a configuration change is committed but not applied here. The other member may have applied it already. */
 bool raft_lease_valid(const struct raft *r)
 {
     return r->role == RAFT_LEADER && raft_flag(r, RAFT_LEASE_READ) && committed_in_term(r) &&

@@ -65,7 +65,7 @@ TEST(a_leader_limits_the_reads_that_followers_forward)
         step(r,
              (struct raft_msg){ .type = RAFT_MSG_READ, .from = 2, .to = 1, .term = 3, .ctx = ctx });
     CHECK_EQ(raft_read_index(r, 1), ERR_SERVER_IS_BUSY);
-    /* after the commit and a round of heartbeats, only the reads below the limit are answered */
+    /* after the commit and a round of heartbeats, only the reads that were accepted are answered */
     step(r,
          (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
     struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT_RESP, .from = 3, .to = 1, .term = 3 };
@@ -80,7 +80,8 @@ TEST(a_leader_limits_the_reads_that_followers_forward)
     raft_close(r);
 }
 
-/* After two changes of configuration, there may be a quorum without any of the voters that have promised the lease. */
+/* Applying a configuration change must end the lease. After two changes, a quorum might contain none of the voters that
+ * have granted the lease, and could elect another leader. */
 TEST(a_lease_ends_with_its_configuration)
 {
     struct raft *r = leader(RAFT_LEASE_READ | RAFT_CHECK_QUORUM, "12");
@@ -101,8 +102,8 @@ TEST(a_lease_ends_with_its_configuration)
     raft_close(r);
 }
 
-/* A leader whose process reads no messages for a while loses its lease, because the voters' promises end meanwhile. But
- * it does not step down: the members may have sent messages that it has not read. */
+/* raft_skip() reports ticks in which the leader's process has read no messages. The lease must expire in that time. But
+ * the leader must not step down: the members may have sent messages that it has not read yet. */
 TEST(time_without_reading_messages_ends_the_lease_but_not_the_leadership)
 {
     struct raft *r = leader(RAFT_LEASE_READ | RAFT_CHECK_QUORUM, "12");
@@ -122,7 +123,7 @@ TEST(time_without_reading_messages_ends_the_lease_but_not_the_leadership)
 }
 
 /* The target of a transfer may be elected in spite of the lease, so the lease ends when the transfer begins. Only a
- * round of heartbeats that begins after the transfer gives the leader a new lease. */
+ * round of heartbeats that begins after the end of the transfer gives the leader a new lease. */
 TEST(d38_a_lease_ends_with_the_beginning_of_a_transfer)
 {
     struct raft *r = leader(RAFT_LEASE_READ | RAFT_CHECK_QUORUM, "12");

@@ -1,12 +1,12 @@
-/* Builds the Ready: everything that the driver has to do, collected once per turn. Until then, messages wait in two
- * queues. `after` has acks and votes, which promise something; `out` has all other messages.
+/* Builds the Ready: everything that the driver has to do next. Until raft_ready() is called, messages wait in two
+ * queues. `after` has acks and votes, which may be sent only after a sync; `out` has all other messages.
  *
  *   synchronous    `out`, and `after` to others --> messages of the Ready, to be sent when its write is durable
  *                  `after` to this node ----------> raft_advance() passes them to raft_step()
  *   asynchronous   `out` -------------------------> messages of the Ready, to be sent at once
  *                  `after` -----------------------> responses of STORE_APPEND, to be sent when its write is durable
  *
- * So no promise leaves before the promised state is durable. */
+ * So no ack or vote is sent before the state that it reports is durable. */
 #include "raft_int.h"
 
 #include <assert.h>
@@ -98,8 +98,9 @@ static err_t answers_reserve(struct raft *r, struct raft_answers *a, uint32_t ro
 }
 
 /* Reserves memory for everything that one call of a function in raft.h can produce: messages to all members, answers to
- * all waiting reads, an entry that the leader appends by itself, and `runs` more runs (struct raft_run) in the log. An
- * error has no effect on the group. */
+ * all waiting reads, an entry that the leader appends by itself, and `runs` more elements of raft_log.runs (one for
+ * each range of entries with the same term and type). An error has no effect on the group. The constants are estimates:
+ * raft_send() grows a queue that turns out too small. */
 err_t raft_reserve(struct raft *r, uint32_t runs)
 {
     uint32_t members = r->conf.n + 1u;
@@ -125,6 +126,7 @@ err_t raft_reserve(struct raft *r, uint32_t runs)
     return rc;
 }
 
+/* Reserves more than one message, so that room remains for the answers to all waiting reads. */
 bool raft_reserve_message(struct raft *r)
 {
     return queue_reserve(r, &r->turn->out, r->nwaiting_reads + 4) == ERR_OK;
@@ -139,8 +141,8 @@ struct raft_snap *raft_snap_copy(struct raft *r, const struct raft_snap *snap)
 }
 
 /* Queues a message for the next Ready. Acks and votes leave only when the current log and hard state are durable. Sets
- * `from`, if the caller has not. Sets `term`, with two exceptions: the caller sets it in vote requests and in responses
- * to them; forwarded proposals and reads have none. */
+ * `from`, if the caller has not. Sets `term` to the current term, with two exceptions. In vote requests and their
+ * responses, the caller sets `term`. Forwarded proposals and reads have no term. */
 void raft_send(struct raft *r, struct raft_msg m)
 {
     bool vote = m.type == RAFT_MSG_VOTE || m.type == RAFT_MSG_VOTE_RESP ||
@@ -154,7 +156,7 @@ void raft_send(struct raft *r, struct raft_msg m)
         m.term = r->term;
     assert(!vote || m.term != 0);
     if (queue->n == queue->cap && queue_reserve(r, queue, 1) != ERR_OK) {
-        /* more messages than were reserved: the loss of one must not go unnoticed */
+        /* The reserved room is used up and the queue cannot grow. Stop the group rather than drop the message. */
         raft_break(r, "no memory for a message");
         return;
     }
@@ -208,6 +210,8 @@ static bool may_apply(const struct raft *r)
            l->applying < raft_log_appliable(l, is_synchronous(r));
 }
 
+/* The `*_given` fields hold the values of the last Ready. "Staged" entries and snapshots were in a Ready already.
+ * `gather`: the leader has appends to send with the next Ready. */
 bool raft_has_ready(const struct raft *r)
 {
     const struct raft_log *l = &r->log;
@@ -262,6 +266,7 @@ static void add_storage_messages(struct raft *r, const struct raft_ready *rd, ui
             m.vote = rd->hs.vote;
             m.commit = rd->hs.commit;
         }
+        /* The last response is for this node. It reports the last entry and the snapshot (`hint`) as durable. */
         bool unstable = l->stable < raft_log_last(l);
         if (unstable || rd->snap != NULL)
             t->resp.msgs[t->resp.n++] = (struct raft_msg){
@@ -296,8 +301,9 @@ static void add_storage_messages(struct raft *r, const struct raft_ready *rd, ui
     }
 }
 
-/* Synchronous mode: adds the acks and votes for other nodes to the Ready. There are no storage threads, so this
- * function makes their responses. raft_advance() handles them when the driver has done the work of the Ready. */
+/* Synchronous mode: adds the acks and votes for other nodes to the Ready, and queues those for this node in `self`.
+ * This mode has no storage threads, so the responses that they would send are queued in `self` too. raft_advance()
+ * handles `self` when the driver has done the work of the Ready. */
 static void add_own_responses(struct raft *r, const struct raft_ready *rd, uint64_t apply_bytes)
 {
     struct raft_log *l = &r->log;
@@ -340,7 +346,8 @@ static err_t ready_reserve(struct raft *r)
 {
     err_t rc = turn_reserve(r);
     struct raft_turn *t = r->turn;
-    /* fill_ready() turns `out` into `given`, and `after` into `resp`: these get the messages */
+    /* The messages are added to `given`, `self` and `resp`. But fill_ready() first swaps `out` with `given`, and
+     * `after` with `resp`. So the room must be reserved in `out` and `after`. */
     if (rc == ERR_OK)
         rc = queue_reserve(r, &t->out, t->after.n + 2);
     if (rc == ERR_OK)
@@ -350,7 +357,7 @@ static err_t ready_reserve(struct raft *r)
     return rc;
 }
 
-/* Moves all waiting messages and reads into the Ready. */
+/* Moves all waiting messages and reads into the Ready, by swapping their arrays with the Ready's empty ones. */
 static void fill_ready(struct raft_turn *t)
 {
     struct raft_answers answers = t->given_reads;

@@ -132,7 +132,8 @@ err_t raft_commit_known(struct raft *r, raft_index index, raft_term term)
 err_t raft_forget_leader(struct raft *r)
 {
     if (raft_flag(r, RAFT_LEASE_READ))
-        /* it would not help: this node grants no votes before its promise to the leader ends (vote.c) */
+        /* Forgetting the leader would not speed up an election: with leases, this node has promised not to vote for one
+         * election timeout after the last heartbeat (vote.c). */
         return ERR_FAILED_PRECONDITION;
     raft_sleep_interrupt(r, NULL);
     if (r->role == RAFT_FOLLOWER)
@@ -177,8 +178,8 @@ void raft_send_snapshot(struct raft *r, raft_id peer)
     if (r->why_broken != NULL || r->role != RAFT_LEADER || p == NULL || peer == r->cfg.id ||
         p->state == RAFT_SNAPSHOT || raft_reserve(r, 0) != ERR_OK)
         return;
-    /* With `match` 0 the member may have lost its rows, which log entries cannot restore. Without the term of entry
-     * next - 1, the log no longer has all entries that the member lacks. */
+    /* The member needs the snapshot in two cases. If `match` is 0, it may have lost its data, which log entries cannot
+     * restore. If the term of entry next - 1 is unknown, entries that the member lacks have been compacted. */
     if (p->match == 0 || !raft_log_term(&r->log, p->next - 1, &ignored))
         (void)raft_leader_send_snapshot(r, (unsigned)(p - r->peers));
     raft_check(r);

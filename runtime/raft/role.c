@@ -1,18 +1,18 @@
-/* Roles: which follows which, and what a change of role resets.
+/* The transitions between roles, and the state that each transition resets.
  *
  *   start --> FOLLOWER -- timeout --> PRECANDIDATE -- won pre-votes --> CANDIDATE -- won votes --> LEADER
  *                 |                                                         ^
  *                 +-- leadership transfer, or timeout without RAFT_PREVOTE -+
  *
- * A node becomes a follower again when it sees a higher term or another leader of its term, loses a vote, or leads
+ * A node becomes a follower again when it sees a higher term or another leader of its term, loses an election, or leads
  * without hearing from a quorum.
  *
- * The vote belongs to the term: it survives every change of role within the term. */
+ * Only a new term clears the vote that this node has cast; a change of role does not. */
 #include "raft_int.h"
 
 #include <assert.h>
 
-/* for each role, a mask of the roles that may follow */
+/* the allowed transitions: for each role, a bit mask of the possible next roles */
 static const unsigned next_roles[] = {
     [RAFT_FOLLOWER] = 1u << RAFT_FOLLOWER | 1u << RAFT_PRECANDIDATE | 1u << RAFT_CANDIDATE,
     [RAFT_PRECANDIDATE] = 1u << RAFT_FOLLOWER | 1u << RAFT_PRECANDIDATE | 1u << RAFT_CANDIDATE,
@@ -95,7 +95,8 @@ void raft_role_become_leader(struct raft *r)
     raft_peer_replicate(self);
     self->active = true;
     r->transfers = 0;
-    /* Forgets the promise to an older leader: a majority has elected this node, so the older lease has ended. */
+    /* This node may have promised the previous leader not to vote during its lease. The promise is dropped: a majority
+     * has elected this node, so that lease has ended. */
     r->promise = (struct raft_promise){ .term = r->term };
     /* The log may contain a configuration change that is not applied yet. So a new change may be proposed only after
      * the whole present log is applied. */
@@ -104,8 +105,8 @@ void raft_role_become_leader(struct raft *r)
     raft_leader_append_own(r, &empty, 1);
 }
 
-/* Returns true if this node can become the leader: it is a voter, and no snapshot is being installed. A promise to the
- * present leader may still forbid it to campaign (vote.c). */
+/* Returns true if this node can become the leader: it is a voter, and no snapshot is being installed. The current
+ * leader's lease may still forbid it to campaign (must_not_vote() in vote.c). */
 bool raft_role_promotable(const struct raft *r)
 {
     int place = conf_find(&r->conf, r->cfg.id);

@@ -5,8 +5,8 @@
  *              gets SLEEP, and lacks entries ---------------> rejects it, which wakes the leader
  *   sleeper    gets a message, a request or raft_wake() ----> is awake again, in the same role
  *
- * In a sleeping group no member notices that the leader is dead. So the driver must watch the stores instead. All other
- * rules of Raft stay the same: a message wakes the member, which then votes, steps down and answers as usual
+ * In a sleeping group no member notices that the leader is dead. So the driver must detect dead stores itself. All
+ * other rules of Raft stay the same: a message wakes the member, which then votes, steps down and answers as usual
  * (interrupts_sleep() has the exceptions). A sleeping leader has no lease, so reads are safe even if another leader was
  * elected meanwhile. */
 #include "raft_int.h"
@@ -100,8 +100,8 @@ static void wake(struct raft *r)
     /* the next tick sends heartbeats, which wake the followers */
     r->heartbeat_elapsed = r->cfg.heartbeat_tick;
     for (unsigned i = 0; i < r->conf.n; i++) {
-        /* `active` begins anew, as after a check of the quorum: messages from before the sleep do not show that the
-         * member is alive now */
+        /* Resets `active` as check_quorum() does: messages from before the sleep do not show that the member is alive
+         * now. `heard` keeps the previous value. */
         r->peers[i].heard = r->peers[i].active;
         r->peers[i].active = r->conf.id[i] == r->cfg.id;
     }
@@ -117,6 +117,7 @@ void raft_wake(struct raft *r, bool leader_lost)
 {
     raft_sleep_interrupt(r, NULL);
     if (leader_lost && r->role == RAFT_FOLLOWER && r->election_elapsed < r->cfg.election_tick)
-        /* the follower grants votes now, and campaigns soon */
+        /* As if the leader had been silent for the minimum election timeout: the follower grants votes now, and
+         * campaigns soon. */
         r->election_elapsed = r->cfg.election_tick;
 }

@@ -29,7 +29,7 @@ static void tick_leader(struct raft *r)
         if (r->role != RAFT_LEADER)
             return;
         raft_leader_transfer_end(r); /* a transfer may last one election timeout */
-        raft_leader_leave_joint(r);  /* the transfer may have prevented this */
+        raft_leader_leave_joint(r);  /* a transfer blocks this proposal, so retry it */
     }
     if (r->heartbeat_elapsed >= r->cfg.heartbeat_tick) {
         r->heartbeat_elapsed = 0;
@@ -47,8 +47,9 @@ static void tick_nonleader(struct raft *r)
     raft_vote_campaign(r, RAFT_CAMPAIGN, /* transfer */ 0);
 }
 
-/* If `n` is more than two election timeouts, the excess counts only for leases and for promises not to vote. Otherwise
- * a node would campaign hundreds of times after its machine was suspended for a night. */
+/* The election and heartbeat timers advance by at most two election timeouts per call. Otherwise a node would campaign
+ * hundreds of times after its machine was suspended for a night. r->ticks, the clock for leases and for promises not to
+ * vote, always advances by all `n` ticks. */
 void raft_tick(struct raft *r, uint32_t n)
 {
     uint32_t n_max = 2u * r->cfg.election_tick;
@@ -88,7 +89,7 @@ uint32_t raft_deadline(const struct raft *r)
     if (r->why_broken != NULL || r->asleep)
         return UINT32_MAX;
     if (r->takeover_pending)
-        return 1; /* the next tick gives the transfer back (tick_nonleader()) */
+        return 1; /* the next tick declines the leadership transfer (tick_nonleader()) */
     if (r->role != RAFT_LEADER)
         return raft_role_promotable(r) ? ticks_until(r->election_timeout, r->election_elapsed)
                                        : UINT32_MAX;

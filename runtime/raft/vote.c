@@ -8,9 +8,9 @@
  * enters a higher term, for example because of a late rejection of a pre-vote.
  *
  * The election of a leadership transfer bypasses the promises, but only until the leader gives the transfer up. So
- * transfers are numbered, and TimeoutNow and the vote requests of that election have the number. After a leader has
- * given a transfer up, its heartbeats have that number too. A voter that has responded to such a heartbeat treats a
- * late vote request of that transfer like any other (etcd-io/raft#99).
+ * transfers are numbered. TimeoutNow and the vote requests of that election carry the transfer's number. After a leader
+ * has given a transfer up, its heartbeats carry that number too. A voter that has responded to such a heartbeat no
+ * longer lets a late vote request of that transfer bypass its promise (etcd-io/raft#99).
  *
  * A voter that restarts has forgotten its promises, so it does not vote for one election timeout.
  *
@@ -27,9 +27,11 @@ static bool must_not_vote(const struct raft *r)
            (raft_flag(r, RAFT_LEASE_READ) && r->ticks < r->promise.until);
 }
 
-/* Returns true if this node may vote or campaign in spite of its promise. The election belongs to the leadership
- * transfer with the number `transfer`, which the leader of `term` has started. A promise to a leader of an older term
- * does not matter: the election of the newer leader proves that the older lease has ended. */
+/* The leader of `term` has started leadership transfer number `transfer`. Returns true if this node may vote or
+ * campaign in the election of that transfer, although it has promised a leader not to. This is allowed in two cases,
+ * and never just after a restart:
+ * - The promise was to the leader of an older term. Its lease has ended, since a newer leader was elected.
+ * - The promise was to the same leader, which has not reported that it has given this transfer up. */
 static bool transfer_bypasses_promise(const struct raft *r, raft_term term, uint64_t transfer)
 {
     return r->ticks >= r->wait_until &&
@@ -50,7 +52,7 @@ void raft_vote_renew_promise(struct raft *r, const struct raft_msg *heartbeat)
 
 bool raft_vote_ignores(const struct raft *r, const struct raft_msg *m)
 {
-    /* the leader that transfers its leadership has the term before that of the candidate */
+    /* `forced`: the election belongs to leadership transfer number m->ctx, started by the leader of m->term - 1 */
     if (m->forced && transfer_bypasses_promise(r, m->term - 1, m->ctx))
         return false;
     bool has_leader = raft_flag(r, RAFT_CHECK_QUORUM) && r->lead != RAFT_NONE &&
@@ -118,8 +120,9 @@ void raft_vote_handle_request(struct raft *r, const struct raft_msg *m)
                                .to = m->from,
                                /* for a pre-vote: the term that the candidate wants to begin */
                                .term = m->term };
-    /* A granted vote has no commit index. Such an index can show the candidate that a configuration change is
-     * committed. The candidate would step down, and a leadership transfer right after the change would fail. */
+    /* Only a granted pre-vote carries the commit index; a granted vote must not. From the index, the candidate could
+     * learn that a configuration change is committed, and would step down (raft_vote_learn_commit()). A leadership
+     * transfer right after the change would then fail. */
     if (pre)
         attach_commit(r, &answer);
     raft_send(r, answer);
@@ -168,6 +171,7 @@ void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t t
      * applies it before it campaigns. */
     if (r->log.commit > r->log.applied &&
         raft_log_has_conf(&r->log, r->log.applied, r->log.commit)) {
+        /* a leadership transfer is remembered for raft_vote_continue_transfer() */
         r->takeover_pending = kind == RAFT_CAMPAIGN_FORCED;
         r->transfers = transfer;
         return;
@@ -177,7 +181,8 @@ void raft_vote_campaign(struct raft *r, enum raft_campaign_kind kind, uint64_t t
 
 void raft_vote_decline_transfer(struct raft *r, raft_id leader, uint64_t transfer)
 {
-    /* in this message `from` is not the sender, but the member that is to lead */
+    /* Asks the leader for a transfer to itself, which only ends the current transfer. In this message `from` is not the
+     * sender, but the member that is to lead. */
     raft_send(r, (struct raft_msg){
                      .type = RAFT_MSG_TRANSFER, .from = leader, .to = leader, .ctx = transfer });
 }
@@ -193,8 +198,8 @@ void raft_vote_continue_transfer(struct raft *r, bool give_back)
         raft_vote_decline_transfer(r, r->lead, r->transfers);
 }
 
-/* Counts a vote or pre-vote. When the majority is certain, this node becomes the leader, or a candidate after
- * pre-votes. When the majority is out of reach, it becomes a follower. */
+/* Counts a vote or pre-vote. With a majority, a candidate becomes the leader, and a pre-candidate becomes a
+ * candidate. When a majority is no longer possible, this node becomes a follower. */
 static void count_vote(struct raft *r, const struct raft_msg *m)
 {
     int place = conf_find(&r->conf, m->from);

@@ -3,8 +3,8 @@
  *
  *   committed --> its commit index is durable --> applied alone, in one engine batch --> in force for the whole store
  *
- * 1. A store that starts applies all administrative entries that it knows to be committed, before
- *    any region serves (startup.c). So the commit index of such an entry must be durable before
+ * 1. At startup, before any region serves, a store applies all administrative entries that it knows to be committed
+ *    (startup.c). So the commit index of such an entry must be durable before
  *    other stores or other regions see its effect.
  * 2. The engine batch of an administrative entry has no other entry. Until the batch is applied, all regions of the
  *    store are as before. Then the whole change takes effect at once, on the loop thread. */
@@ -38,16 +38,17 @@ struct region_admin {
 
 /* Returns true if the entry is an administrative one. */
 bool region_admin_is_entry(const struct raft_ent *ent);
-/* Returns true while an administrative entry that changes or ends this region is being applied, or a merge that
- * ends it waits only for the engine. Meanwhile the region can neither be removed nor replaced. */
+/* Returns true while an administrative entry that changes or ends this region is being applied. Also returns true while
+ * a merge of this region into its left neighbour is queued for an engine batch. Meanwhile the region can neither be
+ * removed nor replaced. */
 bool region_admin_is_running(const struct region *r);
 /* Returns true if the administrative entry may be applied now. Call this when all entries before it are applied. The
- * entry waits until its commit index is durable, and a merge also until the right region has applied its fence. While
- * the entry must wait, this function has the commit index written, or commits the fence, and region_apply_continue()
- * tries again later. */
+ * entry must wait until its commit index is durable; this function requests that write. A merge must also wait until
+ * the right region has applied its fence; this function marks the fence as committed there. After a result of false,
+ * region_apply_continue() tries again later. */
 bool region_admin_may_apply(struct region *r, const struct raft_ent *ent);
-/* Adds the entry to the current engine batch. `slot` receives the entry's position in the batch. If the entry no longer
- * fits the region, it has no effect, on this replica and on all others. */
+/* Adds the entry to the current engine batch. `slot` receives the entry's position in the batch. If the entry is no
+ * longer valid, for example because the region's epoch has changed, every replica skips it. */
 MUST_USE err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_t *slot);
 /* Ends the administrative entry of the current engine batch, if there is one. `done`: the engine has applied the batch,
  * so the change takes effect now. Otherwise the change is dropped. */

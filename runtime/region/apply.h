@@ -18,7 +18,7 @@ struct region_apply_task {
     uint32_t count, cap, missing;
     raft_index lo;        /* index of the first entry */
     struct raft_msg done; /* if `ends`: passed to raft_step() when the entries are applied */
-    /* The entries of one region_apply_add() call may be cut into several tasks. True for the last of these tasks. */
+    /* True for the last task of a region_apply_add() call, whose entries may be cut into several tasks. */
     bool ends;
     bool admin;      /* the task is one administrative entry (admin.h) */
     bool ends_batch; /* no later entry of the region may be in the same batch */
@@ -27,8 +27,8 @@ struct region_apply_task {
 
 /* The applier's state of one region. */
 struct region_apply_state {
-    /* struct region_apply_task, in order. The first task waits for entries from the log, or may not be applied yet; the
-     * others wait for the first. */
+    /* struct region_apply_task, in log order. The first task waits until its entries are read from the log, or until it
+     * is allowed to be applied. The others wait for the first. */
     struct list blocked;
     unsigned tasks;        /* number of tasks that are not applied yet */
     raft_index recover_to; /* entries up to here are applied before the store serves (startup.h) */
@@ -49,7 +49,7 @@ struct region_apply_batch {
 };
 
 /* The engine is treated as hanging when one batch takes longer than this, or when reads of keys are running and none
- * ends for this long. Its disk may not answer, or the engine may have stopped all writes. */
+ * ends for this long. Possible causes are a disk that does not respond, and a write stall of the engine. */
 #define REGION_ENGINE_HANGS_NS UINT64_C(10000000000)
 
 struct region_applier {

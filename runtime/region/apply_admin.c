@@ -29,17 +29,20 @@ bool region_admin_is_entry(const struct raft_ent *ent)
 
 /* ---- Whether an entry may be applied ------------------------------------------------------ */
 
-/* Returns true if this store is known to have lost the rows of the merge's right region. Either it still has the log of
- * that region, or a snapshot from after the merge has ended it: only then its tombstone has a greater version. */
+/* Returns true if there is a known reason why the merge's right region is missing on this store:
+ * - the store has lost the region's rows, and has only its log;
+ * - a snapshot from after the merge has removed the region. Only in that case does the region's tombstone have a
+ * greater
+ *   version than the merge expects. */
 static bool right_is_known_lost(const struct region_store *rs, const struct region_merge *m)
 {
     const struct region_tombstone *t = map_get_u64(&rs->tombstones, m->right);
     return region_uninit_is_lost(rs, m->right) || (t != NULL && t->version > m->right_version);
 }
 
-/* Called when a merge cannot be applied because its right region is not on this store. If the store serves already, and
- * no snapshot is bringing that region, its rows are lost here. Then the left region waits for a snapshot from after the
- * merge, which has the rows of both regions (merge.lost_right). */
+/* Called when a merge cannot be applied because its right region is not on this store. During startup, or while a
+ * snapshot of the right region is being installed, that region may still appear. Otherwise its rows are lost here. The
+ * left region then waits for a snapshot from after the merge, which has the rows of both regions (merge.lost_right). */
 static void note_missing_right(struct region *left, const struct region_merge *m)
 {
     struct region_store *rs = left->rs;
@@ -58,9 +61,11 @@ static void note_missing_right(struct region *left, const struct region_merge *m
 }
 
 /* Returns true if a merge need not wait for its right region any more. The merge waits until this store has applied the
- * right region's fence. Later entries of that region have no effect, so its rows are complete then. If the fence is not
- * applied yet, this function commits it in the right region's log. The merge proves that the fence is committed, and
- * the right region may have no leader any more that reports this. */
+ * right region's fence. The fence is the log entry that stops all writes to that region, so its rows are final then.
+ *
+ * If the fence is not applied yet, this function advances the right region's commit index to it. That is safe: the
+ * merge entry proves that the fence is committed. And it is needed: the right region may no longer have a leader that
+ * sends the commit index. */
 static bool right_region_is_ready(struct region *left, struct bytes body)
 {
     struct region_store *rs = left->rs;
@@ -72,8 +77,9 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
         note_missing_right(left, &m);
         return false;
     }
-    /* The right region may itself wait for the rows of an earlier merge. Then the left one waits for them too. If they
-     * are lost, it needs a snapshot: the right region may have ended on all other stores, and then gets none. */
+    /* The right region may itself be stuck at an earlier merge, waiting for the rows of its own right neighbour. The
+     * left region inherits this state. If those rows are lost, the left region must get the snapshot: the right region
+     * may no longer exist on any other store, so nobody could send a snapshot of it. */
     left->merge.lost_right = right->merge.lost_right;
     left->merge.waits_for_right = right->merge.waits_for_right;
     if (right->applied >= m.index) /* m.index and m.term name the entry of the fence */
@@ -85,7 +91,8 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     return false;
 }
 
-/* Returns true if a merge that ends this region is past region_admin_may_apply(), and waits for its engine batch. */
+/* Returns true if the applier's queue has a merge of `right` into its left neighbour. Such a merge has passed
+ * region_admin_may_apply(), and waits only for its engine batch. */
 static bool merge_is_queued(const struct region *right)
 {
     list_for_each(node, &right->rs->applier.tasks) {
@@ -115,7 +122,7 @@ bool region_admin_may_apply(struct region *r, const struct raft_ent *ent)
     enum command_kind kind;
     struct bytes body;
     if (r->log.commit_durable < ent->index) {
-        if (r->log.saved.commit < ent->index) /* otherwise its write is on the way already */
+        if (r->log.saved.commit < ent->index) /* otherwise it is being written already */
             region_log_save_commit(r);
         return false;
     }
@@ -149,7 +156,7 @@ static err_t prepare_peers(struct region_admin *admin, struct storage_apply *app
     rc = region_meta_adopt(&admin->meta, &conf, &admin->peers, bytes_from(ent->data, ent->len));
     /* If the change removes the replica on this store, the old meta stays on disk: if the store restarts, it reads the
      * replica's peer id from this meta. The old meta still names this replica as a member. That does no harm: the
-     * replica was a learner before its removal, so the voters are the same. */
+     * replica was a learner before its removal, so the old and the new meta have the same voters. */
     bool stays = region_meta_store(&admin->meta, admin->region->peer) != 0;
     return rc == ERR_OK && stays ? write_meta(apply, &admin->meta) : rc;
 }
@@ -196,7 +203,7 @@ static err_t prepare_merge(struct region_admin *admin, struct storage_apply *app
     err_t rc = region_merge_decode(body, &m);
     admin->merged = rc == ERR_OK ? region_find(admin->region->rs, m.right) : NULL;
     if (admin->merged == NULL)
-        return ERR_DATA_LOSS; /* region_admin_may_apply() waits until the region is here */
+        return ERR_DATA_LOSS; /* unexpected: region_admin_may_apply() has found the region */
     rc = region_merge_apply(&admin->meta, &m);
     if (rc != ERR_OK)
         return rc;
@@ -232,7 +239,7 @@ err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_
     struct region_admin *admin = &batch->admin;
     enum command_kind kind = COMMAND_SPLIT;
     struct bytes body = { 0 };
-    /* an administrative entry that is no command is a change of peers */
+    /* splits, fences and merges are commands; a change of peers is a Raft configuration entry */
     bool is_command = decode_admin_command(ent, &kind, &body),
          fits = !is_command || is_applicable(&r->meta, kind, body);
     assert(admin->kind == REGION_ADMIN_NONE);
@@ -349,7 +356,8 @@ static void peers_applied(struct region_store *rs, struct region_admin *admin)
     /* a refused change stops the group, which is logged (raft_broken()) */
     (void)!raft_apply_conf(r->raft, &admin->peers, NULL);
     adopt_meta(r, &admin->meta);
-    r->refusals = (struct region_refusals){ 0 }; /* `by` is a mask over the former members */
+    /* the members that have refused a snapshot are recorded by their positions in the old configuration */
+    r->refusals = (struct region_refusals){ 0 };
     rs->links.members_changed = true;
     region_schedule(r);
 }

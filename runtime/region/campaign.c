@@ -8,9 +8,9 @@
 #include "region_int.h"
 
 enum {
-    /* number of campaigns that may start in each tick, however many are undecided */
+    /* this many campaigns may always start in a tick, regardless of UNDECIDED_MAX */
     CAMPAIGNS_PER_TICK = 16,
-    UNDECIDED_MAX = 256, /* with more undecided campaigns, only CAMPAIGNS_PER_TICK start */
+    UNDECIDED_MAX = 256, /* further campaigns may start until this many are undecided */
     START_TICKS = 100,   /* for this time after a start, other stores may still be starting */
 };
 
@@ -50,7 +50,7 @@ bool region_campaign_is_allowed(struct region *r)
     if (!had_requests && rs->ticker.campaigns_left == 0)
         return false;
     rs->ticker.campaigns_left -= !had_requests;
-    list_remove(&r->awake); /* so that other regions come first in the next tick */
+    list_remove(&r->awake); /* round-robin: other regions come first in the next tick */
     list_push_back(&rs->awake, &r->awake);
     return true;
 }

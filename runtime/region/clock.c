@@ -1,12 +1,12 @@
-/* The hybrid logical clock of the store: a stamp for every entry, and a saved bound that keeps stamps growing across
- * restarts (base/hlc.h).
+/* The hybrid logical clock of the store. It gives every log entry a timestamp (a "stamp"). An upper bound of the stamps
+ * is saved on disk, so that they keep growing across restarts (base/hlc.h).
  *
  * The bound is written with the first entry that needs it. So an idle store writes nothing, and no write waits for a
  * bound. Followers may see a stamp before its bound is durable here. That is safe: any later leader has the entry in
  * its log, and region_clock_observe() raises the clock of that leader to the stamp. A clean stop saves the last stamp
  * instead of a bound above it, so that the next run does not start ahead of the wall clock.
  *
- * If the wall clock jumps and this store compares clocks with others, stamps continue by the steady clock, until
+ * If the wall clock jumps and this store compares clocks with others, stamps follow the steady (monotonic) clock, until
  * the wall clock is right again, or most stores' clocks have jumped ahead too (clock_measure.c).
  *
  * - A store whose clock has jumped ahead serves nothing, and transfers its leaderships.
@@ -66,9 +66,11 @@ static uint64_t stamp_clock_ms(const struct region_store *rs)
 }
 
 /* Returns the time that limits stamps: a stamp may be at most max_offset_ms ahead of it. Usually that is
- * stamp_clock_ms(). But if a store has no other clocks to compare with, and its clock was set back, the time of its
- * last stamp counts until the clock has caught up. Otherwise the store would refuse exactly-once writes, because
- * clients give them numbers above the newest stamp that they have seen. */
+ * stamp_clock_ms().
+ *
+ * The exception is a store that has no other clocks to compare with, and whose clock was set back. It uses the time of
+ * its last stamp until the clock has caught up. Clients take the sequence numbers of exactly-once writes from above the
+ * newest stamp that they have seen. Without the exception, the store would refuse these numbers as too far ahead. */
 static uint64_t limit_clock_ms(const struct region_store *rs)
 {
     uint64_t ms = stamp_clock_ms(rs), last_stamp_ms = hlc_physical(hlc_last(&rs->clock.hlc));
@@ -136,10 +138,11 @@ static bool has_other_voters(const struct region_store *rs)
     return false;
 }
 
-/* Returns true if more stores agree with the wall clock than with steady_ms(). This happens if the wall clock was wrong
- * when this store started, and was corrected later. If both have as many, the wall clock counts only on a store that
- * commits all its writes alone. Returns false if most stores have confirmed this store's time: steady_ms() is right
- * then. */
+/* After a jump of the wall clock, returns true if stamps should follow it and not steady_ms(). The jump may be the
+ * correction of a clock that was wrong when this store started. `survey`: the stores that agree with the wall clock.
+ *
+ * If most stores have confirmed this store's time, steady_ms() is right, and the result is false. Otherwise the clock
+ * with which more stores agree wins. In a tie, the wall clock wins only if no region has a voter on another store. */
 static bool wall_is_better(const struct region_store *rs, const struct region_clock_survey *survey)
 {
     unsigned agree_with_steady = region_offset_survey(rs, steady_ms(rs)).clocks;
@@ -166,8 +169,8 @@ static void choose_time(struct region_store *rs, uint64_t wall_ms,
     }
 }
 
-/* Returns true if this store has served as the whole cluster until now: it has the only voter of region 1, and commits
- * all its writes alone. */
+/* Returns true if this store is in effect a single-store cluster: it has region 1, and none of its regions has a voter
+ * on another store. Always false during the wait for other clocks after a start. */
 static bool is_the_cluster(struct region_store *rs)
 {
     return rs->clock.checks_left == 0 && region_find(rs, REGION_SYSTEM) != NULL &&
@@ -176,9 +179,10 @@ static bool is_the_cluster(struct region_store *rs)
 
 /* Compares this store's time with the stamps of other stores, and sets clock.disagrees and clock.confirmed. These
  * fields stay as they are if there is no clear majority, for example because many stores have sent nothing lately.
- * `clocks_agree`: most wall clocks read about the same as this store's. Then clock.disagrees does not become true, even
- * if the stamps differ. It does not become true either if new stores join a cluster of one store, whose clock has been
- * wrong for some time: otherwise nobody would serve. */
+ *
+ * In two cases clock.disagrees is not set, even if the stamps of most stores differ from this store's time:
+ * - `clocks_agree`: most wall clocks read about the same as this store's.
+ * - This store is a single-store cluster that new stores are joining. If it stopped serving, nobody would serve. */
 static void compare_with_others(struct region_store *rs, bool clocks_agree)
 {
     struct region_clock_survey survey = region_offset_survey(rs, stamp_clock_ms(rs));
@@ -195,9 +199,10 @@ static void compare_with_others(struct region_store *rs, bool clocks_agree)
     }
 }
 
-/* Returns true if the wall clock has jumped since other stores confirmed it, or if they have found it wrong and nobody
- * has set it since. Such a clock is not trusted, even if no other store's clock is known any more. There is one
- * exception: a store without regions makes no stamps, so a clock that was wrong from the start does no harm there. */
+/* Returns true if the wall clock must stay distrusted, even when no other store's clock is known any more:
+ * - other stores have confirmed it, but it has jumped since;
+ * - other stores have found it wrong, and it has not jumped since, so nobody has corrected it. This case does not apply
+ *   to a store without regions: it makes no stamps, so its wrong clock does no harm. */
 static bool is_still_wrong(const struct region_store *rs, uint64_t wall_ms)
 {
     return rs->clock.confirmed
@@ -205,8 +210,8 @@ static bool is_still_wrong(const struct region_store *rs, uint64_t wall_ms)
                : rs->clock.disagrees && !has_jumped(rs, wall_ms) && rs->stats.regions > 0;
 }
 
-/* Compares the wall clock with the steady clock and with the clocks of other stores. The result decides which time
- * stamps follow, and whether this store serves. */
+/* Runs periodically. Compares the wall clock with the steady clock and with the clocks of other stores. The result
+ * decides which clock is used for stamps, and whether this store serves. */
 static void watch_fire(struct env_timer *timer)
 {
     struct region_store *rs = container_of(timer, struct region_store, clock.watch);
@@ -216,13 +221,14 @@ static void watch_fire(struct env_timer *timer)
     bool compares = survey.stores > 1 || shares_regions(rs);
     if (compares)
         rs->clock.remembered_until_ns = env_now(rs->env) + REMEMBERED_NS;
-    /* A recent comparison still counts (REMEMBERED_NS), unless this store alone has confirmed its clock: no other one
-     * could confirm it again. */
+    /* A clock that other stores have confirmed counts as compared for REMEMBERED_NS after the last comparison. A clock
+     * that this store has confirmed alone does not: after a jump, no other store could confirm it again. */
     bool remembers = rs->clock.compared && rs->clock.confirmed &&
                      env_now(rs->env) < rs->clock.remembered_until_ns;
     bool has_others = compares || remembers || is_still_wrong(rs, wall_ms);
+    /* Comparisons begin now. Any earlier confirmation came from this store alone, so it no longer counts. */
     if (has_others && !rs->clock.compared)
-        rs->clock.confirmed = false; /* until now this store alone has confirmed its clock */
+        rs->clock.confirmed = false;
     rs->clock.compared = has_others;
     choose_time(rs, wall_ms, &survey);
     compare_with_others(rs, /* clocks_agree */ 2 * survey.clocks > survey.stores);
@@ -266,6 +272,7 @@ err_t region_clock_open(struct region_store *rs, struct err *e)
                     logger_u64("behind_ms", ahead_ms));
     rs->clock.anchor_ms = wall_clock_ms(rs);
     rs->clock.anchor_ns = env_now(rs->env);
+    /* the clocks are checked about four times per max_offset_ms */
     uint64_t watch_ns = (uint64_t)(rs->config.max_offset_ms / 4 + 1) * 1000000;
     rs->clock.watch_ns = watch_ns < WATCH_MAX_NS ? watch_ns : WATCH_MAX_NS;
     rs->clock.checks_left = (unsigned)(COMPARE_NS / rs->clock.watch_ns) + 1;
@@ -292,8 +299,8 @@ static bool is_contradicted(const struct region_store *rs, uint64_t ms)
  * clock than near it. If this store made a stamp that is too far ahead, the others would refuse its messages until
  * their time has reached that stamp.
  *
- * A store that has been the whole cluster until now does not wait for the others. Otherwise a single new store whose
- * clock is behind would stop that cluster. */
+ * A single-store cluster ignores stores whose stamps are behind. Otherwise one joining store with a late clock would
+ * stop that cluster. */
 static bool must_wait_for_clock(struct region_store *rs)
 {
     if (rs->clock.confirmed)
@@ -309,7 +316,8 @@ bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
         return false;
     uint64_t now = stamp_clock_ms(rs), bound = hlc_bound_wanted(&rs->clock.hlc, now);
     if (bound != 0) {
-        /* region_log_flush() writes the bound together with the entry */
+        /* The bound may count as saved already: region_log_flush() writes it together with the entry that gets this
+         * stamp. */
         hlc_bound_saved(&rs->clock.hlc, bound);
         rs->clock.bound_to_save = bound;
     }
@@ -318,8 +326,9 @@ bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
 
 void region_clock_observe(struct region_store *rs, uint64_t stamp)
 {
-    /* A stamp has an effect even if it is far ahead of our clock: all clocks may have been ahead when the entry was
-     * made, and were set back later. This store may become the leader, and must not make lower stamps. */
+    /* hlc_observe() refuses a stamp that is far ahead of our clock; hlc_observe_stored() accepts it. It must be
+     * accepted: all clocks may have been ahead when the entry was made, and set back later. This store may become the
+     * leader, and must not make lower stamps. */
     if (hlc_observe(&rs->clock.hlc, stamp_clock_ms(rs), stamp) != ERR_OK)
         hlc_observe_stored(&rs->clock.hlc, stamp);
 }
@@ -386,10 +395,10 @@ err_t region_hlc_observe(struct region_store *rs, uint64_t stamp, struct err *e)
                                                              : refuse_stamp(rs, stamp, now, e);
 }
 
-/* Like is_far(), for a client's stamp. Clients get stamps from stores. So while this store compares clocks with others,
- * a stamp that is ahead by more than half of max_offset_ms is too far, unless another store's clock reads about that
- * time. Otherwise a client with wrong stamps could raise our clock so far that stores whose clocks are a little behind
- * refuse our messages. */
+/* Like is_far(), but stricter, for a client's stamp. While this store compares clocks with others, the limit is only
+ * half of max_offset_ms. With the full limit, a client with wrong stamps could raise our clock so far that stores whose
+ * clocks are a little behind refuse our messages. The full limit does apply if another store's clock reads about the
+ * time of the stamp: the client may have got the stamp from that store. */
 static bool is_far_for_client(const struct region_store *rs, uint64_t stamp, uint64_t now)
 {
     uint64_t ms = hlc_physical(stamp);

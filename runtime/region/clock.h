@@ -19,20 +19,22 @@ struct region_clock {
      * (region_store_set_others()). */
     uint64_t others[REGION_OTHERS_MAX];
     unsigned other_count;
-    /* Stamps ignore a jump of the wall clock until other stores confirm the new time. This is true while the store
-     * compares its clock with others, for a minute after that, while it waits for their clocks after a start, and while
-     * its wall clock is known to be wrong (watch_fire()). */
+    /* If true, stamps ignore a jump of the wall clock until other stores confirm the new time. watch_fire() sets it:
+     * - while the store compares its clock with others, and for a minute after that;
+     * - while the store waits for their clocks after a start;
+     * - while its wall clock is known to be wrong. */
     bool compared;
-    /* env_now() at the end of that minute; 0: no clocks were compared since the start */
+    /* env_now() one minute after the last comparison with other clocks; 0: none since the start */
     uint64_t remembered_until_ns;
     /* Result of the last comparison with the stamps of other stores. Both false: there was no clear result yet. */
     bool disagrees; /* most stores have another time than this one */
     bool confirmed; /* most stores, this one included, have about the same time */
     bool suspect;   /* the wall clock is wrong: this store serves no requests */
-    /* Checks of the clocks in which this store, after its start, still waits for the clocks of others. Checks are
-     * counted, and not seconds, because a machine that hangs gets no messages. */
+    /* After its start, this store waits for other stores to report their clocks. The wait ends after this many more
+     * runs of the `watch` timer. It is not measured in seconds, because a machine that hangs would use them up without
+     * receiving any message. */
     unsigned checks_left;
-    /* watch: compares the clocks. retry: causes a turn, which proposes the writes that got no stamp */
+    /* watch: compares the clocks. retry: wakes the event loop, which retries the writes that got no stamp */
     struct env_timer watch, retry;
     uint64_t watch_ns; /* time between two checks of the clocks */
 };
@@ -49,11 +51,12 @@ MUST_USE err_t region_clock_open(struct region_store *rs, struct err *e);
 /* Makes the stamp of a new entry. If the stamp needs a higher upper bound, the log batch of the entry also saves this
  * bound. Returns false if no stamp is left until the clock advances, or if the wall clock may be wrong. */
 MUST_USE bool region_clock_stamp(struct region_store *rs, uint64_t *ret);
-/* Checks the stamp of a batch from another store. Returns ERR_HLC_REFUSED if it is too far ahead; then the batch must
- * be dropped. The stamp raises our clock only if most stores have confirmed our clock. Otherwise two stores whose wall
- * clocks were ahead would go on raising each other's stamps, even after both wall clocks were corrected. A store that
- * shares no region with other stores refuses nothing: otherwise it could not get its first region from stores whose
- * stamps are ahead. */
+/* Checks the stamp of a batch of messages from another store. Returns ERR_HLC_REFUSED if it is too far ahead; then the
+ * batch must be dropped. A store that shares no region with other stores refuses nothing: otherwise it could not get
+ * its first region from stores whose stamps are ahead.
+ *
+ * An accepted stamp advances our hybrid logical clock only if most stores have confirmed our time. Without this rule,
+ * two stores whose wall clocks were ahead would keep advancing each other's stamps, even after both were corrected. */
 MUST_USE err_t region_clock_check(struct region_store *rs, uint64_t stamp, struct err *e);
 /* Raises the clock to a stamp from the log or the rows of this store, whichever store made it. Later stamps are
  * greater. */
@@ -68,12 +71,12 @@ void region_offset_received(struct region_store *rs, uint64_t store,
 /* Returns what this store reports about its clock to the store at the other end of `link`. */
 struct region_store_status region_offset_status(const struct region_store *rs,
                                                 const struct region_link *link);
-/* How many stores agree with a clock that reads `ms`. This store counts, and each store that shares regions with it. If
- * no store does, each store of region_store_set_others() counts while its time is known. */
+/* How many stores agree with a clock that reads `ms`. The survey covers this store and all stores that share regions
+ * with it. If it shares no regions, the survey covers the stores of region_store_set_others() whose time is known. */
 struct region_clock_survey {
     unsigned stores; /* this one included */
     unsigned clocks; /* stores whose wall clocks read about `ms`; this one always counts */
-    /* Other stores whose stamps are at most max_offset_ms from `ms`, further ahead of it, or further behind. */
+    /* Numbers of other stores whose stamps are within max_offset_ms of `ms`, above that range, and below it. */
     unsigned near, ahead, behind;
 };
 struct region_clock_survey region_offset_survey(const struct region_store *rs, uint64_t ms);
@@ -81,11 +84,11 @@ struct region_clock_survey region_offset_survey(const struct region_store *rs, u
  * region_offset_survey(), every store counts, also one that no longer shares a region with this one. */
 unsigned region_offset_count_behind(const struct region_store *rs, uint64_t ms);
 /* If at least half of the stores have stamps that are more than max_offset_ms ahead of `ms`, returns the time from
- * which the stamps of all stores must continue. That is the lowest time that the stamps of most stores do not exceed.
+ * which the stamps of all stores must continue. That is the median of the stores' stamps (the upper one of two).
  * All stores compute about the same time. Returns 0 if fewer stores are ahead, or if half of the stores have sent
  * nothing lately. The same stores count as for region_offset_survey(). */
 uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms);
-/* Returns true if the clock of another store differs by more than max_offset_ms from ours: one of the two stores
- * refuses the messages of the other one. False: the other clock is near, or not known. */
+/* Returns true if the clock of another store differs by more than max_offset_ms from ours. In that case one of the two
+ * stores refuses the messages of the other one. False: the other clock is near, or not known. */
 bool region_offset_is_far(const struct region_store *rs, uint64_t store);
 void region_offset_check(struct region_store *rs); /* every second: logs clocks that differ */

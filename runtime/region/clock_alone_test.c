@@ -60,8 +60,9 @@ TEST(clock_that_is_wrong_is_not_trusted_after_the_last_shared_region_has_left)
     }
 }
 
-/* The last region that the store shares with others leaves, and then its clock jumps ahead. A client that wrote to the
- * store now would get a stamp with which the other stores refuse all its writes. */
+/* The last region that the store shares with others leaves, and then its clock jumps ahead. The store must stop serving
+ * until the clock is corrected. Otherwise a client would get a stamp from the future, and send it to the other stores,
+ * which would refuse all writes of that client. */
 TEST(clock_that_jumps_just_after_the_last_shared_region_has_left_makes_no_stamps)
 {
     struct cluster *c = cluster_new(19);
@@ -83,7 +84,7 @@ TEST(clock_that_jumps_just_after_the_last_shared_region_has_left_makes_no_stamps
     cluster_free(c);
 }
 
-/* Leaves `m` with region 20 alone, which has its only replica there. `other` leads region 1 then. */
+/* Afterwards `m` has only region 20, which has no other replica, and `other` leads region 1. */
 static void share_no_region(struct cluster *c, struct machine *m, struct machine *other)
 {
     keep_region_20_on(c, m);
@@ -102,7 +103,7 @@ TEST(clock_of_a_store_that_shares_no_region_is_compared_with_other_stores)
     CHECK(put_now(c, m, "k7", "v") != ERR_OK);
     for (int i = 0; i < 20; i++) {
         run_for(c, 2 * SECOND);
-        CHECK_EQ(is_suspect(m), i < 15); /* at 500 ms the clocks agree */
+        CHECK_EQ(is_suspect(m), i < 15); /* after 15 steps the offset is max_offset_ms */
         step_clock(m, -(int64_t)(100 * MS));
     }
     CHECK_EQ(put_now(c, m, "k7", "w"), ERR_OK);
@@ -113,7 +114,7 @@ TEST(clock_of_a_store_that_shares_no_region_is_compared_with_other_stores)
 }
 
 /* All regions of a store have their only replica there. The store starts while it can reach no other one, so it cannot
- * compare its clock. It must serve after a few seconds, and continue to serve when its clock is set. */
+ * compare its clock. It must serve after a few seconds, and continue to serve when its clock jumps. */
 TEST(clock_of_a_store_that_is_left_alone_is_trusted_after_some_time)
 {
     struct cluster *c = cluster_new(24);
@@ -149,7 +150,8 @@ static void check_makes_no_stamps_ahead(struct cluster *c, struct machine *m, ui
     CHECK(!is_suspect(m) && !stamps_are_ahead(m));
 }
 
-/* The machine hangs for four seconds just after the start. Then no answer of another store has arrived yet. */
+/* A store starts with a wrong clock, and its machine hangs for four seconds: longer than the wait for other clocks. No
+ * answer arrives meanwhile. The store must still compare its clock before it makes stamps. */
 TEST(clock_is_compared_after_a_start_although_the_machine_hangs)
 {
     struct cluster *c = cluster_new(18);
@@ -159,7 +161,8 @@ TEST(clock_is_compared_after_a_start_although_the_machine_hangs)
     cluster_free(c);
 }
 
-/* One of the four other stores has the same wrong clock, and answers first. */
+/* A store starts with a wrong clock. One of the four other stores has the same wrong clock, and answers first. That
+ * answer must not be enough to allow stamps. */
 TEST(clock_is_not_confirmed_by_the_first_answer_alone)
 {
     struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);
@@ -173,8 +176,8 @@ TEST(clock_is_not_confirmed_by_the_first_answer_alone)
     cluster_free(c);
 }
 
-/* Only one of the four other stores answers, and its clock is an hour behind ours. That is no majority, but nothing
- * speaks for our clock. */
+/* A store starts with a clock that is an hour ahead. Only one of the four other stores answers, with the correct time.
+ * That is no majority. But no store supports the wrong clock, so it must not be used for stamps. */
 TEST(clock_that_the_only_answer_contradicts_makes_no_stamps)
 {
     struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);
@@ -213,8 +216,8 @@ TEST(clock_that_the_only_answer_contradicts_is_not_raised_by_a_request)
     cluster_free(c);
 }
 
-/* A store starts with a wrong clock, and only one store answers. Then the two no longer share a region, so that store
- * sends nothing more. What it has reported about its clock must still count. */
+/* Store `m` starts with a wrong clock, and only `other` answers. Then `other` is removed from the region that they
+ * share, and sends nothing more. `m` must still use the time that `other` has reported, and make no stamps. */
 TEST(clock_that_a_former_member_has_contradicted_makes_no_stamps)
 {
     struct cluster *c = cluster_of(18, /* stores */ 5, /* behind_max */ 0);

@@ -1,12 +1,12 @@
 /* Measures how far the clocks of other stores are from ours.
  *
  *   their clock   ------ t1 ------------- t4 -----
- *                          \   way   way /
+ *                          \             /
  *   our clock     --------- t2 -------- t3 -------
  *
- * A batch has the time of its sender's clock, t1. So t1 - t2 is how far their clock is ahead of ours, minus the time on
- * the way. The other store measures t3 - t4 with our batches, and reports it to us. Half of the difference between
- * these two values is the offset of the clocks. Half of their sum is the time on the way, as a negative number.
+ * A batch has the time of its sender's clock, t1. So t1 - t2 is how far their clock is ahead of ours, minus the one-way
+ * network delay. The other store measures t3 - t4 with our batches, and reports it to us. Half of the difference
+ * between these two values is the offset of the clocks. Half of their sum is the one-way delay, negated.
  *
  * The greatest t1 - t2 of the last one or two seconds counts: that batch was the fastest. Times of other stores are
  * kept relative to our steady clock, so that a jump of our own wall clock does not change them.
@@ -102,8 +102,9 @@ static bool is_compared(const struct region_store *rs, const struct region_link 
     return (link->shared || link->asks_time) && has_recent_clock(rs, link);
 }
 
-/* Returns true if the other store counts when a majority is needed. Until its time is known, it counts only if it
- * shares regions with this store, or if this store has just started. */
+/* Returns true if the other store is part of the total from which a majority of clocks is computed. A store that shares
+ * regions with this one always is. A store that is only asked for its time is included while its time is known, and
+ * just after this store's start. */
 static bool is_counted(const struct region_store *rs, const struct region_link *link)
 {
     return link->shared || is_compared(rs, link) || (link->asks_time && region_compares_clocks(rs));
@@ -154,8 +155,8 @@ bool region_offset_is_far(const struct region_store *rs, uint64_t store)
     return false;
 }
 
-/* Returns how many stores have a value of region_link.certain that is at most `us`. `own_us` is this store's own value.
- * All are in microseconds, relative to the steady clock. */
+/* Returns how many stores, this one included, have a current stamp (region_hlc_certain()) of at most `us`. `own_us` is
+ * this store's stamp. All times are in microseconds, relative to the steady clock. */
 static unsigned count_up_to(const struct region_store *rs, int64_t own_us, int64_t us)
 {
     unsigned n = own_us <= us;
@@ -179,7 +180,7 @@ uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms)
     /* half of the stores are enough: stamps cannot go back, so the other stores must follow */
     if (2 * ahead < stores)
         return 0;
-    /* the lowest value of `certain` that most stores do not exceed */
+    /* finds the median: the lowest stamp such that more than half of the stores are at or below it */
     int64_t best_us = 2 * count_up_to(rs, own_us, own_us) > stores ? own_us : INT64_MAX;
     for (size_t i = 0; i < rs->links.count; i++) {
         int64_t us = recent_max(&rs->links.items[i]->certain);
@@ -192,8 +193,9 @@ uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms)
 
 /* ---- Reports ------------------------------------------------------------------------------ */
 
-/* Computes how far another store's clock is ahead of ours, and how long messages take, as the top of this file
- * explains. */
+/* Computes how far another store's clock is ahead of ours, and the one-way network delay (`way_us`), as NTP does. We
+ * measure offset - delay, and the other store reports -offset - delay. So half of the difference is the offset, and
+ * half of the negated sum is the delay. */
 static struct region_offset offset_of(const struct region_store *rs, const struct region_link *link)
 {
     int64_t measured_ahead_us = recent_max(&link->clock) - own_offset_us(rs);
@@ -201,7 +203,7 @@ static struct region_offset offset_of(const struct region_store *rs, const struc
                                .ahead_us = measured_ahead_us,
                                .alarm = link->off_logged_ns != 0 };
     if (link->reported_ahead_us == 0)
-        return o; /* the other store has received nothing from us: the time on the way is unknown */
+        return o; /* the other store has received nothing from us: the network delay is unknown */
     o.ahead_us = (measured_ahead_us - link->reported_ahead_us) / 2;
     o.way_us = measured_ahead_us + link->reported_ahead_us < 0
                    ? -(measured_ahead_us + link->reported_ahead_us) / 2

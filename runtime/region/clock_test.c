@@ -35,7 +35,8 @@ TEST(d43_all_clocks_that_jump_together_are_trusted_again)
     cluster_free(c);
 }
 
-/* A stamp that is ahead of the clock makes the true time less certain, until the clock has caught up. */
+/* A store receives a stamp that is 200 ms ahead of its clock. Its uncertainty about the true time must grow by 200 ms,
+ * and shrink again when the clock has caught up. */
 TEST(uncertainty_grows_with_stamps_that_are_ahead)
 {
     struct cluster *c = cluster_new(1);
@@ -43,7 +44,7 @@ TEST(uncertainty_grows_with_stamps_that_are_ahead)
     struct err e = { 0 };
     uint64_t at_rest = region_uncertainty_ms(regions);
     CHECK(at_rest > 0);
-    /* a stamp that is 200 ms ahead */
+    /* 200 ms ahead: the low 16 bits of a stamp are its logical counter */
     CHECK_OK(region_hlc_observe(regions, region_hlc(regions) + ((uint64_t)200 << 16), &e), e);
     CHECK_EQ(region_uncertainty_ms(regions), at_rest + 200);
     run_for(c, SECOND);
@@ -186,7 +187,8 @@ TEST(d39_stamps_grow_in_a_right_half_whose_split_was_lost_in_a_crash)
     }
 }
 
-/* The clock does not jump while the store runs: it is already wrong when the store starts. */
+/* A store starts with a clock that is already wrong, so it sees no jump. It must detect the error by comparing its
+ * clock with those of other stores, and serve nothing until the clock is corrected. */
 TEST(d43_store_that_starts_with_a_wrong_clock_serves_nothing_until_it_is_corrected)
 {
     static const int64_t offsets_ms[] = { 700, -700, 3600000, -3600000 };
@@ -275,7 +277,8 @@ TEST(d43_two_of_four_wrong_clocks_are_not_followed)
     cluster_free(c);
 }
 
-/* Stamps that a store without regions receives while its clock is wrong must have no effect later. */
+/* A store without regions has a clock that is two hours ahead, and accepts a stamp that is one hour ahead. After its
+ * clock is corrected, its own stamps must not be ahead. */
 TEST(d43_store_without_regions_does_not_keep_the_time_of_others)
 {
     struct cluster *c = cluster_of(12, /* stores */ 4, /* behind_max */ 0);
@@ -356,7 +359,8 @@ static void note_offset(void *user, const struct region_offset *offset)
     ((struct seen_offsets *)user)->by_store[offset->store] = *offset;
 }
 
-/* The clock of store 2 is 60 ms ahead at first, and is corrected later. */
+/* The clock of store 2 is 60 ms ahead. Each store must report the offsets of the others, with an alarm between store 2
+ * and the rest. After the clock is corrected, the offsets and alarms must disappear. */
 TEST(clock_offsets_are_reported_with_an_alarm_for_wrong_clocks)
 {
     struct cluster *c = cluster_new(20);
@@ -406,7 +410,8 @@ TEST(clock_that_was_corrected_counts_although_half_of_the_stores_are_lost)
 
 /* A follower answers a read at a stamp that is ahead of the leader's clock. Later writes must have greater stamps, or a
  * second read at this stamp would show them. So the follower must report the stamp to the leader. Here the follower
- * begins its next batch for the leader before the read. This batch must have the stamp too. */
+ * has already begun to build its next batch of messages to the leader when the read arrives. Even this batch must carry
+ * the stamp of the read. */
 TEST(clock_of_a_leader_follows_the_reads_of_other_replicas)
 {
     struct cluster *c = cluster_new(30);
@@ -456,8 +461,8 @@ TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_for_a_region_with_one_repl
 }
 
 /* A store starts with a wrong clock while it can reach no other store. Then a store without regions, which accepts
- * every clock, elects it. The new leader must not make stamps by its wrong clock. The other stores would refuse its
- * messages until their time has reached these stamps, even after its clock was corrected. */
+ * every clock, votes for it and makes it the leader. The new leader must not make stamps by its wrong clock. The other
+ * stores would refuse its messages until their time has reached these stamps, even after its clock was corrected. */
 TEST(clock_that_is_wrong_at_the_start_makes_no_stamps_when_the_first_other_store_answers)
 {
     struct cluster *c = cluster_of(22, /* stores */ 4, /* behind_max */ 0);
@@ -512,6 +517,7 @@ TEST(clock_messages_of_a_leader_are_accepted_although_a_client_sends_wrong_stamp
     for (int i = 0; i < 20; i++) {
         put_start(m, &p, "k", "v", SECOND);
         for (int k = 0; k < 2000 && !p.done; k++) {
+            /* 500 ms: max_offset_ms of the fixture */
             struct region_context context = { .hlc = hlc_pack(env_wall(m->env) / MS + 500, 0) };
             (void)get_in(c, m, "k", context);
             run_for(c, MS);

@@ -99,7 +99,7 @@ static void send_comparison(struct region *r, raft_id to, raft_index index, uint
         .region_id = r->meta.id,
         .conf_ver = r->meta.conf_ver,
         .version = r->meta.version,
-        .part = { .snapshot_id = digest }, /* in this type of message the field has a digest */
+        .part = { .snapshot_id = digest }, /* MEMBER messages reuse this field for the digest */
         .raft = { .type = REGION_MSG_MEMBER, .from = r->peer, .to = to, .index = index },
     };
     region_send_to(r->rs, store, &m);
@@ -123,13 +123,14 @@ static err_t compute_digest(struct region_digest *d, struct digest *ret)
     return rc;
 }
 
+/* Runs in the BULK lane. digest_done() follows on the loop thread. */
 static void digest_run(struct env_job *job)
 {
     struct region_digest *d = container_of(job, struct region_digest, job);
     struct digest full_digest;
     d->rc = compute_digest(d, &full_digest);
     if (d->rc == ERR_OK)
-        d->digest = load_u64(full_digest.bytes) | 1; /* 0 means: no digest */
+        d->digest = load_u64(full_digest.bytes) | 1; /* never 0, which means "no digest" */
 }
 
 /* Sends the digest to the leader that has requested it, or adds it to this store's own comparison. */
@@ -159,7 +160,8 @@ void region_compare_reached(struct region *r)
     struct storage_range keys = region_meta_keys(&r->meta);
     raft_index index = r->compare.index;
     r->compare.index = 0;
-    /* A merge changes the rows of a fenced region, on each store at a different time. */
+    /* A fenced region is skipped. It is about to be merged, and the merge changes its rows on each store at a different
+     * time. */
     if (r->rs->closing || r->meta.fence.by != 0 || d == NULL ||
         storage_export_open(r->rs->store, &keys, &d->rows, &d->error) != ERR_OK) {
         free(d); /* this replica is not compared */
@@ -191,7 +193,7 @@ static void prepare_digest(struct region *r, raft_index index, raft_id asked_by)
 void region_compare_receive(struct region *r, uint64_t store, const struct region_message *m)
 {
     const struct region_comparison *c = &r->rs->comparison;
-    uint64_t digest = m->part.snapshot_id;
+    uint64_t digest = m->part.snapshot_id; /* 0: the message requests our digest */
     if (digest == 0)
         prepare_digest(r, m->raft.index, m->raft.from);
     else if (c->region == r->meta.id && c->index == m->raft.index)
@@ -212,10 +214,11 @@ static bool comparison_is_due(const struct region *r, uint64_t now)
 static void begin_comparison(struct region *r, uint64_t now)
 {
     struct region_comparison *c = &r->rs->comparison;
-    /* The request wakes the members. Then they need a leader that sends heartbeats. */
+    /* The request wakes hibernating followers, which then expect heartbeats. So the leader must wake too. */
     region_wake(r);
     bool quiet = raft_last(r->raft) == r->applied && r->load.writes_per_s < 1;
     c->region = r->meta.id;
+    /* A busy region gets an index in the near future, so that the request reaches the members before they apply it. */
     c->index = quiet ? r->applied
                      : raft_last(r->raft) + 1 + (raft_index)r->load.writes_per_s / AHEAD_PER_S;
     c->began_ns = now;

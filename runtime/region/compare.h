@@ -4,9 +4,10 @@
  *   member   digest of the rows --MEMBER(index, digest)--> leader           logs differences, with region and stores
  *
  * Every region is compared about once in `compare_s` (a day), by the store that leads it. A store runs one comparison
- * at a time, and then pauses for a hundred times as long as it took to read the rows. To a store of an older version,
- * MEMBER only asks whether the sender is still a member. That store does not respond, and its replica is not
- * compared. */
+ * at a time, and then pauses for a hundred times as long as it took to read the rows. 
+ *
+ * The message type MEMBER has a second use: to ask whether the sender is still a member. A store of an older version
+ * knows only that use. It sends no digest, so its replica is not compared. */
 #pragma once
 
 #include "region/region.h"

@@ -38,8 +38,9 @@ TEST(compare_finds_the_replica_that_differs)
     cluster_free(c);
 }
 
-/* Regions are also compared on a store with load, at least half as often as without. This is checked only if LOAD is
- * set in the environment, because it takes many writes. */
+/* Runs the same writes twice: first with fast applies, then with a slow APPLY lane (`load`). The second run must finish
+ * at least half as many comparisons as the first. This takes many writes, so it is checked only if LOAD is set in the
+ * environment. */
 TEST(compare_continues_under_load)
 {
     uint64_t compared[2];

@@ -110,7 +110,7 @@ static void grow_ring(struct region_entries *c)
 
 void region_entries_push(struct region_entries *c, struct region_entry *entry)
 {
-    /* the new entry neither follows the old ones nor replaces one of them: all are dropped */
+    /* the ring is emptied if the new entry lies before it, or would leave a gap after it */
     if (c->count > 0 && (entry->index < c->first || entry->index > c->first + c->count))
         region_entries_drop(c, UINT64_MAX);
     while (c->count > 0 && entry->index < c->first + c->count)

@@ -6,7 +6,8 @@ static struct region *system_region(struct machine *m)
     return region_find(m->regions, REGION_SYSTEM);
 }
 
-/* Entries that are durable can be read back from the log, so they need not stay in memory. */
+/* A follower's engine stalls while the leader commits 6 MB of entries. The follower must keep at most cache_bytes of
+ * them in memory, and read the rest back from its log when it applies them. */
 TEST(entries_of_a_follower_whose_engine_is_slow_do_not_fill_its_memory)
 {
     struct cluster *c = cluster_new(811);
@@ -65,7 +66,7 @@ TEST(entries_of_an_unsent_append_may_be_dropped_from_memory)
         CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     raft_index first_lacking = raft_last(system_region(f)->raft) + 1;
     CHECK_EQ(system_region(m)->log.entries.first, first_lacking);
-    /* one more write drops the first of them, just after follower_answers() has caused an append that names it */
+    /* one more write evicts entry `first_lacking`, just after follower_answers() has queued an append with it */
     put_start(m, &last.put, "k", "last", 10 * SECOND);
     last.put.write.done = follower_answers;
     wait_for(c, &last.put);

@@ -32,7 +32,7 @@ struct machine {
     struct env *env;
     struct storage *store;
     struct region_store *regions;
-    struct env_timer kick;  /* causes a turn after a request */
+    struct env_timer kick;  /* wakes the event loop after a request */
     bool isolated;          /* batches from and to this machine are lost */
     bool dead;              /* it has crashed: errors of jobs in its lanes are expected */
     uint32_t segment_bytes; /* size of its log segments; 0: that of store_config() */
@@ -165,7 +165,7 @@ static inline void machine_format_disk(struct machine *m)
     buf_free(&bytes);
 }
 
-/* The timer `kick` only has to cause a turn of the event loop. */
+/* Does nothing: the timer `kick` exists only to wake the event loop. */
 static inline void kicked(struct env_timer *timer)
 {
     (void)timer;
@@ -388,7 +388,8 @@ static inline void put_start(struct machine *m, struct put *p, const char *key, 
 {
     uint8_t *at = p->bytes;
     memset(p, 0, sizeof *p);
-    *at++ = 2 << 3, *at++ = 1; /* protobuf: namespace 1, the key, the value */
+    /* Protobuf: each tag is field number << 3 | wire type. Field 2 is the namespace, 3 the key, 4 the value. */
+    *at++ = 2 << 3, *at++ = 1;
     *at++ = 3 << 3 | 2, *at++ = (uint8_t)strlen(key);
     at = memcpy(at, key, strlen(key)), at += strlen(key);
     *at++ = 4 << 3 | 2, *at++ = (uint8_t)strlen(value);
@@ -414,7 +415,8 @@ static inline err_t put_now(struct cluster *c, struct machine *m, const char *ke
 }
 
 enum { CLIENT_ID = 4711 }; /* of exactly-once writes; any number */
-/* Starts the exactly-once write `seq` of client CLIENT_ID. It changes a versioned key that has version `from`. */
+/* Starts the exactly-once write `seq` of client CLIENT_ID. It is a compare-and-swap that expects `key` to have
+ * version `from`. */
 static inline void cas_start(struct machine *m, struct put *ret, const char *key, uint64_t from,
                              uint64_t seq)
 {
@@ -430,7 +432,8 @@ static inline void cas_start(struct machine *m, struct put *ret, const char *key
     put_propose(m, ret, COMMAND_CAS, at, 10 * SECOND);
 }
 
-/* Returns the result of the request. If it is ERR_OK, ret->rc and ret->version are the result of the write. */
+/* Calls cas_start() and waits. Returns the status of the request. If that is ERR_OK, ret->rc and ret->version are the
+ * result of the compare-and-swap. */
 static inline err_t cas_now(struct cluster *c, struct machine *m, const char *key, uint64_t from,
                             uint64_t seq, struct put *ret)
 {
@@ -490,7 +493,8 @@ static inline void get_done(struct region_read *q)
     container_of(q, struct get, read)->done = true;
 }
 
-/* Returns the value; "" if the key is absent, "?" if the read was refused. The text is valid until the next call. */
+/* Reads `key` on `m` with the options in `context`. Returns the value; "" if the key is absent, "?" if the read was
+ * refused. The text is valid until the next call. */
 static inline const char *get_in(struct cluster *c, struct machine *m, const char *key,
                                  struct region_context context)
 {

@@ -137,7 +137,7 @@ static void cmd_deliver(struct script_nodes *env, const struct script_cmd *cmd, 
         type = parse_type(script_value(cmd, "type", ""));
     for (unsigned a = 0; a < cmd->nargs; a++) {
         const struct script_arg *arg = &cmd->args[a];
-        if (arg->count == 0)
+        if (arg->count == 0) /* an argument without `=` is a node id */
             handled +=
                 deliver(env, strtoul(arg->key, NULL, 10), type, /* drop */ false, limit, out);
         for (unsigned i = 0; strcmp(arg->key, "drop") == 0 && i < arg->count; i++)
@@ -217,7 +217,7 @@ static void cmd_stabilize(struct script_nodes *env, const struct script_cmd *cmd
     struct node *nodes[NODES_MAX];
     unsigned n = 0;
     for (unsigned i = 0; i < cmd->nargs; i++)
-        if (cmd->args[i].count == 0)
+        if (cmd->args[i].count == 0) /* an argument without `=` is a node id */
             nodes[n++] = node_of(env, strtoul(cmd->args[i].key, NULL, 10));
     if (n == 0)
         for (; n < env->n; n++)
@@ -280,7 +280,8 @@ static void cmd_propose_conf(struct script_nodes *env, const struct script_cmd *
     else if (strcmp(transition, "explicit") == 0)
         cc.transition = RAFT_CC_EXPLICIT;
     cc.n = (uint8_t)parse_changes(cmd->input, cc.change);
-    /* etcd has two encodings of changes. An additional byte marks the older one, for print_entry(). */
+    /* etcd has two encodings of changes: ConfChange (`v1`) and ConfChangeV2. This library has one. A `v1` change gets
+     * one byte of context, so that print_entry() can print etcd's name for it. */
     bool is_v1 = script_flag(cmd, "v1");
     say_error(out, raft_propose_conf(first_node(env, cmd)->r, &cc, bytes_from("1", is_v1 ? 1 : 0)));
 }
@@ -337,7 +338,7 @@ static void cmd_send_snapshot(struct script_nodes *env, const struct script_cmd 
                           .term = s.term,
                           .snap = &node->applied.meta };
     struct wire w = node_wire(node, &m);
-    wire_msg(&w);
+    wire_msg(&w); /* points w.m at the copy of the snapshot in `w` */
     print_message(out, &w, "");
     to_flight(env, w);
 }
@@ -442,7 +443,7 @@ static void cmd_simple(struct script_nodes *env, const struct script_cmd *cmd, s
         return;
     }
     struct node *node = first_node(env, cmd);
-    /* the second argument; for read-index it is the number of the request */
+    /* the second argument: a node id, or for read-index the `ctx` that identifies the read */
     raft_id peer = cmd->nargs > 1 ? strtoul(cmd->args[1].key, NULL, 10) : RAFT_NONE;
     if (strcmp(name, "campaign") == 0)
         say_error(out, raft_campaign(node->r));

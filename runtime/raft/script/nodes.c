@@ -6,12 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* ---- Data of log entries ---- */
+/* ---- The log in memory, and the callbacks of raft_log_ops ---- */
 
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 {
     struct node *node = ctx;
-    /* If the new entries do not follow the old ones, as after a snapshot, the old ones are dropped. */
+    /* The cache is emptied if the new entries begin before it or leave a gap after it, as after a snapshot. */
     if (node->ncache > 0 &&
         (ents[0].index < node->cache_first || ents[0].index > node->cache_first + node->ncache))
         ents_drop(node->cache, &node->ncache, &node->cache_first,
@@ -284,7 +284,7 @@ void node_handle_ready(struct script_nodes *env, struct node *node, struct buf *
         else
             to_flight(env, msgs.items[i]);
     }
-    free(msgs.items);
+    free(msgs.items); /* only the array: the loop has handed the messages over */
     raft_advance(node->r);
 }
 
@@ -299,11 +299,13 @@ void node_run_storage_job(struct script_nodes *env, struct node *node, bool appe
     struct raft_msg *m = wire_msg(&w);
     uint32_t nresp = w.nresp;
     say(out, "Processing:\n");
-    w.nresp = 0; /* the responses are printed below, and to_flight() takes ownership of them */
+    /* Hides the responses from print_message() and wire_free(). The loop below prints them, and to_flight() takes
+     * ownership of them. */
+    w.nresp = 0;
     print_message(out, &w, "");
     say(out, "\n");
     if (append) {
-        struct raft_hs hs = { m->term, m->vote, m->commit };
+        struct raft_hs hs = { m->term, m->vote, m->commit }; /* all 0: the job has no hard state */
         node_store(node, m->term != 0 || m->vote != 0 || m->commit != 0 ? &hs : NULL, w.ents,
                    m->nents, m->snap);
     } else {

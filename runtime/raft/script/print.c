@@ -96,6 +96,7 @@ void print_entry(struct buf *out, const struct raft_ent *ent)
     uint8_t head[RAFT_CC_BYTES_MAX];
     bool is_v1 = ent->len > raft_cc_encode(&cc, head);
     say(out, is_v1 ? "EntryConfChange" : "EntryConfChangeV2");
+    /* one letter for each enum raft_cc_kind: voter, learner, remove, update */
     for (unsigned i = 0; i < cc.n; i++)
         say(out, " %c%" PRIu64, "vlru"[cc.change[i].kind], cc.change[i].id);
 }
@@ -236,6 +237,7 @@ unsigned parse_changes(const char *text, struct raft_cc_one *ret)
     unsigned long id;
     int used;
     while (sscanf(text, " %c%lu%n", &kind, &id, &used) == 2) {
+        /* voter, learner, remove, update: in the order of enum raft_cc_kind */
         const char *kinds = "vlru", *at = strchr(kinds, kind);
         if (at == NULL || n == RAFT_MAX_PEERS)
             abort();

@@ -11,7 +11,7 @@ static void exit_with_error(unsigned line, const char *what)
     exit(2);
 }
 
-/* Returns the line at `*at` without its newline, moves `*at` behind it, and adds 1 to `*line`. */
+/* Returns the line at `*at` without its newline, moves `*at` to the next line, and adds 1 to `*line`. */
 static struct bytes take_line(const char **at, unsigned *line)
 {
     const char *end = strchr(*at, '\n');

@@ -31,7 +31,7 @@ struct script_cmd {
 
 /* A message with copies of the entries, the snapshot and the responses that belong to it. */
 struct wire {
-    struct raft_msg m; /* `ents` and `snap` point into this wire; `resp` is not used */
+    struct raft_msg m; /* wire_msg() points `ents` and `snap` at the copies; `resp` is not used */
     struct raft_ent *ents;
     struct raft_snap snap;
     struct wire *resp;
@@ -43,8 +43,9 @@ void ents_free(struct raft_ent *ents, uint32_t n);
 struct raft_ent ent_copy(const struct raft_ent *ent);
 
 /* script.c */
-/* Parses the next command, and moves `*at` and `*line` behind it. Appends its text up to "----" to `echo`, with the
- * blank lines and comments before it. Returns false at the end of the text. A syntax error ends the program. */
+/* Parses the next command, and advances the text position `*at` and the line number `*line` past it. Copies the text
+ * that it reads to `echo`, except the expected output. Returns false at the end of the text. A syntax error ends the
+ * program. */
 bool script_next(const char **at, unsigned *line, struct buf *echo, struct script_cmd *cmd);
 void script_cmd_free(struct script_cmd *cmd);
 const struct script_arg *script_arg(const struct script_cmd *cmd, const char *key);

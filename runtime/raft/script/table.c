@@ -18,7 +18,7 @@
 
 struct table {
     struct raft_conf conf;
-    /* number of run_change() calls so far, which stands for the length of the log */
+    /* number of run_change() calls so far; it serves as the last index of an imaginary log */
     raft_index command_count;
     struct raft_peer_status peers[RAFT_MAX_PEERS];
 };
@@ -41,13 +41,13 @@ void table_free(struct table *table)
 struct quorum_case {
     unsigned n; /* members, in the order of the arguments */
     raft_id id[RAFT_MAX_PEERS];
-    uint16_t cfg, cfgj; /* masks of the two halves, named as in etcd's tables */
+    uint16_t cfg, cfgj; /* masks of the two halves of a joint configuration (etcd's names) */
     /* the index or vote of each member; 0: not known; votes: 1 is no, 2 is yes */
     raft_index value[RAFT_MAX_PEERS];
     bool joint; /* the command has the argument `cfgj` */
 };
 
-/* Returns the place of member `id` in `c->id`. Adds the member if it is new. */
+/* Returns the position of member `id` in `c->id`. Adds the member if it is new. */
 static unsigned case_place(struct quorum_case *c, raft_id id)
 {
     unsigned place = 0;
@@ -100,7 +100,8 @@ static bool case_read(const struct script_cmd *cmd, const char *values, struct q
     return true;
 }
 
-/* Draws a bar for each member, in the order of ids; a larger value has a longer bar. */
+/* Draws etcd's bar chart: one line for each member, in the order of ids. The length of a member's bar is the number of
+ * members with a lower value. */
 static void draw_bars(const struct quorum_case *c, struct buf *out)
 {
     unsigned printed = 0;
@@ -132,7 +133,7 @@ static void draw_bars(const struct quorum_case *c, struct buf *out)
         }
 }
 
-/* Prints a committed index. `via`: the other way in which it was computed (top of this file); NULL: the usual way. */
+/* Prints a committed index. `via`: the name of the cross-check that has computed it; NULL: it is the main result. */
 static void say_index(struct buf *out, raft_index index, const char *via)
 {
     if (index == UINT64_MAX)
@@ -161,7 +162,8 @@ static raft_index committed_by_definition(uint16_t half, const raft_index *value
     return committed;
 }
 
-/* Prints the committed index. Different results of the other ways (top of this file) are printed before it. */
+/* Prints the committed index. It is also computed in four equivalent ways, as cross-checks. A cross-check that
+ * disagrees prints its result first, which fails the test. */
 static void run_committed(const struct script_cmd *cmd, struct buf *out)
 {
     struct quorum_case c;
@@ -178,6 +180,7 @@ static void run_committed(const struct script_cmd *cmd, struct buf *out)
         say_index(out, quorum_committed(c.cfgj, c.cfg, c.value), "symmetry");
     if (!c.joint && quorum_committed(c.cfg, c.cfg, c.value) != index)
         say_index(out, quorum_committed(c.cfg, c.cfg, c.value), "self-joint quorum");
+    /* lowering an index that is already below the result must not change the result */
     for (unsigned i = 0; i < c.n; i++)
         if (index != UINT64_MAX && c.value[i] < index) {
             struct quorum_case lower = c;
@@ -193,7 +196,8 @@ static const char *vote_name(enum quorum_vote vote)
     return vote == QUORUM_WON ? "VoteWon" : vote == QUORUM_LOST ? "VoteLost" : "VotePending";
 }
 
-/* Prints the result of a vote. Different results of the other ways (top of this file) are printed before it. */
+/* Prints the result of a vote. It is also computed in two equivalent ways, as cross-checks. A cross-check that
+ * disagrees prints its result first, which fails the test. */
 static void run_vote(const struct script_cmd *cmd, struct buf *out)
 {
     struct quorum_case c;
@@ -258,7 +262,7 @@ static void run_change(struct table *t, const struct script_cmd *cmd, struct buf
         for (unsigned i = 0; i < t->conf.n; i++)
             print_progress(out, &t->peers[i]);
     }
-    t->command_count++; /* so `next` shows which command has added a member */
+    t->command_count++; /* so a member's printed `next` tells which command has added it */
 }
 
 bool table_run(struct table *table, const struct script_cmd *cmd, struct buf *out)

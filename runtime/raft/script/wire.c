@@ -50,8 +50,7 @@ void wire_copy(struct wire *to, const struct wire *from)
         wire_copy(&to->resp[i], &from->resp[i]);
 }
 
-/* Returns the message of a wire. Sets the message's pointers into the wire again, because the wire may have been
- * moved. */
+/* A struct wire is passed and stored by value, so its pointers into itself may be stale. This refreshes them. */
 struct raft_msg *wire_msg(struct wire *w)
 {
     w->m.ents = w->ents;
@@ -89,7 +88,8 @@ void queue_free(struct queue *q)
 
 /* ---- Data of log entries ---- */
 
-/* Replaces the entries from more[0].index on by copies of `more`. `first`: the index of ents[0]. */
+/* Appends copies of the `count` entries in `more` to a log: the array `*ents`, whose first entry has index `*first`.
+ * Existing entries at or after more[0].index are removed first. */
 void ents_put(struct raft_ent **ents, size_t *n, size_t *cap, raft_index *first,
               const struct raft_ent *more, uint32_t count)
 {
@@ -109,7 +109,7 @@ void ents_put(struct raft_ent **ents, size_t *n, size_t *cap, raft_index *first,
     }
 }
 
-/* Removes the entries up to `upto`. `first`: the index of ents[0]. */
+/* Removes the entries with a log index up to and including `upto`. `*first`: the log index of ents[0]. */
 void ents_drop(struct raft_ent *ents, size_t *n, raft_index *first, raft_index upto)
 {
     size_t gone = upto >= *first ? upto + 1 - *first : 0;
