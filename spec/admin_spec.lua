@@ -64,13 +64,13 @@ describe('args.check', function()
   end
 end)
 
--- Returns a `host` for admin verbs, as recorder() does. This one has `count` regions, and lists at most 100 of them in
--- each call. Their start keys have `size` bytes after the number of the namespace.
+-- Returns a mock `host` for admin verbs: a node with `count` regions, which lists at most 100 of them in each call.
+-- A start key is the id of namespace 1 (4 bytes), followed by `size` bytes. `size` must be a multiple of 6.
 local function node_with(count, size)
   -- the start key of region i + 1; nil before the first region and after the last
   local function key(i) return i > 0 and i < count and '\0\0\0\1' .. ('k%05d'):format(i):rep(size / 6) or nil end
   return { call = function(name, arguments)
-    local rows = {}
+    local rows = {} -- the answer to region.list, or the routes in the answer to any other call
     for i = 0, count - 1 do
       local start = key(i) or ''
       if #rows < math.min(arguments.limit, 100) and (not arguments.after or start > arguments.after) then
@@ -143,14 +143,14 @@ describe('admin', function()
     assert.equal(120, #admin.call('region.list', { limit = 120 }, node_with(250, 6)))
   end)
 
-  for verb, list_of in pairs {
+  for verb, rows_of in pairs {
     ['region.list'] = function(answer) return answer end, ['catalog.show'] = function(answer) return answer.routes end,
   } do
     it('returns as many rows as fit, and the others after the last start key: ' .. verb, function()
       -- 700 regions with keys of 4 KB: too much for one result
       local node, seen, after = node_with(700, 4080), 0, nil
       repeat
-        local rows = list_of(admin.call(verb, { after = after }, node))
+        local rows = rows_of(admin.call(verb, { after = after }, node))
         assert.is_true(#rows < 200)
         for i, row in ipairs(rows) do assert.equal(seen + i, row.id) end
         seen, after = seen + #rows, rows[#rows].start_key
@@ -283,7 +283,7 @@ describe('console', function()
 
   it('completes names, fields, verbs, arguments and topics', function()
     local globals = console.globals(recorder())
-    -- Returns the completions of the line as one text, and the position from which they replace it.
+    -- Returns the completions of the line, joined by spaces, and the offset in the line at which they begin.
     local function words(line)
       local start, found = console.complete(line, globals)
       return table.concat(found, ' '), start

@@ -6,6 +6,8 @@ local function text(proposal, why)
   return proposal and ('%s %s -> %s'):format(proposal.kind, tostring(proposal.from), tostring(proposal.to)) or why
 end
 
+-- The giver is the store that gives a replica away, and the taker is the store that gets it. A replica weighs 1, plus 1
+-- for every 64 MiB. The weight of a store is that of its replicas.
 describe('balance.replica', function()
   -- Returns as text what balance.replica() proposes for the replica on the first store.
   local function from_first(region, stores) return text(balance.replica(region, stores[1], stores)) end
@@ -23,7 +25,8 @@ describe('balance.replica', function()
 
   it('does nothing for regions that were not reported', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd' })
-    -- `unsure`: regions whose leader is not known; the difference of the weights must exceed their number too
+    -- `unsure` is the number of regions whose leader is not known. It is a margin of error: after the move, the
+    -- giver's weight (8) must exceed the taker's (6) by at least this number.
     region.bytes, stores[1].weight, stores[4].weight, stores.unsure = 0, 9, 5, 2
     assert.equal('move 1 -> 4', from_first(region, stores))
     stores.unsure = 3
@@ -66,10 +69,11 @@ end)
 describe('balance.leader', function()
   it('transfers leadership if the giver still leads no less than the taker afterwards', function()
     local region, stores = cluster.one({ 'a', 'b', 'c' })
-    region.id, region.reads_per_s = u64(2), 0
+    region.id, region.reads_per_s = u64(2), 0 -- not region 1, whose leader is never moved
+    -- `lead`: the weight of the regions that a store leads. A region without load weighs 1.
     stores[1].lead, stores[2].lead, stores[3].lead = 7, 5, 6
     assert.equal('transfer_leader nil -> 2', text(balance.leader(region, stores[1], stores)))
-    region.reads_per_s = 1 -- it weighs more than 1
+    region.reads_per_s = 1 -- now the region weighs more than 1
     assert.equal('it is too busy for the difference', text(balance.leader(region, stores[1], stores)))
   end)
 
@@ -90,7 +94,7 @@ end)
 describe('balance.next_replica', function()
   it('considers no more than regions_per_pass regions, however many stores have too much', function()
     local stores, tried, regions_requested = { unsure = 0, params = { traffic_max = 4 } }, {}, 0
-    -- stores 1 to 300 have too much
+    -- stores 1 to 300 are overloaded
     for i = 1, 400 do stores[i] = { id = u64(i), weight = i > 300 and 1 or 100, traffic = 0, online = true } end
     local view = {
       regions = function(_, filter)
@@ -103,6 +107,7 @@ describe('balance.next_replica', function()
       balance.next_replica(view, stores, { tolerance = 0.05, regions_per_pass = 32 }, function() return false end)
       assert.equal(32, regions_requested)
     end
-    for i = 1, 300 do assert.is_true(tried[tostring(u64(i))], i) end -- no store with too much is left out for ever
+    -- over the 200 calls, every overloaded store was tried
+    for i = 1, 300 do assert.is_true(tried[tostring(u64(i))], i) end
   end)
 end)

@@ -11,11 +11,11 @@ local function readable(path)
   return file ~= nil
 end
 
-local why = not rawget(_G, 'jit') and 'it needs LuaJIT'
+local skip_reason = not rawget(_G, 'jit') and 'it needs LuaJIT'
   or not readable(program) and 'there is no program: set FLOTILLA'
   or not readable(library) and 'there is no library: set FLOTILLA_LIBRARY'
-if why then
-  describe('the binding', function() pending('is skipped: ' .. why) end)
+if skip_reason then
+  describe('the binding', function() pending('is skipped: ' .. skip_reason) end)
   return
 end
 
@@ -54,7 +54,7 @@ function node.start()
   for _ = 1, 1200 do
     node.endpoint = read(node.dir .. '/out'):match 'listening on ([^ ,\n]+)'
     if node.endpoint then return end
-    ffi.C.poll(nil, 0, 50)
+    ffi.C.poll(nil, 0, 50) -- sleeps for 50 ms
   end
   error('the node is not ready after 60 s: ' .. read(node.dir .. '/log'))
 end
@@ -63,7 +63,7 @@ function node.stop()
   run('kill -TERM ' .. node.pid)
   for _ = 1, 600 do
     if run('kill -0 ' .. node.pid .. ' 2>/dev/null && echo lives') == '' then break end
-    ffi.C.poll(nil, 0, 50)
+    ffi.C.poll(nil, 0, 50) -- sleeps for 50 ms
   end
   run('rm -rf ' .. node.dir)
 end
@@ -139,6 +139,7 @@ describe('the LuaJIT binding', function()
     assert.equal(id, results[1].id)
     assert.is_true(results[2].stamp > results[1].stamp)
     assert.is_true(results[3].duplicate)
+    -- fault 3: ASSERTION_UNKNOWN_FORMAT
     assert.same({ 'INVALID_ARGUMENT', 3 }, { results[4].error.code, results[4].error.fault })
     -- pages have the newest assertion first
     local page = assert(facts:find_assertions { subject = 's', limit = 1 })
@@ -155,7 +156,8 @@ describe('the LuaJIT binding', function()
     local function sign(supersedes, field) key:sign { subject = 's', predicate = 'p', object = '3', [field] = supersedes } end
     assert.has_error(function() sign({ id }, 'superseds') end, 'a statement has no field "superseds"')
     assert.has_error(function() sign({ id:sub(2) }, 'supersedes') end, 'an id has 33 bytes')
-    -- The chain of `p` begins with its newest assertion, also after 1000 newer assertions with another predicate.
+    -- `flotilla assert chain s p` must find the newest assertion with the subject s and the predicate p, even if the
+    -- subject has 1000 newer assertions with another predicate.
     for i = 1, 4 do
       local many = {}
       for j = 1, 250 do many[j] = assert(key:sign { subject = 's', predicate = 'other', object = i .. '.' .. j }) end
@@ -165,8 +167,9 @@ describe('the LuaJIT binding', function()
       return run(('%s -n facts -e %s assert chain %s p 2>&1'):format(program, node.endpoint, subject))
     end
     assert.truthy(chain('s'):match 's +p +2')
-    -- 160 assertions, each of which supersedes 64 others: together more than the 10000 that a chain can have
-    local ids, newest = {}, {}
+    -- A chain may have 10000 assertions. Build a larger one, as a tree: the root supersedes 3 assertions, these
+    -- supersede 160, and each of the 160 supersedes 64 made-up ids.
+    local ids, below_root = {}, {}
     local function append_one(supersedes)
       local record = assert(key:sign { subject = 'long', predicate = 'p', supersedes = supersedes })
       return assert(facts:append_assertions { record })[1].id
@@ -176,8 +179,8 @@ describe('the LuaJIT binding', function()
       for j = 1, 64 do unknown[j] = '\1' .. ('%032d'):format(i * 64 + j) end
       ids[i] = append_one(unknown)
     end
-    for i = 1, 160, 64 do newest[#newest + 1] = append_one { unpack(ids, i, math.min(i + 63, 160)) } end
-    append_one(newest)
+    for i = 1, 160, 64 do below_root[#below_root + 1] = append_one { unpack(ids, i, math.min(i + 63, 160)) } end
+    append_one(below_root)
     assert.truthy(chain('long'):match 'incomplete: the chain has more than 10000 assertions')
   end)
 
@@ -203,11 +206,12 @@ describe('the LuaJIT binding', function()
     assert.is_true(db:seen() > first + 1000)
     db:set_at(db:seen())
     assert.equal('two', (db:get('stamped')))
-    db:set_at(db:seen() + 3600000 * 65536ULL) -- no store can answer for a time that is an hour ahead
+    -- A stamp has 65536 steps per millisecond. No store can answer for a time that is an hour ahead.
+    db:set_at(db:seen() + 3600000 * 65536ULL)
     local none, err = db:get('stamped')
     assert.is_nil(none)
     assert.equal('HLC_REFUSED', err.code)
-    db:set_at(0)
+    db:set_at(0) -- 0: reads go to the leader again
     assert(db:delete('stamped'))
   end)
 
@@ -353,7 +357,7 @@ describe('the LuaJIT binding', function()
 
   -- The garbage collector must not free strings and batches while the queue needs them.
   it('queues writes that nothing else refers to', function()
-    -- the garbage collector runs very often
+    -- make the garbage collector run very often
     local pause, step = collectgarbage('setpause', 10), collectgarbage('setstepmul', 1000)
     local q, failed = assert(db:queue()), 0
     local function reduce_pending_to(count)
@@ -364,7 +368,8 @@ describe('the LuaJIT binding', function()
     local function value(i) return ('value %d '):format(i) .. ('y'):rep(i % 50) end
     for i = 1, 2000 do
       assert(q:put(('gc/%06d'):format(i) .. ('x'):rep(i % 7), value(i), i))
-      for j = 1, 20 do local _ = ('waste %d'):format(i * 31 + j) .. ('z'):rep(40) end -- reuses freed memory
+      -- If the key or the value was freed too early, these strings overwrite its memory.
+      for j = 1, 20 do local _ = ('waste %d'):format(i * 31 + j) .. ('z'):rep(40) end
       reduce_pending_to(64)
     end
     for i = 1, 500 do
@@ -430,8 +435,8 @@ describe('the LuaJIT binding', function()
     assert.has_error(function() db:cas_put('k', '1', 'v') end)
   end)
 
-  -- When a Lua state ends, it frees handles, queues and batches in any order. The script creates many batches, so that
-  -- some of them are probably freed before their queue, and others after it.
+  -- A script that ends while its batches are unanswered must not crash. Lua then frees handles, queues and batches in
+  -- any order. The script creates many batches, so some are probably freed before their queue, and others after it.
   it('ends with batches in a queue that were not answered', function()
     local script = node.dir .. '/ends.lua'
     local file = assert(io.open(script, 'w'))

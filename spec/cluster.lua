@@ -13,7 +13,8 @@ local reference = require 'spec.view'
 local cluster = {}
 cluster.__index = cluster
 
-local ROUND_MS, DOWN_MS = 5000, 10000
+-- the time between two plans, and the time without a heartbeat after which a store is 'down'
+local PLAN_INTERVAL_MS, DOWN_MS = 5000, 10000
 
 -- ---- Stores and regions ----
 
@@ -32,7 +33,8 @@ local function new_peer(self, store, learner)
 end
 
 -- Adds a region with the range [first, last) and a replica on each of `stores`, which are ids. Keys are numbers here.
--- The fields region.from and region.to are not keys: they are the stores of the region's directive.
+-- The fields region.from and region.to are not keys. They are set while the region has a directive (an accepted move of
+-- a replica), and are the ids of its source store and its target store.
 local function new_region(self, first, last, stores)
   self.last_region = self.last_region + 1
   local region = { id = u64(self.last_region), first = first, last = last, bytes = 1e7, ops = 10, conf_ver = 1,
@@ -42,8 +44,9 @@ local function new_region(self, first, last, stores)
   return region
 end
 
--- Returns a new cluster with this number of regions. `zones`: the zone of each store. `on`: the indices of the stores
--- that have a replica of each region, by default 1, 2 and 3. `policy`: by default lua/pd.lua.
+-- Returns a new cluster. `zones`: the zone of each store. `regions`: the number of regions; region i begins at the key
+-- i * 1000. `on`: the indices of the stores that have a replica of each region, by default 1, 2 and 3; the first of
+-- them leads. `policy`: by default lua/pd.lua.
 function cluster.new(zones, regions, on, policy)
   local self = setmetatable({ stores = {}, by_id = {}, regions = {}, last_peer = 0, now = 1e12, plans = 0, moves = 0, last_region = 0,
     namespaces = {}, splits = 0, merges = 0, session_began = 1e12, last_plan = 1e12 }, cluster)
@@ -64,6 +67,7 @@ function cluster:drain(index) self.stores[index].state = 'draining' end
 
 -- ---- Views ----
 
+-- Returns the region's replica on the store with this id, and its index in region.peers; nil if there is none.
 local function peer_on(region, store)
   for i, peer in ipairs(region.peers) do
     if peer.store == store then return peer, i end
@@ -96,6 +100,7 @@ end
 -- Returns how many voters the region should have: the greatest number of replicas that a namespace in it has. Also
 -- returns the first key inside the region at which the number of replicas changes, or nil.
 function cluster:wanted(region)
+  -- numbers of replicas: at the region's first key (3 by default), and the greatest of the namespaces that begin inside
   local at_start, most_inside, change = 3, 0, nil
   for _, namespace in ipairs(self.namespaces) do
     if namespace.first <= region.first then
@@ -152,7 +157,7 @@ function cluster:view()
   table.sort(regions, function(a, b) return a.start_key < b.start_key end)
   for i, region in ipairs(regions) do region.next = regions[i + 1] and regions[i + 1].id end
   for i, store in ipairs(self.stores) do stores[i] = show_store(self, store, regions) end
-  -- counts the replicas that directives move; one is incoming until it votes
+  -- counts for each store the replicas that are moving to it and from it; a new replica is incoming until it is a voter
   for _, region in ipairs(regions) do
     local to = region.to and self.by_id[region.to] and peer_on(region, region.to)
     for _, store in ipairs(stores) do
@@ -169,7 +174,8 @@ function cluster:view()
     stores = function() return each(stores) end,
     regions = function(_, filter)
       filter = filter or {}
-      local ordered = {} -- all regions; with `sampled` the list begins with another region in each plan
+      -- All regions. With `sampled` (formerly `drawn`) the list is rotated: it begins at another region in each plan.
+      local ordered = {}
       for i = 1, #regions do
         ordered[i] = regions[(filter.sampled or filter.drawn) and (i + offset - 1) % #regions + 1 or i]
       end
@@ -218,7 +224,7 @@ function carry_out.merge(self, region)
   error('nothing is after it')
 end
 
--- Records the directive. Later proposals carry out its steps: add, swap, remove.
+-- Only records the move as the region's directive. Later proposals carry out its steps: add, swap, remove.
 function carry_out.move(self, region, proposal)
   assert(not region.from and not region.to, 'it has a directive already')
   assert(not proposal.from or peer_on(region, proposal.from), 'there is no replica to move')
@@ -319,9 +325,10 @@ end
 
 -- Makes one plan and carries out its proposals. Returns the proposals and the notes.
 function cluster:round()
-  self.now, self.plans = self.now + ROUND_MS, self.plans + 1
-  -- A spec may have advanced `now`. That stands for a time in which another store was the PD leader.
-  if self.now - self.last_plan > ROUND_MS then self.session_began = self.now end
+  self.now, self.plans = self.now + PLAN_INTERVAL_MS, self.plans + 1
+  -- If a spec has advanced `now` itself, the gap stands for a time in which another store was the PD leader. So this
+  -- store's session as the PD leader begins anew.
+  if self.now - self.last_plan > PLAN_INTERVAL_MS then self.session_began = self.now end
   self.last_plan = self.now
   for _, region in ipairs(self.regions) do advance(self, region) end
   local proposals, notes = self.policy.plan(self:view(), self.params, self.state)
@@ -333,8 +340,8 @@ function cluster:run(rounds)
   for _ = 1, rounds do self:round() end
 end
 
--- Runs until nothing was proposed for `quiet` rounds; the default is longer than a cooldown. Returns the number of
--- rounds before the quiet ones. Fails after `max` rounds.
+-- Makes plans until `quiet` plans in a row propose nothing. By default these are 70, which outlast the cooldown of a
+-- moved region. Returns the number of plans before them. Fails after `max` plans.
 function cluster:settle(max, quiet)
   local quiet_rounds, rounds = 0, 0
   while quiet_rounds < (quiet or 70) do
@@ -354,7 +361,8 @@ function cluster:count(index)
   return replicas, leaders
 end
 
--- Returns the only region of a new cluster as policies see it, and the stores as placement.stores() returns them.
+-- Creates a cluster with one region; `zones` and `on` are as for cluster.new(). Returns the region as policies see it,
+-- and the stores as placement.stores() returns them.
 function cluster.one(zones, on)
   local view = cluster.new(zones, 1, on):view()
   return view:regions()(), placement.stores(view, values_of(placement.params))

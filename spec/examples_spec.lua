@@ -7,6 +7,7 @@ describe('examples/policies/home_zone.lua', function()
     local c = cluster.new({ 'west', 'east', 'south', 'east' }, 30, { 1, 2, 3 }, home_zone)
     c:settle(1000)
     local function led_at_home()
+      -- the home zone is 'east': stores 2 and 4. The second result of count() is the number of leaders.
       return (select(2, c:count(2))) + (select(2, c:count(4)))
     end
     assert.equal(30, led_at_home())
@@ -65,6 +66,7 @@ describe('examples/lua/timezones.lua', function()
   file:close()
   local statements = dofile('examples/lua/timezones.lua').read()
 
+  -- These two read a big-endian 32-bit number at the position `at`.
   local function unsigned(text, at)
     local a, b, c, d = text:byte(at, at + 3)
     return ((a * 256 + b) * 256 + c) * 256 + d
@@ -82,7 +84,8 @@ describe('examples/lua/timezones.lua', function()
     input:close()
     -- The file has two parts: the second repeats the first with 64-bit times. The head of a part has 44 bytes. It ends
     -- with six counts: isut, isstd, leap seconds, times, types, characters.
-    local function count(at, i) return unsigned(text, at + 16 + 4 * i) end
+    local function count(at, i) return unsigned(text, at + 16 + 4 * i) end -- count i of the head at `at`
+    -- skip the first part: its head, and each count times the size of such an item
     local second_part = 45 + count(1, 1) + count(1, 2) + count(1, 3) * 8 + count(1, 4) * 5 + count(1, 5) * 6
       + count(1, 6)
     local times, at, changes = count(second_part, 4), second_part + 44, {}

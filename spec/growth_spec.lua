@@ -2,7 +2,7 @@
 -- one bucket.
 local cluster = require 'spec.cluster'
 
--- Returns a table `list`: list[region][store] is true if the store has a replica of the region.
+-- Returns where the replicas are: result[region id][store id] is true if the store has a replica of the region.
 local function owners(c)
   local list = {}
   for _, region in ipairs(c.regions) do

@@ -7,8 +7,9 @@ local values_of = require 'lib.values'
 local params, limits = values_of(merge.params), values_of(split.params)
 local HOUR = 3600000
 
--- Returns two small neighbouring regions, and all stores. If `change` is given, change(left, right, cluster) is
--- called first, and may change the regions. `on`: for each of the two regions, the indices of the stores with replicas.
+-- Returns two small, old neighbouring regions (ids 2 and 3), and all stores. All arguments are optional.
+-- `change`: change(left, right, cluster) is called first, and may change the regions.
+-- `on`: two lists, for the left and the right region: the indices of the stores with its replicas, the leader first.
 local function pair(change, on, zones)
   local c = cluster.new(zones or { 'a', 'b', 'c', 'd' }, 3, on and on[1])
   for i, index in ipairs(on and on[2] or {}) do c.regions[3].peers[i].store = c.stores[index].id end
@@ -56,7 +57,7 @@ describe('merge.decide', function()
     left.id = u64(1)
     assert.truthy(select(2, merge.decide(left, right, stores, params, limits)):find('region 1 stays', 1, true))
     left, right, stores = pair()
-    right.start_key = '\0\0\0\2'
+    right.start_key = '\0\0\0\2' -- where namespace 2 begins
     assert.equal('a namespace ends with it', (select(2, merge.decide(left, right, stores, params, limits))))
   end)
 
@@ -79,7 +80,7 @@ describe('a cluster', function()
   teardown(function() merge.params.cooldown_ms.value = nil end)
 
   -- Creates a cluster, empties its regions, and runs the policy until it proposes nothing more. Returns the cluster.
-  -- `version`: the cluster version.
+  -- `version`: the cluster version, or nil. Merges need version 2.
   local function emptied(zones, regions, version)
     local c = cluster.new(zones, regions)
     c.cluster_version = version

@@ -13,8 +13,8 @@ describe('move.step', function()
     return proposal and ('%s %s -> %s'):format(proposal.kind, tostring(proposal.from), tostring(proposal.to)) or why, proposal
   end
 
-  -- Returns a region with a directive from store `from` to store `to`, and all stores. `on`: the stores with its
-  -- replicas. `learners`: which of these replicas are learners, as indices of `on`.
+  -- Returns a region whose replica is moving from store `from` to store `to`, and all stores. `on`: the stores with its
+  -- replicas, the leader first. `learners`: which of these replicas are learners, as indices of `on`.
   local function moving(from, to, on, learners)
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd' }, on)
     region.from, region.to = from and u64(from), to and u64(to)
@@ -41,7 +41,7 @@ describe('move.step', function()
 
   it('transfers leadership before the leader\'s replica is removed', function()
     local region, stores = moving(1, 4, { 1, 2, 3, 4 }, { 4 })
-    stores[2].lead = 9 -- so store 3 leads less
+    stores[2].lead = 9 -- store 2 leads many regions, so store 3 is chosen
     assert.equal('transfer_leader nil -> 3', step(region, stores))
   end)
 
@@ -78,7 +78,8 @@ describe('move.step', function()
     local text, proposal = step(region, stores)
     assert.equal('cancel nil -> nil', text)
     assert.equal('store 4 is draining', proposal.reason)
-    stores[4].closed, stores[4].room = nil, 0 -- the learner is there already and needs little more room
+    -- A lack of space does not cancel the move: the learner is on store 4 already, and needs little more.
+    stores[4].closed, stores[4].room = nil, 0
     assert.equal('swap 2 -> 4', step(region, stores))
   end)
 
@@ -102,6 +103,7 @@ describe('move.step', function()
 
   it('waits for a store without a recent heartbeat', function()
     local region, stores = moving(2, 4, { 1, 2, 3, 4 }, { 4 })
+    -- `closed`: why the store gets no replicas. Its size is unknown until a heartbeat reports it.
     stores[4].closed = 'of unknown size'
     assert.equal('store 4 is of unknown size', step(region, stores))
     assert.equal('cancel nil -> nil', step(region, stores, params.patience_ms + 1))

@@ -42,7 +42,7 @@ describe('pd.plan', function()
   end)
 
   it('returns at most proposals_max proposals, one for each region', function()
-    for max, expected in pairs { [5] = 5, [100] = 30 } do
+    for max, expected in pairs { [5] = 5, [100] = 30 } do -- the cluster has 30 regions
       local c = settled()
       -- every region needs a split: it is too large, too busy, and old enough
       for _, region in ipairs(c.regions) do region.bytes, region.ops, region.born = 1e9, 1e5, 0 end
@@ -227,7 +227,7 @@ describe('a cluster', function()
 
   it('does not balance before all regions have reported', function()
     local c = settled()
-    -- store 2 has not reported the regions that it leads, so it seems to lead none
+    -- Store 2 has not reported the regions that it leads, so it seems to lead none. That must cause no transfers.
     for _, region in ipairs(c.regions) do
       if region.leader == c.stores[2].id then region.unreported = true end
     end

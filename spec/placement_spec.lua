@@ -28,6 +28,7 @@ describe('placement.stores', function()
   end)
 
   it('closes a store that is not up, has no recent heartbeat, or has an unknown size', function()
+    -- `closed`: why the store gets no new replicas; nil if it may get some
     assert.is_nil(evaluate({}).closed)
     assert.equal('down', evaluate({ state = 'down' }).closed)
     assert.is_nil(evaluate({ last_heartbeat_ms = 9999 }).closed)
@@ -40,7 +41,8 @@ describe('placement.stores', function()
     c.stores[1].capacity = 2e12
     for _, region in ipairs(c.regions) do region.bytes = 64 * 1024 * 1024 end
     local stores = placement.stores(c:view(), params)
-    -- Each store has 4 replicas of weight 2: 1 for the replica, 1 for its 64 MiB. The mean size of the disks is 4/3 TB.
+    -- Each store has 4 replicas of weight 2: 1 for the replica, 1 for its 64 MiB. Their sum, 8, is divided by the size
+    -- of the store's disk (2 TB or 1 TB) relative to the mean size (4/3 TB).
     assert.near(8 / (2 / (4 / 3)), stores[1].weight, 1e-9)
     assert.near(8 / (1 / (4 / 3)), stores[2].weight, 1e-9)
   end)
@@ -56,7 +58,8 @@ describe('placement.best', function()
     stores[4].room, stores[5].room = region.bytes - 1, 0 -- zone c has no room
     local store, _, crowd = placement.best(stores, region)
     assert.equal('3', id_of(store))
-    assert.equal(16, crowd) -- 16: one other replica is in the same zone, and none on the same host
+    -- `crowd` is 16 for each other replica in the same zone (here one), plus 1 for each on the same host (here none)
+    assert.equal(16, crowd)
   end)
 
   it('tells hosts apart within a zone', function()
@@ -76,7 +79,7 @@ describe('placement.best', function()
 
   it('waits for a busy store rather than choose a worse one', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'c', 'a' }, { 1, 2 })
-    stores[3].traffic = 4 -- traffic_max
+    stores[3].traffic = 4 -- busy: traffic_max replicas are moving to or from it
     assert.equal('4', id_of(placement.best(stores, region))) -- store 3 would be as good, but it is busy
     stores[4].traffic = 4
     local store, why = placement.best(stores, region)

@@ -3,7 +3,9 @@
 local cluster = require 'spec.cluster'
 local placement = require 'placement'
 
-local COOLDOWN_MS = 20000 -- also the time after which the replicas of a dead store are replaced
+-- How long balance leaves a region alone after a move. Also used as max_down_ms: the time after which the replicas of a
+-- dead store are replaced.
+local COOLDOWN_MS = 20000
 -- A cluster has settled after this number of plans without a proposal. They take longer than COOLDOWN_MS.
 local QUIET = 12
 

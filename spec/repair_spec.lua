@@ -10,6 +10,7 @@ end
 
 describe('repair.decide', function()
   local params = values_of(repair.params)
+  -- `silent` (optional): the replicas that are lost although their stores are up, as peer id -> reason
   local function decide(region, stores, silent) return text(repair.decide(region, stores, params, silent)) end
 
   it('does nothing if a region has the configured replicas', function()
@@ -33,7 +34,7 @@ describe('repair.decide', function()
 
   it('limits the replicas that leave a draining store at a time', function()
     local region, stores = cluster.one({ 'a', 'b', 'c', 'd' })
-    stores[2].lost, stores[2].traffic = 'draining', 4 -- traffic_max
+    stores[2].lost, stores[2].traffic = 'draining', 4 -- 4 replicas are moving: traffic_max
     assert.equal('2 of 3 replicas: store 2 is draining, and has enough replicas moving', decide(region, stores))
     stores[2].online = false -- store 2 is down: other stores send the copies, so its limit does not count
     assert.equal('move 2 -> 4', decide(region, stores))

@@ -13,7 +13,7 @@ end
 describe('replicas', function()
   it('gives each namespace its own number, and takes the surplus away when that changes', function()
     local c = cluster.new({ 'a', 'b', 'c', 'd', 'e' }, 4)
-    c:set_replicas(3000, 5) -- the last two regions
+    c:set_replicas(3000, 5) -- 5 replicas from the key 3000 on: in the last two regions
     c:settle(1000)
     assert.equal('3 3 5 5', voters(c))
     c.namespaces = {}
@@ -24,6 +24,7 @@ describe('replicas', function()
 
   it('splits a region where the number changes, before it adds replicas', function()
     local c = cluster.new({ 'a', 'b', 'c', 'd', 'e' }, 1)
+    -- the only region has the keys 1000 to 1999, so two namespaces begin inside it
     c:set_replicas(1300, 5)
     c:set_replicas(1600, 3)
     c:run(2)

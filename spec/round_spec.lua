@@ -56,7 +56,8 @@ describe('a plan while some regions have lost their majority', function()
     local c, decide = with_two_lost_stores(), repair.decide
     finally(function() repair.decide = decide end)
     c:run(100)
-    -- This happens if placement.silent_ms is longer than the time after which the placement driver counts a store as down.
+    -- Make the policy propose a repair for regions that have no majority. The plan must not fail, and must name them.
+    -- A real policy does that if placement.silent_ms is longer than the placement driver's timeout for a dead store.
     repair.decide = function(region) return { kind = 'move', from = region.peers[1].store, reason = 'test' } end
     local _, notes = c:round()
     assert.matches('it has lost its majority', table.concat(notes, '\n'))
@@ -87,7 +88,8 @@ end)
 describe('a directive', function()
   it('is not delayed by steps of others that fail', function()
     local c = cluster.new({ 'a', 'b', 'c', 'd' }, 40)
-    -- 17 directives: a plan may make only 16 proposals
+    -- 17 regions move a replica, but a plan may make only 16 proposals. The steps of the first 16 regions always fail.
+    -- They must not starve region 17.
     for i = 1, 17 do c.regions[i].from, c.regions[i].to = u64(1), u64(4) end
     local last, apply = c.regions[17], c.apply
     function c:apply(p) -- only region 17 can carry out proposals
@@ -117,7 +119,7 @@ end)
 
 describe('leadership', function()
   -- Store 1 leads all regions at first. Returns how many regions each store leads after 70 plans. `full`: the stores
-  -- whose disks are nearly full: 14 % is free, and the limit for balance is 15 %.
+  -- that have only 14 % of their disk free. Balance normally gives leaderships only to stores with at least 15 % free.
   local function spread(full)
     local c = cluster.new({ 'a', 'b', 'c' }, 30)
     for _, region in ipairs(c.regions) do region.leader = c.stores[1].id end
@@ -138,7 +140,7 @@ describe('a new store that sends heartbeats, but that no other store can reach',
     local c = cluster.new({ 'a', 'b', 'c', 'a', 'b' }, 20)
     c:kill(3)
     local unreachable = c:add('c').id -- alone in its zone, so it is the best place for the lost replicas
-    for _ = 1, 120 do -- 10 minutes; the first 5 are max_down_ms
+    for _ = 1, 120 do -- 10 minutes; the repair begins after the first 5 (max_down_ms)
       for _, region in ipairs(c.regions) do
         for _, peer in ipairs(region.peers) do
           -- replicas there never answer, and never catch up
@@ -155,7 +157,7 @@ describe('a store whose clock is wrong', function()
   it('is never chosen as leader', function()
     local c = cluster.new({ 'a', 'b', 'c', 'd', 'e' }, 30)
     for i, region in ipairs(c.regions) do region.leader = c.stores[i % 2 + 1].id end
-    c.stores[3].state = 'suspect'
+    c.stores[3].state = 'suspect' -- the state of a store whose clock is wrong
     local apply = c.apply
     function c:apply(p) -- pd_check() refuses to transfer leadership to a store that is not up
       assert.is_true(p.kind ~= 'transfer_leader' or self.by_id[p.to].state == 'up')

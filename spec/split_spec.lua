@@ -1,11 +1,11 @@
 local values_of = require 'lib.values'
 local split = require 'split'
 
--- Returns a region without load and data. The fields in `with` replace its own.
-local function region(with)
+-- Returns a region without load and data. The fields in `overrides` replace the defaults.
+local function region(overrides)
   local r = { id = 1, start_key = 'a', end_key = 'z', bytes = 0, reads_per_s = 0, writes_per_s = 0, age_ms = 500,
     samples = { 'c', 'k', 'x' } }
-  for name, value in pairs(with) do r[name] = value end
+  for name, value in pairs(overrides) do r[name] = value end
   return r
 end
 

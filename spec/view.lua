@@ -16,8 +16,10 @@ local function peer_on(region, store)
   end
 end
 
--- The least urgent results of urgency(). A voter is good if its store is not lost. SURPLUS: enough good voters, but
--- also replicas that should be removed. HOPELESS: too few good voters, but every usable store has one already.
+-- A store is lost if its replicas must be replaced. A voter is good if its store is not lost.
+-- The two least urgent results of urgency():
+--   SURPLUS   the region has enough good voters, but also replicas that should be removed
+--   HOPELESS  it has too few good voters, but cannot get more: every store that is not lost has one already
 local SURPLUS, HOPELESS = 10, 11
 
 -- Returns how urgently a region needs repair: 1 is the most urgent. Returns nil if the region is healthy or has not
@@ -88,7 +90,8 @@ function view.regions(regions, stores, filter)
   local unhealthy = filter.unhealthy
   for level = 1, unhealthy and HOPELESS or 1 do -- the most urgent regions first
     for _, region in ipairs(regions) do
-      local wanted = unhealthy == true and region.replicas or unhealthy -- true: what each region requires
+      -- `unhealthy` is the wanted number of voters, or true for the number that each region requires
+      local wanted = unhealthy == true and region.replicas or unhealthy
       local is_next = not unhealthy or urgency(region, by_id, wanted, filter.lost, usable) == level
       if is_next and #found < (filter.limit or math.huge) and matches(region, by_id, filter) then found[#found + 1] = region end
     end

@@ -49,7 +49,7 @@ run 0 "$f" assert sign --key "$tmp/me.key" a b c --payload "$tmp/payload" -o jso
     printf '['
     for _ in {1..80}; do tr -d '\n' <"$tmp/out" && printf ',\n'; done
     tr -d '\n' <"$tmp/a.json" && printf ']\n'
-} >"$tmp/long.json" # longer than the JSON parser accepts, so the program must parse each assertion alone
+} >"$tmp/long.json" # too long for the JSON parser, so each assertion must be parsed alone
 run 0 "$f" assert verify "$tmp/long.json"
 [ "$(grep -c good "$tmp/out")" = 81 ] || failed 'all assertions of a long list are checked'
 head -c 4500000 "$tmp/long.json" >"$tmp/cut.json"
@@ -91,13 +91,15 @@ http 400 -H "$json" -d '{"subject":"a","subject":"b"}' "$url"
 says JSON_DUPLICATE_MEMBER
 http 400 -H "$json" -d '{"colour":"red"}' "$url"
 says JSON_UNKNOWN_MEMBER
-http 400 -H "$json" -d "{\"a$(printf 'é%.0s' {1..30})\":1}" "$url" # the name is cut inside a character
+# The error quotes this unknown name, shortened. The limit falls inside an é, but no half character may be left.
+http 400 -H "$json" -d "{\"a$(printf 'é%.0s' {1..30})\":1}" "$url"
 says 'éé\""}'
 http 207 -H "$json" -d "[$(cat "$tmp/a.json"),$(cat "$tmp/forged.json")]" "$url"
 says WRONG_SIGNATURE
 http 200 "$url/$id"
 cp "$tmp/out" "$tmp/back.json"
 run 0 "$f" assert verify "$tmp/back.json"
+# a well-formed id that no assertion here has
 http 404 "$url/01c2dbefc5c4462b896b99af8dfa88c3fd248f93ba7bd5d984a1bb322abf7290de"
 http 400 "$url/7"
 http 200 "$url?subject=urn%3Asensor%2F7"
@@ -107,6 +109,7 @@ run 0 "$f" assert verify "$tmp/page.json"
 says good
 sed 's/"21\.5"/"99"/' "$tmp/page.json" >"$tmp/forged.json"
 run 1 "$f" assert verify "$tmp/forged.json"
+# A forged assertion must not pass as an empty page of results by having the member "assertions".
 sed 's/"21\.5"/"99"/; s/^{/{"assertions":[],/' "$tmp/back.json" >"$tmp/forged.json"
 run 1 "$f" assert verify "$tmp/forged.json"
 says JSON_UNKNOWN_MEMBER
@@ -231,6 +234,7 @@ other=$(cut -f1 <<<"$out")
 misled() { luajit tests/assertions_proxy.lua "${FLOTILLA_ENDPOINT##*:}" "$1" "$2" "$f" assert "${@:3}"; }
 run 0 misled none none query gate:a
 says closed
+# Each item is FROM TO ARGUMENTS. The node answers the changed request, and the command must notice the wrong answer.
 for question in "$asked $other get $asked" "$asked $other chain $asked" 'gate:a gate:b query gate:a' \
     'state color query --predicate state' 'gate:a gate:b chain gate:a color'; do
     read -ra words <<<"$question"
@@ -247,7 +251,7 @@ for ((i = 0; i < 80; i++)); do
 done
 run 0 "$f" assert get "${ids[@]}"
 [ "$(grep -c '^large/' "$tmp/out")" = 80 ] || failed "not all 80 assertions: $out"
-http 200 "$url?predicate=has" # longer than the JSON parser accepts
+http 200 "$url?predicate=has" # this page is too long to be parsed as one JSON text
 cp "$tmp/out" "$tmp/page.json"
 run 0 "$f" assert verify "$tmp/page.json"
 [ "$(grep -c good "$tmp/out")" -gt 60 ] || failed "not all assertions of the page are checked: $out"

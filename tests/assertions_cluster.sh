@@ -23,7 +23,7 @@ done
 [ "$(cut -f4 <<<"$out")" = true ] || failed 'a repetition is a duplicate'
 
 case_of 'the first HTTP request for an unknown namespace gets 404 from every node'
-# first_answer ADDRESS: prints the status for a name that the node has not seen before
+# first_answer ADDRESS: prints the HTTP status of a query in a namespace whose name the node has not seen before
 first_answer() { curl --noproxy '*' -s -o /dev/null -w '%{http_code}' "http://$1/assertions?subject=s&namespace=n$(date +%s%N)"; }
 for i in 1 2 3; do
     http=$(sed -n 's/^ready.* http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/$i.ready")
@@ -45,7 +45,7 @@ run 0 sort -u "$tmp"/stamps.?
 [ "$(wc -l <"$tmp/out")" = 40 ] || failed "40 assertions have 40 stamps: $out"
 
 case_of 'a region is split only between shards'
-# The key is within shard 4. The region is split where this shard begins.
+# The key is 00 04 "nope", which is inside shard 4. The region must be split where this shard begins: at 00 04.
 run 0 "$f" admin region.split namespace=facts 'key={"base64":"AARub3Bl"}'
 run 0 "$f" region list -o json
 says '"start_key": "2:\u0000\u0004"'
@@ -94,8 +94,8 @@ run 0 "$f" admin region.split namespace=alone 'key={"base64":"AAE="}' -o raw # w
 read -r left _ right _ <<<"$out"
 # store_of REGION: prints the store of a region with one replica (columns 3 and 8: id, stores)
 store_of() { "$f" region list -o raw | awk -F'\t' -v id="$1" '$3 == id { print $8 }' | tr -d '[]'; }
-# Sets `hanging` and `serving` to the stores of the regions `left` and `right`. Succeeds if these stores differ. If they
-# do not, and no move is running, moves the region `right`.
+# Succeeds if the regions `left` and `right` are on different stores. Sets `hanging` to the store of `left`, which the
+# test will pause, and `serving` to that of `right`. If both are on one store and no move is running, moves `right`.
 are_apart() {
     hanging=$(store_of "$left") serving=$(store_of "$right")
     [[ $hanging == [123] && $serving == [123] ]] || return

@@ -19,6 +19,7 @@ local AF_INET, SOCK_STREAM, POLLIN, WNOHANG, MSG_WAITALL, MSG_NOSIGNAL = 2, 1, 1
 local CHECKSUM_AT = 24 -- in a frame (docs/wire.md)
 
 local function loopback(port) return ffi.new('struct proxy_address', AF_INET, { bit.rshift(port, 8), port % 256 }, { 127, 0, 0, 1 }) end
+-- An assertion id (66 hex digits) is sent as 33 bytes. Any other text is sent as it is.
 local function bytes_of(text) return #text == 66 and text:gsub('..', function(x) return string.char(tonumber(x, 16)) end) or text end
 local from, to = bytes_of(arg[2]), bytes_of(arg[3])
 
@@ -33,13 +34,15 @@ end
 
 -- Returns the frame with `to` in place of `from`, and with a new checksum.
 local function changed(frame)
+  -- the parts before and after the 4 bytes of the checksum
   local head, body = frame:sub(1, CHECKSUM_AT), frame:sub(CHECKSUM_AT + 5)
   local first, last = body:find(from, 1, true)
   if first then body = body:sub(1, first - 1) .. to .. body:sub(last + 1) end
   return head .. crc32c(head .. '\0\0\0\0' .. body) .. body
 end
 
--- Passes on one frame; `change`: a function for it, or nil. Returns false if the connection has ended.
+-- Copies one frame from the socket `source` to `target`. If `change` is given, sends change(frame) instead. Returns
+-- false if the connection has ended.
 local function forward(source, target, change)
   local length = ffi.new 'uint32_t[1]'
   if C.recv(source, length, 4, MSG_WAITALL) ~= 4 then return false end
@@ -49,6 +52,7 @@ local function forward(source, target, change)
   return C.send(target, change and change(frame) or frame, #frame, MSG_NOSIGNAL) == #frame
 end
 
+-- Waits up to 5 ms for input.
 local function is_readable(fd) return C.poll(ffi.new('struct proxy_poll', fd, POLLIN), 1, 5) > 0 end
 
 -- Connects a client to the node, until one of them closes its connection.
@@ -67,15 +71,16 @@ assert(C.bind(listener, address, 16) == 0 and C.listen(listener, 4) == 0, 'could
 assert(C.getsockname(listener, address, ffi.new('unsigned[1]', 16)) == 0)
 C.setenv('FLOTILLA_ENDPOINT', '127.0.0.1:' .. address.port[0] * 256 + address.port[1], 1)
 
-local command, status = C.fork(), ffi.new 'int[1]'
-assert(command >= 0, 'could not start the command')
-if command == 0 then
+local pid, status = C.fork(), ffi.new 'int[1]'
+assert(pid >= 0, 'could not start the command')
+if pid == 0 then
   local words = ffi.new('const char *[?]', #arg - 2) -- ends with NULL
   for i = 4, #arg do words[i - 4] = arg[i] end
   C.execv(arg[4], words)
   os.exit(127)
 end
-while C.waitpid(command, status, WNOHANG) == 0 do
+while C.waitpid(pid, status, WNOHANG) == 0 do
   if is_readable(listener) then serve(C.accept(listener, nil, nil)) end
 end
+-- the exit code of the command (WEXITSTATUS), or 128 if a signal has ended it
 os.exit(status[0] % 256 == 0 and status[0] / 256 or 128)

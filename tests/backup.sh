@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Backs up three real nodes with all kinds of namespaces, and restores them into a single node and into the running
 # cluster. Incomplete and damaged files are refused, an interrupted backup leaves no file, and an interrupted restore
-# does not count as finished. A backup under writes, splits and a kill -9 is the state of one moment.
+# does not count as finished. A backup that is made during writes, splits and a kill -9 is a consistent snapshot.
 # shellcheck source=setup.sh
 . "$(dirname "$0")/setup.sh"
 # shellcheck source=../scripts/chain.sh
@@ -51,7 +51,7 @@ echo text >"$tmp/notes.partial"
 run 2 "$f" backup create "$tmp/notes"
 errs 'notes.partial exists, and is no backup'
 run 0 grep -x text "$tmp/notes.partial"
-head -c 100 "$tmp/all" >"$tmp/notes.partial" # as a backup leaves it that was killed
+head -c 100 "$tmp/all" >"$tmp/notes.partial" # like the file that a killed backup leaves behind
 chmod 644 "$tmp/notes.partial"
 run 0 "$f" backup create "$tmp/notes"
 run 0 stat -c %a "$tmp/notes"
@@ -66,6 +66,7 @@ cp "$tmp/all" "$tmp/damaged"
 printf 'X' | dd of="$tmp/damaged" bs=1 seek=700 conv=notrunc 2>/dev/null
 run 1 "$f" backup verify "$tmp/damaged"
 errs 'damaged'
+# A limit on the file size stands for a full disk.
 run 3 bash -c "ulimit -f 2; trap '' XFSZ; '$f' backup create '$tmp/full'"
 [ ! -e "$tmp/full" ] && [ ! -e "$tmp/full.partial" ] || failed 'a backup that did not fit has left a file'
 
@@ -146,7 +147,8 @@ says 3
 
 case_of 'backups under writes, splits and a kill -9'
 chain_start
-# There are two backups, because one that loses a store begins again, with the state after the split.
+# A client writes the numbers 1, 2, 3, ... across regions; a consistent backup has no hole in them (scripts/chain.sh).
+# The first backup tests a split alone. The second cannot do that: after the kill it restarts, with a new snapshot.
 chain_backup "$tmp/split" chain_split 13
 before_split=$chain_before
 split_and_kill() {
@@ -254,19 +256,21 @@ for i in 1 2 3; do # so the deleted key has a higher version than in the backup
     run 0 "$f" kv cas counter --expect 0 x
     run 0 "$f" kv delete --cas counter
 done
-# like an unfinished restore of an earlier build: not marked as "being restored"
+# A namespace as an older flotilla leaves it after an unfinished restore: with the temporary name, but without a mark.
 run 0 "$f" namespace create "$unfinished" --mode hash --buckets 8
 begun=$(date +%s%3N)
 run 0 "$f" restore "$tmp/all" --namespace events
 # Another restore may have created the namespace a moment ago, and not have marked it yet. So `restore` waits 2 s.
 [ $(($(date +%s%3N) - begun)) -ge 2000 ] || failed 'the restore has not waited for the end of an earlier one'
 until_does "$f" -n events kv get k007
-head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/all"))) # the length of the first block
+# The length of the first block. A block has a header of 36 bytes, with the length of its content at offset 24.
+head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/all")))
 mkfifo "$tmp/go" # the next restore waits after its first block until something is written here
 { head -c $head "$tmp/all" && read -r <"$tmp/go" && tail -c +$((head + 1)) "$tmp/all"; } |
     "$f" restore - --namespace default 2>"$tmp/late" &
 late=$!
 until_does "$f" kv get 'flotilla: this namespace is being restored'
+# A second restore takes over from the waiting one. When the first continues, it must fail and overwrite nothing.
 run 1 "$f" restore "$tmp/all" --namespace default
 errs '1 versioned keys of "default" were deleted in this cluster'
 run 0 "$f" kv put k008 later
@@ -286,6 +290,7 @@ errs '1 versioned keys of "default" were deleted in this cluster'
 case_of 'rows of an interrupted restore that arrive when the repeated one has ended'
 # The first restore goes through a gateway, which is paused before it receives the last rows. Then a second restore, not
 # through the gateway, runs to its end, and new values are written. Only then does the gateway pass on the last rows.
+# They must not overwrite the new values.
 run 0 "$f" namespace create bulk
 for ((i = 0; i < 10000; i++)); do printf '{"key_text":"b%05d","value_text":"%0250d"}\n' $i $i; done >"$tmp/bulk.rows"
 until_does "$f" -n bulk kv load "$tmp/bulk.rows"
@@ -293,8 +298,10 @@ run 0 "$f" backup create "$tmp/bulk"
 sed 's/"value_text":"[0-9]*"/"value_text":"new"/' "$tmp/bulk.rows" >"$tmp/new.rows"
 cluster_gateway 9
 until_does "$f" -e "127.0.0.1:${cluster_ports[9]}" kv scan
+# Set `begin` to the end of the first block with many rows. A block has a header of 36 bytes, with the uncompressed size
+# of its content at offset 20, and the stored size at offset 24.
 begin=0 size=0
-while [ $size -lt 500000 ]; do # after the loop, `begin` is the end of the first block with many rows
+while [ $size -lt 500000 ]; do
     size=$(od -An -tu4 -j$((begin + 20)) -N4 "$tmp/bulk")
     begin=$((begin + 36 + $(od -An -tu8 -j$((begin + 24)) -N8 "$tmp/bulk")))
 done
@@ -311,6 +318,7 @@ until_does "$f" -n copy kv load "$tmp/new.rows"
 kill -CONT "${cluster_pids[9]}"
 ! wait $late || failed 'a restore has gone on after another one had taken over and ended'
 "$f" -n copy kv dump >"$tmp/dump.copy"
+# bmV3 is "new" in base64
 [ "$(grep -c '"value":"bmV3"' "$tmp/dump.copy")" = 10000 ] || failed 'late rows have replaced newer values'
 [ "$(wc -l <"$tmp/dump.copy")" = 10000 ] || failed 'the restored namespace has other rows'
 cluster_kill 9
@@ -325,7 +333,9 @@ until_does "$f" -n "$unfinished" kv get b00000
 run 0 "$f" -n "$unfinished" kv delete b00000
 is_deleted() { ! "$f" -n "$unfinished" kv get b00000; }
 until_does is_deleted
-run 0 "$f" backup create "$tmp/after" # passes the pending delete on to its region
+# The delete is eventual, so it may not have reached its region yet. A backup makes the node pass it on.
+run 0 "$f" backup create "$tmp/after"
+# The deleted key cannot be restored in this namespace. So this attempt fails, and the next one fills a new namespace.
 run 1 "$f" restore "$tmp/visits" --namespace visits --as again
 errs "1 keys were deleted in \"$unfinished\""
 run 0 "$f" restore "$tmp/visits" --namespace visits --as again
@@ -334,14 +344,14 @@ until_says 000 "$f" -n again kv get b00000
 case_of 'Ctrl-C when a restore has written all rows'
 run 0 "$f" namespace create empty
 run 0 "$f" backup create "$tmp/empty"
-head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/empty")))
+head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/empty"))) # the length of the first block
 { head -c $head "$tmp/empty" && read -r <"$tmp/go" && tail -c +$((head + 1)) "$tmp/empty"; } |
     "$f" restore - --namespace empty --as other 2>"$tmp/late" &
 late=$!
 until_says 'restoring-other' "$f" namespace list
 unfinished=$(grep -o 'restoring-other-[0-9a-f]*' <<<"$out" | head -1)
 until_does "$f" -n "$unfinished" kv get 'flotilla: this namespace is being restored'
-sleep 1 # the restore reads this key again only after a second
+sleep 1 # the restore checks this key at most once a second: wait until its next check is due
 kill -STOP "$pid"
 echo >"$tmp/go"
 sleep 1
@@ -352,8 +362,9 @@ run 130 wait $late
 run 0 "$f" restore "$tmp/empty" --namespace empty --as other # the interrupted restore has not taken the name "other"
 
 case_of 'Ctrl-C while the node of a restore hangs'
-head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/bulk")))
+head=$((36 + $(od -An -tu8 -j24 -N8 "$tmp/bulk"))) # the length of the first block
 mark=''
+# Each attempt to restore writes its own value, the mark, to the key below. Succeeds and prints it if it is not $mark.
 has_new_mark() {
     local name now
     name=$("$f" namespace list | grep -o 'restoring-third-[0-9a-f]*') &&
@@ -373,7 +384,7 @@ for attempt in 1 2; do
     begun=$SECONDS
     kill -INT $late
     run 130 wait $late
-    # the time limits of its requests are 10 s or more
+    # The restore must end without waiting for its requests to time out, which takes 10 s or more.
     [ $((SECONDS - begun)) -lt 8 ] || failed "attempt $attempt has ended $((SECONDS - begun)) s after Ctrl-C"
     kill -CONT "$pid"
 done

@@ -74,6 +74,7 @@ browser_brightness() {
 browser_log() { browser_ask /se/log '{"type":"browser"}'; }
 
 browser_hosts() {
+    # [^E] skips the events Network.requestWillBeSentExtraInfo
     browser_ask /se/log '{"type":"performance"}' | grep -o 'Network\.requestWillBeSent[^E].*' | grep -o 'url\\":\\"[a-z]*://[^/\\"]*' | sed 's|.*//||' | sort -u
 }
 

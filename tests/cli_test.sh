@@ -397,7 +397,8 @@ run 0 "$f" region list -o raw
 says 1:k5
 run 0 "$f" region list --limit 1 -o raw
 [ "$(wc -l <"$tmp/out")" = 1 ] || failed "one region: $out"
-run 0 "$f" region split 1:k5 # splits at the key "1:k5"; a note warns that "k5" may be meant
+# `region list` shows the key "k5" of namespace 1 as 1:k5. But this splits at the literal key "1:k5", with a warning.
+run 0 "$f" region split 1:k5
 errs 'region list also writes the key "k5" of namespace default so'
 run 0 "$f" region list -o raw
 says 1:1:k5
@@ -426,6 +427,7 @@ errs 'the field "\x1b[31mred\x07"'
 printf "return { ['\\\\27[31mred'] = 1 }\n" >"$tmp/names.lua"
 run 2 "$f" config check "$tmp/names.lua"
 errs '\x1b[31mred'
+# U+202E, the right-to-left override
 run 0 "$f" kv put "$(printf 'esc\342\200\256gnp')" v
 run 0 "$f" kv scan --from esc --to esd --keys-only
 says 'esc\xe2\x80\xaegnp'
@@ -494,7 +496,8 @@ run 3 "$f" start --config "$tmp/all/node.lua"
 run 0 openssl x509 -noout -subject -in "$tmp/all/data/tls/node.pem"
 says ':7700'
 ! grep -F 0.0.0.0 "$tmp/out" || failed 'nobody could revoke it by its address'
-# The config may name these files, like one that was written from the output of config show. Then they are renewed too.
+# A config may name the node's own certificate files, for example if it was copied from `config show`. The node must
+# make a missing certificate in this case too.
 rm "$tmp/all/data/tls/node.pem"
 echo "return { data_dir = '$tmp/all/data', address = '0.0.0.0:7700', http = { address = '' },
   tls = { ca_file = '$tmp/all/data/tls/ca.crt', cert_file = '$tmp/all/data/tls/node.pem', key_file = '$tmp/all/data/tls/node.pem' } }" >"$tmp/all/node.lua"
@@ -524,6 +527,7 @@ case_of 'load into a busy node: the last value of each key wins, although batche
 first_dir=$node_dir first_pid=$pid first_endpoint=$endpoint
 node_new "$tmp/busy" 'region = { uncommitted_max = 600, busy_backoff_ms = 3 },' || die 'init of the busy node failed'
 node_start || die 'the busy node did not start'
+# Every 50th row overwrites one of three keys again/N with its row number. The other 19600 rows have distinct keys.
 awk 'BEGIN { for (i = 0; i < 20000; i++)
     printf "{\"key_text\":\"%s\",\"value_text\":\"%d\"}\n", i % 50 == 7 ? "again/" (i % 3) : "busy/" i, i }' >"$tmp/busy.jsonl"
 run 0 "$f" kv load "$tmp/busy.jsonl"

@@ -97,6 +97,7 @@ else
 fi
 
 case_of 'too many sessions'
+# Four consoles use all sessions. Each reads from a FIFO, and ends when the FIFO is closed.
 pids=() fds=()
 for i in 1 2 3 4; do
     mkfifo "$tmp/in.$i"
@@ -111,7 +112,7 @@ for ((i = 0; i < 400; i++)); do
     sleep 0.05
 done
 run 1 "$f" console --eval 1
-errs '4'
+errs '4' # the error names the limit, console.sessions_max
 for fd in "${fds[@]}"; do exec {fd}>&-; done
 for p in "${pids[@]}"; do wait "$p" || failed 'an open console ends with an error'; done
 for ((i = 0; i < 400; i++)); do

@@ -11,8 +11,10 @@ sed -n '/^The tour is over/,$s/^  //p' "$tmp/out" >"$tmp/commands"
 case_of 'the commands that it ends with'
 { echo 'set -e' && sed 's/^flotilla/echo ----; &/' "$tmp/commands"; } >"$tmp/typed"
 run 0 env PATH=/usr/bin:/bin bash "$tmp/typed"
-answer() { awk -v n="$1" '/^----$/ { i++; next } i == n' "$tmp/out"; } # N: prints the output of command N
-answers() { # N WHAT LINES: checks that LINES lines of the output of command N contain WHAT
+# answer N: prints the output of command N. A line "----" comes before the output of each command.
+answer() { awk -v n="$1" '/^----$/ { i++; next } i == n' "$tmp/out"; }
+# answers N PATTERN COUNT: checks that exactly COUNT lines in the output of command N match PATTERN
+answers() {
     checks=$((checks + 1))
     [ "$(answer "$1" | grep -c -- "$2")" = "$3" ] || failed "command $1 prints $(answer "$1"), not $3 times $2"
 }

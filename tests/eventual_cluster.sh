@@ -25,7 +25,7 @@ echo 'return function(a, b) return #a >= #b and a or b end' >"$tmp/longest.lua"
 run 1 "$f" namespace create sets --mode eventual --merge "$tmp/longest.lua"
 errs 'is not commutative'
 errs 'merge(b, a) = "'
-# flotilla restore creates namespaces like this, and must not fail because of a merge function
+# `flotilla restore` passes restoring=true. Then even this merge function is accepted, so that a restore does not fail.
 run 0 "$f" admin namespace.create name=old-sets mode=eventual merge="$(cat "$tmp/longest.lua")" restoring=true
 run 2 "$f" namespace create sets --mode eventual --merge unions
 errs 'counts, max, min, union'
@@ -53,6 +53,7 @@ for i in 1 2 3; do
     run 0 at $i load "$tmp/own.jsonl"
     run 0 accepted $i
     is $((before + 3000))
+    # the scan counters of the two other nodes: a dump at node $i must not change them
     others() { scans $((i % 3 + 1)) && scans $(((i + 1) % 3 + 1)); }
     run 0 others
     before=$out
@@ -108,7 +109,7 @@ slow() { # NODE COMMAND...: in the namespace "slow", whose merge function takes 
 slow_rows() { for ((i = 0; i < 700; i++)); do printf '{"key_text":"%03d","value_text":"%s"}\n' $i "$1"; done; } # VALUE
 until_does slow 3 put 000 a
 slow_rows a | slow 3 load - 2>/dev/null || failed 'the load'
-# true if node 1 has the value "slow" in all 700 rows
+# true if node 1 has the value "slow" (c2xvdw== in base64) in all 700 rows
 merged() { [ "$(slow 1 dump | grep -c '"value":"c2xvdw=="')" = 700 ]; }
 
 case_of 'the last node accepts writes, and shows them'
@@ -153,6 +154,7 @@ for i in 1 2; do
     until_does holds $i k a,b,c
     run 1 at $i get from-2
 done
-until_does merged # this takes several requests between stores: one would end before all 700 values are merged
+# The merge function is too slow for all 700 values in one request between stores. Later requests must merge the rest.
+until_does merged
 
 finish

@@ -66,8 +66,8 @@ until_does() {
     done
     run 0 "$@"
 }
-# If the PD leader changes during a split, the command may fail although the region is split. Then the next try gets
-# the error below.
+# splits COMMAND...: runs a command that splits a region. The error below counts as success: it means that a region
+# already begins at the key. A retry gets it if the first try split the region, but failed at a change of PD leader.
 splits() {
     local answer
     answer=$("$@" 2>&1) || [[ $answer == *"not after the region's start"* ]]

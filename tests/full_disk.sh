@@ -59,7 +59,8 @@ run 3 "$f" backup create "$mount/backup"
 errs 'there is no backup'
 [ ! -e "$mount/backup" ] && [ ! -e "$mount/backup.partial" ] || failed 'a backup without room has left a file'
 rm "$mount/others"
-# With less than 5 % of free space the store would refuse writes. So a backup must leave more than that.
+# The store refuses writes if less than 5 % of its disk is free. Now only a little more is free, so a backup onto this
+# disk must be refused.
 until_does fallocate -l "$(($(free) - 480000000))" "$mount/others"
 eventually 3 "$f" backup create "$mount/backup" # the cluster knows the new free space a few seconds later
 errs 'is on the disk of store 1'

@@ -31,7 +31,8 @@ is v7
 run 1 "$f" kv get nothing
 run 0 "$f" kv scan --keys-only -o raw
 is "$(printf 'k%s\n' {1..9})"
-# This value would fill a segment of the gateway's own log (1 MiB). The gateway accepts it, because it logs no values.
+# This value would fill a segment of the gateway's own write-ahead log (1 MiB). The gateway must accept it all the same,
+# because it only forwards values and does not log them.
 head -c 786000 /dev/urandom | base64 -w 0 >"$tmp/large"
 run 0 sh -c '"$0" kv put large - <"$1"' "$f" "$tmp/large"
 run 0 "$f" kv delete large
@@ -97,6 +98,7 @@ rm -rf "$tmp/4"
 cluster_start 4 || die 'the gateway did not restart'
 run 0 "$f" kv get k5
 is again
+# Wait until the cluster lists only one gateway, and that one has a new id.
 for ((tries = 0; tries < 150; tries++)); do
     rows=$(gateway_row)
     [ "$(grep -c . <<<"$rows")" != 1 ] || [ "$(cut -f1 <<<"$rows")" = "$id" ] || break
@@ -119,6 +121,7 @@ while [ ! -e "$tmp/stop" ]; do
     "$f" -n one assert new --key "$tmp/me.key" gateways count "$((++count))" -o raw -e "$both" >>"$tmp/new" || break
 done 2>"$tmp/new.err" &
 author=$!
+# Succeeds when $goal assertions have been acknowledged.
 continues() { [ "$(wc -l <"$tmp/new")" -ge "$goal" ]; }
 for i in 4 5; do
     cluster_kill $i
@@ -166,7 +169,7 @@ run 0 "$f" assert sign --key "$tmp/me.key" traced over http -o json
 cp "$tmp/out" "$tmp/a.json"
 address=$(sed -n 's/^ready.*http on \(127\.0\.0\.1:[0-9]*\).*/\1/p' "$tmp/4.ready" | head -1)
 [ -n "$address" ] || die 'the gateway does not say where it serves HTTP'
-leader=$(leader_of namespace=one 'key={"base64":"AAA="}')
+leader=$(leader_of namespace=one 'key={"base64":"AAA="}') # the key 00 00: where shard 0 begins
 slowly "$leader" curl --noproxy '*' -s -o /dev/null -H 'Content-Type: application/json' -d @"$tmp/a.json" \
     -H 'traceparent: 00-22222222222222222222222222222222-00f067aa0ba902b7-01' "http://$address/assertions?namespace=one"
 for i in 4 "$leader"; do until_says 'trace=22222222222222222222222222222222 method=AppendAssertion result=OK' cat "$tmp/$i.log"; done
@@ -176,7 +179,8 @@ serves() { "$f" kv get k5 -e "$stores"; }
 for i in 1 2 3; do cluster_kill $i; done
 mkdir "$tmp/copies"
 cp -a "$tmp"/{1,2,3} "$tmp/copies"
-# The gateway remembers these starts, which the copies lack.
+# Restart the stores twice, so that the gateway remembers higher start counters than the copies have. When the copies
+# are put back, the gateway must not refuse them as outdated.
 for _ in 1 2; do
     for i in 1 2 3; do
         cluster_kill $i

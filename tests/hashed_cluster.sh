@@ -60,8 +60,8 @@ done
 case_of 'a client does not part a batch where a region begins'
 batches() { "$f" admin metrics -e "127.0.0.1:${cluster_ports[1]}" | sed -n 's/.*method="Batch",code="OK" *//p'; }
 before=$(batches)
-# In this namespace, the start key of a region is the number of a bucket, such as 00 05. A client that compared the keys
-# 00 00 61 and 00 0f 61 with it would send them to different regions.
+# In a hash namespace, a region begins at a bucket number, such as 00 05, not at a user's key. A client that wrongly
+# compared user keys with it would send the two keys below (00 00 61 and 00 0f 61) in two batches. They must go in one.
 printf '{"key":"%s","value":"YQ=="}\n' AABh AA9h >"$tmp/binary"
 run 0 at 1 load "$tmp/binary"
 [ "$(batches)" = $((before + 1)) ] || failed "$(($(batches) - before)) batches were sent, not 1"

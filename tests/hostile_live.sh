@@ -22,7 +22,8 @@ export flotilla FLOTILLA_ENDPOINT
 run_script() {
     timeout 60 "$flotilla" console --eval "$(cat "$1")" >/dev/null 2>"$2/$(basename "$1").err"
     local code=$?
-    [ $code -le 4 ] || # a result, an error of the script, or an exceeded budget or deadline
+    # expected: a result, an error of the script, or an exceeded budget or deadline
+    [ $code -le 4 ] ||
         echo "$(basename "$1") ended with $code: $(head -1 "$2/$(basename "$1").err")"
 }
 export -f run_script

@@ -34,7 +34,8 @@ as() {
     curl --noproxy '*' -sS --max-time 60 --cacert "$tmp/admin/ca.crt" "${who[@]}" "${@:2}"
 }
 code_of() { as "$@" -o /dev/null -w '%{http_code}'; }
-# row CALLER CODE...: checks the status of each endpoint. A POST of an assertion that is stored already gets 200.
+# row CALLER CODE...: checks one row of an access table. CALLER sends the seven GETs below, and then POSTs an assertion.
+# The CODEs are the eight expected HTTP statuses. An allowed POST gets 200, not 201: the assertion is stored already.
 row() {
     local path codes=''
     for path in /healthz /readyz /metrics / /api/regions /assertions?subject=s '/assertions?subject=s&namespace=other'; do
@@ -80,7 +81,7 @@ row admin:guess   200    200   401     401  401 401   401   401
 case_of 'with users'
 for name in admin operator reader writer plain; do run 0 admin user create $name; done
 run 0 admin user grant operator operate
-run 0 admin user grant plain policy # not enough for the page
+run 0 admin user grant plain policy # this right does not allow the web page
 run 0 admin user grant reader read -n assertions
 run 0 admin user grant writer write -n assertions
 echo 'pass:word' >"$tmp/password"
@@ -96,13 +97,14 @@ row reader:wrong     200    200   401     401  401 401   401   401
 row writer           200    200   200     403  403 200   403   200
 row operator         200    200   200     200  200 403   403   403
 row admin            200    200   200     200  200 200   200   200
-run 0 code_of admin "$url/" --user reader:pass:word # the password decides
+run 0 code_of admin "$url/" --user reader:pass:word # a password overrides a certificate
 is 403
 run 0 code_of admin "$url/" -H 'Authorization: Basic ???'
 is 401
 run 0 code_of nobody "$url/assertions?namespace=missing" # only users learn which namespaces exist
 is 401
-run 0 code_of nobody https://127.0.0.1:7780/metrics --insecure # as on the main port, also over loopback
+# HTTPS needs a login even over loopback, as TLS on the main port does.
+run 0 code_of nobody https://127.0.0.1:7780/metrics --insecure
 is 401
 
 case_of 'refusals say what to do'
@@ -120,7 +122,7 @@ says $'namespace is repeated: give it once"}\n400'
 case_of 'refusals are counted'
 denied() { as admin "$url/metrics" | awk '$1 == "flotilla_requests_denied_total" { print $2 }'; }
 before=$(admin console --eval "metrics('flotilla_requests_denied_total')[1].value")
-run 0 code_of nobody "$url/" # only asks for the password
+run 0 code_of nobody "$url/" # not counted: the 401 only asks for a password
 run 0 code_of reader "$url/"
 until_does eval '[ "$(denied)" = $((before + 1)) ]'
 
@@ -163,6 +165,7 @@ run 0 code_of plain "$url/assertions?namespace=missing" --json 'the body is not 
 is 404
 
 case_of 'a page whose JSON grows sixfold ends early, and the next one continues it'
+# JSON writes each of these bytes as six: \u0001
 object=$(head -c 60000 /dev/zero | tr '\0' '\1')
 for i in {1..7}; do run 0 admin -n assertions assert new --key "$tmp/key" escaped "p$i" "$object"; done
 for order in newest oldest; do
@@ -176,28 +179,33 @@ done
 
 case_of 'bodies that are still arriving share a limit'
 stalled=()
-for _ in {1..8}; do # together they have 8 bytes less than 16 MiB
+# Eight bodies of 2 MiB each lack their last byte. Together they nearly fill limits.inflight_bytes_max (16 MiB).
+for _ in {1..8}; do
     exec {fd}<>/dev/tcp/127.0.0.1/7780
     printf 'POST /assertions HTTP/1.0\r\nContent-Length: 2097152\r\n\r\n%2097151s' '' >&"$fd"
     stalled+=("$fd")
 done
-sleep 1 # for the node to read them: beside the next request, one of them would be refused instead
+# Let the node read these bodies first. Otherwise it might refuse one of them, and not the next request.
+sleep 1
 until_says 503 code_of writer "$url/assertions" --json @"$tmp/a.json"
 for fd in "${stalled[@]}"; do exec {fd}>&-; done
 until_says 200 code_of writer "$url/assertions" --json @"$tmp/a.json"
 
 case_of 'responses that nobody reads hold back further queries'
 buffers=$(cat /proc/sys/net/ipv4/tcp_wmem)
-echo '4096 16384 16384' >/proc/sys/net/ipv4/tcp_wmem # of this network only: else the kernel takes whole responses
+# Shrink the TCP send buffers, in this network namespace only. Otherwise the kernel would buffer whole responses, and
+# they would not stay in the node's memory.
+echo '4096 16384 16384' >/proc/sys/net/ipv4/tcp_wmem
 stalled=()
 for _ in {1..24}; do
     exec {fd}<>/dev/tcp/127.0.0.1/7780
     printf 'GET /assertions?subject=large HTTP/1.0\r\n\r\n' >&"$fd"
     stalled+=("$fd")
 done
+# Prints on how many of these connections a response has begun to arrive.
 answered() { for fd in "${stalled[@]}"; do ! read -r -t 0 <&"$fd" || echo; done | wc -l; }
 until_does eval '[ "$(answered)" -ge 6 ]'
-run 28 as reader "$url/assertions?subject=s" --max-time 1
+run 28 as reader "$url/assertions?subject=s" --max-time 1 # 28: curl has timed out
 [ "$(answered)" -le 12 ] || failed "$(answered) responses of more than 1 MiB are in memory"
 run 0 code_of reader "$url/metrics"
 is 200
@@ -209,11 +217,12 @@ case_of 'handshakes that never end do not keep others out'
 stalled=()
 for _ in {1..200}; do
     exec {fd}<>/dev/tcp/10.99.0.1/7780
-    printf '\026\003\001' >&"$fd"
+    printf '\026\003\001' >&"$fd" # only the first three bytes of a TLS handshake
     stalled+=("$fd")
 done
 until_says 200 code_of reader "$url/metrics"
-run 1 eval "read -r -t 5 <&${stalled[0]}" # the oldest one was closed; a timeout has another code
+# The node must have closed the oldest connection: `read` exits with 1 at EOF, and with more than 128 at a timeout.
+run 1 eval "read -r -t 5 <&${stalled[0]}"
 for fd in "${stalled[@]}"; do exec {fd}>&-; done
 
 case_of 'changes hold on open connections'
@@ -234,7 +243,7 @@ until_says ' 200 ' ask
 run 0 admin cert revoke writer
 until_says ended ask
 disconnect
-run '35|55|56' as writer "$url/healthz"
+run '35|55|56' as writer "$url/healthz" # curl's codes for a failed handshake, send or receive
 
 case_of 'failed logins are limited'
 guess() { code_of "operator:$RANDOM$RANDOM" "$url/metrics"; }

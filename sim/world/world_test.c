@@ -53,7 +53,7 @@ struct machine {
     struct env_stream *stream;
     uint8_t room[512]; /* the bytes that were received last */
     size_t received;
-    int ends_read, closed; /* how often the stream's end was read, and how often it was closed */
+    int ends_read, closed; /* how often the stream reported EOF, and how often it was closed */
 };
 
 struct load {
@@ -120,8 +120,9 @@ static void machine_closed(void *user)
 static const struct env_stream_ops server_ops = { machine_room, server_read, machine_closed };
 static const struct env_stream_ops client_ops = { machine_room, client_read, machine_closed };
 
-/* Appends `in_job` bytes to the log, but at most as many as `room` has. They are not always the bytes received at this
- * position, because `room` keeps only the last ones. */
+/* Runs on the lane: appends up to `in_job` bytes to the log, syncs it, and sets `in_job` to the number written. The
+ * bytes come from the receive buffer `room`, which has only the latest ones. So the log is no exact copy of the
+ * stream. */
 static void write_log(struct env_job *job)
 {
     struct load *l = container_of(job, struct load, job);
@@ -178,12 +179,12 @@ static void load_connected(struct env_connect *connect, err_t rc, struct env_str
 }
 
 /* Creates a server with a log, and a client. The client connects and sends its messages when the simulation runs. */
-static struct load *load_new(uint64_t with_seed)
+static struct load *load_new(uint64_t run_seed)
 {
     struct load *l = calloc(1, sizeof *l);
     struct err e = { 0 };
-    l->disk = sim_disk_new(with_seed);
-    l->server.world = sim_world_new(with_seed, l->disk);
+    l->disk = sim_disk_new(run_seed);
+    l->server.world = sim_world_new(run_seed, l->disk);
     l->client.world = sim_world_add(l->server.world, NULL);
     l->server.env = sim_world_env(l->server.world);
     l->client.env = sim_world_env(l->client.world);
@@ -336,7 +337,7 @@ TEST(sim_frozen_machine_receives_everything_afterwards)
         CHECK(sim_world_turn(l->server.world));
     sim_world_freeze(l->server.world, second);
     sim_world_freeze(l->server.world, 3 * second);
-    /* this freeze would end earlier, so it changes nothing */
+    /* a shorter freeze does not shorten the one of 3 s */
     sim_world_freeze(l->server.world, second);
     CHECK(sim_world_frozen(l->server.world));
     uint64_t now = env_now(l->server.env);
@@ -456,7 +457,8 @@ TEST(sim_restarted_machine_listens_at_its_old_address)
     free(restarted);
 }
 
-/* The machine stops before each effect in turn. Acknowledged bytes survive every time. */
+/* An effect is a disk operation such as a write or a sync (disk.h). In run n, the server crashes just before its n-th
+ * effect. The bytes that it has synced must survive every time. */
 TEST(sim_synced_bytes_survive_a_stop_at_every_effect)
 {
     unsigned stops = 0;
@@ -478,7 +480,7 @@ TEST(sim_synced_bytes_survive_a_stop_at_every_effect)
             break;
         stops++;
     }
-    CHECK(stops > 50); /* each job has at least two effects */
+    CHECK(stops > 50); /* there are many log jobs, and each writes and syncs */
 }
 
 TEST(sim_clocks_step_and_drift)
@@ -530,7 +532,7 @@ TEST(sim_timers_follow_their_clock)
     env_timer_start(a.env, &a.timer, second);
     sim_world_run_for(world, second);
     CHECK_EQ(a.rang_at, 0);
-    /* now twice as fast as true time: the remaining half second takes a quarter */
+    /* the clock now runs twice as fast as true time, so its remaining 0.5 s pass in 0.25 s */
     sim_world_set_clock_rate(world, 2000000);
     sim_world_run_for(world, second / 4 + 1000000);
     CHECK(a.rang_at >= a.due && a.rang_at < a.due + 10000000);
@@ -621,8 +623,8 @@ static int load_free_after_server_crash(struct load *l, uint64_t ns)
     return ends_read;
 }
 
-/* A client does not notice a power cut of its server. When the server's old world is closed, as after a restart, the
- * next write of the client resets the stream. */
+/* A client does not notice a power cut of its server. Then the crashed world is closed, which stands for a restart of
+ * the server. The next write of the client must get a connection reset. */
 TEST(sim_restarted_machine_resets_old_streams)
 {
     struct load *l = load_new(23);
@@ -635,7 +637,7 @@ TEST(sim_restarted_machine_resets_old_streams)
 }
 
 /* A blocked link holds back bytes for the server. The server crashes after the link is restored, and before the bytes
- * arrive. In every second run it is also frozen at that time. */
+ * arrive. In every second run the server is also frozen at that time. Both worlds must still close cleanly. */
 TEST(sim_machine_can_crash_before_held_back_bytes_arrive)
 {
     for (uint64_t s = 0; s < 10; s++) {

@@ -1,8 +1,8 @@
 -- Leader transfers by an administrator.
 local small = require 'spec.sim.small'
 
--- A policy that proposes nothing, so that only the administrator transfers leaders. It has the parameter `rest_ms`,
--- because small.lua sets this parameter.
+-- A policy that proposes nothing, so that only the administrator transfers leaders. It declares the unused parameter
+-- `rest_ms`: small.lua sets it, and a node refuses a policy that lacks a configured parameter.
 local idle = [[
 return { api = 1, name = 'pd', version = '1.0.0', kind = 'placement',
   params = { rest_ms = { type = 'number', default = 1, doc = 'the config has it' } }, plan = function() return {} end }
@@ -19,7 +19,8 @@ describe('region.transfer_leader', function()
       for _, region in ipairs(c:regions()) do
         if region.id == 1 then pd_leader = region.leader elseif region.id == id then other_leader = region.leader end
       end
-      -- each to the next of the three stores; the transfer of region 1 changes the PD leader
+      -- Both leaders move to the next of the three stores. The leader of region 1 is the PD leader, so the second
+      -- transfer is handled by a PD leader that has just taken over.
       assert.equal('done', c:admin('region.transfer_leader', { id = 1, store = pd_leader % 3 + 1 }).outcome)
       assert.equal('done', c:admin('region.transfer_leader', { id = id, store = other_leader % 3 + 1 }).outcome)
     end

@@ -69,7 +69,7 @@ describe('a region', function()
     c:admin('namespace.create', { name = 'accounts', replicas = 5 })
     c:admin('namespace.create', { name = 'later' })
     wait_for_counts '5 3 5 3'
-    c:kill(5) -- if it is the PD leader, the next one must know these numbers too
+    c:kill(5) -- store 5 may be the PD leader; its successor must know the numbers of replicas too
     c:run(20)
     c:start(5)
     wait_for_counts '5 3 5 3'

@@ -1,5 +1,5 @@
--- Faulty scripts that are saved while a cluster runs. If a node refuses one, the last good one stays in use. If one
--- fails later, the built-in policy takes over. The decisions say which policy has made them.
+-- Faulty scripts that are saved while a cluster runs. If a node refuses a script, the last good script stays in use. If
+-- an accepted script fails later, the built-in policy takes over. Each decision names the policy that made it (`by`).
 local small = require 'spec.sim.small'
 
 describe('a script that is saved while the cluster runs', function()
@@ -13,6 +13,7 @@ describe('a script that is saved while the cluster runs', function()
 
   -- Returns pd.lua with `code` at the beginning of plan().
   local function plan_with(code)
+    -- %b() matches the parameter list, and %0 keeps the match; each % in `code` must be doubled
     local text, count = good:gsub('function pd%.plan%b()', '%0 ' .. code:gsub('%%', '%%%%'))
     assert.equal(1, count)
     return text
@@ -50,8 +51,8 @@ describe('a script that is saved while the cluster runs', function()
     end)
   end
 
-  -- As `refused`, but these errors occur only in this cluster. The node accepts the scripts, because it checks new ones
-  -- on a small sample view.
+  -- { what the script does, its code, the error }. This code runs only if the cluster has four stores. A node tries a
+  -- new script on a small sample cluster, where the code does not run. So it accepts the script, which then fails.
   local failing = {
     { 'fails', "error 'no luck'", 'pd.lua:%d+: no luck' },
     { 'never ends', 'while true do end', 'the budget of 2000000 instructions is used up' },
