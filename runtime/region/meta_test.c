@@ -43,8 +43,8 @@ TEST(meta_is_decoded_as_encoded_and_refused_when_cut)
     region_meta_free(&m);
 }
 
-/* Stores of the first release do not update `unmerged_since` when they merge regions. So the value must not be used if
- * such a store has changed the meta last. */
+/* Stores of Flotilla's first release do not update `unmerged_since` and `merged_with` when they merge regions. So if
+ * such a store has made the last change to the meta, decoding must return 0 for both. */
 TEST(meta_forgets_when_it_last_merged_if_an_older_version_has_changed_it)
 {
     enum { VERSION_AT = 20 }; /* offset of the region's version in the encoded meta */
@@ -77,7 +77,7 @@ TEST(meta_refuses_invalid_metas)
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_CORRUPTION);
     region_meta_free(&m);
     m = sample();
-    m.conf.voters = 8; /* a peer that does not exist */
+    m.conf.voters = 8; /* a mask: the fourth peer, which does not exist */
     buf_clear(&bytes);
     CHECK_EQ(region_meta_encode(&m, &bytes), ERR_OK);
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_CORRUPTION);
@@ -100,7 +100,7 @@ TEST(meta_holds_its_start_key_but_not_its_end_key)
         struct region_meta m = { .end_unbounded = prng_chance(&prng, 1, 4) };
         uint8_t key[8], start[8], end[8];
         uint8_t *const all[] = { key, start, end };
-        size_t len[3];
+        size_t len[3]; /* of `key`, `start` and `end` */
         for (int k = 0; k < 3; k++) {
             /* the key has at least the four bytes of its namespace */
             len[k] = (size_t)prng_range(&prng, k == 0 ? 4 : 0, 7);

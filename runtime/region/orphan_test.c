@@ -6,9 +6,9 @@
 
 /* ---- The left neighbour is being installed ------------------------------------------------ */
 
-/* Isolates a store when the merge of region 20 into region 1 begins. Later the store installs a snapshot of region 1
+/* Isolates a store when the merge of region 20 into region 1 starts. Later the store installs a snapshot of region 1
  * from before the merge, and writing the snapshot's rows takes `install_ns`. Returns the store when the
- * installation has begun; NULL: with this seed no snapshot came, or the merge was already done. */
+ * installation has begun; NULL: with this seed no snapshot came, or the leader had already merged. */
 static struct machine *install_left_slowly(struct cluster *c, uint64_t install_ns)
 {
     struct err e = { 0 };
@@ -30,6 +30,8 @@ static struct machine *install_left_slowly(struct cluster *c, uint64_t install_n
     return late;
 }
 
+/* The other stores finish the merge while a store installs a snapshot of region 1 from before the merge. This store
+ * must keep region 20, because it has to apply the merge after the installation. */
 TEST(orphan_waits_for_a_left_neighbour_that_is_being_installed)
 {
     unsigned reached = 0;
@@ -59,7 +61,8 @@ TEST(orphan_is_not_replaced_by_a_snapshot_while_its_left_neighbour_is_being_inst
         struct machine *late = install_left_slowly(c, 12 * SECOND), *m = leader_of(c, 1);
         struct region *right = late != NULL ? region_find(late->regions, 20) : NULL;
         for (int i = 0; i < 100 && right != NULL && info_of(m, 20).id != 0; i++) {
-            /* prevents the request by which region 20 would find out that its group has ended */
+            /* Pretends that region 20 gets messages. Otherwise it would ask the other members whether it is still a
+             * member, and learn that it has ended. */
             right->ticks.last_message = late->regions->ticks;
             run_for(c, 20 * MS);
         }
@@ -91,7 +94,7 @@ TEST(orphan_waits_for_a_left_neighbour_that_is_being_removed)
         split_at(c, 1, "k5", 20);
         run_for(c, 3 * SECOND);
         struct machine *late = follower(c, 1);
-        late->regions->config.apply_inline_bytes = 0;
+        late->regions->config.apply_inline_bytes = 0; /* every batch uses the APPLY lane */
         raft_id peer = info_of(late, 1).peer_id;
         merge_start(c, 1, 20);
         for (int i = 0; i < 1000 && !info_of(late, 20).fenced; i++)
@@ -188,9 +191,9 @@ TEST(orphan_asks_again_without_a_response)
     cluster_free(c);
 }
 
-/* A crash undoes the split that created region 30. The log of region 30 still has the merge with region 20. The split
- * is applied again before the store responds to requests, so the store never treats region 20 as one that nobody
- * needs. */
+/* Region 20 is merged into region 30, its left neighbour. A store crashes before it applies the merge, and the crash
+ * undoes the split that created region 30. The store must apply this split again before it serves. Otherwise it would
+ * take region 1 for the left neighbour, and remove region 20 although region 30 needs it for the merge. */
 TEST(orphan_has_the_same_neighbour_after_a_crash)
 {
     unsigned reached = 0;

@@ -110,7 +110,7 @@ err_t region_split(struct region_store *rs, uint64_t id, struct region_epoch epo
         return err_set(e, ERR_INVALID_ARGUMENT, "region %llu cannot be split there: %s",
                        (unsigned long long)id, why);
     rc = region_split_encode(&s, &body);
-    /* decoding checks the ids, as every replica will */
+    /* The entry is decoded again only to check the peer ids, as every replica will do. */
     if (rc == ERR_OK && region_split_decode(buf_bytes(&body), &s) != ERR_OK)
         rc = err_set(e, ERR_INVALID_ARGUMENT,
                      "the ids of the new peers must be ascending and not 0");
@@ -230,7 +230,7 @@ static err_t check_change(const struct region *r, const struct raft_status *s,
     return ERR_OK;
 }
 
-/* Returns true if an earlier change names the same peer or store. */
+/* Returns true if a change before changes[i] names the same peer or store as changes[i]. */
 static bool is_repeated(const struct region_peer_change *changes, unsigned i)
 {
     for (unsigned k = 0; k < i; k++)
@@ -240,7 +240,7 @@ static bool is_repeated(const struct region_peer_change *changes, unsigned i)
     return false;
 }
 
-/* Checks all changes of a request: each one by itself, and then all together against rule 2. */
+/* Checks all changes of a request: each one by itself, and then all together against rule 2 at the top of this file. */
 static err_t check_changes(const struct region *r, const struct region_peer_change *changes,
                            unsigned n, struct err *e)
 {

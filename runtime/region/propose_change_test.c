@@ -90,7 +90,8 @@ TEST(change_store_without_region_1_forgets_the_namespaces)
 {
     struct cluster *c = cluster_new(104);
     struct machine *f = follower(c, 1);
-    struct put p = { .bytes = "\x08\x02\x12\x01n\x1a\x06strong" }; /* id, name, mode */
+    /* 13 bytes of protobuf: the namespace has id 2, name "n" and mode "strong" */
+    struct put p = { .bytes = "\x08\x02\x12\x01n\x1a\x06strong" };
     put_propose(leader(c), &p, COMMAND_NAMESPACE, p.bytes + 13, SECOND);
     wait_for(c, &p);
     CHECK_EQ(p.write.rc, ERR_OK);
@@ -122,8 +123,8 @@ TEST(change_adds_no_two_peers_on_one_store)
     cluster_free(c);
 }
 
-/* Every election timeout, a leader counts the members that have responded since the last count. Right after a count
- * there are none. A change that is requested at that moment must still not be refused. */
+/* Once per election timeout a leader checks its quorum, and then marks all other members as inactive until they respond
+ * again. A change that is requested at that moment must not be refused for lack of an active majority. */
 TEST(change_is_possible_right_after_the_leader_has_counted_its_members)
 {
     struct cluster *c = cluster_new(807);
@@ -133,7 +134,8 @@ TEST(change_is_possible_right_after_the_leader_has_counted_its_members)
     run_for(c, 3 * SECOND);
     struct region_info info = info_of(m, 1);
     for (int i = 0; i < 400; i++) {
-        region_store_pause(m->regions, true); /* the change is checked, but not proposed */
+        /* During a pause nothing is proposed: ERR_UNAVAILABLE shows that the change has passed all checks. */
+        region_store_pause(m->regions, true);
         CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &add, 1, &e), ERR_UNAVAILABLE);
         region_store_pause(m->regions, false);
         if (i % 40 == 0) /* so that the region does not hibernate */

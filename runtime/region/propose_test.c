@@ -23,7 +23,7 @@ TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
         for (int i = 0; i < 100000 && m->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT;
              i++)
             run_for(c, MS / 100);
-        /* meanwhile the sync of `first` begins, and takes longer: `late` waits in the queue */
+        /* The split is being applied now. The sync of `first` takes longer than that, and keeps `late` in the queue. */
         sim_world_stall_lane(m->world, ENV_LANE_LOG, 50 * MS);
         put_start(m, &first, "k1", "a", 10 * SECOND);
         for (int i = 0; i < 1000 && !m->regions->log_writer.syncing; i++)
@@ -74,8 +74,9 @@ TEST(propose_write_to_a_hibernating_region_ends_at_its_deadline)
     cluster_free(c);
 }
 
-/* A leader is cut off with several entries, and their writes expire. The log of the next leader is shorter, so no entry
- * is applied at the last of these indexes. The region must become idle on the old leader all the same. */
+/* An isolated leader proposes several entries, and their writes expire. The log of the next leader is shorter, so no
+ * entry is applied at the last of these indexes. The old leader must not wait for that index: its replica must
+ * hibernate. */
 TEST(propose_expired_writes_do_not_keep_their_region_awake)
 {
     enum { WRITES = 5 };

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Returns true if all keys of the range are below `key`. The range's end key is not a part of it. */
 static bool ends_before(const struct storage_range *range, struct bytes key)
 {
     return !range->end_unbounded && bytes_compare(range->end, key) <= 0;

@@ -5,7 +5,7 @@
  *   [f .. k)   INSTALLING   the rows of region 12 are being written from a snapshot
  *   [p .. t)   REMOVING     region 9 was removed from this store, and its rows are being deleted
  *
- * So there is one answer to "are these keys free?" and to "which region is to the left of this one?". A region that was
+ * So this table alone tells whether keys are free, and which region is to the left of another one. A region that was
  * merged into its neighbour has no range any more. */
 #pragma once
 

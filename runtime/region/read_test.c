@@ -35,7 +35,7 @@ static void scan_start(struct machine *m, struct scan *s)
 }
 
 /* A scan waits until another, slow scan has ended. Meanwhile the region is split, and the rows of the right half are
- * deleted from this store. */
+ * deleted from this store. The scan must not report the remaining rows as the complete result. */
 TEST(read_scan_that_waited_returns_all_rows_or_an_error)
 {
     for (uint64_t seed = 1100; seed < 1104; seed++) {

@@ -15,7 +15,8 @@
 /* ---- Payloads ----------------------------------------------------------------------------- */
 
 /* Implements raft_log_ops.append: replaces the log from ents[0].index on. Entries that this layer has proposed or
- * received are not copied: the log adds a reference to them. Entries that the group makes itself are empty. */
+ * received are not copied: the log adds a reference to them. The other entries are made by the Raft group itself and
+ * have no data, so an empty entry is allocated for each. */
 static void log_append(void *ctx, const struct raft_ent *ents, uint32_t n)
 {
     struct region *r = ctx;
@@ -58,7 +59,8 @@ static uint32_t log_fit(void *ctx, raft_index lo, raft_index hi, uint64_t max_by
     if (hi > lo + REGION_MESSAGE_ENTRIES_MAX)
         hi = lo + REGION_MESSAGE_ENTRIES_MAX;
     for (; lo + n < hi; n++) {
-        /* only for the first entry does region_payload() request a read from the log */
+        /* region_payload() requests a read from disk if the entry is not in memory, so it is used only for the first
+         * entry. The others are taken only if they are in memory: as recent entries, or read back from the log. */
         const struct region_entry *entry =
             n == 0 ? region_payload(r, lo) : region_entries_get(&r->log.entries, lo + n);
         if (entry == NULL && n > 0)
@@ -108,8 +110,10 @@ static void role_changed(struct region *r, const struct raft_ready *rd)
         region_read_deposed(r);
 }
 
-/* Sends vote requests only when this candidate's own vote and its log are durable. Otherwise a candidate that crashes
- * could request votes again in the same term with a shorter log, and count votes that it got before the crash. */
+/* Sends vote requests only when this candidate's own vote and its log are durable. For that, each request is passed to
+ * the log writer as the response of an empty append: responses are sent after the sync. Without this wait, a candidate
+ * that crashes could request votes again in the same term with a shorter log, and count votes that it got before the
+ * crash. */
 static void request_votes(struct region *r, const struct raft_ready *rd)
 {
     for (uint32_t i = 0; i < rd->nmsgs; i++)

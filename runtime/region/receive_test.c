@@ -8,7 +8,7 @@ static struct machine *another_machine(struct cluster *c, const struct machine *
     return machine(c, m->id % MEMBERS + 1);
 }
 
-/* Removes `peer` of region 1 from store `m`. */
+/* Removes `peer` of region 1, which is on store `m`. Unless `m` is isolated, waits until its replica is gone. */
 static void remove_from(struct cluster *c, struct machine *m, uint64_t peer)
 {
     change_one(c, 1, RAFT_CC_LEARNER, peer, 0);
@@ -130,8 +130,8 @@ static struct region_message offer_of(struct machine *m, raft_id to, struct raft
     };
 }
 
-/* An offered snapshot is for a newer peer on this store, but its configuration has no such peer. So the offer is no
- * proof that the older peer was removed. */
+/* A store gets a snapshot offer for a newer peer than its own, but the snapshot's configuration has no such peer. The
+ * offer does not prove that the store's own peer was removed, so the store must keep its replica. */
 TEST(d23_replica_is_removed_only_for_a_valid_member)
 {
     struct cluster *c = cluster_new(304);
@@ -193,7 +193,7 @@ TEST(d80_snapshot_parts_belong_to_the_receiver_that_began)
     CHECK(is_sent_soon(m, 4, 1, REGION_MSG_PART, &sent));
     CHECK(sent.raft.reject);
     run_for(c, 10 * MS);
-    /* with the right id it gets the only part, with the 20 values of put_many() */
+    /* With the right id the member gets the snapshot's only part: the 20 values of put_many(), of 31 bytes each. */
     fetch.part.snapshot_id = snapshot_id;
     send_message(m, 4, &fetch);
     CHECK(is_sent_soon(m, 4, 1, REGION_MSG_PART, &sent));
@@ -219,7 +219,8 @@ static struct parcel *find_read_response(struct machine *from, uint64_t store)
     return NULL;
 }
 
-/* A store requested a read index before it restarted, and the response arrives after the restart. */
+/* A store requested a read index before it restarted, and the response arrives after the restart. This old index must
+ * not confirm a new read, or the read would miss a later write. */
 TEST(late_response_from_before_a_restart_confirms_no_read)
 {
     struct cluster *c = cluster_new(400);

@@ -119,7 +119,7 @@ TEST(change_replaced_rows_do_not_increase_the_size)
     put_many(m, 200);
     run_for(c, 5 * SECOND);
     uint64_t measured_bytes = info_of(m, 1).bytes;
-    /* round 0: the written bytes count as growth; round 1, after a measurement: they do not */
+    /* i == 0: the written bytes count as growth; i == 1, after a measurement: they do not */
     for (int i = 0; i < 2; i++) {
         CHECK(info_of(m, 1).bytes < measured_bytes + 1000);
         region_find(m->regions, 1)->load.grown += WRITTEN; /* as if rows were replaced */
@@ -176,8 +176,8 @@ TEST(change_merge_adds_up_the_sizes)
 {
     struct cluster *c = cluster_new(102);
     put_many(leader(c), 200);
-    /* Soon after a start no voter votes. If the region were split then, another store might become the leader of the
-     * right half. But below, one store must lead both halves and measure them. */
+    /* One store must lead both halves and measure them. So the split waits: stores do not vote soon after their start,
+     * and another store might then become the leader of the right half. */
     run_for(c, 3 * SECOND);
     split_at(c, 1, "k5", 20);
     run_for(c, 10 * SECOND); /* the leader measures both halves */
@@ -188,7 +188,7 @@ TEST(change_merge_adds_up_the_sizes)
     while (!(whole = info_of(m, 1)).end_unbounded)
         run_for(c, MS);
     uint64_t sum = left.bytes + right.bytes;
-    /* the log entry of the fence counts too */
+    /* a little more than the sum, because the log entry of the fence counts as written bytes */
     CHECK(whole.bytes >= sum && whole.bytes < sum + 200);
     CHECK_EQ(whole.keys, left.keys + right.keys);
     cluster_free(c);
@@ -217,7 +217,8 @@ TEST(regions_with_a_key_in_common_are_not_opened)
     CHECK_EQ(region_meta_encode(&meta, &bytes), ERR_OK);
     struct storage_apply *apply = storage_apply_new(m->store);
     CHECK_EQ(storage_apply_meta(apply, 9, buf_bytes(&bytes)), ERR_OK);
-    CHECK_EQ(storage_apply_snapshot(apply, 9, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM, 1), ERR_OK);
+    CHECK_EQ(storage_apply_snapshot(apply, 9, STORAGE_FIRST_INDEX, STORAGE_FIRST_TERM, /* hlc */ 1),
+             ERR_OK);
     CHECK_OK(storage_apply_run(m->store, apply, &e), e);
     storage_apply_free(apply);
     CHECK_EQ(region_store_open(m->env, NULL, m->store, &config, &regions, &e), ERR_DATA_LOSS);
@@ -240,7 +241,7 @@ TEST(change_right_half_has_a_leader_at_once)
         struct cluster *c = cluster_new(seed);
         struct machine *m = leader(c);
         put_many(m, 10);
-        /* soon after a start no voter votes */
+        /* a store does not vote in the first election timeout after its start */
         run_for(c, 5 * SECOND);
         split_at(c, 1, "k5", 20); /* returns 100 ms after the proposal */
         CHECK(region_leads(m->regions, 20, NULL));
@@ -317,8 +318,8 @@ TEST(change_moves_a_replica_to_a_new_store)
     cluster_free(c);
 }
 
-/* A store stops while it applies the removal of its replica. Found by flotilla sim --seed 7100215: the next step of the
- * removal used a lane that was already closed. */
+/* A store stops while it applies the removal of its replica. The next step of the removal must not use a lane
+ * that is already closed, and the replica must be removed after the restart. Found by flotilla sim --seed 7100215. */
 TEST(change_store_stops_before_it_has_applied_a_removal)
 {
     struct cluster *c = cluster_new(114);
@@ -541,7 +542,7 @@ TEST(change_fence_is_removed_though_the_left_replica_is_a_learner)
            (struct region_peer_change[]){ { RAFT_CC_VOTER, 40, 4 }, { RAFT_CC_LEARNER, 1, 0 } }, 2);
     hand_over(c, 1, machine(c, 4));
     CHECK(leader_of(c, 20) == m);
-    /* puts the fence back: the stores must end it by themselves */
+    /* puts the fence back: the stores must now give up the merge and remove the fence by themselves */
     right[0]->meta.fence = right[1]->meta.fence = fence;
     machine(c, 3)->isolated = false;
     run_for(c, 60 * SECOND);
@@ -549,11 +550,11 @@ TEST(change_fence_is_removed_though_the_left_replica_is_a_learner)
     cluster_free(c);
 }
 
-/* Found by flotilla sim --seed 770115: the right region was removed and freed while the merge that used it was being
- * applied. */
+/* A follower applies a merge slowly, and the other stores have already finished it. The follower must not remove and
+ * free the right region while the merge still uses it. Found by flotilla sim --seed 770115. */
 TEST(change_region_that_has_ended_stays_until_its_merge_is_applied)
 {
-    for (unsigned crash = 0; crash < 2; crash++) {
+    for (unsigned crash = 0; crash < 2; crash++) { /* without a crash, then with one */
         struct cluster *c = cluster_new(208);
         CHECK_EQ(put_now(c, leader(c), "k7", "v"), ERR_OK);
         split_at(c, 1, "k5", 20);
@@ -628,8 +629,8 @@ static unsigned steps_until_another_leads(struct cluster *c, const struct machin
     return WAIT_STEPS;
 }
 
-/* Before they hibernated, the members promised their leader not to vote. When the leader is lost, this promise has
- * expired long ago, so they vote at once. */
+/* For the leader's lease, followers promise to vote for nobody else for one election timeout. This time must also run
+ * while they hibernate: when the leader is lost long afterwards, they must vote at once. */
 TEST(d40_promises_expire_during_hibernation)
 {
     unsigned steps = 0;
@@ -740,7 +741,7 @@ enum { ROUNDS = 40 };
 static void check_all_keys(struct chaos *x)
 {
     for (unsigned k = 0; k < KEYS; k++) {
-        const char *value = "?";
+        const char *value = "?"; /* what get_now() returns for a refused read */
         char key[16];
         snprintf(key, sizeof key, "k%u", k);
         for (int i = 0; i < WAIT_STEPS && strcmp(value, "?") == 0; i++) {

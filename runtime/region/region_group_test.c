@@ -162,7 +162,8 @@ TEST(d36_group_deposed_leader_returns_no_old_rows)
         struct machine *next = leader(c);
         CHECK(next != old);
         CHECK_EQ(put_now(c, next, "k", "new"), ERR_OK);
-        CHECK_STR(get_now(c, old, "k"), "?"); /* although it may not have stepped down yet */
+        /* the old leader refuses the read ("?"), although it may not have stepped down yet */
+        CHECK_STR(get_now(c, old, "k"), "?");
         old->isolated = false;
         run_for(c, 3 * SECOND);
         CHECK_STR(get_now(c, leader(c), "k"), "new");
@@ -257,7 +258,7 @@ TEST(group_survives_crashes_of_each_member_under_load)
 }
 
 /* A store loses the leadership, and leads again before its old proposals are decided. Then it may have two proposals
- * for the same log index. Found by flotilla sim --seed 91. */
+ * for the same log index. Only the one whose entry is applied may end with ERR_OK. Found by flotilla sim --seed 91. */
 TEST(group_leader_that_returns_ends_each_proposal_by_its_own_entry)
 {
     struct cluster *c = cluster_new(55);
@@ -344,8 +345,8 @@ TEST(d35_group_keeps_log_entries_that_a_member_lacks)
     CHECK_EQ(region_info(other->regions, REGION_SYSTEM, &of_other), ERR_OK);
     /* while `away` is down, both logs keep all entries that it lacks */
     CHECK(of_leader.first <= of_away.last + 1 && of_other.first <= of_away.last + 1);
-    /* The next leader was a follower. It has learned only from the messages of the old leader which entries
-     * all members have. */
+    /* `other` becomes the leader, and needs `away` for a quorum. As a follower, `other` knew which entries to keep for
+     * `away` only from the old leader's messages. */
     machine_crash(m, SIM_CRASH_KILL);
     machine_boot(away);
     machine_open(away);
@@ -408,8 +409,8 @@ TEST(d43_group_trusts_a_jump_that_corrects_the_clock)
     cluster_free(c);
 }
 
-/* Found by scripts/node-faults.sh: after the leader's clock was set back, the leader refused the stamps of all others
- * as too far ahead, and no write ended until another leader was elected. */
+/* The leader's clock is set back, so the stamps of all other stores seem too far ahead. The leader must not refuse
+ * their messages for that: no write would end until another leader is elected. Found by scripts/node-faults.sh. */
 TEST(d43_group_leader_whose_clock_is_set_back_continues)
 {
     struct cluster *c = cluster_new(83);
@@ -431,8 +432,8 @@ TEST(d43_group_leader_whose_clock_is_set_back_continues)
     cluster_free(c);
 }
 
-/* Found by flotilla sim --seed 780167: two clocks that had been slightly wrong were corrected at the same time, and
- * then never trusted again. They had been wrong by so little that no store refused the stamps of another one. */
+/* Two clocks are wrong by so little that no store refuses the stamps of another one. Then both are corrected at the
+ * same time. After this jump, both stores must trust their clocks again. Found by flotilla sim --seed 780167. */
 TEST(d43_group_trusts_a_small_jump_that_corrects_the_clock)
 {
     struct cluster *c = cluster_new(82);
@@ -488,7 +489,8 @@ TEST(d39_stale_read_is_served_by_any_replica_that_has_applied_enough)
     cluster_free(c);
 }
 
-/* A read at a stamp sees all writes up to this stamp. For a stamp of tomorrow, no replica can know them. */
+/* A read at a stamp sees all writes up to this stamp. No replica can know the writes up to tomorrow, so a read
+ * at tomorrow's stamp is refused. `n << 16` is n milliseconds as a stamp. */
 TEST(group_read_at_a_future_stamp_is_refused)
 {
     struct cluster *c = cluster_new(96);
@@ -505,8 +507,8 @@ TEST(group_read_at_a_future_stamp_is_refused)
     cluster_free(c);
 }
 
-/* Found by scripts/node-faults.sh: the disk of the leader hung, but the leader still sent heartbeats. So no other
- * leader was elected, and no write ended. */
+/* The leader's disk hangs, but the leader still sends heartbeats, so no follower starts an election. The leader must
+ * transfer its leadership, or no write would end. Found by scripts/node-faults.sh. */
 TEST(group_leader_whose_disk_hangs_transfers_its_leadership)
 {
     struct cluster *c = cluster_new(75);

@@ -151,6 +151,7 @@ static void put_make(struct put *p, enum command_kind kind, const char *key, con
     struct err e = { 0 };
     uint8_t *at = p->bytes;
     memset(p, 0, sizeof *p);
+    /* A protobuf tag is `field << 3`, plus 2 if a length and bytes follow. The namespace is always 1. */
     *at++ = 2 << 3, *at++ = 1;
     *at++ = 3 << 3 | 2, *at++ = (uint8_t)strlen(key);
     at = memcpy(at, key, strlen(key)), at += strlen(key);
@@ -538,7 +539,8 @@ TEST(region_with_a_full_disk_refuses_writes_but_not_deletes_or_reads)
     machine_free(m);
 }
 
-/* The periodic work of a store also ends merges and trims logs. None of it may wait for a long job in the BULK lane. */
+/* A store's periodic work must go on while a long job blocks the BULK lane. This work checks the free disk space, ends
+ * merges and trims logs; the test observes the first of these. */
 TEST(full_disk_is_noticed_while_the_bulk_lane_hangs)
 {
     struct machine *m = machine_new(11);
@@ -547,7 +549,7 @@ TEST(full_disk_is_noticed_while_the_bulk_lane_hangs)
     sim_world_stall_lane(m->world, ENV_LANE_BULK, 60 * SECOND);
     sim_world_run_for(m->world, 5 * SECOND);
     CHECK_OK(env_disk_free(m->env, "/store", &available, &total, &e), e);
-    sim_disk_set_capacity(m->disk, (total - available) * 100 / 97);
+    sim_disk_set_capacity(m->disk, (total - available) * 100 / 97); /* three per cent are free */
     sim_world_run_for(m->world, 3 * SECOND);
     CHECK(region_stats(m->regions)->disk_full);
     machine_free(m);

@@ -25,7 +25,8 @@ static void scan_done(struct region_scan *s)
 }
 
 /* Before a follower reads, it requests the commit index from the leader, and applies the log up to there. One of the
- * entries that it applies is a split, so the region has only its left half when the reads begin. */
+ * entries that it applies is a split, so the region has only its left half when the reads begin. The scan must stop at
+ * the end of this half, and the get of a key in the right half must be refused. */
 TEST(d02_read_during_a_split_sees_only_its_half)
 {
     struct cluster *c = cluster_new(201);
@@ -132,7 +133,7 @@ TEST(d05_right_half_is_created_once_and_only_by_its_split)
     }
     settle(c, 20, STORES_1_TO_3);
     run_for(c, SECOND);
-    /* the third store, which applied the split in time */
+    /* the third store, which applied the split in time (the ids 1, 2 and 3 add up to 6) */
     struct machine *crasher = machine(c, 6 - late->id - leader_of(c, 20)->id);
     struct region_info before = info_of(crasher, 20);
     CHECK_EQ(region_stats(crasher->regions)->snapshots_received, 0);
@@ -154,6 +155,7 @@ TEST(d06_snapshot_of_a_half_does_not_replace_the_whole_region)
     struct cluster *c = cluster_of(205, /* stores */ 3, /* behind_max */ 20);
     put_many(leader(c), 10);
     run_for(c, SECOND);
+    /* `next` is the third store: the ids 1, 2 and 3 add up to 6 */
     struct machine *m = leader(c), *f = follower(c, 1), *next = machine(c, 6 - m->id - f->id);
     f->isolated = true;
     split_at(c, 1, "k5", 20);
@@ -198,7 +200,8 @@ static struct machine *miss_merge(struct cluster *c)
 }
 
 /* A member has missed a merge, and the leader's log no longer has the entry. The member gets a snapshot of the merged
- * region, and crashes while it installs the snapshot. */
+ * region, and crashes while it installs the snapshot. After the restart, its old replica of the right region must go
+ * away. */
 TEST(d07_snapshot_ends_the_regions_that_it_covers)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
@@ -289,9 +292,9 @@ TEST(d08_repeated_split_does_not_restore_a_removed_peer)
     cluster_free(c);
 }
 
-/* A store applies a split after its peer in the right half was removed. That happens if the store gets a slow snapshot
- * from before the split. Before this snapshot is installed, the right half gets a replica on the store, and removes it
- * again. */
+/* A store applies a split after its peer in the right half was removed. The split must not create this peer again. In a
+ * real cluster, the store slowly receives a snapshot from before the split, and meanwhile its replica of the right half
+ * is created and removed. The test only adds the tombstone. */
 TEST(d08_late_split_does_not_create_a_removed_peer)
 {
     struct cluster *c = cluster_new(208);
@@ -390,8 +393,8 @@ TEST(d09_merge_that_was_given_up_is_not_done_later)
     region_meta_free(&left);
 }
 
-/* A member without the fence could become the leader of the right region, and serve keys that already belong to the
- * left one. */
+/* One member is isolated before it gets the fence, so the merge must wait. Otherwise this member could become the
+ * leader of the right region, and serve keys that already belong to the left one. */
 TEST(d55_merge_waits_until_every_member_has_the_fence)
 {
     struct cluster *c = cluster_new(207);
@@ -428,7 +431,7 @@ TEST(d16_leader_does_not_remove_itself)
         CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &demote_leader, 1, &e),
                  ERR_FAILED_PRECONDITION);
         CHECK_CONTAINS(e.msg, "transfer its leadership first");
-        /* the first peer that is not the leader */
+        /* peers[0], or peers[1] if peers[0] is the leader */
         uint64_t other = info.peers[info.peers[0].id == info.peer_id].id;
         change_one(c, 1, RAFT_CC_LEARNER, other, 0);
         change_one(c, 1, RAFT_CC_REMOVE, other, 0);
@@ -527,7 +530,8 @@ TEST(d22_isolated_member_learns_of_its_removal_and_is_deleted)
 
 /* ---- Snapshots ---------------------------------------------------------------------------- */
 
-/* Until the engine has made the rows durable, the snapshot's file is the only durable copy on this store. */
+/* A store loses power soon after it has received a snapshot. Until the engine has made the rows durable, the snapshot's
+ * file is their only durable copy on this store. So the file must still exist, and no row may be lost. */
 TEST(d26_snapshot_file_stays_until_its_rows_are_durable)
 {
     for (uint64_t seed = 0; seed < 8; seed++) {
