@@ -41,13 +41,14 @@ static void removal_free(struct region_removal *removal)
     free(removal);
 }
 
-static struct region_removal *removal_new(struct region_store *rs, struct region_tombstone gone)
+static struct region_removal *removal_new(struct region_store *rs,
+                                          struct region_tombstone tombstone)
 {
     struct region_removal *removal = calloc(1, sizeof *removal);
     if (removal == NULL)
         abort();
     removal->rs = rs;
-    removal->tombstone = gone;
+    removal->tombstone = tombstone;
     list_init(&removal->node);
     list_push_back(&rs->removals, &removal->node);
     return removal;
@@ -56,7 +57,8 @@ static struct region_removal *removal_new(struct region_store *rs, struct region
 /* ---- Tombstones --------------------------------------------------------------------------- */
 
 /* Returns true if the region was merged, and `flotilla recover` has brought it back later. `removed_peer`,
- * `removed_version`: from its tombstone. `epoch`: conf_ver or version of the region now. */
+ * `removed_version`: from its tombstone. `epoch`: the region's current conf_ver or version. Either will do, because
+ * both contain the number of the last recovery. */
 static bool was_recovered(raft_id removed_peer, uint64_t removed_version, uint64_t epoch)
 {
     return removed_peer == REGION_ENDED &&
@@ -93,13 +95,12 @@ static void clear_run(struct env_job *job)
     struct storage_range keys = region_meta_keys(&removal->meta);
     removal->rc =
         removal->range == NULL ? ERR_OK : storage_delete_range(store, &keys, &removal->error);
-    if (removal->rc == ERR_OK && removal->range != NULL &&
-        keys.start.len == 0) /* the first region */
-        removal->rc =
-            storage_reload(store, &removal->error); /* system rows have copies in memory */
+    /* The first region has the system rows. Their copies in memory must be dropped too. */
+    if (removal->rc == ERR_OK && removal->range != NULL && keys.start.len == 0)
+        removal->rc = storage_reload(store, &removal->error);
     struct storage_apply *apply = storage_apply_new(store);
     if (removal->rc == ERR_OK)
-        removal->rc = storage_apply_meta(apply, removal->meta.id, (struct bytes){ 0 });
+        removal->rc = storage_apply_meta(apply, removal->meta.id, /* delete */ (struct bytes){ 0 });
     if (removal->rc == ERR_OK)
         removal->rc = storage_apply_run(store, apply, &removal->error);
     storage_apply_free(apply);
@@ -107,8 +108,8 @@ static void clear_run(struct env_job *job)
 
 static void start_clearing(struct region_removal *removal);
 
-/* Called when clear_run() has ended: the replica is removed, or a shortage has prevented that, or the store has
- * failed. */
+/* Called when clear_run() has ended: ends the removal. After a shortage the job is repeated. Any other error makes the
+ * store fail. */
 static void clear_done(struct env_job *job)
 {
     struct region_removal *removal = container_of(job, struct region_removal, job);
@@ -197,9 +198,9 @@ void region_remove(struct region *r, uint64_t conf_ver)
 {
     struct region_store *rs = r->rs;
     bool merged = r->meta.ended || conf_ver == REGION_ENDED;
-    /* If the region came with a snapshot, it may have merged with its right neighbour without this store noticing. The
-     * tombstone records that as conf_ver REGION_ENDED. While the store starts, region_merge_may_be_missed() does not
-     * see all regions, so every region that came with a snapshot counts. */
+    /* If this store got the region by a snapshot, it may have missed a merge of the region with its right neighbour.
+     * The tombstone records this doubt as conf_ver REGION_ENDED. While the store starts, region_merge_may_be_missed()
+     * does not see all regions. So during a start, every region that came by a snapshot is in doubt. */
     bool from_snapshot_at_start = rs->recovery.running && r->merge.snapshot_hlc != 0;
     if (merged && (from_snapshot_at_start || region_merge_may_be_missed(r)))
         conf_ver = REGION_ENDED;
@@ -258,7 +259,7 @@ static void clear_remains(struct region_removal *removal)
     struct storage_range keys = region_meta_keys(&removal->meta);
     if (!removal->meta.ended)
         removal->range = region_ranges_add(&removal->rs->ranges, REGION_REMOVING, &keys,
-                                           removal->meta.version, NULL);
+                                           removal->meta.version, /* region */ NULL);
     start_clearing(removal);
 }
 

@@ -1,5 +1,5 @@
-/* Replicas that leave this store: removed or merged ones (remove.c), their last jobs (retire.c), and the question
- * whether a merged one is still needed (orphan.c). */
+/* Replicas that leave this store, because their peer was removed or their region was merged. remove.c deletes them,
+ * retire.c waits for their last jobs, and orphan.c finds out whether a merged replica is still needed. */
 #pragma once
 
 #include "region/region.h"
@@ -14,8 +14,8 @@ struct region_tombstone {
     /* REGION_ENDED: the region was merged, so none of its peers returns. There is one exception: `flotilla recover` may
      * bring the region back from a store that has missed the merge. */
     raft_id peer;
-    /* The region's `conf_ver` at the removal. REGION_ENDED: the region was merged, and this store may have missed an
-     * earlier merge of the region with its own right neighbour (merge.c). */
+    /* The region's `conf_ver` at the removal. REGION_ENDED: the region was merged into its left neighbour. Before that,
+     * it may have taken over its right neighbour in a merge that this store has missed (merge.c). */
     uint64_t conf_ver;
     /* the region's last version on this store, or the version of the region into which it was merged; 0: not known */
     uint64_t version;
@@ -37,14 +37,14 @@ struct region_flush {
 void region_tombstone_add(struct region_store *rs, uint64_t region,
                           struct region_tombstone tombstone);
 /* Returns true if this peer of the region, or a newer one, was removed from this store, or if the region was merged.
- * `conf_ver`: of a configuration that has the peer. Returns false if this number shows that `flotilla recover` has
- * brought the merged region back (region_recoveries()). */
+ * `conf_ver` is the version of a configuration that has the peer. A merge is ignored if `conf_ver` shows that `flotilla
+ * recover` has brought the region back since then (region_recoveries()). */
 bool region_tombstone_has(const struct region_store *rs, uint64_t region, raft_id peer,
                           uint64_t conf_ver);
 
 /* Starts to delete the replica: its log, and its rows unless a merge on this store has given them to the left
- * neighbour. `conf_ver`: of the configuration that no longer has the replica, or the last one of a merged region.
- * REGION_ENDED: another store has reported that the region was merged. */
+ * neighbour. `conf_ver` is the version of the configuration that no longer has the replica. For a merged region it is
+ * the region's last `conf_ver`, or REGION_ENDED if another store has reported the merge. */
 void region_remove(struct region *r, uint64_t conf_ver);
 /* every second: tries again what a full disk or a lack of descriptors has prevented */
 void region_remove_tick(struct region_store *rs);

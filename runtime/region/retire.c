@@ -6,8 +6,9 @@
  *                                 v
  *                              `then`, at the end of a turn: its log and its rows may be deleted now
  *
- * The last condition is needed because a crash may undo an administrative entry in the engine. Then only the region's
- * log can repeat the entry. An example is a split: it also creates the right half, which may have acknowledged entries.
+ * The last condition is needed because a crash may undo an administrative entry in the engine. The entry must then be
+ * applied again from the region's log, so that log must still exist. For example, without the log an undone split could
+ * not restore its right half, which may already have acknowledged entries.
  *
  * A job in a lane has a pointer to the region, not its id. So a job that ends late finds the old region, and not a new
  * one with the same id. */
@@ -43,8 +44,8 @@ static void flush_done(struct env_job *job)
         rs->durable_batch = rs->flush.durable_batch;
 }
 
-/* Returns true if no crash can undo the region's last administrative entry. Otherwise lets the engine flush, at most
- * once a second. */
+/* Returns true if no crash can undo the region's last administrative entry. Otherwise starts a flush of the engine, at
+ * most once a second. */
 static bool last_admin_entry_is_durable(struct region *r)
 {
     struct region_store *rs = r->rs;
@@ -104,8 +105,8 @@ void region_retire(struct region *r, void (*then)(struct region *r, void *user),
 
 void region_retire_turn(struct region_store *rs)
 {
-    /* The removal or installation that waits for the region needs lanes, which may already be closed. The next start
-     * continues it, as after a crash. */
+    /* The callback continues a removal or the installation of a snapshot. Both need lanes, which a stopping store may
+     * have closed already. So this work is left to the next start, as after a crash. */
     if (rs->closing)
         return;
     list_for_each_safe(node, &rs->retired) {

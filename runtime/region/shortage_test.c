@@ -35,7 +35,8 @@ static void restart_with_failing_scans(struct machine *m)
     CHECK_OK(machine_open_regions(m, &e), e);
 }
 
-/* Run 1 lets the next scan of the engine fail, run 2 the one after it, and so on, until a run has no such scan. */
+/* A scan of the engine fails while a store deletes a replica. The deletion must still finish. In the first run the
+ * first scan fails, in the second run the second one, and so on, until each scan has failed once. */
 TEST(shortage_delays_the_deletion_of_a_removed_replica)
 {
     unsigned run = 0;
@@ -68,7 +69,8 @@ static bool is_deleting(const struct region_store *rs)
 /* The store was killed before it had deleted the rows, so it deletes them at its next start. */
 TEST(shortage_at_a_start_delays_the_deletion_of_a_removed_replica)
 {
-    /* The first scans of a start, by region_stats_open(). If one of them fails, the store does not start. */
+    /* A start begins with two scans in region_stats_open(). The test does not let these fail, because the store would
+     * not start. */
     enum { SCANS_BEFORE = 2 };
     unsigned run = 0;
     for (bool scan_failed = true; scan_failed; run++) {

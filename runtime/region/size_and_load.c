@@ -13,16 +13,16 @@
  *   - once when it has become quiet after many writes, because the estimate ignores deletes.
  *
  * A store measures only the regions that it leads, one at a time, in the BULK lane. On average this takes at most
- * BUSY_NS_PER_S of each second. */
+ * BUDGET_NS_PER_S of each second. */
 #include "region_int.h"
 
 #include "base/container.h"
 #include "storage/rows.h"
 
-#define SECOND_NS     UINT64_C(1000000000)
-#define BUSY_NS_PER_S (SECOND_NS / 5) /* time that measuring may take in each second */
-#define CHECK_NS      (15 * SECOND_NS)
-#define SHORTAGE_S    10 /* seconds without measurements after a shortage */
+#define SECOND_NS       UINT64_C(1000000000)
+#define BUDGET_NS_PER_S (SECOND_NS / 5) /* time that measuring may take in each second */
+#define CHECK_NS        (15 * SECOND_NS)
+#define SHORTAGE_S      10 /* seconds without measurements after a shortage */
 /* a region is measured again when it has grown by 1 / GROWTH_DIVISOR, and by at least GROWTH_MIN bytes */
 enum { GROWTH_MIN = 1 << 20, GROWTH_DIVISOR = 8 };
 static const double RATE_MIN = 0.01; /* requests per second; lower rates are treated as 0 */
@@ -72,7 +72,8 @@ static double fraction_new(uint64_t before, uint64_t after, uint64_t grown)
 static void measure_run(struct env_job *job)
 {
     struct region_measurement *m = container_of(job, struct region_measurement, job);
-    struct storage_range range = { buf_bytes(&m->start), buf_bytes(&m->end), m->end_unbounded, 0 };
+    struct storage_range range = { buf_bytes(&m->start), buf_bytes(&m->end), m->end_unbounded,
+                                   /* region */ 0 };
     uint64_t began = env_now(m->rs->env);
     m->rc = storage_measure(m->rs->store, &range, &m->size, &m->error);
     m->took = env_now(m->rs->env) - began;
@@ -106,7 +107,8 @@ static void measurement_failed(struct region_measurement *m)
     }
     logger_warn(rs->log, "could not measure the size of a region: trying again later",
                 logger_u64("region", m->region->meta.id), logger_err(&m->error));
-    m->took = SHORTAGE_S * BUSY_NS_PER_S; /* so nothing is measured for SHORTAGE_S seconds */
+    /* Uses up the time budget of SHORTAGE_S seconds, so that nothing is measured for that long. */
+    m->took = SHORTAGE_S * BUDGET_NS_PER_S;
     region_mark_busy(m->region);
 }
 
@@ -155,10 +157,10 @@ static void start_measurement(struct region *r)
 }
 
 /* Starts to measure the next region in rs->unmeasured, unless another measurement runs, or measurements have used up
- * their time (rs->measured_ns). */
+ * their time budget (rs->measured_ns). */
 static void measure_next(struct region_store *rs)
 {
-    while (rs->measure.region == NULL && rs->measured_ns < BUSY_NS_PER_S &&
+    while (rs->measure.region == NULL && rs->measured_ns < BUDGET_NS_PER_S &&
            !list_empty(&rs->unmeasured)) {
         struct region *r = container_of(list_pop_front(&rs->unmeasured), struct region, unmeasured);
         if (needs_measurement(r) || size_may_be_wrong(r))
@@ -181,7 +183,8 @@ void region_load_tick(struct region_store *rs)
     add_unmeasured(rs, needs_measurement);
     if (list_empty(&rs->unmeasured))
         add_unmeasured(rs, size_may_be_wrong);
-    rs->measured_ns -= rs->measured_ns < BUSY_NS_PER_S ? rs->measured_ns : BUSY_NS_PER_S;
+    /* a new second adds to the time budget: the time used goes down, but not below 0 */
+    rs->measured_ns -= rs->measured_ns < BUDGET_NS_PER_S ? rs->measured_ns : BUDGET_NS_PER_S;
     measure_next(rs);
 }
 

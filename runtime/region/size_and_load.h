@@ -40,6 +40,7 @@ void region_load_tick(struct region_store *rs);
 uint64_t region_load_bytes(const struct region_load *l); /* estimated size now */
 /* Updates the request rates of all regions that have, or lately had, requests. `seconds`: since the last call. */
 void region_load_rates(struct region_store *rs, double seconds);
-/* Set estimates until the regions are measured again: a split halves the size, a merge adds the sizes. */
+/* These two functions set estimates, which are used until the next measurement: a split halves the size and the rates,
+ * and a merge adds those of both regions. */
 void region_load_split(struct region *r, struct region *right);
 void region_load_merged(struct region *r, struct region *right);

@@ -74,7 +74,7 @@ const char *region_split_refused(const struct region_meta *meta, const struct re
         return "the new region must have as many peers as the old one";
     if (s->right == meta->id)
         return "the new region has the id of the old one";
-    if (s->key.len < 4)
+    if (s->key.len < 4) /* the namespace takes 4 bytes */
         return "a region begins with a namespace";
     if (bytes_compare(s->key, buf_bytes(&meta->start)) <= 0 ||
         (!meta->end_unbounded && bytes_compare(s->key, buf_bytes(&meta->end)) >= 0))

@@ -2,9 +2,9 @@
  *
  *   | 1 u8 | n u8 | 0 u16 | key length u32 | conf_ver u64 | version u64 | right u64 | n peers' ids u64 | key |
  *
- * `right` is the new region's id. Its peer i is on the same store as peer i of the old region. The key begins with its
- * namespace (storage/layout.h). A replica applies the split from these bytes and the region's meta alone, because
- * anything else could differ between replicas. */
+ * The first byte is the format version. `right` is the new region's id. Its peer i is on the same store as peer i of
+ * the old region. The key begins with its namespace (storage/layout.h). A replica applies the split from these bytes
+ * and the region's meta alone, because anything else could differ between replicas. */
 #pragma once
 
 #include "region/meta.h"

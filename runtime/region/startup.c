@@ -66,10 +66,11 @@ static bool work_once(struct region_store *rs)
 
 /* ---- Data of the first release ------------------------------------------------------------ */
 
-/* The first release did not make the commit index durable before an administrative entry took effect. So the log may
- * not show that such an entry was committed. One of two things proves it: the entry is a split, and the right half has
- * a log on this store; or this store has accepted a snapshot of another region, and only this entry can free the keys
- * of that snapshot. */
+/* The first release did not make the commit index durable before an administrative entry took effect. So its log may
+ * not show that such an entry was committed. Each of these two facts proves that the entry was committed:
+ *
+ *   - The entry is a split, and the right half has a log on this store.
+ *   - This store has accepted a snapshot of another region, and only this entry can free the keys of that snapshot. */
 
 struct proof {
     raft_index index; /* index and term of a committed administrative entry; index 0: none */
@@ -83,9 +84,10 @@ static bool blocks_snapshot(const struct region_store *rs, const struct region *
     return region_install_waits_for(rs, &keys, r->meta.version);
 }
 
-/* Sets `ret` to the entry if it is an administrative one, and one of the two proofs shows that it was committed.
- * `snapshot_waits`: an accepted snapshot waits for keys of the region. If so, the first administrative entry after the
- * commit index must be the one that frees them. */
+/* Called for each entry after the commit index, in log order. Sets `ret` to the entry if it is an administrative entry
+ * that must have been committed: a split whose right half has a log here, or the entry that frees keys for a snapshot.
+ * `snapshot_waits`: an accepted snapshot waits for keys of the region. If so, the first administrative entry must be
+ * the one that frees them. */
 static void note_if_proven(const struct region *r, const struct raft_ent *ent, bool snapshot_waits,
                            struct proof *ret)
 {
@@ -138,7 +140,9 @@ static bool commit_proven_entries(struct region_store *rs)
         struct proof proof = { 0 };
         struct err e = { 0 };
         if (must_apply_more(r))
-            continue; /* the region's committed entries may free the keys, but still wait for another region */
+            /* This region has committed entries that wait for another region. One of them may free the keys, so a
+             * waiting snapshot proves nothing about the later entries. */
+            continue;
         err_t rc = find_proof(r, &proof, &e);
         if (rc != ERR_OK)
             region_fail(rs, rc, &e);

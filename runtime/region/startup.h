@@ -34,6 +34,6 @@ void region_recover_to(struct region *r, raft_index index);
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job);
 /* Called when a split creates the region `right`. Returns true if that region must not open, because this store already
  * has a later state of it: a snapshot that waits for its keys, or the tombstone of its peer. If so, takes over the
- * contents of `right`. Example of a tombstone: this store's peer was removed from the right half. Later the store got a
- * snapshot of the whole region from before the split, and only now it applies the split. */
+ * contents of `right`. A tombstone can exist already, for example, in this case: this store's peer was removed from the
+ * right half. Later the store got a snapshot of the whole region from before the split. Now it applies the split. */
 bool region_right_is_superseded(struct region_store *rs, struct region_meta *right);

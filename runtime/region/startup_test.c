@@ -33,9 +33,9 @@ TEST(recover_crash_loses_no_half_of_a_split)
     }
 }
 
-/* A crash undoes a split on a store. While the store was isolated, its peer was removed from the left half, but the
- * store finds that out only after its start. The start must still restore the right half, whose peer was not
- * removed. */
+/* After a split, a store is isolated, and its peer is removed from the left half. Then a crash undoes the split on this
+ * store, which learns of the removal only after its restart. The restart must restore the right half, whose peer was
+ * not removed. */
 TEST(recover_right_half_exists_although_the_whole_region_was_removed)
 {
     struct cluster *c = cluster_new(808);
@@ -166,7 +166,7 @@ TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
     machine_crash(late, SIM_CRASH_LOSE);
     machine_boot(late);
     machine_open_store(late);
-    sim_disk_plan_fault(late->disk, SIM_FAULT_DESCRIPTOR, "/wal/", 1);
+    sim_disk_plan_fault(late->disk, SIM_FAULT_DESCRIPTOR, "/wal/", /* nth */ 1);
     CHECK_EQ(machine_open_regions(late, &e), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(sim_disk_fault_count(late->disk, SIM_FAULT_DESCRIPTOR), 1);
     machine_open(late);
@@ -181,7 +181,8 @@ TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
 /* Store `f` has got region 30 by a snapshot. Region 1 merges with region 30, and then splits off region 20, of which
  * `f` gets a snapshot too. A crash undoes all of this on `f`, and the next start has no descriptor to open the snapshot
  * of region 30. So region 1 can apply neither the merge nor the split, and still has the keys of region 20. The last
- * entry of region 1's log was never committed: the start must not commit it in the belief that it frees these keys. */
+ * entry of region 1's log is another split, which was never committed. The start must not commit it in the belief that
+ * it frees these keys. */
 TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
 {
     static const uint64_t peers[] = { 401, 402, 403 };
@@ -206,7 +207,7 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
     region_tombstone_add(f->regions, 20, (struct region_tombstone){ .peer = peer });
     split_at(c, 1, "k5", 20);
     remove_peer(c, 20, peer);
-    change_one(c, 20, RAFT_CC_LEARNER, 300, f->id);
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 300, f->id);
     settle(c, 20, STORES_1_TO_3);
     hand_over(c, 1, m);
     settle(c, 1, STORES_1_TO_3);
@@ -230,7 +231,7 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
 
     /* `f` starts without region 30, and must not commit its last entry */
     machine_boot(f);
-    sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
+    sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", /* nth */ 1);
     machine_open(f);
     CHECK_EQ(sim_disk_fault_count(f->disk, SIM_FAULT_DESCRIPTOR), 1);
     CHECK_EQ(info_of(f, 30).id, 0);

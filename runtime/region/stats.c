@@ -14,7 +14,7 @@ enum {
     /* To estimate the mean size of a row, a start reads this many rows with raw keys, and as many with versioned
      * keys. */
     FIRST_ROWS = 1000,
-    /* after this number of rows, the earlier ones count half for the mean size */
+    /* at this number of rows, the sums for the mean row size are halved, so that newer rows have more weight */
     ROWS_BEFORE_HALVING = 1 << 20,
 };
 
@@ -23,7 +23,7 @@ enum {
 /* Remembers an accessed key: adds it to the reservoir, or, when that is full, perhaps replaces a random key by it. */
 void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key)
 {
-    if (rs->config.samples == 0 || ns == 0) /* the system's keys are never split */
+    if (rs->config.samples == 0 || ns == 0) /* no region is split at a system key (namespace 0) */
         return;
     if (rs->reservoir.accesses < ACCESSES_REMEMBERED)
         rs->reservoir.accesses++;
@@ -35,8 +35,9 @@ void region_stats_sample(struct region_store *rs, uint32_t ns, struct bytes key)
     if (slot == rs->reservoir.count)
         rs->reservoir.count++;
     struct region_sample *s = &rs->reservoir.samples[slot];
+    /* encoded like a region's keys: 4 bytes of namespace, then the user's key */
     size_t len = key.len < REGION_SAMPLE_BYTES - 4 ? key.len : REGION_SAMPLE_BYTES - 4;
-    store_u32_be(s->key, ns); /* encoded like a region's keys: the namespace, then the user's key */
+    store_u32_be(s->key, ns);
     if (len > 0)
         memcpy(s->key + 4, key.data, len);
     s->len = (uint32_t)len + 4;
@@ -102,8 +103,8 @@ static void update_rates(struct region_store *rs)
 static void update_size(struct region_store *rs)
 {
     rs->stats.storage = rs->maintenance.storage;
-    /* A memtable uses megabytes from its first row on. While fewer bytes were written, their number is the better
-     * estimate. */
+    /* A memtable takes megabytes even if it has only one row. So the estimate uses the smaller of two numbers for the
+     * memtables: their size, or the bytes written since the start. */
     const struct engine_stats *engine = &rs->maintenance.storage.engine;
     uint64_t table_bytes = engine->approximate_bytes > engine->memtable_bytes
                                ? engine->approximate_bytes - engine->memtable_bytes

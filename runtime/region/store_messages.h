@@ -21,7 +21,7 @@ struct region_link {
     /* this store shares no region with any store, and compares its clock with the other store's */
     bool asks_time;
     bool lost; /* nothing has arrived from the other store for longer than an election timeout */
-    /* What the other store has reported about its clocks, each minus our steady clock, in microseconds. `clock`: its
+    /* The times that the other store has reported, as offsets from our steady clock, in microseconds. `clock`: its
      * wall clock. `stamp`: its hybrid logical clock. `certain`: its region_hlc_certain(). */
     struct region_recent_max clock, stamp, certain;
     /* how far our wall clock is ahead of the other store's, as that store reports it; 0: not reported */
@@ -35,8 +35,9 @@ struct region_link {
 struct region_links {
     struct region_link **items;
     size_t count;
-    struct list sending;  /* struct region_link: those with messages to send */
-    bool members_changed; /* of any region, since the last region_heartbeat_find_stores() */
+    struct list sending; /* struct region_link: those with messages to send */
+    /* the members of some region have changed since the last region_heartbeat_find_stores() */
+    bool members_changed;
     struct region_batch_reader reader; /* decodes the batches that arrive */
     uint64_t next_refused_log_ns;      /* env_now() until which no other refused batch is logged */
 };

@@ -6,7 +6,8 @@
  *   there is no connection to the target's store     the transfer does not begin
  *   that connection breaks                           the leader ends the transfer
  *   the target's store is stopping                   the target declines
- *   its clock is wrong, or its engine hangs          the target declines: two such stores would lead in turn
+ *   its clock is wrong, or its engine hangs          the target declines: else two such stores would pass the
+ *                                                    leadership back and forth
  *   the target has just started, and must not vote   the target declines (raft/follower.c) */
 #include "region_int.h"
 
@@ -50,15 +51,16 @@ err_t region_transfer(struct region_store *rs, uint64_t id, uint64_t store, stru
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "the transfer was not started");
 }
 
-/* Returns true if the member at place `i` of the configuration is another voter, is connected, and was not tried. */
+/* Returns true if member `i` of the configuration is another voter, is connected, and was not tried. */
 static bool is_untried_voter(const struct region *r, const struct raft_conf *conf, unsigned i)
 {
     return ((conf->voters & ~r->tried.places) >> i & 1) != 0 && conf->id[i] != r->peer &&
            is_connected(r->rs, region_meta_store(&r->meta, conf->id[i]));
 }
 
-/* Returns the place in the configuration of the active untried voter with the longest log. Its log must reach
- * `match_min`. -1: there is no such voter. */
+/* Chooses the target of a transfer: the active and connected voter with the longest log. Skips this replica, voters
+ * that were tried already, and voters whose log does not reach `match_min`. Returns the target's index in status->conf,
+ * or -1 if there is none. */
 static int best_target(const struct region *r, const struct raft_status *status,
                        raft_index match_min)
 {
@@ -73,7 +75,7 @@ static int best_target(const struct region *r, const struct raft_status *status,
     return best;
 }
 
-/* Returns the place in the configuration of the first active untried voter after this replica; -1: there is none. */
+/* Like best_target(), but chooses the first such voter after this replica, in the order of status->conf. */
 static int next_target(const struct region *r, const struct raft_status *status)
 {
     const struct raft_conf *conf = &status->conf;
@@ -119,7 +121,7 @@ void region_transfer_cancel(struct region *r, raft_id to)
     if (transferee(r) != to)
         return;
     region_update_time(r);
-    (void)!raft_transfer(r->raft, r->peer); /* a transfer to the leader itself ends the other one */
+    (void)!raft_transfer(r->raft, r->peer); /* a transfer to itself cancels the running one */
 }
 
 bool region_transfer_decline(struct region *r, const struct raft_msg *m)
@@ -128,8 +130,9 @@ bool region_transfer_decline(struct region *r, const struct raft_msg *m)
     bool can_lead = !rs->handing_over && !rs->clock.suspect && !rs->engine_hangs;
     if (m->type != RAFT_MSG_TIMEOUT_NOW || can_lead)
         return false;
-    /* The response has the term and the number of the offer, so it ends no other transfer. In this message `from` is
-     * not the sender, but the member that is to lead. */
+    /* Declines by asking the leader for a transfer to itself: in this message `from` is not the sender, but the member
+     * that is to lead. The message repeats the term and the number (`ctx`) of the declined transfer, so it cannot
+     * cancel a later one. */
     region_send(r, &(struct raft_msg){ .type = RAFT_MSG_TRANSFER,
                                        .from = m->from,
                                        .to = m->from,

@@ -79,7 +79,8 @@ TEST(transfer_is_declined_by_a_store_that_is_stopping)
     cluster_free(c);
 }
 
-/* Five stores share region 1. Region 20 is on three of them, and the clocks of two of these jump ahead. */
+/* Five stores share region 1. Region 20 is on three of them, and the clocks of two of these jump ahead. The leadership
+ * of region 20 must end up on the third store, whose clock is right. */
 TEST(transfer_is_declined_by_a_store_whose_clock_is_wrong)
 {
     for (uint64_t fit = 1; fit <= MEMBERS; fit++) {
@@ -98,7 +99,8 @@ TEST(transfer_is_declined_by_a_store_whose_clock_is_wrong)
     }
 }
 
-/* The engine of a follower hangs, and a little later that of the leader. */
+/* The engine of a follower hangs, and a little later that of the leader. The leadership must end up on the third
+ * store. */
 TEST(transfer_is_declined_by_a_store_whose_engine_hangs)
 {
     for (uint64_t store = 1; store <= MEMBERS; store++) {
@@ -120,7 +122,8 @@ TEST(transfer_is_declined_by_a_store_whose_engine_hangs)
     }
 }
 
-/* One of the two followers has just restarted, or is down. Each of them has that role once. */
+/* One of the two followers has just restarted, or is down. The stopping leader must transfer to the other one. Both
+ * cases are tested with each follower. */
 TEST(transfer_of_a_stopping_store_finds_the_follower_that_can_lead)
 {
     for (unsigned round = 0; round < 4; round++) {
@@ -165,7 +168,7 @@ TEST(transfer_of_a_stopping_store_is_repeated_after_all_have_declined)
     cluster_free(c);
 }
 
-/* An offer from a former leader arrives late at a store that is stopping. */
+/* TIMEOUT_NOW from a former leader arrives late at a store that is stopping. It must not disturb the current leader. */
 TEST(transfer_of_an_older_term_is_ignored_by_a_store_that_is_stopping)
 {
     struct cluster *c = busy_cluster(7);
@@ -186,7 +189,7 @@ TEST(transfer_of_an_older_term_is_ignored_by_a_store_that_is_stopping)
     cluster_free(c);
 }
 
-/* Five voters. Two of the followers are stopping too. */
+/* The stopping leader has four followers. Two of them are stopping too, and decline. It must find one that accepts. */
 TEST(transfer_of_a_stopping_store_tries_every_voter)
 {
     struct cluster *c = cluster_of(8, /* stores */ 5, /* behind_max */ 0);
@@ -204,7 +207,8 @@ TEST(transfer_of_a_stopping_store_tries_every_voter)
     cluster_free(c);
 }
 
-/* The leader has given the region to a follower before, and got it back. The other follower lacks entries. */
+/* The leader has transferred the leadership to a follower before, and got it back. The other follower lacks entries.
+ * When the leader stops, it must choose the first follower again, although it has tried that one before. */
 TEST(transfer_of_a_stopping_store_begins_with_the_longest_log)
 {
     struct cluster *c = busy_cluster(9);
@@ -221,7 +225,8 @@ TEST(transfer_of_a_stopping_store_begins_with_the_longest_log)
     cluster_free(c);
 }
 
-/* The first target has just started, or is stopping. It declines when the second one has its offer already. */
+/* The leader starts a transfer to `unfit`, which has just started or is stopping, and then a transfer to `fit`. The
+ * refusal of `unfit` arrives during the second transfer, and must not cancel it. */
 TEST(transfer_is_not_ended_by_the_target_of_an_earlier_one)
 {
     for (unsigned round = 0; round < 2; round++) {
@@ -242,7 +247,8 @@ TEST(transfer_is_not_ended_by_the_target_of_an_earlier_one)
     }
 }
 
-/* A store gets a leadership as soon as it may, one election timeout after its start, and splits the region. */
+/* A store gets a leadership as soon as it may, one election timeout after its start, and splits the region. It
+ * must become the leader of the right half at once. */
 TEST(transfer_to_a_new_store_does_not_delay_the_election_after_a_split)
 {
     struct cluster *c = busy_cluster(6);
@@ -255,7 +261,8 @@ TEST(transfer_to_a_new_store_does_not_delay_the_election_after_a_split)
     cluster_free(c);
 }
 
-/* The replica may have promised a leader not to vote, and crashed before it wrote that leader's term. */
+/* A store restarts with a right half whose term is still 0. This replica must not vote at first: it may have promised a
+ * leader not to vote, and crashed before it wrote that leader's term. */
 TEST(transfer_right_half_without_a_term_does_not_vote_just_after_a_restart)
 {
     struct cluster *c = busy_cluster(11);

@@ -82,7 +82,7 @@ bool region_uninit_has_log(const struct region_store *rs, uint64_t region)
     return any;
 }
 
-/* Returns the term of entry `index`, which is not before the log's base; 0: the log does not have it. */
+/* Returns the term of entry `index`, or 0 if the log ends before it. `index` must be at least the log's base. */
 static raft_term term_at(const struct region_log_state *logged, raft_index index)
 {
     if (index <= logged->base)
@@ -118,7 +118,7 @@ static void send_response(struct region_store *rs, uint64_t store, uint64_t regi
 static void vote_run(struct env_job *job)
 {
     struct region_vote *v = container_of(job, struct region_vote, job);
-    v->rc = storage_records_append(v->records, v->region, v->hs, NULL, 0);
+    v->rc = storage_records_append(v->records, v->region, v->hs, /* no entries */ NULL, 0);
     if (v->rc == ERR_OK)
         v->rc = storage_sync(v->rs->store, v->records, &v->error);
 }
@@ -172,10 +172,10 @@ void region_uninit_vote(struct region_store *rs, uint64_t store, const struct re
     struct raft_hs *hs = &u->logged.hs;
     if (rs->ticks < u->silent_until)
         return;
-    bool pre = m->type == RAFT_MSG_PREVOTE;
+    bool is_pre_vote = m->type == RAFT_MSG_PREVOTE;
     bool free_to_vote = m->term > hs->term ||
                         (m->term == hs->term && (hs->vote == m->from || hs->vote == RAFT_NONE));
-    struct raft_msg out = { .type = pre ? RAFT_MSG_PREVOTE_RESP : RAFT_MSG_VOTE_RESP,
+    struct raft_msg out = { .type = is_pre_vote ? RAFT_MSG_PREVOTE_RESP : RAFT_MSG_VOTE_RESP,
                             .from = m->to,
                             .to = m->from,
                             .term = m->term,
@@ -186,7 +186,7 @@ void region_uninit_vote(struct region_store *rs, uint64_t store, const struct re
         out.term = hs->term > 0 ? hs->term : m->term;
         out.reject = true;
         send_response(rs, store, in->region_id, &out);
-    } else if (pre) { /* a pre-vote is not binding, so nothing is written */
+    } else if (is_pre_vote) { /* a pre-vote is not binding, so nothing is written */
         send_response(rs, store, in->region_id, &out);
     } else {
         out.commit = out.commit_term = 0; /* a granted vote has no commit index (raft/vote.c) */

@@ -54,9 +54,8 @@ TEST(uninit_votes_once_in_a_term_also_after_a_crash)
     CHECK(grants_vote(f, /* candidate */ 1, /* term */ 5));
     for (int i = 0; i < 2; i++) { /* before and after a crash */
         CHECK(!grants_vote(f, /* candidate */ 2, /* term */ 5));
-        CHECK(grants_vote(
-            f, /* candidate */ 1,
-            /* term */ 5)); /* the candidate repeats a request if the response was lost */
+        /* the same candidate gets the vote again: it repeats its request if the response was lost */
+        CHECK(grants_vote(f, /* candidate */ 1, /* term */ 5));
         CHECK(!grants_vote(f, /* candidate */ 2, /* term */ 4));
         restart(f, SIM_CRASH_LOSE);
     }
@@ -136,6 +135,7 @@ TEST(uninit_vote_that_is_not_durable_is_not_repeated_by_the_right_half)
     enum { RIGHT = 20, TERM = 9 };
     struct cluster *c = cluster_of(6, /* stores */ 3, /* behind_max */ 0);
     struct machine *f = follower(c, 1), *other = third_member(c, leader(c), f);
+    /* `from` and `to` are the peer ids that split_at() chooses for the right half */
     struct region_message answer, request = { .region_id = RIGHT,
                                               .conf_ver = 1,
                                               .version = 2,

@@ -27,7 +27,8 @@ static struct machine *trace_begin(struct trace *t, struct cluster *c)
     c->in_order = true;
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, SECOND);
-    /* this write makes the store reserve stamps, if that is due: it may cost a sync of its own */
+    /* A write may have to save a new upper bound for stamps, which may cost an extra sync. This write does that if it
+     * is due, so that the traced writes need not. */
     CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
     run_for(c, 10 * MS);
     CHECK_EQ(region_info(m->regions, REGION_SYSTEM, &info), ERR_OK);
@@ -111,7 +112,7 @@ static void check_order(const unsigned sync_ms[MEMBERS])
     put_start(m, &p, "k", "traced", SECOND);
     uint64_t answered = trace_until_done(&t, m, &p);
     const uint64_t *on_leader = turns[0];
-    /* the copies that the leader knows to be durable, when it commits */
+    /* counts the stores on which the leader knows the entry to be durable at the moment when it commits */
     unsigned copies = on_leader[SYNCED] <= on_leader[COMMITTED];
     for (unsigned i = 1; i < MEMBERS; i++) {
         const uint64_t *on_follower = turns[i];
@@ -139,7 +140,8 @@ TEST(write_is_sent_synced_acknowledged_committed_applied_and_answered_in_this_or
 static void check_appends(size_t size)
 {
     enum { WRITES = 1000, MIB = 1 << 20 };
-    struct cluster *c = cluster_with_segments(2, MEMBERS, /* behind_max */ 0, 8 * MIB);
+    struct cluster *c =
+        cluster_with_segments(2, MEMBERS, /* behind_max */ 0, /* segment_bytes */ 8 * MIB);
     struct put *puts = calloc(WRITES, sizeof *puts);
     struct buf *bodies = calloc(WRITES, sizeof *bodies);
     struct trace t;

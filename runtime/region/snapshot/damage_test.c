@@ -2,7 +2,7 @@
  * the region gets its rows. */
 #include "fixture_change.inc"
 
-/* Stores the path of a snapshot file in `user`. */
+/* Callback of env_dir_list(): stores the path of a snapshot file in `user`, a buffer of 100 bytes. */
 static err_t copy_path(void *user, const char *name, bool is_dir)
 {
     if (!is_dir)
@@ -43,10 +43,10 @@ TEST(snapshot_damaged_file_does_not_prevent_a_start)
 }
 
 /* The rows that a damaged snapshot has written are deleted durably. Otherwise a crash could bring them back after a
- * snapshot with fewer keys has replaced this one, and they would belong to no region (storm seed 2730002927). */
+ * snapshot with fewer keys has replaced this one, and they would belong to no region. */
 TEST(snapshot_damage_deletes_its_rows_durably)
 {
-    struct cluster *c = cluster_of(230, 3, 20);
+    struct cluster *c = cluster_of(230, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = follower(c, 1);
     uint64_t durable;
     struct err e = { 0 };
@@ -64,11 +64,11 @@ TEST(snapshot_damage_deletes_its_rows_durably)
     cluster_free(c);
 }
 
-/* A file that has lost whole parts at its end has no wrong checksum. It is damaged all the same: the replica must not
- * serve without these rows. */
+/* A snapshot file is truncated at a boundary between parts, so no checksum is wrong. The store must still notice the
+ * damage: the replica must not serve without the lost rows. */
 TEST(snapshot_file_that_has_lost_its_end_is_damaged)
 {
-    struct cluster *c = cluster_of(230, 3, 20);
+    struct cluster *c = cluster_of(230, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = follower(c, 1);
     char path[100] = "";
     struct err e = { 0 };
@@ -91,12 +91,12 @@ TEST(snapshot_file_that_has_lost_its_end_is_damaged)
     cluster_free(c);
 }
 
-/* Eight zero bytes are an empty part with a right checksum. A file of zeros is damaged all the same. Each round has a
- * longer row, so that in one of them the size of the file is a multiple of eight. */
+/* Eight zero bytes look like an empty part with a correct checksum. The store must still treat a file of zeros as
+ * damaged. Each iteration writes a longer row, so that in one of them the size of the file is a multiple of eight. */
 TEST(snapshot_file_of_zeros_is_damaged)
 {
     for (size_t len = 1; len <= 8; len++) {
-        struct cluster *c = cluster_of(230, 3, 20);
+        struct cluster *c = cluster_of(230, /* stores */ 3, /* behind_max */ 20);
         struct machine *f = follower(c, 1);
         char path[100] = "";
         uint64_t size;
@@ -226,8 +226,9 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     cluster_free(c);
 }
 
-/* A store leads a hibernating right half, and loses it: the snapshot from before the split cannot be written again. The
- * store restarts so fast that it never counts as lost, and no client sends a request. */
+/* A store gets a region by a snapshot. After a split it leads the right half, which hibernates. A crash loses the rows
+ * and damages the snapshot's file, so the store no longer has the right half. It restarts so fast that the other stores
+ * never count it as lost, and no client sends a request. The right half must still elect another leader. */
 TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
 {
     struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
@@ -300,9 +301,9 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
 }
 
 /* A store misses a split, and gets a snapshot of each half. Then it becomes the only voter of the right half. A crash
- * loses the rows of both, and there is no descriptor for the file of the left half. That installation has the keys of
- * both halves, until it has deleted the older replica. Then the right half must be installed from its file: no other
- * store can offer it. */
+ * loses the rows of both halves, and at the restart there is no descriptor for the file of the left half. The
+ * installation of the left half reserves the keys of both halves, because it replaces the replica from before the
+ * split. When it frees these keys, the right half must be installed from its file: no other store can offer it. */
 TEST(snapshot_is_installed_when_a_delayed_one_frees_its_keys)
 {
     struct cluster *c = cluster_of(2160, MEMBERS, /* behind_max */ 10);
@@ -335,15 +336,16 @@ TEST(snapshot_is_installed_when_a_delayed_one_frees_its_keys)
     cluster_free(c);
 }
 
-/* A store applies a split while it stops, when its BULK lane is closed. The right half must not open, because the store
- * has its tombstone. In the second round the store has a later snapshot of the right half, which waits for the split as
- * in the test above. The rows can be neither deleted nor written now: that is left to the next start. */
+/* A stopping store applies a split after it has closed its BULK lane. The right half must not open, because the store
+ * has its tombstone. With `has_snapshot`, the store also has a later snapshot of the right half, which waits for the
+ * split to free its keys. Without the lane, the rows of the right half can be neither deleted nor written. The stop
+ * must succeed, and leave this work to the next start. */
 TEST(snapshot_or_tombstone_of_a_right_half_does_not_prevent_a_stop)
 {
     for (unsigned has_snapshot = 0; has_snapshot < 2; has_snapshot++) {
         struct cluster *c = cluster_of(2150, MEMBERS, /* behind_max */ 10);
         struct machine *late = follower(c, 1);
-        uint64_t peer = 200 + late->id - 1;
+        uint64_t peer = 200 + late->id - 1; /* its peer in region 20, as split_at() chooses it */
         put_many(leader(c), 10);
         run_for(c, SECOND);
         late->isolated = true;
@@ -559,7 +561,7 @@ TEST(snapshot_arrives_although_descriptors_run_out)
 TEST(snapshot_files_that_wait_for_a_flush_are_closed)
 {
     enum { REGIONS = 10, FIRST = 20 };
-    struct cluster *c = cluster_of(240, 4, 0);
+    struct cluster *c = cluster_of(240, /* stores */ 4, /* behind_max */ 0);
     struct machine *m = machine(c, 4);
     char key[16];
     run_for(c, 3 * SECOND);
@@ -638,8 +640,9 @@ static struct machine *merge_twice_without_a_flush(struct cluster *c)
     return f;
 }
 
-/* Region 20 cannot apply its merge, and no store offers a snapshot of it, because its own group has ended too. So
- * region 1 must get a snapshot of all three regions. */
+/* Region 30 is merged into region 20, and region 20 into region 1. A crash undoes both merges on a store, and damages
+ * its snapshot of region 30. So region 20 cannot apply its merge again. No store offers a snapshot of region 20 or 30,
+ * because both groups have ended. Region 1 must get a snapshot with the rows of all three regions. */
 TEST(snapshot_damage_of_a_region_that_was_merged_twice_does_not_stop_the_last_one)
 {
     struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
@@ -656,8 +659,10 @@ TEST(snapshot_damage_of_a_region_that_was_merged_twice_does_not_stop_the_last_on
     cluster_free(c);
 }
 
-/* The snapshot of region 1 ends the lost region 30. But region 1 was split again, so region 20 stays for now. After a
- * restart region 20 misses region 30. The reason is known, so that must not count as an error of the store. */
+/* Region 30 is merged into region 20, and region 20 into region 1. A crash undoes both merges on a store, which also
+ * loses the rows of region 30. The store gets a snapshot of region 1, and with it a tombstone of region 30. Region 1
+ * was split again, so this snapshot does not replace region 20. After a restart, region 20 still lacks region 30 for
+ * its merge. The tombstone explains why, so `missing_regions` must stay 0. */
 TEST(snapshot_that_ends_a_lost_region_explains_why_it_is_missing)
 {
     struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
@@ -680,7 +685,9 @@ TEST(snapshot_that_ends_a_lost_region_explains_why_it_is_missing)
     cluster_free(c);
 }
 
-/* Region 1 waits for region 20, which waits for the rows of region 30. So region 1 must not lead on this store. */
+/* A crash undoes two merges on a store, which then cannot open its snapshot of region 30. So the merge of region 1
+ * waits for region 20, whose merge waits for the rows of region 30. If the store becomes the leader of region 1, it
+ * must transfer the leadership to another store. */
 TEST(snapshot_that_delays_two_merges_does_not_stop_the_region)
 {
     struct cluster *c = cluster_of(241, /* stores */ 3, /* behind_max */ 20);
@@ -706,7 +713,8 @@ TEST(snapshot_that_delays_two_merges_does_not_stop_the_region)
 
 /* Store `f` has lost the rows of region 20. The leader has merged that region into region 1, and has split its keys off
  * again. Store `g` has not applied the merge, so it still offers region 20. Both snapshots arrive at `f` together.
- * That of region 1 must not delete the log of region 20, which is in use again. */
+ * The snapshot of region 1 must not delete the log of region 20, because the other snapshot puts that log to use
+ * again. */
 TEST(snapshot_of_a_lost_region_arrives_with_that_of_its_left_neighbour)
 {
     for (uint64_t seed = 270; seed < 274; seed++) {
@@ -734,7 +742,7 @@ TEST(snapshot_of_a_lost_region_arrives_with_that_of_its_left_neighbour)
         sim_world_stall_lane(f->world, ENV_LANE_BULK, 5 * SECOND);
         for (int i = 0; i < 3000 && list_empty(&g->regions->snapshots.outgoing); i++)
             run_for(c, MS);
-        /* `g` keeps region 20, whose next leader appends an entry */
+        /* `g` stops applying, so it keeps region 20. A transfer to `f` makes the new leader append an entry. */
         g->regions->config.apply_inline_bytes = 0;
         sim_world_stall_lane(g->world, ENV_LANE_APPLY, 10 * SECOND);
         for (int i = 0; i < 100; i++) {

@@ -171,8 +171,8 @@ static void pace_fire(struct env_timer *timer)
     send_fetch(f, /* reject */ false);
 }
 
-/* Requests the next part when the rate limit allows it. All incoming snapshots share the limit, which leaves
- * resources for requests. */
+/* Requests the next part when the rate limit allows it. All incoming snapshots share this limit, so that they
+ * leave resources for the requests of clients. */
 static void fetch_next(struct region_fetch *f)
 {
     struct region_store *rs = f->rs;
@@ -198,8 +198,8 @@ static bool has_caught_up(struct region *r, const struct region_snapshot_offer *
     return true;
 }
 
-/* The replica cannot apply a merge, and waits for a snapshot instead (merge.lost_right). Returns true if this snapshot
- * is from before the merge, so that it does not help. */
+/* Only for a replica that cannot apply a merge, and waits for a snapshot instead (merge.lost_right). Returns true if
+ * this snapshot is from before the merge, and so does not help. */
 static bool is_before_merge(const struct region *r, const struct region_snapshot_offer *o)
 {
     return o->index <= r->applied;
@@ -270,7 +270,7 @@ void region_fetch_part(struct region_store *rs, uint64_t store, const struct reg
     if (buf_append(&f->rows, m->part.rows) != ERR_OK)
         return; /* the part is requested again */
     f->last = m->part.last;
-    /* the next part will take about as long as this one */
+    /* the next part is requested again if it takes twice as long as this one */
     set_retry_ticks(f, 2 * (rs->ticks - f->first_requested_at));
     run_job(f, write_part_run, write_part_done);
 }
@@ -334,9 +334,9 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
            region_install_is_allowed(rs, &o->meta);
 }
 
-/* Returns false if the snapshot must be fetched. Otherwise handles the offer: ignores it, responds that this replica
- * already has the entries, or removes this replica because the offer is for a newer peer. */
-static bool handle_without_rows(struct region_store *rs, const struct region_message *m)
+/* Handles an offer for which nothing has to be fetched: ignores it, responds that this replica already has the entries,
+ * or removes this replica because the offer is for a newer peer. Returns false if the snapshot must be fetched. */
+static bool handle_without_fetch(struct region_store *rs, const struct region_message *m)
 {
     struct region *r = region_find(rs, m->region_id);
     /* without a replica, the offer is ignored if its peer was removed or another snapshot is being installed */
@@ -383,7 +383,7 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
     bool valid = read_offer(rs, store, m, &f->offer);
     bool same_offer = valid && older != NULL && older->offer.snapshot_id == f->offer.snapshot_id;
     rs->stats.messages_refused += !valid;
-    if (!valid || handle_without_rows(rs, m) || (older != NULL && older->busy) || same_offer) {
+    if (!valid || handle_without_fetch(rs, m) || (older != NULL && older->busy) || same_offer) {
         fetch_free(f);
         return;
     }

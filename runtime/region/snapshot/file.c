@@ -73,7 +73,7 @@ static err_t make_durable(struct region_snapshot_file *s, struct err *e)
         rc = env_dir_sync(s->env, s->directory, e);
     if (rc != ERR_OK)
         return rc;
-    /* cuts the path for a moment, to sync the parent directory */
+    /* syncs the parent directory: for its path, the last component is cut off for a moment */
     char *slash = strrchr(s->directory, '/');
     *slash = '\0';
     rc = env_dir_sync(s->env, s->directory, e);
@@ -129,7 +129,8 @@ static err_t read_part(struct region_snapshot_file *s, uint64_t *offset, struct 
     if (got < sizeof head || load_u32(head) > PART_MAX)
         return damaged(s, *offset, e);
     uint32_t len = load_u32(head);
-    /* Zeros look like an empty part with a right checksum. Only the last part can be empty. */
+    /* Zeroed bytes look like an empty part with a correct checksum. Only the last part can really be empty, so an
+     * earlier empty part is damage. */
     if (len == 0 && *offset + sizeof head < s->size)
         return damaged(s, *offset, e);
     buf_clear(rows);
@@ -190,7 +191,7 @@ err_t region_snapshot_file_remove_others(struct env *env, const char *store_path
     for (size_t at = 0; rc == ERR_OK && at < cleanup.names.len;) {
         const char *name = (const char *)cleanup.names.data + at;
         struct buf path = { 0 };
-        rc = buf_printf(&path, "%s/%s%c", cleanup.directory, name, 0);
+        rc = buf_printf(&path, "%s/%s%c", cleanup.directory, name, /* NUL */ 0);
         if (rc == ERR_OK)
             rc = env_remove(env, (const char *)path.data, e);
         buf_free(&path);

@@ -6,8 +6,8 @@
  * The log names the file (record SNAPSHOT) as long as its rows may have to be written again after a crash. Any
  * thread may use the file, but only one at a time.
  *
- * A store may have thousands of these files, and a start reads all of them in turns. So a file is open only until its
- * last part is appended, and while a part is read. */
+ * A store may have thousands of these files, and a start reads all of them interleaved, part by part. To save
+ * descriptors, a file is open only until its last part is appended, and while a part is read. */
 #pragma once
 
 #include "base/buf.h"

@@ -7,9 +7,10 @@
  *   SERVING    the replica serves. The file stays until no crash can lose the rows; then COMPACT is logged
  *
  * Until SERVING, the installation reserves all keys of the replicas that it replaces (ranges.h). If a start finds the
- * record SNAPSHOT without a later COMPACT, it continues the installation: at SERVING if the rows are durable, else at
- * WAITING. The Raft core never installs a snapshot itself: a replica is opened with the snapshot as the base of its
- * log, and with the hard state of the older replica, so that no vote is forgotten. */
+ * record SNAPSHOT without a later COMPACT, it continues the installation: at SERVING if the rows are durable. Otherwise
+ * it waits until no other region has the snapshot's keys (WAITING), and repeats WRITING. The Raft core never installs a
+ * snapshot itself: a replica is opened with the snapshot as the base of its log, and with the hard state of the older
+ * replica, so that no vote is forgotten. */
 #include "region_int.h"
 
 #include <assert.h>
@@ -158,7 +159,7 @@ static void compact_run(struct env_job *job)
 static void cleanup_done(struct env_job *job)
 {
     struct region_install *i = container_of(job, struct region_install, job);
-    /* On a full disk the record COMPACT was not logged. The installation stays, and the periodic check starts the job
+    /* On a full disk the record COMPACT was not logged. The installation stays, and advance_install() starts the job
      * again. */
     bool again = i->rc == ERR_DISK_FULL;
     if (again)
@@ -245,15 +246,16 @@ static err_t clear_replaced(struct region_install *i, const struct region_meta *
     err_t rc = storage_delete_range(store, &keys, &i->error);
     struct storage_apply *apply = storage_apply_new(store);
     if (rc == ERR_OK)
-        rc = storage_apply_meta(apply, m->id, (struct bytes){ 0 });
+        rc = storage_apply_meta(apply, m->id, /* delete */ (struct bytes){ 0 });
     if (rc == ERR_OK)
         rc = storage_apply_run(store, apply, &i->error);
     storage_apply_free(apply);
     return rc;
 }
 
-/* Deletes all rows in the range of the snapshot. If the file is damaged, makes that durable: the next snapshot may have
- * fewer keys, and rows that a crash brought back after it would belong to no region. */
+/* Deletes all rows in the range of the snapshot. If the file is damaged, also makes the deletion durable. Otherwise a
+ * crash could bring the rows back after a snapshot with a smaller range has replaced this one. Some of these rows would
+ * then belong to no region. */
 static err_t delete_old_rows(struct region_install *i)
 {
     struct storage_range keys = region_meta_keys(&i->offer.meta);
@@ -301,7 +303,7 @@ static err_t write_meta(struct region_install *i)
     err_t rc = o->meta.start.len == 0 ? storage_reload(store, &i->error) : ERR_OK;
     if (rc != ERR_OK)
         return rc;
-    storage_apply_free(i->apply); /* not NULL: an earlier attempt has failed */
+    storage_apply_free(i->apply); /* may be left from an attempt that has failed */
     i->apply = storage_apply_new(store);
     rc = storage_apply_snapshot(i->apply, o->meta.id, o->index, o->term, o->hlc);
     if (rc == ERR_OK)
@@ -404,7 +406,8 @@ static err_t write_records(struct region_install *i)
                                         /* keeps_log */ i->logged.nruns > 0, buf_bytes(&o->conf),
                                         bytes_from(files, sizeof files));
     if (rc == ERR_OK)
-        rc = storage_records_append(i->records, o->meta.id, i->logged.hs, NULL, 0);
+        rc = storage_records_append(i->records, o->meta.id, i->logged.hs, /* no entries */ NULL, 0);
+    /* tombstones of the merged regions: both `peer` and `conf_ver` are REGION_ENDED (struct region_tombstone) */
     for (unsigned k = 0; k < i->replaced_count && rc == ERR_OK; k++) {
         const struct region_meta *m = &i->replaced[k];
         if (m->id != o->meta.id)
@@ -486,11 +489,15 @@ static void start_logging(struct region_install *i)
 
 /* ---- RETIRING ----------------------------------------------------------------------------- */
 
-/* Returns true if a snapshot with meta `m` may replace the replica that has `range`: its region is that of the
- * snapshot, or was merged into another one. A region keeps its first key as long as it exists. When a key moves to
- * another region, that region gets a greater version than the old one. So a region with a lower version that begins
- * inside the snapshot's range was merged. But if it begins at the snapshot's first key, its left neighbour on this
- * store may still need its rows, to apply that merge (orphan.c). */
+/* Returns true if a snapshot with meta `m` may replace the replica that has `range`. That is allowed for a replica of
+ * the snapshot's own region, and for a replica of a region that was merged.
+ *
+ * A region was merged if it begins inside the snapshot's range, and has a lower version than the snapshot. The reason:
+ * a region keeps its first key as long as it exists, and a region that takes a key over gets a greater version than the
+ * key's old region.
+ *
+ * A merged region that begins exactly at the snapshot's first key may have to stay: its left neighbour on this store
+ * may still need its rows to apply the merge (orphan.c). */
 static bool is_replaceable(const struct region_range *range, const struct region_meta *m)
 {
     if (range->state != REGION_SERVING || region_admin_is_running(range->region))
@@ -546,8 +553,8 @@ static bool reserve_keys(struct region_install *i)
     if (buf_append(&i->end, keys.end) != ERR_OK)
         return false;
     keys.end = buf_bytes(&i->end); /* a copy, which lives as long as the range */
-    i->range =
-        region_ranges_add(&i->rs->ranges, REGION_INSTALLING, &keys, i->offer.meta.version, NULL);
+    i->range = region_ranges_add(&i->rs->ranges, REGION_INSTALLING, &keys, i->offer.meta.version,
+                                 /* region */ NULL);
     return i->range != NULL;
 }
 
@@ -572,9 +579,10 @@ static void replica_retired(struct region *r, void *user)
         start_logging(i);
 }
 
-/* Lets the installation end a merged region whose rows are lost on this store (0: none). Its tombstone keeps snapshots
- * of it away from now on. But a store that has not applied the merge may have sent one already. Then the region's log
- * is in use again, and the replica is removed later, like any other merged one (orphan.c). */
+/* Adds a tombstone for `region`, a merged right neighbour whose rows are lost on this store (0: none). So this store
+ * accepts no further snapshot of it. Does nothing if a snapshot of `region` has arrived already, from a store that has
+ * not applied the merge. In that case the region's log is in use again, and the replica is removed later, like any
+ * other merged replica (orphan.c). */
 static void end_lost_right(struct region_install *i, uint64_t region)
 {
     if (region == 0 || region_find(i->rs, region) != NULL || region_install_is_busy(i->rs, region))
@@ -620,8 +628,9 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
 
 /* ---- Periodic work ------------------------------------------------------------------------ */
 
-/* Returns true if the record SNAPSHOT may leave the log: the snapshot's rows are durable, and this store has missed no
- * merge into the region (region_merge_may_be_missed()). Sets merge.snapshot_hlc to 0 before it returns true. */
+/* Returns true if the log no longer needs the record SNAPSHOT: the snapshot's rows are durable, and this store has
+ * missed no merge into the region (region_merge_may_be_missed()). Sets merge.snapshot_hlc to 0 before it returns
+ * true. */
 static bool may_compact(const struct region_install *i)
 {
     struct region *r = region_find(i->rs, i->offer.meta.id);
@@ -814,8 +823,9 @@ static struct region_install *find_waiting(struct region_store *rs, uint64_t reg
     return NULL;
 }
 
-/* Resumes an installation after a split, or the end of another installation, has freed the keys that it needs. The
- * start could not wait for that, for example because the other region had to wait for disk space. */
+/* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys. It was
+ * suspended because another region still had these keys at the end of recovery, for example while that region waited
+ * for disk space. */
 static void resume(struct region_install *i)
 {
     struct region_log_state logged = region_uninit_take(i->rs, i->offer.meta.id);

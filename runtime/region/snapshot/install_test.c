@@ -150,8 +150,8 @@ TEST(install_of_a_half_is_repeated_after_that_of_the_whole_region)
 }
 
 /* The store has the merge in its log, applies it slowly, and gets a snapshot of the merged region. It is killed when
- * the right region is no longer in memory, and the snapshot not installed yet. After the restart, the log must not have
- * the merge if the right region is gone: the store forgets both at once. */
+ * the right region is no longer in memory, but before the snapshot is installed. The store must drop the right region
+ * and the log with the merge atomically. Otherwise the restart would find a merge without the region that it needs. */
 TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
 {
     unsigned seeds_killed_in_time = 0;

@@ -4,8 +4,7 @@
  *   Raft needs a snapshot        --> region_snapshot_begin      takes it: rows and meta as of the applied index
  *   the offer is sent            --> region_snapshot_assign   adds snapshot id, newest stamp and meta
  *   FETCH 0, 1, 2 ...            --> PART 0, 1, 2 ... last      read in the BULK lane; the newest part stays in memory
- *   acknowledged, or no FETCH
- *   for SILENT_ELECTIONS         --> the snapshot ends
+ *   acknowledged, or timed out   --> the snapshot ends
  *
  * While a snapshot is being sent, the log keeps all entries after it: the receiver needs them next. */
 #include "region_int.h"
@@ -72,9 +71,9 @@ static struct region_snapshot *find_snapshot(struct region_store *rs, uint64_t r
     return NULL;
 }
 
-/* Returns true if another snapshot may be sent to this store now. All stores share `snapshots_out` places, and more of
- * them must be free than this store already uses. So a store with a slow connection or a hanging disk never takes all
- * places, and the other stores get their snapshots. */
+/* Returns true if another snapshot may be sent to `store` now. All receivers share `snapshots_out` slots. A receiver
+ * gets another slot only if more slots are free than it already uses. So a receiver with a slow connection or a hanging
+ * disk never takes all slots, and the other stores get their snapshots. */
 static bool may_send_to(const struct region_store *rs, uint64_t store)
 {
     unsigned in_use = 0, in_use_by_store = 0;
@@ -144,8 +143,9 @@ bool region_snapshot_begin(struct region *r, raft_id to, struct raft_snap *ret)
 {
     struct region_store *rs = r->rs;
     uint64_t store = region_meta_store(&r->meta, to);
-    /* If one of these conditions is true, the next heartbeat tries again. A snapshot without a receiver (RAFT_NONE) was
-     * taken in this turn for another member, and is offered to that member at the end of the turn. */
+    /* If one of these conditions is true, the next heartbeat tries again. find_snapshot() looks for a snapshot that has
+     * no receiver yet: it was taken in this turn for another member, and is offered to that member at the end of the
+     * turn. A region can have only one such snapshot. */
     if (must_wait(r, to) || find_snapshot(rs, r->meta.id, RAFT_NONE) != NULL || r->applied == 0 ||
         !may_send_to(rs, store))
         return false;
@@ -263,11 +263,12 @@ static void read_done(struct env_job *job)
 
 /* Called when a member has refused a snapshot because it cannot accept one now. The member is offered no other one for
  * a while, and for longer after each further refusal. Otherwise snapshots that are refused again and again could take
- * all places (`snapshots_out`), and the one that the member needs first would never be sent. */
+ * all slots (`snapshots_out`), and the one that the member needs first would never be sent. */
 static void wait_after_refusal(struct region *r, raft_id peer)
 {
     struct region_refusals *refusals = &r->refusals;
     uint64_t wait_min = r->rs->config.election_ticks, wait = 2 * refusals->wait;
+    /* exponential backoff, from 1 to REFUSED_ELECTIONS election timeouts */
     wait = wait < wait_min                       ? wait_min
            : wait > REFUSED_ELECTIONS * wait_min ? REFUSED_ELECTIONS * wait_min
                                                  : wait;
@@ -324,7 +325,8 @@ void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
 bool region_snapshot_is_used(const struct region *r, raft_id peer)
 {
     const struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, peer);
-    /* the peer has fetched a part; a snapshot that it no longer needs ends soon */
+    /* It is enough that the peer has fetched one part: if the peer no longer needs the snapshot, it ends soon
+     * anyway. */
     return s != NULL && s->parts > 0;
 }
 

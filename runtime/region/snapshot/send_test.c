@@ -230,7 +230,8 @@ static void lose_next_messages(struct region_write *w)
     put_done(w);
 }
 
-/* Lets the batches in transit from `from` to `to` arrive after `delay_ns`; 0: not before the next call. */
+/* Lets the batches in transit from `from` to `to` arrive after `delay_ns`. 0: holds them back until a later call gives
+ * them a delay. */
 static void delay_batches(struct machine *from, struct machine *to, uint64_t delay_ns)
 {
     list_for_each(node, &from->cluster->on_the_way) {
@@ -300,7 +301,7 @@ static bool finish_snapshot_late(uint64_t seed)
     machine_crash(b, SIM_CRASH_KILL); /* step 3 */
     delay_batches(a, away, MS);       /* step 4 */
     run_for(c, 200 * MS);
-    const char *value = "?";
+    const char *value = "?"; /* what get_now() returns if the read fails */
     for (int i = 0; i < 100 && strcmp(value, "?") == 0; i++)
         value = get_now(c, leader(c), "w");
     CHECK_STR(value, "answered");
