@@ -48,7 +48,7 @@ run_alone() {
 }
 
 # lane NAME BUDGET_SECONDS PRESET LABELS PARALLEL: builds PRESET and runs its tests with these labels, at most PARALLEL
-# at a time. Adds the results to the totals and to `report`.
+# at a time. Adds the results to the totals and to `report`. The label "node" marks tests with real processes.
 lane() {
     local name=$1 budget=$2 preset=$3 labels=$4 parallel=$5 t0=$SECONDS rescued
     local dir=$PWD/build/$preset note='' built tests fails skips

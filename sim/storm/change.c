@@ -94,8 +94,8 @@ bool storm_change_split_at(struct storm *s, const struct storm_leader *l, struct
     return true;
 }
 
-/* Splits the region at the key, unless there are `regions_max` regions already. Sometimes plans faults that meet the
- * split, and sometimes lets the new region move to other stores. */
+/* Splits the region at the key, unless there are `regions_max` regions already. Sometimes plans faults that
+ * interrupt the split, and sometimes lets the new region move to other stores. */
 static void split_at(struct storm *s, const struct storm_leader *l, struct bytes key)
 {
     if (s->leader_count >= s->draw.regions_max || !storm_change_split_at(s, l, key))
@@ -191,7 +191,7 @@ static unsigned voters_after(const struct region_info *info, const struct peer_c
         voters += info->peers[i].voter;
     for (unsigned i = 0; i < c->count; i++) {
         voters += c->all[i].kind == RAFT_CC_VOTER;
-        voters -= c->all[i].kind == RAFT_CC_LEARNER && c->all[i].store == 0; /* was a voter */
+        voters -= c->all[i].kind == RAFT_CC_LEARNER && c->all[i].store == 0; /* a demotion */
     }
     return voters;
 }
@@ -218,12 +218,14 @@ static void change_peers(const struct storm_leader *l, const struct peer_changes
 struct members {
     unsigned voters;                        /* number of all voters */
     const struct region_peer_info *learner; /* NULL: there is none */
-    /* a voter that must go: its store is not in `want`; the leader only if no other voter has to go; NULL: none */
+    /* A voter that must leave, because its store is not in `want`. Followers are chosen before the leader.
+     * NULL: there is none. */
     const struct region_peer_info *extra;
-    /* a voter that can become the leader, because its store is in `want`; not the leader itself; NULL: none */
+    /* a follower that can take over as the leader: a voter whose store is in `want`; NULL: there is none */
     const struct region_peer_info *successor;
 };
 
+/* `info` comes from the leader, so info->peer_id is the leader's id. `want`: a bit set of store ids. */
 static struct members members_of(const struct region_info *info, unsigned want)
 {
     struct members m = { 0 };
@@ -240,9 +242,11 @@ static struct members members_of(const struct region_info *info, unsigned want)
     return m;
 }
 
-/* The order of the steps: a learner is added on a store of `want` that has no peer; the learner becomes a voter, and an
- * extra voter becomes a learner; that second learner is removed. If only the leader is extra, it first transfers its
- * leadership. */
+/* Each call takes one of these steps:
+ *   1. add a learner on a store of `want` that has no peer
+ *   2. promote this learner, and demote a voter whose store is not in `want`
+ *   3. remove the demoted peer
+ * If the leader is the only voter that must leave, it first transfers its leadership. */
 void storm_change_move(struct storm *s, const struct storm_leader *l, unsigned want)
 {
     const struct region_info *info = &l->info;
@@ -273,7 +277,7 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
 {
     const struct region_info *info = &l->info;
     const struct storm_leader *right = right_neighbour_of(s, l);
-    /* a random set of stores */
+    /* a random bit set of store ids; they begin at 1, so it has `stores` + 1 bits */
     unsigned want = (unsigned)storm_random(s, 0, (2u << s->draw.stores) - 1);
     if (right != NULL && storm_chance(s, 800000))
         want = storm_stores_of(&right->info);
@@ -315,7 +319,7 @@ static unsigned stores_without_leader(struct storm *s, const struct storm_leader
     return others;
 }
 
-/* Chooses a region that is to move to other stores, or to merge with its right neighbour. */
+/* Chooses a new goal: a region, and whether to move it to other stores or to merge it with its right neighbour. */
 static void choose_goal(struct storm *s)
 {
     const struct storm_leader *l = random_leader(s);
@@ -339,7 +343,7 @@ static void step_move(struct storm *s, const struct storm_leader *l)
         storm_change_move(s, l, s->goal.stores);
 }
 
-/* Both regions must first be on the same stores. */
+/* A merge needs both regions on the same stores. Until they are, each call takes a step to move the right neighbour. */
 void storm_change_merge(struct storm *s, const struct storm_leader *l)
 {
     const struct storm_leader *right = right_neighbour_of(s, l);
@@ -367,9 +371,9 @@ static void step_goal(struct storm *s)
         if (s->leaders[i].info.id == s->goal.region)
             l = &s->leaders[i];
     if (l == NULL) {
+        /* The region has no leader. If the goal is a merge, it ends: the region has probably been merged into its left
+         * neighbour. If the goal is a move, it stays: the region may be new, and get its first leader soon. */
         if (!s->goal.moves)
-            /* A region that was to be merged has probably been merged into its left neighbour, so its goal ends. A
-             * region that is to move may be new, and get its first leader soon, so its goal stays. */
             s->goal.until_ns = 0;
         return;
     }
@@ -403,8 +407,8 @@ struct merged_replica {
     uint64_t region, peer; /* region 0: none was found */
 };
 
-/* Called for each replica of a store. Notes it in `user` if its region was merged: then another region has its start
- * key, and a greater version (pd/regions.c). */
+/* Called for each replica of a store. Records the replica in `user` if its region was merged away. The test is the same
+ * as in pd/regions.c: another region with a greater version contains the replica's start key. */
 static void note_if_merged(void *user, const struct region_info *info)
 {
     struct merged_replica *found = user;
@@ -465,14 +469,14 @@ void storm_change_step(struct storm *s)
         return;
     }
     const struct storm_leader *l = random_leader(s);
-    uint64_t what = storm_random(s, 0, 99);
-    if (what < 20)
+    uint64_t percent = storm_random(s, 0, 99);
+    if (percent < 20)
         split_at_random_key(s, l);
-    else if (what < 45)
+    else if (percent < 45)
         merge(s, l);
-    else if (what < 85)
+    else if (percent < 85)
         change_peers_at_random(s, l);
-    else if (what < 95)
+    else if (percent < 95)
         transfer(l, storm_random(s, 1, s->draw.stores));
     else
         storm_change_delete_removed(s);

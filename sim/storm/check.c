@@ -87,8 +87,8 @@ static bool cover_all_keys(struct storm *s, struct reason *why)
 
 bool storm_accepts_changes(const struct storm_leader *l)
 {
-    /* A split without a key is always refused: with INVALID_ARGUMENT if the region accepts changes, with another error
-     * while a change is under way. */
+    /* Probes with a split that has no key, and so changes nothing. It is always refused: with INVALID_ARGUMENT if the
+     * region accepts changes, with another error while a change is under way. */
     struct region_epoch epoch = { l->info.conf_ver, l->info.version };
     return region_split(l->machine->regions, l->info.id, epoch, (struct bytes){ 0 }, 0, NULL, 0,
                         NULL) == ERR_INVALID_ARGUMENT;
@@ -185,7 +185,7 @@ void storm_check_settles(struct storm *s, const char *when)
                           unaided_ns = 20 * SECOND;
     uint64_t began = storm_now(s), reason_since = began;
     struct reason why, previous_why = { "" };
-    /* restarts a store that has stopped since the last update, because it has noticed a disk failure late */
+    /* a store may have noticed a disk failure late, and stopped since the last update: restarts it */
     storm_machines_update(s);
     while (!is_settled(s, &why)) {
         uint64_t now = storm_now(s);
@@ -297,8 +297,9 @@ void storm_check_replicas(struct storm *s, const char *when)
 
 void storm_check_open_files(struct storm *s, const char *when)
 {
-    /* Besides the segments of the log: the lock, the watermark, the engine's file, and one file for a job in a lane.
-     * A store may also still fetch slow snapshots for peers that have been removed meanwhile. */
+    /* A store may have four files open besides the segments of its log: the lock, the watermark, the engine's file, and
+     * one for a job in a lane. Each snapshot that it is fetching adds one: a slow fetch may outlast the removal of the
+     * peer that it is for. */
     enum { OTHER_FILES = 4 + LIMITS_SNAPSHOTS_IN_MAX };
     for (unsigned i = 0; i < s->draw.stores; i++) {
         struct storm_machine *m = &s->machines[i];
@@ -306,15 +307,16 @@ void storm_check_open_files(struct storm *s, const char *when)
         if (m->regions == NULL)
             continue;
         storage_stats(m->storage, &stats);
-        size_t open = sim_disk_open_files(m->disk);
-        if (open > stats.segments + stats.spare_segments + OTHER_FILES)
-            storm_fail(s, "store %u is at rest %s, but has %zu open files", i + 1, when, open);
+        size_t open_files = sim_disk_open_files(m->disk);
+        if (open_files > stats.segments + stats.spare_segments + OTHER_FILES)
+            storm_fail(s, "store %u is at rest %s, but has %zu open files", i + 1, when,
+                       open_files);
     }
 }
 
 /* ---- Trace ----------------------------------------------------------------------------------- */
 
-/* Writes the key without its namespace to `out`, as text. */
+/* Writes the key to `out` as text, without the 4 bytes of its namespace. */
 static const char *user_key(struct bytes key, char out[8])
 {
     snprintf(out, 8, "%.*s", key.len > 4 ? (int)key.len - 4 : 0, (const char *)key.data + 4);

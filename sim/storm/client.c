@@ -66,10 +66,10 @@ static void add_writes(struct storm_op *op)
 {
     struct storm *s = op->client->storm;
     unsigned count = storm_chance(s, 700000) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
-    /* A batch gets no sequence number, because exactly-once writes are repeated until they have a result. If a split
-     * has parted the keys of a batch, every try is refused. */
+    /* A batch is never an exactly-once write, because it might be repeated for ever: once a split has put its keys into
+     * different regions, every try is refused. */
     op->exactly_once = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
-    if (op->exactly_once) { /* sequence numbers must grow: takes the time, or the next number */
+    if (op->exactly_once) { /* its sequence number is the time in microseconds, but always grows */
         uint64_t us = storm_now(s) / 1000;
         op->client->seq = us > op->client->seq ? us : op->client->seq + 1;
     }

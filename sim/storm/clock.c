@@ -33,6 +33,7 @@ static void find_only_voter(void *user, const struct region_info *info)
     bool *found = user, only = true;
     for (unsigned i = 0; i < info->peer_count; i++) {
         const struct region_peer_info *p = &info->peers[i];
+        /* our own peer must vote, and every other peer must not */
         only = only && (p->voter || p->outgoing) == (p->id == info->peer_id);
     }
     *found = *found || (only && info->peer_count > 0);

@@ -1,9 +1,9 @@
 /* Faults of received snapshots. A store keeps the file of a snapshot until the rows are durable in its engine, and a
  * start after a crash needs it again. Before such a start the file may be damaged, or impossible to open for a while.
  *
- * A region survives the loss of rows only on a minority of its voters. So a run damages files on one store only
- * (storm_draw.fragile), its regions keep STORM_VOTERS_MIN voters (change.c), and it loses no other store (lose.c). A
- * shortage ends by itself, so it may hit any store. */
+ * A region survives the loss of rows only on a minority of its voters. So a run damages files on one store only,
+ * the "fragile" store (storm_draw.fragile). In such a run all regions keep STORM_VOTERS_MIN voters (change.c), and no
+ * other store is lost (lose.c). A file that cannot be opened for a while loses no rows, so that may hit any store. */
 #include "storm_int.h"
 
 #define DIRECTORY "/store/snap"

@@ -54,7 +54,7 @@ static void draw_region(struct storm *s, struct region_config *ret)
     ret->apply_inline_bytes = (uint32_t)random_or_zero(s, 600000, 64, 64 << 10);
     ret->tick_ms = (uint32_t)storm_random_scaled(s, 20, 100);
     ret->election_ticks = (uint32_t)storm_random(s, 5, 15);
-    /* rarely 1: a leader that sends heartbeats in every tick never hibernates */
+    /* At least 2, if the election timeout allows it: a leader that sends heartbeats in every tick never hibernates. */
     ret->heartbeat_ticks =
         (uint32_t)storm_random(s, ret->election_ticks < 6 ? 1 : 2, ret->election_ticks / 3);
     ret->cache_bytes = small ? random_or_zero(s, 500000, 1, 64 << 10) : 0;
@@ -65,8 +65,8 @@ static void draw_region(struct storm *s, struct region_config *ret)
     /* A comparison of replicas wakes them. So some runs have no comparisons, and regions hibernate for longer. */
     ret->limits.compare_s = storm_chance(s, 750000) ? 1 : 0;
     ret->limits.compare_timeout_s = 2;
-    /* With large values a write must still fit into the limit for uncommitted bytes, and a snapshot must end in
-     * time. */
+    /* Large values need the default limits. Otherwise a write might exceed the limit for uncommitted bytes, and
+     * snapshots would take too long. */
     if (s->draw.value_max > 4 << 10) {
         ret->uncommitted_bytes_max = 16 << 20;
         ret->copy_bytes_per_s = 0;
@@ -110,10 +110,11 @@ static void draw_slow_snapshots(struct storm *s)
     d->region.copy_bytes_per_s = 0;
     d->region.limits.part_bytes = bytes / storm_random(s, 8, 24);
     d->regions_max = 3;
-    /* Region 1 keeps old versions of its rows for hours. After many writes its snapshot would take minutes. */
+    /* Writes to region 1 must be rare. It keeps old versions of its rows for hours, so after many writes its snapshot
+     * would take minutes. */
     if (d->system_every_ns != 0)
         d->system_every_ns = 2 * SECOND;
-    d->wire.delay_max_ns = 5 * MS; /* short, because the election timeout is */
+    d->wire.delay_max_ns = 5 * MS; /* must be well below the short election timeout */
     d->lanes[ENV_LANE_LOG].job_max_ns = MS;
     d->lanes[ENV_LANE_BULK].job_min_ns = 520 * MS;
     d->lanes[ENV_LANE_BULK].job_max_ns = 600 * MS;
@@ -182,8 +183,8 @@ static void draw_damage(struct storm *s)
     storm_trace(s, "draw", "snapshot files of s%u are damaged", (unsigned)d->fragile);
 }
 
-/* Makes members catch up with appends that do not fit into one write of their log: values are large, and no small limit
- * cuts the appends. The scenes of the run are about such members. */
+/* Makes the appends with which a member catches up too large for one write of its log. For that, values are large, and
+ * the limits for appends have their defaults (0). The scenes of the run let members fall behind and catch up. */
 static void draw_backlogs(struct storm *s)
 {
     struct storm_draw *d = &s->draw;

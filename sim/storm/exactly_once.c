@@ -109,7 +109,7 @@ static bool begin_write(struct storm *s, struct storm_slot *slot)
     return true;
 }
 
-/* Encodes the slot's write, and decodes it again, as a server decodes a request. */
+/* Fills in the attempt's `command` and `body`: encodes the slot's write, and decodes it as a server would. */
 static void make_command(struct attempt *attempt)
 {
     struct err e = { 0 };
@@ -156,7 +156,7 @@ static void send(struct storm *s, struct storm_slot *slot)
 void storm_exactly_once_begin(struct storm *s)
 {
     for (unsigned i = 0; i < STORM_SLOTS; i++) {
-        /* The slot's key sorts directly after a key of the other clients (client.c). So splits divide the slots among
+        /* The slot's key is a key of client.c plus a letter, for example "k07b". So splits divide the slots among
          * regions, and merges bring them together again. */
         storm_key_text((unsigned)storm_random(s, 0, s->draw.keys - 1), s->slots[i].key);
         s->slots[i].key[3] = (char)('a' + i);

@@ -132,9 +132,8 @@ static void set_clock(struct storm *s, struct storm_machine *m)
     storm_trace(s, "fault", "s%u has a clock that is %.3f s off, for %.3f s", (unsigned)m->id,
                 (double)error_ns / 1e9, (double)ns / 1e9);
     storm_clock_set(m, error_ns, ns);
-    if (!slight &&
-        storm_chance(s,
-                     250000)) { /* the machine boots with this clock, and its network comes late */
+    /* sometimes the machine also reboots with the wrong clock, and has no network for the first seconds */
+    if (!slight && storm_chance(s, 250000)) {
         isolate(s, m, storm_random(s, SECOND, 6 * SECOND));
         plan_fault(s, STORM_CRASH, m, /* after_ns */ MS, /* lasts_ns */ 5 * MS);
     }
@@ -189,8 +188,9 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
     }
 }
 
-/* Sometimes stops a store soon after it has noticed that its disk is full. At that time log entries wait for space.
- * Smaller entries after them would still fit, but must not be written first. */
+/* Sometimes stops a store soon after it has noticed that its disk is full. At that time some log entries wait for
+ * space, while smaller entries after them would still fit. This tests that the stop does not write these later entries
+ * without the earlier ones. */
 static void stop_full_stores(struct storm *s)
 {
     for (unsigned i = 0; i < s->draw.stores; i++) {
@@ -247,10 +247,13 @@ void storm_fault_after_change(struct storm *s, const struct region_info *region,
     }
 }
 
-/* Makes the leader fail before the receiver has installed the snapshot. Either the leader hangs, and sends the rest
- * later. Or it crashes, while the receiver is slow to write what has arrived. The other members get no more messages
- * from the leader and restart, so they do not know that the last entries of the snapshot are committed. The next leader
- * sends newer entries to the receiver. The receiver must not lose these when it installs the snapshot. */
+/* Plans this scenario:
+ *   1. The leader `from` fails before the receiver `to` has installed the snapshot. Either the leader hangs, and sends
+ *      the remaining parts later. Or it crashes, while the receiver is slow to write the parts that have arrived.
+ *   2. The other members get no more messages from the leader, and restart. So they do not know that the last entries
+ *      of the snapshot are committed.
+ *   3. The next leader sends newer entries to the receiver.
+ * The receiver must not lose these entries when it installs the snapshot. */
 void storm_fault_after_offer(struct storm_machine *from, uint64_t to)
 {
     struct storm *s = from->storm;

@@ -18,7 +18,7 @@ void storm_key_text(unsigned key, char out[8])
 unsigned storm_key_number(struct storm *s, struct bytes key)
 {
     char text[8];
-    /* the two digits of "k07"; 100 is the number of no key */
+    /* parses the two digits of "k07"; a key of another length gets the invalid number 100 */
     unsigned number = key.len == 3 ? (key.data[1] - '0') * 10u + (key.data[2] - '0') : 100;
     storm_key_text(number, text);
     if (number >= s->draw.keys || !bytes_equal(key, BYTES(text)))
@@ -108,7 +108,8 @@ static void add_write(const struct storm_op *op, unsigned i, enum writes_outcome
         answer.version = answer.has_version ? r->version : 0;
         answer.absent = r->rc == ERR_CONFLICT && (r->absent || r->version == 0);
     }
-    /* An undetermined exactly-once write was answered too: only which of its tries took effect is unknown. */
+    /* An exactly-once write has an answer even if it is WRITES_UNDETERMINED. For such a write this outcome only means
+     * that we do not know which try took effect. */
     bool answered = outcome != WRITES_UNDETERMINED || op->exactly_once;
     if (outcome != WRITES_NOT_DONE || has_result)
         add_operation(op, &call, w->key, answered ? &answer : NULL);
@@ -128,7 +129,7 @@ static struct storm_stamps *stamps_of(struct storm *s, uint64_t number)
     return &s->stamps[number];
 }
 
-/* Checks that no read that has returned write `number` has a lower stamp than this write. */
+/* Checks that each read that has returned the value of write `number` has at least the stamp of this write. */
 static void check_stamps(struct storm *s, uint64_t number)
 {
     const struct storm_stamps *t = stamps_of(s, number);
@@ -168,7 +169,7 @@ void storm_history_writes(struct storm_op *op, enum writes_outcome outcome)
             region_write_result(&op->write, i)->rc != ERR_OK)
             own_outcome = WRITES_NOT_DONE;
         else if (answered && op->tries > 1)
-            /* an earlier try may have been done, with an earlier stamp */
+            /* `stamp` may not be the write's stamp: an earlier try may have taken effect */
             own_outcome = WRITES_UNDETERMINED;
         add_write(op, i, own_outcome);
         if (!writes_end(s->writes, op->writes[i].number, own_outcome, stamp, why))

@@ -1,5 +1,5 @@
 /* Random limits for the region layer, whose correctness must not depend on them. Small limits cause situations that are
- * rare with the defaults: a full window, a snapshot of many parts, a queue of length one. */
+ * rare with the defaults: a log that is read back in many pieces, a snapshot of many parts, a queue of length one. */
 #pragma once
 
 #include "base/prng.h"

@@ -8,7 +8,8 @@
 
 void storm_lose_store(struct storm *s)
 {
-    /* a region need not survive the loss of one store while another one has lost its rows */
+    /* If the run damages the files of a store (damage.c), loses this same store. Otherwise a region could lose its rows
+     * on two stores, and it is not expected to survive that. */
     uint64_t id = s->draw.fragile != 0 ? s->draw.fragile : storm_random(s, 1, s->draw.stores);
     struct storm_machine *m = &s->machines[id - 1];
     storm_trace(s, "fault", "s%u is lost", (unsigned)m->id);

@@ -18,7 +18,8 @@
 static void store_failed(void *user, err_t rc, const char *why)
 {
     struct storm_machine *m = user;
-    /* true if the disk has a fault, or has had one lately */
+    /* If the disk has a fault, or has had one lately, the failure is expected: storm_machines_update() restarts the
+     * store. */
     m->stopped = m->shortage_until != 0 || m->io_errors_until != 0;
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
@@ -58,7 +59,7 @@ void storm_lanes_set(struct storm_machine *m)
         enum env_lane_kind kind = (enum env_lane_kind)i;
         sim_world_set_lane_delay(m->world, kind, calm ? 0 : d->lanes[i].late_ppm,
                                  d->lanes[i].late_max_ns);
-        if (calm) /* the stalls of an idle lane may have added up to a minute */
+        if (calm) /* stalls wait for the next job, so an idle lane may have a minute of them */
             sim_world_cancel_stalls(m->world, kind);
         bool fast = calm && !d->lanes[i].lasting;
         sim_world_set_lane_time(m->world, kind, d->lanes[i].job_min_ns,
@@ -130,7 +131,7 @@ static bool open_store(struct storm_machine *m)
     if (rc != ERR_OK && !faulty && !sim_disk_stopped(m->disk))
         storm_fail(s, "store %llu does not start: %s: %s", (unsigned long long)m->id, err_name(rc),
                    e.msg);
-    m->stopped = (m->stopped || m->io_errors_until != 0) && rc != ERR_OK;
+    m->stopped = (m->stopped || m->io_errors_until != 0) && rc != ERR_OK; /* false once it opens */
     return rc == ERR_OK;
 }
 
@@ -241,8 +242,8 @@ void storm_machine_stop(struct storm_machine *m)
     m->world = NULL;
 }
 
-/* Returns a random kind of crash. SIM_CRASH_KILL ends only the process. It is possible after a disk error too, because
- * an administrator may restart a node without a reboot: the page cache still has data that the disk lacks. */
+/* Returns a random kind of crash. SIM_CRASH_KILL ends only the process, so the page cache keeps data that
+ * the disk lacks. This kind is chosen even after a disk error: an administrator may restart a node without a reboot. */
 enum sim_crash storm_crash_kind(struct storm_machine *m)
 {
     static const enum sim_crash kinds[] = { SIM_CRASH_KILL,   SIM_CRASH_KILL,    SIM_CRASH_LOSE,
@@ -251,7 +252,8 @@ enum sim_crash storm_crash_kind(struct storm_machine *m)
 }
 
 /* Returns true if the fault that lasts until `*until_ns` is over. In the calm phase every fault is over. Sets
- * `*until_ns` to 0 only 30 s after the end, because a store with a stalled thread may notice the fault late. */
+ * `*until_ns` to 0 only 30 s after the end. Until then store_failed() accepts the fault as the reason for a failure,
+ * because a store with a stalled thread may notice the fault late. */
 static bool is_over(const struct storm *s, uint64_t *until_ns)
 {
     static const uint64_t late_ns = 30 * SECOND;

@@ -15,7 +15,8 @@ void storm_op_end(struct storm_op *op)
 {
     struct storm_client *c = op->client;
     struct storm *s = c->storm;
-    /* storm_clients_step() soon sends an exactly-once write without a result again */
+    /* If `exactly_once` is still set, the write has no result. It is kept, and storm_clients_step() sends it again
+     * after a short pause. */
     uint64_t pause_max_ns = op->exactly_once ? 50 * MS : s->draw.think_max_ns;
     c->wake_ns = storm_now(s) + storm_random_scaled(s, op->exactly_once ? MS : 1000, pause_max_ns);
     if (op->kind == STORM_SCAN)
@@ -220,8 +221,8 @@ void storm_ops_lost(struct storm_machine *m)
 
 /* ---- Writes as commands ---------------------------------------------------------------------- */
 
-/* Appends the request's Context (proto/kvrpc.proto): the newest stamp that the client has seen, and the number of a
- * exactly-once write. */
+/* Appends the request's Context (proto/kvrpc.proto): the newest stamp that the client has seen, and the sequence number
+ * of an exactly-once write. */
 static void put_context(const struct storm_op *op, struct buf *body)
 {
     const struct storm_client *c = op->client;
@@ -252,7 +253,7 @@ static void add_command(struct storm_op *op, enum command_kind kind, struct stor
     pb_append_u64(&w->bytes, /* namespace */ 2, NAMESPACE);
     pb_append_bytes(&w->bytes, /* key */ 3, BYTES(text));
     if (kind == COMMAND_CAS_DELETE)
-        pb_append_u64(&w->bytes, 4, 1);
+        pb_append_u64(&w->bytes, /* conditional */ 4, 1);
     if (cas)
         pb_append_u64(&w->bytes, kind == COMMAND_CAS ? 4 : 5, w->expected);
     if (!w->deletes) {

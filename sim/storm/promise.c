@@ -13,7 +13,7 @@ struct promise {
     raft_term replaced_in;
     raft_index offered;        /* index of the last snapshot that it was offered; 0: none */
     raft_term offered_in;      /* term of the leader that offered it */
-    struct region_epoch epoch; /* the newest one that it has named */
+    struct region_epoch epoch; /* the newest epoch in a message of the peer */
 };
 
 void promises_init(struct promises *p)
@@ -33,36 +33,36 @@ void promises_free(struct promises *p)
 /* Returns the record of a peer. Creates it if there is none. */
 static struct promise *promise_of(struct promises *p, raft_id peer)
 {
-    struct promise *one = map_get_u64(&p->by_peer, peer);
-    if (one != NULL)
-        return one;
-    one = calloc(1, sizeof *one);
-    if (one == NULL || map_put_u64(&p->by_peer, peer, one, NULL) != ERR_OK)
+    struct promise *promised = map_get_u64(&p->by_peer, peer);
+    if (promised != NULL)
+        return promised;
+    promised = calloc(1, sizeof *promised);
+    if (promised == NULL || map_put_u64(&p->by_peer, peer, promised, NULL) != ERR_OK)
         abort();
-    return one;
+    return promised;
 }
 
 /* Records that the peer has sent a message with this term. */
-static void add_term(struct promise *one, raft_term term)
+static void add_term(struct promise *promised, raft_term term)
 {
-    if (term > one->term)
-        one->term = term;
+    if (term > promised->term)
+        promised->term = term;
 }
 
 /* Records that the peer has voted for `candidate`. A leader, and a candidate that requests votes, have voted for
  * themselves. Returns ERR_DATA_LOSS if the peer has voted for another candidate in the same term. */
-static err_t add_vote(struct promise *one, const struct raft_msg *m, raft_id candidate,
+static err_t add_vote(struct promise *promised, const struct raft_msg *m, raft_id candidate,
                       struct err *e)
 {
-    add_term(one, m->term);
-    if (m->term < one->voted_in)
+    add_term(promised, m->term);
+    if (m->term < promised->voted_in)
         return ERR_OK; /* a late response to an old request */
-    if (m->term == one->voted_in && candidate != one->vote)
+    if (m->term == promised->voted_in && candidate != promised->vote)
         return err_set(e, ERR_DATA_LOSS, "peer %llu has voted for peers %llu and %llu in term %llu",
-                       (unsigned long long)m->from, (unsigned long long)one->vote,
+                       (unsigned long long)m->from, (unsigned long long)promised->vote,
                        (unsigned long long)candidate, (unsigned long long)m->term);
-    one->voted_in = m->term;
-    one->vote = candidate;
+    promised->voted_in = m->term;
+    promised->vote = candidate;
     return ERR_OK;
 }
 
@@ -70,19 +70,19 @@ static err_t add_vote(struct promise *one, const struct raft_msg *m, raft_id can
  * an earlier leader stays valid, unless a later leader may have replaced those entries. */
 static void add_ack(struct promises *p, const struct raft_msg *m)
 {
-    struct promise *one = promise_of(p, m->from);
-    add_term(one, m->term);
+    struct promise *promised = promise_of(p, m->from);
+    add_term(promised, m->term);
     /* index 0: the response only reports the current term to a former leader */
-    if (m->index == 0 || m->term < one->acked_in)
+    if (m->index == 0 || m->term < promised->acked_in)
         return;
-    bool replaced = m->term > one->acked_in && one->replaced_in > one->acked_in;
-    if (replaced || m->index > one->acked)
-        one->acked = m->index;
-    one->acked_in = m->term;
+    bool replaced = m->term > promised->acked_in && promised->replaced_in > promised->acked_in;
+    if (replaced || m->index > promised->acked)
+        promised->acked = m->index;
+    promised->acked_in = m->term;
     /* the peer has acknowledged entries after a snapshot that an earlier leader has offered to it */
-    if (one->offered != 0 && m->term > one->offered_in && m->index > one->offered) {
+    if (promised->offered != 0 && m->term > promised->offered_in && m->index > promised->offered) {
         p->overtaken = true;
-        one->offered = 0;
+        promised->offered = 0;
     }
 }
 
@@ -101,8 +101,9 @@ static void add_entries(struct promises *p, const struct raft_msg *m)
     p->offer = true;
 }
 
-/* Records the epoch of the sender. Only messages that always come from the replica itself count. Others may have the
- * epoch of a follower that has forwarded them, or that of the request if the store has no replica. */
+/* Records the epoch of the sender, but only for the types of messages that always carry the sender's own epoch. A
+ * forwarded message may have the epoch of the follower that has forwarded it. A response from a store without a replica
+ * may have the epoch of the request. */
 static void add_epoch(struct promises *p, const struct region_message *m)
 {
     bool is_own = m->raft.type == RAFT_MSG_APP || m->raft.type == RAFT_MSG_HEARTBEAT ||
@@ -155,23 +156,24 @@ err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
 
 err_t promises_check(const struct promises *p, const struct region_info *replica, struct err *e)
 {
-    const struct promise *one = map_get_u64(&p->by_peer, replica->peer_id);
-    if (one == NULL)
+    const struct promise *promised = map_get_u64(&p->by_peer, replica->peer_id);
+    if (promised == NULL)
         return ERR_OK;
-    if (replica->term < one->term)
+    if (replica->term < promised->term)
         return err_set(e, ERR_DATA_LOSS,
                        "region %llu, peer %llu: it is in term %llu, but has named term %llu",
                        (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
-                       (unsigned long long)replica->term, (unsigned long long)one->term);
+                       (unsigned long long)replica->term, (unsigned long long)promised->term);
     /* a leader of a later term may have replaced the acknowledged entries by fewer ones */
-    bool replaced = replica->term > one->acked_in && one->replaced_in > one->acked_in;
-    if (replica->last < one->acked && !replaced)
+    bool replaced =
+        replica->term > promised->acked_in && promised->replaced_in > promised->acked_in;
+    if (replica->last < promised->acked && !replaced)
         return err_set(e, ERR_DATA_LOSS,
                        "region %llu, peer %llu: its log ends at %llu, but it has acknowledged %llu "
                        "in term %llu",
                        (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
-                       (unsigned long long)replica->last, (unsigned long long)one->acked,
-                       (unsigned long long)one->acked_in);
+                       (unsigned long long)replica->last, (unsigned long long)promised->acked,
+                       (unsigned long long)promised->acked_in);
     return ERR_OK;
 }
 
@@ -186,15 +188,16 @@ static bool is_learner(const struct region_info *replica)
 err_t promises_check_epoch(const struct promises *p, const struct region_info *replica,
                            struct err *e)
 {
-    const struct promise *one = map_get_u64(&p->by_peer, replica->peer_id);
+    const struct promise *promised = map_get_u64(&p->by_peer, replica->peer_id);
     /* A learner that applies its own removal keeps the old meta on disk (region/apply_admin.c). So after a crash it may
      * lack this one change of peers. */
     uint64_t conf_ver = replica->conf_ver + is_learner(replica);
-    if (one == NULL || (conf_ver >= one->epoch.conf_ver && replica->version >= one->epoch.version))
+    if (promised == NULL ||
+        (conf_ver >= promised->epoch.conf_ver && replica->version >= promised->epoch.version))
         return ERR_OK;
-    return err_set(e, ERR_DATA_LOSS,
-                   "region %llu, peer %llu: it has epoch %llu.%llu, but has named %llu.%llu",
-                   (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
-                   (unsigned long long)replica->conf_ver, (unsigned long long)replica->version,
-                   (unsigned long long)one->epoch.conf_ver, (unsigned long long)one->epoch.version);
+    return err_set(
+        e, ERR_DATA_LOSS, "region %llu, peer %llu: it has epoch %llu.%llu, but has named %llu.%llu",
+        (unsigned long long)replica->id, (unsigned long long)replica->peer_id,
+        (unsigned long long)replica->conf_ver, (unsigned long long)replica->version,
+        (unsigned long long)promised->epoch.conf_ver, (unsigned long long)promised->epoch.version);
 }

@@ -36,7 +36,7 @@ MUST_USE err_t promises_add(struct promises *p, struct bytes batch, struct err *
  * messages have said. */
 MUST_USE err_t promises_check(const struct promises *p, const struct region_info *replica,
                               struct err *e);
-/* Returns ERR_DATA_LOSS if the replica has an older epoch than its messages have named. That is allowed only if its
- * store could not restore a snapshot when it started. */
+/* Returns ERR_DATA_LOSS if the replica has an older epoch than one that it has sent in a message. Skip this check
+ * if its store may have failed to restore a snapshot when it started: only then an older epoch is allowed. */
 MUST_USE err_t promises_check_epoch(const struct promises *p, const struct region_info *replica,
                                     struct err *e);

@@ -112,8 +112,8 @@ static void check_everything(struct storm *s, const char *when)
     storm_check_open_files(s, when);
 }
 
-/* Lets a crash undo a snapshot, as the last fault of the run. During the storm the store soon falls behind again, and
- * its next snapshot hides what has gone wrong. */
+/* Plays the scene in which a crash undoes a snapshot, and checks everything directly afterwards. During the storm this
+ * scene can miss a bug: the store soon falls behind again, and its next snapshot repairs the wrong state. */
 static void undo_last_snapshot(struct storm *s)
 {
     s->calm = false;
@@ -179,7 +179,7 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     }
     check_everything(s, "after the storm");
     storm_scene_play_some(s);
-    for (unsigned i = 0; i < 2 && s->draw.fragile != 0; i++) /* the scene often ends early */
+    for (unsigned i = 0; i < 2 && s->draw.fragile != 0; i++) /* twice: the scene often gives up */
         undo_last_snapshot(s);
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");

@@ -110,8 +110,9 @@ static void restart(struct storm *s, struct storm_machine *m)
         run_with_clients(s, 2 * MS);
 }
 
-/* Waits until the leader of the region has deleted the entry after `last`. For that its engine flushes now and then.
- * Returns false if the entry is still there after `max_ns`. `leader` NULL: it is not known. */
+/* Waits until a member whose log ends at `last` needs a snapshot, because the leader has deleted the next entry.
+ * Flushes the leader's engine now and then, so that the leader can shorten its log. Returns false if the entry is still
+ * there after `max_ns`. `leader` NULL: the function looks for the leader. */
 static bool wait_until_behind(struct storm *s, struct storm_machine *leader, uint64_t region,
                               raft_index last, uint64_t max_ns)
 {
@@ -213,9 +214,9 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
 {
     const struct region_info info = l->info; /* its range is valid only in this turn */
     struct storm_machine *old = l->machine, *next = NULL, *third = NULL;
-    bool lags = storm_chance(s, 500000); /* the third member is behind from the beginning */
-    bool crashes = !lags && storm_chance(s, 500000);
-    bool misses = lags || storm_chance(s, 500000); /* it gets no entries of the next leader */
+    bool lags = storm_chance(s, 500000);             /* `third` is behind from the beginning */
+    bool crashes = !lags && storm_chance(s, 500000); /* `old` crashes while it is cut off */
+    bool misses = lags || storm_chance(s, 500000);   /* `third` gets no entries of `next` */
     bool quiet = storm_chance(s, 500000); /* clients begin no requests until `old` leads again */
     if (count_voters(&info) < 3 || !storm_accepts_changes(l) ||
         !storm_clients_focus_on(s, &l->info))
@@ -298,7 +299,7 @@ static void interrupt_catch_up(struct storm *s, const struct storm_leader *l)
 {
     const uint64_t region = l->info.id;
     struct storm_machine *late = member_except(s, &l->info, l->machine, NULL), *leader = l->machine;
-    struct region_info ahead, behind;
+    struct region_info ahead, behind; /* the replicas of `leader` and of `late` */
     if (late == NULL || !storm_clients_focus_on(s, &l->info))
         return;
     storm_trace(s, "scene", "region %llu: s%u crashes while it catches up",
@@ -384,7 +385,7 @@ static bool begin_merge(struct storm *s, uint64_t region)
         const struct storm_leader *l = left_neighbour_of(s, region);
         if (l == NULL)
             continue;
-        s->merged.region = 0;
+        s->merged.region = 0; /* storm_change_merge() sets it if it proposes the merge */
         storm_change_merge(s, l);
         storm_machine_wake(l->machine);
         if (s->merged.region == l->info.id)
@@ -398,6 +399,7 @@ static bool begin_merge(struct storm *s, uint64_t region)
 static void overlap_merges(struct storm *s, const struct storm_leader *l)
 {
     struct storm_machine *leader = l->machine;
+    /* two splits of one region make the three neighbours */
     uint64_t left = widest_region_on(s, leader), right = left != 0 ? split_off(s, left) : 0;
     uint64_t middle = right != 0 ? split_off(s, left) : 0;
     struct region_info info;
@@ -420,10 +422,11 @@ static void overlap_merges(struct storm *s, const struct storm_leader *l)
 
 /* ---- A crash undoes a snapshot, and merges after it ------------------------------------------- */
 
-/* Merges a region into its left neighbour. From the time at which `m` has applied the fence, its engine flushes no
- * more, and `unaware` (NULL: no store) gets no messages of the neighbour. That must not happen earlier: snapshots need
- * the lane of flushes, and a merge begins only when all members are up to date. Returns the id of the neighbour; 0: the
- * merge was not done in 5 s. */
+/* Merges a region into its left neighbour. Returns the id of the neighbour; 0: the merge was not done in 5 s.
+ *
+ * When `m` has applied the fence, the first step of the merge, two faults begin. The BULK lane of `m` stalls, so that
+ * its engine flushes no more. And `unaware` (NULL: no store) gets no more messages of the neighbour. If they began
+ * earlier, they would prevent the merge: it needs all members up to date, and snapshots use the BULK lane too. */
 static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_machine *m,
                                 const struct storm_machine *unaware)
 {
@@ -444,6 +447,7 @@ static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_m
             if (unaware != NULL)
                 s->muted = (struct storm_muted){ left, unaware->id };
         }
+        /* the merge is done when the neighbour's leader has no replica of the region, and nobody leads the region */
         struct storm_machine *leader = leader_except(s, left, NULL);
         if (leader != NULL && !find_replica(leader, region, &info) &&
             leader_except(s, region, NULL) == NULL)
@@ -459,9 +463,10 @@ static bool is_installing(struct storm_machine *m, struct bytes key)
     return storm_machine_is_up(m) && region_info_at(m->regions, key, &info) == ERR_UNAVAILABLE;
 }
 
-/* Merges the region into its left neighbour, which is then split again at the same key, and restarts `m`. Another
- * member misses the merge, so it can still lead the region. If `m` has lost the rows of the region, it gets snapshots
- * from both sides of the merge. That of the neighbour is late; it often arrives while the other one is installed. */
+/* Merges the region into its left neighbour, splits the neighbour again at the same key, and restarts `m`. The member
+ * `other` misses the merge, so it can still lead the old region. If `m` has lost the rows of the region, it gets two
+ * snapshots: one of the old region, and one of the neighbour. The neighbour's snapshot is delayed, so that it often
+ * arrives while `m` installs the snapshot of the old region. */
 static void merge_without_a_member(struct storm *s, uint64_t region, struct storm_machine *m)
 {
     const struct storm_leader *l = left_neighbour_of(s, region);
@@ -494,7 +499,8 @@ static void merge_without_a_member(struct storm *s, uint64_t region, struct stor
         run_with_clients(s, 2 * MS);
     if (is_installing(m, key))
         sim_world_stall_lane(m->world, ENV_LANE_LOG, storm_random(s, late_ns / 2, 2 * late_ns));
-    /* the region is fenced, so only new leaders add entries to its log */
+    /* Makes the log of the old region grow, by transferring its leadership back and forth. The region is fenced and
+     * accepts no writes, but each new leader appends an entry. */
     for (end += 2 * late_ns; storm_now(s) < end; play_for(s, 100 * MS))
         if ((leader = leader_except(s, region, NULL)) != NULL) {
             (void)!region_transfer(leader->regions, region, leader == m ? other->id : m->id, NULL);
@@ -503,9 +509,12 @@ static void merge_without_a_member(struct storm *s, uint64_t region, struct stor
     s->quiet = false;
 }
 
-/* The member is down until it needs a snapshot of a new region. After that snapshot its engine flushes no more. The
- * region is merged into its left neighbour, and often that one into the next. Then the member crashes. So its start
- * needs the snapshot file (damage.c) of a region that has ended on the other stores. */
+/* The scene:
+ *   1. A split creates a region. The fragile store (damage.c) stays down until it needs a snapshot of this region.
+ *   2. The store installs the snapshot. Its engine does not flush the rows.
+ *   3. The region is merged into its left neighbour, and often this neighbour into its own left neighbour.
+ *   4. The store crashes.
+ * So its next start needs the snapshot file of a region that no longer exists on the other stores. */
 void storm_scene_undo_snapshot(struct storm *s)
 {
     struct storm_machine *m = &s->machines[s->draw.fragile - 1];
@@ -521,7 +530,7 @@ void storm_scene_undo_snapshot(struct storm *s)
     raft_index last = info.last;
     storm_fault_crash(m, CUT_NS);
     bool is_behind = wait_until_behind(s, /* leader */ NULL, region, last, 10 * SECOND);
-    m->up_at_ns = 0;
+    m->up_at_ns = 0; /* it starts again at the next update */
     if (!is_behind)
         return;
     /* waits until a snapshot has replaced the member's log */
@@ -575,7 +584,8 @@ void storm_scene_restart_one(struct storm *s)
     struct storm_leader l = s->leaders[storm_random(s, 0, s->leader_count - 1)];
     struct storm_machine *m = &s->machines[storm_random(s, 0, s->draw.stores - 1)];
     if (learner_of(s, &l.info) == NULL && m != l.machine) {
-        /* the first step of a move to `m` adds a learner there; that of a move away makes its voter a learner */
+        /* Gives `m` a learner, with the first step of a move. If `m` has no peer, the region moves to `m`, which adds a
+         * learner. If `m` has a voter, the region moves away from `m`, which demotes this voter. */
         storm_change_move(s, &l, storm_stores_of(&l.info) ^ 1u << m->id);
         storm_machine_wake(l.machine);
     } else if (m != l.machine) {

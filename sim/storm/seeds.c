@@ -20,6 +20,7 @@ struct job {
     struct sim_process process;
 };
 
+/* Runs in the child process of a job. */
 static void run(void *arg, void *result)
 {
     const struct job *job = arg;
@@ -44,9 +45,9 @@ static void finish(struct job *job, struct storm_result *ret)
     snprintf(ret->why, sizeof ret->why, "%s", why);
 }
 
-/* Runs the seed of a run again, unless the run has failed. If the hash or the verdict differs, `ret` becomes a
- * failure. */
-static void check_repeats(const struct job *job, struct storm_result *ret)
+/* Runs the job's seed a second time, unless its result `ret` is a failure. If the second hash or verdict differs from
+ * the first, `ret` becomes a failure. */
+static void check_deterministic(const struct job *job, struct storm_result *ret)
 {
     struct job again = { .seed = job->seed };
     struct storm_result other;
@@ -83,7 +84,7 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             c->changes_of_limits, c->losses, c->time_skips);
 }
 
-/* Prints why a run has not passed. `only_seed`: prints a summary of the run first. */
+/* If the run has not passed, prints why. `only_seed`: the plan has no other seed; then always prints a summary. */
 static void print_result(const struct job *job, const struct storm_result *r, bool only_seed,
                          FILE *out)
 {
@@ -109,7 +110,7 @@ struct sum {
 
 static void sum_add(struct sum *sum, const struct storm_result *r)
 {
-    const uint64_t *from = (const uint64_t *)&r->counts;
+    const uint64_t *from = (const uint64_t *)&r->counts; /* all its fields are uint64_t */
     uint64_t *to = (uint64_t *)&sum->counts;
     for (size_t i = 0; i < sizeof r->counts / sizeof *from; i++)
         to[i] += from[i];
@@ -146,7 +147,7 @@ int storm_seeds(const struct storm_plan *plan, FILE *out)
         struct storm_result r;
         finish(job, &r);
         if (plan->count > 1 && sum.ended % TWICE_EVERY == 0)
-            check_repeats(job, &r);
+            check_deterministic(job, &r);
         print_result(job, &r, plan->count == 1, out);
         sum_add(&sum, &r);
         print_progress(&sum, plan->count, out);

@@ -31,7 +31,7 @@ static void transfer_all(struct storm_machine *m)
 
 void storm_service_set_limits(struct storm_machine *m, struct region_config limits)
 {
-    /* 0 stands for the default only when a store is opened */
+    /* region_store_open() replaces 0 by the default, but region_store_change_limits() does not */
     if (limits.copy_bytes_per_s == 0)
         limits.copy_bytes_per_s = 64 << 20;
     region_store_change_limits(m->regions, &limits);

@@ -97,9 +97,10 @@ struct storm_draw {
     uint64_t fault_every_ns[STORM_FAULTS];
     uint64_t service_every_ns[STORM_SERVICES]; /* the same for the calls of service.c */
     uint32_t aim_ppm; /* probability that a fault is planned to hit a region while it changes */
-    /* most time that a fault lasts, and that a machine is down */
+    /* the longest time that a fault lasts, and the longest time that a machine is down */
     uint64_t fault_max_ns, down_max_ns;
-    uint32_t away_ppm; /* probability that a machine is down for 2 to 12 s instead */
+    uint32_t
+        away_ppm; /* probability that a machine is down for 2 to 12 s, whatever down_max_ns is */
 };
 
 struct storm_machine {
@@ -123,7 +124,8 @@ struct storm_machine {
     uint64_t io_errors_until; /* until when its disk has errors; 0: it has had none lately */
     /* the store has stopped because of the shortage or an error of the disk, and will be restarted */
     bool stopped;
-    /* at its last start the disk had a fault, or snapshot files may have had one */
+    /* Its last start may have failed to restore a snapshot: the disk had a fault, or the run has the faults of
+     * damage.c. Then the epochs of its replicas are not checked (promises_check_epoch()). */
     bool start_was_hindered;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
@@ -203,7 +205,8 @@ struct storm_system {
     uint32_t namespaces[STORM_NAMES_MAX]; /* their ids; 0: the creation was not acknowledged */
 };
 
-/* A region, and the machine that leads it. `info.start` and `info.end` are valid until the next turn. */
+/* A region, and the machine that leads it. `info.start` and `info.end` are borrowed from the store, and are
+ * valid until the next turn of its event loop. */
 struct storm_leader {
     struct storm_machine *machine;
     struct region_info info;
@@ -318,7 +321,8 @@ void storm_machines_update(struct storm *s);
 bool storm_machine_is_up(const struct storm_machine *m); /* false also while it is frozen */
 /* Chooses a random machine. Returns NULL if that machine is not up. */
 struct storm_machine *storm_machine_random(struct storm *s);
-/* Makes the machine run a turn. Call it after a region_*() call that does not come from a callback of this machine. */
+/* Makes the machine run a turn of its event loop.
+ * Call it after a region_*() call that does not come from a callback of this machine. */
 void storm_machine_wake(struct storm_machine *m);
 /* Sets how slow the lanes and the disk of the machine are: as drawn for the run, or faster in the calm phase. */
 void storm_lanes_set(struct storm_machine *m);
@@ -335,16 +339,16 @@ enum sim_crash storm_crash_kind(struct storm_machine *m); /* returns a random ki
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns);
 /* Sets the wall clock of a machine that has just booted. */
 void storm_clock_boot(struct storm_machine *m);
-/* Called before a store receives a message or stops. If the store has been alone since its start, and has made stamps
- * of the future meanwhile, notes how far ahead they are. */
+/* Called before a store receives a message or stops. A store that has received no message since its start may have
+ * made stamps of the future with a wrong clock. If it has, records in `stamps_ahead_ns` how far ahead they are. */
 void storm_clock_end_time_alone(struct storm_machine *m);
-/* Sets all clocks ahead to the time of these stamps, if there are any. */
+/* Sets all clocks ahead by `stamps_ahead_ns` in total, so that no recorded stamp is in the future any more. */
 void storm_clock_skip_ahead(struct storm *s);
 
 /* ---- wire.c ---- */
 
 void storm_wire_send(void *machine, uint64_t store, struct buf *body); /* region_transport.send */
-/* Drops the messages from one store to another for `ns`; 0: no longer. */
+/* Drops the messages from one store to another for `ns`. `ns` 0 ends a cut. */
 void storm_wire_cut(struct storm *s, uint64_t from, uint64_t to, uint64_t ns);
 /* Called when the machine goes down: some messages on their way to it are held until it is up again, the others are
  * lost. `reset`: the other stores notice that their connections to it have ended. */
@@ -433,13 +437,13 @@ void storm_change_delete_removed(struct storm *s);
 /* ---- scene.c ---- */
 
 void storm_scene(struct storm *s); /* plays a scene, which takes some seconds */
-/* Plays some scenes, each from and to settled regions, in the calm phase. So no other fault disturbs a scene, or hides
- * what has gone wrong in it. */
+/* Plays some scenes in the calm phase, and lets the regions settle after each. So no other fault disturbs a scene, or
+ * hides what has gone wrong in it. */
 void storm_scene_play_some(struct storm *s);
 /* Crashes one store and starts it again, while no client sends requests. Often the store has a learner of a region
  * that hibernates. The regions must be settled. */
 void storm_scene_restart_one(struct storm *s);
-/* Plays the scene in which a crash undoes a snapshot on the fragile store. The run must have such a store. */
+/* Plays the scene in which a crash undoes a snapshot on the store `draw.fragile`, which must not be 0. */
 void storm_scene_undo_snapshot(struct storm *s);
 
 /* ---- fault.c ---- */
@@ -475,7 +479,7 @@ void storm_service_stop(struct storm_machine *m);
 
 /* ---- lose.c ---- */
 
-/* Crashes a store, which does not start again: the fragile one, or a random one if there is none. */
+/* Crashes a store, which stays down until storm_lose_end(): `draw.fragile`, or a random store if that is 0. */
 void storm_lose_store(struct storm *s);
 /* Takes the next step to replace the replicas of the lost store. */
 void storm_lose_replace(struct storm *s);
@@ -493,7 +497,8 @@ bool storm_accepts_changes(const struct storm_leader *l);
 void storm_check_settles(struct storm *s, const char *when);
 /* Checks that all replicas of each region have the same rows. */
 void storm_check_replicas(struct storm *s, const char *when);
-/* Fails the run if a store keeps more files open than a store at rest needs, however many regions it has. */
+/* Fails the run if a store has more files open than an idle store needs. The limit does not grow with the number of
+ * regions. */
 void storm_check_open_files(struct storm *s, const char *when);
 /* Writes the regions of all stores to the trace. */
 void storm_trace_regions(struct storm *s);

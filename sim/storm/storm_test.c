@@ -39,9 +39,9 @@ TEST(storm_with_a_trace_is_the_same)
     CHECK(r.counts.splits > 0 && r.counts.snapshots > 0);
 }
 
-/* In this run a store has missed several splits of a region. It refuses snapshots of the right halves until it has one
- * of the left half. The store that leads these regions sends few snapshots at a time, so it must not always choose
- * right halves. */
+/* In this run a store has missed several splits of a region. It refuses snapshots of the right halves until it has
+ * installed a snapshot of the left half. The store that leads these regions sends only a few snapshots at a time. If it
+ * always chose right halves, the regions would never settle. */
 TEST(storm_with_many_refused_snapshots_comes_to_rest)
 {
     CHECK(result_of(98000860, /* traced */ false).counts.snapshots > 0);
@@ -61,8 +61,8 @@ TEST(storm_damages_and_delays_snapshot_files)
 
 /* ---- Promises -------------------------------------------------------------------------------- */
 
-/* Records that peer `m.from` has sent a message, or peer 11 if `m.from` is RAFT_NONE. Its epoch is 2.4. Returns the
- * result of promises_add(). */
+/* Passes the message to promises_add(), with conf_ver 2 and version 4, and returns the result. The sender is peer 11,
+ * unless `m.from` is set. */
 static err_t send_message(struct promises *p, struct raft_msg m)
 {
     struct region_message message = { .region_id = 7, .conf_ver = 2, .version = 4, .raft = m };

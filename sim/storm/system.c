@@ -91,8 +91,8 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
     uint64_t last_ts = rows->last_commit_ts(rows->self);
     struct mvcc_batch batch = { .mutations = mutations, .start_ts = last_ts };
     batch.commit_ts = region_hlc(w->machine->regions);
-    /* Sometimes up to an hour after the last batch, so that old versions of rows are deleted. The lowest 16 bits
-     * of a stamp are its counter. */
+    /* Sometimes commits up to an hour after the last batch, so that old versions of rows expire and are deleted. The
+     * milliseconds of a stamp begin at bit 16. */
     if (storm_chance(s, 300000))
         batch.commit_ts = last_ts + (storm_random(s, 0, 3600 * 1000) << 16);
     w->raises_count = storm_chance(s, 500000);
@@ -149,10 +149,10 @@ static void begin_write(struct storm *s, struct storm_machine *leader)
     if (w == NULL)
         abort();
     w->machine = leader;
-    uint64_t what = storm_random(s, 0, 5);
-    if (what == 0)
+    uint64_t choice = storm_random(s, 0, 5);
+    if (choice == 0)
         make_window(s, w);
-    else if (what == 1 && s->system.names < STORM_NAMES_MAX)
+    else if (choice == 1 && s->system.names < STORM_NAMES_MAX)
         make_namespace(s, w);
     else
         make_batch(s, w);

@@ -78,7 +78,7 @@ static bool draw_held(struct storm *s)
 }
 
 /* Sometimes causes a fault that makes a snapshot late: the next leader sends newer entries to the receiver before the
- * snapshot has arrived. Called when `m` sends store `other` a batch that has set at least one of these fields:
+ * snapshot has arrived. Called when `m` sends a batch to store `other`, if promises_add() has set one of these flags:
  *
  *   promises.offer       `m` offers a snapshot to `other`. The fault hits `m` before the whole snapshot is sent.
  *   promises.overtaken   `m` acknowledges newer entries to `other`, the next leader. Messages from `other` are lost for
@@ -121,7 +121,7 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
     if (store == 0 || store > s->draw.stores)
         storm_fail(s, "store %u sends to store %llu, which does not exist", (unsigned)m->id,
                    (unsigned long long)store);
-    /* what a crashing store sends is lost */
+    /* what a crashing (`dead`) store sends is lost, so it promises nothing */
     if (!m->dead && promises_add(&s->promises, buf_bytes(body), &e) != ERR_OK)
         storm_fail(s, "store %u: %s", (unsigned)m->id, e.msg);
     if (!m->dead && (s->promises.offer || s->promises.overtaken))

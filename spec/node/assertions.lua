@@ -24,7 +24,7 @@ local function try_request(f)
   if not answer and db then
     db:close()
     db, facts = nil, nil
-    endpoints = endpoints:gsub('^([^,]*),(.*)$', '%2,%1')
+    endpoints = endpoints:gsub('^([^,]*),(.*)$', '%2,%1') -- moves the first endpoint to the end
   end
   return answer
 end
@@ -47,7 +47,7 @@ while goes_on() do
     return results and not results[1].error and results[1]
   end)
   if result then
-    -- A repeated assertion has the stamp of its first attempt. That one is greater than `seen`, too.
+    -- This holds after a retry too: it may return the stamp of an earlier attempt, which was also sent after `seen`.
     assert(result.stamp > seen, 'a later assertion has no greater stamp')
     acknowledged[record], seen, count, record = result.stamp, result.stamp, count + 1, nil
   end
@@ -71,7 +71,7 @@ for i = 0, SUBJECTS - 1 do
   local found
   repeat found = try_request(function() return find(subject) end) until found or os.time() > check_deadline
   for _, one in ipairs(assert(found, 'no node returns the assertions')) do
-    -- If `record` is not nil, it was never acknowledged, and may be stored or not.
+    -- `record` is nil, or the last assertion if no node has acknowledged it. That assertion may be stored or not.
     assert(one.record == record or acknowledged[one.record] == one.stamp, 'an assertion has another stamp, or is there twice')
     if one.record ~= record then
       acknowledged[one.record] = nil

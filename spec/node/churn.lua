@@ -32,7 +32,7 @@ local changes = {
   end,
   move = function(id, stores)
     local to = 1
-    while stores[to] and to < STORES do to = to + 1 end
+    while stores[to] and to < STORES do to = to + 1 end -- the first store without a replica
     return 'region.move', ('{"id":%d,"from":%d,"to":%d}'):format(id, math.random(STORES), to)
   end,
 }

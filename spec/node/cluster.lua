@@ -31,6 +31,7 @@ local function endpoints(count, first)
   return table.concat(all, ',')
 end
 
+-- Writes the config of node i. The first MEMBERS nodes form a new cluster; a later node joins it.
 local function write_config(dir, i)
   local stores = ''
   for k = 1, MEMBERS do stores = stores .. ("{ id = %d, address = '%s' }, "):format(k, endpoint(k)) end
@@ -189,6 +190,7 @@ function cluster:cut_power()
   self:kill(1, 2, 3)
   shell.run('umount %s/disk', self.dir)
   -- `ip netns exec` has mounted the file system once more for each node. These mounts end soon after the processes.
+  -- The file system may be mounted again only when they are gone: then no loop device uses the image.
   shell.await(WAIT_S, 'the file system ends', function() return shell.run('losetup -j %s/image', self.dir) == '' end)
   self:power_on()
   return shell.read(self.dir .. '/disk/canary') == ''
@@ -252,6 +254,7 @@ end
 function cluster:metric(i, name, label)
   local function ask() return with_node(i, function(db) return db:admin('metrics', ('{"prefix":"%s"}'):format(name)) end) end
   local text = self:process_state(i) and (ask() or ask())
+  -- `text` is JSON; the pattern captures the value of the first metric with this name and label
   local pattern = ('"name":"%s","labels":"[^}]-%s[^}]-","value":([%%d.e+-]+)'):format(name, label or '')
   return text and tonumber(text:match(pattern))
 end
@@ -274,7 +277,7 @@ function cluster:wait_for_write()
   return took
 end
 
--- Returns the number of scans that node i has answered itself.
+-- Returns the number of scans that node i has answered itself. In the patterns, `..` matches an escaped quote.
 local function scans(c, i)
   local name = 'flotilla_requests_total'
   return (c:metric(i, name, 'RawScan..,code=..OK') or 0) + (c:metric(i, name, 'CasScan..,code=..OK') or 0)
@@ -284,8 +287,8 @@ end
 function cluster:rows(i)
   local before = scans(self, i)
   local text = with_node(i, function(db)
-    -- Node i may now answer from its own replicas, once they have all writes that are older than 1 ms. These are all
-    -- writes, because no client writes any more.
+    -- Allows stale reads, so that node i answers from its own replicas even as a follower. They may miss only the
+    -- writes of the last 1 ms, and there are none: the clients have stopped.
     db:set_staleness(1)
     local rows = {}
     for _, scan in ipairs { 'scan', 'cas_scan' } do
@@ -309,7 +312,7 @@ local function wait_until_whole(c)
 end
 
 --- Waits until all replicas have the same rows, and returns a summary. With four nodes, only waits until every region
---- has its replicas: no store has to have all regions, so the rows of stores cannot be compared.
+--- has its replicas: each store may have other regions, so the rows of stores cannot be compared.
 function cluster:wait_until_equal()
   if self.count > MEMBERS then return wait_until_whole(self) end
   return shell.await(WAIT_S, 'all replicas have the same rows', function()

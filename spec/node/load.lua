@@ -3,8 +3,8 @@
 --   luajit load.lua ENDPOINTS HISTORY RUN NUMBER [STALE_MS]
 --
 -- Each RUN uses its own keys. NUMBER is the number of this process. The program ends when its standard input is
--- closed, or after a minute. STALE_MS tests the checker: reads may return values that are this old, and are recorded as
--- fresh ones. The checker must find such reads.
+-- closed, or after a minute. STALE_MS tests the checker: reads may return values that are this old, but the history
+-- records them as ordinary reads. The checker must then report that the history is not linearizable.
 local flotilla = require 'flotilla'
 local ffi = require 'ffi'
 ffi.cdef [[
@@ -15,7 +15,7 @@ int poll(struct load_poll *, unsigned long, int);
 ]]
 local endpoints, path, run, number, stale_ms = arg[1], arg[2], arg[3], tonumber(arg[4]), tonumber(arg[5])
 local CALLERS, KEYS, MAX_NS = 5, 10, 60e9
-local EXACTLY_ONCE = number == 3 -- this process uses exactly-once writes
+local EXACTLY_ONCE = number == 3 -- only process 3 uses exactly-once writes
 
 local time = ffi.new 'struct load_time'
 local function now()
@@ -67,6 +67,7 @@ local function new_batch(client)
   return batch, writes
 end
 
+-- Each function sends an operation. The last argument of queue:...() is a tag: the result has it in `done.tag`.
 local submit = {
   get = function(op) return queue:get(op.key, op) end,
   put = function(op) return queue:put(op.key, op.value, op) end,
@@ -118,10 +119,12 @@ local function record(op, outcome, version, saw)
   local function field(name, value) return value and (',"%s":%s'):format(name, value) or '' end
   local function text(name, value) return value and (',"%s":"%s"'):format(name, value) or '' end
   version = version and tonumber(version)
-  -- if the key has no value now, its next write must expect version 0
+  -- Remembers the version that the next write of the key expects: 0 if the key has no value now. It has a value if
+  -- the response shows one, or if this operation has just written one.
   if version then versions[op.key] = (saw or outcome == 'ok' and op.kind == 'cas') and version or 0 end
   local absent = version and outcome == 'conflict' and op.kind == 'cas' and not saw
-  -- If an exactly-once write was sent again, its response may have no value although the key has one.
+  -- If an exactly-once write was sent again, its response may have no value although the key has one. So such a
+  -- conflict does not prove that the key is absent, and is recorded without a version.
   if EXACTLY_ONCE and absent then version, absent = nil, nil end
   history:write(('{"client":%d,"op":"%s","key":"%s","call":%.0f,"return":%.0f,"outcome":"%s"'):format(
     op.client, op.kind, op.key, op.call, at, outcome), text('value', op.value), field('expected', op.expected),
@@ -138,6 +141,7 @@ local function record_batch(op, done)
     local result = done.results[i]
     local outcome = not none_done and outcomes[result.code] or 'failed'
     write.call = op.call
+    -- only a successful versioned write has a version
     record(write, outcome, outcome == 'ok' and write.expected and result.version)
   end
 end
@@ -149,11 +153,11 @@ local deadline = now() + MAX_NS
 -- Returns true until the standard input is closed or the time is over.
 local function goes_on() return ffi.C.poll(input, 1, 0) == 0 and now() < deadline end
 
--- Sends operations for a second, and records them. Each call opens a new handle, which tries another node first: an old
--- handle would read only from the leader that it has found.
+-- Sends operations for a second, and records them. Each call opens a new handle, which begins with the next endpoint.
+-- An old handle would send all reads to the leader that it has found, and the other nodes would get none.
 local function send_for_one_second()
   db = flotilla.open { endpoint = endpoints, timeout_ms = 500, connect_ms = 300 }
-  endpoints = endpoints:gsub('^([^,]*),(.*)$', '%2,%1')
+  endpoints = endpoints:gsub('^([^,]*),(.*)$', '%2,%1') -- moves the first endpoint to the end
   if not db then return ffi.C.poll(nil, 0, 20) end -- no node responds: pause before the next attempt
   if stale_ms then db:set_staleness(stale_ms) end
   db:set_exactly_once(EXACTLY_ONCE)

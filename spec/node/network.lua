@@ -25,8 +25,9 @@ local function make_slow()
   network.delay = assert(io.popen(('luajit %s/delay.lua slow %d'):format(arg[0]:match '^(.*)/' or '.', DELAY_MS), 'w'))
   shell.await(10, 'the device `slow` exists', function() return shell.read('/proc/net/dev'):find 'slow:' end)
   sh 'ip link set slow up'
-  -- else the kernel drops packets that come from `slow`, because it would not send their answers there
+  -- Switches reverse-path filtering off. It would drop packets from `slow`, because their answers take another route.
   sh 'for file in all slow; do echo 0 >/proc/sys/net/ipv4/conf/$file/rp_filter; done'
+  -- A packet that comes back from `slow` uses the main routing table. Otherwise it would be sent to `slow` again.
   sh('ip route add default dev slow table %d && ip rule add pref 100 iif slow lookup main', SLOW)
   return true
 end
@@ -36,6 +37,7 @@ function network.make()
   if not network.own then return end
   sh 'mount -t tmpfs tmpfs /run && mkdir /run/netns' -- ip stores the names of namespaces there
   sh 'ip link set lo up && echo 1 >/proc/sys/net/ipv4/ip_forward'
+  -- a veth device needs a peer: packets sent to `hole` arrive at `bottom`, which discards them
   sh 'ip link add hole type veth peer name bottom && ip link set hole up arp off && ip link set bottom up'
   sh('ip route add default dev hole table %d', HOLE)
   for i = 1, 4 do

@@ -52,6 +52,7 @@ local function stop_load_and_check(pipes, dir, s)
   if output ~= '' then error('the load failed: ' .. output, 0) end
   local code, out = shell.run('%s --merge --quiet --min-ops %d %s/history.? >%s/verdict; echo $?; cat %s/verdict',
     os.getenv 'HISTORY_CHECK', ANSWERS_MIN, dir, dir, dir):match '^(%d+)\n(.*)'
+  -- the checker exits with 0 if the history is linearizable, and with 1 if it is not
   if tonumber(code) ~= (s.stale_ms and 1 or 0) then error(out, 0) end
   local verdict = out:match 'all files: ([^\n]*)$'
   return verdict, tonumber(verdict:match '(%d+) answered')
@@ -108,6 +109,7 @@ end
 local function why_skipped(s, c)
   if s.needs == 'network' and not network.own then return 'no network namespaces here, or no ip (package iproute2)' end
   if s.needs == 'delay' and not network.can_delay then return 'no network namespaces or no /dev/net/tun here' end
+  -- the second line of `mount_error` is the output of the command that has failed
   if s.needs == 'disk' and not c.can_lose_power then return 'no mount: ' .. tostring(c.mount_error):match '[^\n]*\n?([^\n]*)' end
 end
 
@@ -139,7 +141,7 @@ local function finish()
   c = nil
 end
 
--- Runs a scenario on a cluster of `nodes` nodes, the present one or a new one, and prints its result.
+-- Runs a scenario and prints its result. Reuses the current cluster if it has `nodes` nodes; otherwise makes a new one.
 local function run_and_report(s, number, nodes)
   local began = shell.now()
   if c and c.count ~= nodes then finish() end

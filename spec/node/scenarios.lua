@@ -33,14 +33,14 @@ local function led_by_another(c)
 end
 
 -- Returns a scenario in which the leader's clock is set ahead by `seconds`, or back if `seconds` is negative.
-local function clock_steps(where, seconds)
+local function clock_steps(direction, seconds)
   local JUMPS = 'flotilla_clock_jumps_total'
   return {
-    name = "the leader's clock steps " .. where,
+    name = "the leader's clock steps " .. direction,
     with_moves = true,
     begin = function(c)
       c:metric_growth(c.leader, JUMPS) -- notes the value before the fault
-      c:set_clock_and_disk(c.leader, seconds, 0)
+      c:set_clock_and_disk(c.leader, seconds, --[[ sync_ms ]] 0)
     end,
     proof = function(c) return (c:metric_growth(c.leader, JUMPS) or 0) > 0 and 'the node noticed the jump' end,
     heal = function(c) c:set_clock_and_disk(c.leader, 0, 0) end,
@@ -163,7 +163,7 @@ return {
     name = "the leader's disk is slow",
     begin = function(c)
       c:metric_growth(c.leader, 'flotilla_log_sync_seconds_count') -- notes the value before the fault
-      c:set_clock_and_disk(c.leader, 0, --[[ sync_ms ]] 100)
+      c:set_clock_and_disk(c.leader, --[[ ahead_s ]] 0, --[[ sync_ms ]] 100)
     end,
     proof = function(c)
       local syncs = c:metric_growth(c.leader, 'flotilla_log_sync_seconds_count')
@@ -173,7 +173,7 @@ return {
   },
   {
     name = "the leader's disk hangs",
-    begin = function(c) c:set_clock_and_disk(c.leader, 0, --[[ syncs hang ]] -1) end,
+    begin = function(c) c:set_clock_and_disk(c.leader, --[[ ahead_s ]] 0, --[[ syncs hang ]] -1) end,
     proof = function(c)
       local age = c:metric(c.leader, 'flotilla_log_sync_running_seconds')
       return age and age > 1 and ('a sync hung for %.1f s'):format(age)
@@ -189,7 +189,7 @@ return {
       return (not c:process_state(c.leader) or c:metric(c.leader, 'flotilla_disk_full') == 1) and 'the disk was full'
     end,
     heal = function(c)
-      c:fill_disk()
+      c:fill_disk() -- without an argument, it frees the space again
       c:restart_ended()
     end,
   },

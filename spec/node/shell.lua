@@ -9,11 +9,12 @@ int kill(int, int);
 
 local shell = {}
 
---- Runs a command and returns its output. Raises an error with the output if the command fails.
+--- Runs a command and returns its output. Raises an error with the output if the command fails. With further
+--- arguments, `command` is a format string for them.
 function shell.run(command, ...)
   command = select('#', ...) > 0 and command:format(...) or command
-  -- Not os.execute(): its child would inherit the pipes to the load, and keep them open. But the load ends only when
-  -- they are closed.
+  -- os.execute() would be wrong here. Its child would inherit our pipes to the processes of load.lua, and keep them
+  -- open. These processes end only when their pipes are closed.
   local pipe = assert(io.popen(('{ %s\n} 2>&1; echo " $?"'):format(command)))
   local out, code = pipe:read('*a'):match '^(.-)%s*(%d+)%s*$'
   pipe:close()

@@ -12,7 +12,8 @@ struct region;
 /* All snapshots that a store sends or receives. */
 struct region_snapshots {
     struct list outgoing; /* struct region_snapshot: snapshots of our regions for other stores */
-    /* a member that gets a snapshot when the running batch is applied (send.c); region 0: none */
+    /* No snapshot can be taken while a batch is being applied. This member needs one, and gets it after the batch
+     * (region_snapshot_retry()). region 0: no member waits. */
     struct region_snapshot_target {
         uint64_t region;
         raft_id peer;
@@ -20,7 +21,7 @@ struct region_snapshots {
     struct list fetches;    /* struct region_fetch */
     struct list installs;   /* struct region_install */
     uint64_t kept_alive_at; /* rs->ticks when region_fetch_keep_all_alive() last sent something */
-    uint64_t fetch_due;     /* env_now() at which the next part may be requested */
+    uint64_t fetch_due;     /* env_now() at which the rate limit allows the next fetch */
 };
 
 /* ---- On the leader ------------------------------------------------------------------------ */
@@ -43,7 +44,8 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
 void region_snapshot_acked(struct region *r, raft_id peer, raft_index index);
 /* Returns the index after which the log must keep all entries; UINT64_MAX: no snapshot of the region is being sent. */
 raft_index region_snapshot_floor(const struct region *r);
-/* Returns true if `peer` fetches or installs a snapshot. It answers no other messages while it writes the rows. */
+/* Returns true if `peer` is fetching or installing a snapshot. This shows that the peer is active even if
+ * it is silent: it answers no other messages while it writes the rows. */
 bool region_snapshot_is_used(const struct region *r, raft_id peer);
 void region_snapshot_end(struct region *r); /* drops all snapshots of the region */
 /* Called every second: gives up snapshots for which no REGION_MSG_FETCH has come for a while. */
@@ -82,7 +84,8 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
 bool region_install_is_busy(const struct region_store *rs, uint64_t region);
 /* Deletes the region's snapshot file. Call it when the log no longer names the file. */
 void region_install_forget(struct region_store *rs, uint64_t region);
-/* Every second: repeats what a shortage has prevented, and deletes files that are no longer needed. */
+/* Every second: retries the steps that have failed for lack of disk space or another resource, and deletes snapshot
+ * files that are no longer needed. */
 void region_install_tick(struct region_store *rs);
 /* Calls region_fetch_keep_alive() for all snapshots that are being installed. */
 void region_install_keep_all_alive(struct region_store *rs);
@@ -94,16 +97,16 @@ MUST_USE err_t region_install_resume(struct region_store *rs,
                                      const struct storage_region_state *group, struct err *e);
 /* Called while the store opens: deletes snapshot files that the log does not name. */
 MUST_USE err_t region_install_remove_files(struct region_store *rs, struct err *e);
-/* Called by startup.c: starts to install the waiting snapshots whose keys no other region on this store has. Returns
- * true if there were any. */
+/* Called by startup.c during recovery, in which a snapshot waits as long as another region on this store may have some
+ * of its keys. Starts to install the snapshots that need not wait any more. Returns true if there were any. */
 bool region_install_recover(struct region_store *rs);
 /* Returns true if some snapshots still wait, because other regions on this store may have some of their keys. */
 bool region_install_waits(const struct region_store *rs);
 /* Returns true if a snapshot that waits has some of these keys, and a greater version than `version`. */
 bool region_install_waits_for(const struct region_store *rs, const struct storage_range *keys,
                               uint64_t version);
-/* Called when a split is about to create the region `right`. If a waiting snapshot replaces that region, takes `right`
- * over and returns true. */
+/* Called when a split is about to create the region `right`. If a snapshot of that region waits to be installed,
+ * takes ownership of `right` and returns true. Then the split must not create the region: the snapshot will. */
 bool region_install_replaces(struct region_store *rs, struct region_meta *right);
 /* Called at the end of recovery: gives up each snapshot whose keys another region still has. The leader of its
  * region offers another snapshot later. */
