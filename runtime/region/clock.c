@@ -210,6 +210,26 @@ static bool is_still_wrong(const struct region_store *rs, uint64_t wall_ms)
                : rs->clock.disagrees && !has_jumped(rs, wall_ms) && rs->stats.regions > 0;
 }
 
+/* Returns true if more of the other stores have stamps far behind the time `ms` than near it. */
+static bool is_contradicted(const struct region_store *rs, uint64_t ms)
+{
+    return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near;
+}
+
+/* Logs a warning when this store begins to withhold stamps although it is not suspect (must_wait_for_clock()). */
+static void log_contradiction(struct region_store *rs)
+{
+    struct region_clock *c = &rs->clock;
+    bool contradicted = !c->confirmed && !c->suspect && c->checks_left == 0 &&
+                        is_contradicted(rs, stamp_clock_ms(rs)) && !is_the_cluster(rs);
+    if (contradicted && !c->contradiction_logged)
+        logger_warn(
+            rs->log,
+            "the clock is far ahead of the stores that answer: this store accepts no writes "
+            "until the clocks agree, or more stores confirm its time");
+    c->contradiction_logged = contradicted;
+}
+
 /* Runs periodically. Compares the wall clock with the steady clock and with the clocks of other stores. The result
  * decides which clock is used for stamps, and whether this store serves. */
 static void watch_fire(struct env_timer *timer)
@@ -235,6 +255,7 @@ static void watch_fire(struct env_timer *timer)
     set_suspect(rs, has_jumped(rs, wall_ms) && wall_ms > steady_ms(rs) ? "it has jumped ahead"
                     : rs->clock.disagrees ? "most other stores have another time"
                                           : NULL);
+    log_contradiction(rs);
     if (rs->clock.checks_left > 0 && !rs->recovery.running)
         rs->clock.checks_left--;
     env_timer_start(rs->env, &rs->clock.watch, rs->clock.watch_ns);
@@ -286,12 +307,6 @@ err_t region_clock_open(struct region_store *rs, struct err *e)
 bool region_compares_clocks(const struct region_store *rs)
 {
     return !rs->clock.confirmed && rs->clock.checks_left > 0;
-}
-
-/* Returns true if more of the other stores have stamps far behind the time `ms` than near it. */
-static bool is_contradicted(const struct region_store *rs, uint64_t ms)
-{
-    return region_offset_count_behind(rs, ms) > region_offset_survey(rs, ms).near;
 }
 
 /* Returns true if no stamp may be made now, because the wall clock is wrong or may be wrong. It may be wrong if this
@@ -385,8 +400,8 @@ static bool is_far(const struct region_store *rs, uint64_t stamp, uint64_t now)
 err_t region_hlc_observe(struct region_store *rs, uint64_t stamp, struct err *e)
 {
     uint64_t now = limit_clock_ms(rs);
-    /* The stamp may come from this store's wrong clock, by a write to an eventual namespace. If it raised the clock, it
-     * would do the same harm as a stamp that this store makes. */
+    /* A write to an eventual namespace has a stamp of this store's own wall clock, which may be wrong. Raising the HLC
+     * to that stamp would get around must_wait_for_clock(). */
     if (must_wait_for_clock(rs) && stamp > hlc_last(&rs->clock.hlc) && !is_far(rs, stamp, now) &&
         is_contradicted(rs, hlc_physical(stamp)))
         return err_set(e, ERR_UNAVAILABLE,

@@ -27,9 +27,10 @@ struct region_clock {
     /* env_now() one minute after the last comparison with other clocks; 0: none since the start */
     uint64_t remembered_until_ns;
     /* Result of the last comparison with the stamps of other stores. Both false: there was no clear result yet. */
-    bool disagrees; /* most stores have another time than this one */
-    bool confirmed; /* most stores, this one included, have about the same time */
-    bool suspect;   /* the wall clock is wrong: this store serves no requests */
+    bool disagrees;            /* most stores have another time than this one */
+    bool confirmed;            /* most stores, this one included, have about the same time */
+    bool suspect;              /* the wall clock is wrong: this store serves no requests */
+    bool contradiction_logged; /* the warning of log_contradiction() is logged, and still applies */
     /* After its start, this store waits for other stores to report their clocks. The wait ends after this many more
      * runs of the `watch` timer. It is not measured in seconds, because a machine that hangs would use them up without
      * receiving any message. */
