@@ -126,7 +126,7 @@ err_t layout_take_tso(struct bytes in, uint64_t *window_end_ms)
 
 void layout_namespace_key(uint32_t id, uint8_t out[5])
 {
-    out[0] = 'n';
+    out[0] = LAYOUT_NAMESPACE;
     store_u32_be(out + 1, id);
 }
 
@@ -153,6 +153,13 @@ err_t layout_namespace(struct bytes name, struct bytes mode, bool restoring, str
     return ERR_OK;
 }
 
+/* Returns the length of a mode without the newline and the function that may follow it. */
+static size_t length_without_function(struct bytes mode)
+{
+    const uint8_t *newline = memchr(mode.data, '\n', mode.len);
+    return newline != NULL ? (size_t)(newline - mode.data) : mode.len;
+}
+
 /* Takes the length of a mode, then the mode. `version` is the first byte of the row, without NAMESPACE_RESTORING. */
 static bool take_mode(struct bytes *in, uint8_t version, struct bytes *ret)
 {
@@ -161,7 +168,8 @@ static bool take_mode(struct bytes *in, uint8_t version, struct bytes *ret)
     if (version == NAMESPACE_VERSION)
         return take_u8(in, &length) && length <= LAYOUT_MODE_MAX && take_bytes(in, length, ret);
     return version == NAMESPACE_MERGE_VERSION && take_u32_be(in, &long_length) &&
-           long_length <= LAYOUT_MERGE_MODE_MAX && take_bytes(in, long_length, ret);
+           long_length <= LAYOUT_MERGE_MODE_MAX && take_bytes(in, long_length, ret) &&
+           length_without_function(*ret) <= LAYOUT_MODE_MAX;
 }
 
 err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, struct bytes *name,
@@ -170,9 +178,9 @@ err_t layout_take_namespace(struct bytes key, struct bytes value, uint32_t *id, 
     uint8_t kind, version, name_len;
     uint32_t number;
     struct bytes stored_name, stored_mode;
-    if (!take_u8(&key, &kind) || kind != 'n' || !take_u32_be(&key, &number) || key.len != 0 ||
-        !take_u8(&value, &version) || !take_u8(&value, &name_len) || name_len > LAYOUT_NAME_MAX ||
-        !take_bytes(&value, name_len, &stored_name) ||
+    if (!take_u8(&key, &kind) || kind != LAYOUT_NAMESPACE || !take_u32_be(&key, &number) ||
+        key.len != 0 || !take_u8(&value, &version) || !take_u8(&value, &name_len) ||
+        name_len > LAYOUT_NAME_MAX || !take_bytes(&value, name_len, &stored_name) ||
         !take_mode(&value, version & ~NAMESPACE_RESTORING, &stored_mode) || value.len != 0)
         return ERR_CORRUPTION;
     *id = number;

@@ -29,6 +29,7 @@
 
 enum {
     LAYOUT_TOMBSTONE = 't',    /* the first byte of a tombstone's key */
+    LAYOUT_NAMESPACE = 'n',    /* the first byte of a namespace's key */
     LAYOUT_KEY_HEAD = 4,       /* bytes before a user key in `default` and `cas` */
     LAYOUT_TOMBSTONE_HEAD = 5, /* bytes before a user key in the key of its tombstone */
     LAYOUT_VERSION = 8,        /* bytes before the value in `cas` */

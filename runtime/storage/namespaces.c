@@ -79,6 +79,8 @@ static const struct storage_namespace *find_or_add_row(struct namespaces *all, u
     struct row *row = calloc(1, sizeof *row + function.len);
     if (row == NULL)
         return NULL;
+    /* command_check() or layout_take_namespace() has checked the lengths */
+    assert(name.len < sizeof row->ns.name && mode.len < sizeof row->ns.mode);
     row->ns.id = id;
     memcpy(row->ns.name, name.data, name.len);
     memcpy(row->ns.mode, mode.data, mode.len);
@@ -130,8 +132,10 @@ static err_t load_rows(struct namespaces *all, const struct engine_ops *ops, str
         rc = layout_take_namespace(key, value, &id, &name, &mode, &restoring);
         if (rc == ERR_OK)
             rc = namespaces_stage(all, id, name, mode, restoring);
-        if (rc != ERR_OK)
-            err_set(e, rc, "a namespace's record in the engine is damaged");
+        if (rc == ERR_NOMEM)
+            err_set(e, rc, "no memory for namespaces");
+        else if (rc != ERR_OK)
+            rc = err_set(e, ERR_CORRUPTION, "a namespace's record in the engine is damaged");
     }
     if (rc == ERR_OK)
         rc = ops->iter_error(iter, e);

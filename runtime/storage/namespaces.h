@@ -18,7 +18,7 @@ enum { NAMESPACES_MAX = 1000 };
 
 struct namespaces;
 
-/* Reads the namespaces from the engine. ERR_CORRUPTION. */
+/* Reads the namespaces from the engine. ERR_CORRUPTION; ERR_NOMEM. */
 MUST_USE err_t namespaces_open(const struct engine_ops *ops, struct engine *engine,
                                struct namespaces **ret, struct err *e);
 /* Apply thread only. Reads the namespaces from the engine again, after their rows were imported or deleted. After an

@@ -289,13 +289,23 @@ static bool has_complete_key(const struct row *row)
     return row->key.len > head;
 }
 
+/* Returns true for a namespace's row that cannot be decoded. A store that has such a row does not open. */
+static bool is_damaged_namespace(const struct row *row)
+{
+    struct bytes name, mode;
+    uint32_t id;
+    bool restoring;
+    return row->family == ENGINE_META && row->key.data[0] == LAYOUT_NAMESPACE &&
+           layout_take_namespace(row->key, row->value, &id, &name, &mode, &restoring) != ERR_OK;
+}
+
 static err_t check_chunk(const struct range *range, struct bytes chunk, struct err *e)
 {
     size_t len = chunk.len;
     while (chunk.len > 0) {
         struct row row;
         size_t at = len - chunk.len;
-        if (!take_row(&chunk, &row) || !has_complete_key(&row))
+        if (!take_row(&chunk, &row) || !has_complete_key(&row) || is_damaged_namespace(&row))
             return err_set(e, ERR_CORRUPTION, "a chunk of rows is malformed at byte %zu of %zu", at,
                            len);
         if (!range_holds(range, row.family, row.key))

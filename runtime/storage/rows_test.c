@@ -359,16 +359,17 @@ TEST(a_malformed_chunk_writes_nothing)
     unsigned valid_cuts = 0;
     /* cuts the chunk after each byte; it stays valid only if the cut is between two rows */
     for (size_t n = 1; n < chunk.len; n++) {
-        struct bytes rest = bytes_from(chunk.data, n);
+        struct bytes rest = bytes_from(chunk.data, n), row;
         uint8_t family;
         uint64_t key_len, value_len;
-        while (rest.len > 0 && take_u8(&rest, &family) && take_varint(&rest, &key_len) &&
-               take_varint(&rest, &value_len) && key_len + value_len <= rest.len)
-            rest = bytes_from(rest.data + key_len + value_len, rest.len - key_len - value_len);
-        /* skips the cut if the loop above has consumed all bytes, as it does for a cut between two rows */
-        if (rest.len == 0 && rest.data == chunk.data + n && ++valid_cuts)
-            continue;
-        check_refused(&fixture, bytes_from(chunk.data, n), "malformed at byte");
+        const uint8_t *row_end = NULL; /* of the last complete row */
+        while (take_u8(&rest, &family) && take_varint(&rest, &key_len) &&
+               take_varint(&rest, &value_len) && take_bytes(&rest, key_len + value_len, &row))
+            row_end = rest.data;
+        if (row_end == chunk.data + n)
+            valid_cuts++;
+        else
+            check_refused(&fixture, bytes_from(chunk.data, n), "malformed at byte");
     }
     CHECK(valid_cuts >= 5);
     size_t valid_len = chunk.len;
@@ -386,6 +387,41 @@ TEST(a_malformed_chunk_writes_nothing)
     fixture_expect(&fixture, "ca", "v");
     buf_free(&chunk);
     fixture_free(&fixture);
+}
+
+/* The mode of a namespace must fit into struct storage_namespace. Only the function after it may be longer. */
+TEST(a_namespace_with_a_long_mode_is_refused_by_import_and_open)
+{
+    static const char *const modes[] = { "0123456789abcdef", "0123456789abcdef\nreturn" };
+    for (size_t i = 0; i < sizeof modes / sizeof modes[0]; i++) {
+        struct err e = { 0 };
+        struct fixture fixture = fixture_ready(3);
+        struct range_text all;
+        struct buf value = { 0 }, chunk = { 0 };
+        uint8_t key[5];
+        layout_namespace_key(7, key);
+        CHECK_EQ(layout_namespace(BYTES("n"), BYTES(modes[i]), /* restoring */ false, &value),
+                 ERR_OK);
+        uint8_t head[] = { ENGINE_META, sizeof key, (uint8_t)value.len };
+        CHECK_EQ(buf_append(&chunk, bytes_from(head, sizeof head)), ERR_OK);
+        CHECK_EQ(buf_append(&chunk, bytes_from(key, sizeof key)), ERR_OK);
+        CHECK_EQ(buf_append(&chunk, buf_bytes(&value)), ERR_OK);
+        struct digest before = digest_range(fixture.store, range_of("", NULL, &all));
+        CHECK_EQ(storage_import(fixture.store, &all.range, buf_bytes(&chunk), &e), ERR_CORRUPTION);
+        CHECK_SAME(before, digest_range(fixture.store, &all.range));
+
+        struct engine_batch *batch = engine_mem.batch_new(fixture.store->engine);
+        engine_mem.put(batch, ENGINE_META, bytes_from(key, sizeof key), buf_bytes(&value));
+        CHECK_OK(apply_rows(fixture.store->apply, /* region */ 0, batch, &e), e);
+        engine_mem.batch_free(batch);
+        CHECK_OK(storage_flush(fixture.store, &e), e);
+        fixture_crash(&fixture, SIM_CRASH_LOSE);
+        CHECK_EQ(fixture_open(&fixture, &e), ERR_CORRUPTION);
+        CHECK_CONTAINS(e.msg, "a namespace's record in the engine is damaged");
+        buf_free(&value);
+        buf_free(&chunk);
+        fixture_free(&fixture);
+    }
 }
 
 /* ---- A damaged block ---- */

@@ -191,6 +191,8 @@ static err_t load_rows(struct system *system, struct engine_iter *iter, struct m
         else if ((rc = layout_take_system_bounds(encoded_key, record, &last, &floor)) == ERR_OK)
             rc = mvcc_mem_load_begin(&loader, mem, last, floor);
     }
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "no memory for the rows of the system namespace");
     if (rc != ERR_OK)
         return err_set(e, rc, "a row of the system namespace in the engine is damaged");
     return system->ops->iter_error(iter, e);
