@@ -91,8 +91,8 @@ struct engine_ops {
      * number may lag behind. An error means that a flush or compaction has failed, and the process must exit. */
     err_t (*durable)(struct engine *engine, uint64_t *n, struct err *e);
     /* Requests a flush, and waits until everything written so far is durable. For shutdown, for tests, and when the log
-     * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL: there is no room for the
-     * flush. After these two errors the engine still works. */
+     * is too long. ERR_DEADLINE_EXCEEDED: nothing became durable for a minute; ERR_DISK_FULL, ERR_NOMEM: there is no
+     * room or no memory to begin the flush. After these three errors the engine still works. */
     err_t (*flush)(struct engine *engine, struct err *e);
 
     /* Appends the value to `ret`. ERR_NOT_FOUND, which leaves `e` unchanged; ERR_CORRUPTION; ERR_UNAVAILABLE: the value

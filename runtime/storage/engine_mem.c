@@ -463,7 +463,9 @@ static err_t mem_durable(struct engine *engine, uint64_t *n, struct err *e)
 
 static err_t mem_flush(struct engine *engine, struct err *e)
 {
-    return engine->durable == engine->last ? ERR_OK : sync_all(engine, e);
+    err_t rc = engine->durable == engine->last ? ERR_OK : sync_all(engine, e);
+    /* ERR_NOMEM would promise that the engine still works, but rewrite_file() may have closed its file */
+    return rc == ERR_NOMEM ? err_wrap(e, ERR_RESOURCE_EXHAUSTED, "could not flush") : rc;
 }
 
 /* Which state a read sees: the newest one, or the one that survives every crash. */

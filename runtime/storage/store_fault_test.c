@@ -555,8 +555,14 @@ static err_t flush_that_times_out(struct engine *engine, struct err *e)
     return err_set(e, ERR_DEADLINE_EXCEEDED, "nothing became durable for a minute");
 }
 
-/* A flush times out, as it may on a slow disk or a suspended machine. The store must not fail, because the log still
- * has all entries. */
+static err_t flush_without_memory(struct engine *engine, struct err *e)
+{
+    (void)engine;
+    return err_set(e, ERR_NOMEM, "no memory to ask for a flush");
+}
+
+/* A flush times out, as it may on a slow disk or a suspended machine, or has no memory to begin. The store must not
+ * fail, because the log still has all entries. */
 TEST(a_slow_flush_is_not_a_failure)
 {
     static struct engine_ops slow;
@@ -567,6 +573,8 @@ TEST(a_slow_flush_is_not_a_failure)
     CHECK_OK(fixture_init(&fixture, &e), e);
     fixture_reopen(&fixture);
     fixture_put(&fixture, "a", "1");
+    slow.flush = flush_without_memory;
+    CHECK_OK(storage_flush(fixture.store, &e), e);
     slow.flush = flush_that_times_out;
     CHECK_OK(storage_flush(fixture.store, &e), e);
     CHECK(!exists(&fixture, "/store/PANIC"));

@@ -165,8 +165,9 @@ err_t storage_flush(struct storage *store, struct err *e)
     store_stage_enter(&store->applying);
     err_t rc = store->ops->flush(store->engine, e);
     store_stage_leave(&store->applying);
-    /* this is no failure: the log has all entries, and a later flush makes their rows durable */
-    if (rc == ERR_DISK_FULL || rc == ERR_DEADLINE_EXCEEDED)
+    /* This is no failure: the log has all entries, and a later flush makes their rows durable. Not every shortage is
+     * harmless: ERR_RESOURCE_EXHAUSTED means that the engine has stopped. */
+    if (rc == ERR_DISK_FULL || rc == ERR_NOMEM || rc == ERR_DEADLINE_EXCEEDED)
         return ERR_OK;
     return rc == ERR_OK ? ERR_OK : store_fail(store, rc, e);
 }

@@ -197,15 +197,17 @@ static err_t apply_entry(struct storage *store, struct store_write_group *group,
     struct store_stage *stage = &store->applying;
     storage_apply_reset(group->apply);
     err_t rc = storage_apply_entry(group->apply, STORE_REGION, ent, STORE_EPOCH_VERSION, &slot);
+    /* no early return: store_stage_leave() must wake the threads that wait for this entry */
     if (rc != ERR_OK)
-        return store_fail(store, err_set(e, rc, "no memory to apply an entry"), e);
+        rc = store_fail(store, err_set(e, rc, "no memory to apply an entry"), e);
     /* like store_stage_enter(), but also waits until this entry is the next one, or the store has failed */
     env_lock_enter(stage->lock);
     while (stage->busy || !(is_next_to_apply(store, ent->index) || atomic_load(&store->failed)))
         env_lock_wait(stage->lock, UINT64_MAX);
     stage->busy = true;
     env_lock_leave(stage->lock);
-    rc = store_apply(store, group->apply, e);
+    if (rc == ERR_OK)
+        rc = store_apply(store, group->apply, e);
     store_stage_leave(stage);
     return rc;
 }
