@@ -437,7 +437,6 @@ TEST(one_entry_is_one_batch_and_one_sync)
     CHECK_EQ(after.batches - before.batches, 1);
     CHECK_EQ(after.commands - before.commands, 100);
     CHECK_EQ(after.wal_bytes - before.wal_bytes, WAL_BLOCK);
-    CHECK(after.sync_ns_p50 > 0 && after.sync_ns_p99 >= after.sync_ns_p50);
     storage_apply_free(apply);
     buf_free(&entry);
     fixture_expect(&fixture, "k99", "v");

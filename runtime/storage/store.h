@@ -179,7 +179,6 @@ struct storage_stats {
     /* how often storage_durable_index() has changed, summed over all regions; after a change, a region can release more
      * of its log entries for deletion */
     uint64_t flushed;
-    uint64_t sync_ns_p50, sync_ns_p99; /* duration of the syncs in the last 30 to 60 seconds */
     uint64_t replayed; /* entries that storage_open() has applied again; 0 if Raft is used */
     struct engine_stats engine;
 };

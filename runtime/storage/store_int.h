@@ -51,14 +51,6 @@ void store_stage_enter(struct store_stage *stage);
 void store_stage_enter_last(struct store_stage *stage);
 void store_stage_leave(struct store_stage *stage);
 
-enum { STORE_BUCKETS = 64 };
-/* Counts syncs by duration: bucket i is for about 2^((i-1)/2) to 2^(i/2) microseconds. `now` has the syncs since the
- * time `since` (env_now()). After 30 s the counts in `now` move to `before`, and `now` begins at 0 again. */
-struct store_histogram {
-    uint32_t now[STORE_BUCKETS], before[STORE_BUCKETS];
-    uint64_t since;
-};
-
 struct store_write_group; /* store_write.c */
 
 struct storage {
@@ -106,8 +98,6 @@ struct storage {
     /* the TSO window in `locals`: only stores of the first on-disk format, which had no regions, have it */
     uint64_t local_tso_ms;
     uint64_t log_hlc; /* the newest stamp that the open has found in the log */
-    struct env_lock *stats_lock;
-    struct store_histogram syncs_ns;
     _Atomic uint64_t batches, syncs, commands, wal_bytes, user_bytes, segments;
     _Atomic uint64_t synced; /* the last synced batch */
     struct storage_starts starts;
@@ -145,8 +135,6 @@ MUST_USE err_t store_write_records(struct storage *store, struct storage_records
 MUST_USE err_t store_sync(struct storage *store, struct storage_records *records, struct err *e);
 /* Like storage_records_new(), for a batch whose first record may have up to WAL_BATCH_LARGEST bytes. */
 struct storage_records *store_records_large(struct storage *store);
-/* Returns a percentile of the sync times, in ns: `percent` of the syncs in the histogram took at most this time. */
-uint64_t store_histogram_quantile(const struct store_histogram *histogram, unsigned percent);
 
 /* store_entries.c: call these functions only while nothing is written to the store */
 

@@ -174,10 +174,6 @@ void storage_stats(struct storage *store, struct storage_stats *ret)
         .replayed = store->replayed,
     };
     set_region_stats(store, ret);
-    env_lock_enter(store->stats_lock);
-    ret->sync_ns_p50 = store_histogram_quantile(&store->syncs_ns, 50);
-    ret->sync_ns_p99 = store_histogram_quantile(&store->syncs_ns, 99);
-    env_lock_leave(store->stats_lock);
     store->ops->stats(store->engine, &ret->engine);
 }
 

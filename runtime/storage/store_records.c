@@ -265,52 +265,12 @@ err_t storage_records_local(struct storage_records *records, enum storage_local 
 
 /* ---- Syncing ---- */
 
-/* Returns the histogram bucket for a sync that has taken `ns`. */
-static unsigned bucket_of(uint64_t ns)
-{
-    unsigned bucket = 0;
-    for (uint64_t limit_ns = 1000; bucket + 1 < STORE_BUCKETS && ns >= limit_ns; bucket++)
-        /* bucket limits: 1, 1.5, 2, 3, 4, 6 ... us */
-        limit_ns = bucket % 2 == 0 ? limit_ns + limit_ns / 2 : limit_ns / 3 * 4;
-    return bucket;
-}
-
-uint64_t store_histogram_quantile(const struct store_histogram *histogram, unsigned percent)
-{
-    uint64_t total = 0, seen = 0;
-    for (unsigned i = 0; i < STORE_BUCKETS; i++)
-        total += histogram->now[i] + histogram->before[i];
-    uint64_t limit_ns = 1000; /* upper limit of bucket i: 1, 1.5, 2, 3, 4, 6 ... us */
-    for (unsigned i = 0; i < STORE_BUCKETS && total > 0; i++) {
-        seen += histogram->now[i] + histogram->before[i];
-        if (seen * 100 >= total * percent)
-            return limit_ns;
-        limit_ns = i % 2 == 0 ? limit_ns + limit_ns / 2 : limit_ns / 3 * 4;
-    }
-    return 0;
-}
-
-/* Adds the duration of a sync to the statistics, which cover the last 30 to 60 seconds. */
-static void count_sync(struct storage *store, uint64_t began, uint64_t ended)
-{
-    env_lock_enter(store->stats_lock);
-    struct store_histogram *histogram = &store->syncs_ns;
-    if (ended - histogram->since > 30000000000u) {
-        memcpy(histogram->before, histogram->now, sizeof histogram->now);
-        memset(histogram->now, 0, sizeof histogram->now);
-        histogram->since = ended;
-    }
-    histogram->now[bucket_of(ended - began)]++;
-    env_lock_leave(store->stats_lock);
-}
-
 err_t store_write_batch(struct storage *store, struct wal_batch *batch, struct err *e)
 {
-    uint64_t number, began = env_now(store->env);
+    uint64_t number;
     err_t rc = wal_write(store->wal, batch, &number, e);
     if (rc != ERR_OK)
         return wal_broken(store->wal) ? store_fail(store, rc, e) : rc;
-    count_sync(store, began, env_now(store->env));
     atomic_store(&store->synced, number);
     atomic_fetch_add_explicit(&store->batches, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&store->syncs, 1, memory_order_relaxed);
