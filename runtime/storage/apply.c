@@ -544,7 +544,7 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
         return rc;
     bool ties_with_tombstone =
         !now.live && !command->deleted && now.version == command->expected_version;
-    result->version = now.version + ties_with_tombstone;
+    result->version = now.version + (ties_with_tombstone && now.version < UINT64_MAX);
     if (now.version >= command->expected_version)
         return ERR_OK;
     result->version = command->expected_version;

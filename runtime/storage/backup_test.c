@@ -139,7 +139,14 @@ TEST(restored_row_does_not_count_as_stored_if_its_key_stays_deleted)
         uint64_t version, result; /* the version of the row, and the version in the result */
         const char *value;        /* NULL: the row is a tombstone */
     } rows[] = {
-        { 4, 5, "four" }, { 5, 6, "five" }, { 5, 5, NULL }, { 6, 6, "six" }, { 6, 6, "six" }
+        { 4, 5, "four" },
+        { 5, 6, "five" },
+        { 5, 5, NULL },
+        { 6, 6, "six" },
+        { 6, 6, "six" },
+        /* there is no greater version, and the result must not wrap around to 0 */
+        { UINT64_MAX, UINT64_MAX, NULL },
+        { UINT64_MAX, UINT64_MAX, "last" },
     };
     struct fixture fixture = fixture_ready(1);
     struct buf entry = { 0 };
