@@ -64,6 +64,7 @@ static struct command command_of(enum command_kind kind, const ProtobufCMessage 
         c.region_id = context->region_id, c.conf_ver = context->conf_ver,
         c.version = context->version;
         c.peer_id = context->peer_id, c.client_hlc = context->hlc;
+        c.stale_ms = context->stale_ms, c.at = context->at;
         c.client_id = context->client_id, c.seq = context->seq, c.answered = context->answered;
     }
     return c;
@@ -78,7 +79,7 @@ static bool equal(const struct command *a, const struct command *b)
            a->window_end_ms == b->window_end_ms && a->region_id == b->region_id &&
            a->conf_ver == b->conf_ver && a->version == b->version && a->peer_id == b->peer_id &&
            a->client_hlc == b->client_hlc && a->client_id == b->client_id && a->seq == b->seq &&
-           a->answered == b->answered;
+           a->answered == b->answered && a->stale_ms == b->stale_ms && a->at == b->at;
 }
 
 /* Reads a varint of any length, and drops the bits above the 64th. */
@@ -176,26 +177,31 @@ static void put_loose_varint(struct buf *b, struct prng *prng, uint64_t v)
     CHECK_EQ(buf_append(b, bytes_from(bytes, (size_t)(at - bytes))), ERR_OK);
 }
 
+/* Returns the wire type that a field usually has: 0 varint, 1 fixed64, 2 bytes with a length. */
+static unsigned draw_usual_wire(struct prng *prng, uint64_t id, bool in_context)
+{
+    if (in_context)
+        return id >= 8 ? 1 : 0; /* client_id, seq and answered are fixed64 */
+    /* fields 2 and 4 are numbers in some kinds of commands, and bytes in others */
+    if (id == 2 || id == 4)
+        return prng_chance(prng, 1, 3) ? 2 : 0;
+    return id == 1 || id == 3 || id == 5 ? 2 : 0; /* context, key, value */
+}
+
 /* Writes a message of random fields, in which a field may occur several times. Most fields have a number and type that
- * occur in the request messages. `depth` 1: the message is a submessage. */
-static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
+ * occur in the request messages. `in_context`: the message is the context of a request. */
+static void draw_message(struct prng *prng, struct buf *b, bool in_context)
 {
     for (uint64_t n = prng_below(prng, 8); n > 0; n--) {
-        uint64_t id =
-            prng_chance(prng, 1, 12) ? prng_below(prng, 1ull << 33) : 1 + prng_below(prng, 6);
-        /* One wire type in ten is random. Otherwise it is 2 (bytes with a length) for the context (field 1), the key
-         * (3) and the value (5), and 0 (varint) for the other fields. */
+        uint64_t id = prng_chance(prng, 1, 12) ? prng_below(prng, 1ull << 33)
+                                               : 1 + prng_below(prng, in_context ? 10 : 6);
         unsigned wire = prng_chance(prng, 1, 10) ? (unsigned)prng_below(prng, 8)
-                        : id == 3 || (id == 1 && depth == 0) || id == 5 ? 2
-                                                                        : 0;
-        /* fields 2 and 4 are numbers in some kinds of commands, and bytes in others */
-        if (prng_chance(prng, 1, 3) && (id == 4 || id == 2))
-            wire = wire == 0 ? 2 : 0;
+                                                 : draw_usual_wire(prng, id, in_context);
         put_loose_varint(b, prng, id << 3 | wire);
         if (wire == 2) {
             struct buf inner = { 0 };
-            if (id == 1 && depth == 0)
-                draw_message(prng, &inner, 1);
+            if (id == 1 && !in_context)
+                draw_message(prng, &inner, /* in_context */ true);
             else
                 for (uint64_t k = prng_below(prng, 20); k > 0; k--)
                     CHECK_EQ(buf_append(&inner, bytes_from(&"strong"[k % 6], 1)), ERR_OK);
@@ -204,6 +210,10 @@ static void draw_message(struct prng *prng, struct buf *b, unsigned depth)
                              inner.len + (prng_chance(prng, 1, 30) ? prng_below(prng, 300) : 0));
             CHECK_EQ(buf_append(b, buf_bytes(&inner)), ERR_OK);
             buf_free(&inner);
+        } else if (wire == 1) {
+            uint8_t fixed[8];
+            store_u64(fixed, draw_unusual_number(prng));
+            CHECK_EQ(buf_append(b, bytes_from(fixed, sizeof fixed)), ERR_OK);
         } else {
             put_loose_varint(b, prng, draw_unusual_number(prng));
         }
@@ -218,7 +228,7 @@ TEST(agrees_with_protobuf_c_on_drawn_messages)
     for (unsigned i = 0; i < 60000; i++) {
         enum command_kind kind = (enum command_kind)(1 + i % 5); /* RAW_PUT to NAMESPACE */
         struct buf drawn = { 0 };
-        draw_message(&prng, &drawn, 0);
+        draw_message(&prng, &drawn, /* in_context */ false);
         /* some messages get a damaged byte, and some are cut off */
         if (drawn.len > 0 && prng_chance(&prng, 1, 3))
             drawn.data[prng_below(&prng, drawn.len)] = (uint8_t)prng_u64(&prng);
