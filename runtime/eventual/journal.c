@@ -251,10 +251,10 @@ err_t eventual_journal_open(struct env *env, const char *data_dir,
     err_t rc = env_stat(env, j->dir, &is_dir, &size, e);
     if (rc == ERR_OK)
         rc = env_dir_list(env, j->dir, read_dir_entry, &r, e);
-    if (rc == ERR_OK)
-        rc = rewrite_last_file(&r);
     else if (rc == ERR_NOT_FOUND)
         rc = ERR_OK; /* the first batch will create the folder */
+    if (rc == ERR_OK)
+        rc = rewrite_last_file(&r);
     if (rc != ERR_OK) {
         eventual_journal_close(j);
         return rc;

@@ -309,4 +309,24 @@ TEST(eventual_journal_has_no_refused_batch_after_a_kill)
     }
 }
 
+static err_t find_nothing(void *user, uint64_t file, struct bytes body)
+{
+    (void)user, (void)file, (void)body;
+    return ERR_NOT_FOUND;
+}
+
+/* A journal that was read only in part must not open: its next file would replace one that has acknowledged writes. */
+TEST(eventual_journal_does_not_take_an_error_of_reading_for_a_missing_folder)
+{
+    struct machine m = { 0 };
+    struct err e = { 0 };
+    struct eventual_journal *again = NULL;
+    uint64_t file;
+    prepare(&m, 1);
+    CHECK_EQ(write_two(&m, 0, 9, &file), ERR_OK);
+    CHECK_EQ(eventual_journal_open(m.env, "/store", find_nothing, NULL, &again, &e), ERR_NOT_FOUND);
+    crash(&m, SIM_CRASH_KILL);
+    sim_disk_free(m.disk);
+}
+
 TEST_MAIN()
