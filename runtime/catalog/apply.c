@@ -143,16 +143,18 @@ static err_t collect_changed_ids(struct merge *m, struct err *e)
 {
     const struct catalog_delta *d = m->delta;
     err_t rc = route_check_each(d->put, d->put_count, ERR_ENGINE_SNAPSHOT_DUPLICATE_ID, e);
+    if (rc != ERR_OK)
+        return rc;
     for (size_t i = 0; i < d->removed_count && rc == ERR_OK; i++)
         rc = map_put_u64(&m->changed, d->removed[i], m, NULL);
     for (size_t i = 0; i < d->put_count && rc == ERR_OK; i++) {
         void *removed = NULL;
         rc = map_put_u64(&m->changed, d->put[i].id, m, &removed);
         if (rc == ERR_OK && removed != NULL)
-            rc = catalog_error(e, ERR_CATALOG_INTEGRITY,
-                               "a delta removes route %" PRIu64 " and puts it", d->put[i].id);
+            return catalog_error(e, ERR_CATALOG_INTEGRITY,
+                                 "a delta removes route %" PRIu64 " and puts it", d->put[i].id);
     }
-    return rc;
+    return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for the ids of a delta");
 }
 
 /* Fills m->routes with the old routes that the delta does not change, and with `put`, the routes that it puts. Both

@@ -86,11 +86,13 @@ err_t catalog_delta_decode(struct bytes in, struct arena *arena, struct catalog_
         d.identity.version == 0)
         return err_set(e, ERR_CORRUPTION, "the bytes are not a delta of a catalog");
     err_t rc = take_removed(&in, arena, &d);
+    if (rc == ERR_NOMEM)
+        return err_set(e, rc, "no memory for a delta's removed routes");
     if (rc != ERR_OK)
         return err_set(e, rc, "a delta's removed routes are damaged");
     rc = take_put_routes(&in, arena, &d, e);
     if (rc != ERR_OK)
-        return err_wrap(e, rc, "a delta is damaged");
+        return rc == ERR_NOMEM ? rc : err_wrap(e, rc, "a delta is damaged");
     *ret = d;
     return ERR_OK;
 }

@@ -115,7 +115,9 @@ err_t route_check_each(const struct route *routes, size_t count, err_t duplicate
         if (rc != ERR_OK)
             break;
         rc = map_put_u64(&seen, routes[i].id, &seen, &before);
-        if (rc == ERR_OK && before != NULL)
+        if (rc != ERR_OK)
+            err_set(e, rc, "no memory to check %zu routes", count);
+        else if (before != NULL)
             rc = catalog_error(e, duplicate, "id %" PRIu64, routes[i].id);
     }
     map_free(&seen);
