@@ -62,6 +62,12 @@ static const char *describe_value(const struct value *v, char *out, size_t size)
     case VALUE_NUMBER:
         snprintf(out, size, "%.15g", v->number);
         break;
+    case VALUE_U64:
+        snprintf(out, size, "the u64 %llu", (unsigned long long)v->u64);
+        break;
+    case VALUE_NIL:
+        snprintf(out, size, "nil");
+        break;
     case VALUE_BOOL:
         snprintf(out, size, "%s", v->boolean ? "true" : "false");
         break;

@@ -62,6 +62,8 @@ TEST(host_params_that_do_not_fit_are_refused_by_name)
         { "{\"pd\":{\"proposals_max\":0}}", "0 is not an integer from 1 to 1000" },
         { "{\"pd\":{\"proposals_max\":1.5}}", "1.5 is not an integer from 1 to 1000" },
         { "{\"pd\":{\"proposals_max\":\"3\"}}", "the text \"3\" is not an integer" },
+        { "{\"pd\":{\"proposals_max\":9007199254740993}}", "the u64 9007199254740993 is not" },
+        { "{\"pd\":{\"proposals_max\":null}}", "nil is not an integer" },
         { "{\"pd\":{\"proposals_max\":true}}", "true is not an integer" },
         { "{\"split\":{\"max_ops\":0}}", "0 is not a number, at least 1" },
         { "{\"split\":{\"max_ops\":{\"a\":1}}}", "a table is not a number" },

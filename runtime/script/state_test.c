@@ -283,6 +283,8 @@ TEST(state_strings)
     check_value("return {select('#', unpack({1, 2, 3})), unpack({1, 2}, 2)}", "[3,2]");
     check_value("return select('#', unpack({}, 2147483647, 2147483647))", "1");
     check_error("('x'):rep(1e10)", ERR_SCRIPT, "too large");
+    check_error_with_budget("local s = ('x'):rep(1000) for i = 1, 200 do ('%q'):format(s) end",
+                            10000, ERR_BUDGET, "budget");
 }
 
 TEST(state_coroutines)

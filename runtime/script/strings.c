@@ -204,6 +204,7 @@ static void add_quoted(lua_State *L, luaL_Buffer *out, int index)
 {
     size_t len;
     const char *s = luaL_checklstring(L, index, &len);
+    script_limit_charge(L, len / 8); /* as in change_bytes() */
     luaL_addchar(out, '"');
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)s[i];
