@@ -2,6 +2,7 @@
 #include "base/prng.h"
 
 #include <assert.h>
+#include <endian.h>
 #include <string.h>
 
 static uint64_t rotl(uint64_t v, unsigned by)
@@ -82,7 +83,7 @@ double prng_unit(struct prng *p)
 void prng_fill(struct prng *p, void *out, size_t len)
 {
     for (uint8_t *at = out; len > 0;) {
-        uint64_t v = prng_u64(p);
+        uint64_t v = htole64(prng_u64(p));
         size_t n = len < sizeof v ? len : sizeof v;
         memcpy(at, &v, n);
         at += n;

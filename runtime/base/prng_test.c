@@ -11,6 +11,14 @@ TEST(prng_is_xoshiro256_starstar)
         CHECK_EQ(prng_u64(&p), want[i]);
 }
 
+TEST(prng_fill_is_little_endian)
+{
+    struct prng p = { { 1, 2, 3, 4 } };
+    uint8_t bytes[3];
+    prng_fill(&p, bytes, sizeof bytes); /* the first number is 11520, or 0x2d00 */
+    CHECK_BYTES(bytes_from(bytes, sizeof bytes), bytes_from("\x00\x2d\x00", 3));
+}
+
 TEST(prng_same_seed_same_sequence)
 {
     struct prng a, b, c;

@@ -104,9 +104,12 @@ int test_main(int argc, char **argv)
 {
     struct CMUnitTest run[CASES_MAX];
     size_t count = 0;
-    for (struct test_case *c = test_cases; c != NULL && count < CASES_MAX; c = c->next)
+    for (struct test_case *c = test_cases; c != NULL; c = c->next) {
+        if (count == CASES_MAX)
+            test_abort("%s has more than %d tests: split the file", argv[0], CASES_MAX);
         if (argc < 2 || strstr(c->name, argv[1]) != NULL)
             run[count++] = (struct CMUnitTest){ .name = c->name, .test_func = c->run };
+    }
     /* `test_cases` begins with the last test of the file: reverse `run` to get the file's order */
     for (size_t i = 0; i < count / 2; i++) {
         struct CMUnitTest t = run[i];
