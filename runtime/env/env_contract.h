@@ -58,6 +58,7 @@ struct env_contract {
     X(stream_writes_end_in_order_never_inside)                                                     \
     X(stream_half_close)                                                                           \
     X(stream_close_ends_pending_writes)                                                            \
+    X(stream_close_leaves_no_backlog)                                                              \
     X(stream_close_inside_read)                                                                    \
     X(stream_started_later)                                                                        \
     X(stream_peer_gone)                                                                            \

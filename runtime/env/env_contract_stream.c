@@ -112,6 +112,8 @@ struct talk {
     bool accepted, connect_ended, start_server;
     bool sent; /* the request was sent; only env_contract_many_connections() uses this */
     err_t connect_rc;
+    size_t last_backlog; /* this field and the next are for backlog_is_stable() */
+    int stable_turns;
 };
 
 static void talk_accept(void *user, struct env_stream *stream)
@@ -289,12 +291,10 @@ void env_contract_unix_echo_with_credentials(struct env_contract *c)
 static bool backlog_is_stable(void *user)
 {
     struct talk *t = user;
-    static size_t last;
-    static int same;
     size_t now = env_stream_backlog(t->client.stream);
-    same = now == last ? same + 1 : 0;
-    last = now;
-    return same > 20;
+    t->stable_turns = now == t->last_backlog ? t->stable_turns + 1 : 0;
+    t->last_backlog = now;
+    return t->stable_turns > 20;
 }
 
 /* Causes a turn every 2 ms, so that a condition is checked even if no event arrives. */
@@ -444,6 +444,22 @@ void env_contract_stream_close_ends_pending_writes(struct env_contract *c)
     /* the server reads the end of the stream, and closes its side */
     env_contract_until(c, t->env, both_closed, t);
     CHECK_EQ(t->server.ends, 1);
+    talk_end(t);
+}
+
+/* The stream is closed when the kernel has accepted only a part of a write. */
+void env_contract_stream_close_leaves_no_backlog(struct env_contract *c)
+{
+    struct talk *t = talk_new(c);
+    t->server.close_at_end = true;
+    talk_begin(t, "127.0.0.1:0");
+    struct buf big = make_pattern(24 * 1024 * 1024);
+    side_write(&t->client, buf_bytes(&big));
+    buf_free(&big);
+    env_contract_until(c, t->env, server_got_8_mib, t);
+    env_stream_close(t->client.stream);
+    CHECK_EQ(env_stream_backlog(t->client.stream), 0);
+    env_contract_until(c, t->env, both_closed, t);
     talk_end(t);
 }
 
