@@ -235,7 +235,5 @@ void net_ask(struct env *env, struct net_ask *ask)
     q->connect.done = connected;
     q->connecting = env_connect(env, ask->address, &q->connect, &q->connect_error) == ERR_OK;
     /* The timer reports a refused address, because `done` must not be called before this function returns. */
-    if (!q->connecting)
-        ask->timeout_ns = 0;
-    env_timer_start(env, &q->timer, ask->timeout_ns);
+    env_timer_start(env, &q->timer, q->connecting ? ask->timeout_ns : 0);
 }

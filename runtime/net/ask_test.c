@@ -69,6 +69,7 @@ static err_t ask(struct sim_world *world, const char *address, const char *expec
     CHECK_EQ(a.called, 0);
     sim_world_run_for(world, 20 * SECOND);
     CHECK_EQ(a.called, 1);
+    CHECK_EQ(a.ask.timeout_ns, 5 * SECOND); /* the caller may use the struct again */
     if (a.rc == ERR_OK)
         CHECK_STR(a.body, expected);
     else

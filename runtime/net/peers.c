@@ -300,7 +300,6 @@ static struct net_peers_store *store_new(struct net_peers *p, uint64_t id)
         abort(); /* the allocation is too small to fail in practice */
     s->peers = p;
     s->id = id;
-    s->current_address = s->address;
     s->timer.fire = store_timer;
     list_init(&s->queue);
     list_init(&s->calls);
@@ -320,7 +319,6 @@ void net_peers_set_address(struct net_peers *p, uint64_t store, const char *addr
     /* the connection already uses this address */
     if (s->state == NET_PEER_READY && strcmp(s->current_address, address) == 0) {
         snprintf(s->address, sizeof s->address, "%s", address);
-        s->current_address = s->address;
         s->second_address[0] = '\0';
         return;
     }
@@ -328,6 +326,7 @@ void net_peers_set_address(struct net_peers *p, uint64_t store, const char *addr
     bool wanted = s->wanted || (s->state != NET_PEER_IDLE && s->state != NET_PEER_PAUSED);
     end_all(s, ERR_UNDETERMINED);
     snprintf(s->address, sizeof s->address, "%s", address);
+    memcpy(s->current_address, s->address, sizeof s->current_address);
     s->second_address[0] = s->reached[0] = '\0';
     s->why[0] = '\0';
     s->failures = 0;

@@ -424,8 +424,8 @@ void peers_conn_start(struct net_peers_store *s)
     s->state = NET_PEER_CONNECTING;
     s->wanted = false;
     /* while attempts fail, the two addresses alternate */
-    s->current_address =
-        s->second_address[0] != '\0' && s->failures % 2 == 1 ? s->second_address : s->address;
+    bool second = s->second_address[0] != '\0' && s->failures % 2 == 1;
+    memcpy(s->current_address, second ? s->second_address : s->address, sizeof s->current_address);
     uint64_t lookup_ms = env_address_has_name(s->current_address) ? PEERS_LOOKUP_MS : 0;
     env_timer_start(p->env, &s->timer, (p->limits.connect_ms + lookup_ms) * ms);
     err_t rc = env_connect(p->env, s->current_address, &c->connect, &e);

@@ -66,9 +66,9 @@ struct net_peers_store {
     struct net_peers *peers;
     uint64_t id;
     char address[PEERS_ADDRESS_MAX];
-    char second_address[PEERS_ADDRESS_MAX]; /* "": none */
-    const char *current_address;            /* the address of the current attempt or connection */
-    char reached[PEERS_ADDRESS_MAX];        /* numeric address of the last connection; "": none */
+    char second_address[PEERS_ADDRESS_MAX];  /* "": none */
+    char current_address[PEERS_ADDRESS_MAX]; /* the address of the current attempt or connection */
+    char reached[PEERS_ADDRESS_MAX];         /* numeric address of the last connection; "": none */
     enum net_peer_state state;
     struct peers_conn *conn;
     /* CONNECTING, HELLO: timeout. PAUSED: end of the pause. READY: liveness check. */

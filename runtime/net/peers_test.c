@@ -517,6 +517,9 @@ TEST(peers_try_both_addresses_alternately)
     CHECK_EQ(status_of(a, 2).lost, 1);
     CHECK_STR(status_of(a, 2).address, b->address);
     CHECK_STR(status_of(a, 2).reached, b->address);
+    /* another second address does not change the address of the open connection */
+    net_peers_set_second_address(a->peers, 2, "127.0.0.1:10");
+    CHECK_STR(status_of(a, 2).address, b->address);
     /* The store announces the address that is already in use. The connection must stay open. */
     net_peers_set_address(a->peers, 2, b->address);
     CHECK(is_ready(a, 2));
