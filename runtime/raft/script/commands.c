@@ -338,7 +338,6 @@ static void cmd_send_snapshot(struct script_nodes *env, const struct script_cmd 
                           .term = s.term,
                           .snap = &node->applied.meta };
     struct wire w = node_wire(node, &m);
-    wire_msg(&w); /* points w.m at the copy of the snapshot in `w` */
     print_message(out, &w, "");
     to_flight(env, w);
 }
@@ -388,11 +387,13 @@ static void cmd_partition(struct script_nodes *env, const struct script_cmd *cmd
     unsigned part = 0;
     (void)out;
     for (unsigned a = 0; a < cmd->nargs; a++)
-        for (const char *at = cmd->args[a].key; *at != '\0'; at++) {
-            if (*at == '(')
-                part++;
-            else if (*at >= '0' && *at <= '9')
+        for (const char *at = cmd->args[a].key; *at != '\0';) {
+            size_t digits = strspn(at, "0123456789");
+            if (digits > 0)
                 env->partition_of[strtoul(at, NULL, 10) % (NODES_MAX + 1)] = part;
+            else if (*at == '(')
+                part++;
+            at += digits > 0 ? digits : 1;
         }
     for (size_t i = 0; i < env->flight.n;) {
         const struct raft_msg *m = &env->flight.items[i].m;

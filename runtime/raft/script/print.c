@@ -216,7 +216,7 @@ void print_message(struct buf *out, const struct wire *w, const char *indent)
     }
     if (m->snap != NULL) {
         say(out, "\n%s  Snapshot: ", indent);
-        print_snap(out, m->snap);
+        print_snap(out, &w->snap); /* m->snap is stale if `w` has moved */
     }
     if (w->nresp > 0) {
         char deeper[64];
