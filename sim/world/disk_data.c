@@ -129,8 +129,9 @@ err_t disk_write(struct disk_inode *inode, const char *path, uint64_t offset,
                      "could not write \"%s\": all %llu bytes of the simulated disk are used", path,
                      (unsigned long long)disk->capacity);
         uint64_t room = disk->used < disk->capacity ? disk->capacity - disk->used : 0;
-        /* the bytes that overwrite existing ones need no room */
-        w->len = len - growth + room < len ? (size_t)(len - growth + room) : len;
+        /* `growth` includes the gap before a write that begins after the end of the file, so it may exceed `len` */
+        uint64_t excess = growth - room;
+        w->len = excess < len ? len - (size_t)excess : 0;
     }
     disk_take_time(disk, path, OP_NS + len / BYTES_PER_NS);
     inode->last_offset = offset;

@@ -317,6 +317,22 @@ TEST(disk_write_beyond_the_capacity_fails)
     end(&f);
 }
 
+/* The gap before a write needs room too. */
+TEST(disk_write_that_begins_beyond_the_capacity_writes_nothing)
+{
+    struct fixture f;
+    start(&f, 1);
+    sim_disk_set_capacity(f.disk, 5);
+    struct env_file *file = open_file(&f, "a", ENV_OPEN_CREATE);
+    struct bytes b = BYTES("12");
+    uint64_t size;
+    CHECK_EQ(env_file_write(file, 100, &b, 1, &f.e), ERR_DISK_FULL);
+    CHECK_OK(env_file_size(file, &size, &f.e), f.e);
+    CHECK_EQ(size, 0);
+    env_file_close(file);
+    end(&f);
+}
+
 /* Running out of inodes, file descriptors or space damages nothing: files keep their content, and later calls work
  * again. */
 TEST(disk_shortages_change_nothing)

@@ -678,6 +678,12 @@ static void connect_cancelled(struct env_connect *connect, err_t rc, struct env_
     connect->done = NULL; /* shows the test that this function was called */
 }
 
+static void accept_nothing(void *user, struct env_stream *stream)
+{
+    (void)user, (void)stream;
+    fail_msg("a connect has passed a blocked link");
+}
+
 /* `done` of a cancelled connect is called even if its world closes at once, so that its owner can free it. */
 TEST(sim_close_completes_cancelled_connects)
 {
@@ -685,13 +691,19 @@ TEST(sim_close_completes_cancelled_connects)
         struct sim_world *world = sim_world_new(s, NULL), *other = sim_world_add(world, NULL);
         struct env_connect connect = { .done = connect_cancelled };
         struct err e = { 0 };
-        sim_world_cut_link(world, other, /* cut */ s % 2 == 0);
+        struct env_listener *listener;
+        CHECK_OK(
+            env_listen(sim_world_env(other), "127.0.0.1:7", accept_nothing, NULL, &listener, &e),
+            e);
+        /* the connect stays pending: its first SYN is on the way, or it waits to send the SYN again */
+        sim_world_cut_link(world, other, /* cut */ true);
         CHECK_OK(env_connect(sim_world_env(world), "127.0.0.1:7", &connect, &e), e);
-        sim_world_run_for(world, s * 500);
+        sim_world_run_for(world, s * 20000);
         if (s % 3 == 0)
             sim_world_crash(world, SIM_CRASH_KILL);
         env_connect_cancel(sim_world_env(world), &connect);
         sim_world_close(world);
+        env_listener_close(listener);
         sim_world_close(other);
         CHECK(connect.done == NULL);
     }
