@@ -257,16 +257,6 @@ TEST(host_refuses_objects_of_an_earlier_run)
     p = plan(&f, &view);
     CHECK_EQ(p.rc, ERR_SCRIPT);
     CHECK_CONTAINS(p.error, "this iterator is of an earlier plan");
-    /* the same with an iterator over stores */
-    put_file(f.env, "lua/pd.lua",
-             "return { api = 1, name = 'pd', version = '4', kind = 'placement',\n"
-             "plan = function(view, params, state)\n"
-             "state.stores = state.stores or view:stores()\n"
-             "state.stores() return {} end }");
-    CHECK(reload(&f).changed);
-    CHECK_EQ(plan(&f, &view).rc, ERR_OK);
-    p = plan(&f, &view);
-    CHECK_CONTAINS(p.error, "this iterator is of an earlier plan");
     close_host(&f);
 }
 

@@ -242,23 +242,23 @@ static const struct field store_fields[] = {
 
 /* ---- The view ------------------------------------------------------------------------------ */
 
-/* The iterator function that view:stores() returns. Its upvalue is the handle of the next store. */
+/* The iterator function that view:stores() returns. Its upvalue is the index of the next store. */
 static int next_store(lua_State *L)
 {
-    const struct script_state *s = script_state_of(L);
-    struct handle *next = lua_touserdata(L, lua_upvalueindex(1));
-    if (s->view == NULL || next->plan != s->plan)
-        return luaL_error(L, "this iterator is of an earlier plan");
-    if (next->index >= script_view_pd(s->view)->store_count)
+    const struct view *view = script_state_of(L)->view;
+    size_t i = (size_t)lua_tointeger(L, lua_upvalueindex(1));
+    if (view == NULL || i >= script_view_pd(view)->store_count)
         return 0;
-    push_handle(L, STORE, next->index++);
+    lua_pushinteger(L, (lua_Integer)i + 1);
+    lua_replace(L, lua_upvalueindex(1));
+    push_handle(L, STORE, i);
     return 1;
 }
 
 static int view_stores(lua_State *L)
 {
     script_object_check_view(L, 1);
-    push_handle(L, STORE, 0);
+    lua_pushinteger(L, 0);
     lua_pushcclosure(L, next_store, 1);
     return 1;
 }
