@@ -38,6 +38,8 @@ struct recovery {
     /* The greatest id, and the greatest `conf_ver` or `version`, that any store remembers. 0: the nodes run an older
      * program that does not report them. */
     uint64_t greatest_id, greatest_epoch;
+    /* the longest wait that any store has asked for: see wait_for_timestamps() */
+    uint64_t timestamp_wait_ms;
     /* a store has a plan from an interrupted run, and has not started again since */
     bool awaits_restart;
     struct recover_plan plan;
@@ -158,8 +160,10 @@ static struct bytes add_page(struct recovery *r, struct value *page)
     r->pages[r->page_count++] = page;
     uint64_t id = value_get_u64(page, "greatest_id", 0);
     uint64_t epoch = value_get_u64(page, "greatest_epoch", 0);
+    uint64_t wait_ms = value_get_u64(page, "wait_ms", 0);
     r->greatest_id = id > r->greatest_id ? id : r->greatest_id;
     r->greatest_epoch = epoch > r->greatest_epoch ? epoch : r->greatest_epoch;
+    r->timestamp_wait_ms = wait_ms > r->timestamp_wait_ms ? wait_ms : r->timestamp_wait_ms;
     r->awaits_restart = r->awaits_restart || value_get_bool(page, "awaits_restart", false);
     for (size_t i = 0; i < count; i++)
         add_replica(r, value_get_u64(page, "store", 0), &list->items[i]);
@@ -628,22 +632,10 @@ static int remove_lost_stores(struct recovery *r)
 /* If region 1 is to be recovered, waits until all timestamps that the lost stores may have issued are in the past. The
  * leader of region 1 runs the timestamp oracle (TSO). Without this wait, the next leader could issue timestamps that
  * are lower than earlier ones. */
-static void wait_for_timestamps(struct recovery *r)
+static void wait_for_timestamps(const struct recovery *r)
 {
-    struct value nothing = { 0 };
-    double longest_ms = 0;
-    if (r->plan.regions[0].region != 1) /* region 1 has the lowest keys, so it would be first */
-        return;
-    value_put_map(&nothing);
-    for (size_t i = 0; i < r->stores.count; i++) {
-        struct value *answer =
-            run_verb(&r->stores.left[i]->cli, "recover.inspect", &nothing, /* quiet */ true);
-        double wait_ms = value_get_number(answer, "wait_ms", 0);
-        longest_ms = wait_ms > longest_ms ? wait_ms : longest_ms;
-        value_free(answer);
-    }
-    value_put_nil(&nothing);
-    pause_ms((unsigned)longest_ms);
+    if (r->plan.regions[0].region == 1) /* region 1 has the lowest keys, so it would be first */
+        pause_ms((unsigned)r->timestamp_wait_ms);
 }
 
 /* Moves the plan to `confirmed`, and makes a new one from the present state of the stores. */
