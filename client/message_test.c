@@ -346,6 +346,34 @@ TEST(flotilla_scans_read_all_pages)
     fake_stop(&s);
 }
 
+/* Answers every request with a page that has one row and the flag `more`, but no `next_key`. */
+static void serve_page_without_next_key(struct fake *s)
+{
+    static const uint8_t page[] = { 0x0a, 0, 0x12, 3, 0x0a, 1, 'k', 0x18, 1 };
+    struct net_frame f;
+    EXPECT(fake_hello(s));
+    while (fake_request(s, &f))
+        fake_answer(s, &f, bytes_from(page, sizeof page));
+}
+
+TEST(flotilla_scan_returns_no_row_of_a_page_that_has_failed)
+{
+    struct fake s = { .scripts = { serve_page_without_next_key } };
+    struct flotilla_scan *scan;
+    struct flotilla_row row;
+    struct flotilla_error e;
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 0);
+    CHECK_EQ(flotilla_scan(db, 1, NULL, &scan, &e), FLOTILLA_OK);
+    for (int i = 0; i < 3; i++) {
+        CHECK(!flotilla_scan_next(scan, &row, &e));
+        CHECK_CONTAINS(e.message, "does not say where to go on");
+    }
+    flotilla_scan_close(scan);
+    flotilla_close(db);
+    fake_stop(&s);
+}
+
 /* Checks requests for namespaces and one admin command, and answers them. */
 static void serve_namespaces(struct fake *s)
 {

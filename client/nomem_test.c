@@ -158,4 +158,47 @@ TEST(flotilla_survives_failure_of_any_allocation)
     fake_stop(&s);
 }
 
+/* Serves the rows "a" and "b" in two pages. */
+static void serve_two_pages(struct fake *s)
+{
+    static const uint8_t first[] = { 0x0a, 0, 0x12, 3, 0x0a, 1, 'a', 0x18, 1, 0x22, 1, 'b' };
+    static const uint8_t second[] = { 0x0a, 0, 0x12, 3, 0x0a, 1, 'b' };
+    struct net_frame f;
+    if (!fake_hello(s))
+        return;
+    while (fake_request(s, &f)) {
+        bool starts_at_b = false;
+        for (struct pb_field field; pb_next(&f.body, &field);)
+            starts_at_b |= field.number == /* start_key */ 3 && field.bytes.len > 0;
+        fake_answer(s, &f,
+                    starts_at_b ? bytes_from(second, sizeof second)
+                                : bytes_from(first, sizeof first));
+    }
+}
+
+TEST(flotilla_scan_that_goes_on_after_a_failed_allocation_returns_each_row_once)
+{
+    struct fake s = { .scripts = { serve_two_pages } };
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 0);
+    unsigned long n = 0;
+    do {
+        struct flotilla_scan *scan;
+        struct flotilla_row row;
+        struct flotilla_error e;
+        char keys[4] = "";
+        CHECK_EQ(flotilla_scan(db, 1, NULL, &scan, &e), FLOTILLA_OK);
+        allocation_failed = false;
+        countdown = ++n;
+        for (int attempt = 0; attempt < 2; attempt++) /* the first one may end with an error */
+            while (strlen(keys) < 3 && flotilla_scan_next(scan, &row, &e))
+                strncat(keys, row.key.data, 1);
+        countdown = 0;
+        CHECK_STR(keys, "ab");
+        flotilla_scan_close(scan);
+    } while (allocation_failed);
+    flotilla_close(db);
+    fake_stop(&s);
+}
+
 TEST_MAIN()

@@ -84,27 +84,39 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     return op;
 }
 
-/* Begins to read a page that has arrived, and finds out where the next one begins. */
-static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
+/* Sets the start key of the next page. After an error the old one stays. */
+static int set_next_start(struct flotilla_scan *s, struct bytes key, struct flotilla_error *error)
 {
-    s->begun = true;
-    s->at = buf_bytes(&s->response);
-    s->more = client_message_u64(s->at, /* more */ 3) != 0;
-    struct bytes next_key = client_message_bytes(s->at, /* next_key */ 4);
-    /* the region has no more rows: the next page begins where the region ends */
-    if (!s->more && s->region_end.len > 0) {
-        s->more = true;
-        next_key = buf_bytes(&s->region_end);
-    }
-    if (!s->more)
-        return FLOTILLA_OK;
+    struct buf start = { 0 };
     /* the next page must begin at a greater key, or the scan would never end */
-    if (bytes_compare(next_key, buf_bytes(&s->start)) <= 0)
+    if (bytes_compare(key, buf_bytes(&s->start)) <= 0)
         return client_error(error, FLOTILLA_INTERNAL,
                             "the server's page does not say where to go on");
-    buf_clear(&s->start);
-    if (buf_append(&s->start, next_key) != ERR_OK)
+    if (buf_append(&start, key) != ERR_OK)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to go on with the scan");
+    buf_free(&s->start);
+    s->start = start;
+    return FLOTILLA_OK;
+}
+
+/* Begins to read a page that has arrived, and finds out where the next one begins. After an error the page counts as
+ * not received: none of its rows is returned, and a caller that goes on requests it again. */
+static int begin_page(struct flotilla_scan *s, struct flotilla_error *error)
+{
+    struct bytes page = buf_bytes(&s->response);
+    bool more = client_message_u64(page, /* more */ 3) != 0;
+    struct bytes next_key = client_message_bytes(page, /* next_key */ 4);
+    /* the region has no more rows: the next page begins where the region ends */
+    if (!more && s->region_end.len > 0) {
+        more = true;
+        next_key = buf_bytes(&s->region_end);
+    }
+    int rc = more ? set_next_start(s, next_key, error) : FLOTILLA_OK;
+    if (rc != FLOTILLA_OK)
+        return rc;
+    s->begun = true;
+    s->more = more;
+    s->at = page;
     return FLOTILLA_OK;
 }
 
