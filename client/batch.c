@@ -217,8 +217,8 @@ static bool read_outcome(struct bytes in, struct outcome *ret)
     return true;
 }
 
-/* Stores the results of `n` writes. `order`: the positions of these writes in the batch; NULL: they are the first `n`.
- * False: the response is malformed, or has another number of results. */
+/* Checks the results of `n` writes, and stores them in `b` unless it is NULL. `order`: the positions of these writes in
+ * the batch; NULL: they are the first `n`. False: the response is malformed, or has another number of results. */
 static bool store_results(struct flotilla_batch *b, const uint32_t *order, size_t n,
                           struct bytes response)
 {
@@ -230,10 +230,16 @@ static bool store_results(struct flotilla_batch *b, const uint32_t *order, size_
         struct outcome o;
         if (i == n || f.type != PB_BYTES || !read_outcome(f.bytes, &o))
             return false;
-        b->outcomes[order != NULL ? order[i] : i] = o;
+        if (b != NULL)
+            b->outcomes[order != NULL ? order[i] : i] = o;
         i++;
     }
     return i == n;
+}
+
+bool client_batch_response_is_valid(size_t n, struct bytes response)
+{
+    return store_results(/* only checks */ NULL, /* order */ NULL, n, response);
 }
 
 bool client_batch_fill(struct flotilla_batch *b, struct bytes response)

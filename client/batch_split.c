@@ -335,19 +335,14 @@ static bool is_expired(struct bytes result)
            status.code == ERR_SESSION_EXPIRED;
 }
 
-/* Counts the commands whose sequence numbers were refused as too old (SESSION_EXPIRED). False: the response does not
- * have one result for each command. */
-static bool count_expired(const struct client_op *op, struct bytes response, size_t *ret)
+/* Counts the commands whose sequence numbers were refused as too old (SESSION_EXPIRED). */
+static size_t count_expired(struct bytes response)
 {
     struct pb_field field;
-    size_t n = 0, expired = 0;
+    size_t expired = 0;
     while (pb_next(&response, &field))
-        if (field.number == 2) { /* a CommandResult */
-            n++;
-            expired += is_expired(field.bytes);
-        }
-    *ret = expired;
-    return n == op->count;
+        expired += field.number == 2 /* a CommandResult */ && is_expired(field.bytes);
+    return expired;
 }
 
 /* A command of a batch, and whether its sequence number was refused as too old. */
@@ -403,8 +398,8 @@ static struct client_op *make_part_of_expired(struct client_op *op, struct bytes
 bool client_split_expired(struct flotilla *f, struct client_op *op,
                           const struct client_reply *reply)
 {
-    size_t expired;
-    if (!count_expired(op, reply->body, &expired) || expired == 0)
+    size_t expired = count_expired(reply->body);
+    if (expired == 0 || !client_batch_response_is_valid(op->count, reply->body))
         return false;
     struct client_op *part = make_part_of_expired(op, reply->body, expired);
     struct client_split_batch *split = part != NULL ? get_split_batch(f, op) : NULL;
@@ -414,7 +409,7 @@ bool client_split_expired(struct flotilla *f, struct client_op *op,
         return false;
     }
     uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);
-    /* stores all results; those of the expired writes are replaced when the new part ends */
+    /* Stores all results, which were checked above. Those of the expired writes are replaced when the new part ends. */
     (void)!client_batch_fill_part(split->op->batch, op->order, op->count, reply->body);
     split->hlc = hlc > split->hlc ? hlc : split->hlc;
     split->any_done = split->any_done || expired < op->count;

@@ -467,10 +467,10 @@ void client_ask_tick(struct flotilla *f, uint64_t now);
  * regions now. */
 bool client_split(struct flotilla *f, struct client_op *op);
 /* Handles the response to an exactly-once batch that no earlier attempt can have done (not `doubtful`). If the sequence
- * numbers of some writes were refused as too
- * old, sends these writes again with new numbers. Returns false if there are no such writes, or they cannot be sent
- * again. (In a namespace of mode `hash`, a server may refuse some numbers of a batch and accept the others: it splits
- * the batch, and each region checks the numbers in its part.) */
+ * numbers of some writes were refused as too old, sends these writes again with new numbers. Returns false if there are
+ * no such writes, if they cannot be sent again, or if the response is malformed. (In a namespace of mode `hash`, a
+ * server may refuse some numbers of a batch and accept the others: it splits the batch, and each region checks the
+ * numbers in its part.) */
 bool client_split_expired(struct flotilla *f, struct client_op *op,
                           const struct client_reply *reply);
 
@@ -550,6 +550,8 @@ int client_submit(struct flotilla *f, const struct flotilla_op *op, flotilla_don
 
 /* ---- batch.c ---- */
 
+/* Returns true if the response to a batch has exactly `n` results, and all of them are well-formed. */
+bool client_batch_response_is_valid(size_t n, struct bytes response);
 /* The functions that store results do nothing if the batch is NULL. flotilla_queue_close() sets it to NULL, because the
  * caller may free the batch then. */
 

@@ -151,6 +151,24 @@ static void answer_first_expired_once(struct fake *s)
     }
 }
 
+/* Like answer_first_expired_once(), but in the first response the result of the second write has no status. */
+static void answer_first_expired_and_second_malformed(struct fake *s)
+{
+    /* the status OK; a result with the status SESSION_EXPIRED; an empty result */
+    static const uint8_t malformed[] = { 0x0a, 0, 0x12, 4, 0x0a, 2, 0x08, ERR_SESSION_EXPIRED,
+                                         0x12, 0 };
+    struct net_frame f;
+    if (!fake_hello(s))
+        return;
+    for (int n = 0; fake_request(s, &f); n++) {
+        record_request(s, &f);
+        if (n == 0)
+            fake_answer(s, &f, bytes_from(malformed, sizeof malformed));
+        else
+            respond_with_stamp(s, &f, ERR_OK, CLOCK);
+    }
+}
+
 static void answer_undetermined_once(struct fake *s)
 {
     struct net_frame f;
@@ -478,6 +496,24 @@ TEST(number_that_is_too_old_is_replaced_for_a_part_of_a_batch)
      * value of the second one. */
     CHECK_EQ(commit_half_expired("a", "a", &other), FLOTILLA_UNDETERMINED);
     CHECK_EQ(atomic_load(&other.count), 1);
+}
+
+TEST(number_that_is_too_old_is_not_replaced_after_a_malformed_response)
+{
+    struct log log = { 0 };
+    struct fake s = { .scripts = { answer_first_expired_and_second_malformed }, .user = &log };
+    struct flotilla_error e;
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 5000);
+    struct flotilla_batch *batch = flotilla_batch_new();
+    flotilla_set_exactly_once(db, true);
+    CHECK_EQ(flotilla_batch_put(batch, 1, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("1")), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_put(batch, 1, FLOTILLA_TEXT("b"), FLOTILLA_TEXT("2")), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_UNDETERMINED);
+    CHECK_EQ(atomic_load(&log.count), 1);
+    flotilla_batch_free(batch);
+    flotilla_close(db);
+    fake_stop(&s);
 }
 
 TEST_MAIN()
