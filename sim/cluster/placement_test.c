@@ -6,6 +6,7 @@
 #include "base/pb.h"
 #include "base/prng.h"
 #include "base/test.h"
+#include "message.h"
 #include "net/ask.h"
 #include "net/status.h"
 #include "pd/check_proposal.h"
@@ -638,45 +639,76 @@ static void move_all(struct sim_cluster *c, uint64_t region)
     }
 }
 
-struct batch {
-    struct request request;
-    unsigned refusals; /* number of retries because of ERR_EPOCH_NOT_MATCH */
+/* A request that goes to one node only. A simulated client would retry it on other nodes. */
+struct direct_request {
+    struct net_ask ask;
+    bool done;
+    err_t code; /* status of the response; ERR_INTERNAL: no response */
+    uint64_t
+        regions[2]; /* with ERR_EPOCH_NOT_MATCH: the ids of the first regions in the response */
 };
 
-/* The callback `again`: the client calls it for each attempt that it will retry. */
-static void count_refusals(struct sim_client_op *op)
+static void direct_request_done(struct net_ask *ask, err_t rc, struct bytes body)
 {
-    container_of(op, struct batch, request.op)->refusals += op->code == ERR_EPOCH_NOT_MATCH;
+    struct direct_request *q = container_of(ask, struct direct_request, ask);
+    struct net_status status = { .code = ERR_INTERNAL };
+    struct pb_field f;
+    if (rc == ERR_OK && pb_next(&body, &f)) /* the first field of a response is its status */
+        (void)!net_status_read(f.bytes, &status);
+    q->done = true;
+    q->code = status.code;
+    struct pb_field region, id; /* the first field of a region is its id */
+    for (unsigned i = 0; i < 2 && pb_next(&status.epoch_not_match, &region); i++)
+        q->regions[i] = pb_next(&region.bytes, &id) ? id.value : 0;
 }
 
-/* A batch writes to two regions that have no store in common, so it is refused. The response contains the regions, so
- * that clients can split the batch. */
+static void send_direct_request(struct sim_cluster *c, struct direct_request *q, unsigned node,
+                                uint16_t method, struct bytes body)
+{
+    *q = (struct direct_request){ .ask = { .address = sim_cluster_address(c, node),
+                                           .method = method,
+                                           .body = body,
+                                           .timeout_ns = 10 * SECOND,
+                                           .done = direct_request_done } };
+    net_ask(sim_cluster_client_env(c, 0), &q->ask);
+}
+
+static err_t wait_for_code(struct sim_cluster *c, struct direct_request *q)
+{
+    for (int i = 0; i < 200 && !q->done; i++)
+        sim_cluster_run(c, SECOND / 10);
+    CHECK(q->done);
+    return q->code;
+}
+
+/* A batch writes to two regions that have no store in common, so every node refuses it. The response contains the
+ * regions, so that clients can split the batch. */
 TEST(placement_batch_over_regions_without_a_common_store_is_refused)
 {
     struct sim_cluster *c = start(1, /* nodes */ 6, /* joiners */ 3);
-    struct pd_region_view r = { 0 };
-    static const uint8_t split_key[] = { 0, 0, 0, 1, 'm', '0', '0' };
+    struct pd_region_view left = { 0 }, right = { 0 };
+    static const uint8_t key_a[] = { 0, 0, 0, 1, 'a' }, key_z[] = { 0, 0, 0, 1, 'z' };
     struct sim_client_command commands[] = {
         { .kind = SIM_CLIENT_PUT, .key = BYTES("a"), .value = BYTES("1") },
         { .kind = SIM_CLIENT_PUT, .key = BYTES("z"), .value = BYTES("2") },
     };
-    struct batch b = { .request.op = { .kind = SIM_CLIENT_BATCH,
-                                       .key = BYTES("a"),
-                                       .commands = commands,
-                                       .count = 2,
-                                       .timeout_ns = 20 * SECOND,
-                                       .done = request_done,
-                                       .again = count_refusals } };
+    struct sim_client_op op = { .kind = SIM_CLIENT_BATCH, .commands = commands, .count = 2 };
+    struct buf batch = { 0 };
+    message_encode(&op, &(struct message_context){ 0 }, &batch);
     wait_until_up(c, 5);
     split_at(c, "m00");
-    CHECK(pd_find_region_by_key(pd_leader(c), bytes_from(split_key, sizeof split_key), &r));
-    move_all(c, r.id);
+    CHECK(pd_find_region_by_key(pd_leader(c), bytes_from(key_a, sizeof key_a), &left));
+    CHECK(pd_find_region_by_key(pd_leader(c), bytes_from(key_z, sizeof key_z), &right));
+    move_all(c, right.id);
     sim_cluster_run(c, 5 * SECOND);
-    sim_client_send(sim_cluster_client(c, 0), &b.request.op);
-    for (int s = 0; s < 60 && !b.request.done; s++)
-        sim_cluster_run(c, SECOND);
-    CHECK(b.request.done);
-    CHECK(b.refusals > 0 || b.request.op.code == ERR_EPOCH_NOT_MATCH);
+    for (unsigned node = 0; node < 6; node++) {
+        struct direct_request q;
+        send_direct_request(c, &q, node, message_method(op.kind), buf_bytes(&batch));
+        CHECK_EQ(wait_for_code(c, &q), ERR_EPOCH_NOT_MATCH);
+        CHECK_EQ(q.regions[0], left.id);
+        CHECK_EQ(q.regions[1], right.id);
+    }
+    buf_free(&batch);
     sim_cluster_free(c);
 }
 
@@ -692,6 +724,33 @@ static void command_done(void *user, err_t rc, const char *error, struct value *
     *command = (struct command_result){ .done = true, .rc = rc };
     snprintf(command->error, sizeof command->error, "%s", error);
     value_free(result);
+}
+
+/* Runs the command region.show on a node, and returns its result code. */
+static err_t show_region(struct sim_cluster *c, unsigned node, uint64_t id)
+{
+    struct command_result command = { 0 };
+    struct value *arguments = value_new(VALUE_MAP);
+    value_put_u64(value_set(arguments, "id"), id);
+    script_call_node(node_scripts(sim_cluster_node(c, node)), "test", "region.show", arguments,
+                     command_done, &command);
+    for (int i = 0; i < 1000 && !command.done; i++)
+        sim_cluster_run(c, SECOND / 100);
+    CHECK(command.done);
+    return command.rc;
+}
+
+/* A new PD leader may learn of a region only from its first heartbeats. Until then it cannot say that there is none. */
+TEST(placement_new_pd_leader_does_not_report_a_region_as_missing)
+{
+    struct sim_cluster *c = new_cluster(
+        (struct sim_cluster_config){ .seed = 1, .nodes = 1, .clients = 1, .scripts = true });
+    start_all(c);
+    CHECK(pd_may_lack_regions(pd_leader(c)));
+    CHECK_EQ(show_region(c, /* node */ 0, /* id */ 99), ERR_UNAVAILABLE);
+    sim_cluster_run(c, 3 * SECOND);
+    CHECK_EQ(show_region(c, /* node */ 0, /* id */ 99), ERR_REGION_NOT_FOUND);
+    sim_cluster_free(c);
 }
 
 /* A node forwards a command to the PD leader, and stops before the response arrives. The result must be
@@ -724,43 +783,6 @@ TEST(placement_forwarded_command_is_undetermined_when_its_node_stops)
     if (command.rc != ERR_UNDETERMINED)
         fail_msg("%s: %s", err_name(command.rc), command.error);
     sim_cluster_free(c);
-}
-
-/* A request that goes to one node only. A simulated client would retry it on other nodes. */
-struct direct_request {
-    struct net_ask ask;
-    bool done;
-    err_t code; /* status of the response; ERR_INTERNAL: no response */
-};
-
-static void direct_request_done(struct net_ask *ask, err_t rc, struct bytes body)
-{
-    struct direct_request *q = container_of(ask, struct direct_request, ask);
-    struct net_status status = { .code = ERR_INTERNAL };
-    struct pb_field f;
-    if (rc == ERR_OK && pb_next(&body, &f)) /* the first field of a response is its status */
-        (void)!net_status_read(f.bytes, &status);
-    q->done = true;
-    q->code = status.code;
-}
-
-static void send_direct_request(struct sim_cluster *c, struct direct_request *q, unsigned node,
-                                uint16_t method, struct bytes body)
-{
-    *q = (struct direct_request){ .ask = { .address = sim_cluster_address(c, node),
-                                           .method = method,
-                                           .body = body,
-                                           .timeout_ns = 10 * SECOND,
-                                           .done = direct_request_done } };
-    net_ask(sim_cluster_client_env(c, 0), &q->ask);
-}
-
-static err_t wait_for_code(struct sim_cluster *c, struct direct_request *q)
-{
-    for (int i = 0; i < 200 && !q->done; i++)
-        sim_cluster_run(c, SECOND / 10);
-    CHECK(q->done);
-    return q->code;
 }
 
 /* The leader of region 1 is frozen and cut off. Meanwhile another store becomes the leader, and creates namespace 2.

@@ -276,14 +276,14 @@ static void poll_step(struct env_timer *timer)
 static void run_step(struct node *n, size_t command, const struct value *arguments,
                      struct node_cluster_request *request)
 {
-    double wait_ms = value_get_number(arguments, "wait_ms", -1);
+    double wait_ns = value_get_number(arguments, "wait_ms", -1) * MS;
     request->node = n;
     request->command = command;
     request->arguments = arguments;
     request->decision = 0;
     request->has_failed_before = false;
     request->until =
-        env_now(n->env) + (wait_ms >= 0 && wait_ms < 4000 ? (uint64_t)wait_ms * MS : WAIT_NS);
+        env_now(n->env) + (wait_ns >= 0 && wait_ns < WAIT_NS ? (uint64_t)wait_ns : WAIT_NS);
     request->timer = (struct env_timer){ .fire = poll_step };
     list_init(&request->link);
     list_push_back(&n->waiting_steps, &request->link);

@@ -128,14 +128,9 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     struct pd_region_view r;
     char by[48];
     struct bytes who = value_get_bytes(arguments, "who", BYTES("somebody"));
-    bool is_known = pd_find_region(n->pd, p->region_id, &r);
-    if (!is_known && pd_may_lack_regions(n->pd))
-        return err_set(e, ERR_UNAVAILABLE,
-                       "the PD leader is new, and does not know region %llu yet: try again soon",
-                       (unsigned long long)p->region_id);
-    if (!is_known)
-        return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu",
-                       (unsigned long long)p->region_id);
+    err_t rc = node_cluster_find_by_id(n, p->region_id, &r, e);
+    if (rc != ERR_OK)
+        return rc;
     /* A busy region is refused here, although pd_propose() would refuse it too. pd_propose() records a decision for
      * each call, so a caller that keeps retrying would fill the list of decisions. */
     if (r.busy && p->kind != PD_CANCEL)
@@ -151,7 +146,7 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
     snprintf(by, sizeof by, "%.*s", (int)(who.len < 47 ? who.len : 47), (const char *)who.data);
     snprintf(p->reason, sizeof p->reason, "a person asked for it%s",
              p->forced ? ", with force: fewer replicas than are configured are accepted" : "");
-    err_t rc = pd_propose(n->pd, p, by, e);
+    rc = pd_propose(n->pd, p, by, e);
     /* A move takes long, so it is answered as soon as the PD's decision is durable. The same holds for the cancellation
      * of a move. A split, merge or leader transfer is a single operator, and cluster.c waits for its result. */
     *durable = p->kind == PD_MOVE || p->kind == PD_CANCEL;

@@ -70,3 +70,6 @@ MUST_USE err_t node_cluster_key(struct node *n, const struct value *arguments, s
 /* Finds the region that holds an encoded key. ERR_UNAVAILABLE: the PD has no report of it yet. */
 MUST_USE err_t node_cluster_find(struct node *n, struct bytes key, struct pd_region_view *ret,
                                  struct err *e);
+/* Finds a region by its id. ERR_REGION_NOT_FOUND; ERR_UNAVAILABLE: the PD leader is new, and may not know it yet. */
+MUST_USE err_t node_cluster_find_by_id(struct node *n, uint64_t id, struct pd_region_view *ret,
+                                       struct err *e);

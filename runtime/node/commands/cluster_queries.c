@@ -225,15 +225,26 @@ NODE_CLUSTER_COMMAND(regions)
     return ERR_OK;
 }
 
+err_t node_cluster_find_by_id(struct node *n, uint64_t id, struct pd_region_view *ret,
+                              struct err *e)
+{
+    if (pd_find_region(n->pd, id, ret))
+        return ERR_OK;
+    if (pd_may_lack_regions(n->pd))
+        return err_set(e, ERR_UNAVAILABLE,
+                       "the PD leader is new, and does not know region %llu yet: try again soon",
+                       (unsigned long long)id);
+    return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu", (unsigned long long)id);
+}
+
 NODE_CLUSTER_COMMAND(region)
 {
     struct pd_region_view r;
-    uint64_t id = value_get_u64(arguments, "id", REGION_SYSTEM);
     (void)durable;
-    if (!pd_find_region(n->pd, id, &r))
-        return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu", (unsigned long long)id);
-    put_region(ret, &r);
-    return ERR_OK;
+    err_t rc = node_cluster_find_by_id(n, value_get_u64(arguments, "id", REGION_SYSTEM), &r, e);
+    if (rc == ERR_OK)
+        put_region(ret, &r);
+    return rc;
 }
 
 err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf *ret,
@@ -450,7 +461,7 @@ NODE_CLUSTER_COMMAND(decisions)
     return ERR_OK;
 }
 
-/* Returns the newest decision. */
+/* Returns the newest decision: a plan of the policies, or a change that a user has asked for. */
 NODE_CLUSTER_COMMAND(plan)
 {
     const struct pd_decision *d = pd_decision(n->pd, 0);
