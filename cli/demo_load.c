@@ -172,14 +172,14 @@ static void verify_done(void *user, const struct flotilla_result *r)
     verify_next(c);
 }
 
-/* Starts the read of the next key to verify; verify_done() gets the result. All callers share l->next_key as a cursor
- * that moves down to 0. Keys whose write was not acknowledged are skipped. */
+/* Starts the read of the next key to verify; verify_done() gets the result. Keys whose write was not acknowledged
+ * are skipped. */
 static void verify_next(struct load_caller *c)
 {
     struct load *l = c->load;
     char key[32];
-    while (l->next_key > 0 && !*l->interrupted) {
-        c->key = --l->next_key;
+    while (l->next_to_verify < l->next_key && !*l->interrupted) {
+        c->key = l->next_to_verify++;
         if (!(l->acknowledged[c->key / 8] >> c->key % 8 & 1))
             continue;
         snprintf(key, sizeof key, "demo/%08llu", (unsigned long long)c->key);

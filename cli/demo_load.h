@@ -36,9 +36,10 @@ struct load {
     struct flotilla *db;
     volatile sig_atomic_t *interrupted;
     struct load_caller callers[LOAD_CALLERS];
-    uint8_t *acknowledged; /* one bit for each key: its write was acknowledged */
-    uint64_t next_key;     /* number of the next new key; load_verify() counts it down to 0 */
-    bool running;          /* callers begin new operations */
+    uint8_t *acknowledged;   /* one bit for each key: its write was acknowledged */
+    uint64_t next_key;       /* number of the next new key; no key is written twice */
+    uint64_t next_to_verify; /* number of the first key that load_verify() has not read yet */
+    bool running;            /* callers begin new operations */
     uint64_t ack_count, undetermined, refused; /* how many writes had this result */
     /* time of the last acknowledgement; longest gap between acknowledgements since load_run() last printed a line */
     uint64_t last_ack_ns, longest_pause_ns;
@@ -61,6 +62,6 @@ bool load_run(struct load *l, unsigned seconds, FILE *out);
 void load_sleep(void *load, unsigned ms);
 /* Ends the load: waits for the results of all running operations. */
 void load_end(struct load *l);
-/* Reads all counters, and every other key whose write was acknowledged. Counts missing and wrong ones. False:
- * interrupted by Ctrl-C. */
+/* Reads all counters, and every other key whose write was acknowledged since the last call. Counts missing and wrong
+ * ones. False: interrupted by Ctrl-C. */
 bool load_verify(struct load *l);
