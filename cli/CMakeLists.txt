@@ -3,9 +3,9 @@ include(GNUInstallDirs)
 add_layer(cli USES base assert backup env uv client net pd script storage config tls node sim_world sim_check sim_cluster sim_storm
   LINKS PkgConfig::libedit
   FACE cli.h
-  SOURCES run.c help.c connect.c password.c text.c show.c input.c jsonl.c progress.c editor.c
+  SOURCES run.c help.c connect.c password.c text.c show.c input.c jsonl.c new_file.c progress.c editor.c
           admin.c assertion.c assertion_read.c assertion_reindex.c author.c backup_create.c backup_chain.c backup_disk.c backup_settings.c backup_inspect.c cert.c demo_nodes.c config.c console.c demo.c demo_console.c demo_load.c demo_traffic.c kv.c kv_dump.c kv_load.c namespace.c node.c policy.c recover.c recover_plan.c recover_stores.c restore.c restore_rows.c revoke.c sim.c local_node.c tso.c user.c
-  TESTS backup_create_test.c text_test.c show_test.c input_test.c jsonl_test.c progress_test.c recover_plan_test.c recover_stores_test.c run_test.c)
+  TESTS backup_create_test.c text_test.c show_test.c input_test.c jsonl_test.c new_file_test.c progress_test.c recover_plan_test.c recover_stores_test.c run_test.c)
 target_include_directories(layer_cli PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 
 add_executable(flotilla main.c)

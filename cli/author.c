@@ -10,6 +10,7 @@
 
 #include "assert/assertion.h"
 #include "assert/assertion_key.h"
+#include "new_file.h"
 #include "show.h"
 #include "text.h"
 
@@ -33,16 +34,10 @@ int author_make_key(struct cli *cli, const char *path)
         return cli_fail(cli, CLI_FAILED, "the system gives no random bytes: %s", strerror(errno));
     assertion_key_print(seed, text);
     text[ASSERTION_KEY_TEXT - 1] = '\n'; /* in place of the NUL, which is not written */
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(errno),
-                        errno == EEXIST ? "; a key is never written over" : "");
-    bool written = write(fd, text, ASSERTION_KEY_TEXT) == ASSERTION_KEY_TEXT && fsync(fd) == 0;
-    int saved_errno = errno;
-    if (close(fd) != 0 || !written) {
-        unlink(path);
-        return cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(saved_errno));
-    }
+    int error = new_file_write(AT_FDCWD, path, 0600, bytes_from(text, ASSERTION_KEY_TEXT));
+    if (error != 0)
+        return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(error),
+                        error == EEXIST ? "; a key is never written over" : "");
     sign_key_make(&key, seed);
     print_public_key(&key, author);
     sign_key_wipe(&key);

@@ -12,6 +12,7 @@
 
 #include "admin.h"
 #include "progress.h"
+#include "new_file.h"
 
 enum {
     RETRY_MS = 30000, /* for how long a command with a temporary error is repeated */
@@ -190,24 +191,15 @@ static int make_folders(int folder, char *path)
     return 0;
 }
 
-/* Writes one script. Returns false and sets errno if that fails, for example because the file exists already. */
-static bool write_script(int folder, struct bytes name, struct bytes text)
+/* Writes one script. Returns 0, or an errno value: for example EEXIST if the file exists already. */
+static int write_script(int folder, struct bytes name, struct bytes text)
 {
     char path[256];
-    if (!is_safe_path(name)) {
-        errno = EINVAL;
-        return false;
-    }
+    if (!is_safe_path(name))
+        return EINVAL;
     memcpy(path, name.data, name.len);
     path[name.len] = '\0';
-    int fd = make_folders(folder, path) == 0
-                 ? openat(folder, path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644)
-                 : -1;
-    FILE *file = fd >= 0 ? fdopen(fd, "w") : NULL;
-    if (file == NULL)
-        return false;
-    bool written = fwrite(text.data, 1, text.len, file) == text.len;
-    return fclose(file) == 0 && written;
+    return make_folders(folder, path) == 0 ? new_file_write(folder, path, 0644, text) : errno;
 }
 
 int backup_restore_scripts(struct cli *cli, const struct backup_head *head, const char *folder)
@@ -227,10 +219,11 @@ int backup_restore_scripts(struct cli *cli, const struct backup_head *head, cons
     for (size_t i = 0; i < list->count && code == CLI_OK; i++) {
         struct bytes name = value_get_bytes(&list->items[i], "name", BYTES("")),
                      text = value_get_bytes(&list->items[i], "text", BYTES(""));
-        if (!write_script(fd, name, text))
+        int error = write_script(fd, name, text);
+        if (error != 0)
             code = cli_fail(cli, CLI_USAGE, "could not write %s/%.*s: %s", folder,
                             (int)(name.len < 255 ? name.len : 255), (const char *)name.data,
-                            strerror(errno));
+                            strerror(error));
     }
     if (code == CLI_OK)
         fprintf(cli->err, "flotilla restore: %zu scripts in %s\n", list->count, folder);

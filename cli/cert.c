@@ -17,6 +17,7 @@
 #include "cli.h"
 #include "tls/certificate.h"
 #include "local_node.h"
+#include "new_file.h"
 
 enum { AUTHORITY_DAYS = 3650, DAYS = 365, DAYS_MAX = 36500, FILE_MAX = 64 * 1024 };
 
@@ -26,16 +27,11 @@ static int create_file(struct cli *cli, const char *dir, const char *name, const
     char path[4096];
     bool secret = strstr(name, ".key") != NULL;
     snprintf(path, sizeof path, "%s/%s", dir, name);
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, secret ? 0600 : 0644);
-    if (fd < 0)
-        return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(errno),
-                        errno == EEXIST ? "; nothing is written over" : "");
-    bool written = write(fd, text->data, text->len) == (ssize_t)text->len && fsync(fd) == 0;
-    int saved_errno = errno;
-    if (close(fd) == 0 && written)
-        return CLI_OK;
-    unlink(path);
-    return cli_fail(cli, CLI_FAILED, "could not write %s: %s", path, strerror(saved_errno));
+    int error = new_file_write(AT_FDCWD, path, secret ? 0600 : 0644, buf_bytes(text));
+    if (error != 0)
+        return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(error),
+                        error == EEXIST ? "; nothing is written over" : "");
+    return CLI_OK;
 }
 
 /* A file for create_files(). */

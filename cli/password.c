@@ -40,6 +40,7 @@ static int read_file(struct cli *cli, const char *path, char ret[PASSWORD_MAX + 
     int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     size_t len = 0;
     ssize_t got = fd < 0 ? -1 : 1;
+    /* EINTR is not retried: the program catches only signals that ask it to end, such as Ctrl-C */
     while (got > 0 && len < sizeof text) {
         got = read(fd, text + len, sizeof text - len);
         len += got > 0 ? (size_t)got : 0;

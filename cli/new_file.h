@@ -1,0 +1,11 @@
+/* Writes a small file that must not exist yet: a key, a certificate, a script. */
+#pragma once
+
+#include <sys/types.h>
+
+#include "base/buf.h"
+
+/* Creates the file `path` with these permissions, writes `content` and syncs it. A relative path begins at the open
+ * directory `dir`, or AT_FDCWD. Returns 0, or an errno value: EEXIST if the file exists, which is then unchanged.
+ * After any other error no new file is left. */
+MUST_USE int new_file_write(int dir, const char *path, mode_t mode, struct bytes content);
