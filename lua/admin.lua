@@ -342,7 +342,7 @@ verb {
 }
 
 verb {
-  name = 'plan.last', role = 'viewer', doc = 'What the placement policy said last: proposals with reasons, notes.',
+  name = 'plan.last', role = 'viewer', doc = 'The newest decision, of the policies or a user: proposals, notes.',
   example = 'plan.last', args = {}, run = ask 'plan.last',
 }
 

@@ -25,7 +25,7 @@ local topics = {
   { 'regions([after])', 'the regions, after a start key' },
   { "metrics([prefix])", 'the metrics' },
   { 'policies()', 'the scripts that run, by digest' },
-  { 'plan()', 'the last plan of the policies' },
+  { 'plan()', "the placement driver's last decision" },
   { 'proposals()', 'its proposals: reasons and verdicts' },
   { 'tso([count])', 'timestamps of the oracle' },
   { 'admin.<verb>{...}', "admin verbs: help 'admin'" },
@@ -171,7 +171,7 @@ end
 local function complete_arguments(line, prefix, words)
   local name = line:match('admin%.([%w_.]+)%s*%(?%s*{[^{}]*$')
   for _, verb in ipairs(admin.verbs) do
-    if verb.name == name then
+    if name and (verb.name == name or verb.alias == name) then
       for _, option in ipairs(verb.args) do
         if option.name:sub(1, #prefix) == prefix then words[#words + 1] = option.name .. ' = ' end
       end
