@@ -133,10 +133,11 @@ static void start_pd(struct bench *b)
 /* ---- Stores ---- */
 
 /* Returns the id of the region with the i-th range of keys. Ids and keys have different orders, as in a real cluster,
- * where a region gets its id when a split creates it. Multiplying by the prime 7919 shuffles the ids. */
+ * where a region gets its id when a split creates it. Multiplying by a prime shuffles the ids. They stay unique,
+ * because the prime is greater than any number of regions that fits into memory. */
 static uint64_t region_id(const struct bench *b, size_t i)
 {
-    return i * 7919 % b->regions + 1;
+    return i * UINT64_C(2654435761) % b->regions + 1;
 }
 
 /* Appends a report on the region with the i-th range of keys to a heartbeat. */

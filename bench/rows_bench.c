@@ -48,7 +48,7 @@ static void *run_other_region(void *arg)
     struct other *other = arg;
     struct storage_apply *apply = storage_apply_new(other->store);
     struct err e = { 0 };
-    while (!atomic_load(&other->done)) {
+    do { /* at least once, so that there is a latency to print */
         struct raft_ent ent = { .term = 1, .index = ++other->index };
         uint32_t slot;
         check_ok(storage_apply_entry(apply, OTHER_REGION, &ent, /* version */ 1, &slot), &e);
@@ -58,7 +58,7 @@ static void *run_other_region(void *arg)
             (env_now(other->env) - start) / 1000;
         storage_apply_reset(apply);
         usleep(500);
-    }
+    } while (!atomic_load(&other->done));
     storage_apply_free(apply);
     return NULL;
 }

@@ -28,13 +28,13 @@ local function fresh_key()
   return ('f%015d'):format(tonumber(fresh * 2654435761ULL % 1000000000000000ULL))
 end
 
--- Every value is a slice of `pool`, so that values do not compress. The pool holds the random bytes twice, so that a
--- slice can start near their end.
+-- Every value is a slice of the random bytes in `pool`, so that values do not compress.
+local offsets = 65536 -- number of places at which a slice can start
 local bytes = {}
-for i = 1, 65536 do bytes[i] = string.char(math.random(0, 255)) end
-local pool = table.concat(bytes) .. table.concat(bytes)
+for i = 1, offsets + size do bytes[i] = string.char(math.random(0, 255)) end
+local pool = table.concat(bytes)
 local function value()
-  local from = math.random(65536)
+  local from = math.random(offsets)
   return pool:sub(from, from + size - 1)
 end
 
