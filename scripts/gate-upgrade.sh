@@ -15,16 +15,23 @@ released=${1:-}
 root=$(cd "$(dirname "$0")/.." && pwd)
 current=$flotilla
 
-# change_regions NAME: splits regions at keys NAME/..., and moves and merges them, until it is killed. Each command may
-# fail.
+# region ARGUMENT...: runs `flotilla region` as a job, because the shell runs no trap during a foreground command.
+region() {
+    "$flotilla" region "$@" &
+    wait $!
+}
+
+# change_regions NAME: splits regions at keys NAME/..., and moves and merges them. Each command may fail. Run it in the
+# background: SIGTERM ends it, and the command that is running.
 change_regions() {
     local i id
+    trap 'kill $(jobs -p) 2>/dev/null; wait; exit' TERM
     for ((i = 0; ; i++)); do
-        "$flotilla" region split "$1/$(printf %05d $((i * 37 % 3000)))"
+        region split "$1/$(printf %05d $((i * 37 % 3000)))"
         id=$("$flotilla" region list -o raw | awk -F'\t' '{ print $3 }' | shuf -n 1)
-        "$flotilla" region transfer-leader "$id" $((i % 3 + 1))
-        [ $((i % 2)) -eq 0 ] || "$flotilla" region merge "$id"
-        "$flotilla" region move "$id" $((i % 3 + 1)) 4
+        region transfer-leader "$id" $((i % 3 + 1))
+        [ $((i % 2)) -eq 0 ] || region merge "$id"
+        region move "$id" $((i % 3 + 1)) 4
     done >/dev/null 2>&1
 }
 

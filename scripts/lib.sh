@@ -77,7 +77,7 @@ node_start() {
             local code=$?
             pid=''
             tail -5 "$node_dir/log" >&2
-            return $code
+            return $((code == 0 ? 1 : code)) # a node that ends before it is ready has not started
         fi
         sleep 0.05
     done

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Tests the tests of the Raft core. Compiles the core with each mutation in runtime/raft/mutations (a source change that
 # adds a known bug), runs the fast tests, and prints which of them detect the bug. Exits with 1 if they miss a bug that
-# is well known (the first line of its mutation says "(public)"), or more than 10 % of the others.
+# is well known (the first line of its mutation says "(public)"), or more than 10 % of the others. Also exits with 1 if a
+# mutation does not apply or compile.
 #
 #   scripts/test-mutations.sh [NAME]...      default: all
 #
@@ -78,10 +79,15 @@ try() {
 printf '| mutation | what it breaks | cases | scripts | simulator | detected |\n|---|---|---|---|---|---|\n'
 rows=$work/rows.md
 : >$rows
-for name in "${names[@]}"; do try "$name" | tee -a $rows; done
+broken=()
+for name in "${names[@]}"; do try "$name" | tee -a $rows || broken+=("$name"); done
 public=$(grep -c '(public).*| no |$' $rows)
 all=$(grep -vc '(public)' $rows)
 detected=$(grep -v '(public)' $rows | grep -c '| yes |$')
 echo
 echo "mutations: $(grep -c '| yes |$' $rows) of $(wc -l <$rows) detected; public ones not detected: $public; others: $detected of $all detected"
+if [ ${#broken[@]} -gt 0 ]; then
+    echo "these mutations do not apply or compile, so update them: ${broken[*]}" >&2
+    exit 1
+fi
 [ "$public" -eq 0 ] && [ $((detected * 10)) -ge $((all * 9)) ]
