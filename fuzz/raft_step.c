@@ -191,8 +191,8 @@ static void run_operation(struct fixture *f, struct input *in)
         break;
     case 2: {
         struct raft_cc cc = { .transition = (enum raft_cc_transition)(kind >> 6), .n = 1 };
-        cc.change[0] =
-            (struct raft_cc_one){ (enum raft_cc_kind)(next_byte(in) % 4), next_byte(in) % 6 };
+        cc.change[0].kind = (enum raft_cc_kind)(next_byte(in) % 4);
+        cc.change[0].id = next_byte(in) % 6;
         (void)!raft_propose_conf(f->r, &cc, (struct bytes){ 0 });
         break;
     }

@@ -108,19 +108,19 @@ int main(int argc, char **argv)
         fprintf(stderr, "bulk_load: %s\n", error.message);
         return 1;
     }
-    bool has_memory = true;
     for (int i = 0; i < WINDOW; i++) {
         load.slots[i] = (struct slot){ .load = &load, .batch = flotilla_batch_new() };
-        has_memory = has_memory && load.slots[i].batch != NULL;
+        if (load.slots[i].batch == NULL)
+            snprintf(load.failure, sizeof load.failure, "no memory for a batch");
     }
     clock_gettime(CLOCK_MONOTONIC, &from);
-    int code = has_memory && load.total > 0 ? run(&load, &error) : FLOTILLA_OK;
+    int code = load.failure[0] == '\0' && load.total > 0 ? run(&load, &error) : FLOTILLA_OK;
     clock_gettime(CLOCK_MONOTONIC, &to);
     /* ends the requests in flight; only then may their batches be freed */
     flotilla_close(load.db);
     for (int i = 0; i < WINDOW; i++)
         flotilla_batch_free(load.slots[i].batch);
-    if (code != FLOTILLA_OK || load.failure[0] != '\0' || load.done < load.total) {
+    if (code != FLOTILLA_OK || load.failure[0] != '\0') {
         fprintf(stderr, "bulk_load: after %lu rows: %s\n", load.done,
                 code != FLOTILLA_OK ? error.message : load.failure);
         return 1;
