@@ -60,7 +60,8 @@ void sim_cluster_trace(const struct sim_cluster *c, const char *who, const char 
 
 bool sim_cluster_is_up(const struct sim_cluster *c, unsigned node);
 struct node *sim_cluster_node(struct sim_cluster *c, unsigned node); /* NULL while it is down */
-struct sim_world *sim_cluster_world(struct sim_cluster *c, unsigned node); /* NULL while down */
+/* Returns the node's sim_world. While the node is down, that is NULL, or the crashed one until it is freed. */
+struct sim_world *sim_cluster_world(struct sim_cluster *c, unsigned node);
 struct sim_disk *sim_cluster_disk(struct sim_cluster *c, unsigned node);
 const char *sim_cluster_address(const struct sim_cluster *c, unsigned node);
 /* Returns the config for the node's next start. Change it only while the node is down. */

@@ -54,9 +54,14 @@ static void compare_region(void *user, const struct region_info *info)
     struct first_replica *first = cmp->regions;
     while (first < cmp->regions + cmp->count && first->info.id != info->id)
         first++;
-    /* fails if the rows cannot be read, or if the region is new and cmp->regions is full */
-    if (storage_digest_range(node_storage(cmp->node), &range, &digest, &e) != ERR_OK ||
-        first == cmp->regions + REGIONS_MAX) {
+    if (first == cmp->regions + REGIONS_MAX) {
+        cmp->agree = false;
+        snprintf(cmp->why, cmp->len,
+                 "there are more than %d regions to compare: raise REGIONS_MAX in replicas.c",
+                 REGIONS_MAX);
+        return;
+    }
+    if (storage_digest_range(node_storage(cmp->node), &range, &digest, &e) != ERR_OK) {
         cmp->agree = false;
         snprintf(cmp->why, cmp->len, "region %" PRIu64 " of n%u cannot be read: %s", info->id,
                  cmp->node_index + 1, e.msg);

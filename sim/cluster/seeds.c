@@ -312,7 +312,8 @@ static void shrink_time(struct shrinker *s)
 static void shrink_kinds(struct shrinker *s)
 {
     /* swarm 0 means unknown: the run's process ended without a result */
-    s->plan.faults.allowed &= s->result.swarm != 0 ? s->result.swarm : NEMESIS_ALL;
+    if (s->result.swarm != 0)
+        s->plan.faults.allowed &= s->result.swarm;
     for (unsigned i = 0; i < NEMESIS_KINDS; i++) {
         struct run_plan smaller = s->plan;
         smaller.faults.allowed &= ~(UINT64_C(1) << i);
