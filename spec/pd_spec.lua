@@ -95,9 +95,8 @@ describe('a cluster', function()
 
   it('replaces the replicas of a dead store with one move each', function()
     local c = settled()
-    c:add('c').state = 'removed' -- so that nothing moves to store 4 before store 3 is dead
     c:kill(3)
-    c.stores[4].state = 'up'
+    c:add('c')
     local before = c.moves
     c:settle(1000)
     assert.equal('30 30 0 30', replicas(c))

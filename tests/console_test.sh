@@ -112,7 +112,7 @@ for ((i = 0; i < 400; i++)); do
     sleep 0.05
 done
 run 1 "$f" console --eval 1
-errs '4' # the error names the limit, console.sessions_max
+errs '4 consoles are open, and console.sessions_max allows no more'
 for fd in "${fds[@]}"; do exec {fd}>&-; done
 for p in "${pids[@]}"; do wait "$p" || failed 'an open console ends with an error'; done
 for ((i = 0; i < 400; i++)); do
@@ -122,11 +122,12 @@ done
 run 0 "$f" console --eval 1
 
 http=$(sed -n 's/.*http on //p' "$node_dir/ready")
+[ -n "$http" ] || die 'the node does not say where it serves HTTP' # else curl could contact another server
 # wait_sessions N: waits until the node has N console sessions. A session begins when its first statement arrives.
 wait_sessions() {
     local tries
     for ((tries = 0; tries < 600; tries++)); do
-        [ "$(curl -s "http://$http/metrics" | sed -n 's/^flotilla_script_sessions \([0-9]*\).*/\1/p')" = "$1" ] && return 0
+        [ "$(curl --noproxy '*' -s "http://$http/metrics" | sed -n 's/^flotilla_script_sessions \([0-9]*\).*/\1/p')" = "$1" ] && return 0
         sleep 0.05
     done
     failed "the node does not reach $1 sessions"

@@ -367,7 +367,8 @@ TEST(sigterm_under_load_loses_no_write_and_exits_with_0)
 static char *http_get(const char *address, const char *path)
 {
     char command[400];
-    snprintf(command, sizeof command, "curl -s -i --max-time 20 http://%s%s", address, path);
+    snprintf(command, sizeof command, "curl --noproxy '*' -s -i --max-time 20 http://%s%s", address,
+             path);
     FILE *f = popen(command, "r");
     CHECK(f != NULL);
     size_t cap = 1 << 20;

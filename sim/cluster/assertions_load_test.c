@@ -125,7 +125,9 @@ static void check_found(struct load *l, struct bytes in, bool oldest_first, uint
         stamp = f.number == STORED_HLC ? f.value : stamp;
     }
     /* the object of an assertion is its number */
-    unsigned i = (unsigned)strtoul((const char *)a.object.data, NULL, 10);
+    char object[16];
+    snprintf(object, sizeof object, "%.*s", (int)a.object.len, (const char *)a.object.data);
+    unsigned i = (unsigned)strtoul(object, NULL, 10);
     CHECK(i < ASSERTIONS && !l->found[i]);
     CHECK(l->stamps[i] == 0 || l->stamps[i] == stamp);
     CHECK(*last_stamp == 0 || (oldest_first ? stamp >= *last_stamp : stamp <= *last_stamp));

@@ -292,6 +292,13 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
     sim_cluster_free(c);
 }
 
+/* Creates a client that knows only this node. The caller stops it before sim_cluster_free(), and frees it after. */
+static struct sim_client *new_client_of(struct sim_cluster *c, unsigned node)
+{
+    const char *address = sim_cluster_address(c, node);
+    return sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
+}
+
 /* Sends a request through `client`, and fails the test if there is no result. A scan begins at `key`. */
 static struct call ask_with(struct sim_cluster *c, struct sim_client *client,
                             enum sim_client_kind kind, const char *key)
@@ -318,9 +325,7 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
     enum { GATEWAY = NODES };
     static const int64_t offsets[] = { 0, -3600 * (int64_t)SECOND, 3600 * (int64_t)SECOND };
     struct sim_cluster *c = start_with_gateway(8, NODES, "hash:16");
-    const char *address = sim_cluster_address(c, GATEWAY);
-    struct sim_client *client =
-        sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
+    struct sim_client *client = new_client_of(c, GATEWAY);
     (void)ask_with(c, client, SIM_CLIENT_PUT, "a");
     for (unsigned i = 0; i < sizeof offsets / sizeof *offsets; i++) {
         sim_cluster_set_wall_offset(c, GATEWAY, offsets[i]);
@@ -335,73 +340,100 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
     sim_client_free(client);
 }
 
-/* Removes all replicas of the region of `key` except that of its leader, which is not the PD leader then. Returns the
- * leader's node. */
+/* Returns the index in info->peers of a replica on another store. */
+static unsigned other_peer(const struct region_info *info)
+{
+    return info->peers[0].id == info->peer_id ? 1 : 0;
+}
+
+/* Proposes the next step towards a region whose only replica is the leader's: another voter becomes a learner, or a
+ * learner is removed. The leader refuses the step while an earlier one is running. */
+static void propose_fewer_replicas(struct region_store *leader, const struct region_info *info)
+{
+    unsigned other = other_peer(info);
+    struct region_epoch epoch = { info->conf_ver, info->version };
+    struct region_peer_change change = {
+        .kind = info->peers[other].learner ? RAFT_CC_REMOVE : RAFT_CC_LEARNER,
+        .peer = info->peers[other].id,
+    };
+    (void)!region_change_peers(leader, info->id, epoch, &change, /* count */ 1, NULL);
+}
+
+/* Leaves the region of `key` with a single replica, on a node that is not the PD leader. Returns this node. */
 static unsigned keep_one_replica(struct sim_cluster *c, struct bytes key)
 {
     struct region_info info;
-    for (int tries = 0; tries < 1000; tries++, sim_cluster_run(c, 10 * MS)) {
-        unsigned node = leader_of(c, key, &info);
-        if (node == NO_NODE)
-            continue;
-        if (info.peer_count == 1)
-            return node;
-        unsigned i = info.peers[0].id == info.peer_id;
-        if (node == wait_for_leader(c)) {
-            (void)!region_transfer(node_regions(sim_cluster_node(c, node)), info.id,
-                                   info.peers[i].store, NULL);
-            sim_cluster_run(c, 3 * SECOND);
-            continue;
-        }
-        struct region_peer_change change = { .kind = info.peers[i].learner ? RAFT_CC_REMOVE
-                                                                           : RAFT_CC_LEARNER,
-                                             .peer = info.peers[i].id };
-        (void)!region_change_peers(node_regions(sim_cluster_node(c, node)), info.id,
-                                   (struct region_epoch){ info.conf_ver, info.version }, &change, 1,
-                                   NULL);
+    unsigned node = leader_of(c, key, &info);
+    CHECK(node != NO_NODE);
+    if (node == wait_for_leader(c)) {
+        uint64_t to = info.peers[other_peer(&info)].store;
+        CHECK_EQ(region_transfer(node_regions(sim_cluster_node(c, node)), info.id, to, NULL),
+                 ERR_OK);
+        sim_cluster_run(c, 3 * SECOND);
+        node = leader_of(c, key, &info);
     }
-    fail_msg("the region keeps its replicas");
-    return NO_NODE;
+    CHECK(node != NO_NODE && node != wait_for_leader(c));
+    for (int tries = 0; tries < 1000 && info.peer_count > 1; tries++) {
+        propose_fewer_replicas(node_regions(sim_cluster_node(c, node)), &info);
+        sim_cluster_run(c, 10 * MS);
+        CHECK_EQ(leader_of(c, key, &info), node);
+    }
+    CHECK_EQ(info.peer_count, 1);
+    return node;
+}
+
+/* Restarts a store with a clock that is an hour ahead. Only the PD leader can reach the store, so it cannot compare its
+ * clock with a majority of the others, and does not find out that it is wrong. */
+static void restart_an_hour_ahead(struct sim_cluster *c, unsigned store)
+{
+    unsigned pd_leader = wait_for_leader(c);
+    for (unsigned node = 0; node < NODES; node++)
+        if (node != store && node != pd_leader)
+            sim_cluster_cut_link(c, node, store);
+    sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
+    sim_cluster_set_wall_offset(c, store, 3600 * (int64_t)SECOND);
+}
+
+/* Returns true if the hybrid logical clock of a store is a second or more ahead of the true time. */
+static bool is_ahead(struct sim_cluster *c, unsigned store)
+{
+    uint64_t store_ms = hlc_physical(region_hlc(node_regions(sim_cluster_node(c, store))));
+    return store_ms >= env_wall(sim_cluster_client_env(c, 0)) / MS + 1000;
 }
 
 /* A store with the only replica of the buckets starts with a clock that is an hour ahead, and answers a gateway's scan
- * before it knows that. The gateway must not get a stamp of that clock. It would pass the stamp on to all
- * its clients, and the stores would refuse their writes for an hour. */
+ * before it knows that. The gateway must not get a stamp of that clock. It would pass the stamp on to all its clients,
+ * and the stores would refuse their writes for an hour. */
 TEST(hash_namespace_is_scanned_on_a_store_that_starts_ahead)
 {
     enum { GATEWAY = NODES };
     static const uint8_t first_bucket[] = { 0, 0, 0, NS, 0, 0 };
     struct sim_cluster *c = start_with_gateway(8, NODES, "hash:16");
-    const char *address = sim_cluster_address(c, GATEWAY);
-    struct sim_client *clients[2];
-    for (unsigned i = 0; i < 2; i++)
-        clients[i] =
-            sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
+    struct sim_client *scanner = new_client_of(c, GATEWAY), *writer = new_client_of(c, GATEWAY);
     CHECK(split_at_bucket(c, 0));
     sim_cluster_run(c, 3 * SECOND);
-    (void)ask_with(c, clients[0], SIM_CLIENT_PUT, "a");
-    unsigned node = keep_one_replica(c, bytes_from(first_bucket, sizeof first_bucket));
-    /* only the PD leader reaches the store, so no majority of the clocks is against it */
-    for (unsigned i = 0; i < NODES; i++)
-        if (i != node && i != wait_for_leader(c))
-            sim_cluster_cut_link(c, i, node);
-    sim_cluster_crash(c, node, SIM_CRASH_KILL, SECOND);
-    sim_cluster_set_wall_offset(c, node, 3600 * (int64_t)SECOND);
-    struct call rows = ask_with(c, clients[0], SIM_CLIENT_SCAN, " ");
+    (void)ask_with(c, scanner, SIM_CLIENT_PUT, "a");
+    unsigned store = keep_one_replica(c, bytes_from(first_bucket, sizeof first_bucket));
+
+    restart_an_hour_ahead(c, store);
+    struct call rows = ask_with(c, scanner, SIM_CLIENT_SCAN, " ");
     buf_free(&rows.op.have);
-    sim_cluster_set_wall_offset(c, node, 0);
+
+    /* the store's clock is set right: from now on it would refuse stamps of its wrong clock */
+    sim_cluster_set_wall_offset(c, store, 0);
     sim_cluster_restore_links(c);
     sim_cluster_run(c, 20 * SECOND);
-    CHECK(hlc_physical(region_hlc(node_regions(sim_cluster_node(c, node)))) <
-          env_wall(sim_cluster_client_env(c, 0)) / MS + 1000);
-    /* another client, which has not scanned */
-    sim_client_once_writes(clients[1], 1);
-    (void)ask_with(c, clients[1], SIM_CLIENT_PUT, "b");
-    for (unsigned i = 0; i < 2; i++)
-        sim_client_stop(clients[i]);
+    CHECK(!is_ahead(c, store));
+
+    /* the writer connects only now, and derives its sequence numbers from the gateway's stamp */
+    sim_client_once_writes(writer, /* id */ 1);
+    (void)ask_with(c, writer, SIM_CLIENT_PUT, "b");
+
+    sim_client_stop(scanner);
+    sim_client_stop(writer);
     sim_cluster_free(c);
-    for (unsigned i = 0; i < 2; i++)
-        sim_client_free(clients[i]);
+    sim_client_free(scanner);
+    sim_client_free(writer);
 }
 
 /* A client derives the first sequence number of its exactly-once writes from the clock of the node to which it
@@ -701,7 +733,9 @@ static void mark_as_seen(void *user, struct sim_client_row *row)
 {
     struct load *l = user;
     /* a key is the index of its write, with 6 digits */
-    unsigned i = (unsigned)strtoul((const char *)row->key.data, NULL, 10);
+    char number[16];
+    snprintf(number, sizeof number, "%.*s", (int)row->key.len, (const char *)row->key.data);
+    unsigned i = (unsigned)strtoul(number, NULL, 10);
     CHECK(i < l->sent && row->key.len == 6);
     CHECK_BYTES(row->value, row->key);
     l->writes[i].seen = true;

@@ -95,40 +95,42 @@ TEST(run_detects_lost_acknowledged_writes)
     CHECK(failed >= 2);
 }
 
-/* The second run skips attack 2. Its other attacks must be the same as in the first run. */
+/* Executes a run without the attacks in the list `skip`, and returns its trace. The caller frees it. */
+static char *trace_without(const char *skip)
+{
+    struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "all");
+    char *trace = NULL;
+    size_t len = 0;
+    struct run_output out = { .trace = open_memstream(&trace, &len), .log = LOGGER_ERROR };
+    struct run_result r;
+    CHECK(seeds_parse_skip(skip, &plan.faults));
+    run_one(&plan, &out, &r);
+    fclose(out.trace);
+    return trace;
+}
+
+/* Returns the text with which a trace announces an attack, up to the end of its line. Empty: there is none. */
+static struct bytes announcement(const char *trace, unsigned attack)
+{
+    char prefix[16];
+    snprintf(prefix, sizeof prefix, " #%u ", attack);
+    const char *at = strstr(trace, prefix);
+    return at != NULL ? bytes_from(at, strcspn(at, "\n")) : BYTES("");
+}
+
 TEST(run_with_a_skipped_attack_keeps_the_others)
 {
-    char *text[2] = { NULL, NULL };
-    for (unsigned i = 0; i < 2; i++) {
-        struct run_plan plan = make_plan(6, /* nodes */ 1, /* seconds */ 120, "all");
-        size_t len = 0;
-        struct run_output out = { .trace = open_memstream(&text[i], &len), .log = LOGGER_ERROR };
-        struct run_result r;
-        if (i == 1)
-            CHECK(seeds_parse_skip("2", &plan.faults));
-        run_one(&plan, &out, &r);
-        fclose(out.trace);
-    }
-    /* compares the lines with which the two traces announce each attack */
-    unsigned compared = 0;
+    char *all = trace_without(""), *fewer = trace_without("2");
+    unsigned kept = 0;
+    CHECK(announcement(all, 2).len > 0);
     for (unsigned attack = 0; attack < 30; attack++) {
-        char prefix[12], *at[2], line[2][100];
-        snprintf(prefix, sizeof prefix, " #%u ", attack);
-        for (unsigned i = 0; i < 2; i++) {
-            at[i] = strstr(text[i], prefix);
-            if (at[i] != NULL)
-                snprintf(line[i], sizeof line[i], "%.*s", (int)strcspn(at[i], "\n"), at[i]);
-        }
-        if (attack == 2)
-            CHECK(at[0] == NULL || at[1] == NULL);
-        if (attack == 2 || at[0] == NULL || at[1] == NULL)
-            continue;
-        CHECK_STR(line[0], line[1]);
-        compared++;
+        struct bytes expected = attack == 2 ? BYTES("") : announcement(all, attack);
+        CHECK_BYTES(announcement(fewer, attack), expected);
+        kept += expected.len > 0;
     }
-    CHECK(compared >= 5);
-    free(text[0]);
-    free(text[1]);
+    CHECK(kept >= 5);
+    free(all);
+    free(fewer);
 }
 
 TEST_MAIN()
