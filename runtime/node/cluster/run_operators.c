@@ -115,7 +115,8 @@ void node_operators_run(struct node_operators *o, const struct pd_operator *op, 
     for (size_t i = 0; i < NODE_OPERATORS_KEPT; i++)
         if (op->id != 0 && o->received[i] == op->id)
             return; /* the PD leader repeats an operator until a report shows its result */
-    o->received[o->next++ % NODE_OPERATORS_KEPT] = op->id;
+    if (op->id != 0)
+        o->received[o->next++ % NODE_OPERATORS_KEPT] = op->id;
     err_t rc = region_info(o->regions, op->region, &info);
     if (rc == ERR_OK)
         rc = run_operator(o, op, &info, &e);

@@ -1,5 +1,5 @@
-/* Runs the operators that the PD leader sends to this store. Each operator with an id runs only once, even if it is
- * received several times. The next heartbeat reports the refused operators. */
+/* Runs the operators that the PD leader sends to this store. An operator that is received again does not run again,
+ * as long as it is among the last NODE_OPERATORS_KEPT. The next heartbeat reports the refused operators. */
 #pragma once
 
 #include "base/logger.h"
