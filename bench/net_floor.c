@@ -16,8 +16,8 @@ static uint8_t get_response[2 + 2 + 3 + 128] = { 0x0a, 0, 0x10, 1, 0x1a, 0x80, 0
 static void answer_put(void *user, struct net_call *call)
 {
     (void)user;
-    net_call_reply_bytes(call,
-                         bytes_from("\x0a\x00\x10\x01", 4)); /* an empty Status, and version 1 */
+    /* an empty Status, and version 1 */
+    net_call_reply_bytes(call, bytes_from("\x0a\x00\x10\x01", 4));
 }
 
 static void answer_get(void *user, struct net_call *call)

@@ -15,7 +15,7 @@ enum {
 /* A versioned key that only one caller writes. So the caller knows which version the key must have. */
 struct load_counter {
     uint64_t version; /* the key's version after the last write that is known to be applied */
-    bool in_doubt;    /* a write got no response, so the version may be one higher */
+    bool in_doubt;    /* a later write's result is unknown: the version may be one higher */
 };
 /* Checks the version that a read has returned, and stores it in `c`. False: a write was lost or done twice. */
 bool load_counter_check_read(struct load_counter *c, uint64_t version);

@@ -118,7 +118,7 @@ static void *run_traffic(void *user)
         t->callers[i] = (struct caller){ t, /* number */ i, /* key */ i };
         begin_next_op(&t->callers[i]);
     }
-    /* Each result starts the caller's next request, so this loop ends only after t->stop is set. */
+    /* Each result starts the caller's next request, until t->stop is set. Then the last results end this loop. */
     while (flotilla_pending(t->db) > 0)
         (void)flotilla_wait(t->db, 50);
     return NULL;

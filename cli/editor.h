@@ -31,7 +31,7 @@ enum editor_event {
 /* Opens a line editor with history and completion. NULL: there is no terminal, or no memory. */
 struct editor *editor_open(const struct editor_config *config);
 /* Reads a line. `*line` is valid until the next call. During this call Ctrl-C is read as an ordinary key and raises no
- * SIGINT. */
+ * SIGINT. At other times it does. */
 enum editor_event editor_read(struct editor *ed, const char *prompt, const char **line);
 /* Adds a statement to the history. */
 void editor_add_to_history(struct editor *ed, const char *statement);

@@ -77,7 +77,7 @@ struct loader {
     uint64_t refused;     /* number of rows that the node has refused */
     bool eventual;        /* the namespace is eventual: no exactly-once writes */
     bool closing;         /* the handle is being closed: nothing is sent again */
-    bool is_ambiguous;    /* the guess was unsure: the user must give --text or --base64 */
+    bool is_ambiguous;    /* an unsure guess has ended the load: it needs --text or --base64 */
     int code;             /* CLI_OK, or the exit code */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
@@ -85,8 +85,8 @@ struct loader {
 
 /* ---- Batches ---- */
 
-/* Returns the hash of a row's key, which is never 0. The hash is FNV-1a, with different seeds for raw and versioned
- * (`cas`) keys, because they are separate key spaces. */
+/* Returns the hash of a row's key, which is never 0. The hash is FNV-1a, then mixed. Raw and versioned (`cas`) keys
+ * have different seeds, because they are separate key spaces. */
 static uint64_t key_hash(const struct jsonl_row *row, bool cas)
 {
     uint64_t h = cas ? 0x9ae16a3b2f90404full : 0xcbf29ce484222325ull; /* seed */

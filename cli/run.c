@@ -197,7 +197,7 @@ static int print_unknown_subcommand(struct cli *cli, const char *group, const ch
 /* ---- Options ---- */
 
 /* What getopt_long() returns for an option: GLOBAL_FIRST + i for the long name of global option `i`, COMMAND_FIRST + i
- * for the long name of the command's option `i`, and the letter for a short option. LONG_MAX_: the most
+ * for the long name of the command's option `i`, and the letter for a short option. LONG_OPTIONS_MAX: the most
  * options that a command and `globals` have together. */
 enum { GLOBAL_FIRST = 1000, COMMAND_FIRST = 2000, LONG_OPTIONS_MAX = 40 };
 
@@ -329,8 +329,8 @@ bool cli_accepts(const struct cli_command *c, const char *global)
 }
 
 /* Parses options. `mode` is the beginning of getopt's option string: ":" parses all options, "+:" only those before the
- * command's name. Sets `*help` if --help is one
- * of them. Returns -1 to continue, or an exit code to end the program with. */
+ * command's name. Sets `*help` if --help is one of them. Returns -1 to continue, or an exit code to end the program
+ * with. */
 static int parse_options(struct cli *cli, int argc, char **argv, const char *mode, bool *help)
 {
     struct parser p;

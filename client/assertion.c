@@ -1,6 +1,5 @@
 /* Submits and finds assertions: signed statements that never change. A record is an encoded assertion with its
- * signature. This file neither decodes records nor
- * checks them. */
+ * signature. This file neither decodes records nor checks them. */
 #include "client_int.h"
 
 #include <stdio.h>

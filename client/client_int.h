@@ -240,7 +240,7 @@ struct flotilla {
     /* Exactly-once writes that have a number and no result yet, in the order of their numbers. */
     struct list exactly_once;
     /* Exactly-once writes without a number. They wait until the doubtful writes to their region have ended. A write is
-     * doubtful if an attempt got no response, and so may have been done. */
+     * doubtful if an attempt may have been done: it got no response, or UNDETERMINED. */
     struct list blocked;
     bool in_doubt;    /* some write in `exactly_once` may be doubtful */
     bool doubt_ended; /* a doubtful write has ended, so some writes in `blocked` may be sent */

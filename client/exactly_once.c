@@ -23,8 +23,8 @@
 
 #include "net/method.h"
 
-/* Each command of a batch has a context of CONTEXT bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The client
- * id begins at byte CLIENT_AT of the context, the sequence number at byte SEQ_AT. */
+/* Each command of a batch has a context of CONTEXT_SIZE bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The
+ * client id begins at byte CLIENT_AT of the context, the sequence number at byte SEQ_AT. */
 enum { CONTEXT_SIZE = CLIENT_NUMBER_MAX, CONTEXT_BODY = 18, CLIENT_AT = 3, SEQ_AT = 12 };
 
 /* Chooses a new random client id, and resets the sequence number. */

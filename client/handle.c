@@ -192,7 +192,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
 }
 
 /* Fails all operations in `waiting`, a list of unsent operations. `forked`: this process is a child of fork(), and has
- * inherited the operations. Its parent may send them, so the writes are UNDETERMINED. */
+ * inherited the operations. Its parent may have sent them, so the writes are UNDETERMINED. */
 static void fail_waiting(struct flotilla *f, struct list *waiting, bool forked)
 {
     while (!list_empty(waiting)) {

@@ -290,7 +290,7 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
     } else if (whole && (op->flags & CLIENT_NO_RETRY)) {
         client_op_fail(f, op, FLOTILLA_UNAVAILABLE, CLIENT_NO_BACKOFF,
                        "the connection was lost (%s)", op->conn->last.message);
-    } else { /* the server has not got the whole request, or a repetition is safe: send it again */
+    } else { /* the request was not done, or a repetition is safe: send it again */
         if (whole && (op->flags & CLIENT_EXACTLY_ONCE))
             client_once_mark_doubtful(f, op);
         op->unanswered = op->unanswered || whole;

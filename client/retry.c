@@ -10,7 +10,7 @@
  *   no connection                   sent to the next server, at once. When all servers have failed, the request
  *                                   waits for the one whose pause ends first
  *
- * In all these cases nothing was done, so writes may be sent again too. A request gets at most
+ * In all these cases nothing was done, so writes may be sent again too. A refused request gets at most
  * CLIENT_REDIRECTS_MAX immediate retries; every further retry follows a pause. If the pause would end after the
  * operation's deadline, the refusal is the result. */
 #include "client_int.h"
@@ -46,7 +46,7 @@ static bool follow_leader(struct flotilla *f, struct client_op *op, const struct
         leader = NULL;
     struct client_region *r = region_of(f, op);
     if (r != NULL && client_op_is_eventual(f, op))
-        r->is_elsewhere = true; /* a server refuses such a request only if it has no replica */
+        r->is_elsewhere = true; /* for such a request, NOT_LEADER means: no replica here */
     if (r != NULL)
         r->leader = leader;
     else if (client_op_goes_to_pd(op))

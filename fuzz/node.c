@@ -3,8 +3,8 @@
  *
  *     method u8 (an index into `methods`) | length u8 | body
  *
- * A put and a get of the same key follow. Each request must get exactly one response, of the type that belongs to its
- * method. If the body is no protobuf message, the response must be an error. */
+ * Each request must get exactly one response, of the type that belongs to its method. If the body is no protobuf
+ * message, the response must be an error. At the end the harness puts a key and gets it: the node must still work. */
 #include "decode/decode.h"
 #include "frames.h"
 #include "fuzz.h"

@@ -10,6 +10,7 @@ return {
   address = '127.0.0.1:7700',
   -- For a cluster: the address by which other machines reach this one. Connections are encrypted.
   -- address = '10.0.0.1:7700',
-  -- With such an address, this lets in Prometheus and browsers on other machines: HTTPS, certificate or password.
+  -- With such an address, this lets in Prometheus and browsers on other machines. They use HTTPS, and need a
+  -- certificate or a password.
   -- http = { address = '0.0.0.0:7780' },
 }

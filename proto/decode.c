@@ -219,7 +219,7 @@ err_t decode_message(const ProtobufCMessageDescriptor *type, struct bytes in,
         return rc;
     ProtobufCAllocator allocator = { arena_allocator_alloc, arena_allocator_free, arena };
     /* arena->refused stays set after any failed allocation. Clear it for this call, to learn whether this message runs
-     * out of memory. */
+     * out of memory. An earlier refusal is restored below. */
     bool refused_before = arena->refused;
     arena->refused = false;
     ProtobufCMessage *m = protobuf_c_message_unpack(type, &allocator, in.len, in.data);

@@ -109,8 +109,7 @@ TEST(decode_error_names_field_and_cause)
 
 /* Decodes messages of a million tiny fields, which take up to forty times as much memory as their encoded form. The
  * default limits must refuse them before anything is allocated. Without limits on their number, the arena must refuse
- * them. Nothing may leak,
- * which the address sanitizer checks. */
+ * them. Nothing may leak, which the address sanitizer checks. */
 TEST(decode_memory_stays_below_the_limit_for_any_input)
 {
     static const uint8_t bombs[][2] = { { 0x5a, 0x00 } /* an empty message in the list `subs` */,

@@ -110,7 +110,7 @@ cluster_host=127.0.0.1 # the address of all nodes
 free_port() {
     local port
     for port in $(shuf -n 50 -i 20000-30000); do
-        [[ " ${cluster_ports[*]} " != *" $port "* ]] || continue # already given to a node
+        [[ " ${cluster_ports[*]} " != *" $port "* ]] || continue # given to a node that may not run yet
         if ! grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; then
             echo "$port"
             return 0

@@ -256,7 +256,7 @@ for i in 1 2 3; do # so the deleted key has a higher version than in the backup
     run 0 "$f" kv cas counter --expect 0 x
     run 0 "$f" kv delete --cas counter
 done
-# A namespace as an older flotilla leaves it after an unfinished restore: with the temporary name, but without a mark.
+# Like an unfinished restore of an older flotilla: the namespace has the temporary name, but `restoring` is not set.
 run 0 "$f" namespace create "$unfinished" --mode hash --buckets 8
 begun=$(date +%s%3N)
 run 0 "$f" restore "$tmp/all" --namespace events

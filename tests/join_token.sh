@@ -278,7 +278,7 @@ errs 'another cluster'
 
 case_of 'a web page whose name was given the address of a node that other machines may use'
 # DNS rebinding: if `stranger.example` resolves to the address of node 8, a browser lets that site read from the node.
-# So the node must refuse requests with that Host header, except for /metrics.
+# So the node must refuse requests with that Host header, except for /metrics and the health checks.
 code_of() { curl --noproxy '*' -s -o /dev/null -w '%{http_code}' "http://10.99.0.8:7780$1" "${@:2}"; }
 until_says 404 code_of /assertions # there is no such namespace
 run 0 code_of /assertions -H 'Host: stranger.example'

@@ -49,8 +49,8 @@ run 0 http 1 /api/decisions
 says "split region 1 at default:$markup"
 
 case_of 'who may read it'
-# DNS rebinding: the name of a foreign site resolves to this machine. Except for /metrics, the node must refuse requests
-# with such a name in their Host header.
+# DNS rebinding: the name of a foreign site resolves to this machine. The node must refuse requests for the web page and
+# for assertions with such a name in their Host header.
 run 0 code_of 1 /api/cluster -H 'Host: stranger.example'
 is 403
 run 0 code_of 1 / -H 'Host: stranger.example'

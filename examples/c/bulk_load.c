@@ -29,7 +29,7 @@ struct load {
     char failure[600];
 };
 
-/* flotilla_wait() calls this when a batch has its result. run() then sends the slot again. */
+/* flotilla_wait() calls this when a batch has its result. run() can then reuse the slot. */
 static void batch_done(void *user, const struct flotilla_result *result)
 {
     struct slot *slot = user;

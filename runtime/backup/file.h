@@ -9,7 +9,7 @@
  * have the random id of the backup, so a block that is missing, repeated or from another file is noticed.
  *
  * Rows are divided into groups, each with a checksum (row_sums.h). An incremental backup has only the groups that have
- * changed since the previous backup. It has all rows of these groups, and they replace the rows of the previous backup.
+ * changed since the previous backup. It has all rows of these groups, and they replace the groups' earlier rows.
  *
  * HEAD and END are protobuf messages (file.c has their fields); ROWS has rows (row.h). SUMS has the checksums of all
  * rows of the cluster, also of those that an incremental backup leaves out; a file of format 1 has no SUMS. END has the

@@ -10,8 +10,8 @@ size_t nearest_distance(const char *a, const char *b);
 
 /* Returns the element of `words` that was probably meant by `word`, or NULL:
  *
- * 1. The first element with the smallest nearest_distance() to `word`. The distance may be at most a third of the
- *    length of the longer of the two words; if that length is 2, it may be 1.
+ * 1. Of the near elements, the first one with the smallest nearest_distance() to `word`. An element is near if this
+ *    distance is at most a third of the length of the longer of the two words; if that length is 2, it may be 1.
  * 2. Otherwise the first element that begins with `word`, or is a prefix of `word`. The shorter of the two must have at
  *    least three letters. */
 const char *nearest(const char *word, const char *const *words, size_t count);

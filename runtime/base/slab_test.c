@@ -42,7 +42,7 @@ TEST(slab_pool_keeps_no_more_than_its_limit)
     struct slab *s[4];
     for (size_t i = 0; i < 4; i++)
         s[i] = slab_get(pool, SLAB_MIN);
-    /* the pool's limit is two slabs: it must keep the first two, and free the other two */
+    /* The pool's limit is two slabs. It must keep the first two and free the others, or the leak checker fails. */
     for (size_t i = 0; i < 4; i++)
         slab_unref(s[i]);
     struct slab *again[2] = { slab_get(pool, 1), slab_get(pool, 1) };

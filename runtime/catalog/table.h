@@ -21,7 +21,7 @@ const struct route *catalog_table_find(const struct catalog_table *t, struct byt
 /* Returns the index of the first route whose end is greater than `start`; the number of routes if there is none. */
 size_t catalog_table_seek(const struct catalog_table *t, struct bytes start);
 size_t catalog_table_count(const struct catalog_table *t);
-const struct route *catalog_table_at(const struct catalog_table *t, size_t place);
+const struct route *catalog_table_at(const struct catalog_table *t, size_t index);
 /* Returns the identity of the catalog version in this table. Version 0: the table is not from a catalog. */
 const struct catalog_identity *catalog_table_identity(const struct catalog_table *t);
 /* Returns the number of accesses to a route of this table. */

@@ -137,9 +137,8 @@ struct env_room {
 };
 struct env_stream_ops {
     /* Called before each read from the socket. Returns the buffer to read into, of at least one byte; `suggested` is a
-     * good size. The caller of
-     * env_stream_start() owns the buffer, and keeps it valid until `read` or `closed` is called. If `room` is called
-     * again before that, nothing was read. */
+     * good size. The caller of env_stream_start() owns the buffer, and keeps it valid until `read` or `closed` is
+     * called. If `room` is called again before that, nothing was read. */
     struct env_room (*room)(void *user, size_t suggested);
     /* The buffer from `room` has `len` new bytes. `len` 0: nothing more can be read, and this is the last `read`. `rc`
      * is then ERR_CLOSED if the peer has ended or reset the stream, otherwise another error. After a half-close, the

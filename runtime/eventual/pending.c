@@ -134,7 +134,7 @@ static size_t size_of(const struct eventual_write *w)
     return sizeof *w + w->height * sizeof w->next[0] + w->key.len + w->body.len;
 }
 
-/* Finds the position of `key` in each list of the skip list. `places[h]` is the address of the pointer to the first
+/* Finds the position of `key` in each list of the skip list. `links[h]` is the address of the pointer to the first
  * write of list `h` that has this key or a greater one. */
 static void find_links(struct eventual_pending *p, struct bytes key,
                        struct eventual_write **links[HEIGHT_MAX])

@@ -1,5 +1,5 @@
 /* The pending writes of this store in memory: the writes to eventual namespaces that it has accepted, but that their
- * regions have not committed yet. They are indexed in two ways:
+ * regions may not have yet. They are indexed in two ways:
  *
  *   by key      a   c   f   k          only the winning write of each key
  *   by file     7: a f      8: c k     the files of the journal that have them (journal.h)

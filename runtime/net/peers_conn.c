@@ -249,7 +249,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
                                                        : (uint32_t)h.frame_max;
     c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
     s->ping_ns = p->limits.ping_ms * ms;
-    /* The other store closes connections that are idle for h.idle_ms. So ping at least after a third of that time. */
+    /* The other store closes connections that are idle for h.idle_ms. So ping within about a third of that time. */
     if (h.idle_ms > 0 && h.idle_ms / 3 < p->limits.ping_ms)
         s->ping_ns = (h.idle_ms / 3 + 1) * ms;
     s->state = NET_PEER_READY;

@@ -45,8 +45,8 @@ struct net_caller {
     /* Set by config.authorize when it refuses a request because the login is no longer valid. The server then ends the
      * connection, so that the client logs in again. */
     bool login_ended;
-    /* Two fields in which config.authorize and config.has_no_rights can cache what they know about the caller. They are
-     * 0 at first. */
+    /* Private to config.authorize and config.has_no_rights, which can cache here what they know about the caller. Both
+     * fields are 0 at first. */
     uint64_t version;
     const void *rights;
 };
@@ -112,7 +112,7 @@ struct net_server_config {
     err_t (*push)(void *user, uint64_t store, uint64_t incarnation, uint16_t method,
                   struct bytes body);
     void *push_user;
-    /* Returns this node's hybrid logical clock, which the hello response contains. NULL: no clock is sent. */
+    /* Returns the stamp (hybrid logical clock) for a hello response. NULL: no stamp is sent. */
     uint64_t (*clock)(void *user);
     void *clock_user;
 };

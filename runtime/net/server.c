@@ -460,8 +460,8 @@ void net_server_close(struct net_server *server)
     if (server == NULL)
         return;
     assert(!server->closing);
-    server->on_disconnect =
-        NULL; /* streams close later; the callback's `user` may be gone by then */
+    /* streams close later; the callback's `user` may be gone by then */
+    server->on_disconnect = NULL;
     env_listener_close(server->listener);
     server->listener = NULL;
     env_turn_remove(server->env, &server->turn);

@@ -101,8 +101,8 @@ static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,
 }
 
 /* Makes the checks that do not depend on the user. Returns why the request is refused; NULL: it has passed them.
- * Cross-site requests are refused for the web page. Over HTTPS they are refused for the other endpoints too, because a
- * browser adds the user's password or certificate to them (CSRF). */
+ * Cross-site requests, except followed links, are refused for the web page. Over HTTPS they are refused for the other
+ * endpoints too, because a browser adds the user's password or certificate to them (CSRF). */
 static const char *why_forbidden(const struct node_http *h, struct MHD_Connection *c,
                                  const struct http_head *head)
 {
@@ -176,8 +176,8 @@ static enum MHD_Result answer_reply(struct http_call *call)
     return ok;
 }
 
-/* Called twice for a complete request for /assertions. The first call passes the request to the loop, and suspends the
- * connection. The second call, after the loop has answered, sends the response. */
+/* Handles a complete request for /assertions. The first call refuses it, or passes it to the loop and suspends the
+ * connection. A second call, after the loop has answered, sends the response. */
 static enum MHD_Result handle_assertions(struct http_call *call)
 {
     struct MHD_Connection *c = call->connection;

@@ -37,8 +37,8 @@ void http_access_log_in(struct node *n, struct http_caller *caller);
 bool http_access_is_anonymous(const struct http_caller *caller);
 /* Checks the rights of a caller. If it has a password, http_access_log_in() must have accepted that first.
  * `namespace_name` is used for HTTP_NEEDS_READ and HTTP_NEEDS_WRITE; an unknown name gives the errors of
- * http_access_find_namespace(). ERR_PERMISSION_DENIED: `e` says what to
- * do; ERR_SERVER_IS_BUSY: the node does not know the users yet. */
+ * http_access_find_namespace(). ERR_PERMISSION_DENIED: `e` says what to do; ERR_SERVER_IS_BUSY: the node does not know
+ * the users yet. */
 MUST_USE err_t http_access_check(struct node *n, const struct http_caller *caller,
                                  enum http_need need, const char *namespace_name, struct err *e);
 

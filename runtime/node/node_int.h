@@ -137,8 +137,7 @@ MUST_USE err_t node_change_option(struct node *n, const char *name, const char *
 
 /* Checks a peer that connects, if this node has certificates. `is_node`: the peer says that it is a node.
  * PERMISSION_DENIED: the peer claims to be a node and has no node's certificate, or the peer runs on another machine
- * and does not encrypt. With
- * allow_remote all peers are accepted. */
+ * and does not encrypt. With allow_remote all peers are accepted. */
 err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is_node,
                       struct err *e);
 /* Returns the address that other stores connect to. */

@@ -164,7 +164,7 @@ static unsigned count_stores(const struct pd_view *view, uint64_t down_ms)
 }
 
 /* Checks that the replica on `from` may be removed, or stop voting, without a replacement. The remaining voters must be
- * at least the configured number of replicas, or the number of stores if that is smaller. If the replica on `from` is
+ * at least as many as the region should have, or the number of stores if that is smaller. If the replica on `from` is
  * alive, dead voters are not counted: otherwise a healthy voter could be removed while a dead one stays. A learner may
  * always be removed. */
 static err_t check_voter_count(const struct pd_view *view, const struct pd_region_view *r,

@@ -216,8 +216,8 @@ static inline void fixture_change_peers(struct fixture_region *region, const str
         if (p == NULL) {
             CHECK(change->store != 0 && change->role == PD_ROLE_LEARNER);
             CHECK(pd_check_find_peer(&region->view, change->store) == NULL);
-            CHECK(region->peers[region->view.peer_count - 1].id <
-                  change->peer); /* peer ids ascend */
+            /* peer ids ascend */
+            CHECK(region->peers[region->view.peer_count - 1].id < change->peer);
             p = &region->peers[region->view.peer_count++];
             *p = (struct pd_peer_view){ .id = change->peer, .store = change->store };
         }

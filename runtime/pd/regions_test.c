@@ -209,8 +209,8 @@ TEST(regions_d22_the_report_of_a_removed_replica_is_recognized)
     struct pd_report removed = report(1, 1, 1, "", NULL, 0), member = removed;
     removed.peer = 1, member.peer = 3;
     pd_regions_init(&t, 1);
-    CHECK_EQ(handle_report(&t, removed),
-             PD_REPORT_CHANGED); /* accepted: no leader has reported yet */
+    /* accepted: no leader has reported yet */
+    CHECK_EQ(handle_report(&t, removed), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, report(1, 1, 1, "", NULL, 4)), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE); /* peer 1 is still in the region */
     /* the leader reports the next `conf_ver`, with the peers 2 to 4 */
@@ -231,8 +231,8 @@ TEST(regions_the_replica_of_a_merged_region_is_recognized)
     struct pd_report left_over = report(2, 5, 3, "m", "p", 0);
     pd_regions_init(&t, 1);
     CHECK_EQ(handle_report(&t, report(1, 1, 5, "", "m", 4)), PD_REPORT_CHANGED);
-    CHECK_EQ(handle_report(&t, left_over),
-             PD_REPORT_CHANGED); /* nothing is known about its range yet */
+    /* nothing is known about its range yet */
+    CHECK_EQ(handle_report(&t, left_over), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, report(7, 1, 5, "m", NULL, 4)), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, left_over), PD_REPORT_OF_MERGED_REGION);
     /* with the same version as region 7, which has its range, region 2 may be the newer one: it is not called merged */

@@ -320,9 +320,11 @@ err_t pd_users_create(struct pd_users *u, struct bytes name, struct err *e)
 {
     bool is_new;
     if (!pd_user_name_is_valid(name))
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "a user's name is that in the certificate: 1 to %d bytes without spaces",
-                       (int)PD_USER_NAME_MAX);
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "a user's name must be 1 to %d bytes of UTF-8 without spaces or control characters; "
+            "for a user with a certificate, take the name in it",
+            (int)PD_USER_NAME_MAX);
     struct pd_user *user = add_user(u, name, &is_new);
     if (!is_new)
         return err_set(e, ERR_ALREADY_EXISTS, "user \"%.*s\" exists", (int)name.len,

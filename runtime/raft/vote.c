@@ -120,7 +120,7 @@ void raft_vote_handle_request(struct raft *r, const struct raft_msg *m)
                                .to = m->from,
                                /* for a pre-vote: the term that the candidate wants to begin */
                                .term = m->term };
-    /* Only a granted pre-vote carries the commit index; a granted vote must not. From the index, the candidate could
+    /* A granted pre-vote carries the commit index, but a granted vote must not. From the index, the candidate could
      * learn that a configuration change is committed, and would step down (raft_vote_learn_commit()). A leadership
      * transfer right after the change would then fail. */
     if (pre)

@@ -4,8 +4,8 @@
  *   committed --> its commit index is durable --> applied alone, in one engine batch --> in force for the whole store
  *
  * 1. At startup, before any region serves, a store applies all administrative entries that it knows to be committed
- *    (startup.c). So the commit index of such an entry must be durable before
- *    other stores or other regions see its effect.
+ *    (startup.c). So the commit index of such an entry must be durable before other stores or other regions see its
+ *    effect.
  * 2. The engine batch of an administrative entry has no other entry. Until the batch is applied, all regions of the
  *    store are as before. Then the whole change takes effect at once, on the loop thread. */
 #pragma once

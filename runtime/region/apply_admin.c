@@ -32,8 +32,7 @@ bool region_admin_is_entry(const struct raft_ent *ent)
 /* Returns true if there is a known reason why the merge's right region is missing on this store:
  * - the store has lost the region's rows, and has only its log;
  * - a snapshot from after the merge has removed the region. Only in that case does the region's tombstone have a
- * greater
- *   version than the merge expects. */
+ *   greater version than the merge expects. */
 static bool right_is_known_lost(const struct region_store *rs, const struct region_merge *m)
 {
     const struct region_tombstone *t = map_get_u64(&rs->tombstones, m->right);

@@ -293,7 +293,7 @@ err_t region_clock_open(struct region_store *rs, struct err *e)
                     logger_u64("behind_ms", ahead_ms));
     rs->clock.anchor_ms = wall_clock_ms(rs);
     rs->clock.anchor_ns = env_now(rs->env);
-    /* the clocks are checked about four times per max_offset_ms */
+    /* the clocks are checked about four times per max_offset_ms, and at least every WATCH_MAX_NS */
     uint64_t watch_ns = (uint64_t)(rs->config.max_offset_ms / 4 + 1) * 1000000;
     rs->clock.watch_ns = watch_ns < WATCH_MAX_NS ? watch_ns : WATCH_MAX_NS;
     rs->clock.checks_left = (unsigned)(COMPARE_NS / rs->clock.watch_ns) + 1;

@@ -85,9 +85,9 @@ struct region_clock_survey region_offset_survey(const struct region_store *rs, u
  * region_offset_survey(), every store counts, also one that no longer shares a region with this one. */
 unsigned region_offset_count_behind(const struct region_store *rs, uint64_t ms);
 /* If at least half of the stores have stamps that are more than max_offset_ms ahead of `ms`, returns the time from
- * which the stamps of all stores must continue. That is the median of the stores' stamps (the upper one of two).
- * All stores compute about the same time. Returns 0 if fewer stores are ahead, or if half of the stores have sent
- * nothing lately. The same stores count as for region_offset_survey(). */
+ * which the stamps of all stores must continue. That is the median of the stores' stamps (the upper one of two);
+ * unknown stamps count as the highest. All stores compute about the same time. Returns 0 if fewer stores are ahead, or
+ * if half of the stores have sent nothing lately. The same stores count as for region_offset_survey(). */
 uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms);
 /* Returns true if the clock of another store differs by more than max_offset_ms from ours. In that case one of the two
  * stores refuses the messages of the other one. False: the other clock is near, or not known. */

@@ -30,8 +30,8 @@ TEST(d43_all_clocks_that_jump_together_are_trusted_again)
     for (unsigned i = 0; i < MEMBERS; i++)
         CHECK(!is_suspect(&c->machines[i]));
     CHECK_EQ(put_now(c, leader(c), "k", "w"), ERR_OK);
-    CHECK(region_hlc(leader(c)->regions) >
-          before + ((uint64_t)3600000 << 16)); /* an hour as a stamp */
+    /* an hour as a stamp */
+    CHECK(region_hlc(leader(c)->regions) > before + ((uint64_t)3600000 << 16));
     cluster_free(c);
 }
 

@@ -24,7 +24,7 @@ struct region_maintenance {
 /* The job that creates log segments in advance, in the BULK lane. */
 struct region_preallocation {
     struct env_job job;
-    /* The job is queued or runs. Meanwhile no entries are applied on the loop thread: the job could delay them. */
+    /* The job is queued or runs. It could block an apply on the loop thread, so may_apply_inline() avoids that. */
     bool running;
     bool no_room; /* the last job found no room for a segment */
     err_t rc;

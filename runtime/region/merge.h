@@ -21,10 +21,10 @@ struct region_fence_command {
     uint64_t conf_ver, version; /* the region's epoch when the command was proposed */
     uint64_t other;             /* its meaning depends on `kind`, see above */
 };
-MUST_USE err_t region_fence_command_encode(const struct region_fence_command *f,
-                                           struct buf *ret); /* appends */
-MUST_USE err_t region_fence_command_decode(struct bytes in,
-                                           struct region_fence_command *ret); /* ERR_CORRUPTION */
+/* appends */
+MUST_USE err_t region_fence_command_encode(const struct region_fence_command *f, struct buf *ret);
+/* ERR_CORRUPTION */
+MUST_USE err_t region_fence_command_decode(struct bytes in, struct region_fence_command *ret);
 /* Returns NULL, or a static text that says why the command is refused. All replicas get the same result. */
 const char *region_fence_command_refused(const struct region_meta *meta,
                                          const struct region_fence_command *f);

@@ -101,7 +101,7 @@ TEST(merge_merged_region_is_removed_after_its_left_neighbour_was_removed)
 
 /* The right region is fenced, but the left one is led by a store without a replica of the right one. With
  * `left_is_removed`, the store that leads the right region also has no replica of the left one, so neither leader can
- * hand its region over to the other. In both cases the fence must be removed. */
+ * hand its region over to the other. In both cases the fence must be removed. Found by flotilla sim --storm. */
 TEST(merge_fence_is_removed_although_the_left_region_has_moved)
 {
     for (unsigned left_is_removed = 0; left_is_removed < 2; left_is_removed++) {
@@ -124,8 +124,8 @@ TEST(merge_fence_is_removed_although_the_left_region_has_moved)
     }
 }
 
-/* As in the second round above, the right region must get a leader on another store. One of its two other voters has a
- * wrong clock, and declines. Each of them has that role once. */
+/* As with `left_is_removed` above, the right region must get a leader on another store. One of its two other voters has
+ * a wrong clock, and declines. Each of them has that role once. */
 TEST(merge_fence_is_removed_although_a_voter_declines_to_lead)
 {
     for (uint64_t wrong = 2; wrong <= MEMBERS; wrong++) {
@@ -316,8 +316,8 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
                         (!merges_both || info_of(f, 20).id != 0);
              i++)
             run_for(c, MS);
-        m->isolated =
-            !merges_both; /* only `m` has applied the merge, and could tell `f` about it */
+        /* only `m` has applied the merge, and could tell `f` about it */
+        m->isolated = !merges_both;
         if (restarts) {
             CHECK_OK(storage_flush(f->store, &e), e);
             run_for(c, 3 * SECOND);

@@ -75,7 +75,8 @@ static int best_target(const struct region *r, const struct raft_status *status,
     return best;
 }
 
-/* Like best_target(), but chooses the first such voter after this replica, in the order of status->conf. */
+/* Like best_target(), but ignores the logs: chooses the first active, connected and untried voter after this replica,
+ * in the order of status->conf. */
 static int next_target(const struct region *r, const struct raft_status *status)
 {
     const struct raft_conf *conf = &status->conf;

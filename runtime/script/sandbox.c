@@ -23,7 +23,7 @@ static const char *const math_names[] = { "abs",   "acos", "asin",  "atan", "ata
 static const char *const bit_names[] = { "arshift", "band", "bnot", "bor",    "bswap", "bxor",
                                          "lshift",  "rol",  "ror",  "rshift", "tobit", "tohex" };
 static const char *const coroutine_names[] = { "create", "running", "status", "yield" };
-/* the globals of the sandbox besides base_names */
+/* the globals of the sandbox besides base_names, and `host` (api.c) */
 static const char *const own_globals[] = { "_G",        "_VERSION", "bit",    "error",
                                            "coroutine", "keys",     "math",   "next",
                                            "pairs",     "require",  "string", "table",

@@ -25,9 +25,9 @@ uint32_t script_view_find_region(struct view *view, uint64_t id);
  * `region` must belong to `view`. */
 const uint32_t *script_view_store_indexes(struct view *view, const struct pd_region_view *region);
 
-/* What a store will have when all directives (replica moves in progress) are done. A region counts as led by its
- * present leader, even if a directive removes the leader's replica. The numbers are sums over the view's regions, so
- * they always agree with those regions. The store's own report is not used. */
+/* What a store will have when all directives (to move, add or remove a replica) are done. A region counts as led by
+ * its present leader, even if a directive removes the leader's replica. The numbers are sums over the view's regions,
+ * so they always agree with those regions. The store's own report is not used. */
 struct script_view_expected {
     uint64_t regions, leaders, bytes;
     double ops_per_s; /* of the regions that the store leads */

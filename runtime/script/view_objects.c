@@ -201,7 +201,7 @@ static void push_labels(lua_State *L, struct view *view, size_t index)
     }
 }
 
-/* Pushes what the store at `index` will hold when all replica moves are done (kv.Expected in lua/types/kv.lua). */
+/* Pushes what the store at `index` will hold when all directives are done (kv.Expected in lua/types/kv.lua). */
 static void push_expected(lua_State *L, struct view *view, size_t index)
 {
     const struct script_view_expected *expected = script_view_expected(view, (uint32_t)index);

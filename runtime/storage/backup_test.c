@@ -30,8 +30,8 @@ static void apply_entry(struct fixture *fixture, raft_index index, struct buf *e
     buf_clear(entry);
 }
 
-/* Reads the range [start, end), `part_bytes` bytes per call, and compares its rows with `want`. `want` has "kind
- * namespace/key=value@version " for each row; the kinds are 1 for a raw value, 2 for a versioned one and 3 for a
+/* Reads the range [start, end) in parts of at least `part_bytes` bytes, and compares its rows with `want`. `want` has
+ * "kind namespace/key=value@version " for each row; the kinds are 1 for a raw value, 2 for a versioned one and 3 for a
  * tombstone. `end` empty: the range has no end. */
 static void check_rows(const struct storage_backup *b, const char *start, const char *end,
                        size_t part_bytes, const char *want)

@@ -24,8 +24,8 @@ enum command_kind {
     COMMAND_CAS_DELETE = 4, /* CasDeleteRequest */
     COMMAND_NAMESPACE = 5,  /* pd.Namespace: creates a namespace */
     COMMAND_TSO = 6,        /* pd.TsoWindow: raises the end of the TSO window */
-    /* SPLIT, MERGE and FENCE change the region itself; FENCE stops its writes before a merge. The region layer encodes
-     * and applies them. They never come from a request. */
+    /* The administrative commands SPLIT, MERGE and FENCE change the region itself; FENCE stops its writes before a
+     * merge. The region layer encodes and applies them. They never come from a request. */
     COMMAND_SPLIT = 7,
     COMMAND_MERGE = 8,
     COMMAND_FENCE = 9,

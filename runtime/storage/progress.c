@@ -16,7 +16,7 @@ struct progress {
      * is the first */
     struct progress_region **queue;
     uint32_t first, count, cap;
-    /* The engine's last durable batch at the last progress_refresh(). Setting it to 0 makes the next call read all
+    /* The engine's last durable batch at the last progress_refresh(). Setting it to 0 makes the next calls read all
      * queued regions again. */
     uint64_t refreshed_batch;
     /* how many queued regions progress_refresh() still has to read; no other function uses this field */

@@ -33,8 +33,7 @@ void sessions_free(struct sessions *sessions); /* NULL is allowed */
 
 /* Sets `*is_new` if the write is new: the caller applies it, then calls sessions_record(). Otherwise `ret` gets the
  * write's first result, or ERR_SESSION_EXPIRED if no result is recorded. For a conflict, that result lacks the key's
- * value, which is not recorded. Errors: a failed read, a damaged row,
- * out of memory. */
+ * value, which is not recorded. Errors: a failed read, a damaged row, out of memory. */
 MUST_USE err_t sessions_check(struct sessions *sessions, uint64_t region,
                               const struct command *command, bool *is_new,
                               struct storage_result *ret, struct err *e);

@@ -18,8 +18,8 @@ struct names {
 /* Callback of env_dir_list(): adds `name` to the struct names at `user`, and updates its flags. */
 static err_t names_add(void *user, const char *name, bool is_dir)
 {
-    static const char *const directories[] = { "wal", "db",
-                                               "tls" }; /* tls: runtime/tls/own_certificate.h */
+    /* tls: runtime/tls/own_certificate.h */
+    static const char *const directories[] = { "wal", "db", "tls" };
     static const char *const known[] = { "LOCK",      "INIT",   "INIT.tmp",  "IDENT.tmp",
                                          "WATERMARK", "STORES", "STORES.tmp" };
     struct names *names = user;

@@ -86,7 +86,7 @@ static bool oldest_is_unused(struct storage *store)
 
 /* Frees unused segments, the oldest first. Their live records are copied to the end of the log, which can create new
  * segments. To be sure to end, the loop stops at the segment that was the newest when it began. If the log is too long,
- * the entries of stalled regions are copied too, but for at most RELOCATE_NS, because writers wait meanwhile. */
+ * the entries of stalled regions are copied too, but only for about RELOCATE_NS, because writers wait meanwhile. */
 static err_t free_unused_segments(struct storage *store, struct err *e)
 {
     uint64_t newest = wal_segment(store->wal), began = env_now(store->env);

@@ -286,7 +286,7 @@ TEST(d33_applied_index_and_rows_are_one_batch)
     CHECK_EQ(batches, 1 + 24);
 }
 
-/* Iteration n crashes the machine before its nth effect (a write, sync or rename on the disk). After the restart, no
+/* Iteration n crashes the machine before its nth effect on the disk (write, sync, rename ...). After the restart, no
  * entry may be applied twice or left out. */
 TEST(d33_a_crash_at_every_effect_counts_once)
 {

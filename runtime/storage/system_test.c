@@ -269,7 +269,7 @@ TEST(replicas_of_one_log_are_equal_in_memory_and_engine)
     fixture_free(&c);
 }
 
-/* Iteration n stops the machine before its nth effect (a write, sync or rename on the disk). After a restart, the store
+/* Iteration n stops the machine before its nth effect on the disk (write, sync, rename ...). After a restart, the store
  * applies the rest of the log, and must then equal a store that has never crashed. */
 TEST(a_crash_at_every_effect_changes_nothing)
 {

@@ -60,8 +60,8 @@ struct tls_stream {
     uint64_t began;        /* env_now() when the stream was added to tls->handshakes */
     struct list waiting;   /* writes during UNKNOWN and HANDSHAKE */
     size_t waiting_bytes;  /* of these writes */
-    /* Memory of TLS messages (handshake, alerts, key updates) that are not sent yet. It is limited to PROTOCOL_MAX,
-     * because a peer can request any number of key updates without reading the responses. */
+    /* Memory of TLS messages (handshake, alerts, key updates) that are not sent yet. Above PROTOCOL_MAX, reading
+     * pauses, because a peer can request any number of key updates without reading the responses. */
     size_t protocol_bytes;
     /* Defers advance() to the next turn of the event loop. advance() runs the user's callbacks, and they must not run
      * inside a function that the user has called. */

@@ -503,8 +503,8 @@ TEST(files_are_read_again)
                       &next, &e),
              e);
     write_file(p->server.env, "/test", "node.crt", &next.certificate);
-    CHECK_EQ(tls_reload(p->server.tls, &e),
-             ERR_INVALID_ARGUMENT); /* the key is still the old one */
+    /* the key is still the old one */
+    CHECK_EQ(tls_reload(p->server.tls, &e), ERR_INVALID_ARGUMENT);
     CHECK_CONTAINS(e.msg, "/test/node.key: the key does not belong to the certificate");
     CHECK_EQ(tls_expires(p->server.tls), before);
     write_file(p->server.env, "/test", "node.key", &next.key);

@@ -144,7 +144,8 @@ static void on_ready(uv_poll_t *poll, int status, int events)
 
 /* ---- Sockets ---- */
 
-/* Returns ERR_ADDRESS_IN_USE unless a test connection proves that no process listens on the socket file. */
+/* Returns ERR_ADDRESS_IN_USE unless a test connection proves that no process listens on the socket file. Returns
+ * another error if it cannot create a socket for this test. */
 static err_t check_nobody_listens(const char *path, const struct sockaddr_storage *a, socklen_t len,
                                   struct err *e)
 {

@@ -235,7 +235,7 @@ size_t world_stream_backlog(const struct env_stream *base)
     const struct world_stream *s = (const struct world_stream *)(const void *)base;
     if (s->write_rc != ERR_OK)
         return 0; /* fail_writes() has dropped all bytes, although a uv_write() may still be running */
-    /* `accepted` grows only when a uv_write() ends, but the kernel may already have taken a part of the running one */
+    /* `accepted` includes a uv_write() only after its end, but the kernel may already have taken a part of it */
     size_t not_counted =
         s->in_flight ? s->in_flight_bytes - uv_stream_get_write_queue_size(&s->uv.stream) : 0;
     return (size_t)(s->written - s->accepted) - not_counted;

@@ -271,8 +271,8 @@ static void remove_irrelevant(struct search *s)
 
 /* ---- Lifting and backtracking -------------------------------------------------------------- */
 
-/* Takes the call (entry 2i + 1) and the return (2i + 2) of operation `i` out of the list. Appends the operation to the
- * trail, the undo log for backtrack(). `how` is LINEARIZED or WITHOUT_EFFECT. */
+/* Takes the call (entry 2i + 1) of operation `i` out of the list, and its return (2i + 2) if it is answered. Appends
+ * the operation to the trail, the undo log for backtrack(). `how` is LINEARIZED or WITHOUT_EFFECT. */
 static void lift(struct search *s, uint32_t i, uint32_t how)
 {
     unlink_entry(s, 2 * i + 1);

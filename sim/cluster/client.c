@@ -350,7 +350,7 @@ static void handle_status(struct conn *conn, struct sim_client_op *op,
         op_end(op, SIM_CLIENT_NOT_DONE);
         break;
     case ERR_SESSION_EXPIRED:
-        /* The server no longer has the result for this sequence number. A retry with a new number is safe only if no
+        /* The sequence number is older than what the server remembers. A retry with a new number is safe unless an
          * earlier attempt may have been done. */
         if (op->maybe_done) {
             op_end_undetermined(op);

@@ -302,8 +302,8 @@ TEST(placement_failed_leader_transfer_releases_its_region)
     write_all(c, "first", /* endpoint */ 0);
     sim_cluster_run(c, 5 * SECOND);
     CHECK(pd_find_region(pd_leader(c), 1, &r));
-    uint64_t leader = r.leader_store,
-             target = leader % 3 + 1; /* store ids: node i is store i + 1 */
+    /* store ids: node i is store i + 1 */
+    uint64_t leader = r.leader_store, target = leader % 3 + 1;
     struct pd_proposal p = { .kind = PD_TRANSFER_LEADER,
                              .region_id = 1,
                              .to_store = target,

@@ -343,7 +343,8 @@ static void step_move(struct storm *s, const struct storm_leader *l)
         storm_change_move(s, l, s->goal.stores);
 }
 
-/* A merge needs both regions on the same stores. Until they are, each call takes a step to move the right neighbour. */
+/* A merge needs both regions on the same stores. Each call takes one step: it promotes a learner of `l`, or moves the
+ * right neighbour towards the stores of `l`, or proposes the merge. */
 void storm_change_merge(struct storm *s, const struct storm_leader *l)
 {
     const struct storm_leader *right = right_neighbour_of(s, l);

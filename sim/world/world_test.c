@@ -53,7 +53,7 @@ struct machine {
     struct env_stream *stream;
     uint8_t room[512]; /* the bytes that were received last */
     size_t received;
-    int ends_read, closed; /* how often the stream reported EOF, and how often it was closed */
+    int ends_read, closed; /* how often the stream reported EOF or a reset, and was closed */
 };
 
 struct load {
@@ -278,8 +278,8 @@ TEST(sim_blocked_link_delays_bytes)
     CHECK(before < ALL_BYTES);
     sim_world_run_for(l->server.world, 5000000000);
     CHECK_EQ(l->server.received, before);
-    CHECK_EQ(l->server.ends_read + l->client.ends_read,
-             0); /* nobody has read the end of the stream */
+    /* nobody has read the end of the stream */
+    CHECK_EQ(l->server.ends_read + l->client.ends_read, 0);
     sim_world_cut_link(l->client.world, l->server.world, /* cut */ false);
     sim_world_run_for(l->server.world, 5000000000);
     CHECK_EQ(l->server.received, ALL_BYTES);

@@ -318,7 +318,7 @@ static err_t check_request(struct login *x, char *why, size_t size)
 }
 
 /* Makes the random keys at the first login, not at the node's start. So a simulation without logins draws no random
- * numbers here, and the run that a seed produces does not depend on this file. */
+ * numbers here, and its later random numbers do not change. */
 static void make_keys_once(struct node_logins *l)
 {
     struct env *env = l->node->env;

@@ -225,7 +225,7 @@ TEST(login_limits_hold_where_the_password_is_known)
     CHECK(tries <= 11);
     CHECK_EQ(log_in(stranger, "anna", "right"), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_OK); /* the stranger has not locked it out */
-    /* More than 30 wrong passwords from the program's own address do lock the program out. */
+    /* Wrong passwords from the program's own address do lock the program out: the limit of an address is 30. */
     for (unsigned i = 0; i < 40; i++)
         CHECK_EQ(guess(program, "anna", 100 + i), ERR_RESOURCE_EXHAUSTED);
     CHECK_EQ(log_in(program, "anna", "right"), ERR_RESOURCE_EXHAUSTED);

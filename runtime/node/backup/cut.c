@@ -423,8 +423,8 @@ static void prepare(struct node_backups *b, struct backup_step *step)
     list_init(&cut->link);
     list_push_back(&b->cuts, &cut->link);
     start_timer(b);
-    /* The store first proves that each of its regions has a quorum. A region without one never completes its writes:
-     * PAUSE would wait for them, and block the writes to all other regions in vain. */
+    /* The store first proves that each region that it leads has a quorum. A region without one never completes its
+     * writes: PAUSE would wait for them, and block the writes to all other regions in vain. */
     region_each(b->node->regions, add_led_region, cut);
     prove_leaderships(cut, step);
 }

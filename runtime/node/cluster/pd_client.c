@@ -226,7 +226,7 @@ uint64_t node_pd_client_heartbeat_age(const struct node_pd_client *a)
            (a->answered_sent_at != 0 ? a->answered_sent_at : a->node->opened);
 }
 
-/* Returns the store that gets the next heartbeat while the PD leader is not known: the other stores, round-robin.
+/* Returns the store that gets the next heartbeat while the PD leader is not known: the other stores, round-robin by id.
  * 0: there is no other store. */
 static uint64_t next_store_to_try(struct node_pd_client *a)
 {

@@ -372,8 +372,8 @@ void eventual_join_start(struct eventual_joining *j)
         abort(); /* no memory for some hundred bytes for each write of a flight */
     j->owner->under_way++;
     uint64_t now = env_now(j->owner->node->env);
-    /* New passes begin only in the first half of the remaining time, so that a partial result reaches the sender
-     * before the deadline. */
+    /* Unless `whole` is set, further passes begin only in the first half of the remaining time, so that a partial
+     * result reaches the sender before the deadline. */
     j->enough_at = now < j->deadline ? now + (j->deadline - now) / 2 : now;
     err_t rc = read_writes(j);
     if (rc == ERR_OK)

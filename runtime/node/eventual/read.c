@@ -35,20 +35,23 @@ static bool take_row(const struct eventual_function *function, uint64_t version,
 }
 
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
- * function fails, the pending value is ignored, but a delete that the pending write contains is still applied. The
+ * function fails, the pending value is ignored, but the key's last delete (pending->deleted_at) is still applied. The
  * leader does the same (join.c). If `function` is not NULL, call this only in a lane. */
 static void combine_with_pending(struct eventual_function *function,
                                  const struct eventual_row *pending, struct buf *merged,
                                  struct eventual_row *row)
 {
-    struct eventual_row joined = *row;
-    if (function == NULL && eventual_row_compare(pending, row) > 0)
-        *row = *pending;
-    else if (function != NULL &&
-             (eventual_function_join(function, row, pending, merged, &joined, NULL) == ERR_OK ||
-              eventual_function_delete(function, pending->deleted_at, merged, &joined, NULL) ==
-                  ERR_OK))
-        *row = joined;
+    if (function == NULL) {
+        if (eventual_row_compare(pending, row) > 0)
+            *row = *pending;
+        return;
+    }
+    struct eventual_row result = *row;
+    err_t rc = eventual_function_join(function, row, pending, merged, &result, NULL);
+    if (rc != ERR_OK) /* `result` is still the replica's row */
+        rc = eventual_function_delete(function, pending->deleted_at, merged, &result, NULL);
+    if (rc == ERR_OK)
+        *row = result;
 }
 
 /* ---- Gets --------------------------------------------------------------------------------- */
@@ -320,7 +323,7 @@ static void read_page(struct eventual_scan *op, uint32_t limit)
 }
 
 /* Returns true if another page of the region should be read: the replica may have more rows, and the reader's page is
- * below its row limit and below half of its byte limit. */
+ * below its row limit and below half of its byte limit. Reading also ends at READ_ROWS_MAX, or when the node stops. */
 static bool wants_more(const struct eventual_scan *op)
 {
     const struct storage_scan *args = &op->asked->args;

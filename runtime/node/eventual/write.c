@@ -15,7 +15,9 @@
 
 enum {
     BODY_ROOM = 48, /* limit of the bytes in a write's body that are neither key nor row */
-    LOG_ROOM = 128, /* bytes of a log batch that are reserved for other records than entries */
+    /* A write must later fit into one batch of the Raft log. This many bytes of that batch are left for records that
+     * are not entries. */
+    LOG_ROOM = 128,
     BATCH_BYTES = 12 << 20, /* limit of the writes that wait for the journal */
     FILES_MAX = 32, /* with more files, pending writes of the oldest one are written again */
     REWRITE_BYTES = 2 << 20, /* limit of the writes that are written again at a time */

@@ -14,8 +14,8 @@ struct region_health_cluster {
 struct region_health_cluster region_health_cluster_of(const struct pd_store_view *stores,
                                                       size_t store_count, unsigned configured);
 
-/* Returns how many replicas the region should have. If the cluster has too few stores for the configured number,
- * returns the number of stores, rounded down to an odd number: 4 replicas tolerate no more failures than 3. */
+/* Returns how many replicas the region should have. If the cluster has too few stores for that, returns the number of
+ * stores, rounded down to an odd number: 4 replicas tolerate no more failures than 3. */
 unsigned region_health_wanted(const struct pd_region_view *region,
                               const struct region_health_cluster *cluster);
 

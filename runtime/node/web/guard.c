@@ -10,8 +10,8 @@ enum { HOST_MAX = 256 }; /* a host name has at most 253 bytes */
 /* Copies the host of "host:port" or "host" to `out`. Returns false if the host is too long. */
 static bool copy_host(const char *address, char out[HOST_MAX])
 {
-    const char *bracket =
-        strchr(address, ']'); /* skips the colons of an IPv6 address: "[::1]:80" */
+    /* skips the colons of an IPv6 address: "[::1]:80" */
+    const char *bracket = strchr(address, ']');
     const char *colon = strrchr(bracket != NULL ? bracket : address, ':');
     size_t len = colon != NULL ? (size_t)(colon - address) : strlen(address);
     if (len >= HOST_MAX)

@@ -117,7 +117,7 @@ static void add_weight(struct matrix *m, size_t column, size_t range, double loa
 
 /* Groups neighbouring small ranges into rows, and sets the height of each row. The weight of a range is its share of
  * the load, plus 1 / (number of ranges), so that ranges without load are visible too. Each of the two terms sums to 1
- * over all ranges. */
+ * over all ranges; the first is 0 if there is no load. */
 static void choose_rows(struct weights *w)
 {
     struct matrix *m = &w->matrix;

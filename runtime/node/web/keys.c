@@ -164,7 +164,7 @@ static bool take_bucket(struct bytes *key, uint16_t *ret)
 
 /* Appends the bucket and the key to ret->start, which already has `id`, the id of a namespace with buckets or shards.
  * `key`: as typed, with its bucket ("#12:k") or without; in that case the bucket is computed from the key.
- * `hashed`: the mode of the namespace is `hash`; else it is `assertion`. */
+ * `hashed`: the mode of the namespace is `hash`. Else it is `assertion`, and a key without a bucket is not appended. */
 static void append_bucketed(struct web_key_range *ret, uint32_t id, uint32_t buckets, bool hashed,
                             struct bytes key)
 {

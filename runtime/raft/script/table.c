@@ -101,7 +101,7 @@ static bool case_read(const struct script_cmd *cmd, const char *values, struct q
 }
 
 /* Draws etcd's bar chart: one line for each member, in the order of ids. The length of a member's bar is the number of
- * members with a lower value. */
+ * members with a lower value. Of several members with the same value, only the first has a bar. */
 static void draw_bars(const struct quorum_case *c, struct buf *out)
 {
     unsigned printed = 0;

@@ -43,7 +43,7 @@ TEST(snapshot_damaged_file_does_not_prevent_a_start)
 }
 
 /* The rows that a damaged snapshot has written are deleted durably. Otherwise a crash could bring them back after a
- * snapshot with fewer keys has replaced this one, and they would belong to no region. */
+ * snapshot with fewer keys has replaced this one, and they would belong to no region (storm seed 2730002927). */
 TEST(snapshot_damage_deletes_its_rows_durably)
 {
     struct cluster *c = cluster_of(230, /* stores */ 3, /* behind_max */ 20);

@@ -270,7 +270,7 @@ void region_fetch_part(struct region_store *rs, uint64_t store, const struct reg
     if (buf_append(&f->rows, m->part.rows) != ERR_OK)
         return; /* the part is requested again */
     f->last = m->part.last;
-    /* the next part is requested again if it takes twice as long as this one */
+    /* the next part is requested again if it takes twice as long as this one, within the limits for retries */
     set_retry_ticks(f, 2 * (rs->ticks - f->first_requested_at));
     run_job(f, write_part_run, write_part_done);
 }

@@ -823,9 +823,9 @@ static struct region_install *find_waiting(struct region_store *rs, uint64_t reg
     return NULL;
 }
 
-/* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys. It was
- * suspended because another region still had these keys at the end of recovery, for example while that region waited
- * for disk space. */
+/* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys.
+ * Usually it was suspended because another region still had these keys at the end of recovery, for example while that
+ * region waited for disk space. */
 static void resume(struct region_install *i)
 {
     struct region_log_state logged = region_uninit_take(i->rs, i->offer.meta.id);
