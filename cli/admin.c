@@ -33,7 +33,7 @@ int admin_call(struct cli *cli, const char *verb, const struct value *arguments,
         code = refused ? CLI_NO : code;
     } else {
         if (value_from_json(BYTES(text), ret, &e) != ERR_OK)
-            code = cli_fail(cli, CLI_FAILED, "the answer of %s is no JSON: %s", verb, e.msg);
+            code = cli_fail(cli, CLI_FAILED, "the answer of %s is not valid JSON: %s", verb, e.msg);
         flotilla_free(text);
     }
     buf_free(&json);
@@ -151,9 +151,10 @@ static void warn_about_copied_key(struct cli *cli, const char *key)
     for (size_t i = 0; i < count; i++)
         if (all[i].id == id)
             fprintf(cli->err,
-                    "flotilla %s: note: \"%s\" is taken for a key that begins with \"%llu:\"\n"
-                    "region list also writes the key \"%s\" of namespace %s so: for that one, give "
-                    "-n %s and \"%s\"\n",
+                    "flotilla %s: note: \"%s\" is treated as a literal key that begins with "
+                    "\"%llu:\"\n"
+                    "if you mean the key \"%s\" of namespace %s, as shown by region list, use -n "
+                    "%s and \"%s\"\n",
                     cli->command->name, key, id, colon + 1, all[i].name, all[i].name, colon + 1);
     flotilla_free(all);
 }
@@ -279,7 +280,7 @@ static const struct cli_option decision_options[] = {
     { 0 },
 };
 static const struct cli_option remove_options[] = {
-    { "force", 0, NULL, "also if a region loses its majority for ever" },
+    { "force", 0, NULL, "even if a region loses its majority permanently" },
     { 0 },
 };
 static const struct cli_option region_options[] = {
@@ -373,10 +374,10 @@ const struct cli_command cli_admin_commands[] = {
       VERB },
     { .name = "cluster finalize",
       .arguments = "",
-      .summary = "end an upgrade: from then on no store can be taken back",
+      .summary = "finalize an upgrade; stores cannot be downgraded afterwards",
       .detail =
-          "Run it when all stores run the new version and you are content with it. Only then regions are merged again, and\n"
-          "what only the new version knows can be used.\n",
+          "Run it when all stores run the new version and you do not need to roll back. Region merges and the new features\n"
+          "of this version are disabled until then.\n",
       .examples = "flotilla cluster finalize\n",
       .formats = true,
       .connects = true,
@@ -474,7 +475,8 @@ const struct cli_command cli_admin_commands[] = {
       .detail =
           "The newest comes first. Refused proposals have the code and the message of the check.\n",
       .examples = "flotilla policy decisions --limit 5\n"
-                  "flotilla policy decisions -o json   # with stores, regions and codes apart\n",
+                  "flotilla policy decisions -o json   # stores, regions and codes as separate "
+                  "fields\n",
       .options = decision_options,
       .columns = "time by what reason result",
       VERB },

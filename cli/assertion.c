@@ -285,16 +285,16 @@ static int run_verify(struct cli *cli, int argc, char **argv)
     buf_free(&text);
     unsigned long long all = v.good + v.bad;
     if (code == CLI_OK && v.bad > 0)
-        code = cli_fail(cli, CLI_NO, "%llu of %llu are not what their authors signed",
+        code = cli_fail(cli, CLI_NO, "%llu of %llu assertions failed verification",
                         (unsigned long long)v.bad, all);
     return code;
 }
 
 static const struct cli_option sign_options[] = {
-    { "key", 'k', "FILE", "the author's key, of flotilla assert keygen" },
+    { "key", 'k', "FILE", "the author's key file, from flotilla assert keygen" },
     { "payload", 0, "FILE|-", "bytes that go with the statement, at most 64 KiB" },
     { "supersedes", 0, "ID,...", "the assertions that this one replaces" },
-    { "valid-from", 0, "TIME", "since when it is so: 2026-01-02T03:04:05Z, or ms since 1970" },
+    { "valid-from", 0, "TIME", "start of validity: 2026-01-02T03:04:05Z, or ms since 1970" },
     { 0 },
 };
 
@@ -315,7 +315,7 @@ const struct cli_command cli_assert_commands[] = {
       .summary = "sign a statement and submit it",
       .detail =
           "Shows its id, its stamp and its shard. It can never be changed or deleted; a later one may supersede\n"
-          "it. Submitting the same statement again is harmless. --namespace names one of mode\n"
+          "it. Submitting the same statement again is harmless. --namespace must have the mode\n"
           "assertion (default: assertions).\n",
       .examples = "flotilla namespace create assertions --mode assertion\n"
                   "flotilla assert new --key me.key sensor:7 temperature 21.5\n",
@@ -342,8 +342,8 @@ const struct cli_command cli_assert_commands[] = {
       .arguments = "FILE|-",
       .summary = "check signatures and ids, without a server",
       .detail =
-          "FILE has signed assertions as JSON: one, a list, one a line, or what GET /assertions has answered. Exits\n"
-          "with 1 if one of them is not what its author signed.\n",
+          "FILE has signed assertions as JSON: one, a list, one per line, or a response of GET /assertions. Exits\n"
+          "with 1 if one of them fails verification.\n",
       .examples = "flotilla assert verify a.json\n"
                   "flotilla assert verify - -o json < all.jsonl\n",
       .columns = "id verdict subject reason",

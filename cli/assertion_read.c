@@ -130,7 +130,7 @@ static int end_listing(struct listing *out, uint32_t shards, uint32_t missing, i
     if (code == CLI_OK && out->bad > 0)
         code = cli_fail(
             out->cli, CLI_FAILED,
-            "%llu answers were not what their authors signed, or not what was requested, and are left out",
+            "%llu results were omitted: they failed verification or do not match the request",
             (unsigned long long)out->bad);
     if (code == CLI_OK && missing > 0)
         code = cli_fail(out->cli, CLI_UNREACHABLE, "incomplete: %u of %u shards did not answer",
@@ -327,7 +327,9 @@ static int add_id_arguments(struct cli *cli, struct fetched *c, int argc, char *
     struct assertion_id id;
     for (int i = 0; i < argc; i++) {
         if (!assertion_id_parse(BYTES(argv[i]), &id))
-            return cli_usage(cli, "\"%s\" is no id: 66 hexadecimal digits that begin with 01",
+            return cli_usage(cli,
+                             "\"%s\" is not a valid id: expected 66 hexadecimal digits that "
+                             "begin with 01",
                              argv[i]);
         if (!is_among(c->ids, c->count, &id))
             append_id(&c->ids, &c->count, &c->cap, id.bytes);
@@ -372,12 +374,12 @@ static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
     if (code == CLI_OK)
         code = find_newest(cli, subject, predicate, &page);
     if (code == CLI_OK && page.count == 0)
-        code = cli_fail(cli, CLI_NO, "nothing is said of the %s of %s", predicate, subject);
+        code = cli_fail(cli, CLI_NO, "no assertion found with predicate %s and subject %s",
+                        predicate, subject);
     else if (code == CLI_OK &&
              !(decode_verified(&page.items[0], &a) && is_about(&a, subject, predicate)))
-        code = cli_fail(
-            cli, CLI_FAILED,
-            "the answer of the node is not what its author signed, or not what was requested");
+        code = cli_fail(cli, CLI_FAILED,
+                        "the returned assertion failed verification or does not match the request");
     else if (code == CLI_OK)
         append_id(&c->ids, &c->count, &c->cap, assertion_id_of(a.content).bytes);
     flotilla_assertion_page_free(&page);
@@ -476,11 +478,10 @@ static int run_chain(struct cli *cli, int argc, char **argv)
 }
 
 static const struct cli_option query_options[] = {
-    { "predicate", 0, "TEXT", "of this predicate alone; without SUBJECT: over all shards" },
-    { "oldest-first", 0, NULL, "the other way round, without the column superseded" },
+    { "predicate", 0, "TEXT", "only this predicate; without SUBJECT, all shards are searched" },
+    { "oldest-first", 0, NULL, "list oldest first, without the superseded column" },
     { "limit", 0, "N", "the most assertions to return; 0: all (default: 100)" },
-    { "at", 0, "TIME|STAMP",
-      "as of then: what came later is left out (oldest first: what came before)" },
+    { "at", 0, "TIME|STAMP", "omit assertions after this time (with --oldest-first: before it)" },
     { "ids", 0, NULL, "show the ids too; the other formats always have them" },
     { 0 },
 };
@@ -492,7 +493,7 @@ static const struct cli_option id_options[] = {
 const struct cli_command cli_assertion_read_commands[] = {
     { .name = "assert query",
       .arguments = "[SUBJECT]",
-      .summary = "what was said of a subject, newest first",
+      .summary = "list assertions about a subject, newest first",
       .detail =
           "Every signature is checked before anything is shown. \"since\" is the time from which the statement is valid;\n"
           "if it names none, the time of its submission is shown in parentheses. \"superseded\" marks what a later\n"

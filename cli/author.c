@@ -31,13 +31,14 @@ int author_make_key(struct cli *cli, const char *path)
     char text[ASSERTION_KEY_TEXT + 1], author[2 * SIGN_PUBLIC_SIZE + 1];
     struct sign_key key;
     if (getrandom(seed, sizeof seed, 0) != sizeof seed)
-        return cli_fail(cli, CLI_FAILED, "the system gives no random bytes: %s", strerror(errno));
+        return cli_fail(cli, CLI_FAILED, "could not get random bytes from the system: %s",
+                        strerror(errno));
     assertion_key_print(seed, text);
     text[ASSERTION_KEY_TEXT - 1] = '\n'; /* in place of the NUL, which is not written */
     int error = new_file_write(AT_FDCWD, path, 0600, bytes_from(text, ASSERTION_KEY_TEXT));
     if (error != 0)
         return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(error),
-                        error == EEXIST ? "; a key is never written over" : "");
+                        error == EEXIST ? "; key files are never overwritten" : "");
     sign_key_make(&key, seed);
     print_public_key(&key, author);
     sign_key_wipe(&key);
@@ -74,7 +75,9 @@ bool author_read_key(struct cli *cli, const char *path, struct sign_key *ret, in
     bool good = len > 0 && assertion_key_parse(bytes_from(text, (size_t)len), ret);
     explicit_bzero(text, sizeof text);
     if (!good)
-        *code = cli_fail(cli, CLI_USAGE, "%s is no key: make one with flotilla assert keygen FILE",
+        *code = cli_fail(cli, CLI_USAGE,
+                         "%s is not a valid key file: create one with flotilla "
+                         "assert keygen FILE",
                          path);
     return good;
 }
@@ -116,8 +119,10 @@ static bool parse_superseded_ids(struct cli *cli, const char *text, struct asser
             return false;
         }
         if (!assertion_id_parse(bytes_from(text, len), &ids[*count])) {
-            cli_usage(cli, "\"%.*s\" is no id: 66 hexadecimal digits that begin with 01", (int)len,
-                      text);
+            cli_usage(cli,
+                      "\"%.*s\" is not a valid id: expected 66 hexadecimal digits that begin "
+                      "with 01",
+                      (int)len, text);
             return false;
         }
         ++*count;
@@ -166,8 +171,8 @@ bool author_sign(struct cli *cli, char **argv, struct buf *record, int *code)
     const char *payload_path = cli_given(cli, "payload");
     *code = CLI_USAGE;
     if (cli_given(cli, "key") == NULL) {
-        cli_usage(cli,
-                  "--key FILE is missing: who says it? (flotilla assert keygen FILE makes one)");
+        cli_usage(cli, "--key FILE is missing: the author's signing key (create one with flotilla "
+                       "assert keygen FILE)");
         return false;
     }
     if (!parse_superseded_ids(cli, cli_given(cli, "supersedes"), ids, &superseded_count) ||

@@ -114,11 +114,12 @@ static int check_place_in_chain(const struct backup_chain *c, int i)
     if (head->since == 0)
         return cli_fail(c->cli, CLI_NO, "%s is a full backup: it can only be the first file", name);
     if (!bytes_equal(head->cluster, previous->cluster))
-        return cli_fail(c->cli, CLI_NO, "%s is of another cluster than %s", name,
+        return cli_fail(c->cli, CLI_NO, "%s and %s are from different clusters", name,
                         c->files[i - 1].name);
     if (head->since != previous->id || !bytes_equal(head->sums_key, previous->sums_key))
         return cli_fail(c->cli, CLI_NO,
-                        "%s does not follow %s, but another backup, of %s: name all in their order",
+                        "%s is not based on %s, but on a backup from %s: list all backups, oldest "
+                        "first",
                         name, c->files[i - 1].name, since);
     return CLI_OK;
 }
@@ -138,8 +139,10 @@ int backup_chain_open(struct cli *cli, char **names, int count, bool allow_incre
         c->count++;
         f->begin = code == CLI_OK && f->source.size > 0 ? lseek(f->source.fd, 0, SEEK_CUR) : -1;
         if (code == CLI_OK && count > 1 && f->begin < 0)
-            code =
-                cli_fail(cli, CLI_USAGE, "%s is no file: several backups are read twice", f->name);
+            code = cli_fail(cli, CLI_USAGE,
+                            "%s is not a regular file: a chain of backups is read "
+                            "twice, so pipes cannot be used",
+                            f->name);
     }
     if (code == CLI_OK)
         code = backup_chain_rewind(c); /* makes the readers */
@@ -233,8 +236,8 @@ static int check_sums(const struct backup_chain *c, const struct backup_sums *su
     buf_free(&changed);
     return same ? CLI_OK
                 : cli_fail(c->cli, CLI_NO,
-                           "the rows of these files together are not those of the cluster at that "
-                           "moment: restore the full backup alone");
+                           "the combined rows of these backups do not match the checksums of the "
+                           "last one: restore only the full backup");
 }
 
 int backup_chain_check(struct backup_chain *c)

@@ -112,7 +112,7 @@ static int open_partial(const char *name)
 static int refuse_other_file(struct cli *cli, const char *name)
 {
     return cli_fail(cli, CLI_USAGE,
-                    "%s exists, and is no backup: choose another name, or remove it", name);
+                    "%s exists and is not a backup: choose another name, or remove it", name);
 }
 
 /* Checks that the backup may get this name. Returns CLI_OK, or prints an error and returns the exit code. */
@@ -120,7 +120,7 @@ static int target_check(struct cli *cli, const char *name)
 {
     if (strcmp(name, "-") == 0)
         return isatty(fileno(cli->out))
-                   ? cli_usage(cli, "a backup is no text for a terminal: name a file")
+                   ? cli_usage(cli, "cannot write a binary backup to a terminal: give a file name")
                    : CLI_OK;
     if (cli_given(cli, "since") != NULL && access(name, F_OK) == 0)
         return cli_fail(cli, CLI_USAGE,
@@ -661,7 +661,7 @@ static bool find_changes(struct backup *b)
             cli_fail(b->cli, CLI_NO, "%s is %s: make a full backup, without --since",
                      cli_given(b->cli, "since"),
                      bytes_equal(since->cluster, b->head.cluster) ? "later than the cluster's clock"
-                                                                  : "of another cluster");
+                                                                  : "from another cluster");
         return false;
     }
     if (!read_rows(b))
@@ -723,12 +723,12 @@ static bool prepare_retry(struct backup *b, int attempts)
     if (b->target.partial == NULL || attempts >= ATTEMPTS) {
         b->code = cli_fail(b->cli, CLI_FAILED, "%s%s", b->read_error,
                            b->target.partial == NULL
-                               ? "\nwhat was written to standard output is no backup; a file would "
-                                 "have begun again"
+                               ? "\nwhat was written to standard output is not a valid backup; "
+                                 "only a backup to a file is retried automatically"
                                : "");
         return false;
     }
-    cli_fail(b->cli, /* warning only */ 0, "%s\nthe backup begins again, with the state of now",
+    cli_fail(b->cli, /* warning only */ 0, "%s\nrestarting the backup from the current state",
              b->read_error);
     if (ftruncate(b->target.fd, 0) == 0 && lseek(b->target.fd, 0, SEEK_SET) == 0)
         return true;
@@ -770,7 +770,7 @@ static int read_previous(struct backup *b)
     if (name == NULL)
         return getrandom(b->sums_key, sizeof b->sums_key, 0) == sizeof b->sums_key
                    ? CLI_OK
-                   : cli_fail(b->cli, CLI_FAILED, "the system has no random numbers");
+                   : cli_fail(b->cli, CLI_FAILED, "could not get random bytes from the system");
     if (is_stamp(name))
         return cli_fail(
             b->cli, CLI_USAGE,
@@ -856,9 +856,9 @@ const struct cli_command cli_backup_commands[] = {
       .arguments = "FILE|-",
       .summary = "write all keys of the cluster, as they are at one moment, into a file",
       .detail =
-          "All namespaces are read, with the versions of versioned keys, while the cluster goes on: writes wait for some\n"
-          "milliseconds once. Users with their password hashes and the scripts of lua_dir are there too, if you may see them.\n"
-          "The file gets its name when it is whole; an older backup of that name is replaced.\n"
+          "All namespaces are read, with the versions of versioned keys, while the cluster is online: writes pause for a few\n"
+          "milliseconds once. Users with their password hashes and the scripts of lua_dir are included, if you may read them.\n"
+          "The file gets its final name when it is complete; an older backup of that name is replaced.\n"
           "With --since keep the previous backups: a restore needs all of them, from the last full one.\n",
       .examples = "flotilla backup create monday.backup\n"
                   "flotilla backup create tuesday.backup --since monday.backup\n"
@@ -873,7 +873,7 @@ const struct cli_command cli_backup_commands[] = {
       .arguments = "FILE|- [INCREMENT...]",
       .summary = "check that a backup is whole and undamaged",
       .detail =
-          "Exits with 1 if it is not. With the incremental backups that follow a full one also checks that they are complete.\n",
+          "Exits with 1 if it is not. Given a full backup and its incremental backups, also checks that the chain is complete.\n",
       .examples = "flotilla backup verify monday.backup\n"
                   "flotilla backup verify monday.backup tuesday.backup\n",
       .least = 1,

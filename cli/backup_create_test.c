@@ -34,7 +34,7 @@ TEST(backup_leaves_the_reserve_of_a_store_free)
     /* The store's reserve (98 %) plus the fixed margin (2 %) is the whole disk, so any write must be refused. */
     struct backup_disk disk = { .fd = fileno(file), .store = 3, .reserve_percent = 98 };
     CHECK_EQ(backup_disk_check(&disk, "monday", /* len */ 100, &e), ERR_DISK_FULL);
-    CHECK(strstr(e.msg, "store 3, which needs the last 100 %") != NULL);
+    CHECK(strstr(e.msg, "store 3, which needs 100 % free space") != NULL);
     fclose(file);
 }
 

@@ -87,12 +87,12 @@ err_t backup_disk_check(const struct backup_disk *disk, const char *name, size_t
         return ERR_OK;
     if (disk->store != 0)
         return err_set(e, ERR_DISK_FULL,
-                       "%s is on the disk of store %" PRIu64
-                       ", which needs the last %u %%: there is no backup. Choose another disk",
+                       "%s is on the disk of store %" PRIu64 ", which needs %u %% free space: "
+                       "backup aborted. Choose another disk",
                        name, disk->store, store_free_percent(disk));
     return err_set(e, ERR_DISK_FULL,
-                   "the disk of %s is nearly full, and a store on it would stop without the rest: "
-                   "there is no backup. Choose another disk; or, if no store is on this one, write "
-                   "to standard output: flotilla backup create - >FILE",
+                   "the disk of %s is nearly full, and a store on it would stop if it fills up: "
+                   "backup aborted. Choose another disk; or, if no store is on this one, write to "
+                   "standard output: flotilla backup create - >FILE",
                    name);
 }

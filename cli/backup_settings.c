@@ -72,7 +72,7 @@ static int append_admin_result(struct cli *cli, const char *verb, const char *wh
         return CLI_OK;
     }
     if (strlen(text) > VALUE_TEXT_MAX)
-        cli_fail(cli, /* warning only */ 0, "the backup has no %s: they have more than %d MiB",
+        cli_fail(cli, /* warning only */ 0, "the backup has no %s: they exceed the limit of %d MiB",
                  what, VALUE_TEXT_MAX >> 20);
     else if (buf_append(ret, BYTES(text)) != ERR_OK)
         abort();

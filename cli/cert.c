@@ -30,7 +30,7 @@ static int create_file(struct cli *cli, const char *dir, const char *name, const
     int error = new_file_write(AT_FDCWD, path, secret ? 0600 : 0644, buf_bytes(text));
     if (error != 0)
         return cli_fail(cli, CLI_FAILED, "could not create %s: %s%s", path, strerror(error),
-                        error == EEXIST ? "; nothing is written over" : "");
+                        error == EEXIST ? "; existing files are never overwritten" : "");
     return CLI_OK;
 }
 
@@ -148,8 +148,8 @@ static int create_signed(struct cli *cli, const char *authority_dir, char *dir,
     if (code == CLI_OK)
         code = read_authority_file(
             cli, authority_dir, "ca.key",
-            "; the key is on every store, but not on gateways, or where flotilla cert "
-            "authority has made it",
+            "; the key is on every store (not on gateways), or in the directory created by "
+            "flotilla cert authority",
             &authority.key);
     const struct tls_subject subject = { .owner = owner,
                                          .name = certificate_name(cli, dir),
@@ -210,7 +210,7 @@ static const struct cli_option options[] = {
 
 static const struct cli_option node_options[] = {
     { "days", 0, "N", "how long it is valid (default: 365)" },
-    { "gateway", 0, NULL, "for a gateway: stores do not accept it as that of a store" },
+    { "gateway", 0, NULL, "create a gateway certificate, which cannot be used by a store" },
     { "hosts", 0, "HOST[,...]", "the node's IP addresses and host names, for HTTPS clients" },
     { "name", 0, "NAME", "the name in the certificate (default: the name of the directory)" },
     { 0 },

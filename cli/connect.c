@@ -34,7 +34,8 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
         break;
     case FLOTILLA_UNDETERMINED:
         code = CLI_UNDETERMINED;
-        hint = "\nit may have happened, or may still: look before you repeat it";
+        hint = "\nthe request may have been applied, or may be applied later: check before you "
+               "retry";
         break;
     case FLOTILLA_CANCELLED:
         code = CLI_INTERRUPTED;
@@ -42,8 +43,9 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
     }
     if (is_verb_missing(cli, error))
         hint =
-            "\nthe node runs an earlier version, or lua_dir has the scripts of one: copy admin.lua, "
-            "console.lua and what lib/ lacks from share/flotilla/lua of the node's version";
+            "\nthe node runs an earlier version, or lua_dir has outdated scripts: copy admin.lua, "
+            "console.lua and the missing files of lib/ from share/flotilla/lua of the node's "
+            "version";
     return cli_fail(cli, code, "%s%s", error->message, hint);
 }
 

@@ -241,11 +241,12 @@ static int interact(struct console *c)
         free(history);
         return cli_fail(
             cli, CLI_FAILED,
-            "the terminal cannot be edited on; give statements by --eval or standard input");
+            "line editing is not available on this terminal; pass statements with --eval or "
+            "standard input");
     }
     struct flotilla_server server;
     if (flotilla_server(cli->db, &server) == FLOTILLA_OK)
-        fprintf(cli->out, "%s, node %llu. :help helps, Ctrl-D leaves.\n", server.identity,
+        fprintf(cli->out, "%s, node %llu. Type :help for help, Ctrl-D to exit.\n", server.identity,
                 (unsigned long long)server.node_id);
     const char *line = "";
     int code;
@@ -340,8 +341,8 @@ static int check_node(struct cli *cli, const struct flotilla_server *expected)
         return CLI_OK;
     return cli_fail(
         cli, CLI_FAILED,
-        "the node at %s runs on another machine: open its console there, or with --certs "
-        "(this machine has that of node %llu)",
+        "the node at %s runs on another machine: open its console there, or with --certs (the "
+        "local socket belongs to node %llu)",
         cli->endpoint, (unsigned long long)opened.node_id);
 }
 

@@ -41,7 +41,8 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
         return CLI_INTERRUPTED;
     int new_leader = cluster_wait_for_leader(c, /* ms */ 20000);
     if (new_leader < 0)
-        return cli_fail(d->cli, CLI_FAILED, "nobody has taken over; the logs are in %s", c->dir);
+        return cli_fail(d->cli, CLI_FAILED, "no new leader was elected; the logs are in %s",
+                        c->dir);
     print_line(d, "store %d has taken over. Store %d comes back and catches up", new_leader + 1,
                leader + 1);
     int code = cluster_start(d->cli, c, (unsigned)leader);
@@ -55,7 +56,7 @@ static int fail_over(struct demo *d, unsigned seconds)
     struct cluster *c = &d->cluster;
     int code = CLI_OK, leader = cluster_wait_for_leader(c, /* ms */ 20000);
     if (leader < 0)
-        return cli_fail(d->cli, CLI_FAILED, "nobody has been elected; the logs are in %s", c->dir);
+        return cli_fail(d->cli, CLI_FAILED, "no leader was elected; the logs are in %s", c->dir);
     print_line(
         d,
         "store %d leads. %d callers write: new keys of %d bytes, and %d counters by compare-and-swap",

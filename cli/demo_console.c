@@ -12,10 +12,10 @@ enum { WORDS_MAX = 16, LINE_MAX_BYTES = 1024 };
 static const char help[] =
     "  kill N     kill -9 of store N          stop N     stop it cleanly\n"
     "  start N    start it again              add        one more joins\n"
-    "  pause N    its process stands still    resume N   and goes on\n"
+    "  pause N    suspend its process         resume N   resume it\n"
     "  partition 1,2 | 3,4,5                  these sides cannot reach each other, until you type: heal\n"
-    "  load zipf  read and write on and on, some keys much more than others; load uniform: all alike\n"
-    "  load       how that goes               load off   end it\n"
+    "  load zipf  continuous reads and writes with hot keys; load uniform: without hot keys\n"
+    "  load       show load statistics        load off   end it\n"
     "  load S     write for S seconds, then look for every write; quit: end the cluster\n"
     "and every command of flotilla: store list, region list, policy decisions, kv get KEY, help\n";
 
@@ -168,14 +168,15 @@ static void run_partition_command(struct cli *cli, struct cluster *c, const char
 {
     if (!set_sides(sides, c)) {
         fprintf(cli->out,
-                "partition 1,2 | 3 names each of the %u stores once at most, and two sides; who is "
-                "not named is a side, too\n",
+                "usage: partition 1,2 | 3 (at least two sides, each of the %u stores at most once; "
+                "unlisted stores form another side)\n",
                 c->count);
         return;
     }
     cluster_partition(cli, c);
-    fputs("a region goes on where most of its replicas are; clients still reach all stores\n",
-          cli->out);
+    fputs(
+        "a region stays available on the side with its majority; clients still reach all stores\n",
+        cli->out);
 }
 
 /* Ends the network partition. */

@@ -290,7 +290,7 @@ int cluster_add(struct cli *cli, struct cluster *c)
     unsigned i = c->count, ports[2];
     char join[256];
     if (i == CLUSTER_NODES_MAX)
-        return cli_fail(cli, CLI_FAILED, "%u stores are enough for one machine", i);
+        return cli_fail(cli, CLI_FAILED, "the demo supports at most %u stores", i);
     if (!find_ports(ports, 2))
         return cli_fail(cli, CLI_FAILED, "no free ports on 127.0.0.1: %s", strerror(errno));
     cluster_endpoints(c, join, sizeof join);

@@ -3,7 +3,7 @@
 
 #include "cli.h"
 
-static const char about[] = "a distributed, ordered key-value store whose decisions are Lua";
+static const char about[] = "a distributed, ordered key-value store with policies written in Lua";
 
 static const struct {
     int code;
@@ -110,7 +110,7 @@ void cli_help_all(FILE *out)
         print_summary(out, c);
     fprintf(out, "\noptions, before or after the command:\n");
     print_options(out, cli_global_options(), /* only_for */ NULL);
-    fprintf(out, "\nexit codes (those of start: flotilla start --help):\n");
+    fprintf(out, "\nexit codes (for start, see flotilla start --help):\n");
     for (size_t i = 0; i < sizeof exit_codes / sizeof exit_codes[0]; i++)
         fprintf(out, "  %3d  %s\n", exit_codes[i].code, exit_codes[i].meaning);
     fprintf(out, "\nsee: flotilla COMMAND --help\n");
@@ -190,8 +190,8 @@ void cli_help_man(FILE *out)
     }
     fputs(
         ".SH ENVIRONMENT\n.TP\nFLOTILLA_ENDPOINT\nThe node, or several of one cluster "
-        "with commas between, where \\fB\\-\\-endpoint\\fR does not say it.\n.TP\nFLOTILLA_CERTS\nA directory with certificates, where \\fB\\-\\-certs\\fR does not say it.\n.TP\n"
-        "FLOTILLA_USER\nWho logs in with a password, where \\fB\\-\\-user\\fR does not say it.\n.TP\nFLOTILLA_PASSWORD\nThe password.\n.TP\nXDG_STATE_HOME\nWhere the console keeps its history "
+        "separated by commas, if \\fB\\-\\-endpoint\\fR is not given.\n.TP\nFLOTILLA_CERTS\nA directory with certificates, if \\fB\\-\\-certs\\fR is not given.\n.TP\n"
+        "FLOTILLA_USER\nThe user for password login, if \\fB\\-\\-user\\fR is not given.\n.TP\nFLOTILLA_PASSWORD\nThe password.\n.TP\nXDG_STATE_HOME\nWhere the console keeps its history "
         "(flotilla/history; default: ~/.local/state).\n",
         out);
 }

@@ -438,7 +438,7 @@ const struct cli_command cli_kv_commands[] = {
       .arguments = "KEY",
       .summary = "read a key; a miss exits with 1",
       .detail =
-          "Tables show bytes that are no text as \\xNN. -o raw writes exactly the value, without a newline. Raw and versioned\n"
+          "Tables show non-printable bytes as \\xNN. -o raw writes exactly the value, without a newline. Raw and versioned\n"
           "keys (--cas) are separate key spaces.\n",
       .examples = "flotilla kv get k1\n"
                   "flotilla kv get photo -o raw > photo.jpg\n"
@@ -486,8 +486,8 @@ const struct cli_command cli_kv_commands[] = {
       .arguments = "",
       .summary = "list keys in their order",
       .detail =
-          "Tables cut values after 80 bytes; the other formats are exact. Each page of a long scan shows one moment, the whole\n"
-          "scan does not.\n",
+          "Tables cut values after 80 bytes; the other formats are exact. Each page is a consistent snapshot, but the whole\n"
+          "scan is not.\n",
       .examples = "flotilla kv scan --from a --to b --limit 100 -o json\n"
                   "flotilla kv scan --from user/ --to user0 --keys-only\n"
                   "flotilla kv scan --cas --limit 0\n",

@@ -48,11 +48,11 @@ static int dump_rows(struct cli *cli, struct flotilla_scan *scan, bool cas)
     buf_free(&out);
     if (code == CLI_OK && *interrupted)
         return cli_fail(cli, CLI_INTERRUPTED,
-                        "interrupted: %" PRIu64 " rows were written, the dump is not whole", rows);
+                        "interrupted: %" PRIu64 " rows were written, the dump is incomplete", rows);
     if (code == CLI_OK && error.code != FLOTILLA_OK) {
         code = cli_error(cli, &error);
         fprintf(cli->err,
-                "flotilla kv dump: %" PRIu64 " rows were written, the dump is not whole\n", rows);
+                "flotilla kv dump: %" PRIu64 " rows were written, the dump is incomplete\n", rows);
     }
     if (progress.shown && code == CLI_OK)
         fprintf(cli->err, "flotilla kv dump: %" PRIu64 " rows in %.1f s\n", rows,

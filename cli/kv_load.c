@@ -300,10 +300,10 @@ static void add_row(struct loader *l, const struct jsonl_row *row)
 static err_t check_sizes(struct jsonl_row *row, struct err *e)
 {
     if (row->key.len > COMMAND_KEY_MAX)
-        return err_set(e, ERR_TOO_LARGE, "the key has %zu bytes, the most is %d", row->key.len,
+        return err_set(e, ERR_TOO_LARGE, "the key has %zu bytes, the limit is %d", row->key.len,
                        COMMAND_KEY_MAX);
     if (row->value.len > COMMAND_VALUE_MAX)
-        return err_set(e, ERR_TOO_LARGE, "the value has %zu bytes, the most is %d", row->value.len,
+        return err_set(e, ERR_TOO_LARGE, "the value has %zu bytes, the limit is %d", row->value.len,
                        COMMAND_VALUE_MAX);
     return ERR_OK;
 }
@@ -362,7 +362,8 @@ static void decide_coding(struct loader *l)
     l->base64 = coding == JSONL_BASE64 && (l->guess.base64_rating < 0 || l->guess.checksums > 0);
     if (l->text || l->base64)
         fprintf(l->cli->err, "flotilla kv load: \"key\" and \"value\" are taken as %s\n",
-                l->text ? "text, for the keys are checksums; if they are base64, give --base64"
+                l->text ? "text, because the keys look like checksums; if they are base64, give "
+                          "--base64"
                         : "base64, as in a dump; if they are text, give --text");
     for (size_t at = 0; at < l->kept.len && l->code == CLI_OK && !*l->interrupted;) {
         const uint8_t *line = l->kept.data + at, *end = memchr(line, '\n', l->kept.len - at);
@@ -507,7 +508,7 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
             (double)ms / 1000, (double)l->done_rows * 1000 / (double)(ms > 0 ? ms : 1));
     if (l->conflicts > 0)
         fprintf(cli->err,
-                "flotilla kv load: %" PRIu64 " versioned keys were there already, and were left\n",
+                "flotilla kv load: %" PRIu64 " versioned keys already existed and were skipped\n",
                 l->conflicts);
     if (l->refused > 0)
         fprintf(cli->err, "flotilla kv load: %" PRIu64 " rows were refused\n", l->refused);
@@ -519,7 +520,7 @@ static void print_summary(struct loader *l, const char *name, uint64_t ms)
               cli->err);
     bool at_bad_line = l->bad_line != 0 && l->bad_line == l->done_line + 1;
     fprintf(cli->err, "flotilla kv load: everything up to line %" PRIu64 " is stored; to go on%s: ",
-            l->done_line, at_bad_line ? " when the next line is right" : "");
+            l->done_line, at_bad_line ? " after fixing the next line" : "");
     print_resume_command(l, l->done_line, name);
     if (at_bad_line) {
         fputs("flotilla kv load: to go on without that line: ", cli->err);

@@ -83,11 +83,11 @@ static int run_create(struct cli *cli, int argc, char **argv)
     char mode_and_buckets[32]; /* such as "hash:64" */
     bool has_buckets = strcmp(mode, "assertion") == 0 || strcmp(mode, "hash") == 0;
     if (buckets != NULL && !has_buckets)
-        return cli_usage(cli, "--buckets goes with --mode hash or --mode assertion");
+        return cli_usage(cli, "--buckets requires --mode hash or --mode assertion");
     if (merge != NULL && strcmp(mode, "eventual") != 0)
-        return cli_usage(cli, "--merge goes with --mode eventual");
+        return cli_usage(cli, "--merge requires --mode eventual");
     if (shard != NULL && !has_buckets)
-        return cli_usage(cli, "--shard-by goes with --mode hash or --mode assertion");
+        return cli_usage(cli, "--shard-by requires --mode hash or --mode assertion");
     if (merge != NULL)
         return create_with_options(cli, argv[0], mode, "merge", merge);
     if (has_buckets) {
@@ -148,13 +148,13 @@ static const struct cli_option create_options[] = {
       "strong (default): keys and values; hash: the same, spread evenly over all regions; eventual: keys and values that "
       "can be written without a quorum; assertion: signed assertions (flotilla assert)" },
     { "merge", 0, "FUNCTION",
-      "of an eventual namespace: how concurrent values of a key are merged: max, min, union, counts, or a Lua file "
-      "(default: the last write wins)" },
+      "eventual mode: how concurrent values of a key are merged: max, min, union, counts, or a Lua "
+      "file (default: the last write wins)" },
     { "buckets", 0, "N",
-      "of hash and assertion: over how many buckets keys or subjects are spread, for ever (default: 64)" },
+      "hash and assertion modes: the number of buckets; cannot be changed later (default: 64)" },
     { "shard-by", 0, "FILE",
-      "of hash and assertion: a Lua file whose function chooses what the bucket depends on (default: the key, the "
-      "subject)" },
+      "hash and assertion modes: a Lua file whose function returns the value to shard by (default: "
+      "the key or subject)" },
     { "replicas", 0, "N",
       "how many stores have a copy of each key: 1 to 9 (default: repair.replicas of the config, 3)" },
     { 0 },

@@ -103,7 +103,7 @@ static int ask_twice(struct cli *cli, int terminal, char ret[PASSWORD_MAX + 1])
     if (code == CLI_OK)
         code = ask_for_password(cli, terminal, "the same again: ", again);
     if (code == CLI_OK && strcmp(ret, again) != 0)
-        code = cli_fail(cli, CLI_USAGE, "these are two different passwords: nothing was changed");
+        code = cli_fail(cli, CLI_USAGE, "the passwords do not match: nothing was changed");
     explicit_bzero(again, sizeof again);
     return code;
 }

@@ -76,7 +76,7 @@ static struct value *run_verb(struct cli *cli, const char *verb, const struct va
         if (!quiet)
             cli_error(cli, &error);
     } else if (value_from_json(BYTES(text), &answer, &e) != ERR_OK && !quiet) {
-        cli_fail(cli, CLI_FAILED, "the answer of %s is no JSON: %s", verb, e.msg);
+        cli_fail(cli, CLI_FAILED, "the answer of %s is not valid JSON: %s", verb, e.msg);
     }
     flotilla_free(text);
     buf_free(&json);
@@ -407,7 +407,8 @@ static bool confirm(const struct recovery *r, int *code)
         return true;
     if (given != NULL) {
         *code =
-            cli_fail(r->cli, CLI_NO, "this is plan %s, not %s. Nothing was done", number, given);
+            cli_fail(r->cli, CLI_NO, "the current recovery plan is %s, not %s. Nothing was done",
+                     number, given);
         return false;
     }
     fprintf(r->cli->err, "This is plan %s. Type its number to carry it out: ", number);

@@ -210,7 +210,7 @@ static void choose_targets(struct restore *r)
     /* random, because two restores of a backup at the same time must not use the same client id; `| 1`: never 0 */
     uint64_t numbers[2];
     if (getrandom(numbers, sizeof numbers, 0) != sizeof numbers)
-        r->code = cli_fail(r->cli, CLI_FAILED, "the system has no random numbers");
+        r->code = cli_fail(r->cli, CLI_FAILED, "could not get random bytes from the system");
     snprintf(r->restore_id, sizeof r->restore_id, "%016" PRIx64, numbers[0]);
     r->client = numbers[1] | 1;
     if (r->target_count == 0)
@@ -352,7 +352,7 @@ static void create_namespace(struct restore *r, struct target *t)
     r->code = admin_call(r->cli, "namespace.create", &arguments, &answer);
     t->id = (uint32_t)value_get_u64(answer, "id", 0);
     if (r->code == CLI_OK && t->id == 0)
-        r->code = cli_fail(r->cli, CLI_FAILED, "the server's answer names no namespace");
+        r->code = cli_fail(r->cli, CLI_FAILED, "the server's response has no namespace id");
     value_put_nil(&arguments);
     value_free(answer);
 }
@@ -459,8 +459,8 @@ static void replace_incomplete(struct restore *r)
             continue;
         struct target next = next_generation(r, *t);
         cli_fail(r->cli, 0,
-                 "%" PRIu64 " keys were deleted in \"%s\", and stay so: the next attempt fills "
-                 "\"%s\" instead",
+                 "%" PRIu64 " keys were deleted in \"%s\", and cannot be restored there: the next "
+                 "attempt uses \"%s\" instead",
                  t->stay_deleted, t->temporary_name, next.temporary_name);
         create_namespace(r, &next);
         any = true;
@@ -574,8 +574,8 @@ static void restore(struct restore *r)
     if (r->code == CLI_OK && r->has_default && r->marked->stay_deleted > 0)
         r->code = cli_fail(
             r->cli, CLI_NO,
-            "%" PRIu64 " versioned keys of \"default\" were deleted in this cluster, and stay so: "
-            "restore them under another name, with --namespace default --as NEW",
+            "%" PRIu64 " versioned keys of \"default\" were deleted in this cluster, and remain "
+            "deleted: restore them under another name, with --namespace default --as NEW",
             r->marked->stay_deleted);
 }
 
@@ -585,7 +585,8 @@ static int restore_settings(struct cli *cli, char **names, int count)
     struct backup_chain *chain = NULL;
     const char *folder = cli_given(cli, "scripts");
     if (cli->namespace_given || (folder != NULL && cli_given(cli, "users") != NULL))
-        return cli_usage(cli, "--users, --scripts and --namespace are restored one by one");
+        return cli_usage(cli, "--users, --scripts and --namespace cannot be used together: run a "
+                              "separate restore for each");
     int code = backup_chain_open_checked(cli, names, count, &chain);
     if (code == CLI_OK)
         code = folder != NULL ? backup_restore_scripts(cli, backup_chain_head(chain), folder)
@@ -598,7 +599,8 @@ static int run_restore(struct cli *cli, int argc, char **argv)
 {
     const char *as = cli_given(cli, "as");
     if (as != NULL && !cli->namespace_given)
-        return cli_usage(cli, "--as is the new name of one namespace: name that with --namespace");
+        return cli_usage(cli, "--as requires --namespace, the namespace to restore under the new "
+                              "name");
     if (as != NULL && (as[0] == '\0' || strlen(as) > 64 ||
                        as[strspn(as, "abcdefghijklmnopqrstuvwxyz0123456789_-")] != '\0' ||
                        strcmp(as, "default") == 0))
@@ -642,7 +644,7 @@ const struct cli_command cli_restore_commands[] = {
           "cluster. Namespaces that exist are refused. A namespace gets its name when it has all its rows. If a restore is\n"
           "interrupted, run it again: it continues with the same namespaces. After a full backup name the incremental ones up\n"
           "to the wanted moment, in their order: nothing is written unless they are complete.\n"
-          "Restore the users after the namespaces, because their rights name these. You must be an administrator among them.\n",
+          "Restore the users after the namespaces, which their rights refer to. You must be an administrator in the backup.\n",
       .examples = "flotilla restore monday.backup\n"
                   "flotilla restore monday.backup tuesday.backup wednesday.backup\n"
                   "flotilla restore monday.backup --namespace orders --as orders-monday\n"

@@ -119,7 +119,7 @@ bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t ma
         return false;
     }
     if (errno != 0 || n > max) {
-        *code = cli_usage(cli, "%s is %s: the most is %" PRIu64, what, text, max);
+        *code = cli_usage(cli, "%s is %s: the maximum is %" PRIu64, what, text, max);
         return false;
     }
     *ret = n;
@@ -246,7 +246,7 @@ static int print_bad_option(struct cli *cli, const struct parser *p, char **argv
     if (strncmp(word, "--", 2) != 0)
         return cli_usage(cli, "there is no option -%c%s", optopt,
                          cli->command != NULL && cli->command->most != 0
-                             ? "; an argument that begins with - stands after --"
+                             ? "; put -- before an argument that begins with -"
                              : "");
     char name[NAME_BYTES_MAX];
     snprintf(name, sizeof name, "%.*s", (int)strcspn(word + 2, "="), word + 2);

@@ -13,7 +13,7 @@ static const char detail[] =
     "checks: nothing acknowledged is lost, no read is stale (every history is checked for linearizability), timestamps\n"
     "grow, every node serves again. The same seed gives the same run everywhere; its hash says so.\n"
     "\n"
-    "exit codes: 0 passed; 1 failed, and a line that repeats it with less is printed; 3 void: nothing is proved, since\n"
+    "exit codes: 0 passed; 1 failed, and a command with a reduced test case is printed; 3 void: nothing is proved, since\n"
     "too few operations were acknowledged (100 a minute) or no fault took effect.\n"
     "\n"
     "The columns of --trace:\n"
@@ -91,7 +91,8 @@ static int run_storm(struct cli *cli, const struct seeds_plan *plan)
     for (size_t i = 0; i < sizeof cluster_options / sizeof *cluster_options; i++)
         if (cli_given(cli, cluster_options[i]) != NULL)
             return cli_usage(cli,
-                             "--%s does not go with --storm, which draws all of it from the seed",
+                             "--%s cannot be used with --storm, which derives its settings from "
+                             "the seed",
                              cluster_options[i]);
     struct storm_plan storm = { .seed = plan->first.seed,
                                 .count = plan->count,
@@ -120,7 +121,7 @@ static int run_sim(struct cli *cli, int argc, char **argv)
     if (nodes == 0 || seeds == 0 || (minutes == 0 && seconds == 0))
         return cli_usage(cli, "--nodes, --seeds and --minutes are at least 1");
     if (joiners >= nodes)
-        return cli_usage(cli, "--joiners are some of the nodes: somebody must be there first");
+        return cli_usage(cli, "--joiners must be less than --nodes");
     if ((code = parse_faults(cli, &plan.first.faults)) != CLI_OK ||
         (code = open_outputs(cli, &plan.output)) != CLI_OK)
         return code;
@@ -139,9 +140,8 @@ static const struct cli_option options[] = {
     { "seed", 0, "N", "the first seed (default: 1)" },
     { "seeds", 0, "COUNT", "how many (default: 1)" },
     { "nodes", 0, "N", "nodes of the cluster (default: 3)" },
-    { "joiners", 0, "N",
-      "of the nodes: they join the others, which were there first (default: 0)" },
-    { "minutes", 0, "N", "of virtual time under load (default: 10)" },
+    { "joiners", 0, "N", "how many of the nodes join the cluster later (default: 0)" },
+    { "minutes", 0, "N", "minutes of virtual time under load (default: 10)" },
     { "seconds", 0, "N", "the same in seconds" },
     { "faults", 0, "LIST",
       "all (default), none, kill,cut,...: only these; -clock,...: all but these" },
@@ -153,7 +153,7 @@ static const struct cli_option options[] = {
     { "events", 0, "FILE",
       "a line for every event of the simulated universe (-: standard output)" },
     { "history", 0, "FILE", "what clients saw, as JSON lines" },
-    { "no-shrink", 0, NULL, "leave a failure as it is" },
+    { "no-shrink", 0, NULL, "do not reduce a failing run to a smaller one" },
     { "list", 0, NULL, "the faults" },
     { 0 },
 };

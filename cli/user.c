@@ -119,7 +119,7 @@ static const struct cli_option password_options[] = {
     { 0 },
 };
 static const struct cli_option right_options[] = {
-    { "prefix", 0, "PREFIX", "of read and write: only keys that begin with it" },
+    { "prefix", 0, "PREFIX", "for read and write rights: only keys with this prefix" },
     { "hex", 0, NULL, "the prefix is hexadecimal" },
     { "base64", 0, NULL, "the prefix is base64" },
     { 0 },
@@ -167,7 +167,7 @@ const struct cli_command cli_user_commands[] = {
     { .name = "user remove",
       .arguments = "NAME",
       .summary = "remove a user, whose certificate and password are then refused",
-      .detail = "Without the last user, every certificate may do everything again.\n",
+      .detail = "If the last user is removed, every certificate has full access again.\n",
       .examples = "flotilla user remove anna\n",
       .least = 1,
       .most = 1,
@@ -194,7 +194,7 @@ const struct cli_command cli_user_commands[] = {
       .arguments = "NAME RIGHT",
       .summary = "take a right away from a user",
       .detail = RIGHTS
-      "Name the namespace and the prefix as they were granted. Without write the user may still read, without read neither.\n",
+      "Name the namespace and the prefix as they were granted. Revoking write keeps read; revoking read removes both.\n",
       .examples = "flotilla user revoke shop write -n orders\n"
                   "flotilla user revoke bob operate\n",
       .options = right_options,
@@ -208,10 +208,10 @@ const struct cli_command cli_user_commands[] = {
       .arguments = "NAME",
       .summary = "set, change or remove the password of a user",
       .detail =
-          "The terminal asks for the new password, and does not show it. Without a terminal it is the line on\n"
+          "The terminal asks for the new password, and does not show it. Without a terminal it is read from\n"
           "standard input.\n"
           "The user logs in with flotilla --user NAME --certs DIR, where DIR has only ca.crt. Connections that were\n"
-          "opened with the old password may do nothing more.\n",
+          "opened with the old password lose all rights.\n",
       .examples = "flotilla user password bob\n"
                   "flotilla user password shop --file /run/secrets/shop\n"
                   "flotilla user password bob --remove\n",
@@ -236,8 +236,8 @@ const struct cli_command cli_user_commands[] = {
       .arguments = "",
       .summary = "check that no record of the audit log was changed or removed",
       .detail =
-          "Exits with 1 if a record does not fit to the one before. `hash` stands for the whole log: note it elsewhere, and you\n"
-          "can find it in `audit list -o json` later, unless somebody has written the log anew.\n",
+          "Exits with 1 if a record does not match the previous one. `hash` covers the whole log: save it elsewhere, and you\n"
+          "can find it in `audit list -o json` later, unless the log was rewritten.\n",
       .examples = "flotilla audit verify\n",
       .formats = true,
       .connects = true,

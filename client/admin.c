@@ -52,7 +52,7 @@ static struct client_op *request_with_numbers(uint16_t method, unsigned flags,
         size += pb_u64_size(numbers[i].number, numbers[i].value);
     for (size_t i = 0; i < text_count; i++) {
         if (texts[i].text.len > TEXT_MAX) {
-            client_error(error, FLOTILLA_TOO_LARGE, "the text has %zu bytes, at most %d go",
+            client_error(error, FLOTILLA_TOO_LARGE, "the text has %zu bytes, the limit is %d",
                          texts[i].text.len, (int)TEXT_MAX);
             return NULL;
         }
@@ -146,7 +146,7 @@ static int request_namespace_id(struct flotilla *f, struct client_op *op, const 
     if (rc == FLOTILLA_OK) {
         struct flotilla_namespace ns = namespace_of(client_message_bytes(buf_bytes(&x.body), 2));
         if (ns.id == 0) {
-            rc = client_error(error, missing_code, "the server's answer names no namespace");
+            rc = client_error(error, missing_code, "the server's response has no namespace id");
         } else {
             cache_namespace(f, name, &ns);
             *ret = ns.id;
@@ -255,7 +255,8 @@ int flotilla_admin(struct flotilla *f, const char *verb, const char *arguments, 
      * UNDETERMINED. The library does not repeat it by itself, because another node may answer differently. */
     if (rc == FLOTILLA_UNDETERMINED && is_read_only_command(verb))
         rc = client_error(error, FLOTILLA_UNAVAILABLE,
-                          "\"%s\" was sent and not answered; it changes nothing, ask again", verb);
+                          "\"%s\" was sent and not answered; it is read-only and safe to retry",
+                          verb);
     if (rc == FLOTILLA_OK) {
         char *text = copy_text(client_message_bytes(buf_bytes(&x.body), /* result */ 2));
         if (text == NULL)
@@ -301,7 +302,8 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
     client_error_clear(error);
     *ret = (struct flotilla_output){ 0 };
     if (f->busy)
-        return client_error(error, FLOTILLA_FAILED_PRECONDITION, "a callback must not wait");
+        return client_error(error, FLOTILLA_FAILED_PRECONDITION,
+                            "blocking calls are not allowed in a callback");
     struct exchange x = { 0 };
     /* A ConsoleEvalRequest: 1 text, 2 format, 3 budget_ms. Its response: 2 output, 3 incomplete, 4 elapsed_us,
      * 5 instructions. */
@@ -318,7 +320,7 @@ int flotilla_console_eval(struct flotilla *f, const char *text, const char *form
     ret->instructions = client_message_u64(body, 5);
     if (ret->text == NULL && rc == FLOTILLA_OK)
         rc = client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
-                          "the text was run; no memory for its output");
+                          "the statement was run; no memory for its output");
     buf_free(&x.body);
     return rc;
 }

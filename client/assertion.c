@@ -69,7 +69,7 @@ static void finish_append(struct client_op *op, const struct client_reply *reply
         }
     if (reply->code == FLOTILLA_OK && (i < a->count || in.len != 0))
         client_wait_end(&a->wait, FLOTILLA_INTERNAL, CLIENT_NO_BACKOFF,
-                        "the server's answer lacks results");
+                        "the server's response is missing results");
     else
         client_wait_end(&a->wait, reply->code, reply->backoff_ms, reply->message);
 }
@@ -89,7 +89,7 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
     }
     if (size > CLIENT_BATCH_MAX)
         return client_error(error, FLOTILLA_TOO_LARGE,
-                            "the assertions have %zu bytes, at most %d go at once", size,
+                            "the assertions have %zu bytes, the limit per request is %d", size,
                             CLIENT_BATCH_MAX);
     struct client_op *op =
         client_op_new(NET_APPEND_ASSERTION, CLIENT_REPEATABLE, size, /* tail */ 0);
@@ -217,7 +217,7 @@ int flotilla_assertion_query(struct flotilla *f, uint32_t ns,
     *ret = (struct flotilla_assertion_page){ 0 };
     client_error_clear(error);
     if (size > CLIENT_BATCH_MAX)
-        return client_error(error, FLOTILLA_TOO_LARGE, "the query has %zu bytes", size);
+        return client_error(error, FLOTILLA_TOO_LARGE, "the query is too large: %zu bytes", size);
     struct client_op *op = client_op_new(NET_QUERY_ASSERTIONS, /* flags */ 0, size, /* tail */ 0);
     if (op == NULL)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");

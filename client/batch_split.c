@@ -118,7 +118,7 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
     const char *message = reply->message;
     if (code == FLOTILLA_OK && !client_batch_fill_part(batch, op->order, op->count, reply->body)) {
         code = FLOTILLA_UNDETERMINED;
-        message = "the server's answer lacks what it must have";
+        message = "the server's response is missing required fields";
     }
     if (code == FLOTILLA_OK) {
         uint64_t hlc = client_message_u64(reply->body, /* hlc */ 3);

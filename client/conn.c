@@ -363,7 +363,9 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
     client_error(&c->last, (int)status.code, "%s refuses the user \"%.64s\": %.*s%s", c->endpoint,
                  c->f->user, (int)(status.message.len > 300 ? 300 : status.message.len),
                  (const char *)status.message.data,
-                 status.code == ERR_UNIMPLEMENTED ? "; its version knows no passwords" : "");
+                 status.code == ERR_UNIMPLEMENTED ? "; its version does not support password "
+                                                    "login"
+                                                  : "");
     if (flotilla_error_class((int)status.code) == FLOTILLA_CLASS_FINAL)
         drop_unusable_server(c, now);
     else
@@ -380,8 +382,8 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
                  identity = client_message_bytes(frame->body, 5);
     if (frame->method != NET_HELLO || !client_message_valid(frame->body) ||
         net_status_read(encoded_status, &status) != ERR_OK) {
-        client_error(&c->last, FLOTILLA_FAILED_PRECONDITION, "%s answers hello with something else",
-                     c->endpoint);
+        client_error(&c->last, FLOTILLA_FAILED_PRECONDITION,
+                     "%s sent an invalid response to the hello request", c->endpoint);
         drop_unusable_server(c, now);
         return;
     }
@@ -491,7 +493,7 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
             put_trace(c, op);
         if (client_op_wire_size(op) > c->frame_max) {
             client_op_fail(c->f, op, FLOTILLA_TOO_LARGE, CLIENT_NO_BACKOFF,
-                           "the request has %zu bytes, the server takes frames of %u",
+                           "the request has %zu bytes, the server's frame size limit is %u",
                            client_op_wire_size(op), (unsigned)c->frame_max);
             continue;
         }

@@ -16,7 +16,7 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
         !client_message_result(op, reply, &r)) {
         r = (struct flotilla_result){
             .code = op->flags & CLIENT_WRITE ? FLOTILLA_UNDETERMINED : FLOTILLA_INTERNAL,
-            .message = "the server's answer lacks what it must have",
+            .message = "the server's response is missing required fields",
         };
     }
     if (op->kind == FLOTILLA_OP_BATCH && r.code != FLOTILLA_OK)
@@ -39,7 +39,8 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
         return NULL;
     }
     if (request != NULL && (request = client_make_exactly_once(f, request)) == NULL)
-        client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to number a batch");
+        client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
+                     "no memory for the sequence numbers of a batch");
     if (request != NULL)
         request->finish = finish_public;
     return request;

@@ -70,7 +70,8 @@ static int check_operation(const struct flotilla_op *op, struct flotilla_error *
         return client_error(error, FLOTILLA_INVALID_ARGUMENT, "there is no operation %d",
                             (int)op->kind);
     if (op->kind == FLOTILLA_OP_GET_TSO && (op->count == 0 || op->count > TSO_COUNT_MAX))
-        return client_error(error, FLOTILLA_INVALID_ARGUMENT, "%u timestamps: ask for 1 to %d",
+        return client_error(error, FLOTILLA_INVALID_ARGUMENT,
+                            "%u timestamps requested; the count must be 1 to %d",
                             (unsigned)op->count, (int)TSO_COUNT_MAX);
     if (op->kind == FLOTILLA_OP_BATCH &&
         (op->batch == NULL || flotilla_batch_count(op->batch) == 0))
@@ -80,10 +81,10 @@ static int check_operation(const struct flotilla_op *op, struct flotilla_error *
     if (op->key.len == 0)
         return client_error(error, FLOTILLA_INVALID_ARGUMENT, "the key is empty");
     if (op->key.len > CLIENT_KEY_MAX)
-        return client_error(error, FLOTILLA_TOO_LARGE, "the key has %zu bytes, at most %d go",
+        return client_error(error, FLOTILLA_TOO_LARGE, "the key has %zu bytes, the limit is %d",
                             op->key.len, (int)CLIENT_KEY_MAX);
     if (op->value.len > CLIENT_VALUE_MAX)
-        return client_error(error, FLOTILLA_TOO_LARGE, "the value has %zu bytes, at most %d go",
+        return client_error(error, FLOTILLA_TOO_LARGE, "the value has %zu bytes, the limit is %d",
                             op->value.len, (int)CLIENT_VALUE_MAX);
     return FLOTILLA_OK;
 }

@@ -367,7 +367,7 @@ TEST(flotilla_scan_returns_no_row_of_a_page_that_has_failed)
     CHECK_EQ(flotilla_scan(db, 1, NULL, &scan, &e), FLOTILLA_OK);
     for (int i = 0; i < 3; i++) {
         CHECK(!flotilla_scan_next(scan, &row, &e));
-        CHECK_CONTAINS(e.message, "does not say where to go on");
+        CHECK_CONTAINS(e.message, "has no valid key to continue from");
     }
     flotilla_scan_close(scan);
     flotilla_close(db);

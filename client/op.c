@@ -104,7 +104,7 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
         size_t size = op->size;
         client_op_free(op);
         return client_error(error, FLOTILLA_TOO_LARGE,
-                            "the request has %zu bytes, the server takes frames of %u", size,
+                            "the request has %zu bytes, the server's frame size limit is %u", size,
                             (unsigned)f->server.frame_max);
     }
     f->uses_namespace_ids = f->uses_namespace_ids || op->ns > FLOTILLA_NAMESPACE;
@@ -436,7 +436,7 @@ int client_op_run(struct flotilla *f, struct client_op *op, struct client_wait *
     if (f->busy) {
         client_op_free(op);
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
-                            "a callback must not wait; submit instead");
+                            "blocking calls are not allowed in a callback; use flotilla_submit()");
     }
     op->user = wait;
     wait->error = error;

@@ -63,7 +63,9 @@ int client_lists_read(const struct client_tls *t, struct client_lists *ret,
     if (from == NULL)
         return client_tls_refuse_file(t, path, "cannot be read", error);
     while (fault == NULL && (list = t->PEM_read_bio_X509_CRL(from, NULL, NULL, NULL)) != NULL)
-        fault = add_list(t, &lists, list) ? find_fault(t, list) : "needs more memory than there is";
+        fault = add_list(t, &lists, list) ? find_fault(t, list)
+                                          : "could not be loaded: out of "
+                                            "memory";
     /* OpenSSL reports the normal end of the file as the error PEM_R_NO_START_LINE. Any other error is damage. */
     if (fault == NULL && ERR_GET_REASON(t->ERR_peek_last_error()) != PEM_R_NO_START_LINE)
         fault = "has a damaged revocation list";

@@ -91,7 +91,7 @@ static int set_next_start(struct flotilla_scan *s, struct bytes key, struct flot
     /* the next page must begin at a greater key, or the scan would never end */
     if (bytes_compare(key, buf_bytes(&s->start)) <= 0)
         return client_error(error, FLOTILLA_INTERNAL,
-                            "the server's page does not say where to go on");
+                            "the server's scan response has no valid key to continue from");
     if (buf_append(&start, key) != ERR_OK)
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to go on with the scan");
     buf_free(&s->start);
@@ -143,7 +143,7 @@ static int fetch_page(struct flotilla_scan *s, struct flotilla_error *error)
 {
     if (s->done != NULL)
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
-                            "the page is on its way: it is ready once `done` was called");
+                            "the next page is still being fetched: wait for the `done` callback");
     struct client_op *op = page_request(s, error);
     if (op == NULL)
         return FLOTILLA_RESOURCE_EXHAUSTED;
@@ -180,7 +180,7 @@ int flotilla_scan_submit(struct flotilla_scan *s, flotilla_done *done, void *use
     client_error_clear(error);
     if (s->done != NULL || flotilla_scan_ready(s))
         return client_error(error, FLOTILLA_FAILED_PRECONDITION,
-                            "there is a page already: read its rows first");
+                            "a page is already requested or ready: read its rows first");
     struct client_op *op = page_request(s, error);
     if (op == NULL)
         return FLOTILLA_RESOURCE_EXHAUSTED;

@@ -91,7 +91,7 @@ static SSL_CTX *read_files(const struct client_tls *t, struct flotilla_error *er
         client_tls_refuse_file(t, cert, "has no certificate that can be read", error);
     else if (cert != NULL && (t->SSL_CTX_use_PrivateKey_file(c, key, SSL_FILETYPE_PEM) != 1 ||
                               t->SSL_CTX_check_private_key(c) != 1))
-        client_tls_refuse_file(t, key, "has no private key of that certificate", error);
+        client_tls_refuse_file(t, key, "has no private key that matches the certificate", error);
     else if (t->SSL_CTX_load_verify_file(c, ca) != 1)
         client_tls_refuse_file(t, ca, "has no certificate of an authority", error);
     else
@@ -285,7 +285,7 @@ static ssize_t handle_error(struct client_conn *c, int rc)
                  reason);
     else if (ERR_GET_REASON(last_error) == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED)
         snprintf(s->why, sizeof s->why,
-                 "the server asks for a certificate: its version knows no passwords");
+                 "the server requires a certificate: its version does not support password login");
     else
         snprintf(s->why, sizeof s->why, "TLS: %s",
                  reason != NULL ? reason : "the server has ended the handshake");

@@ -191,13 +191,13 @@ verb {
 
 verb {
   name = 'store.remove', role = 'operator', doc = 'Removes a store that is empty, or lost, for ever.', example = 'store.remove id=3',
-  args = { store, { name = 'force', type = 'boolean', default = false, doc = 'also if a region loses its majority for ever' } },
+  args = { store, { name = 'force', type = 'boolean', default = false, doc = 'even if a region loses its majority permanently' } },
   run = ask 'store.remove',
 }
 
 verb {
   name = 'cluster.finalize', role = 'admin',
-  doc = 'Ends an upgrade: from then on no store can be taken back. Call it until the result is done.',
+  doc = 'Finalizes an upgrade; stores cannot be downgraded afterwards. Call it until the result is done.',
   example = 'cluster.finalize', args = {}, run = ask 'cluster.finalize',
 }
 

@@ -8,7 +8,7 @@ run 0 "$f" assert keygen "$tmp/me.key"
 says author
 [ "$(stat -c %a "$tmp/me.key")" = 600 ] || failed 'others may read the key'
 run 3 "$f" assert keygen "$tmp/me.key"
-errs 'never written over'
+errs 'never overwritten'
 chmod 644 "$tmp/me.key"
 run 2 "$f" assert sign --key "$tmp/me.key" a b c
 errs 'chmod 600'
@@ -147,7 +147,7 @@ errs 'no such assertions'
 run 0 "$f" assert chain urn:sensor/7 temperature --ids
 says "$id"
 run 1 "$f" assert chain urn:sensor/7 colour
-errs 'nothing is said of the colour of urn:sensor/7'
+errs 'no assertion found with predicate colour and subject urn:sensor/7'
 
 case_of 'in the console'
 run 0 "$f" console --eval "assertions.find 'urn:sensor/7'"
@@ -239,7 +239,7 @@ for question in "$asked $other get $asked" "$asked $other chain $asked" 'gate:a 
     'state color query --predicate state' 'gate:a gate:b chain gate:a color'; do
     read -ra words <<<"$question"
     run 3 misled "${words[@]}"
-    errs 'not what was requested'
+    errs 'match the request'
     [[ $out != *green* ]] || failed "the other assertion is shown: $out"
 done
 

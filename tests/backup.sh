@@ -46,10 +46,10 @@ run 0 bash -c "'$f' backup create - >'$tmp/piped'"
 run 0 "$f" backup verify "$tmp/piped"
 echo text >"$tmp/text"
 run 2 "$f" backup create "$tmp/text"
-errs 'is no backup'
+errs 'is not a backup'
 echo text >"$tmp/notes.partial"
 run 2 "$f" backup create "$tmp/notes"
-errs 'notes.partial exists, and is no backup'
+errs 'notes.partial exists and is not a backup'
 run 0 grep -x text "$tmp/notes.partial"
 head -c 100 "$tmp/all" >"$tmp/notes.partial" # like the file that a killed backup leaves behind
 chmod 644 "$tmp/notes.partial"
@@ -60,7 +60,7 @@ is 600
 case_of 'what is not whole or not a backup'
 head -c -50 "$tmp/all" >"$tmp/cut"
 run 1 "$f" backup verify "$tmp/cut"
-errs 'not whole'
+errs 'the backup is incomplete'
 run 2 "$f" backup show "$tmp/text"
 cp "$tmp/all" "$tmp/damaged"
 printf 'X' | dd of="$tmp/damaged" bs=1 seek=700 conv=notrunc 2>/dev/null
@@ -133,9 +133,9 @@ run 0 "$f" backup verify "$tmp/all" "$tmp/next" "$tmp/last"
 run 1 "$f" restore "$tmp/next" --namespace default --as later
 errs 'name the full backup first'
 run 1 "$f" restore "$tmp/all" "$tmp/last" --namespace default --as later
-errs 'does not follow'
+errs 'is not based on'
 run 1 "$f" restore "$tmp/piped" "$tmp/next" --namespace default --as later
-errs 'does not follow'
+errs 'is not based on'
 for name in default events carts; do
     run 0 "$f" restore "$tmp/all" "$tmp/next" "$tmp/last" --namespace $name --as $name-later
     "$f" -n $name kv dump >"$tmp/dump.live"
@@ -169,7 +169,7 @@ case_of 'everything into an empty node'
 node_new "$tmp/one" "storage = { ballast_bytes = 0 }, policy = { lua_dir = '$PWD/lua' }," || die 'init failed'
 node_start || die 'the node did not start'
 run 1 "$f" restore "$tmp/cut"
-errs 'not whole'
+errs 'the backup is incomplete'
 run 0 "$f" namespace list
 case $out in *restoring-*) failed 'a file that is not whole was restored in part' ;; esac
 run 1 bash -c "cat '$tmp/cut' | '$f' restore -"

@@ -175,7 +175,7 @@ run 0 "$f" -n copy kv dump --cas
 is '{"key":"di8x","value":"Yg==","version":1}'
 run 1 "$f" -n copy kv load "$tmp/versioned"
 errs 'the versioned key is there already, at version 1'
-errs '1 versioned keys were there already'
+errs '1 versioned keys already existed'
 printf '{"key_text":"a","value_text":"1"}\n\n{"key_text":"a","value_text":"2"}\n{"key":"a","value":""}\n' >"$tmp/bad.jsonl"
 run 3 "$f" -n copy kv load "$tmp/bad.jsonl"
 errs 'line 4 cannot be loaded: "key" is not base64'
@@ -199,7 +199,7 @@ case_of 'load of text that is also valid base64'
 printf '{"key":"%s","value":"%s"}\n' 900150983cd24fb0d6963f7d28e17f72 abcd d41d8cd98f00b204e9800998ecf8427e none >"$tmp/sums.jsonl"
 run 0 "$f" namespace create sums
 run 0 "$f" -n sums kv load "$tmp/sums.jsonl"
-errs 'are taken as text, for the keys are checksums'
+errs 'are taken as text, because the keys look like checksums'
 run 0 "$f" -n sums kv get d41d8cd98f00b204e9800998ecf8427e
 is none
 run 0 "$f" -n sums kv load --base64 "$tmp/sums.jsonl"
@@ -258,7 +258,7 @@ errs 'the file is compressed'
 } >"$tmp/long.jsonl"
 run 3 "$f" -n copy kv load "$tmp/long.jsonl"
 errs 'line 2 cannot be loaded: it has more than 4194304 bytes'
-errs "everything up to line 1 is stored; to go on when the next line is right: flotilla -e $FLOTILLA_ENDPOINT -n copy kv load --skip 1 $tmp/long.jsonl"
+errs "everything up to line 1 is stored; to go on after fixing the next line: flotilla -e $FLOTILLA_ENDPOINT -n copy kv load --skip 1 $tmp/long.jsonl"
 errs "to go on without that line: flotilla -e $FLOTILLA_ENDPOINT -n copy kv load --skip 2 $tmp/long.jsonl"
 run 3 "$f" --user '' -n copy kv load "$tmp/long.jsonl" # an empty option overrides its environment variable
 errs "flotilla -e $FLOTILLA_ENDPOINT --user '' -n copy kv load --skip 2"
@@ -388,7 +388,7 @@ until_does "$f" region find k5
 run 0 "$f" namespace create others
 others=$("$f" namespace list -o raw | awk '$2 == "others" { print $1 }')
 run 0 "$f" region find "$others:k5"
-errs 'for that one, give -n others and "k5"'
+errs 'as shown by region list, use -n others and "k5"'
 run 0 "$f" -n default region find "$others:k5"
 [ -z "$err" ] || failed "a note where the namespace is given: $err"
 run 0 "$f" region split k5
@@ -399,7 +399,7 @@ run 0 "$f" region list --limit 1 -o raw
 [ "$(wc -l <"$tmp/out")" = 1 ] || failed "one region: $out"
 # `region list` shows the key "k5" of namespace 1 as 1:k5. But this splits at the literal key "1:k5", with a warning.
 run 0 "$f" region split 1:k5
-errs 'region list also writes the key "k5" of namespace default so'
+errs 'if you mean the key "k5" of namespace default'
 run 0 "$f" region list -o raw
 says 1:1:k5
 run 0 "$f" region at 1:k5 # the old name of region find

@@ -56,7 +56,7 @@ run 0 "$f" kv put drop that
 case_of 'a backup onto the disk of the store'
 until_does fallocate -l "$(($(free) - 300000000))" "$mount/others"
 run 3 "$f" backup create "$mount/backup"
-errs 'there is no backup'
+errs 'backup aborted'
 [ ! -e "$mount/backup" ] && [ ! -e "$mount/backup.partial" ] || failed 'a backup without room has left a file'
 rm "$mount/others"
 # The store refuses writes if less than 5 % of its disk is free. Now only a little more is free, so a backup onto this

@@ -156,7 +156,7 @@ run 0 grep 'a store cannot be reached.*our certificate was revoked' "$tmp/6.log"
 cluster_kill 6
 config 6
 run 2 "$f" start --config "$tmp/6.lua"
-errs 'is that of a gateway'
+errs 'has a gateway certificate'
 
 case_of 'revoked certificates'
 run 0 "$f" cert user "$tmp/eve" --config "$tmp/1.lua"
@@ -305,7 +305,7 @@ is 200
 case_of 'what the logs say'
 until_says "cluster.join store=$second" "$f" audit list --limit 50
 says 'cluster.token ttl_s=600'
-run 0 grep -c 'join token, of another cluster' "$tmp/9.log"
+run 0 grep -c 'join token of another cluster' "$tmp/9.log"
 run 0 grep -c 'could not join with a token.*was used' "$tmp/1.log"
 run 0 grep -c 'this node does not encrypt' "$tmp/8.log"
 

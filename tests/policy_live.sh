@@ -76,7 +76,7 @@ for i in 1 2 3; do
     says 'the policies failed'
 done
 checks=$((checks + 1))
-logs | grep 'the policies made no plan' | grep -q 'on purpose' || failed 'the log does not contain the reason'
+logs | grep 'the policies failed: the built-in' | grep -q 'on purpose' || failed 'the log does not contain the reason'
 
 case_of 'the built-in policy drains a store while the scripts fail'
 cluster_join "$tmp" 4 "$policy" && cluster_start 4 || die 'node 4 did not join'

@@ -133,7 +133,7 @@ before=$(data)
 cluster_kill 4
 mv "$tmp/4" "$tmp/newest"
 mv "$tmp/older" "$tmp/4"
-refused 'comes with an older copy of its data directory'
+refused 'runs on an older copy of its data directory'
 refused 'its cluster has refused this directory' # node 4 remembers the refusal, and does not ask the cluster again
 rm -rf "$tmp/4"
 mv "$tmp/newest" "$tmp/4"

@@ -23,16 +23,16 @@ files() { echo "tls = { cert_file = '$1/$2.crt', key_file = '$1/$2.key', ca_file
 case_of 'certificates'
 run 0 "$f" cert authority "$tmp/ca"
 run 3 "$f" cert authority "$tmp/ca"
-errs 'nothing is written over'
+errs 'never overwritten'
 # The directory of a gateway has the authority's certificate, but not its key. The commands below must write nothing
 # into it: the key of another authority there would keep the gateway from renewing its certificate.
 mkdir "$tmp/gateway" && cp "$tmp/ca/ca.crt" "$tmp/gateway/"
 run 2 "$f" cert user "$tmp/gateway" "$tmp/anna"
 errs 'the key is on every store'
 run 3 "$f" cert authority "$tmp/gateway"
-errs 'nothing is written over'
+errs 'never overwritten'
 run 3 "$f" cert user "$tmp/ca" "$tmp/gateway"
-errs 'nothing is written over'
+errs 'never overwritten'
 run 0 ls "$tmp/gateway"
 is ca.crt
 run 0 "$f" cert node "$tmp/ca" "$tmp/store" --hosts db1.example,10.99.0.1
@@ -59,7 +59,7 @@ cp "$tmp/later/node.key" "$tmp/mixed/user.key"
 run 1 "$f" start --config "$tmp/late.lua"
 errs 'the key does not belong to the certificate'
 run 2 "$f" --certs "$tmp/mixed" kv get k
-errs 'has no private key of that certificate'
+errs 'has no private key that matches the certificate'
 
 case_of 'stores that are made apart from each other have no common authority'
 run 1 cluster_new "$tmp/plain" 2

@@ -60,7 +60,7 @@ for i in 1 2 3 4; do # until a node knows the first user, it lets everybody in
 done
 # Eve has a valid certificate, but is not a user. Such clients may only send small frames, so 20 kB are refused.
 eve kv put a/2 "$(printf %20000s v)" 2>"$tmp/large.err"
-run 0 grep 'no user of this cluster' "$tmp/large.err"
+run 0 grep 'not users of this cluster' "$tmp/large.err"
 run 0 anna kv get a/1
 is v
 run 0 local_ kv get a/1
@@ -192,7 +192,7 @@ until_does eve kv get a/1
 
 case_of 'the users return from a backup'
 run 1 eve restore "$tmp/backup" --users
-errs 'no administrator among these users'
+errs 'not an administrator among the imported users'
 run 0 anna restore "$tmp/backup" --users
 errs '2 users'
 until_says 'there is no user "eve"' sh -c "'$f' --certs '$tmp/eve' kv get a/1 2>&1"

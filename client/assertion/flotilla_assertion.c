@@ -49,7 +49,8 @@ int flotilla_key_read(const char *path, struct flotilla_key *ret, struct flotill
     explicit_bzero(text, sizeof text);
     if (!good)
         return fail(error, FLOTILLA_INVALID_ARGUMENT,
-                    "%s is no key: make one with flotilla assert keygen FILE", path);
+                    "%s is not a valid key file: create one with flotilla assert keygen FILE",
+                    path);
     memcpy(ret->author, key.public, sizeof ret->author);
     memcpy(ret->secret, key.secret, sizeof ret->secret);
     sign_key_wipe(&key);

@@ -50,7 +50,7 @@ enum { MEMBERS = sizeof members / sizeof *members };
 static enum assertion_fault check_members(const struct value *object, struct err *e)
 {
     if (object->kind != VALUE_MAP) {
-        err_set(e, ERR_INVALID_ARGUMENT, "an assertion is a JSON object");
+        err_set(e, ERR_INVALID_ARGUMENT, "an assertion must be a JSON object");
         return ASSERTION_JSON_WRONG_TYPE;
     }
     for (size_t i = 0; i < object->count; i++) {

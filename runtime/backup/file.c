@@ -103,8 +103,8 @@ static err_t count_rows(struct contents *c, struct bytes rows, struct err *e)
     while (backup_row_take(&rows, &row)) {
         struct backup_namespace *ns = find_namespace(c, row.ns);
         if (ns == NULL)
-            return err_set(e, ERR_CORRUPTION, "a row is of namespace %u, which the backup lacks",
-                           row.ns);
+            return err_set(e, ERR_CORRUPTION,
+                           "a row belongs to namespace %u, which is not in the backup", row.ns);
         ns->raw += row.kind == BACKUP_RAW;
         ns->versioned += row.kind == BACKUP_VERSIONED;
         ns->deleted += row.kind == BACKUP_DELETED;
@@ -223,7 +223,8 @@ static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
     if (format > BACKUP_FORMAT)
         return err_set(
             e, ERR_UPGRADE_REQUIRED,
-            "the backup has format %llu, and this program knows only %d: use a later one",
+            "the backup has format %llu, but this program supports only up to %d: use a newer "
+            "version of flotilla",
             (unsigned long long)format, (int)BACKUP_FORMAT);
     /* format 1 has no checksums of rows, and so no key for them */
     bool sound = in.len == 0 && format != 0 && is_increment_sound(ret) &&
@@ -396,7 +397,7 @@ static err_t truncated_error(const struct backup_reader *r, struct err *e)
 {
     return err_set(
         e, ERR_DATA_LOSS,
-        "the file ends after %llu bytes, without its last block: the backup is not whole",
+        "the file ends after %llu bytes, without its last block: the backup is incomplete",
         (unsigned long long)r->bytes + r->block.len);
 }
 
@@ -417,7 +418,7 @@ static err_t take_header(const struct backup_reader *r, struct header *ret, stru
     assert(whole);
     (void)whole;
     if (!r->has_head && memcmp(found_magic.data, magic, sizeof magic) != 0)
-        return err_set(e, ERR_INVALID_ARGUMENT, "this is no backup of flotilla backup create");
+        return err_set(e, ERR_INVALID_ARGUMENT, "this is not a Flotilla backup file");
     bool is_first = r->number == 0;
     bool is_next_block = number == r->number && (is_first || id == r->contents.head.id);
     bool has_good_kind =
@@ -462,9 +463,9 @@ static err_t read_block(struct backup_reader *r, struct header *ret, struct err 
     if (rc == ERR_OK && got < HEADER_BYTES) {
         /* If the file begins with the magic, it is a truncated backup. Otherwise it is not a backup at all. */
         bool has_magic = got >= sizeof magic && memcmp(r->block.data, magic, sizeof magic) == 0;
-        return r->has_head || has_magic ? truncated_error(r, e)
-                                        : err_set(e, ERR_INVALID_ARGUMENT,
-                                                  "this is no backup of flotilla backup create");
+        return r->has_head || has_magic
+                   ? truncated_error(r, e)
+                   : err_set(e, ERR_INVALID_ARGUMENT, "this is not a Flotilla backup file");
     }
     if (rc == ERR_OK)
         rc = take_header(r, ret, e);
@@ -532,7 +533,7 @@ static err_t check_end(struct backup_reader *r, struct err *e)
     buf_free(&want);
     if (!same)
         return err_set(e, ERR_CORRUPTION,
-                       "the file is damaged: its last block does not fit the others");
+                       "the file is damaged: its last block does not match the others");
     finish_block(r);
     buf_clear(&r->block);
     err_t rc = read_bytes(r, 1, &got, e);

@@ -38,8 +38,8 @@ err_t tso_take(struct tso *t, uint64_t now_ms, uint32_t count, struct tso_answer
                struct err *e)
 {
     if (count == 0 || count > t->count_max)
-        return err_set(e, ERR_INVALID_ARGUMENT, "%u timestamps were asked for; take 1 to %u", count,
-                       t->count_max);
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "%u timestamps requested; the count must be 1 to %u", count, t->count_max);
     uint64_t first = max_u64(t->next, tso_pack(now_ms, 0));
     /* all timestamps of a request must have the same millisecond */
     if (tso_logical(first) + count > TSO_COUNT_MAX)

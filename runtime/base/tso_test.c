@@ -50,7 +50,7 @@ TEST(d47_tso_counts_are_limited)
     t.count_max = 100;
     CHECK_EQ(tso_take(&t, 1000, 0, &a, &e), ERR_INVALID_ARGUMENT);
     CHECK_EQ(tso_take(&t, 1000, 101, &a, &e), ERR_INVALID_ARGUMENT);
-    CHECK_CONTAINS(e.msg, "take 1 to 100");
+    CHECK_CONTAINS(e.msg, "must be 1 to 100");
     CHECK_EQ(tso_take(&t, 1000, UINT32_MAX, &a, &e), ERR_INVALID_ARGUMENT);
     CHECK_EQ(take(&t, 1000, 100).kind, TSO_STAMPS);
 }

@@ -84,7 +84,7 @@ err_t utf8_check_text(struct bytes *text, struct err *e)
                        "the file is compressed: decompress it first, with gunzip or unzstd");
     if (in.len > 0 && memchr(in.data, 0, in.len) != NULL)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the text has NUL bytes: it is UTF-16 or no text; save it as UTF-8");
+                       "the text has NUL bytes: it is UTF-16 or binary; save it as UTF-8");
     if (bytes_starts_with(in, BYTES("\xef\xbb\xbf"))) /* the byte order mark of UTF-8 */
         *text = bytes_from(in.data + 3, in.len - 3);
     return ERR_OK;

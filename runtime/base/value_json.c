@@ -305,7 +305,7 @@ static err_t take_string(struct reader *r, struct buf *out)
         r->at += n;
     }
     if (r->at == r->end)
-        return syntax_error(r, "a string without its end");
+        return syntax_error(r, "unterminated string");
     r->at++;
     return ERR_OK;
 }
@@ -327,7 +327,7 @@ static err_t take_number(struct reader *r, struct value *ret)
     bool leading_zero = r->at < r->end && *r->at == '0', whole = true;
     size_t digits = take_digits(r);
     if (digits == 0 || (leading_zero && digits > 1))
-        return syntax_error(r, "no value begins like this");
+        return syntax_error(r, "invalid value");
     if (take_word(r, ".")) {
         whole = false;
         if (take_digits(r) == 0)
@@ -383,8 +383,7 @@ static err_t take_list(struct reader *r, struct value *ret, int depth)
         if (rc != ERR_OK)
             return rc;
     } while (skip_char(r, ','));
-    return skip_char(r, ']') ? ERR_OK
-                             : syntax_error(r, "a list goes on with \",\" or ends with \"]\"");
+    return skip_char(r, ']') ? ERR_OK : syntax_error(r, "expected \",\" or \"]\" in a list");
 }
 
 static err_t take_member(struct reader *r, struct value *map, int depth)
@@ -418,7 +417,7 @@ static err_t take_map(struct reader *r, struct value *ret, int depth)
             return rc;
     } while (skip_char(r, ','));
     if (!skip_char(r, '}'))
-        return syntax_error(r, "an object goes on with \",\" or ends with \"}\"");
+        return syntax_error(r, "expected \",\" or \"}\" in an object");
     unwrap_base64(ret);
     return ERR_OK;
 }

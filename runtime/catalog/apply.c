@@ -152,7 +152,7 @@ static err_t collect_changed_ids(struct merge *m, struct err *e)
         rc = map_put_u64(&m->changed, d->put[i].id, m, &removed);
         if (rc == ERR_OK && removed != NULL)
             return catalog_error(e, ERR_CATALOG_INTEGRITY,
-                                 "a delta removes route %" PRIu64 " and puts it", d->put[i].id);
+                                 "a delta both removes and puts route %" PRIu64, d->put[i].id);
     }
     return rc == ERR_OK ? ERR_OK : err_set(e, rc, "no memory for the ids of a delta");
 }
@@ -220,7 +220,8 @@ static err_t apply_delta(struct catalog_engine *en, const struct catalog_delta *
     if (old->identity.version != delta->identity.version - 1 ||
         (old->ephemeral && old->identity.version > 0))
         return catalog_error(e, ERR_CATALOG_VERSION_MISMATCH,
-                             "a delta to version %" PRIu64 " met version %" PRIu64 "%s",
+                             "a delta to version %" PRIu64 " cannot be applied to version "
+                             "%" PRIu64 "%s",
                              delta->identity.version, old->identity.version,
                              old->ephemeral ? " with routes that were never saved" : "");
     if (old->identity.version == 0)

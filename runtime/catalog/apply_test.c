@@ -247,7 +247,7 @@ TEST(d59_deltas_are_contiguous)
     struct err e = { 0 };
     d.identity = identity_of(4, &this_catalog, r, 2); /* version 3 is missing */
     CHECK_EQ(catalog_engine_apply_delta(g.engine, &d, &e), ERR_CATALOG_VERSION_MISMATCH);
-    CHECK_CONTAINS(e.msg, "a delta to version 4 met version 2");
+    CHECK_CONTAINS(e.msg, "a delta to version 4 cannot be applied to version 2");
     check_untouched(&g);
     d.identity = identity_of(3, &this_catalog, r, 2);
     CHECK_OK(catalog_engine_apply_delta(g.engine, &d, &e), e);

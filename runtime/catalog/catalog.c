@@ -104,7 +104,7 @@ static err_t check_row(const struct scan *scan, uint64_t id, uint64_t record_id,
                              "the row of route %" PRIu64 " holds route %" PRIu64, id, record_id);
     if (list->count > 0 && list->items[list->count - 1].id >= id)
         return catalog_error(e, ERR_CATALOG_DUPLICATE_ROUTE_ID,
-                             "the store gives id %" PRIu64 " twice", id);
+                             "route id %" PRIu64 " is stored twice", id);
     return ERR_OK;
 }
 

@@ -61,7 +61,7 @@ static err_t take_put_routes(struct bytes *in, struct arena *arena, struct catal
 {
     uint32_t count;
     if (!take_u32(in, &count) || count > in->len / PIECES_ROUTE_MIN)
-        return err_set(e, ERR_CORRUPTION, "more routes than its bytes can have");
+        return err_set(e, ERR_CORRUPTION, "the route count is too large for the data");
     struct route *put = arena_zalloc(arena, count, sizeof *put);
     if (put == NULL)
         return err_set(e, ERR_NOMEM, "no memory for %u routes", count);

@@ -294,7 +294,7 @@ err_t catalog_engine_update_route(struct catalog_engine *en, struct bytes start,
                        .group_id = group_id };
     if (end != NULL && bytes_compare(start, *end) >= 0)
         return catalog_error(e, ERR_CATALOG_INVALID_ROUTE_RANGE,
-                             "it ends where it starts, or before");
+                             "the end key must be greater than the start key");
     env_lock_enter(en->lock);
     size_t count = catalog_engine_current(en)->count, index;
     struct route *routes = copy_current_routes(catalog_engine_current(en), /* spare */ 1);

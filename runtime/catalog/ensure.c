@@ -46,7 +46,8 @@ err_t catalog_ensure(const struct catalog *c, struct catalog_engine *en,
     struct catalog_snapshot s = { 0 };
     err_t rc = catalog_check(c, e);
     if (rc == ERR_OK && en == NULL)
-        rc = catalog_error(e, ERR_ENGINE_REQUIRED, "there is nothing to make equal to the catalog");
+        rc = catalog_error(e, ERR_ENGINE_REQUIRED,
+                           "no routing engine to synchronize with the catalog");
     if (rc != ERR_OK)
         return rc;
     rc = ERR_CATALOG_VERSION_MISMATCH;

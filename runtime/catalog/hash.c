@@ -62,8 +62,9 @@ err_t catalog_identity_check(const struct catalog_identity *have,
     if (catalog_id_known(&have->incarnation) && catalog_id_known(&received->incarnation) &&
         memcmp(&have->incarnation, &received->incarnation, sizeof have->incarnation) != 0)
         return catalog_error(e, ERR_CATALOG_INTEGRITY,
-                             "version %" PRIu64 " of catalog %016" PRIx64 " met version %" PRIu64
-                             " of catalog %016" PRIx64 ": these are two catalogs",
+                             "version %" PRIu64 " of catalog %016" PRIx64
+                             " conflicts with version %" PRIu64 " of catalog %016" PRIx64
+                             ": these are two catalogs",
                              have->version, have_id, received->version, received_id);
     if (have->version == received->version && catalog_hash_known(&have->hash) &&
         catalog_hash_known(&received->hash) && !digest_equal(&have->hash, &received->hash))

@@ -74,7 +74,7 @@ static err_t check_next(const struct catalog_journal *j, const struct catalog_id
     err_t rc = catalog_identity_check(&j->head, identity, e);
     if (rc == ERR_OK && identity->version - 1 != j->head.version)
         rc = catalog_error(e, ERR_CATALOG_INTEGRITY,
-                           "a hole: version %" PRIu64 " cannot follow version %" PRIu64,
+                           "gap in the journal: version %" PRIu64 " cannot follow version %" PRIu64,
                            identity->version, j->head.version);
     return rc;
 }

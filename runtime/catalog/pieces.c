@@ -25,7 +25,7 @@ err_t pieces_append_route(struct buf *out, const struct route *r, struct err *e)
 {
     size_t size = route_encoded_size(r), before = out->len;
     if (size > UINT32_MAX)
-        return err_set(e, ERR_TOO_LARGE, "a route of %zu bytes", size);
+        return err_set(e, ERR_TOO_LARGE, "a route of %zu bytes is too large", size);
     uint8_t *at = buf_reserve(out, 4 + size);
     if (at == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a route of %zu bytes", size);

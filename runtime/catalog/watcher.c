@@ -34,7 +34,7 @@ static err_t check_config(const struct catalog_watcher *w, struct err *e)
 {
     err_t rc = catalog_check(w->catalog, e);
     if (rc == ERR_OK && w->engine == NULL)
-        rc = catalog_error(e, ERR_ENGINE_REQUIRED, "a catalog watcher has none");
+        rc = catalog_error(e, ERR_ENGINE_REQUIRED, "the catalog watcher has no engine");
     if (rc == ERR_OK && w->interval_ns == 0)
         rc = err_set(e, ERR_INVALID_ARGUMENT, "a catalog watcher needs an interval");
     return rc;

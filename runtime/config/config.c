@@ -75,8 +75,8 @@ const char *config_warning(const struct config *c)
     return config_has_tls(c)
                ? "allow_remote is set: other machines may still connect without encryption and "
                  "certificates. Remove it when all nodes and clients have certificates"
-               : "allow_remote is set: other machines connect without encryption and "
-                 "certificates. docs/deploy.md says how a running cluster begins to encrypt";
+               : "allow_remote is set: other machines connect without encryption and certificates. "
+                 "To enable TLS on a running cluster, see docs/deploy.md";
 }
 
 bool config_is_any_address(const char *address)
@@ -101,7 +101,7 @@ static err_t check_cluster_id(const char *text, struct err *e)
         return ERR_OK;
     return err_set(
         e, ERR_INVALID_ARGUMENT,
-        "init.cluster_id is \"%s\": write 32 hex digits, or leave it out and one is drawn", text);
+        "init.cluster_id is \"%s\": write 32 hex digits, or leave it out to get a random id", text);
 }
 
 /* ---- The cluster ---- */
@@ -136,8 +136,8 @@ static err_t check_store(const struct config *c, const struct config_store *s, s
         return err_set(e, ERR_INVALID_ARGUMENT, "cluster.stores has id 0: store ids begin at 1");
     if (strncmp(s->address, "unix:", 5) == 0 || colon == NULL || strtol(colon + 1, NULL, 10) == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "cluster.stores has \"%s\" for store %llu: the others connect there, so "
-                       "write an ip or a name, and a port, for example \"127.0.0.1:7701\"",
+                       "cluster.stores has \"%s\" for store %llu: other stores connect to this "
+                       "address, so write IP:PORT or HOST:PORT, for example \"127.0.0.1:7701\"",
                        s->address, (unsigned long long)s->id);
     for (const struct config_store *earlier = c->cluster.stores; earlier < s; earlier++) {
         if (earlier->id == s->id)
@@ -156,8 +156,8 @@ static err_t check_join(const struct config *c, struct err *e)
 {
     if (config_is_gateway(c) && c->cluster.join[0] == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "role is \"gateway\", and cluster.join does not say to which cluster: write "
-                       "addresses of its stores, for example \"127.0.0.1:7701,127.0.0.1:7702\"");
+                       "role is \"gateway\", but cluster.join is not set: set it to addresses of "
+                       "the cluster's stores, for example \"127.0.0.1:7701,127.0.0.1:7702\"");
     if (c->cluster.join[0] == 0)
         return ERR_OK;
     if (c->cluster.count > 0)
@@ -170,8 +170,8 @@ static err_t check_join(const struct config *c, struct err *e)
         (config_is_any_address(c->address) || strncmp(c->address, "unix:", 5) == 0))
         return err_set(
             e, ERR_INVALID_ARGUMENT,
-            "address is \"%s\", and the other stores connect there: write the ip by which "
-            "they reach this machine, or set advertise_address to it",
+            "address is \"%s\", which other stores cannot connect to: write the IP address at "
+            "which they reach this machine, or set advertise_address to it",
             c->address);
     return ERR_OK;
 }
@@ -183,7 +183,7 @@ static err_t check_labels(const struct config *c, struct err *e)
         return ERR_OK;
     return err_set(
         e, ERR_INVALID_ARGUMENT,
-        "cluster.labels is \"%s\": write at most %d of name=value with commas between, for "
+        "cluster.labels is \"%s\": write at most %d name=value pairs, separated by commas, for "
         "example \"zone=a,host=r7\"",
         c->cluster.labels, PD_LABELS_MAX);
 }
@@ -196,8 +196,8 @@ static err_t check_advertised(const struct config *c, struct err *e)
     if (strncmp(address, "unix:", 5) == 0 || colon == NULL || strtol(colon + 1, NULL, 10) == 0 ||
         config_is_any_address(address))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "advertise_address is \"%s\", and others connect there: write an ip or a "
-                       "name, and a port, for example \"10.0.0.1:7700\"",
+                       "advertise_address is \"%s\", which other nodes cannot connect to: write "
+                       "IP:PORT or HOST:PORT, for example \"10.0.0.1:7700\"",
                        address);
     return ERR_OK;
 }
@@ -224,7 +224,7 @@ static err_t check_cluster(const struct config *c, struct err *e)
     if (self == NULL)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "cluster.stores has no store %llu, which is this node's init.store_id: add "
-                       "it with its address, or set init.store_id to the one that this node is",
+                       "it with its address, or set init.store_id to this node's id in that list",
                        (unsigned long long)c->init.store_id);
     bool advertises = c->advertise_address[0] != 0;
     const char *own = advertises ? c->advertise_address : c->address;
@@ -237,8 +237,8 @@ static err_t check_cluster(const struct config *c, struct err *e)
                        own);
     if (c->init.cluster_id[0] == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "init.cluster_id is not set: the nodes of cluster.stores know each other by "
-                       "it; write the same 32 hex digits on every node");
+                       "init.cluster_id is not set: it is required with cluster.stores; write the "
+                       "same 32 hex digits on every node");
     return ERR_OK;
 }
 
@@ -256,8 +256,8 @@ static err_t check_tls(const struct config *c, struct err *e)
     return any || c->tls.crl_file[0] == 0
                ? ERR_OK
                : err_set(e, ERR_INVALID_ARGUMENT,
-                         "tls.crl_file needs certificates of your own (tls.ca_file). Where the "
-                         "cluster makes them, flotilla cert revoke does the same");
+                         "tls.crl_file needs certificates of your own (tls.ca_file). If the "
+                         "cluster issues its certificates, use flotilla cert revoke instead");
 }
 
 err_t config_check(const struct config *c, struct err *e)
@@ -284,7 +284,7 @@ err_t config_check(const struct config *c, struct err *e)
         strncmp(c->console.address, "unix:", 5) != 0)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
-            "console.address is \"%s\": the console listens on a Unix socket alone; write "
+            "console.address is \"%s\": the console listens only on a Unix socket; write "
             "\"unix:/path/console.sock\", \"off\", or leave it out",
             c->console.address);
     if (!is_one_of(c->role, roles))

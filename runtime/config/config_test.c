@@ -145,7 +145,7 @@ TEST(config_check_knows_where_others_connect)
     strcpy(c.cluster.stores[0].address, "0.0.0.0:7701");
     CHECK_OK(config_check(&c, &e), e);
     strcpy(c.cluster.stores[0].address, "unix:/tmp/db1");
-    check_refused(&c, "cluster.stores ", "an ip or a name");
+    check_refused(&c, "cluster.stores ", "IP:PORT or HOST:PORT");
 
     /* a node that joins has no item in cluster.stores, so on 0.0.0.0 it needs advertise_address */
     c = valid_config();
@@ -154,9 +154,9 @@ TEST(config_check_knows_where_others_connect)
     strcpy(c.cluster.join, "10.0.0.1:7700");
     check_refused(&c, "address ", "set advertise_address");
     strcpy(c.advertise_address, "0.0.0.0:7700");
-    check_refused(&c, "advertise_address ", "others connect there");
+    check_refused(&c, "advertise_address ", "other nodes cannot connect to");
     strcpy(c.advertise_address, "db2:0");
-    check_refused(&c, "advertise_address ", "others connect there");
+    check_refused(&c, "advertise_address ", "other nodes cannot connect to");
     strcpy(c.advertise_address, "db2:7700");
     CHECK_OK(config_check(&c, &e), e);
     /* a non-local advertise_address requires certificates, even if the node listens on a local address */

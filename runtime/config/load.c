@@ -291,7 +291,7 @@ static void check_sizes(const struct config *c, struct config_report *report)
     if (c->limits.inflight_bytes_max > c->memory_bytes / 2)
         config_report_add(report, "limits.inflight_bytes_max",
                           "is more than half of memory_bytes (%" PRIu64
-                          "); leave it out for a share of it",
+                          "); leave it out to have it derived from memory_bytes",
                           c->memory_bytes);
     if (c->limits.inflight_bytes_max != 0 && c->limits.inflight_bytes_max < c->limits.frame_max)
         config_report_add(report, "limits.inflight_bytes_max",
@@ -377,8 +377,8 @@ err_t config_load(struct bytes text, const char *name, struct config *ret, struc
     if (e == NULL)
         e = &unused;
     if (text.len > CONFIG_TEXT_MAX)
-        return err_set(e, ERR_TOO_LARGE, "%s: %zu bytes are no config; the most is %d", name,
-                       text.len, CONFIG_TEXT_MAX);
+        return err_set(e, ERR_TOO_LARGE, "%s: the config is too large (%zu bytes); the limit is %d",
+                       name, text.len, CONFIG_TEXT_MAX);
     struct value *given;
     err_t rc = script_load_table_text(text, name, &given, e);
     if (rc != ERR_OK) {

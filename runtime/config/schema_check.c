@@ -217,13 +217,15 @@ static bool parse_text(struct bytes text, const struct measure *m, uint64_t *ret
     uint64_t n;
     struct err e = { 0 };
     if (text.len >= sizeof copy) {
-        snprintf(why, cap, "is too long; write one such as %s", m->example);
+        snprintf(why, cap, "is too long; write for example %s", m->example);
         return false;
     }
     snprintf(copy, sizeof copy, "%.*s", (int)text.len, (const char *)text.data);
     snprintf(message_prefix, sizeof message_prefix, "\"%.40s\" is ", copy);
     if (text.len > 0 && strspn(copy, "0123456789") == text.len) {
-        snprintf(why, cap, "has no unit; write a number without quotes, or one such as %s",
+        snprintf(why, cap,
+                 "has no unit; write a number without quotes, or add a unit, for example "
+                 "%s",
                  m->example);
         return false;
     }
@@ -255,7 +257,7 @@ static bool parse_number(const struct value *v, const struct measure *m, uint64_
     if (v->kind == VALUE_BYTES && m->parse != NULL)
         return parse_text(buf_bytes(&v->bytes), m, ret, why, cap);
     if (v->kind != VALUE_NUMBER) {
-        snprintf(why, cap, "is no %s; write %s%s", m->what,
+        snprintf(why, cap, "is not a %s; write %s%s", m->what,
                  m->parse != NULL ? "a number or text with a unit, for example " : "for example ",
                  m->example);
         return false;
@@ -323,7 +325,7 @@ static const char *address_fault(const char *text)
         if (text[5] == '\0')
             return "has no path; write 'unix:/path/to/socket'";
         return strlen(text + 5) > UNIX_PATH_MAX
-                   ? "has a path of more than 107 bytes, the longest of a Unix socket"
+                   ? "has a path of more than 107 bytes, the limit for a Unix socket"
                    : NULL;
     }
     const char *colon = strrchr(text, ':');
@@ -394,7 +396,7 @@ static bool check_text(struct checker *c, const char *path, const struct value *
     char shown[160];
     describe_value(v, shown, sizeof shown);
     if (v->kind != VALUE_BYTES) {
-        config_report_add(c->report, path, "%s is no text; put it in quotes", shown);
+        config_report_add(c->report, path, "%s is not a string; put it in quotes", shown);
         return false;
     }
     struct bytes text = buf_bytes(&v->bytes);
@@ -453,7 +455,7 @@ static void check_given_table(struct checker *c, const char *path, const struct 
         return;
     }
     /* an item of a list, such as "stores[1]", is written without "name = " */
-    config_report_add(c->report, path, "%s is no table of options; write %s%s{ ... }",
+    config_report_add(c->report, path, "%s is not a table of options; write %s%s{ ... }",
                       v->kind == VALUE_LIST ? "a list" : describe_value(v, shown, sizeof shown),
                       strchr(path, '[') == NULL ? path : "",
                       strchr(path, '[') == NULL ? " = " : "");
@@ -470,7 +472,7 @@ static void check_list(struct checker *c, const char *path, const struct value *
     bool given = v != NULL && !(v->kind == VALUE_MAP && v->count == 0);
     value_put_list(ret);
     if (given && v->kind != VALUE_LIST) {
-        config_report_add(c->report, path, "%s is no list; write %s = { { ... }, { ... } }",
+        config_report_add(c->report, path, "%s is not a list; write %s = { { ... }, { ... } }",
                           v->kind == VALUE_MAP ? "a table with names"
                                                : describe_value(v, shown, sizeof shown),
                           path);
@@ -516,7 +518,7 @@ static bool check_user_chosen_name(struct checker *c, const char *path, struct b
         good = isalnum(name.data[i]) || name.data[i] == '_' || name.data[i] == '-';
     if (!good)
         config_report_add(
-            c->report, path, "\"%.*s\" is no name; it has 1 to %d letters, digits, _ and -",
+            c->report, path, "\"%.*s\" is not a valid name; use 1 to %d letters, digits, _ and -",
             (int)(name.len < 40 ? name.len : 40), (const char *)name.data, VALUES_NAME_MAX);
     return good;
 }
@@ -531,9 +533,9 @@ static void check_values(struct checker *c, const char *path, const struct value
     if (v == NULL || (v->kind == VALUE_LIST && v->count == 0))
         return; /* no values are given */
     if (v->kind != VALUE_MAP) {
-        config_report_add(c->report, path, "%s is no table of names; write { name = ... }",
-                          v->kind == VALUE_LIST ? "a list"
-                                                : describe_value(v, shown, sizeof shown));
+        config_report_add(
+            c->report, path, "%s is not a table of named values; write { name = ... }",
+            v->kind == VALUE_LIST ? "a list" : describe_value(v, shown, sizeof shown));
         return;
     }
     for (size_t i = 0; i < v->count; i++) {
@@ -611,7 +613,7 @@ static void report_unknown(struct checker *c, const char *path, const struct val
     const char *group = group_of_option(c->schema, name, group_buffer, sizeof group_buffer);
     const char *meant = nearest(word, known.at, known.count);
     if (group != NULL)
-        config_report_add(c->report, full_path, "there is no such option here; it belongs into %s",
+        config_report_add(c->report, full_path, "there is no such option here; it belongs in %s",
                           group);
     else if (meant != NULL)
         config_report_add(c->report, full_path, "there is no such option; did you mean \"%s\"?",

@@ -78,8 +78,8 @@ err_t env_address_parse(const char *text, struct env_address *ret, struct err *e
         memcpy(a.host, text + 5, len + 1);
     } else if (!parse_host_and_port(text, &a)) {
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "\"%s\" is no address: write 127.0.0.1:7001, [::1]:7001, name:7001 or "
-                       "unix:/path/to/socket",
+                       "\"%s\" is not a valid address: write 127.0.0.1:7001, [::1]:7001, name:7001 "
+                       "or unix:/path/to/socket",
                        text);
     }
     *ret = a;

@@ -106,7 +106,7 @@ err_t mvcc_batch_check(struct bytes in, struct err *e)
     struct mvcc_batch batch;
     size_t len = in.len;
     if (!take_head(&in, &batch))
-        return err_set(e, ERR_CORRUPTION, "%zu bytes are no batch", len);
+        return err_set(e, ERR_CORRUPTION, "a batch of %zu bytes has an invalid header", len);
     return take_mutations(in, len, batch.count, /* ret */ NULL, e);
 }
 
@@ -115,7 +115,7 @@ err_t mvcc_batch_decode(struct bytes in, struct arena *arena, struct mvcc_batch 
     size_t len = in.len;
     struct mvcc_batch batch;
     if (!take_head(&in, &batch))
-        return err_set(e, ERR_CORRUPTION, "%zu bytes are no batch", len);
+        return err_set(e, ERR_CORRUPTION, "a batch of %zu bytes has an invalid header", len);
     struct mvcc_mutation *mutations = arena_zalloc(arena, batch.count, sizeof *mutations);
     if (mutations == NULL)
         return err_set(e, ERR_NOMEM, "no memory for a batch of %zu mutations", batch.count);

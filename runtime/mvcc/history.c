@@ -220,7 +220,7 @@ err_t mvcc_mem_apply(struct mvcc_mem *m, const struct mvcc_batch *batch, uint64_
     if (rc != ERR_OK)
         return rc;
     if (m->stats.last_commit_ts == UINT64_MAX)
-        return err_set(e, ERR_OVERFLOW, "the last timestamp was used");
+        return err_set(e, ERR_OVERFLOW, "the commit timestamp would overflow");
     uint64_t ts = m->stats.last_commit_ts + 1;
     ts = batch->commit_ts > ts ? batch->commit_ts : ts;
     /* + 1: for an empty batch, calloc(0) could return NULL */

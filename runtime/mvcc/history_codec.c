@@ -197,7 +197,7 @@ err_t mvcc_mem_decode(struct bytes in, struct mvcc_mem **ret, struct err *e)
     err_t rc = image_decode(in, m);
     if (rc != ERR_OK) {
         mvcc_mem_free(m);
-        return err_set(e, rc, "%zu bytes are no image of a store", in.len);
+        return err_set(e, rc, "could not decode a store image of %zu bytes", in.len);
     }
     *ret = m;
     return ERR_OK;

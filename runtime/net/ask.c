@@ -78,7 +78,7 @@ static void end_by_timer(struct env_timer *timer)
     else if (q->connect_error.code != ERR_INVALID_ARGUMENT)
         fail(q, q->connect_error.code, q->connect_error.msg);
     else
-        fail(q, ERR_INVALID_ARGUMENT, "that is no address: write an ip or a name, and a port");
+        fail(q, ERR_INVALID_ARGUMENT, "invalid address: write IP:PORT or HOST:PORT");
     free_if_done(q);
 }
 
@@ -179,7 +179,7 @@ static void stream_read(void *user, size_t len, err_t rc)
         handle_frame(q, &f);
     }
     if (decoded != ERR_OK && decoded != ERR_SHORT)
-        fail(q, ERR_UNAVAILABLE, "what answers there does not speak our protocol");
+        fail(q, ERR_UNAVAILABLE, "the server does not speak the Flotilla protocol");
     memmove(q->in.data, q->in.data + at, q->in.len - at);
     q->in.len -= at;
 }
@@ -210,7 +210,8 @@ static void connected(struct env_connect *connect, err_t rc, struct env_stream *
         struct env_peer peer = { 0 };
         env_stream_peer(stream, &peer);
         if (peer.is_gateway)
-            fail(q, ERR_PERMISSION_DENIED, "it shows the certificate of a gateway: name a store");
+            fail(q, ERR_PERMISSION_DENIED,
+                 "it has a gateway certificate: use the address of a store");
         else
             send_hello(q);
         return;

@@ -107,7 +107,7 @@ TEST(ask_ends_once_with_any_peer)
     struct err e = { 0 };
     CHECK_EQ(ask(here, net_server_address(server), "hello?"), ERR_OK);
     CHECK_EQ(ask(here, "127.0.0.1:9999", "nobody answers"), ERR_UNAVAILABLE);
-    CHECK_EQ(ask(here, "no address", "that is no address"), ERR_INVALID_ARGUMENT);
+    CHECK_EQ(ask(here, "no address", "invalid address"), ERR_INVALID_ARGUMENT);
     /* a server that accepts the connection, and never answers */
     CHECK_OK(
         env_listen(sim_world_env(there), "127.0.0.1:7002", accept_silently, &stream, &listener, &e),

@@ -168,8 +168,8 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED, text, 0);
     } else if (c->stranger && peer_of(c)->is_stranger && !is_for_strangers(s, f->method)) {
         respond_status(c, f->method, f->request_id, ERR_PERMISSION_DENIED,
-                       "you have shown no certificate: log in with a password (flotilla --user "
-                       "NAME), or get a certificate (flotilla cert user)",
+                       "no client certificate was presented: log in with a password (flotilla "
+                       "--user NAME), or get a certificate (flotilla cert user)",
                        0);
     } else if (c->inflight >= s->limits.inflight_max && !h->internal) {
         /* only a store's request gets here, because at this limit the server stops reading from a client */
@@ -184,8 +184,7 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
                        "the node is stopping; nothing was done", 0);
     } else if (deadline <= c->now) {
         respond_status(c, f->method, f->request_id, ERR_DEADLINE_EXCEEDED,
-                       "the deadline was over before the request was looked at; nothing was done",
-                       0);
+                       "the deadline passed before the request was processed; nothing was done", 0);
     } else if (exceeds_memory_limit(c, f, h)) {
         respond_status(
             c, f->method, f->request_id, ERR_SERVER_IS_BUSY,

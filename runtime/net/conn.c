@@ -133,7 +133,8 @@ static void close_out_of_memory(struct net_conn *c)
 {
     logger_warn(c->server->log, "no memory for a frame", logger_u64("connection", c->id));
     close_with_reason(
-        c, "the node has no memory for a frame that has begun; it was not done, try again later");
+        c, "the node ran out of memory while receiving a request; it was not executed, try again "
+           "later");
 }
 
 /* Called after frames were handled: releases the slab, or makes room for the rest of an incomplete frame. */
@@ -171,10 +172,10 @@ static void protocol_error(struct net_conn *c, err_t rc, struct bytes pending)
         snprintf(text, sizeof text, "a frame of %llu bytes is above the limit of %u%s",
                  4ull + load_u32(pending.data), (unsigned)receive_max(c),
                  c->stranger && c->store == 0
-                     ? " for clients that are no user of this cluster: see flotilla user create"
+                     ? " for clients that are not users of this cluster: see flotilla user create"
                      : "");
     else if (rc == ERR_UPGRADE_REQUIRED)
-        snprintf(text, sizeof text, "frame version %u is not spoken here, %u is",
+        snprintf(text, sizeof text, "frame version %u is not supported; this node uses version %u",
                  (unsigned)pending.data[4], (unsigned)NET_FRAME_VERSION);
     else
         snprintf(text, sizeof text,
@@ -197,7 +198,7 @@ static void handle_push(struct net_conn *c, const struct net_frame *f)
     if (c->gateway) {
         s->stats.protocol_errors++;
         net_hello_refuse(c, ERR_PERMISSION_DENIED,
-                         "only stores send pushes, and your certificate is that of a gateway");
+                         "only stores send pushes, and you have a gateway certificate");
         return;
     }
     s->stats.pushes++;
@@ -242,7 +243,7 @@ static void handle_frame(struct net_conn *c, const struct net_frame *f)
     default: /* clients send neither responses nor errors */
         c->server->stats.protocol_errors++;
         net_hello_refuse(c, ERR_INVALID_ARGUMENT,
-                         "a server takes requests, cancels and pings alone");
+                         "unexpected frame: a server accepts only requests, cancels and pings");
     }
 }
 
@@ -539,7 +540,7 @@ uint64_t net_conn_check_timeouts(struct net_conn *c, uint64_t now)
     /* Only an idle peer gets an error frame with the reason. A slow peer would not read the frame anyway. */
     if (c->state == NET_CONN_OPEN && c->inflight == 0 && closed_count == &stats->idle_closed)
         close_with_reason(
-            c, "this connection was idle for too long; what it has not answered was not done");
+            c, "this connection was idle for too long; unanswered requests were not executed");
     else
         net_conn_close(c);
     return 0;

@@ -237,7 +237,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     struct net_peers *p = c->peers;
     struct hello h;
     if (f->kind != NET_FRAME_RESPONSE || f->method != NET_HELLO || !hello_read(f->body, &h)) {
-        fail(c, "it answers hello with something else");
+        fail(c, "it sent an invalid response to the hello request");
         return;
     }
     if (!is_intended_store(c, &h)) {
@@ -288,9 +288,9 @@ static void handle_frame(struct peers_conn *c, const struct net_frame *f)
     else if (c->store->state == NET_PEER_HELLO)
         handle_hello(c, f);
     else if (f->kind == NET_FRAME_RESPONSE && !net_peers_handle_response(c->store, f))
-        fail(c, "it answers what was not asked");
+        fail(c, "it sent a response that matches no request");
     else if (f->kind != NET_FRAME_RESPONSE && f->kind != NET_FRAME_PING)
-        fail(c, "it sends what only a client sends");
+        fail(c, "it sent a frame that only clients may send");
 }
 
 /* Handles all complete frames. Callbacks may detach the connection meanwhile. */
@@ -305,7 +305,7 @@ static void handle_frames(struct peers_conn *c)
         if (rc == ERR_SHORT)
             return;
         if (rc != ERR_OK) {
-            fail(c, "it sends no frames of ours; check the address");
+            fail(c, "it sent an invalid frame; check the address");
             return;
         }
         c->at += size;
@@ -338,7 +338,7 @@ static void conn_read(void *user, size_t len, err_t rc)
     if (c->store == NULL)
         return;
     if (len == 0 || c->no_memory) {
-        fail(c, c->no_memory                  ? "no memory to read into"
+        fail(c, c->no_memory                  ? "no memory for the receive buffer"
                 : rc == ERR_CLOSED            ? "it closed the connection"
                 : rc == ERR_PERMISSION_DENIED ? tls_refusal(c->peers)
                                               : err_name(rc));

@@ -451,13 +451,13 @@ TEST(peers_refuse_malformed_hello_responses)
     } rows[] = {
         { "\x0a\0\x10\x01\x1a\x10", 6, cluster_other, "a node of another cluster" },
         { "\x0a\0\x10\x02\x1a\x10", 6, cluster_ours, "it speaks protocol 2" },
-        { "\x10\x01\x1a\x10", 4, cluster_ours, "something else" }, /* without a Status */
+        { "\x10\x01\x1a\x10", 4, cluster_ours, "invalid response" }, /* without a Status */
         /* with two Statuses */
-        { "\x0a\0\x0a\0\x10\x01\x1a\x10", 8, cluster_ours, "something else" },
+        { "\x0a\0\x0a\0\x10\x01\x1a\x10", 8, cluster_ours, "invalid response" },
         /* with an error code in the Status */
         { "\x0a\x02\x08\x0d\x10\x01\x1a\x10", 8, cluster_ours, "it refuses us" },
         /* with a cluster id that is longer than the message */
-        { "\x0a\0\x10\x01\x1a\x70", 6, cluster_ours, "something else" },
+        { "\x0a\0\x10\x01\x1a\x70", 6, cluster_ours, "invalid response" },
     };
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         begin(36, /* nodes */ 2);

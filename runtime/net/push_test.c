@@ -134,7 +134,7 @@ TEST(net_server_refuses_pushes_of_gateways)
     push(&p, NET_RAFT, BYTES("x"));
     struct net_status s = wait_refused(&p);
     CHECK_EQ(s.code, ERR_PERMISSION_DENIED);
-    CHECK(message_has(s.message, "your certificate is that of a gateway"));
+    CHECK(message_has(s.message, "you have a gateway certificate"));
     CHECK_EQ(f->pushes, 0);
     peer_end(&p);
     the_env()->ops = plain_ops;

@@ -221,8 +221,8 @@ static void evict(struct net_conn *c)
 {
     c->server->stats.idle_closed++;
     net_hello_refuse(c, ERR_UNAVAILABLE,
-                     "this connection was idle, and the node needs its place for another one; "
-                     "what it has not answered was not done");
+                     "this connection was idle, and the node closed it to accept a new one; "
+                     "unanswered requests were not executed");
 }
 
 bool net_server_evict_idle(struct net_server *s)
@@ -320,7 +320,7 @@ static void accepted(void *user, struct env_stream *stream)
         logger_warn(s->log, "a connection was not admitted", logger_text("peer", peer.address),
                     logger_u64("uid", peer.uid));
         refuse(c, ERR_PERMISSION_DENIED,
-               "you may not connect here; ask for the right user or address");
+               "you may not connect here; run the command as root, or as the node's system user");
     } else if (s->clients > s->limits.connections_max && s->before_hello_count > NET_HELLO_SPARE) {
         /* Stores have no limit, and only the hello shows whether a peer is a store. So above connections_max, up to
          * NET_HELLO_SPARE connections may still wait for their hello. If there are more, the oldest of them is
@@ -451,7 +451,7 @@ void net_server_disconnect_all(struct net_server *server)
         struct net_conn *c = container_of(node, struct net_conn, link);
         if (c->state == NET_CONN_OPEN)
             net_hello_refuse(c, ERR_UNAVAILABLE,
-                             "the node is stopping; what it has not answered was not done");
+                             "the node is stopping; unanswered requests were not executed");
     }
 }
 

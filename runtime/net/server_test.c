@@ -412,7 +412,7 @@ TEST(net_server_treats_a_client_as_a_stranger_while_it_has_no_rights)
     peer_request(&p, ECHO, 4, bytes_from(large, sizeof large));
     WAIT(peer_frame(&p, &frame));
     CHECK_EQ(frame.kind, NET_FRAME_ERROR);
-    CHECK(message_has(status_of(&frame).message, "no user of this cluster"));
+    CHECK(message_has(status_of(&frame).message, "not users of this cluster"));
     peer_end(&p);
     finish();
 }

@@ -96,6 +96,6 @@ void node_ballast_keep(struct env *env, struct logger *log, const char *data_dir
         logger_warn(log, "no room for the ballast: a full disk would be hard to recover from",
                     logger_u64("ballast_bytes", bytes), logger_u64("available_bytes", available));
     if (rc != ERR_OK)
-        logger_warn(log, "the ballast could not be kept", logger_text("path", path),
+        logger_warn(log, "could not create or resize the ballast file", logger_text("path", path),
                     logger_err(&e));
 }

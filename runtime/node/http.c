@@ -116,10 +116,10 @@ static const char *why_forbidden(const struct node_http *h, struct MHD_Connectio
                "encrypts, or if http.allow_remote_page is set.\nOr use a tunnel: ssh -L "
                "7780:ADDRESS:PORT MACHINE, and then http://localhost:7780/\n";
     if (!is_name_allowed(h, c, head))
-        return "This node does not know the name that the address has. Use localhost, or an IP "
+        return "The host name in the URL is not one of this node's names. Use localhost, or an IP "
                "address.\n";
     if ((is_page || head->is_encrypted) && web_is_from_other_site(&origin))
-        return "Pages of other sites may not use this.\n";
+        return "Cross-site requests are not allowed.\n";
     return NULL;
 }
 
@@ -374,7 +374,9 @@ static err_t parse_address(const char *text, struct sockaddr_storage *ret, struc
         }
     }
     return err_set(e, ERR_INVALID_ARGUMENT,
-                   "http.address \"%s\" is no address: write for example \"127.0.0.1:7780\"", text);
+                   "http.address \"%s\" is not a valid address: write for example "
+                   "\"127.0.0.1:7780\"",
+                   text);
 }
 
 /* Sets `address` to the configured address. If its port is 0, replaces it by the port that the system has chosen. */

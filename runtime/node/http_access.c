@@ -11,8 +11,8 @@ err_t http_access_find_namespace(struct node *n, const char *name, struct storag
     err_t rc = node_pd_client_find_namespace(n->pd_client, BYTES(name), ret);
     if (rc == ERR_NOT_FOUND)
         return err_set(e, rc,
-                       "there is no such namespace: flotilla namespace create assertions --mode "
-                       "assertion makes the usual one");
+                       "there is no such namespace: to create the default one, run flotilla "
+                       "namespace create assertions --mode assertion");
     return rc == ERR_OK ? rc
                         : err_set(e, rc, "the namespace is not known here yet: try again soon");
 }

@@ -92,7 +92,7 @@ enum assertion_fault http_assertions_add_records(struct bytes json, struct buf *
         if (f == ASSERTION_NONE)
             pb_append_item(message, 3, buf_bytes(&record));
         else if (is_list)
-            err_wrap(e, e->code, "assertion %zu of the list, none of which was stored", i);
+            err_wrap(e, e->code, "nothing was stored because of assertion %zu of the list", i);
     }
     buf_free(&record);
     value_free(parsed);
@@ -174,8 +174,8 @@ static unsigned make_query(const struct http_request *r, struct buf *out)
         return 0;
     return http_assertions_error(
         ERR_INVALID_ARGUMENT, "INVALID_ARGUMENT",
-        "arguments are namespace, subject and predicate (not empty), order (newest, oldest), "
-        "limit and at (numbers), and after (the `next` of the page before), each once",
+        "arguments are namespace, subject and predicate (not empty), order (newest, oldest), limit "
+        "and at (numbers), and after (the `next` value of the previous page), each once",
         out);
 }
 

@@ -60,7 +60,7 @@ err_t node_init(const struct node_options *o, struct err *e)
     err_t rc = config_check(o->config, e);
     if (rc == ERR_OK && o->config->cluster.join[0] != 0)
         rc = err_set(e, ERR_INVALID_ARGUMENT,
-                     "cluster.join is set: this node must first get its number from the cluster");
+                     "cluster.join is set: this node must first get its store id from the cluster");
     if (rc != ERR_OK)
         return rc;
     struct storage_ident ident = { .store_id = o->config->init.store_id,

@@ -379,15 +379,15 @@ static err_t check_encryption(const struct process *p, struct err *e)
     if (p->tls != NULL && tls_is_for_clients(p->tls))
         return err_set(
             e, ERR_INVALID_ARGUMENT,
-            "%s: this certificate is only for clients, and nobody would accept this node "
-            "with it: set tls.cert_file to one of flotilla cert node",
+            "%s: this certificate is only for clients, and nobody would accept this node with it: "
+            "set tls.cert_file to a certificate made with flotilla cert node",
             c->tls.cert_file);
     if (p->tls != NULL && tls_is_of_gateway(p->tls) && !config_is_gateway(c))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "role is \"store\", and this node's certificate is that of a gateway: %s",
+                       "role is \"store\", but this node has a gateway certificate: %s",
                        p->renews_certificates
                            ? "set another data_dir, and run flotilla init with a new token"
-                           : "set tls.cert_file to one of flotilla cert node");
+                           : "set tls.cert_file to a certificate made with flotilla cert node");
     return !config_needs_certificates(c)
                ? ERR_OK
                : err_set(e, ERR_INVALID_ARGUMENT,
@@ -406,7 +406,7 @@ static void warn_about_memory_limit(const struct process *p)
     uint64_t machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     if (p->config->memory_bytes > machine_bytes)
         logger_warn(p->log,
-                    "memory_bytes is more than this machine has: the system may end the node",
+                    "memory_bytes is more than this machine has: the OOM killer may kill the node",
                     logger_u64("memory_bytes", p->config->memory_bytes),
                     logger_u64("machine_bytes", machine_bytes));
 }

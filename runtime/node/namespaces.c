@@ -81,8 +81,8 @@ static err_t choose_mode(struct node_namespaces *n, struct node_namespace_create
     if (strcmp(mode, "assertion") != 0 && !assertion_row_mode(mode, &buckets))
         return err_set(
             &c->error, ERR_INVALID_ARGUMENT,
-            "\"%.*s\" is no mode: use \"strong\", \"eventual\", \"hash:64\" for keys that are spread "
-            "over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
+            "\"%.*s\" is not a valid mode: use \"strong\", \"eventual\", \"hash:64\" for keys that "
+            "are spread over 64 buckets (1 to %d), or \"assertion:64\" for signed assertions in 64 "
             "buckets (1 to %d)",
             (int)(c->mode.len < 24 ? c->mode.len : 24), (const char *)c->mode.data,
             HASHED_BUCKETS_MAX, ASSERTION_BUCKETS_MAX);
@@ -101,7 +101,8 @@ static err_t check_request(struct node_namespaces *n, struct node_namespace_crea
     }
     if (!is_valid_name)
         return err_set(&c->error, ERR_INVALID_ARGUMENT,
-                       "a namespace's name is 1 to %d of a-z, 0-9, _ and -", NAME_MAX_LEN);
+                       "a namespace name must have 1 to %d characters from a-z, 0-9, _ and -",
+                       NAME_MAX_LEN);
     err_t rc = choose_mode(n, c);
     if (rc == ERR_OK && c->restoring)
         rc = check_cluster_version(n, PD_VERSION_RESTORE, c);

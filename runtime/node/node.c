@@ -198,7 +198,7 @@ static void reloaded(void *user, err_t rc, const char *message, bool changed)
 {
     struct node *n = user;
     if (rc != ERR_OK)
-        logger_error(n->log, "the scripts were not reloaded, the old ones run on",
+        logger_error(n->log, "the scripts were not reloaded, the old ones stay active",
                      logger_text("reason", message));
     else
         logger_info(n->log, "scripts reloaded", logger_bool("changed", changed));
@@ -446,16 +446,15 @@ static void advertise(struct node *n)
         n->numeric[0] = 0;
         logger_warn(
             n->log,
-            "the name under which this node is announced is not known here: clients are not led "
-            "to it",
+            "could not resolve this node's advertised address: clients are not directed to it",
             logger_err(&e));
     }
     if (config_is_any_address(address)) {
         snprintf(n->advertised, sizeof n->advertised, "%s", n->numeric);
         logger_info(
             n->log,
-            "other nodes are told the first address of this machine: set advertise_address if "
-            "that is not how they reach it",
+            "advertising the first address of this machine: set advertise_address if other nodes "
+            "cannot reach it there",
             logger_text("address", n->advertised));
     }
     net_peers_set_own_address(n->peers, n->advertised);
@@ -475,9 +474,9 @@ static err_t check_peer(void *user, const struct env_peer *peer, uint64_t store,
      * sends the next list. */
     if (peer->is_gateway && known != NULL && known->incarnation != 0)
         return err_set(e, ERR_PERMISSION_DENIED,
-                       "you say that you are store %llu, and your certificate is that of a "
-                       "gateway: a store joins with a token of its own, or uses a certificate of "
-                       "flotilla cert node",
+                       "you claim to be store %llu, but have a gateway certificate: a store joins "
+                       "with a token of its own, or uses a certificate made with flotilla cert "
+                       "node",
                        (unsigned long long)store);
     return node_check_peer(n, peer, /* is_node */ store != 0, e);
 }

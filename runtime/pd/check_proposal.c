@@ -44,7 +44,7 @@ static err_t check_split(const struct pd_region_view *r, struct bytes key, struc
         return err_set(e, ERR_INVALID_ARGUMENT, "the split key is longer than a key can be");
     if (key.len < 4)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the split key is cut off: it begins with four bytes of a namespace");
+                       "the split key is too short: it must begin with a 4-byte namespace id");
     if (bytes_compare(key, r->start_key) <= 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the split key is not after the region's start");
     if (!r->end_unbounded && bytes_compare(key, r->end_key) >= 0)
@@ -75,10 +75,11 @@ static err_t check_transfer(const struct pd_view *view, const struct pd_region_v
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu leads the region already", ID(to));
     const struct pd_store_view *s = pd_check_find_store(view, to);
     if (peer->behind >= PD_BEHIND_ALL && s != NULL && strcmp(s->state, "up") == 0)
-        return err_set(e, ERR_SERVER_IS_BUSY,
-                       "the leader of the region has not received anything from the replica on "
-                       "store %llu yet: again in a moment",
-                       ID(to));
+        return err_set(
+            e, ERR_SERVER_IS_BUSY,
+            "the leader of the region has not received anything from the replica on store %llu "
+            "yet: try again soon",
+            ID(to));
     if (!pd_check_is_caught_up(peer))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the replica on store %llu is not alive, or %llu entries behind", ID(to),
@@ -127,13 +128,14 @@ static err_t check_quota(const struct pd_view *view, uint64_t from, uint64_t to,
         outgoing += s->outgoing;
         if (takes_part && s->incoming + s->outgoing >= factor * PD_STORE_MOVES_MAX)
             return err_set(e, ERR_SERVER_IS_BUSY,
-                           "%u replicas come to store %llu or leave it already: later",
+                           "%u replicas are already moving to or from store %llu: try again later",
                            s->incoming + s->outgoing, ID(s->id));
     }
     /* The sum would count a move between two stores twice, so the greater number is used. */
     unsigned all = incoming > outgoing ? incoming : outgoing;
     if (all >= factor * PD_CLUSTER_MOVES_MAX)
-        return err_set(e, ERR_SERVER_IS_BUSY, "%u replicas are moving already: later", all);
+        return err_set(e, ERR_SERVER_IS_BUSY, "%u replicas are already moving: try again later",
+                       all);
     return ERR_OK;
 }
 
@@ -143,10 +145,11 @@ static err_t check_room(const struct pd_view *view, const struct pd_region_view 
     const struct pd_store_view *s = pd_check_find_store(view, to);
     if (pd_repair_has_room(s, r, free_min))
         return ERR_OK;
-    return err_set(e, ERR_FAILED_PRECONDITION,
-                   "store %llu has %llu bytes left of %llu: with this region less than %g %% "
-                   "(placement.free_min)",
-                   ID(to), ID(s->available_bytes), ID(s->capacity_bytes), 100 * free_min);
+    return err_set(
+        e, ERR_FAILED_PRECONDITION,
+        "store %llu has %llu bytes free of %llu: this region would leave less than %g %% "
+        "(placement.free_min)",
+        ID(to), ID(s->available_bytes), ID(s->capacity_bytes), 100 * free_min);
 }
 
 /* ---- The number of replicas ---------------------------------------------------------------- */
@@ -200,8 +203,8 @@ static err_t check_target(const struct pd_view *view, const struct pd_region_vie
     if (peer != NULL && !peer->learner)
         return err_set(e, ERR_ALREADY_EXISTS, "store %llu has a replica already", ID(to));
     if (peer == NULL && r->peer_count == RAFT_MAX_PEERS)
-        return err_set(e, ERR_FAILED_PRECONDITION, "the region has %d replicas, and no more fit",
-                       RAFT_MAX_PEERS);
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "the region already has the maximum of %d replicas", RAFT_MAX_PEERS);
     return check_room(view, r, to, free_min, e);
 }
 
@@ -217,7 +220,7 @@ static err_t check_move(const struct pd_view *view, const struct pd_region_view 
                        ID(r->from), ID(r->to));
     if (from == to)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "a move has a source and a target, or one of them, and they are two stores");
+                       "a move needs a source store, a target store or both, and they must differ");
     if (from != 0 && pd_check_find_peer(r, from) == NULL)
         return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica of it", ID(from));
     err_t rc = to != 0 ? check_target(view, r, to, config->free_min, e)
@@ -246,7 +249,8 @@ static err_t check_swap(const struct pd_view *view, const struct pd_region_view 
     const struct pd_peer_view *promoted = to != 0 ? pd_check_find_peer(r, to) : NULL;
     const struct pd_peer_view *demoted = from != 0 ? pd_check_find_peer(r, from) : NULL;
     if (to != 0 && (promoted == NULL || !promoted->learner))
-        return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no replica that learns", ID(to));
+        return err_set(e, ERR_FAILED_PRECONDITION, "store %llu has no learner of the region",
+                       ID(to));
     if (promoted != NULL && !pd_check_is_caught_up(promoted))
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the replica on store %llu has not caught up: %llu entries behind", ID(to),
@@ -287,12 +291,13 @@ static err_t check_step(const struct pd_view *view, const struct pd_region_view 
     uint64_t from = p->from_store, to = p->to_store;
     if (r->from == 0 && r->to == 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
-                       "the region has no directive that this could be a step of: move first");
+                       "the region has no directive for this step: propose a move first");
     /* A step names the source of the directive, its target, or both. */
     if ((from != 0 && from != r->from) || (to != 0 && to != r->to) || (from == 0 && to == 0))
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the region's directive goes from %llu to %llu, this from %llu to %llu",
-                       ID(r->from), ID(r->to), ID(from), ID(to));
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "the region's directive is from store %llu to %llu, but this step is from %llu to %llu",
+            ID(r->from), ID(r->to), ID(from), ID(to));
     switch (p->kind) {
     case PD_ADD:
         return check_add(view, r, to, config->free_min, e);
@@ -313,7 +318,7 @@ static err_t check_region(const struct pd_region_view *r, const struct pd_propos
     if (r == NULL)
         return err_set(e, ERR_REGION_NOT_FOUND, "there is no region %llu", ID(p->region_id));
     if (p->reason[0] == '\0')
-        return err_set(e, ERR_INVALID_ARGUMENT, "a proposal carries a reason");
+        return err_set(e, ERR_INVALID_ARGUMENT, "a proposal must have a reason");
     if (p->conf_ver != r->conf_ver || p->version != r->version)
         return err_set(e, ERR_EPOCH_NOT_MATCH, "the region has changed since the view was taken");
     if (p->kind == PD_CANCEL)
@@ -321,7 +326,7 @@ static err_t check_region(const struct pd_region_view *r, const struct pd_propos
     if (r->busy)
         return err_set(e, ERR_SERVER_IS_BUSY, "a step of the region is under way: wait for it");
     if (r->leader_store == 0 || r->reported_ms > PD_REPORT_AGE_MAX_MS)
-        return err_set(e, ERR_UNAVAILABLE, "the region has no known leader: again in a moment");
+        return err_set(e, ERR_UNAVAILABLE, "the region has no known leader: try again soon");
     return ERR_OK;
 }
 
@@ -360,7 +365,7 @@ err_t pd_check_merge(const struct pd_region_view *left, const struct pd_region_v
                      struct err *e)
 {
     if (right == NULL)
-        return err_set(e, ERR_FAILED_PRECONDITION, "no region is known after it");
+        return err_set(e, ERR_FAILED_PRECONDITION, "the region has no known right neighbour");
     if (right->busy || right->from != 0 || right->to != 0)
         return err_set(e, ERR_SERVER_IS_BUSY, "its neighbour, region %llu, is being changed",
                        ID(right->id));
@@ -373,7 +378,7 @@ err_t pd_check_merge(const struct pd_region_view *left, const struct pd_region_v
     if (left->replicas != right->replicas)
         return err_set(
             e, ERR_FAILED_PRECONDITION,
-            "its keys are to have %u replicas, and those of its neighbour, region %llu, %u",
+            "the region is configured for %u replicas, but its neighbour, region %llu, for %u",
             left->replicas, ID(right->id), right->replicas);
     /* Both regions must have only voters, on the same stores. */
     bool same_stores = left->peer_count == right->peer_count;

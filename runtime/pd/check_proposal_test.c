@@ -82,7 +82,7 @@ TEST(check_d12_split_keys_lie_strictly_inside)
     r.end_unbounded = true;
     expect(&r, p, ERR_OK, "");
     p.split_key.len = 3;
-    expect(&r, p, ERR_INVALID_ARGUMENT, "cut off");
+    expect(&r, p, ERR_INVALID_ARGUMENT, "too short");
     p.split_key.len = 4100; /* REGION_KEY_MAX */
     expect(&r, p, ERR_OK, "");
     p.split_key.len = 4101;
@@ -96,7 +96,7 @@ TEST(check_refuses_proposals_without_region_reason_or_epoch)
     expect(&r, p, ERR_OK, "");
     expect(NULL, p, ERR_REGION_NOT_FOUND, "no region 7");
     p.reason[0] = '\0';
-    expect(&r, p, ERR_INVALID_ARGUMENT, "carries a reason");
+    expect(&r, p, ERR_INVALID_ARGUMENT, "must have a reason");
     p = proposal(PD_MOVE, 1, 4);
     p.version = 4;
     expect(&r, p, ERR_EPOCH_NOT_MATCH, "has changed");
@@ -115,7 +115,7 @@ TEST(check_moves_need_a_replica_and_a_suitable_store)
 {
     struct pd_region_view r = fresh_region();
     expect(&r, proposal(PD_MOVE, 1, 2), ERR_ALREADY_EXISTS, "store 2 has a replica");
-    expect(&r, proposal(PD_MOVE, 4, 4), ERR_INVALID_ARGUMENT, "two stores");
+    expect(&r, proposal(PD_MOVE, 4, 4), ERR_INVALID_ARGUMENT, "must differ");
     expect(&r, proposal(PD_MOVE, 4, 6), ERR_FAILED_PRECONDITION, "store 4 has no replica");
     expect(&r, proposal(PD_MOVE, 1, 9), ERR_NOT_FOUND, "no store 9");
     expect(&r, proposal(PD_MOVE, 1, 5), ERR_FAILED_PRECONDITION, "store 5 is down");
@@ -208,18 +208,18 @@ TEST(check_d77_repairs_have_their_own_limit)
     /* Store 4 is at its limit for ordinary moves, but must still accept repairs. A move is a repair if it only adds a
      * replica, or if its source is down. */
     stores[3].incoming = PD_STORE_MOVES_MAX;
-    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "come to store 4");
+    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "to or from store 4");
     expect(&r, proposal(PD_MOVE, NO_STORE, 4), ERR_OK, "");
     stores[0].state = "down";
     expect(&r, proposal(PD_MOVE, 1, 4), ERR_OK, "");
     /* now store 4 is at its limit for repairs too */
     stores[3].incoming = 2 * PD_STORE_MOVES_MAX;
-    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "come to store 4");
+    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "to or from store 4");
     /* The cluster is at its limit for moves, but not at that for repairs. */
     stores[0].state = "up";
     stores[3].incoming = 0;
     stores[5].incoming = PD_CLUSTER_MOVES_MAX;
-    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "are moving already");
+    expect(&r, proposal(PD_MOVE, 1, 4), ERR_SERVER_IS_BUSY, "already moving:");
     expect(&r, proposal(PD_MOVE, NO_STORE, 4), ERR_OK, "");
     /* a move between two stores counts once for the cluster */
     stores[5].incoming = stores[4].outgoing = PD_CLUSTER_MOVES_MAX - 1;
@@ -233,9 +233,9 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_FAILED_PRECONDITION, "no directive");
     /* The directive moves the replica of store 1 to store 4. First store 4 must get a learner. */
     r.from = 1, r.to = 4;
-    expect(&r, proposal(PD_ADD, NO_STORE, 6), ERR_INVALID_ARGUMENT, "directive goes from 1 to 4");
+    expect(&r, proposal(PD_ADD, NO_STORE, 6), ERR_INVALID_ARGUMENT, "is from store 1 to 4");
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_OK, "");
-    expect(&r, proposal(PD_SWAP, 1, 4), ERR_FAILED_PRECONDITION, "no replica that learns");
+    expect(&r, proposal(PD_SWAP, 1, 4), ERR_FAILED_PRECONDITION, "has no learner");
     /* Store 4 has its learner. Store 1 must give the leadership to a voter that has caught up. */
     r.peer_count = 4;
     expect(&r, proposal(PD_ADD, NO_STORE, 4), ERR_ALREADY_EXISTS, "has a replica already");
@@ -250,7 +250,7 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
            "1025 entries behind");
     /* the leader is new, and has no acknowledgement from this replica yet */
     peers[1].behind = PD_BEHIND_ALL;
-    expect(&r, proposal(PD_TRANSFER_LEADER, NO_STORE, 2), ERR_SERVER_IS_BUSY, "again in a moment");
+    expect(&r, proposal(PD_TRANSFER_LEADER, NO_STORE, 2), ERR_SERVER_IS_BUSY, "try again soon");
     peers[1].behind = 0;
     /* Store 2 leads. The votes are swapped when the learner has caught up. */
     peers[0].leader = false, peers[1].leader = true, r.leader_store = 2;
@@ -263,8 +263,7 @@ TEST(check_steps_belong_to_a_directive_and_come_in_order)
     /* After the swap, the replica on store 1 can be removed. */
     peers[0].learner = true, peers[3].learner = false;
     expect(&r, proposal(PD_REMOVE, 1, NO_STORE), ERR_OK, "");
-    expect(&r, proposal(PD_REMOVE, NO_STORE, NO_STORE), ERR_INVALID_ARGUMENT,
-           "directive goes from");
+    expect(&r, proposal(PD_REMOVE, NO_STORE, NO_STORE), ERR_INVALID_ARGUMENT, "directive is from");
     r.from = r.to = 0; /* the directive has ended */
     expect(&r, proposal(PD_CANCEL, NO_STORE, NO_STORE), ERR_NOT_FOUND, "no directive");
 }

@@ -123,7 +123,7 @@ static void put_catalog(struct pd *pd, const struct pd_cursor *store_cursor,
     /* ERR_CATALOG_CURSOR_AHEAD is harmless. It means that this node is no longer the PD leader, but has not noticed
      * yet. The store that sent the heartbeat has a newer catalog from the new PD leader, and ignores this response. */
     if (rc != ERR_OK && rc != ERR_CATALOG_CURSOR_AHEAD)
-        logger_warn(pd->log, "a store cannot follow the catalog", logger_err(&e));
+        logger_warn(pd->log, "could not send route catalog updates to a store", logger_err(&e));
 }
 
 /* ---- Locations ---------------------------------------------------------------------------- */

@@ -169,7 +169,7 @@ static void handle_reports(struct pd *pd, uint64_t store, struct bytes heartbeat
         /* A report with a term claims to be from the region's leader, so the leader must be on the sending store. */
         if (rc == ERR_OK && report.term != 0 && report.region.leader_store != store)
             rc = err_set(&e, ERR_INVALID_ARGUMENT,
-                         "store %llu reports region %llu as its leader, and has no replica of it",
+                         "store %llu claims to lead region %llu, but has no replica of it",
                          ID(store), ID(report.region.id));
         if (rc == ERR_OK) {
             drop_invalid_split_keys(pd, &report);

@@ -433,10 +433,9 @@ err_t pd_metadata_apply(struct pd_metadata *m, struct bytes in, struct pd_respon
     if (rc != ERR_OK)
         return rc;
     if (response.term < m->term)
-        return err_set(
-            e, ERR_FAILED_PRECONDITION,
-            "the response is from the PD leader of term %llu, and that of term %llu is known",
-            (unsigned long long)response.term, (unsigned long long)m->term);
+        return err_set(e, ERR_FAILED_PRECONDITION,
+                       "stale response from the PD leader of term %llu: the current term is %llu",
+                       (unsigned long long)response.term, (unsigned long long)m->term);
     *ret = response;
     if (pd_next_item(&stores_in, PD_RESPONSE_STORE, &item)) {
         rc = pd_metadata_read_stores(m, in, e);

@@ -178,7 +178,7 @@ TEST(pd_splits_where_a_region_may_be_split)
     struct pd_proposal p = proposal(f, right.id, PD_SPLIT, NO_STORE, NO_STORE);
     CHECK_EQ(buf_append(&p.split_key, BYTES("nnnnbbother")), ERR_OK);
     CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_INVALID_ARGUMENT);
-    CHECK_CONTAINS(e.msg, "is never divided");
+    CHECK_CONTAINS(e.msg, "cannot be divided");
     buf_free(&p.split_key);
     /* Policies do not see a middle key at which the region cannot be split. */
     fixture_region(f, right.id)->view.middle_key = BYTES("nnnnbbother");
@@ -464,7 +464,7 @@ TEST(pd_merges_a_region_with_its_right_neighbour)
     /* the last region has no right neighbour */
     p = proposal(f, f->regions[1].view.id, PD_MERGE, NO_STORE, NO_STORE);
     CHECK_EQ(pd_propose(f->pd, &p, "test", &e), ERR_FAILED_PRECONDITION);
-    CHECK_CONTAINS(e.msg, "no region is known after it");
+    CHECK_CONTAINS(e.msg, "no known right neighbour");
     /* two regions with different leaders are not merged */
     fixture_region(f, FIRST_REGION)->view.leader_store = 2;
     fixture_run(f, SECOND);

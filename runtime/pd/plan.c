@@ -297,11 +297,13 @@ static err_t begin_proposal(struct pd *pd, const struct pd_proposal *p,
     bool has_moved = !bytes_equal(buf_bytes(&aligned.split_key), proposed);
     /* The proposed key was in the region, but aligning has moved it to the region's start or out of the region. Say so:
      * the general check would complain about a key that nobody has proposed. */
-    err_t rc = has_moved && !is_inside && contains_key(&r->view, proposed)
-                   ? err_set(e, ERR_INVALID_ARGUMENT,
-                             "the region cannot be split at this key: the bucket or shard that has "
-                             "it is never divided; name a key of another one")
-                   : check_and_begin(pd, &aligned, origin, e);
+    err_t rc =
+        has_moved && !is_inside && contains_key(&r->view, proposed)
+            ? err_set(
+                  e, ERR_INVALID_ARGUMENT,
+                  "the region cannot be split at this key: a bucket or shard cannot be divided; "
+                  "choose a key in another bucket or shard")
+            : check_and_begin(pd, &aligned, origin, e);
     buf_free(&aligned.split_key);
     return rc;
 }
@@ -434,7 +436,7 @@ static void plan_done(void *user, const struct pd_plan *plan)
     snprintf(d->notes, sizeof d->notes, "%s", plan->notes != NULL ? plan->notes : "");
     if (plan->rc != ERR_OK) {
         pd->stats.failed++;
-        logger_warn(pd->log, "the policies made no plan: the built-in policy does what is urgent",
+        logger_warn(pd->log, "the policies failed: the built-in policy does only urgent repairs",
                     logger_text("error", err_name(plan->rc)), logger_text("reason", d->error));
         run_built_in_policy(pd, d, /* fallback */ true);
     }
@@ -534,8 +536,8 @@ err_t pd_set_desired_state(struct pd *pd, uint64_t store_id, enum pd_desired_sta
         return err_set(
             e, ERR_FAILED_PRECONDITION,
             store->saved_state == PD_STORE_DRAINING
-                ? "store %llu still has %zu regions: it is drained when other stores have "
-                  "taken them; if those have replicas of them already, add a store"
+                ? "store %llu still has %zu regions: wait until they have moved; if all other "
+                  "stores already have replicas of them, add a store"
                 : "store %llu is alive and has %zu regions: drain it first, and remove it "
                   "when it is empty; or stop it, and try again 10 seconds later",
             (unsigned long long)store_id, replicas);

@@ -155,7 +155,8 @@ static bool next_vote_change(const struct pd_view *view, const struct pd_region_
         snprintf(ret->reason, sizeof ret->reason, "the replica on store %llu has caught up",
                  ID(to));
         if (to == 0)
-            snprintf(ret->reason, sizeof ret->reason, "store %llu is to go", ID(r->from));
+            snprintf(ret->reason, sizeof ret->reason, "the replica on store %llu is being removed",
+                     ID(r->from));
     }
     return true;
 }
@@ -172,8 +173,7 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
         replace_reason(s, config->down_ms < SILENT_MS ? config->down_ms : SILENT_MS);
     if (why_lost != NULL) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
-        snprintf(ret->reason, sizeof ret->reason, "store %llu, where it was to go, is %s",
-                 ID(r->to), why_lost);
+        snprintf(ret->reason, sizeof ret->reason, "target store %llu is %s", ID(r->to), why_lost);
         return true;
     }
     /* after the directive is cancelled, the next plan may find a store that has room */
@@ -185,7 +185,7 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
     }
     if (target_peer == NULL) {
         *ret = make_proposal(r, PD_ADD, NO_STORE, r->to);
-        snprintf(ret->reason, sizeof ret->reason, "a replica is to come to store %llu", ID(r->to));
+        snprintf(ret->reason, sizeof ret->reason, "adding a replica on store %llu", ID(r->to));
         return true;
     }
     return pd_check_is_caught_up(target_peer) && next_vote_change(view, r, r->to, ret);

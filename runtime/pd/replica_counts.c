@@ -170,7 +170,7 @@ void pd_replicas_save(struct pd_replicas *r, struct pd_rows *rows)
 err_t pd_check_replicas(struct pd *pd, uint32_t replicas, struct err *e)
 {
     if (replicas > PD_REPLICAS_MAX)
-        return err_set(e, ERR_INVALID_ARGUMENT, "a namespace has 1 to %d replicas, not %u",
+        return err_set(e, ERR_INVALID_ARGUMENT, "a namespace must have 1 to %d replicas, not %u",
                        PD_REPLICAS_MAX, replicas);
     return pd_check_version(pd, PD_VERSION_REPLICAS, e);
 }

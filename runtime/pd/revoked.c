@@ -40,10 +40,11 @@ err_t pd_revoked_add(struct pd_revoked *r, const struct pd_revocation *one, stru
 {
     struct pd_revocation *known = find(r, one);
     if (known == NULL && r->count >= PD_REVOKED_MAX)
-        return err_set(e, ERR_RESOURCE_EXHAUSTED,
-                       "there are %d revocations: take back those whose certificates have expired, "
-                       "with flotilla cert unrevoke",
-                       PD_REVOKED_MAX);
+        return err_set(
+            e, ERR_RESOURCE_EXHAUSTED,
+            "the limit of %d revocations is reached: remove those of expired certificates with "
+            "flotilla cert unrevoke",
+            PD_REVOKED_MAX);
     if (known != NULL)
         *known = *one;
     else

@@ -83,9 +83,9 @@ static err_t check_identity(const struct pd_store_status *s, const struct pd_hea
     if (s->store.incarnation != 0 && s->store.incarnation != store->incarnation)
         return err_set(
             e, ERR_ALREADY_EXISTS,
-            "store %llu is known with another data directory (%016llx, this one is %016llx), "
-            "whose acknowledged data is missing here: remove store %llu from the cluster, then "
-            "add this machine as a new store with flotilla init --join",
+            "store %llu is registered with another data directory (%016llx, this one is %016llx), "
+            "so acknowledged writes are missing here: remove store %llu from the cluster, then add "
+            "this machine as a new store with flotilla init --join",
             (unsigned long long)store->id, (unsigned long long)s->store.incarnation,
             (unsigned long long)store->incarnation, (unsigned long long)store->id);
     if (store->gateway && !s->store.gateway)

@@ -20,7 +20,7 @@ TEST(stores_d24_another_directory_with_a_known_id_is_refused)
                         wiped = heartbeat(3, 222, "127.0.0.1:1");
     CHECK_OK(pd_stores_handle_heartbeat(&t, &first, SECOND, &e), e);
     CHECK_EQ(pd_stores_handle_heartbeat(&t, &wiped, SECOND, &e), ERR_ALREADY_EXISTS);
-    CHECK_CONTAINS(e.msg, "store 3 is known with another data directory");
+    CHECK_CONTAINS(e.msg, "store 3 is registered with another data directory");
     CHECK_CONTAINS(e.msg, "init --join");
     CHECK_EQ(pd_stores_find(&t, 3)->store.incarnation, 111);
     pd_stores_free(&t);
@@ -149,7 +149,7 @@ TEST(stores_d24_an_older_copy_is_refused)
     /* the copy starts after batch 41, but the store has already synced batch 90 */
     storage_starts_add(&copy.starts, /* id */ 12, /* began */ 41);
     CHECK_EQ(pd_stores_handle_heartbeat(&t, &copy, 0, &e), ERR_DATA_LOSS);
-    CHECK_CONTAINS(e.msg, "store 3 comes with an older copy of its data directory");
+    CHECK_CONTAINS(e.msg, "store 3 runs on an older copy of its data directory");
     /* the real store restarts, and is accepted */
     storage_starts_add(&heartbeat.starts, /* id */ 13, /* began */ 95);
     CHECK_OK(pd_stores_handle_heartbeat(&t, &heartbeat, 0, &e), e);

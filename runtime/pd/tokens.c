@@ -45,9 +45,11 @@ err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t 
         kept += !old->removed;
     }
     if (kept >= PD_TOKENS_MAX)
-        return err_set(e, ERR_RESOURCE_EXHAUSTED,
-                       "there are %d join tokens: wait until one has expired for a day",
-                       PD_TOKENS_MAX);
+        return err_set(
+            e, ERR_RESOURCE_EXHAUSTED,
+            "the limit of %d join tokens is reached: a token counts until one day after it "
+            "expires; try again later",
+            PD_TOKENS_MAX);
     append(t, token);
     return ERR_OK;
 }

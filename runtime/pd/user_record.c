@@ -374,8 +374,8 @@ err_t pd_users_grant(struct pd_users *u, struct bytes name, uint32_t right,
         return ERR_OK;
     }
     if (grant->prefix.len > PD_PREFIX_MAX)
-        return err_set(e, ERR_INVALID_ARGUMENT, "the prefix of a right has at most %d bytes",
-                       (int)PD_PREFIX_MAX);
+        return err_set(e, ERR_INVALID_ARGUMENT,
+                       "the key prefix of a right can have at most %d bytes", (int)PD_PREFIX_MAX);
     (void)grant_index(user, grant, &found);
     if (!found && user->grant_count == PD_GRANTS_MAX)
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
@@ -429,7 +429,7 @@ err_t pd_users_set_password(struct pd_users *u, struct bytes name, struct bytes 
                        (const char *)name.data);
     if (hash.len > 0 && !password_hash_is_valid(hash))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "this is no hash of a password: flotilla user password %.*s makes it",
+                       "invalid password hash: set the password with flotilla user password %.*s",
                        (int)name.len, (const char *)name.data);
     user->password = copy(u, hash);
     return ERR_OK;

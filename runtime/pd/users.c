@@ -62,10 +62,11 @@ static err_t check_caller(const struct pd_users *u, const struct pd_change *c, s
         return ERR_OK;
     const struct pd_user *caller = pd_users_find(u, c->by);
     if (u->count == 0 && c->kind == PD_CHANGE_CREATE && !bytes_equal(c->by, c->name))
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "the first user becomes the administrator, and you are \"%.*s\": create "
-                       "that user first, or you may do nothing afterwards",
-                       (int)c->by.len, (const char *)c->by.data);
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "the first user becomes the administrator, and you are \"%.*s\": create that user "
+            "first, or you would be locked out",
+            (int)c->by.len, (const char *)c->by.data);
     if (u->count > 0 && (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "\"%.*s\" is no administrator: only administrators change users",
@@ -79,19 +80,21 @@ static err_t import_users(struct pd_users *u, const struct pd_change *c, struct 
 {
     struct pd_users new;
     if (u->count > 0)
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "the cluster has users already: others are only copied into a cluster "
-                       "without any");
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "the cluster has users already: users can only be imported into a cluster that "
+            "has none");
     err_t rc = pd_users_read(c->imported, &new, e);
     if (rc != ERR_OK)
         return rc;
     const struct pd_user *caller = pd_users_find(&new, c->by);
     if (!c->is_trusted && (caller == NULL || (caller->rights & PD_RIGHT_ADMIN) == 0)) {
         pd_users_free(&new);
-        return err_set(e, ERR_FAILED_PRECONDITION,
-                       "you are \"%.*s\", who is no administrator among these users, and could do "
-                       "nothing afterwards: use the certificate of one",
-                       (int)c->by.len, (const char *)c->by.data);
+        return err_set(
+            e, ERR_FAILED_PRECONDITION,
+            "you (\"%.*s\") are not an administrator among the imported users, and would be locked "
+            "out: use an administrator's certificate",
+            (int)c->by.len, (const char *)c->by.data);
     }
     pd_users_free(u);
     *u = new;
@@ -127,11 +130,11 @@ static err_t put_users(struct pd_user_writer *w, struct pd_rows *rows, struct er
     w->users.version = w->system.stamp(w->system.self);
     pd_users_put(&row, &w->users);
     if (row.len > PD_USERS_BYTES_MAX)
-        rc =
-            err_set(e, ERR_RESOURCE_EXHAUSTED,
-                    "all users with their rights have %zu bytes, more than the limit of %d: remove "
-                    "some, or let programs share one",
-                    row.len, (int)PD_USERS_BYTES_MAX);
+        rc = err_set(
+            e, ERR_RESOURCE_EXHAUSTED,
+            "the users and their rights take %zu bytes, more than the limit of %d: remove some "
+            "users, or let programs share one",
+            row.len, (int)PD_USERS_BYTES_MAX);
     else
         pd_rows_put(rows, PD_ROW_USERS, /* id */ 0, buf_bytes(&row));
     buf_free(&row);

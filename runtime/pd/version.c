@@ -108,9 +108,10 @@ err_t pd_check_version(struct pd *pd, uint32_t version, struct err *e)
         downgrade_possible = downgrade_possible || s->min_version < version;
     }
     if (downgrade_possible)
-        return err_set(e, ERR_UPGRADE_REQUIRED,
-                       "the stores may still be taken back to the earlier version: run flotilla "
-                       "cluster finalize when that is not needed any more");
+        return err_set(
+            e, ERR_UPGRADE_REQUIRED,
+            "the upgrade is not finalized: run flotilla cluster finalize when you no longer need "
+            "to downgrade");
     return err_set(e, ERR_SERVER_IS_BUSY, "the version of the cluster is being saved");
 }
 

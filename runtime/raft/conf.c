@@ -35,15 +35,15 @@ const char *raft_conf_why_invalid(const struct raft_conf *c)
         if (c->id[i] == RAFT_NONE || (i > 0 && c->id[i] <= c->id[i - 1]))
             return "ids are not ascending";
     if ((c->voters | c->outgoing | c->learners | c->learners_next) & ~all)
-        return "a set holds a place without a member";
+        return "a voter or learner set refers to an unknown member";
     if ((c->voters | c->outgoing | c->learners) != all)
         return "a member is in no set";
     if (c->learners & (c->voters | c->outgoing))
         return "a learner is a voter too";
     if (c->learners_next & ~c->outgoing || c->learners_next & c->voters)
-        return "a later learner is not an outgoing voter";
+        return "a member of learners_next is not an outgoing voter";
     if (!conf_joint(c) && (c->learners_next != 0 || c->auto_leave))
-        return "leaves a joint state that it is not in";
+        return "learners_next or auto_leave is set in a non-joint config";
     return NULL;
 }
 

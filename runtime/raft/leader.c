@@ -225,7 +225,7 @@ static void append_acked(struct raft *r, unsigned place, const struct raft_msg *
 {
     struct raft_peer *p = &r->peers[place];
     if (m->index > raft_log_last(&r->log)) {
-        raft_break(r, "a member acknowledged more than there is");
+        raft_break(r, "a member acknowledged an index beyond the end of the log");
         return;
     }
     /* an ack without new entries still ends the probe */

@@ -119,7 +119,7 @@ static void set_suspect(struct region_store *rs, const char *why)
         logger_warn(rs->log, "the wall clock is wrong: this store serves nothing until it is right",
                     logger_text("reason", why));
     if (why == NULL && rs->clock.suspect)
-        logger_info(rs->log, "the wall clock is right again: this store serves");
+        logger_info(rs->log, "the wall clock is right again: this store serves requests again");
     rs->clock.suspect = rs->stats.clock_suspect = why != NULL;
     if (rs->clock.suspect)
         region_store_transfer_leaders(rs);
@@ -253,7 +253,7 @@ static void watch_fire(struct env_timer *timer)
     choose_time(rs, wall_ms, &survey);
     compare_with_others(rs, /* clocks_agree */ 2 * survey.clocks > survey.stores);
     set_suspect(rs, has_jumped(rs, wall_ms) && wall_ms > steady_ms(rs) ? "it has jumped ahead"
-                    : rs->clock.disagrees ? "most other stores have another time"
+                    : rs->clock.disagrees ? "it differs from the clocks of most other stores"
                                           : NULL);
     log_contradiction(rs);
     if (rs->clock.checks_left > 0 && !rs->recovery.running)

@@ -239,7 +239,7 @@ static void warn_if_off(struct region_store *rs, struct region_link *link)
         (link->off_logged_ns != 0 && now - link->off_logged_ns < WARN_AGAIN_NS))
         return;
     logger_warn(rs->log,
-                "another store's clock reads another time: check the time service of both machines",
+                "another store's clock differs from ours: check the time service of both machines",
                 logger_u64("store", link->store), logger_i64("ahead_us", o.ahead_us),
                 logger_u64("way_us", (uint64_t)o.way_us));
     link->off_logged_ns = now;

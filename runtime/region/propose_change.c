@@ -69,7 +69,8 @@ err_t region_change_propose(struct region *r, enum command_kind kind, struct byt
 {
     uint64_t hlc;
     if (!region_clock_stamp(r->rs, &hlc))
-        return err_set(e, ERR_SERVER_IS_BUSY, "this store's clock gives no stamp now: try again");
+        return err_set(e, ERR_SERVER_IS_BUSY,
+                       "this store's clock cannot issue a stamp now: try again");
     size_t len = STORAGE_ENTRY_HEADER + STORAGE_COMMAND_HEADER + body.len;
     struct region_entry *entry = region_entry_new((uint32_t)len);
     if (entry == NULL)
@@ -197,8 +198,8 @@ static err_t check_new_peer(const struct region *r, const struct region_peer_cha
     if (c->peer <= conf->id[conf->n - 1] || conf->n == RAFT_MAX_PEERS)
         return err_set(
             e, ERR_INVALID_ARGUMENT,
-            "peer %llu cannot be added: its id must be higher than those of the members, of which "
-            "there can be %d",
+            "peer %llu cannot be added: its id must be higher than all current peer ids, and a "
+            "region can have at most %d peers",
             (unsigned long long)c->peer, (int)RAFT_MAX_PEERS);
     return ERR_OK;
 }
@@ -259,13 +260,12 @@ static err_t check_changes(const struct region *r, const struct region_peer_chan
     compute_voters(&s, changes, n, &before, &after);
     bool safe = after.n > 0 && majority_is_caught_up(r, &s, &before) &&
                 majority_is_caught_up(r, &s, &after);
-    return safe
-               ? ERR_OK
-               : err_set(
-                     e, ERR_FAILED_PRECONDITION,
-                     "refused: of the voters of region %llu before or after the change, no majority "
-                     "is alive and caught up",
-                     (unsigned long long)r->meta.id);
+    return safe ? ERR_OK
+                : err_set(
+                      e, ERR_FAILED_PRECONDITION,
+                      "refused: region %llu needs a majority of voters alive and caught up, both "
+                      "before and after the change",
+                      (unsigned long long)r->meta.id);
 }
 
 /* Makes the log entry for changes of peers: the encoded changes, then the id and store of each peer that they name

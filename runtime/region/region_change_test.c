@@ -393,7 +393,7 @@ TEST(d73_the_last_healthy_replicas_stay)
     struct err e = { 0 };
     CHECK_EQ(region_change_peers(m->regions, 1, epoch_of(&info), &demote_healthy, 1, &e),
              ERR_FAILED_PRECONDITION);
-    CHECK_CONTAINS(e.msg, "no majority is alive and caught up");
+    CHECK_CONTAINS(e.msg, "majority of voters alive and caught up");
     CHECK_OK(region_change_peers(m->regions, 1, epoch_of(&info), &demote_lost, 1, &e), e);
     cluster_free(c);
 }

@@ -366,7 +366,7 @@ TEST(d12_split_key_is_strictly_inside_the_region_and_in_a_namespace)
     region_meta_first(&meta, stores, 3);
     /* a key that is shorter than the four bytes of a namespace */
     struct region_split s = { 1, 1, 20, 3, { 4, 5, 6 }, bytes_from("\0\0\1", 3) };
-    CHECK_CONTAINS(region_split_refused(&meta, &s), "begins with a namespace");
+    CHECK_CONTAINS(region_split_refused(&meta, &s), "4-byte namespace id");
     region_meta_free(&meta);
 }
 

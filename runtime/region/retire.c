@@ -18,7 +18,7 @@
 
 #include "base/container.h"
 
-static const char refused_text[] = "the region has left this store: ask for the routes";
+static const char refused_text[] = "the region has left this store: refresh the routes";
 static const char undetermined_text[] =
     "the region has left this store during the write: it is not known whether the write will be "
     "done";

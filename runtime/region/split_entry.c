@@ -75,7 +75,7 @@ const char *region_split_refused(const struct region_meta *meta, const struct re
     if (s->right == meta->id)
         return "the new region has the id of the old one";
     if (s->key.len < 4) /* the namespace takes 4 bytes */
-        return "a region begins with a namespace";
+        return "the split key must begin with a 4-byte namespace id";
     if (bytes_compare(s->key, buf_bytes(&meta->start)) <= 0 ||
         (!meta->end_unbounded && bytes_compare(s->key, buf_bytes(&meta->end)) >= 0))
         return "the key is not inside the region, or is its start";

@@ -238,8 +238,8 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
         value_free(arguments);
         arguments = NULL;
         if (!empty)
-            return err_set(e, ERR_INVALID_ARGUMENT, "%s: the arguments must be a table with names",
-                           name);
+            return err_set(e, ERR_INVALID_ARGUMENT,
+                           "%s: the arguments must be a table with named fields", name);
     }
     err_t rc = caller->is_remote ? check_remote(host, name, arguments, e) : ERR_OK;
     if (rc != ERR_OK) {
@@ -271,7 +271,8 @@ err_t script_api_call(const struct script_caller *caller, const char *name, stru
     if (!answered)
         return on_the_loop
                    ? err_set(e, ERR_UNAVAILABLE,
-                             "%s: the result comes later, and this script cannot wait for it", name)
+                             "%s: the call is asynchronous, and this script cannot wait for it",
+                             name)
                    : err_set(e, ERR_CANCELLED, "%s: cancelled while waiting for the node", name);
     rc = call->rc;
     if (rc == ERR_OK) {

@@ -156,9 +156,9 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
     bool integer = strcmp(type, "integer") == 0, number = integer || strcmp(type, "number") == 0;
     bool known = number || strcmp(type, "boolean") == 0 || strcmp(type, "string") == 0;
     if (!known)
-        return schema_error(loading, name,
-                            "params.%s: type is number, integer, boolean or string, not \"%s\"",
-                            name, type);
+        return schema_error(
+            loading, name, "params.%s: type must be number, integer, boolean or string, not \"%s\"",
+            name, type);
     lua_getfield(L, -1, "default");
     lua_getfield(L, -2, "value");
     bool has_value = !lua_isnil(L, -1);
@@ -174,8 +174,10 @@ static bool check_param(lua_State *L, struct loading *loading, const char *name)
                      (lua_isnil(L, -1) || default_number <= lua_tonumber(L, -1));
     lua_pop(L, 3);
     if (has_value)
-        return schema_error(loading, name,
-                            "params.%s: only the node's config sets value; write default", name);
+        return schema_error(
+            loading, name,
+            "params.%s: a script must set \"default\"; \"value\" comes from the node's config",
+            name);
     if (!default_has_type || (integer && default_number != (lua_Number)(int64_t)default_number))
         return schema_error(loading, name, "params.%s: the default is not a %s", name, type);
     return in_bounds ||
@@ -248,8 +250,8 @@ static bool check_schema(lua_State *L, struct loading *loading)
     if (i == sizeof kinds / sizeof kinds[0])
         return schema_error(
             loading, "kind",
-            "kind is placement, store, repair, move, split, balance, merge, admin or "
-            "console, not \"%s\"",
+            "kind must be placement, store, repair, move, split, balance, merge, admin or console, "
+            "not \"%s\"",
             info.kind);
     if (!check_params(L, loading) || !has_function(L, loading, kinds[i].function, info.kind))
         return false;

@@ -98,7 +98,7 @@ static int next_region(lua_State *L)
     const struct script_state *s = script_state_of(L);
     struct region_iterator *it = lua_touserdata(L, lua_upvalueindex(1));
     if (s->view == NULL || it->plan != s->plan)
-        return luaL_error(L, "this iterator is of an earlier plan");
+        return luaL_error(L, "this iterator belongs to an earlier plan");
     const struct pd_region_view *regions = script_view_pd(s->view)->regions;
     /* one pass over all regions for each level of urgency; without `unhealthy` there is only one level */
     for (; it->level <= it->last_level && it->remaining >= 1; it->level++, it->visited = 0) {

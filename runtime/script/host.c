@@ -249,7 +249,7 @@ static void notify_waiters(struct script_reload_waiter *waiting, err_t rc, const
 static void log_skipped_files(const struct script_host *host, const char *names)
 {
     if (names[0] != '\0')
-        logger_warn(host->log, "some scripts are no files, and are left out",
+        logger_warn(host->log, "skipped scripts that are not regular files",
                     logger_text("names", names));
 }
 
@@ -276,12 +276,12 @@ static void log_active_scripts(const struct script_host *host)
             double checked = params[k].checked,
                    value = value_get_number(&b->params->items[i], params[k].name, checked);
             if (strcmp(b->policies[i].file, params[k].file) == 0 && value != checked)
-                logger_warn(host->log,
-                            "the placement driver does not use this value of the scripts: set it "
-                            "in policy.params of each node's config",
-                            logger_text("script", params[k].file),
-                            logger_text("param", params[k].name), logger_double("value", value),
-                            logger_double("used", checked));
+                logger_warn(
+                    host->log,
+                    "the placement driver ignores this value in a script: set it in policy.params "
+                    "of each node's config",
+                    logger_text("script", params[k].file), logger_text("param", params[k].name),
+                    logger_double("value", value), logger_double("used", checked));
         }
 }
 
@@ -296,7 +296,7 @@ static void reload_done(struct script_task *task)
     if (r->rc != ERR_OK) {
         host->failures++;
         snprintf(host->last_error, sizeof host->last_error, "%s", r->e.msg);
-        logger_error(host->log, "scripts refused, the active ones go on",
+        logger_error(host->log, "new scripts refused, the active ones stay in use",
                      logger_text("error", r->e.msg),
                      logger_text("active", script_sources_digest(host->active->sources)));
     } else {

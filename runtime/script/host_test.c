@@ -51,14 +51,17 @@ TEST(host_one_wrong_proposal_discards_all)
         { "return {{kind = 'split', region = 1, key = 'k', reason = 'ok'}, {kind = 'split', region = 7, key = 'k', reason = 'r'}}",
           "proposal 2: the view has no such region" },
         { "return {{kind = 'split', region = 1, key = '', reason = 'r'}}", "strictly inside" },
-        { "return {{kind = 'split', region = 1, reason = 'r'}}", "wants its key" },
+        { "return {{kind = 'split', region = 1, reason = 'r'}}", "needs a key" },
         { "return {{kind = 'split', region = 1, key = 'k'}}", "a reason" },
         { "return {{kind = 'split', region = 1, key = 'k', reason = ('x'):rep(240)}}",
           "a reason of 1 to 239" },
-        { "return {{kind = 'split', region = 0/0, key = 'k', reason = 'r'}}", "region is the id" },
-        { "return {{kind = 'split', region = -1, key = 'k', reason = 'r'}}", "region is the id" },
-        { "return {{kind = 'split', region = 1.5, key = 'k', reason = 'r'}}", "region is the id" },
-        { "return {{kind = 'drop', region = 1, reason = 'r'}}", "kind is split" },
+        { "return {{kind = 'split', region = 0/0, key = 'k', reason = 'r'}}",
+          "must be a region id" },
+        { "return {{kind = 'split', region = -1, key = 'k', reason = 'r'}}",
+          "must be a region id" },
+        { "return {{kind = 'split', region = 1.5, key = 'k', reason = 'r'}}",
+          "must be a region id" },
+        { "return {{kind = 'drop', region = 1, reason = 'r'}}", "kind must be split" },
         { "return {{kind = 'move', region = 1, from = 1, to = 1, reason = 'r'}}",
           "the same store" },
         { "return {{kind = 'move', region = 1, from = 1, to = 9, reason = 'r'}}", "ids of stores" },
@@ -163,7 +166,7 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
           "pd.lua:3: params.x: the default is outside" },
         { "lua/pd.lua",
           "return { api = 1, name = 'pd', version = '1', kind = 'placement',\nparams = { x = { type = 'number', default = 9, value = 8, doc = 'd' } },\nplan = function() end }",
-          "params.x: only the node's config sets value" },
+          "params.x: a script must set \"default\"" },
         { "lua/pd.lua",
           "return { api = 1, name = 'pd', version = '1', kind = 'placement',\nplan = function(view)\nreturn view.nothing\nend }",
           "pd.lua:3: a view has no field" },
@@ -245,7 +248,7 @@ TEST(host_refuses_objects_of_an_earlier_run)
     CHECK_STR(plan(&f, &view).notes, "1");
     struct planned p = plan(&f, &view);
     CHECK_EQ(p.rc, ERR_SCRIPT);
-    CHECK_CONTAINS(p.error, "pd.lua:4: this region is of an earlier plan");
+    CHECK_CONTAINS(p.error, "pd.lua:4: this region belongs to an earlier plan");
     /* a policy keeps an iterator for its next plan */
     put_file(f.env, "lua/pd.lua",
              "return { api = 1, name = 'pd', version = '3', kind = 'placement',\n"
@@ -256,7 +259,7 @@ TEST(host_refuses_objects_of_an_earlier_run)
     CHECK_STR(plan(&f, &view).notes, "1");
     p = plan(&f, &view);
     CHECK_EQ(p.rc, ERR_SCRIPT);
-    CHECK_CONTAINS(p.error, "this iterator is of an earlier plan");
+    CHECK_CONTAINS(p.error, "this iterator belongs to an earlier plan");
     close_host(&f);
 }
 
@@ -530,7 +533,7 @@ TEST(table_file_is_loaded_or_refused_with_a_reason)
         { "return {\n a = 1,\n b = }", "c.lua:3:" },
         { "return 5", "c.lua:1: the file must return a table" },
         { "\nlocal five = 5\nreturn five", "c.lua:1: the file must return a table" },
-        { "return { f = print }", "function is no value" },
+        { "return { f = print }", "function cannot be passed" },
         { "return { a = os.getenv('HOME') }", "c.lua:1:" },
         { "while true do end", "budget" },
         { "local t = {} t.t = t return t", "contains itself" },

@@ -192,7 +192,7 @@ static void read_value(struct reading *r, int index, struct value *to, int depth
         if (read_integer(r, index, to))
             return;
         if (!r->lenient)
-            luaL_error(L, "a %s is no value that can leave Lua", luaL_typename(L, index));
+            luaL_error(L, "a %s cannot be passed out of Lua", luaL_typename(L, index));
         script_sandbox_tostring(L, index);
         value_put_bytes(to, count_text(r, -1));
         lua_pop(L, 1);

@@ -446,7 +446,7 @@ static err_t report(struct check *c, const struct counterexample *x, struct err 
     if (x->law->right_text != NULL && !(sides[0].failed && sides[1].failed))
         show_side(&text, x->law->right_text, &sides[1]);
     err_set(e, ERR_FAILED_PRECONDITION, "the merge function %s%.*s",
-            fails ? "fails for values that it accepts one by one" : x->law->broken, (int)text.len,
+            fails ? "fails to merge values that are each valid" : x->law->broken, (int)text.len,
             (const char *)text.data);
     buf_free(&text);
     buf_free(&sides[0].value);

@@ -165,7 +165,7 @@ TEST(script_merge_check_ends_soon_for_functions_that_never_return)
     CHECK_CONTAINS(
         refusal("return function(a, b) if a == b then return a end while true do end end", 1,
                 ERR_FAILED_PRECONDITION),
-        "fails for values that it accepts one by one");
+        "fails to merge values that are each valid");
     CHECK((clock() - begun) / CLOCKS_PER_SEC < 20); /* about 2 seconds without a sanitizer */
 }
 

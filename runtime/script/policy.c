@@ -81,8 +81,9 @@ static size_t read_kind(lua_State *L, int index, size_t number)
     while (i < KINDS && strcmp(kinds[i].name, name) != 0)
         i++;
     if (i == KINDS)
-        refuse_proposal(L, number,
-                        "kind is split, move, merge, transfer_leader, add, swap, remove or cancel");
+        refuse_proposal(
+            L, number,
+            "kind must be split, move, merge, transfer_leader, add, swap, remove or cancel");
     lua_pop(L, 1);
     return i;
 }
@@ -92,7 +93,7 @@ static const struct pd_region_view *read_region(lua_State *L, int index, size_t 
     const struct pd_region_view *region;
     lua_getfield(L, index, "region");
     if (!script_object_to_region(L, -1, &region))
-        refuse_proposal(L, number, "region is the id of a region (u64), or a region of this view");
+        refuse_proposal(L, number, "region must be a region id (u64), or a region of this view");
     if (region == NULL)
         refuse_proposal(L, number, "the view has no such region");
     lua_pop(L, 1);
@@ -118,12 +119,12 @@ static uint64_t read_store(lua_State *L, int index, size_t number, struct view *
     if (is_set && need == NEVER)
         raise_plan_error(L, "gave proposal %d: this kind has no %s", (int)number, field);
     if (need == MUST && !is_set)
-        raise_plan_error(L, "gave proposal %d: this kind wants %s, the id of a store", (int)number,
+        raise_plan_error(L, "gave proposal %d: this kind needs \"%s\", a store id", (int)number,
                          field);
     if (is_set && (!script_u64_from(L, -1, &id) ||
                    (script_view_find_store(view, id) == SCRIPT_VIEW_NONE &&
                     (strcmp(field, "from") != 0 || !has_replica(region, id)))))
-        refuse_proposal(L, number, "from and to are ids of stores of the view");
+        refuse_proposal(L, number, "from and to must be ids of stores in the view");
     lua_pop(L, 1);
     return id;
 }
@@ -138,7 +139,7 @@ static void read_stores(lua_State *L, int index, size_t number, struct view *vie
     if (kinds[kind].from != MAY)
         return;
     if (proposal->from_store == 0 && proposal->to_store == 0)
-        refuse_proposal(L, number, "this kind wants from, to, or both");
+        refuse_proposal(L, number, "this kind needs \"from\", \"to\", or both");
     if (proposal->from_store == proposal->to_store)
         refuse_proposal(L, number, "from and to are the same store");
 }
@@ -150,7 +151,7 @@ static void read_key(lua_State *L, int index, size_t number, const struct pd_reg
     size_t len = 0;
     lua_getfield(L, index, "key");
     if (lua_type(L, -1) != LUA_TSTRING)
-        refuse_proposal(L, number, "a split wants its key");
+        refuse_proposal(L, number, "a split needs a key");
     const char *text = lua_tolstring(L, -1, &len);
     struct bytes key = bytes_from(text, len);
     bool inside = bytes_compare(key, region->start_key) > 0 &&

@@ -330,10 +330,11 @@ static err_t open_session(struct script_host *host, const char *who, bool is_rem
         return err_set(e, ERR_RESOURCE_EXHAUSTED,
                        "%u consoles are open, and console.sessions_max allows no more", max);
     if (is_remote && stats.sessions + 1 == max)
-        return err_set(e, ERR_RESOURCE_EXHAUSTED,
-                       "console.sessions_max is %u, and the last place is kept for the node's Unix "
-                       "socket: close another console, or raise the option",
-                       max);
+        return err_set(
+            e, ERR_RESOURCE_EXHAUSTED,
+            "console.sessions_max is %u, and the last session is reserved for the node's Unix "
+            "socket: close another console, or raise the option",
+            max);
     struct script_session *session = calloc(1, sizeof *session);
     if (session == NULL)
         abort();

@@ -32,7 +32,8 @@ static struct view *check_handle(lua_State *L, int stack_index, const char *meta
     const struct script_state *s = script_state_of(L);
     const struct handle *h = luaL_checkudata(L, stack_index, meta);
     if (s->view == NULL || h->plan != s->plan)
-        luaL_error(L, "this %s is of an earlier plan: keep ids, not what a view gave",
+        luaL_error(L,
+                   "this %s belongs to an earlier plan: keep ids between plans, not view objects",
                    meta + strlen("script."));
     *index = h->index;
     return s->view;

@@ -369,15 +369,15 @@ TEST(policy_refuses_proposals_with_wrong_fields)
     static const struct {
         const char *fields, *expected;
     } cases[] = {
-        { "kind = 'move'", "wants from, to, or both" },
+        { "kind = 'move'", "needs \"from\", \"to\", or both" },
         { "kind = 'swap', from = 1, to = 1", "the same store" },
         { "kind = 'move', to = 9", "ids of stores" },
-        { "kind = 'add'", "wants to, the id of a store" },
+        { "kind = 'add'", "needs \"to\", a store id" },
         { "kind = 'add', from = 1, to = 4", "has no from" },
         { "kind = 'remove', from = 1, to = 4", "has no to" },
-        { "kind = 'remove'", "wants from, the id of a store" },
+        { "kind = 'remove'", "needs \"from\", a store id" },
         { "kind = 'cancel', to = 4", "has no to" },
-        { "kind = 'transfer_leader'", "wants to, the id of a store" },
+        { "kind = 'transfer_leader'", "needs \"to\", a store id" },
         { "kind = 'merge', key = 'k'", "only a split has a key" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

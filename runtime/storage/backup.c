@@ -215,7 +215,7 @@ err_t storage_backup_read(const struct storage_backup *backup, const struct stor
         after->len > 0 ? bytes_from(after->data + 1, after->len - 1) : BYTES("");
     if (after->len > 0 && (part >= parts.count || !has_client_keys(&parts.parts[part]) ||
                            !range_holds(&parts, parts.parts[part].family, last_key)))
-        rc = err_set(e, ERR_INVALID_ARGUMENT, "the place to continue from is not in the region");
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "the backup cursor is not in the region");
     if (rc == ERR_OK && buf_append(&next_after, buf_bytes(after)) != ERR_OK)
         rc = err_set(e, ERR_NOMEM, "no memory for a key");
     for (; rc == ERR_OK && !full && part < parts.count; part++) {

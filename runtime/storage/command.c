@@ -242,11 +242,13 @@ static err_t check_namespace(const struct command *command, struct err *e)
     if (!is_valid_name(command->key) ||
         (command->kind == COMMAND_RENAME && !is_valid_name(command->value)))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "a namespace's name is 1 to %d of a-z, 0-9, _ and -", LAYOUT_NAME_MAX);
+                       "a namespace name must be 1 to %d characters of a-z, 0-9, _ and -",
+                       LAYOUT_NAME_MAX);
     if (command->kind == COMMAND_NAMESPACE && !is_valid_mode(command->value))
         return err_set(
             e, ERR_INVALID_ARGUMENT,
-            "a namespace's mode is \"strong\", \"eventual\", or \"hash:\" or \"assertion:\" and a number of buckets");
+            "a namespace mode must be \"strong\", \"eventual\", \"hash:N\" or \"assertion:N\" (N: "
+            "number of buckets)");
     if (command->namespace_id < 2)
         return err_set(e, ERR_INVALID_ARGUMENT, "namespace ids 0 and 1 are taken: use 2 or above");
     return ERR_OK;
@@ -282,15 +284,16 @@ err_t command_check(const struct command *command, struct err *e)
     if (command->kind == COMMAND_TSO)
         return command->window_end_ms != 0
                    ? ERR_OK
-                   : err_set(e, ERR_INVALID_ARGUMENT, "a TSO window is above 0");
+                   : err_set(e, ERR_INVALID_ARGUMENT, "the end of a TSO window must be above 0");
     if (command->kind == COMMAND_EVENTUAL)
         return check_eventual(command, e);
     if (command->key.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the key is empty");
     if ((command->client_id == 0) != (command->seq == 0) || command->answered > command->seq)
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "a write that is to be done once has a client_id and a seq above 0, and "
-                       "`answered` is at most seq");
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "an exactly-once write needs client_id and seq above 0, and `answered` must be at most "
+            "seq");
     err_t rc = check_size("key", command->key.len, COMMAND_KEY_MAX, e);
     return rc == ERR_OK ? check_size("value", command->value.len, COMMAND_VALUE_MAX, e) : rc;
 }
@@ -298,7 +301,8 @@ err_t command_check(const struct command *command, struct err *e)
 err_t command_decode(enum command_kind kind, struct bytes body, struct command *ret, struct err *e)
 {
     if (command_is_admin(kind))
-        return err_set(e, ERR_INVALID_ARGUMENT, "command kind %d is no request's", (int)kind);
+        return err_set(e, ERR_INVALID_ARGUMENT, "command kind %d is not allowed in a request",
+                       (int)kind);
     if (kind == COMMAND_SYSTEM) {
         if (mvcc_batch_check(body, e) != ERR_OK)
             return err_wrap(e, ERR_INVALID_ARGUMENT, "malformed change of the system namespace");
@@ -308,7 +312,8 @@ err_t command_decode(enum command_kind kind, struct bytes body, struct command *
     /* `fields` has the kinds from RAW_PUT to TSO, and from EVENTUAL to RENAME */
     if ((int)kind < COMMAND_RAW_PUT || (kind > COMMAND_TSO && kind < COMMAND_EVENTUAL) ||
         kind > COMMAND_RENAME)
-        return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d is of a later version", (int)kind);
+        return err_set(e, ERR_UPGRADE_REQUIRED, "command kind %d needs a later version of Flotilla",
+                       (int)kind);
     struct command command = { .kind = kind };
     err_t rc = take_fields(body, fields[kind], &command, e);
     if (rc == ERR_OK)

@@ -340,7 +340,7 @@ static err_t load_file(struct engine *engine, struct err *e)
     if (rc != ERR_OK)
         return rc;
     if (content.len < sizeof magic || memcmp(content.data, magic, sizeof magic) != 0)
-        rc = err_set(e, ERR_CORRUPTION, "\"%s\" is no file of the memory engine", path);
+        rc = err_set(e, ERR_CORRUPTION, "\"%s\" is not a memory engine file", path);
     else if ((rc = load_batches(engine, buf_bytes(&content), &end)) != ERR_OK)
         (void)err_set(e, rc, "\"%s\": a batch after %llu is malformed", path,
                       (unsigned long long)engine->last);

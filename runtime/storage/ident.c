@@ -59,12 +59,11 @@ err_t ident_read(struct env *env, const char *path, struct storage_ident *ret, s
     }
     buf_free(&file);
     if (!is_valid)
-        return err_set(e, ERR_CORRUPTION, "\"%s\" is damaged: it is not what init writes", path);
+        return err_set(e, ERR_CORRUPTION, "\"%s\" is damaged: invalid format", path);
     if (min_reader > STORAGE_VERSION)
         return err_set(
             e, ERR_UPGRADE_REQUIRED,
-            "\"%s\" asks for a program of reader version %u, this one has %u: start a newer "
-            "flotilla",
+            "\"%s\" needs storage version %u, this program supports %u: start a newer flotilla",
             path, min_reader, (unsigned)STORAGE_VERSION);
     *ret = ident;
     return ERR_OK;

@@ -309,10 +309,10 @@ static err_t check_chunk(const struct range *range, struct bytes chunk, struct e
             return err_set(e, ERR_CORRUPTION, "a chunk of rows is malformed at byte %zu of %zu", at,
                            len);
         if (!range_holds(range, row.family, row.key))
-            return err_set(e, ERR_CORRUPTION,
-                           "a chunk of rows has one of family %s, at byte %zu, that is not of the "
-                           "region's range",
-                           engine_family_name(row.family), at);
+            return err_set(
+                e, ERR_CORRUPTION,
+                "a chunk has a row of family %s, at byte %zu, outside the region's range",
+                engine_family_name(row.family), at);
     }
     return ERR_OK;
 }

@@ -375,11 +375,11 @@ TEST(a_malformed_chunk_writes_nothing)
     size_t valid_len = chunk.len;
     /* a row outside of the range: family 0, key length 5, value length 0, namespace 1, key "d" */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x00\x05\x00\0\0\0\1d", 8)), ERR_OK);
-    check_refused(&fixture, buf_bytes(&chunk), "one of family default");
+    check_refused(&fixture, buf_bytes(&chunk), "a row of family default");
     chunk.len = valid_len;
     /* a row of family 6 (`tick`), which is part of no range */
     CHECK_EQ(buf_append(&chunk, bytes_from("\x06\x05\x00\0\0\0\1c", 8)), ERR_OK);
-    check_refused(&fixture, buf_bytes(&chunk), "one of family tick");
+    check_refused(&fixture, buf_bytes(&chunk), "a row of family tick");
     chunk.data[valid_len] = ENGINE_FAMILIES;
     check_refused(&fixture, buf_bytes(&chunk), "malformed at byte");
     chunk.len = valid_len;

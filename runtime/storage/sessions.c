@@ -44,7 +44,7 @@ void sessions_key(uint64_t region, uint64_t client, uint8_t out[SESSIONS_KEY])
 
 static err_t no_memory(struct err *e)
 {
-    return err_set(e, ERR_NOMEM, "no memory for what clients have written");
+    return err_set(e, ERR_NOMEM, "no memory for client sessions");
 }
 
 /* ---- Tables ---- */

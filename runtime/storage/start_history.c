@@ -28,9 +28,9 @@ static err_t refuse_older_copy(uint64_t store, const char *why, uint64_t first, 
     snprintf(reason, sizeof reason, why, (unsigned long long)first, (unsigned long long)second);
     return err_set(
         e, ERR_DATA_LOSS,
-        "store %llu comes with an older copy of its data directory (%s): what it has promised since then "
-        "is not there. Move the directory away, remove store %llu from the cluster, and bring this "
-        "machine in as a new store with flotilla init --join",
+        "store %llu runs on an older copy of its data directory (%s): later votes and "
+        "acknowledged writes are missing. Move the directory away, remove store %llu from the "
+        "cluster, and add this machine as a new store with flotilla init --join",
         (unsigned long long)store, reason, (unsigned long long)store);
 }
 
@@ -41,14 +41,15 @@ err_t storage_starts_check(uint64_t store, const struct storage_starts *starts,
         return ERR_OK;
     if (starts->count < seen->starts)
         return refuse_older_copy(
-            store, "it has started %llu times, according to the other stores %llu times",
+            store, "it has started %llu times, but other stores have seen %llu starts",
             starts->count, seen->starts, e);
     uint64_t starts_since = starts->count - seen->starts;
     unsigned kept = kept_starts(starts->count);
     /* last[starts_since] is the start that the report names, if the history still has it */
     if (starts_since < kept && starts->last[starts_since].id != seen->start_id)
-        return refuse_older_copy(store, "start %llu was another one, number %llx", seen->starts,
-                                 seen->start_id, e);
+        return refuse_older_copy(store,
+                                 "other stores have seen start %llu with a different id, %llx",
+                                 seen->starts, seen->start_id, e);
     if (starts_since == 0) /* the store has not been started again since the report */
         return ERR_OK;
     /* At the first start after the report, the log must still have had the batch that was reported as synced. If the

@@ -98,8 +98,8 @@ TEST(starts_a_refusal_has_the_reason)
     } rows[] = {
         { { 0, 0, 0 }, NULL },
         { { 3, 30, 150 }, NULL },
-        { { 3, 31, 0 }, "start 3 was another one" },
-        { { 4, 40, 0 }, "started 3 times, according to the other stores 4 times" },
+        { { 3, 31, 0 }, "start 3 with a different id" },
+        { { 4, 40, 0 }, "started 3 times, but other stores have seen 4 starts" },
         { { 2, 20, 120 }, NULL },
         { { 2, 20, 121 }, "went on from batch 120, but had already written batch 121" },
         { { 1, 10, 98 }, "went on from batch 97" },

@@ -230,7 +230,7 @@ err_t storage_init(struct env *env, const struct storage_config *config,
     }
     if (rc == ERR_OK && names.has_foreign)
         rc = err_set(e, ERR_ALREADY_EXISTS,
-                     "the directory is not empty, and what it holds is no store's");
+                     "the directory is not empty: it has files that do not belong to a store");
     if (rc == ERR_OK)
         rc = set_if_has_files(env, config->path, "wal", &has_data, e);
     if (rc == ERR_OK)

@@ -48,7 +48,7 @@ static err_t free_oldest(struct storage *store, struct err *e)
         rc = wal_index_rewritten(&store->wal_index, from, next);
         env_lock_leave(store->wal_index_lock);
         if (rc != ERR_OK)
-            return store_fail(store, err_set(e, rc, "no memory for what is in the log"), e);
+            return store_fail(store, err_set(e, rc, "no memory for the index of the log"), e);
     }
     err_t rc = wal_free_oldest(store->wal, e);
     if (rc != ERR_OK)

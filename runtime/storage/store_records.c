@@ -329,8 +329,9 @@ err_t store_write_records(struct storage *store, struct storage_records *records
     env_lock_leave(store->wal_index_lock);
     /* other errors would be a bug of the caller: see log.h */
     assert(rc == ERR_OK || rc == ERR_NOMEM);
-    return rc == ERR_OK ? ERR_OK
-                        : store_fail(store, err_set(e, rc, "no memory for what is in the log"), e);
+    return rc == ERR_OK
+               ? ERR_OK
+               : store_fail(store, err_set(e, rc, "no memory for the index of the log"), e);
 }
 
 err_t store_sync(struct storage *store, struct storage_records *records, struct err *e)

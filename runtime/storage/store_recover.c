@@ -91,8 +91,8 @@ static err_t replay_append(struct recovery *recovery, const struct wal_place *pl
         rc = wal_index_append(wal_index, record->region, record->append.hs, &entries);
     if (rc == ERR_CORRUPTION)
         return err_set(e, ERR_DATA_LOSS,
-                       "the log has entries of region %" PRIu64 " from %" PRIu64
-                       " on whose terms go back: segment %016" PRIx64 ", offset %" PRIu64,
+                       "the log entries of region %" PRIu64 " from index %" PRIu64
+                       " have decreasing terms: segment %016" PRIx64 ", offset %" PRIu64,
                        record->region, record->append.first, place->segment, place->offset);
     if (rc != ERR_DATA_LOSS)
         return rc;
@@ -177,7 +177,7 @@ static err_t replay_record(void *user, const struct wal_place *place,
     }
     if (rc == ERR_OK)
         keep_unapplied(recovery->store, record);
-    return rc == ERR_NOMEM ? err_set(e, rc, "no memory for what is in the log") : rc;
+    return rc == ERR_NOMEM ? err_set(e, rc, "no memory for the index of the log") : rc;
 }
 
 /* ---- Checking for lost data ---- */
@@ -193,8 +193,8 @@ static err_t check_batches(struct storage *store, const struct recovery *recover
     else if (!ends_with_clean_stop)
         return err_set(
             e, ERR_AMNESIA,
-            "WATERMARK is missing or broken, and the log does not end with a clean stop: nobody knows "
-            "whether the log is whole. Replace this replica, or restore the store");
+            "WATERMARK is missing or broken, and the log does not end with a clean stop: the log "
+            "may be incomplete. Replace this replica, or restore the store");
     if (number < synced)
         return err_set(e, ERR_AMNESIA,
                        "the log ends at batch %" PRIu64 ", but batch %" PRIu64
@@ -209,12 +209,13 @@ static err_t check_gap(const struct wal_index_region *region, struct err *e)
 {
     const struct wal_index_place *first = region != NULL ? region->places : NULL;
     if (first != NULL && first->first > region->base + 1)
-        return err_set(e, ERR_DATA_LOSS,
-                       "entries %" PRIu64 " to %" PRIu64 " of region %" PRIu64
-                       " are missing before segment %016" PRIx64 ", offset %" PRIu64
-                       ", and nothing says that they were given up. Replace this replica",
-                       region->base + 1, first->first - 1, region->id, first->segment,
-                       (uint64_t)first->block * WAL_BLOCK);
+        return err_set(
+            e, ERR_DATA_LOSS,
+            "entries %" PRIu64 " to %" PRIu64 " of region %" PRIu64 " are missing before segment "
+            "%016" PRIx64 ", offset %" PRIu64 ", and there is no record that they were released. "
+            "Replace this replica",
+            region->base + 1, first->first - 1, region->id, first->segment,
+            (uint64_t)first->block * WAL_BLOCK);
     return ERR_OK;
 }
 

@@ -284,7 +284,7 @@ TEST(admin_commands_are_alone_in_their_entry)
     for (int kind = COMMAND_SPLIT; kind <= COMMAND_FENCE; kind++) { /* no client may send them */
         CHECK_EQ(command_decode((enum command_kind)kind, bytes_from(body, 3), &command, &e),
                  ERR_INVALID_ARGUMENT);
-        CHECK_CONTAINS(e.msg, "is no request's");
+        CHECK_CONTAINS(e.msg, "is not allowed in a request");
     }
 }
 

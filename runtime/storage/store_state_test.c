@@ -453,7 +453,7 @@ TEST(gaps_in_the_log_are_reported_with_segment_and_offset)
         { write_log_with_late_beginning, ERR_DATA_LOSS,
           "the log of region 77 begins at index 6, but the engine needs it from 1 on: replace" },
         { write_entry_of_older_term, ERR_DATA_LOSS,
-          "the log has entries of region 5 from 5 on whose terms go back: segment "
+          "the log entries of region 5 from index 5 have decreasing terms: segment "
           "0000000000000001, offset 20480" },
         { write_another_applied_entry, ERR_DATA_LOSS,
           "the log of region 5 has another entry at index 2 than" },

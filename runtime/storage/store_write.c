@@ -312,11 +312,12 @@ static err_t set_result_error(const struct storage_result *result, struct err *e
                    ? err_set(e, result->rc, "the key is absent (its last version: %llu)", version)
                    : err_set(e, result->rc, "the key has version %llu", version);
     case ERR_NOT_FOUND:
-        return err_set(e, result->rc, "the key is absent, or its namespace is");
+        return err_set(e, result->rc, "the key or its namespace does not exist");
     case ERR_OVERFLOW:
-        return err_set(e, result->rc, "the key's version is at its end: nothing was changed");
+        return err_set(e, result->rc,
+                       "the key's version has reached its maximum: nothing was changed");
     case ERR_RESOURCE_EXHAUSTED:
-        return err_set(e, result->rc, "there are as many namespaces as there can be");
+        return err_set(e, result->rc, "the maximum number of namespaces is reached");
     case ERR_CORRUPTION:
         return err_set(e, result->rc,
                        "the stored record of this key is damaged: nothing was changed");

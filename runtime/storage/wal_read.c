@@ -78,9 +78,10 @@ static err_t pin(struct wal_cursor *cursor, uint64_t number, struct err *e)
     struct wal *wal = cursor->wal;
     env_lock_enter(wal->lock);
     struct wal_segment *segment = find_live(wal, number);
-    err_t rc = segment == NULL || segment->freeing
-                   ? err_set(e, ERR_NOT_FOUND, "log segment %016" PRIx64 " was given up", number)
-                   : wal_segment_open(wal, segment, e);
+    err_t rc =
+        segment == NULL || segment->freeing
+            ? err_set(e, ERR_NOT_FOUND, "log segment %016" PRIx64 " was already freed", number)
+            : wal_segment_open(wal, segment, e);
     if (rc == ERR_OK) {
         segment->readers++;
         wal_cursor_point(cursor, segment);

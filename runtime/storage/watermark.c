@@ -93,7 +93,7 @@ err_t watermark_open(struct env *env, const char *path, uint64_t incarnation,
             block.sequence > newest.sequence)
             newest = block;
     if (rc == ERR_OK && newest.sequence == 0)
-        rc = err_set(e, ERR_NOT_FOUND, "\"%s\" holds no watermark that validates", path);
+        rc = err_set(e, ERR_NOT_FOUND, "\"%s\" holds no valid watermark", path);
     if (rc == ERR_OK && newest.incarnation != incarnation)
         rc = err_set(e, ERR_DATA_LOSS, "\"%s\" belongs to another store than IDENT", path);
     if (rc != ERR_OK) {

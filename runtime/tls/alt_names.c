@@ -69,7 +69,7 @@ err_t tls_alt_names_make(const struct tls_subject *subject, GENERAL_NAMES **ret,
         if (!add_host(names, at, len)) {
             GENERAL_NAMES_free(names);
             return err_set(e, ERR_INVALID_ARGUMENT,
-                           "\"%.*s\" is no IP address or host name: write 10.0.0.1, ::1 or "
+                           "\"%.*s\" is not an IP address or host name: write 10.0.0.1, ::1 or "
                            "db1.example.com, without a port",
                            (int)len, at);
         }

@@ -135,7 +135,7 @@ static err_t make_certificate(const struct issuer *issuer, EVP_PKEY *key,
                               struct buf *ret, struct err *e)
 {
     if (subject->name[0] == '\0' || strlen(subject->name) > NAME_MAX_BYTES)
-        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a certificate has 1 to %d bytes",
+        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a certificate must have 1 to %d bytes",
                        (int)NAME_MAX_BYTES);
     GENERAL_NAMES *names;
     err_t rc = tls_alt_names_make(subject, &names, e);
@@ -213,8 +213,7 @@ static err_t issuer_parse(const struct tls_pair *authority, struct issuer *ret, 
         return ERR_OK;
     }
     issuer_free(&issuer);
-    return err_set(e, ERR_INVALID_ARGUMENT,
-                   "that is no certificate of an authority with its private key");
+    return err_set(e, ERR_INVALID_ARGUMENT, "not a CA certificate with a matching private key");
 }
 
 err_t tls_check_authority(const struct tls_pair *authority, struct err *e)

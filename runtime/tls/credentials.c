@@ -87,7 +87,7 @@ static err_t use_key(struct tls_credentials *c, const char *path, struct err *e)
     EVP_PKEY *key = PEM_read_bio_PrivateKey(from, NULL, tls_no_passphrase, NULL);
     BIO_free(from);
     if (key == NULL)
-        return fail(e, path, "no private key without a passphrase");
+        return fail(e, path, "no private key found, or it has a passphrase (not supported)");
     /* SSL_CTX_use_PrivateKey() alone would accept a key whose type (RSA, EC) differs from the certificate's */
     bool fine =
         SSL_CTX_use_PrivateKey(c->context, key) == 1 && SSL_CTX_check_private_key(c->context) == 1;
@@ -105,7 +105,7 @@ static err_t use_authority(struct tls_credentials *c, const char *path, struct e
         X509_free(one);
     }
     BIO_free(from);
-    return count > 0 ? check_end_of_file(path, e) : fail(e, path, "no certificate of an authority");
+    return count > 0 ? check_end_of_file(path, e) : fail(e, path, "no CA certificate found");
 }
 
 /* Returns true if an authority in c->authority has signed this node's own certificate, directly or through intermediate
@@ -405,14 +405,15 @@ void tls_explain(const SSL *ssl, char *out, size_t size)
     else if (is_plain)
         snprintf(out, size, "the other side does not encrypt: check its TLS options and the port");
     else if (ERR_GET_REASON(error) == SSL_AD_REASON_OFFSET + SSL_AD_CERTIFICATE_REVOKED)
-        snprintf(out, size,
-                 "our certificate was revoked: the other side refuses it. If that was a mistake, "
-                 "take it back there (flotilla cert unrevoke), else get a new one");
+        snprintf(
+            out, size,
+            "our certificate was revoked: the other side refuses it. If that was a mistake, run "
+            "flotilla cert unrevoke there; otherwise get a new one");
     else if (ERR_GET_REASON(error) >= SSL_AD_REASON_OFFSET + SSL_AD_BAD_CERTIFICATE &&
              ERR_GET_REASON(error) <= SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA)
         snprintf(out, size, "the other side does not accept our certificate: %s%s", reason,
                  ERR_GET_REASON(error) == SSL_AD_REASON_OFFSET + SSL_AD_UNKNOWN_CA
-                     ? "; it has the authority, or a join token, of another cluster"
+                     ? "; it uses the CA or a join token of another cluster"
                      : "");
     else
         snprintf(out, size, "%s", reason != NULL ? reason : "the handshake was not completed");

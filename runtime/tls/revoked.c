@@ -98,9 +98,10 @@ static void log_if_own_is_revoked(const struct tls *tls)
 {
     X509 *own = own_certificate(tls);
     if (own != NULL && (is_in_revocations(tls, own) || is_in_list_file(tls, own)))
-        logger_error(tls->log,
-                     "this node's own certificate is revoked: nodes that have another one refuse "
-                     "it. Give the node a new certificate");
+        logger_error(
+            tls->log,
+            "this node's own certificate is revoked: nodes with a different certificate refuse its "
+            "connections. Give the node a new certificate");
 }
 
 void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t count)
@@ -150,7 +151,7 @@ static err_t check_list(const struct tls *tls, X509_CRL *list, struct err *e)
     char issuer[160];
     if (X509_CRL_get_ext_by_NID(list, NID_delta_crl, -1) >= 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "it has only the changes of a list (delta CRL): use the whole one");
+                       "delta CRLs are not supported: use a full revocation list");
     if (has_signer(buf_bytes(&tls->credentials.authority), list) ||
         has_signer(buf_bytes(&tls->credentials.certificate), list))
         return ERR_OK;
@@ -270,10 +271,11 @@ void tls_save_revoked(struct tls *tls)
         return;
     l->is_saved = env_write_file(tls->env, tls->lists_copy_path, buf_bytes(&l->text), &e) == ERR_OK;
     if (!l->is_saved)
-        logger_warn(tls->log,
-                    "the copy of the revocation list was not saved: the node tries again. Until "
-                    "then a start needs tls.crl_file",
-                    logger_err(&e));
+        logger_warn(
+            tls->log,
+            "the copy of the revocation list was not saved: trying again. Until then the node "
+            "cannot restart without a valid tls.crl_file",
+            logger_err(&e));
 }
 
 int64_t tls_revoked_expires(const struct tls *tls)

@@ -358,8 +358,8 @@ static void begin_tls(struct tls_stream *s, bool is_server)
 static void explain_revoked(const struct tls *tls, char why[TLS_WHY_MAX])
 {
     snprintf(why, TLS_WHY_MAX,
-             "the certificate of the other side was revoked: %s. If that was a mistake, take it "
-             "back (flotilla cert unrevoke)",
+             "the certificate of the other side was revoked: %s. If that was a mistake, run "
+             "flotilla cert unrevoke",
              tls->revoked);
 }
 
@@ -379,9 +379,10 @@ static void refuse(struct tls_stream *s)
                  "it belongs to another cluster than the join token: check the address, or get a "
                  "token from that cluster");
     else if (SSL_get_verify_result(s->ssl) == TLS_GATEWAY_REFUSED)
-        snprintf(why, sizeof why,
-                 "a gateway cannot add a node, and must not get its join token: name the address "
-                 "of a store");
+        snprintf(
+            why, sizeof why,
+            "cannot join through a gateway, so the join token was not sent: use the address of a "
+            "store");
     else if (SSL_get_verify_result(s->ssl) == X509_V_ERR_CERT_REVOKED)
         explain_revoked(s->tls, why);
     else

@@ -213,10 +213,11 @@ static err_t reload_credentials(struct tls *tls, struct err *e)
     }
     if (is_for_clients(&new) && !is_for_clients(old)) {
         tls_credentials_free(&new);
-        return err_set(e, ERR_INVALID_ARGUMENT,
-                       "%s: the new certificate is only for clients, and nobody would accept this "
-                       "node with it: use one of flotilla cert node",
-                       tls->paths[0]);
+        return err_set(
+            e, ERR_INVALID_ARGUMENT,
+            "%s: the new certificate is only for clients, and is not valid for a node: create one "
+            "with flotilla cert node",
+            tls->paths[0]);
     }
     tls_credentials_free(old);
     *old = new;

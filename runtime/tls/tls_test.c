@@ -380,7 +380,7 @@ TEST(a_node_that_joins_refuses_other_clusters)
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(tls_refusal(p->client.tls), "another cluster than the join token");
-    CHECK_CONTAINS(p->server.logged, "join token, of another cluster");
+    CHECK_CONTAINS(p->server.logged, "join token of another cluster");
     CHECK_STR(p->server.got, "");
     tls_pair_free(&other);
     pair_free(p);
@@ -420,7 +420,7 @@ TEST(a_node_that_joins_accepts_no_gateway_as_a_server)
     open_tls(&p->server, &authority, TLS_GATEWAY, wall_seconds(p->server.env));
     exchange_messages(p);
     CHECK_EQ(p->connect_rc, ERR_PERMISSION_DENIED);
-    CHECK_CONTAINS(tls_refusal(p->client.tls), "name the address of a store");
+    CHECK_CONTAINS(tls_refusal(p->client.tls), "use the address of a store");
     CHECK_STR(p->server.got, "");
     pair_free(p);
 }

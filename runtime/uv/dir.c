@@ -88,7 +88,7 @@ err_t world_stat(struct env *env, const char *path, bool *is_dir, uint64_t *size
     (void)env;
     struct stat st;
     if (stat(path, &st) != 0)
-        return err_errno(e, errno, "could not look at \"%s\"", path);
+        return err_errno(e, errno, "could not stat \"%s\"", path);
     *is_dir = S_ISDIR(st.st_mode);
     *size = (uint64_t)st.st_size;
     return ERR_OK;
@@ -107,7 +107,7 @@ err_t world_disk_free(struct env *env, const char *path, uint64_t *available, ui
     (void)env;
     struct statvfs st;
     if (statvfs(path, &st) != 0)
-        return err_errno(e, errno, "could not ask for the free space at \"%s\"", path);
+        return err_errno(e, errno, "could not get the free disk space at \"%s\"", path);
     *available = bytes_of(st.f_bavail, st.f_frsize);
     *total = bytes_of(st.f_blocks, st.f_frsize);
     return ERR_OK;

@@ -47,7 +47,7 @@ err_t world_file_open(struct env *env, const char *path, unsigned flags, struct 
     struct stat st;
     if (fstat(fd, &st) != 0) {
         close(fd);
-        return err_errno(e, errno, "could not look at \"%s\"", path);
+        return err_errno(e, errno, "could not stat \"%s\"", path);
     }
     if (S_ISDIR(st.st_mode)) {
         close(fd);
@@ -152,7 +152,7 @@ err_t world_file_size(struct env_file *base, uint64_t *ret, struct err *e)
     struct file *file = file_of(base);
     struct stat st;
     if (fstat(file->fd, &st) != 0)
-        return err_errno(e, errno, "could not ask the size of \"%s\"", file->path);
+        return err_errno(e, errno, "could not get the size of \"%s\"", file->path);
     *ret = (uint64_t)st.st_size;
     return ERR_OK;
 }

@@ -171,7 +171,7 @@ static err_t bind_unix(int fd, const char *path, const struct sockaddr_storage *
         return err_errno(e, errno, "could not make socket \"%s\"", path);
     if (stat(path, &st) == 0 && !S_ISSOCK(st.st_mode))
         return err_set(e, ERR_ADDRESS_IN_USE,
-                       "\"%s\" exists and is no socket: remove it or choose another path", path);
+                       "\"%s\" exists and is not a socket: remove it or choose another path", path);
     err_t rc = check_nobody_listens(path, a, len, e);
     if (rc != ERR_OK)
         return rc;

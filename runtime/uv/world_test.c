@@ -289,7 +289,7 @@ TEST(unix_socket_files)
     CHECK_EQ(stat(path, &st), 0); /* the close does not remove the other process's file */
     /* a file that is not a socket is never replaced */
     CHECK_EQ(env_listen(env, address, close_at_once, NULL, &second, &e), ERR_ADDRESS_IN_USE);
-    CHECK_CONTAINS(e.msg, "no socket");
+    CHECK_CONTAINS(e.msg, "not a socket");
     CHECK_EQ(stat(path, &st), 0);
     machine_close(&machine);
 }

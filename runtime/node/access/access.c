@@ -198,14 +198,15 @@ static err_t refuse_non_user(const struct refusal *r, const struct net_caller *c
     else if (peer->is_gateway)
         snprintf(
             r->why, r->size,
-            "your certificate is that of a gateway, and no user's: make one with flotilla cert "
+            "you have a gateway certificate, not a user certificate: make one with flotilla cert "
             "user");
     else if (!peer->has_certificate)
         snprintf(r->why, r->size,
-                 "this cluster has users, and you have shown no certificate: flotilla --certs DIR");
+                 "this cluster has users, so a client certificate is required: use flotilla "
+                 "--certs DIR");
     else if (!pd_user_name_is_valid(BYTES(peer->name)))
         snprintf(r->why, r->size,
-                 "the name in your certificate cannot be that of a user: make another one with "
+                 "the name in your certificate is not a valid user name: make another one with "
                  "flotilla cert user --name NAME");
     else
         snprintf(r->why, r->size,
@@ -432,8 +433,8 @@ err_t node_access_authorize(void *node, struct net_caller *caller, uint16_t meth
     bool is_gateway = caller->peer->is_gateway && (caller->store != 0 || has_no_users(n, m));
     if (is_gateway && !is_accepted_from_gateway((enum net_method)method)) {
         snprintf(why, size,
-                 "only stores may do this, and the sender's certificate is that of a gateway: run "
-                 "the command on a store");
+                 "only stores may do this, and the sender has a gateway certificate: run the "
+                 "command on a store");
         return ERR_PERMISSION_DENIED;
     }
     bool is_console = method == NET_CONSOLE_EVAL || method == NET_CONSOLE_COMPLETE;
@@ -597,11 +598,10 @@ err_t node_access_check_gateway(const char *name, struct err *e)
     bool changes_access = row->rights == PD_RIGHT_ADMIN && row->is_recorded &&
                           strcmp(name, "user.export") != 0 && strcmp(name, "audit.add") != 0;
     return changes_access
-               ? err_set(
-                     e, ERR_PERMISSION_DENIED,
-                     "stores do not accept %s from a gateway, because it could name any sender: "
-                     "send the command to a store (flotilla -e ADDRESS)",
-                     name)
+               ? err_set(e, ERR_PERMISSION_DENIED,
+                         "stores do not accept %s from a gateway, because it could impersonate any "
+                         "user: send the command to a store (flotilla -e ADDRESS)",
+                         name)
                : ERR_OK;
 }
 
@@ -722,7 +722,7 @@ err_t node_access_check_command(const struct node *n, const char *name,
     const struct pd_user *user =
         s.kind == NODE_SENDER_USER ? pd_users_find(&m->users, s.name) : NULL;
     if (user == NULL)
-        return err_set(e, ERR_PERMISSION_DENIED, "you are no user of this cluster");
+        return err_set(e, ERR_PERMISSION_DENIED, "you are not a user of this cluster");
     if (arguments->count > ARGUMENTS_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "a command has at most %d arguments",
                        (int)ARGUMENTS_MAX);

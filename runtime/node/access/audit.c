@@ -112,7 +112,7 @@ static void log_and_queue(struct node_audit *a, struct bytes who, struct bytes f
     if (a->count >= WAITING_MAX) {
         a->dropped++;
         logger_warn(n->log,
-                    "the audit log gets no record of this: too many wait for the PD leader");
+                    "an audit record was dropped: too many records are waiting for the PD leader");
     }
     if (a->stopped || a->count >= WAITING_MAX) {
         free(r);

@@ -76,11 +76,13 @@ static err_t read_authority(struct node_enroll *x, struct tls_pair *ret, struct 
     if (strcmp(c->tls.ca_file, x->directory.authority) != 0)
         return err_set(e, ERR_FAILED_PRECONDITION,
                        "the certificates of this cluster are made by its administrator: give the "
-                       "new node one of flotilla cert node, and join without a token");
+                       "new node a certificate made with flotilla cert node, and join without a "
+                       "token");
     err_t rc = tls_directory_authority(x->node->env, &x->directory, ret, e);
     if (rc != ERR_OK)
         return err_wrap(e, ERR_FAILED_PRECONDITION,
-                        "store %llu leads, and cannot sign: copy tls/ca.key from another store",
+                        "store %llu is the PD leader, but cannot sign certificates: copy "
+                        "tls/ca.key from another store",
                         (unsigned long long)x->node->node_id);
     const struct tls *tls = x->node->options.tls;
     if (tls == NULL || tls_trusts_only(tls, buf_bytes(&ret->certificate)))
@@ -106,7 +108,7 @@ err_t node_check_peer(const struct node *n, const struct env_peer *peer, bool is
     if (is_node && !peer->is_node)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "a node of this cluster must show the certificate of a node: set its tls "
-                       "options to files of flotilla cert node");
+                       "options to files made with flotilla cert node");
     if (!peer->has_certificate && !config_is_local(peer->address))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "this node accepts other machines only with TLS: give the client its "
@@ -632,7 +634,8 @@ static void renew_if_due(struct env_timer *timer)
     err_t rc =
         pd_leader == n->node_id
             ? err_set(&e, ERR_FAILED_PRECONDITION,
-                      "this store leads, and cannot sign: copy tls/ca.key from another store")
+                      "this store is the PD leader, but cannot sign certificates: copy tls/ca.key "
+                      "from another store")
             : tls_make_request(&x->request, &e);
     if (rc != ERR_OK) {
         warn_not_renewed(x, &e);

@@ -278,7 +278,7 @@ static void accept_or_check(struct login *x)
     } else if (!user_may_try) {
         refuse(x, was_here_before, ERR_RESOURCE_EXHAUSTED, why);
     } else if (!has_room) {
-        refuse(x, was_here_before, ERR_SERVER_IS_BUSY, "too many logins wait: try again");
+        refuse(x, was_here_before, ERR_SERVER_IS_BUSY, "too many logins are waiting: try again");
     } else {
         l->waiting++;
         x->job = (struct env_job){ .run = check_password, .done = password_checked };
@@ -296,9 +296,9 @@ static err_t check_request(struct login *x, char *why, size_t size)
     const struct node_login *r = x->request;
     if (!r->peer->has_certificate && !r->peer->is_stranger) { /* the connection is not encrypted */
         snprintf(why, size,
-                 "a password is only accepted over TLS, because others can read it otherwise: name "
-                 "the certificate of the cluster's authority (flotilla --certs DIR), and change "
-                 "this password");
+                 "a password is only accepted over TLS, because others can read it otherwise: "
+                 "specify the cluster's CA certificate (flotilla --certs DIR), and change this "
+                 "password");
         return ERR_FAILED_PRECONDITION;
     }
     if (!pd_user_name_is_valid(r->name) || r->password.len == 0 || r->password.len > PASSWORD_MAX) {
@@ -375,7 +375,8 @@ static void log_in(struct login_call *c)
     memcpy(name, c->login.name.data, c->login.name.len);
     if (!net_call_log_in(c->call.net, name, c->login.password_id)) {
         node_call_fail(&c->call, ERR_FAILED_PRECONDITION,
-                       "other requests of this connection are under way: log in before them",
+                       "other requests of this connection are in progress: log in before sending "
+                       "requests",
                        /* backoff_ms */ 0);
         return;
     }

@@ -210,7 +210,7 @@ static err_t read_revocation(const struct node *n, const struct value *arguments
     *ret = (struct pd_revocation){ .time_ms = node_wall_ms(n) };
     if ((name.len > 0) == (serial.len > 0))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "name the certificates: either by their name, or one by its serial number");
+                       "specify either a certificate name or a serial number, but not both");
     if (serial.len > 0)
         return read_serial(serial, ret->serial)
                    ? ERR_OK
@@ -219,7 +219,7 @@ static err_t read_revocation(const struct node *n, const struct value *arguments
                              "-noout -serial -in FILE prints them",
                              PD_REVOKED_SERIAL);
     if (memchr(name.data, 0, name.len) != NULL)
-        return err_set(e, ERR_INVALID_ARGUMENT, "the name of a certificate has no zero bytes");
+        return err_set(e, ERR_INVALID_ARGUMENT, "a certificate name must not contain NUL bytes");
     /* a longer name is cut, like a long address in a node's certificate: see is_name_of() */
     snprintf(ret->name, sizeof ret->name, "%.*s", (int)name.len, (const char *)name.data);
     return ERR_OK;

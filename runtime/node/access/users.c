@@ -137,7 +137,7 @@ static err_t read_right(const struct node *n, const struct value *arguments, str
         return ERR_OK; /* a right over the whole cluster */
     if (!c->grant.write && !bytes_equal(right, BYTES("read")))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "a right is read, write, policy, operate, audit or admin");
+                       "the right must be read, write, policy, operate, audit or admin");
     if (ns_name.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "the rights read and write need a namespace: -n NAME, or -n '*' for all");

@@ -140,7 +140,7 @@ err_t node_users_parse(const struct node *n, struct bytes text, struct buf *ret,
     if (rc != ERR_OK)
         return rc;
     if (list->kind != VALUE_LIST)
-        rc = err_set(e, ERR_INVALID_ARGUMENT, "this is no list of users");
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "expected a JSON list of users");
     else
         /* administrators first, because pd_users_create() makes the first user an administrator */
         rc = add_users(&users, list, /* admins */ true, e);

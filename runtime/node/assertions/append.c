@@ -420,8 +420,7 @@ void assertions_append(struct assertions_op *base)
         rc = region_hlc_check(n->regions, op->hlc, &e);
     if (rc == ERR_OK && has_long_queue(base))
         rc = err_set(&e, ERR_SERVER_IS_BUSY,
-                     "too many assertions wait here for the check of their signatures: try again "
-                     "soon");
+                     "too many assertions are waiting for signature verification: try again soon");
     if (rc == ERR_OK)
         check_records(op);
     else

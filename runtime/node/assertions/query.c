@@ -65,7 +65,8 @@ static err_t read_cursor(struct bytes in, struct found_at *ret, struct err *e)
     if (in.len != CURSOR ||
         !assertion_id_read(bytes_from(in.data + 8, ASSERTION_ID_SIZE), &ret->id))
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "`after` is not the `next` of an earlier page of this query");
+                       "invalid cursor: `after` must be the `next` value of an earlier page of "
+                       "this query");
     ret->stamp = load_u64_be(in.data);
     return ERR_OK;
 }

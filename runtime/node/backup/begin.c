@@ -143,7 +143,8 @@ static void retry_or_fail(struct begin *g)
     }
     if (now + g->retry_ns + ATTEMPT_NS > g->deadline || g->wasted_ns >= WASTED_MAX_NS) {
         char why[400];
-        snprintf(why, sizeof why, "no moment was found for the backup: %s", g->why);
+        snprintf(why, sizeof why, "could not get a consistent point in time for the backup: %s",
+                 g->why);
         fail(g, ERR_UNAVAILABLE, why);
         return;
     }
@@ -299,7 +300,8 @@ static void step_end(struct begin *g)
     if (g->outdated_store != 0 && !g->stopping) {
         char why[120];
         snprintf(why, sizeof why,
-                 "store %llu is of an earlier version, which knows no backups: upgrade it first",
+                 "store %llu runs an earlier version, which does not support backups: upgrade it "
+                 "first",
                  (unsigned long long)g->outdated_store);
         fail(g, ERR_UPGRADE_REQUIRED, why);
     } else if (g->why[0] != 0 || g->stopping)

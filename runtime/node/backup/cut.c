@@ -243,7 +243,7 @@ static void answer_if_done(struct backup_cut *cut)
 static const char *why_late(const struct backup_cut *cut)
 {
     return cut->state == CUT_OPEN && cut->waiting != NULL
-               ? "it applies its writes too slowly for a backup: they would have to wait for long"
+               ? "it applies its writes too slowly for a backup: they would be paused for too long"
            : cut->state == CUT_HELD
                ? "writes to eventual namespaces did not reach their regions in time"
            : cut->state == CUT_PAUSED ? "the writes under way were not done in time"
@@ -273,7 +273,7 @@ static void timer_fire(struct env_timer *timer)
         if (cut->ended)
             continue;
         if (has_filled_disk(cut)) {
-            logger_warn(b->node->log, "the disk is nearly full: the rows of a backup are not kept");
+            logger_warn(b->node->log, "the disk is nearly full: a running backup is aborted");
             cut_end(cut, ERR_DISK_FULL, "the disk is nearly full");
             continue;
         }
@@ -328,7 +328,7 @@ static void proof_count_down(struct proof *p)
     char why[120];
     if (--p->running > 0)
         return;
-    snprintf(why, sizeof why, "region %llu has no quorum, or has got another leader",
+    snprintf(why, sizeof why, "region %llu has no quorum, or its leader has changed",
              (unsigned long long)p->not_led);
     bool is_prepare = p->step->kind == BACKUP_PREPARE;
     /* a PREPARE that fails ends the backup on this store */
@@ -336,7 +336,7 @@ static void proof_count_down(struct proof *p)
     if (p->not_led != 0)
         answer(p->step, ERR_SERVER_IS_BUSY, why);
     else if (p->cut->ended)
-        answer(p->step, ERR_SERVER_IS_BUSY, "the store has forgotten the backup meanwhile");
+        answer(p->step, ERR_SERVER_IS_BUSY, "the store has aborted the backup");
     else if (is_prepare) { /* answer_if_done() answers it, now or from the timer */
         p->cut->waiting = p->step;
         p->cut->deadline = p->began + APPLY_NS;
@@ -411,7 +411,7 @@ static void prepare(struct node_backups *b, struct backup_step *step)
     list_for_each(node, &b->cuts)
         count++;
     if (count >= CUTS_MAX) {
-        answer(step, ERR_SERVER_IS_BUSY, "the store keeps rows for several other backups");
+        answer(step, ERR_SERVER_IS_BUSY, "too many backups are in progress on the store");
         return;
     }
     struct backup_cut *cut = calloc(1, sizeof *cut);
@@ -437,7 +437,7 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
     bool pause = step->kind == BACKUP_PAUSE;
     bool is_next_step = cut->state == (pause ? CUT_HELD : CUT_OPEN) && cut->waiting == NULL;
     if (!is_next_step || (b->blocking_cut != NULL && b->blocking_cut != cut)) {
-        answer(step, ERR_SERVER_IS_BUSY, "another backup begins at the same time");
+        answer(step, ERR_SERVER_IS_BUSY, "another backup is starting at the same time");
         return;
     }
     b->blocking_cut = cut;
@@ -458,7 +458,7 @@ static void resume(struct backup_cut *cut, struct backup_step *step)
     struct node *n = cut->owner->node;
     struct err e = { 0 };
     if (cut->state != CUT_PAUSED || cut->rows == NULL) {
-        answer(step, ERR_SERVER_IS_BUSY, "the store has continued its writes too early");
+        answer(step, ERR_SERVER_IS_BUSY, "the store resumed writes before the backup was ready");
         return;
     }
     /* The writes that continue must get greater stamps than the backup, so the clock is raised first. If that fails,

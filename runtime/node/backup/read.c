@@ -126,7 +126,8 @@ void backup_handle_read(void *user, struct net_call *net)
         return;
     }
     if (asked.region >= cut->region_count) {
-        node_call_fail(&call, ERR_INVALID_ARGUMENT, "the store has kept fewer regions", 0);
+        node_call_fail(&call, ERR_INVALID_ARGUMENT,
+                       "the region index is out of range for this backup", 0);
         return;
     }
     if (b->lane == NULL &&

@@ -72,8 +72,8 @@ static err_t check_cluster_version(const struct node *n, struct err *e)
     if (!config_is_gateway(&n->config) &&
         node_pd_client_min_version(n->pd_client) < PD_VERSION_RESTORE)
         return err_set(e, ERR_UPGRADE_REQUIRED,
-                       "the cluster's version allows no restore: upgrade all stores, then run "
-                       "flotilla cluster finalize");
+                       "the cluster's version does not support restore: upgrade all stores, then "
+                       "run flotilla cluster finalize");
     return err_set(e, ERR_SERVER_IS_BUSY,
                    "this node does not know yet that the cluster's version allows a restore");
 }
@@ -141,7 +141,9 @@ static void rename_ended(struct region_write *w)
     for (uint32_t i = 0; i < w->count; i++) {
         err_t rc = region_write_result(w, i)->rc;
         if (rc != ERR_OK) { /* another request was faster */
-            end_request(q, rc, "a namespace was created or renamed at the same moment: list them");
+            end_request(q, rc,
+                        "a namespace was created or renamed concurrently: check with "
+                        "flotilla namespace list");
             return;
         }
     }

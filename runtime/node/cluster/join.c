@@ -64,8 +64,8 @@ static void retry_or_fail(struct node_join *j, err_t rc, const char *why)
         rc == ERR_PERMISSION_DENIED || (j->token != NULL && rc == ERR_FAILED_PRECONDITION);
     j->refusals = is_permanent ? j->refusals + 1 : 0;
     if (env_now(j->env) + PAUSE_NS >= j->deadline || j->refusals >= count_addresses(j)) {
-        err_set(&j->error, rc, "no cluster was found at \"%s\"; last, %s said: %s", j->addresses,
-                j->address, why);
+        err_set(&j->error, rc, "no cluster was found at \"%s\"; last error, from %s: %s",
+                j->addresses, j->address, why);
         end_search(j, rc);
         return;
     }

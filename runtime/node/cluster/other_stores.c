@@ -41,7 +41,7 @@ err_t node_stores_handle_push(void *user, uint64_t store, uint64_t incarnation, 
     else if (rc == ERR_OK && method == NET_WAKE)
         rc = node_pd_client_handle_wake(n->pd_client, store, body, &e);
     else if (rc == ERR_OK)
-        rc = err_set(&e, ERR_UNIMPLEMENTED, "no push has the number %u", (unsigned)method);
+        rc = err_set(&e, ERR_UNIMPLEMENTED, "unknown push method %u", (unsigned)method);
     if (rc != ERR_OK)
         logger_warn(n->log, "a message of another store was refused", logger_u64("store", store),
                     logger_err(&e));

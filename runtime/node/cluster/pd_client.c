@@ -541,7 +541,8 @@ static void search_ended(struct node_join *join, err_t rc)
         return;
     if (rc != ERR_OK)
         logger_warn(a->node->log,
-                    "cluster.join leads to no node of this cluster: it must name one that runs",
+                    "no node of this cluster was reached through cluster.join: set it to a running "
+                    "node",
                     logger_err(&join->error));
     a->next_search = env_now(a->node->env) + SEARCH_NS;
     a->next_heartbeat = env_now(a->node->env) + (rc == ERR_OK ? 0 : HEARTBEAT_NS);
@@ -774,8 +775,8 @@ err_t node_pd_client_check_store(const struct node_pd_client *a, uint64_t store,
     if (s == NULL || s->incarnation == 0 || s->incarnation == incarnation)
         return ERR_OK;
     return err_set(e, ERR_ALREADY_EXISTS,
-                   "the cluster knows store %llu with another data directory, whose acknowledged "
-                   "data is missing here",
+                   "store %llu is registered with another data directory, whose acknowledged data "
+                   "is missing here",
                    (unsigned long long)store);
 }
 

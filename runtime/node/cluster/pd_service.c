@@ -55,7 +55,7 @@ static err_t check_gateway_heartbeat(const struct net_call *net, struct err *e)
     if (rc != ERR_OK || (heartbeat.store.gateway && heartbeat.store.id == net_call_store(net)))
         return rc;
     return err_set(e, ERR_PERMISSION_DENIED,
-                   "node %llu acts as store %llu, and its certificate is that of a gateway",
+                   "node %llu claims to be store %llu, but has a gateway certificate",
                    (unsigned long long)net_call_store(net), (unsigned long long)heartbeat.store.id);
 }
 

@@ -67,7 +67,7 @@ static err_t run_operator(struct node_operators *o, const struct pd_operator *op
          * so they must be refused here. */
         if (o->cluster_version < PD_VERSION_MERGE)
             return err_set(e, ERR_UPGRADE_REQUIRED,
-                           "regions are merged again when the upgrade is finalized");
+                           "region merges are disabled until the upgrade is finalized");
         return region_merge(o->regions, op->region,
                             (struct region_epoch){ op->conf_ver, op->version },
                             (struct region_epoch){ op->right_conf_ver, op->right_version }, e);

@@ -56,7 +56,7 @@ static err_t check_directory(uint64_t store, uint64_t known_incarnation, uint64_
         return ERR_OK;
     return err_set(
         e, ERR_ALREADY_EXISTS,
-        "store %llu is known with another data directory, whose acknowledged data is missing "
+        "store %llu is registered with another data directory, whose acknowledged data is missing "
         "here: remove store %llu from the cluster, then add this machine as a new store with "
         "flotilla init --join",
         (unsigned long long)store, (unsigned long long)store);

@@ -297,7 +297,8 @@ void node_keys_reindex(struct node *n, const struct value *arguments,
     uint32_t ns;
     struct bytes from = value_get_bytes(arguments, "from", (struct bytes){ 0 });
     if (from.len > COMMAND_KEY_MAX) {
-        fail(request, ERR_INVALID_ARGUMENT, "`from` is not the `next` of an earlier page");
+        fail(request, ERR_INVALID_ARGUMENT,
+             "invalid cursor: `from` must be the `next` value of an earlier page");
         return;
     }
     if (!find_namespace(n, arguments, FOR_ASSERTIONS, &ns, request))

@@ -384,7 +384,7 @@ static err_t check_part(struct node *n, struct bytes text, struct err *e)
     err_t rc = read_plan(text, count_lost, &stores, e);
     if (rc == ERR_OK && stores > STORES_MAX)
         return err_set(e, ERR_TOO_LARGE,
-                       "the known and the lost stores are more than %d: name only stores of this "
+                       "there are more than %d known and lost stores: name only stores of this "
                        "cluster",
                        (int)STORES_MAX);
     return rc;
@@ -426,7 +426,7 @@ void node_recovery_restart(struct node *n, const struct value *arguments, struct
 {
     struct err e = { 0 };
     if (n->recovery.len == 0) {
-        reply(call, err_set(&e, ERR_FAILED_PRECONDITION, "this node has no plan to recover"), &e);
+        reply(call, err_set(&e, ERR_FAILED_PRECONDITION, "this node has no recovery plan"), &e);
         return;
     }
     logger_warn(n->log, "this node starts again, to recover regions whose majority is lost");
@@ -524,7 +524,7 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     }
     struct bytes text = buf_bytes(&file);
     if (rc == ERR_OK && !bytes_starts_with(text, BYTES(file_head)))
-        rc = err_set(e, ERR_CORRUPTION, "it is no plan of flotilla recover");
+        rc = err_set(e, ERR_CORRUPTION, "the file is not a plan written by flotilla recover");
     if (rc == ERR_OK && /* n->recovery keeps the plan until node_recovery_record() */
         buf_append(&n->recovery, bytes_from(text.data + strlen(file_head),
                                             text.len - strlen(file_head))) != ERR_OK)
@@ -538,7 +538,7 @@ err_t node_recovery_run(struct node *n, bool *reopen, struct err *e)
     plan_free(&plan);
     buf_free(&file);
     if (rc != ERR_OK)
-        return err_wrap(e, rc, "could not recover regions as \"%s\" says", path);
+        return err_wrap(e, rc, "could not recover regions with the plan \"%s\"", path);
     region_store_stop(n->regions, /* clean */ true);
     region_store_close(n->regions);
     storage_close(n->store);

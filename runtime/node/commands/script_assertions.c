@@ -147,7 +147,7 @@ static err_t check_query(const struct value *arguments, struct err *e)
         { "subject", VALUE_BYTES, "a text" },
         { "predicate", VALUE_BYTES, "a text" },
         { "namespace", VALUE_BYTES, "a text" },
-        { "after", VALUE_BYTES, "the `next` of the page before" },
+        { "after", VALUE_BYTES, "the `next` value of the previous page" },
         { "oldest_first", VALUE_BOOL, "true or false" },
         { "limit", VALUE_NUMBER, "a number" },
         { "at", VALUE_U64, "a stamp in quotes, because a Lua number cannot hold all its digits" },

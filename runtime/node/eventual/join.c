@@ -346,7 +346,8 @@ static err_t read_writes(struct eventual_joining *j)
         struct eventual_joining_write *w = &j->writes[i];
         err_t rc = eventual_take_body(j->bodies[i], &w->command, &w->row, &j->error);
         if (rc == ERR_OK && !w->row.merges)
-            rc = err_set(&j->error, ERR_INVALID_ARGUMENT, "a write needs no merge function");
+            rc = err_set(&j->error, ERR_INVALID_ARGUMENT,
+                         "a write that does not use a merge function was sent for merging");
         if (rc != ERR_OK)
             return rc;
         w->function = eventual_function_find(j->owner, w->command.namespace_id);

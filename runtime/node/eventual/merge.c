@@ -259,8 +259,8 @@ static err_t refuse_excess(bool is_alone, struct err *e)
             e, ERR_TOO_LARGE,
             "the merged values of a request have more than %d MiB: send several requests",
             MERGED_BYTES >> 20);
-    return err_set(e, ERR_SERVER_IS_BUSY, "too many large values are merged: try again in %d ms",
-                   BUSY_MS);
+    return err_set(e, ERR_SERVER_IS_BUSY,
+                   "too many large values are being merged: try again in %d ms", BUSY_MS);
 }
 
 /* Merges the writes of a request. If one of them is refused, none is written, and w->rc has the reason. */

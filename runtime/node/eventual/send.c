@@ -164,7 +164,7 @@ static const char *remedy_of(err_t rc)
     case ERR_CORRUPTION:
         return "the key's row is damaged: restore its namespace from a backup, under another name";
     default:
-        return "none is needed if this line does not come again";
+        return "no action is needed unless this warning repeats";
     }
 }
 
@@ -744,7 +744,7 @@ static err_t read_bodies(struct received_writes *r, struct bytes in, struct err 
     for (struct bytes all = in; pb_next(&all, &f);)
         count += f.number == 1 && f.type == PB_BYTES;
     if (count == 0 || count > COMMAND_COUNT_MAX)
-        return err_set(e, ERR_INVALID_ARGUMENT, "a request with %u writes", count);
+        return err_set(e, ERR_INVALID_ARGUMENT, "invalid number of writes in a request: %u", count);
     r->commands = calloc(count, sizeof *r->commands);
     r->bodies = calloc(count, sizeof *r->bodies);
     if (r->commands == NULL || r->bodies == NULL)

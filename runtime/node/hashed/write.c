@@ -291,7 +291,7 @@ static void record_result(struct hashed_write *op, uint32_t item)
     /* The region has forgotten the number of the earlier attempt. The request ends as UNDETERMINED: after
      * SESSION_EXPIRED the client would send the write with a new number, and it could be done twice. */
     op->exactly_once = false; /* so that it is not sent again */
-    snprintf(op->why, sizeof op->why, "the region no longer remembers the write's number");
+    snprintf(op->why, sizeof op->why, "the region no longer remembers the write's sequence number");
 }
 
 /* ---- A part for a region that this store leads -------------------------------------------- */

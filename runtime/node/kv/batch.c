@@ -113,7 +113,7 @@ static err_t decode_commands(struct kv_op *op, struct bytes in,
         if (rc == ERR_OK)
             rc = check_namespace(m, &op->commands[i], e);
         if (rc != ERR_OK)
-            return err_wrap(e, rc, "command %u of the batch, none of which was done", i);
+            return err_wrap(e, rc, "nothing was done because of command %u of the batch", i);
         inherit_context(&op->commands[i], context);
         i++;
     }

@@ -168,8 +168,8 @@ void kv_put_result(struct buf *b, uint32_t number, const struct storage_result *
                "another key";
         break;
     case ERR_SESSION_EXPIRED:
-        text = "the write's number is older than what the region remembers: nothing was done now, "
-               "but it may have been when it was sent before";
+        text = "the write's sequence number is older than what the region remembers: nothing was "
+               "done now, but an earlier attempt may have been applied";
         break;
     default:
         text = err_name(result->rc);

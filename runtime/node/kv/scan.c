@@ -90,7 +90,7 @@ static err_t scan_check(const struct region_scan *s, bool has_end, struct err *e
                        (int)COMMAND_KEY_MAX);
     if (has_end && s->args.end.len == 0)
         return err_set(e, ERR_INVALID_ARGUMENT,
-                       "the end key is present and empty: give a key, or say unbounded");
+                       "the end key is empty: give a key, or request an unbounded scan");
     if (has_end && bytes_compare(s->args.start, s->args.end) > 0)
         return err_set(e, ERR_INVALID_ARGUMENT, "the scan ends before it starts: swap the keys");
     return ERR_OK;

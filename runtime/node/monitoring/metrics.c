@@ -75,7 +75,7 @@ static void add_connections(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_connections_slow_closed_total",
             "connections closed because the client did not read its responses", v.slow_closed);
     counter(s, "flotilla_protocol_errors_total", "malformed frames received", v.protocol_errors);
-    counter(s, "flotilla_requests_denied_total", "requests of users without the right to them",
+    counter(s, "flotilla_requests_denied_total", "requests denied because the user lacks the right",
             v.denied + node_http_denied(n->http));
     gauge(s, "flotilla_requests_in_flight", "requests not answered yet", (double)v.inflight);
     gauge(s, "flotilla_requests_in_flight_bytes", "size of the requests not answered yet",
@@ -135,8 +135,7 @@ static void add_regions(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_replicas_differing_total",
             "replicas that held other data than their leader: must stay 0", v->differing);
     counter(s, "flotilla_stray_keys_total",
-            "keys written by the log of another region than their own: must stay 0",
-            v->misplaced_keys);
+            "keys written by a region that does not own them: must stay 0", v->misplaced_keys);
     counter(s, "flotilla_elections_total", "elections won", v->elections);
     counter(s, "flotilla_raft_messages_received_total", "messages from other stores",
             v->messages_in);
@@ -220,13 +219,14 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     counter(s, "flotilla_tso_windows_total",
             "windows, the upper bounds of timestamps, that were saved", t.windows);
     counter(s, "flotilla_tso_waits_total",
-            "waits for the next millisecond, because all timestamps of this one were given",
+            "waits for the next millisecond, because the timestamps of the current one were used "
+            "up",
             t.waits);
     if (n->pd == NULL)
         return;
     struct pd_stats p;
     pd_stats(n->pd, &p);
-    counter(s, "flotilla_policy_plans_total", "plans asked of the policies", p.plans);
+    counter(s, "flotilla_policy_plans_total", "runs of the placement policy", p.plans);
     counter(s, "flotilla_policy_plans_failed_total", "plans that failed", p.failed);
     counter(s, "flotilla_policy_proposals_accepted_total", "proposals that passed the checks",
             p.accepted);
@@ -292,7 +292,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
               "when this node's certificate expires", (double)tls_expires(n->options.tls));
     if (n->options.tls != NULL && tls_authority_expires(n->options.tls) != 0)
         gauge(s, "flotilla_authority_expiry_timestamp_seconds",
-              "when the authority expires that has signed this node's certificate",
+              "when the authority (CA) that signed this node's certificate expires",
               (double)tls_authority_expires(n->options.tls));
     const struct tls_expiring *client =
         n->options.tls != NULL ? tls_expiring_client(n->options.tls) : NULL;

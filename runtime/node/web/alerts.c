@@ -132,10 +132,9 @@ static void check_certificates(struct alerts *a)
 {
     check_expiry(a, "certificate_expires_ms", CERTIFICATE_DAYS, "The certificate of this node",
                  "Make a new one, and replace the files:", "help cert node");
-    check_expiry(
-        a, "authority_expires_ms", AUTHORITY_DAYS, "The authority of the certificates",
-        "Then nodes and users refuse each other. Replace it before, as docs/deploy.md says:",
-        "help cert authority");
+    check_expiry(a, "authority_expires_ms", AUTHORITY_DAYS, "The authority of the certificates",
+                 "After that, all TLS connections fail. Replace it in time (see docs/deploy.md):",
+                 "help cert authority");
     struct bytes client = value_get_bytes(a->view->node, "client_certificate", BYTES(""));
     char what[100];
     snprintf(what, sizeof what, "The certificate of the client \"%.*s\"", (int)client.len,
@@ -206,7 +205,7 @@ static void check_store(struct alerts *a, const struct value *store)
         snprintf(text, sizeof text, "Store %llu is being drained: %.0f replicas are left.", id,
                  replicas);
         snprintf(command, sizeof command, "store undrain %llu", id);
-        add_alert(a, NOTE, text, "To keep it after all:", command);
+        add_alert(a, NOTE, text, "To cancel the drain:", command);
     } else if (is_state(store, "draining")) {
         snprintf(text, sizeof text, "Store %llu is drained.", id);
         snprintf(command, sizeof command, "store remove %llu", id);
@@ -235,12 +234,12 @@ static void check_versions(struct alerts *a, const struct value *stores)
     if (lowest < highest) {
         snprintf(text, sizeof text, "Stores run different versions, %.0f to %.0f.", lowest,
                  highest);
-        add_alert(a, NOTE, text, "Upgrade the others. Until then nothing new is used.", "");
+        add_alert(a, NOTE, text, "Upgrade the others. Until then, new features stay disabled.", "");
     } else {
         snprintf(text, sizeof text, "All stores run version %.0f, and the cluster still uses %.0f.",
                  highest, cluster_version);
         add_alert(a, NOTE, text,
-                  "If no store is to be taken back, end the upgrade:", "cluster finalize");
+                  "If you will not downgrade any store, finalize the upgrade:", "cluster finalize");
     }
 }
 
@@ -319,7 +318,8 @@ static void check_regions(struct alerts *a)
     web_regions_each(a->view, check_region, &all);
     add_group_alert(a, ERROR, &all.no_leader, "has no leader: its keys cannot be read or written",
                     "have no leader, so their keys cannot be read or written",
-                    "Most of its replicas must run. Start the stores that are down.", NULL);
+                    "A majority of its replicas must be running. Start the stores that are down.",
+                    NULL);
     add_group_alert(
         a, ERROR, &all.differs, "has a replica with other data than its leader",
         "have a replica with other data than its leader",
@@ -331,10 +331,10 @@ static void check_regions(struct alerts *a)
         "Missing replicas are replaced when there is a store for them:", "policy decisions");
     add_group_alert(a, WARNING, &all.gaps, "does not begin where the one before it ends",
                     "do not begin where the one before them ends",
-                    "That is so for a moment after a split or merge. If it stays:", "region check");
+                    "This is normal just after a split or merge. If it persists:", "region check");
     if (!all.unbounded)
         add_alert(a, WARNING, "The last keys belong to no region.",
-                  "That is so for a moment after a split or merge. If it stays:", "region check");
+                  "This is normal just after a split or merge. If it persists:", "region check");
     buf_free(&all.end);
     free(stores);
 }
@@ -353,7 +353,8 @@ static void check_policies(struct alerts *a)
     snprintf(text, sizeof text, "The placement policy fails: %.*s", (int)error.len,
              (const char *)error.data);
     add_alert(a, ERROR, text,
-              "Until it is corrected, only lost and draining stores are taken care of. What runs:",
+              "Until it is fixed, only lost and draining stores are handled. List the active "
+              "policies:",
               "policy list");
 }
 

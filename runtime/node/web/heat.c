@@ -208,7 +208,7 @@ unsigned web_heat(const struct web_view *view, const struct value *arguments, st
         if (bytes_equal(name, BYTES(measures[i].name)))
             m->measure = measures[i].measure;
     if (m->measure == NULL) {
-        err_set(e, ERR_INVALID_ARGUMENT, "\"of\" is one of writes, reads, bytes");
+        err_set(e, ERR_INVALID_ARGUMENT, "\"of\" must be one of writes, reads, bytes");
         return 400;
     }
     read_columns(m, view->heat != NULL ? buf_bytes(&view->heat->bytes) : (struct bytes){ 0 });

@@ -92,7 +92,7 @@ static bool read_number(const struct value *arguments, const char *name, uint64_
     if (v == NULL ||
         (v->kind == VALUE_BYTES && units_decimal(buf_bytes(&v->bytes), ret) && *ret <= max))
         return true;
-    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is a whole number up to %llu", name,
+    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" must be an integer from 0 to %llu", name,
             (unsigned long long)max);
     return false;
 }
@@ -112,7 +112,7 @@ static bool read_choice(const struct value *arguments, const char *name, const c
         size_t used = strlen(choices);
         snprintf(choices + used, sizeof choices - used, "%s%s", i > 0 ? ", " : "", words[i]);
     }
-    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is one of %s", name, choices);
+    err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" must be one of %s", name, choices);
     return false;
 }
 
@@ -226,7 +226,7 @@ static void put_problem(struct value *map, const struct region_health *h, unsign
     if (h->no_leader)
         value_set_text(map, "problem", "no leader");
     else if (h->differs)
-        value_set_text(map, "problem", "a replica has other data than the leader");
+        value_set_text(map, "problem", "a replica's data differs from the leader's");
     else if (h->degraded) {
         snprintf(text, sizeof text, "%u of %u replicas are up to date", h->caught_up,
                  h->voters > wanted ? h->voters : wanted);

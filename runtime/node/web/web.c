@@ -148,7 +148,7 @@ static unsigned answer_api(struct web *w, const char *path, const struct value *
     else {
         code = 404;
         err_set(&e, ERR_NOT_FOUND,
-                "there are /api/cluster, /api/regions, /api/decisions and /api/heat");
+                "unknown path: use /api/cluster, /api/regions, /api/decisions or /api/heat");
     }
     if (code != 200)
         put_error(ret, err_name(e.code), e.msg);
@@ -177,7 +177,8 @@ struct web_response web_answer(struct web *w, const char *path, const struct val
                                               (size_t)(web_files[i].end - web_files[i].begin)) };
     if (!web_is_api(path)) {
         r.type = "text/plain; charset=utf-8";
-        r.body = BYTES("here are /, /api/..., /metrics, /healthz, /readyz and /assertions\n");
+        r.body =
+            BYTES("unknown path: use /, /api/..., /metrics, /healthz, /readyz or /assertions\n");
         return r;
     }
     struct value *v = value_new(VALUE_NIL);
