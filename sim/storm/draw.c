@@ -207,6 +207,7 @@ void storm_draw(struct storm *s)
     d->loses = d->moves && storm_chance(s, 400000);
     /* derived from the seed, not drawn: another random number would change all later choices of every seed */
     d->singles = !d->loses && s->seed % 5 == 4;
+    d->unfit = !d->loses && s->seed % 4 == 3;
     d->keys = (unsigned)storm_random(s, 12, STORM_KEYS_MAX);
     d->clients = (unsigned)storm_random(s, 3, STORM_CLIENTS_MAX);
     d->regions_max = (unsigned)storm_random(s, 3, 9);

@@ -212,6 +212,8 @@ static void prepare_stop(struct storm_machine *m)
     env_timer_stop(m->env, &m->wake);
     storm_service_stop(m);
     storm_ops_lost(m);
+    if (m->unfit == STORM_ENGINE_HANGS) /* the job that hangs ends with the process */
+        m->unfit = STORM_FIT;
 }
 
 void storm_machine_crash(struct storm_machine *m, enum sim_crash how)

@@ -177,6 +177,11 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
         storm_check_settles(s, "after the loss of a store");
         storm_lose_end(s);
     }
+    if (s->draw.unfit) {
+        storm_unfit_begin(s);
+        storm_unfit_check(s);
+        storm_unfit_end(s);
+    }
     check_everything(s, "after the storm");
     storm_scene_play_some(s);
     for (unsigned i = 0; i < 2 && s->draw.fragile != 0; i++) /* twice: the scene often gives up */

@@ -46,6 +46,12 @@ static void connect(struct storm *s, const struct storm_machine *m)
     }
 }
 
+static bool hibernates(struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    return find_replica(m, region, &info) && info.leads && info.asleep;
+}
+
 /* Returns a store that leads the region and is not `other`; NULL: there is none. */
 static struct storm_machine *leader_except(struct storm *s, uint64_t region,
                                            const struct storm_machine *other)
@@ -420,6 +426,35 @@ static void overlap_merges(struct storm *s, const struct storm_leader *l)
     s->muted = (struct storm_muted){ 0 };
 }
 
+/* The store `unaware` misses the fence, and takes over the left region. So it accepts changes of that region, and
+ * removes its replica from the store that leads the fenced one. That store cannot end the merge: it must transfer the
+ * leadership to a voter that can. */
+void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine *member)
+{
+    uint64_t left = widest_region_on(s, member), right = left != 0 ? split_off(s, left) : 0;
+    if (right == 0 || !begin_merge(s, right))
+        return;
+    struct storm_machine *leader = leader_except(s, right, NULL), *unaware = NULL;
+    struct storm_leader l;
+    if (leader != NULL && find_replica(leader, right, &l.info))
+        unaware = member_except(s, &l.info, leader, member);
+    if (unaware == NULL)
+        return;
+    storm_trace(s, "scene", "region %llu leaves s%u, which leads its fenced neighbour",
+                (unsigned long long)left, (unsigned)leader->id);
+    s->muted = (struct storm_muted){ right, unaware->id };
+    transfer_to(s, unaware, left);
+    l.machine = unaware;
+    for (uint64_t end = storm_now(s) + 3 * SECOND;
+         storm_now(s) < end && find_replica(leader, left, &l.info) &&
+         find_replica(unaware, left, &l.info);
+         run_with_clients(s, 10 * MS)) {
+        storm_change_move(s, &l, storm_stores_of(&l.info) & ~(1u << leader->id));
+        storm_machine_wake(unaware);
+    }
+    s->muted = (struct storm_muted){ 0 };
+}
+
 /* ---- A crash undoes a snapshot, and merges after it ------------------------------------------- */
 
 /* Merges a region into its left neighbour. Returns the id of the neighbour; 0: the merge was not done in 5 s.
@@ -509,12 +544,49 @@ static void merge_without_a_member(struct storm *s, uint64_t region, struct stor
     s->quiet = false;
 }
 
+/* Fails the run if a follower continues to hibernate for long, although its leader on store `m` has crashed. */
+static void check_wakes(struct storm *s, struct storm_machine *follower,
+                        const struct storm_machine *m, uint64_t region)
+{
+    struct region_info info;
+    for (uint64_t end = storm_now(s) + 3 * election_ns(s) + 3 * SECOND; storm_now(s) < end;
+         run_with_clients(s, 2 * MS))
+        if (!find_replica(follower, region, &info) || !info.asleep || info.leader_store != m->id)
+            return;
+    storm_fail(s, "region %llu hibernates on store %u, although its leader has restarted",
+               (unsigned long long)region, (unsigned)follower->id);
+}
+
+/* Splits the region, lets `m` lead the right half until that hibernates, and restarts `m` so fast that it never counts
+ * as lost. If `m` loses the rows of the region, it also loses the right half, and does not campaign for it. */
+static void restart_hibernating_leader(struct storm *s, uint64_t region, struct storm_machine *m)
+{
+    if (!storm_machine_is_up(m))
+        return;
+    sim_world_stall_lane(m->world, ENV_LANE_BULK, CUT_NS); /* its engine flushes no more */
+    uint64_t right = split_off(s, region);
+    transfer_to(s, m, right);
+    s->quiet = true;
+    for (uint64_t end = storm_now(s) + 6 * SECOND; storm_now(s) < end && !hibernates(m, right);)
+        run_with_clients(s, 10 * MS);
+    play_for(s, s->draw.wire.delay_max_ns); /* until the followers hibernate too */
+    struct region_info info;
+    struct storm_machine *follower =
+        find_replica(m, right, &info) ? member_except(s, &info, m, NULL) : NULL;
+    if (follower != NULL) {
+        storm_fault_crash(m, /* down_ns */ MS);
+        check_wakes(s, follower, m, right);
+    }
+    s->quiet = false;
+}
+
 /* The scene:
  *   1. A split creates a region. The fragile store (damage.c) stays down until it needs a snapshot of this region.
  *   2. The store installs the snapshot. Its engine does not flush the rows.
  *   3. The region is merged into its left neighbour, and often this neighbour into its own left neighbour.
  *   4. The store crashes.
- * So its next start needs the snapshot file of a region that no longer exists on the other stores. */
+ * So its next start needs the snapshot file of a region that no longer exists on the other stores. In some runs
+ * restart_hibernating_leader() may replace steps 3 and 4. */
 void storm_scene_undo_snapshot(struct storm *s)
 {
     struct storm_machine *m = &s->machines[s->draw.fragile - 1];
@@ -537,6 +609,10 @@ void storm_scene_undo_snapshot(struct storm *s)
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end; run_with_clients(s, 2 * MS))
         if (find_replica(m, region, &info) && info.first > last + 1)
             break;
+    if (s->seed % 20 == 2 && storm_chance(s, 500000)) { /* by the seed, like `draw.singles` */
+        restart_hibernating_leader(s, region, m);
+        return;
+    }
     if (storm_chance(s, 500000))
         merge_without_a_member(s, region, m);
     else
@@ -556,12 +632,6 @@ static struct storm_machine *learner_of(struct storm *s, const struct region_inf
         if (info->peers[i].learner)
             return &s->machines[info->peers[i].store - 1];
     return NULL;
-}
-
-static bool hibernates(struct storm_machine *m, uint64_t region)
-{
-    struct region_info info;
-    return find_replica(m, region, &info) && info.leads && info.asleep;
 }
 
 /* Fails the run if a member that has just started knows no leader for long, while that leader hibernates. After five

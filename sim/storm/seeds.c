@@ -76,12 +76,13 @@ static void print_counts(const struct storm_counts *c, FILE *out)
             " disk errors %" PRIu64 "\n"
             "  damaged snapshot files %" PRIu64 " starts with delayed snapshot files %" PRIu64 "\n"
             "  comparisons %" PRIu64 " pauses %" PRIu64 " transfers of all leaders %" PRIu64
-            " changes of limits %" PRIu64 " lost stores %" PRIu64 " skips of time %" PRIu64 "\n",
+            " changes of limits %" PRIu64 "\n"
+            "  lost stores %" PRIu64 " unfit stores %" PRIu64 " skips of time %" PRIu64 "\n",
             c->acknowledged, c->refused, c->undetermined, c->repeated, c->exactly_once,
             c->system_writes, c->splits, c->merges, c->snapshots, c->removals, c->crashes,
             c->stalls, c->cuts, c->shortages, c->disk_errors, c->damaged_snapshots,
             c->delayed_snapshots, c->comparisons, c->pauses, c->transfers_of_all,
-            c->changes_of_limits, c->losses, c->time_skips);
+            c->changes_of_limits, c->losses, c->unfit_stores, c->time_skips);
 }
 
 /* If the run has not passed, prints why. `only_seed`: the plan has no other seed; then always prints a summary. */

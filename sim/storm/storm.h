@@ -18,6 +18,7 @@
  *   damage.c    files of received snapshots that a start finds damaged, or cannot open
  *   service.c   calls that concern a whole store: pauses, transfers of all leaderships, other limits
  *   lose.c      a store that is lost; others replace it
+ *   unfit.c     stores whose clock is wrong or whose engine hangs for long; others serve the regions
  *   promise.c   checks that replicas keep what their messages have promised
  *   check.c     checks during the run and at the end
  *   seeds.c     runs many storms */
@@ -44,6 +45,7 @@ struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as a
     uint64_t exactly_once;  /* writes of exactly_once.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
+    uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
     uint64_t time_skips;    /* how often all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;

@@ -53,11 +53,15 @@ enum storm_service {
     STORM_SERVICES
 };
 
+/* Why a store cannot lead for a long time (unfit.c). */
+enum storm_fitness { STORM_FIT, STORM_CLOCK_AHEAD, STORM_ENGINE_HANGS };
+
 /* What the seed has decided for the whole run. Fields that end with `ppm` are probabilities in parts per million. */
 struct storm_draw {
     unsigned stores, keys, clients, regions_max;
     bool moves;   /* false: all regions stay on all stores, so they can merge at any time */
     bool loses;   /* a store is lost after the storm (lose.c) */
+    bool unfit;   /* stores are unfit to lead after the storm (unfit.c) */
     bool singles; /* regions often have a single replica */
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
@@ -131,6 +135,7 @@ struct storm_machine {
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
     uint64_t booted_ns;
     bool is_alone; /* its store has received no message since `booted_ns` */
+    enum storm_fitness unfit;
 };
 
 /* Kinds of requests. PUT and GET use raw keys, CAS and CAS_GET versioned ones. */
@@ -228,6 +233,8 @@ struct storm {
     struct storm_machine machines[STORM_STORES_MAX];
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
     struct list messages;       /* messages between stores that have not arrived yet */
+    /* for each probe of unfit.c: a fit store has acknowledged it */
+    bool probed[STORM_KEYS_MAX + 1];
     struct promises promises;
     /* [from][to]: until when messages from one store to the other are lost */
     uint64_t cut_until[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
@@ -445,6 +452,9 @@ void storm_scene_play_some(struct storm *s);
 void storm_scene_restart_one(struct storm *s);
 /* Plays the scene in which a crash undoes a snapshot on the store `draw.fragile`, which must not be 0. */
 void storm_scene_undo_snapshot(struct storm *s);
+/* Plays the scene in which a region is fenced, and its left neighbour leaves the store that leads it. Both regions have
+ * a replica on `member`. */
+void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine *member);
 
 /* ---- fault.c ---- */
 
@@ -485,6 +495,15 @@ void storm_lose_store(struct storm *s);
 void storm_lose_replace(struct storm *s);
 /* Starts the lost store again, with its old data. */
 void storm_lose_end(struct storm *s);
+
+/* ---- unfit.c ---- */
+
+/* Makes one or two stores unfit to lead, and begins some changes of regions. All other faults must have ended. */
+void storm_unfit_begin(struct storm *s);
+/* Runs until fit stores serve the regions. Fails the run if that takes too long. */
+void storm_unfit_check(struct storm *s);
+/* Lets the stores recover. An engine may continue to hang for some minutes. */
+void storm_unfit_end(struct storm *s);
 
 /* ---- check.c ---- */
 

@@ -59,6 +59,12 @@ TEST(storm_damages_and_delays_snapshot_files)
     CHECK(counts.damaged_snapshots > 0 && counts.delayed_snapshots > 0);
 }
 
+/* In this run a store declines to lead a fenced region, so another voter must remove the fence (unfit.c). */
+TEST(storm_with_an_unfit_store_is_served_by_the_others)
+{
+    CHECK(result_of(55, /* traced */ false).counts.unfit_stores > 0);
+}
+
 /* ---- Promises -------------------------------------------------------------------------------- */
 
 /* Passes the message to promises_add(), with conf_ver 2 and version 4, and returns the result. The sender is peer 11,

@@ -1,0 +1,252 @@
+/* After some storms a store, or two of five, is unfit to lead for a long time: its wall clock has jumped far ahead, or
+ * its engine hangs. All other faults have ended, and the other stores must serve the regions:
+ *
+ *   storm ── stores become unfit ── regions change ──> fit stores lead and acknowledge writes ── the stores recover
+ *
+ * docs/troubleshooting.md promises this ("Clocks", "A disk hangs"). is_excused() has the exceptions. */
+#include "storm_int.h"
+
+#include <stdlib.h>
+
+#include "base/container.h"
+
+#define SERVES_WITHIN_NS (120 * SECOND)
+#define HANGS_NS         (160 * SECOND) /* longer than the changes and the check together */
+
+/* ---- Faults ---------------------------------------------------------------------------------- */
+
+/* Makes the next batch of the engine hang. The store applies no batch on its loop thread, which would not hang. */
+static void hang_engine(struct storm_machine *m)
+{
+    struct region_config limits = m->storm->draw.region;
+    limits.apply_inline_bytes = 1;
+    storm_trace(m->storm, "fault", "s%u is unfit: its engine hangs", (unsigned)m->id);
+    storm_service_set_limits(m, limits);
+    sim_world_stall_lane(m->world, ENV_LANE_APPLY, HANGS_NS);
+    m->unfit = STORM_ENGINE_HANGS;
+}
+
+/* Each store gets another error. Stores whose clocks jump together would accept the new time. */
+static void set_clock_ahead(struct storm_machine *m)
+{
+    storm_trace(m->storm, "fault", "s%u is unfit: its clock jumps ahead", (unsigned)m->id);
+    storm_clock_set(m, (int64_t)(m->id * 3600 * SECOND), /* ns */ 0);
+    m->unfit = STORM_CLOCK_AHEAD;
+}
+
+/* Lets clients send requests and changes regions for `ns`, without faults. */
+static void change_regions_for(struct storm *s, uint64_t ns)
+{
+    for (uint64_t end = storm_now(s) + ns; storm_now(s) < end;) {
+        storm_run_for(s, 2 * MS);
+        storm_machines_update(s);
+        storm_clients_step(s);
+        if (prng_below(&s->prng, s->draw.change_every_ns) < 2 * MS)
+            storm_change_step(s);
+    }
+}
+
+void storm_unfit_begin(struct storm *s)
+{
+    unsigned count = s->draw.stores == 5 && storm_chance(s, 800000) ? 2 : 1;
+    uint64_t first = storm_random(s, 0, s->draw.stores - 1);
+    bool hangs = storm_chance(s, 400000);
+    s->calm = false;
+    s->draw.scene_every_ns = 0; /* scenes have faults of their own */
+    /* A store that has just started cannot notice a jump of its clock. It must first compare it with other clocks. */
+    if (!hangs)
+        change_regions_for(s, 5 * SECOND);
+    for (unsigned i = 0; i < count; i++) {
+        struct storm_machine *m = &s->machines[(first + i) % s->draw.stores];
+        if (storm_machine_is_up(m))
+            (hangs ? hang_engine : set_clock_ahead)(m);
+        s->result->counts.unfit_stores++;
+    }
+    change_regions_for(s, storm_random_scaled(s, 10 * MS, 3 * SECOND));
+    if (storm_chance(s, 700000))
+        storm_scene_leave_fenced_region(s, &s->machines[first]);
+    s->calm = true;
+    storm_machines_update(s);
+}
+
+void storm_unfit_end(struct storm *s)
+{
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        struct storm_machine *m = &s->machines[i];
+        if (m->unfit == STORM_CLOCK_AHEAD)
+            storm_clock_set(m, /* error_ns */ 0, /* ns */ 0);
+        /* mostly an administrator kills the node; otherwise its engine continues after HANGS_NS */
+        if (m->unfit == STORM_ENGINE_HANGS && storm_chance(s, 800000))
+            storm_machine_crash(m, SIM_CRASH_KILL);
+        m->unfit = STORM_FIT;
+    }
+    storm_fault_end_all(s);
+}
+
+/* ---- Probes ---------------------------------------------------------------------------------- */
+
+/* A write that changes no row: it deletes a key that no client uses. */
+struct probe {
+    struct region_write write;
+    struct command command;
+    struct buf bytes; /* the body of the command */
+    struct bytes body;
+    struct storm_machine *machine;
+    unsigned number; /* of its key */
+};
+
+/* Returns the encoded key of a probe: "a", "k00x", "k01x" and so on. Regions begin at keys of clients, so each region
+ * has at least one of these. */
+static struct bytes probe_key(unsigned number, char out[4 + 8])
+{
+    memcpy(out, "\0\0\0\1a", 4 + 1); /* namespace 1 */
+    if (number == 0)
+        return bytes_from(out, 4 + 1);
+    storm_key_text(number - 1, out + 4);
+    out[4 + 3] = 'x';
+    return bytes_from(out, 4 + 4);
+}
+
+static void probe_done(struct region_write *write)
+{
+    struct probe *p = container_of(write, struct probe, write);
+    if (write->rc == ERR_OK && !p->machine->dead && p->machine->unfit == STORM_FIT)
+        p->machine->storm->probed[p->number] = true;
+    buf_free(&p->bytes);
+    free(p);
+}
+
+static void probe_send(struct storm_machine *m, unsigned number)
+{
+    struct probe *p = calloc(1, sizeof *p);
+    char text[4 + 8];
+    struct bytes key = probe_key(number, text);
+    struct command delete = { .kind = COMMAND_RAW_DELETE,
+                              .namespace_id = 1,
+                              .key = bytes_from(key.data + 4, key.len - 4) };
+    if (p == NULL || command_encode(&delete, &p->bytes) != ERR_OK ||
+        command_decode(delete.kind, buf_bytes(&p->bytes), &p->command, NULL) != ERR_OK)
+        abort();
+    p->body = buf_bytes(&p->bytes);
+    p->machine = m;
+    p->number = number;
+    p->write = (struct region_write){ .commands = &p->command,
+                                      .bodies = &p->body,
+                                      .count = 1,
+                                      .deadline = env_now(m->env) + 5 * SECOND,
+                                      .done = probe_done };
+    region_propose(m->regions, &p->write);
+    storm_machine_wake(m);
+}
+
+/* ---- The check ------------------------------------------------------------------------------- */
+
+/* Sets `ret` to the replica with the newest epoch among those that have the key. Returns false if there is none. */
+static bool find_newest(struct storm *s, struct bytes key, struct region_info *ret)
+{
+    *ret = (struct region_info){ 0 };
+    for (unsigned i = 0; i < s->draw.stores; i++) {
+        struct region_info info;
+        if (storm_machine_is_up(&s->machines[i]) &&
+            region_info_at(s->machines[i].regions, key, &info) == ERR_OK &&
+            (info.version > ret->version ||
+             (info.version == ret->version && info.conf_ver > ret->conf_ver)))
+            *ret = info;
+    }
+    return ret->id != 0;
+}
+
+/* Returns the leader of the region with the highest term; NULL: there is none. */
+static const struct storm_leader *leader_of(const struct storm *s, uint64_t region)
+{
+    const struct storm_leader *newest = NULL;
+    for (const struct storm_leader *l = s->leaders; l < s->leaders + s->leader_count; l++)
+        if (l->info.id == region && (newest == NULL || l->info.term > newest->info.term))
+            newest = l;
+    return newest;
+}
+
+/* Returns true if the peer needs a snapshot and cannot get one: a hanging engine neither makes nor installs one. It
+ * applies no split either, so its store lacks the replica of the right half. */
+static bool is_stuck(struct storm *s, uint64_t region, const struct region_peer_info *p)
+{
+    const struct storm_leader *l = leader_of(s, region);
+    struct storm_machine *m = &s->machines[p->store - 1];
+    struct region_info info;
+    if (m->unfit != STORM_ENGINE_HANGS && (l == NULL || l->machine->unfit != STORM_ENGINE_HANGS))
+        return false;
+    return region_info(m->regions, region, &info) != ERR_OK || info.peer_id != p->id ||
+           (l != NULL && info.last + 1 < l->info.first);
+}
+
+/* Returns true if the region need not be served: no fit voter can lead it, or it has no majority. An unfit store counts
+ * towards a majority unless it is stuck, because it still votes and appends. */
+static bool is_excused(struct storm *s, const struct region_info *info)
+{
+    unsigned voters = 0, stuck = 0, can_lead = 0;
+    for (size_t i = 0; i < info->peer_count; i++) {
+        const struct region_peer_info *p = &info->peers[i];
+        if (!p->voter)
+            continue;
+        voters++;
+        if (is_stuck(s, info->id, p))
+            stuck++;
+        else if (s->machines[p->store - 1].unfit == STORM_FIT)
+            can_lead++;
+    }
+    return can_lead == 0 || 2 * stuck >= voters;
+}
+
+/* Returns what keeps the region of a probe's key from being served; NULL: nothing. Sends the probe until a fit store
+ * has acknowledged it. An unfit leader gets it too, because an idle store cannot notice that its engine hangs. */
+static const char *probe_region(struct storm *s, uint64_t region, unsigned number)
+{
+    const struct storm_leader *l = leader_of(s, region);
+    if (l == NULL)
+        return "has no leader";
+    if (!s->probed[number] || l->machine->unfit != STORM_FIT)
+        probe_send(l->machine, number);
+    return l->machine->unfit != STORM_FIT ? "is led by an unfit store"
+           : l->info.fenced               ? "is fenced"
+           : !s->probed[number]           ? "acknowledges no write"
+                                          : NULL;
+}
+
+/* Probes all regions that are not excused. Returns NULL if all are served. Otherwise returns why one of them is not,
+ * and sets `*ret_region` to its id (0: no store has it). */
+static const char *probe_regions(struct storm *s, uint64_t *ret_region)
+{
+    const char *last_why = NULL;
+    uint64_t previous = 0;
+    storm_leaders_find(s);
+    for (unsigned number = 0; number <= s->draw.keys; number++) {
+        struct region_info info;
+        char text[4 + 8];
+        bool found = find_newest(s, probe_key(number, text), &info);
+        if (found && (info.id == previous || is_excused(s, &info)))
+            continue;
+        previous = info.id;
+        const char *why = found ? probe_region(s, info.id, number) : "is on no store";
+        if (why != NULL) {
+            last_why = why;
+            *ret_region = info.id;
+        }
+    }
+    return last_why;
+}
+
+void storm_unfit_check(struct storm *s)
+{
+    uint64_t began = storm_now(s), region = 0;
+    for (const char *why; (why = probe_regions(s, &region)) != NULL;) {
+        if (storm_now(s) - began > SERVES_WITHIN_NS)
+            storm_fail(s, "region %llu %s, after %llu s with an unfit store",
+                       (unsigned long long)region, why,
+                       (unsigned long long)(SERVES_WITHIN_NS / SECOND));
+        storm_run_for(s, 500 * MS);
+        storm_machines_update(s);
+        storm_check_ranges(s);
+    }
+    storm_trace(s, "check", "fit stores serve the regions, after %.1f s",
+                (double)(storm_now(s) - began) / 1e9);
+}
