@@ -32,13 +32,13 @@ verb {
 }
 
 verb {
-  name = 'status', role = 'viewer', doc = 'What this node is and how it is doing.', example = 'status',
+  name = 'status', role = 'viewer', doc = 'The identity and status of this node.', example = 'status',
   args = {}, run = ask 'status',
 }
 
 verb {
   name = 'metrics', role = 'viewer', doc = 'The metrics, as /metrics shows them.', example = 'metrics prefix=flotilla_wal',
-  args = { { name = 'prefix', type = 'string', default = '', doc = 'only names that begin like this' } },
+  args = { { name = 'prefix', type = 'string', default = '', doc = 'only metrics whose names have this prefix' } },
   run = ask 'metrics',
 }
 
@@ -52,9 +52,9 @@ verb {
   args = {
     { name = 'name', type = 'string', required = true, doc = 'what it is called' },
     { name = 'mode', type = 'string', default = 'strong', doc = 'strong, eventual, hash:64 (64 buckets), or assertion:64 (64 shards)' },
-    { name = 'merge', type = 'string', default = '', doc = 'with eventual: a Lua function that joins two values' },
+    { name = 'merge', type = 'string', default = '', doc = 'for mode eventual: a Lua function that merges two values' },
     { name = 'shard', type = 'string', default = '', doc = 'with hash and assertion: a Lua function that chooses the bucket' },
-    { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'copies of its keys; default: repair.replicas' },
+    { name = 'replicas', type = 'integer', min = 1, max = 9, doc = 'number of replicas; default: repair.replicas' },
     { name = 'restoring', type = 'boolean', doc = 'only for flotilla restore: backups leave it out until the restore ends' },
   },
   run = ask 'namespace.create',
@@ -65,17 +65,18 @@ verb {
   example = 'namespace.alter name=orders replicas=5',
   args = {
     { name = 'name', type = 'string', required = true, doc = 'the namespace' },
-    { name = 'replicas', type = 'integer', required = true, min = 0, max = 9, doc = 'copies of its keys; 0: repair.replicas' },
+    { name = 'replicas', type = 'integer', required = true, min = 0, max = 9,
+      doc = 'number of replicas; 0: use repair.replicas' },
   },
   run = ask 'namespace.alter',
 }
 
 verb {
-  name = 'assertion.reindex', role = 'operator', doc = 'Writes the index rows of a page of assertions again.',
+  name = 'assertion.reindex', role = 'operator', doc = 'Rebuilds the index for one page of assertions.',
   example = 'assertion.reindex namespace=facts',
   args = {
     { name = 'namespace', type = 'string', default = 'assertions', doc = 'a namespace for assertions' },
-    { name = 'from', type = 'bytes', doc = 'the `next` of the page before; default: the first page' },
+    { name = 'from', type = 'bytes', doc = '`next` from the previous page; default: the first page' },
   },
   run = ask 'assertion.reindex',
 }
@@ -83,9 +84,10 @@ verb {
 -- Options that several verbs share.
 local region = { name = 'id', type = 'u64', required = true, doc = 'the region' }
 local store = { name = 'id', type = 'u64', required = true, doc = 'the store' }
-local namespace = { name = 'namespace', type = 'string', default = 'default', doc = 'whose key' }
+local namespace = { name = 'namespace', type = 'string', default = 'default', doc = 'the namespace of the key' }
 local wait = { name = 'wait_ms', type = 'integer', default = 4000, min = 0, max = 4000, doc = 'how long to wait until it is done' }
-local after_key = { name = 'after', type = 'bytes', doc = 'only what is after this start key: the last one of the page before' }
+local after_key = { name = 'after', type = 'bytes',
+  doc = 'continue after this start key (the last one on the previous page)' }
 local function limit_option(default)
   return { name = 'limit', type = 'integer', default = default, min = 1, max = 10000, doc = 'how many' }
 end
@@ -165,7 +167,8 @@ local function region_row(r)
 end
 
 verb {
-  name = 'store.list', role = 'viewer', doc = 'The stores of the cluster: where, how full, alive or not.', example = 'store.list',
+  name = 'store.list', role = 'viewer', doc = 'The stores of the cluster: address, disk usage, state.',
+  example = 'store.list',
   args = {}, run = ask 'store.list',
 }
 
@@ -180,7 +183,7 @@ verb {
 }
 
 verb {
-  name = 'store.drain', role = 'operator', doc = 'Has all replicas of a store move to others; then it may go.',
+  name = 'store.drain', role = 'operator', doc = 'Moves all replicas off a store, so that it can be removed.',
   example = 'store.drain id=3', args = { store }, run = ask 'store.drain',
 }
 
@@ -190,7 +193,8 @@ verb {
 }
 
 verb {
-  name = 'store.remove', role = 'operator', doc = 'Removes a store that is empty, or lost, for ever.', example = 'store.remove id=3',
+  name = 'store.remove', role = 'operator', doc = 'Permanently removes an empty or lost store.',
+  example = 'store.remove id=3',
   args = { store, { name = 'force', type = 'boolean', default = false, doc = 'even if a region loses its majority permanently' } },
   run = ask 'store.remove',
 }
@@ -205,12 +209,13 @@ verb {
 verb {
   name = 'recover.inspect', role = 'admin', doc = 'The replicas on this node, with their logs, for flotilla recover.',
   example = 'recover.inspect',
-  args = { { name = 'after', type = 'string', default = '', doc = 'the start key of the last one of the page before' } },
+  args = { { name = 'after', type = 'string', default = '', doc = 'the last start key on the previous page' } },
   run = ask 'recover.inspect',
 }
 
 verb {
-  name = 'recover.commit', role = 'admin', doc = 'Has a replica apply its whole log, because its region has lost the majority for good.',
+  name = 'recover.commit', role = 'admin',
+  doc = 'Forces a replica to apply its whole log, after its region has permanently lost its majority.',
   example = 'recover.commit region=7 last=120',
   args = {
     { name = 'region', type = 'u64', required = true, doc = 'the region' },
@@ -220,28 +225,32 @@ verb {
 }
 
 verb {
-  name = 'recover.drop', role = 'admin', doc = 'Deletes the old replica of a region that exists no more. Call it until the result is true.',
+  name = 'recover.drop', role = 'admin',
+  doc = 'Deletes the old replica of a region that no longer exists. Call it until the result is true.',
   example = 'recover.drop region=7', args = { { name = 'region', type = 'u64', required = true, doc = 'the region' } },
   run = ask 'recover.drop',
 }
 
 verb {
-  name = 'recover.plan', role = 'admin', doc = 'Gives this node a part of the plan of flotilla recover.', example = 'recover.plan text=...',
+  name = 'recover.plan', role = 'admin', doc = 'Sends this node a part of the recovery plan, for flotilla recover.',
+  example = 'recover.plan text=...',
   args = {
     { name = 'text', type = 'string', required = true, doc = 'lines of the plan' },
     { name = 'first', type = 'boolean', default = false, doc = 'forget earlier parts' },
-    { name = 'starts', type = 'u64', doc = 'refuse the plan if this node has started again since it had so many starts' },
+    { name = 'starts', type = 'u64', doc = 'expected start counter: the plan is refused if the node has restarted' },
   },
   run = ask 'recover.plan',
 }
 
 verb {
-  name = 'recover.restart', role = 'admin', doc = 'Starts this node again to carry out its plan.', example = 'recover.restart',
+  name = 'recover.restart', role = 'admin', doc = 'Restarts this node to apply the recovery plan.',
+  example = 'recover.restart',
   args = {}, run = ask 'recover.restart',
 }
 
 verb {
-  name = 'region.list', role = 'viewer', doc = 'The regions of the cluster, by their keys.', example = 'region.list limit=10',
+  name = 'region.list', role = 'viewer', doc = 'The regions of the cluster, in key order.',
+  example = 'region.list limit=10',
   args = { limit_option(1000), after_key },
   run = function(arguments, host) return admin.regions(arguments, host, region_row) end,
 }
@@ -254,22 +263,28 @@ verb {
 
 verb {
   name = 'region.find', alias = 'region.at', role = 'viewer', doc = 'The region that holds a key.', example = 'region.find key=k1',
-  args = { { name = 'key', type = 'bytes', required = true, doc = 'as kv has it' }, namespace }, run = ask_region 'region.at',
+  args = {
+    { name = 'key', type = 'bytes', required = true, doc = 'the key, as in kv commands' }, namespace,
+  },
+  run = ask_region 'region.at',
 }
 
 verb {
-  name = 'region.here', role = 'viewer', doc = 'The replicas on the node that is asked.', example = 'region.here',
+  name = 'region.here', role = 'viewer', doc = 'The replicas on this node.', example = 'region.here',
   args = {}, run = ask 'region.here',
 }
 
 verb {
-  name = 'region.check', role = 'viewer', doc = 'Whether every key has one region, and every region its replicas.',
+  name = 'region.check', role = 'viewer',
+  doc = 'Checks that each key is in exactly one region, and that each region has its replicas.',
   example = 'region.check', args = {}, run = ask 'region.check',
 }
 
 verb {
-  name = 'region.split', role = 'operator', doc = 'Splits a region: the key begins the new one.', example = 'region.split key=k5',
-  args = { { name = 'key', type = 'bytes', required = true, doc = 'the first one of the new region' }, namespace, wait },
+  name = 'region.split', role = 'operator', doc = 'Splits a region at a key.', example = 'region.split key=k5',
+  args = {
+    { name = 'key', type = 'bytes', required = true, doc = 'the start key of the new region' }, namespace, wait,
+  },
   run = ask 'region.split',
 }
 
@@ -282,27 +297,33 @@ verb {
   name = 'region.move', role = 'operator', doc = 'Moves a replica from one store to another.', example = 'region.move id=7 from=1 to=4',
   args = {
     region,
-    { name = 'from', type = 'u64', doc = 'the store that gives it up; none: one replica more' },
-    { name = 'to', type = 'u64', doc = 'the store that gets it; none: one replica less' },
-    { name = 'force', type = 'boolean', default = false, doc = 'accept fewer replicas than repair.replicas; the decisions say so' },
+    { name = 'from', type = 'u64', doc = 'the source store; omit it to add a replica' },
+    { name = 'to', type = 'u64', doc = 'the target store; omit it to remove a replica' },
+    { name = 'force', type = 'boolean', default = false,
+      doc = 'allow fewer replicas than repair.replicas; noted in policy.decisions' },
   },
   run = ask 'region.move',
 }
 
 verb {
-  name = 'region.cancel', role = 'operator', doc = 'Gives up a move that is under way.', example = 'region.cancel id=7',
+  name = 'region.cancel', role = 'operator', doc = 'Cancels a replica move in progress.',
+  example = 'region.cancel id=7',
   args = { region }, run = ask 'region.cancel',
 }
 
 verb {
-  name = 'region.transfer_leader', role = 'operator', doc = 'Has another replica lead.', example = 'region.transfer_leader id=7 store=2',
-  args = { region, { name = 'store', type = 'u64', required = true, doc = 'the store that is to lead' }, wait },
+  name = 'region.transfer_leader', role = 'operator', doc = 'Transfers the leadership of a region to another store.',
+  example = 'region.transfer_leader id=7 store=2',
+  args = { region, { name = 'store', type = 'u64', required = true, doc = 'the store of the new leader' }, wait },
   run = ask 'region.transfer',
 }
 
 verb {
-  name = 'catalog.show', role = 'viewer', doc = 'The routes, as they are or were.', example = 'catalog.show version=12',
-  args = { { name = 'version', type = 'u64', doc = 'of the catalog; the newest if left out' }, limit_option(1000), after_key },
+  name = 'catalog.show', role = 'viewer', doc = 'The route catalog: the current or an earlier version.',
+  example = 'catalog.show version=12',
+  args = {
+    { name = 'version', type = 'u64', doc = 'the catalog version; default: the newest' }, limit_option(1000), after_key,
+  },
   run = function(arguments, host)
     local catalog -- the first page; the others must be of the same version
     local routes = gather_pages(encoded_key(arguments.after), arguments.limit, function(from, limit)
@@ -316,13 +337,13 @@ verb {
 }
 
 verb {
-  name = 'policy.decisions', role = 'viewer', doc = 'What was proposed lately, by whom, why, and what became of it.',
+  name = 'policy.decisions', role = 'viewer', doc = 'Recent proposals, with their source, reason and result.',
   example = 'policy.decisions limit=5', args = { limit_option(20) },
   run = function(arguments, host) return decisions(host.call('policy.decisions', arguments)) end,
 }
 
 verb {
-  name = 'policy.list', role = 'viewer', doc = 'The scripts that run: source, digest, policies, the last refusal.',
+  name = 'policy.list', role = 'viewer', doc = 'The running scripts: source, digest, policies, last reload error.',
   example = 'policy.list', args = {}, run = ask 'policy.list',
 }
 
@@ -332,7 +353,8 @@ verb {
 }
 
 verb {
-  name = 'policy.reload', role = 'author', doc = 'Reads the scripts again; a bad one changes nothing.',
+  name = 'policy.reload', role = 'author',
+  doc = 'Reloads the scripts; if one is invalid, the old scripts keep running.',
   example = 'policy.reload', args = {},
   run = function(_, host)
     local answer = host.call('policy.reload')
@@ -347,15 +369,15 @@ verb {
 }
 
 verb {
-  name = 'config.show', role = 'viewer', doc = 'Every option as it is in force.', example = 'config.show',
+  name = 'config.show', role = 'viewer', doc = 'The effective value of every option.', example = 'config.show',
   args = {}, run = ask 'config.show',
 }
 
 verb {
-  name = 'config.set', role = 'operator', doc = 'Changes an option of this node until it stops; the answer is the new value.',
+  name = 'config.set', role = 'operator', doc = 'Changes an option of this node until it stops; returns the new value.',
   example = 'config.set name=region.copy_bytes_per_s value=128MiB',
   args = {
-    { name = 'name', type = 'string', required = true, doc = 'with its group: region.reads_max' },
+    { name = 'name', type = 'string', required = true, doc = 'the full option name, such as region.reads_max' },
     { name = 'value', type = 'string', required = true, doc = 'as in a config file, without quotes' },
   },
   run = ask 'config.set',
@@ -364,7 +386,8 @@ verb {
 verb {
   name = 'log.level', role = 'operator', doc = 'Shows the level of the log, or sets it.', example = 'log.level level=debug',
   args = {
-    { name = 'level', type = 'string', choices = { 'trace', 'debug', 'info', 'warn', 'error' }, doc = 'the least level that is written' },
+    { name = 'level', type = 'string', choices = { 'trace', 'debug', 'info', 'warn', 'error' },
+      doc = 'the lowest level that is logged' },
   },
   run = ask 'log.level',
 }
@@ -377,20 +400,21 @@ verb {
 
 verb {
   name = 'fault.partition', alias = 'net.cut', role = 'admin',
-  doc = 'Drops all messages from this node to these stores; without stores, ends that. For tests: needs allow_faults.',
+  doc = 'Drops all messages from this node to these stores; no stores: ends the partition. '
+    .. 'For tests: needs allow_faults.',
   example = 'fault.partition stores=2,3', args = { { name = 'stores', type = 'ids', doc = 'their numbers' } }, run = ask 'net.cut',
 }
 
 -- Verbs for users and their rights.
-local user = { name = 'name', type = 'string', required = true, doc = 'as in the certificate' }
+local user = { name = 'name', type = 'string', required = true, doc = 'the user name, as in the certificate' }
 local rights = {
   user,
   {
     name = 'right', type = 'string', required = true, choices = { 'read', 'write', 'policy', 'operate', 'audit', 'admin' },
     doc = 'what the user may do',
   },
-  { name = 'namespace', type = 'string', default = '', doc = 'of read and write: whose keys; * for all namespaces' },
-  { name = 'prefix', type = 'bytes', default = '', doc = 'of read and write: only keys that begin like this' },
+  { name = 'namespace', type = 'string', default = '', doc = 'for read and write: the namespace; * for all' },
+  { name = 'prefix', type = 'bytes', default = '', doc = 'for read and write: only keys with this prefix' },
 }
 
 verb {
@@ -413,7 +437,8 @@ verb {
 }
 
 verb {
-  name = 'user.import', role = 'admin', doc = 'Sets all users of a cluster that has none.', example = 'user.import users=FILE',
+  name = 'user.import', role = 'admin', doc = 'Imports users into a cluster that has no users.',
+  example = 'user.import users=FILE',
   args = { { name = 'users', type = 'string', required = true, doc = 'what user.export has returned, as JSON' } },
   run = ask 'user.import',
 }
@@ -434,7 +459,7 @@ verb {
 }
 
 local certificates = {
-  { name = 'name', type = 'string', default = '', doc = 'of the certificates: all that were made until now' },
+  { name = 'name', type = 'string', default = '', doc = 'all certificates issued so far with this name' },
   { name = 'serial', type = 'string', default = '', doc = 'instead: the serial number of one certificate' },
 }
 
@@ -461,12 +486,16 @@ verb {
 
 verb {
   name = 'audit.list', role = 'auditor', doc = 'Administrative commands, the newest first.', example = 'audit.list limit=50',
-  args = { limit_option(20), { name = 'before', type = 'u64', doc = 'only records with a lower number: the last one of the page before' } },
+  args = {
+    limit_option(20),
+    { name = 'before', type = 'u64', doc = 'only records below this number (the last one on the previous page)' },
+  },
   run = ask 'audit.list',
 }
 
 verb {
-  name = 'audit.verify', role = 'auditor', doc = 'Whether the audit log is as it was written.', example = 'audit.verify',
+  name = 'audit.verify', role = 'auditor', doc = 'Checks that the audit log has not been altered.',
+  example = 'audit.verify',
   args = {}, run = ask 'audit.verify',
 }
 

@@ -10,16 +10,16 @@ local console = { api = 1, name = 'console', version = '1.0.0', kind = 'console'
 
 -- The table that help() shows: calls, and what they return. It fits into 80 columns.
 local topics = {
-  { 'status()', 'what this node is and how it is doing' },
+  { 'status()', 'identity and status of this node' },
   { 'namespaces()', 'the namespaces' },
   { "kv.get(key [, namespace])", 'a raw key' },
   { "kv.scan{from=, to=, limit=, namespace=}", 'raw keys in order' },
   { "cas.get(key [, namespace])", 'a versioned key: value and version' },
   { "cas.scan{from=, to=, limit=, namespace=}", 'versioned keys in order' },
   { 'assertions.find(subject [, namespace])', 'signed assertions, newest first' },
-  { 'assertions.find{subject=, predicate=}', 'and namespace, at, oldest_first, limit' },
-  { 'assertions.show(n)', 'all of row n of the last find' },
-  { 'assertions.append(json)', 'submits what assert sign -o json gave' },
+  { 'assertions.find{subject=, predicate=}', 'also namespace/at/oldest_first/limit' },
+  { 'assertions.show(n)', 'details of row n of the last find' },
+  { 'assertions.append(json)', 'submits output of assert sign -o json' },
   { 'stores()', 'the stores of the cluster' },
   { 'region([id])', 'a region with its live statistics' },
   { 'regions([after])', 'the regions, after a start key' },
@@ -29,7 +29,7 @@ local topics = {
   { 'proposals()', 'its proposals: reasons and verdicts' },
   { 'tso([count])', 'timestamps of the oracle' },
   { 'admin.<verb>{...}', "admin verbs: help 'admin'" },
-  { "help([topic])", "this; 'admin'; or a verb by its name" },
+  { "help([topic])", "this list; topic: 'admin' or a verb" },
 }
 
 -- Returns the functions get() and scan() for raw keys (family 'kv') or versioned keys ('cas').
@@ -55,12 +55,12 @@ local function assertions(host)
   function api.find(query, in_namespace)
     if type(query) == 'string' then query = { subject = query, namespace = in_namespace } end
     if not query or not (query.subject or query.predicate) then
-      error("say what to find: assertions.find 'SUBJECT', or assertions.find{predicate='TEXT'}", 0)
+      error("subject or predicate is missing: use assertions.find 'SUBJECT', or assertions.find{predicate='TEXT'}", 0)
     end
     local page = host.call('assertion.query', query)
     ids, namespace = page.ids, query.namespace
     if page.missing > 0 then return page.rows, ('incomplete: %d shards did not answer'):format(page.missing) end
-    if page.more then return page.rows, 'there are more: give a greater limit, at most 1000' end
+    if page.more then return page.rows, 'there are more: raise the limit (at most 1000)' end
     return page.rows
   end
 

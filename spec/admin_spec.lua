@@ -53,7 +53,7 @@ describe('args.check', function()
     { { name = 'x', mode = 'c' }, 'mode must be one of: a, b' },
     { { name = 'x', deep = 'maybe' }, 'deep must be true or false, not maybe' },
     { { name = 'x', id = 'seven' }, 'id must be a whole number, not seven' },
-    { { name = 'x', stores = '2,x' }, 'stores must be whole numbers with commas between them, not 2,x' },
+    { { name = 'x', stores = '2,x' }, 'stores must be comma-separated whole numbers, not 2,x' },
     { { name = 'x', force = true }, "there is no argument 'force'" },
   } do
     it('says: ' .. case[2], function()
@@ -270,7 +270,8 @@ describe('console', function()
       { 'assertion.show', { id = '01cc', namespace = 'facts' } },
     }, host.calls)
     assert.has_error(function() assertions.show(3) end, 'the last find has no row 3')
-    assert.has_error(function() assertions.find {} end, "say what to find: assertions.find 'SUBJECT', or assertions.find{predicate='TEXT'}")
+    assert.has_error(function() assertions.find {} end,
+      "subject or predicate is missing: use assertions.find 'SUBJECT', or assertions.find{predicate='TEXT'}")
   end)
 
   it('says if assertions are missing in a result', function()
@@ -278,7 +279,7 @@ describe('console', function()
     local find = console.globals(recorder { ['assertion.query'] = answer }).assertions.find
     assert.equal('incomplete: 3 shards did not answer', (select(2, find 's')))
     answer.missing = 0
-    assert.equal('there are more: give a greater limit, at most 1000', (select(2, find 's')))
+    assert.equal('there are more: raise the limit (at most 1000)', (select(2, find 's')))
   end)
 
   it('completes names, fields, verbs, arguments and topics', function()

@@ -155,7 +155,7 @@ describe('the LuaJIT binding', function()
     assert.has_error(function() facts:find_assertions { subject = 's', predicate = '' } end, 'the predicate is empty')
     local function sign(supersedes, field) key:sign { subject = 's', predicate = 'p', object = '3', [field] = supersedes } end
     assert.has_error(function() sign({ id }, 'superseds') end, 'a statement has no field "superseds"')
-    assert.has_error(function() sign({ id:sub(2) }, 'supersedes') end, 'an id has 33 bytes')
+    assert.has_error(function() sign({ id:sub(2) }, 'supersedes') end, 'each id must be 33 bytes long')
     -- `flotilla assert chain s p` must find the newest assertion with the subject s and the predicate p, even if the
     -- subject has 1000 newer assertions with another predicate.
     for i = 1, 4 do
@@ -409,7 +409,7 @@ describe('the LuaJIT binding', function()
         n = n + 1
       until not added
       assert.equal('TOO_LARGE', err.code)
-      assert.matches('commit what is there first', err.message)
+      assert.matches('commit it first', err.message)
       assert(batch:commit())
     end
     local none, err = db:batch():put('k', ('v'):rep(1024 * 1024 + 1))

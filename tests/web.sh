@@ -126,7 +126,7 @@ slow_put() {
 until_says '0-slow' slow_put
 until_says '0-slow' text_of '#slow tbody'
 says RawPut
-until_says 'Most now: ' text_of '#heat-cell'
+until_says 'Hottest now: ' text_of '#heat-cell'
 says 'writes/s'
 # The cluster measures its load only every 30 s, so the colours are checked with made-up loads. The last column has the
 # highest load in its upper cell, and a quarter of that in its lower cell. The script prints the opacities of these two
@@ -138,7 +138,7 @@ run 0 browser_js "return import('/heat.js').then((heat) => {
     const opacity = (x, y) => Math.round(rgba[(Math.floor(y * height) * width + Math.floor(x * width)) * 4 + 3] / 2.55);
     return [opacity(0.98, 0.25), opacity(0.98, 0.75), opacity(0.5, 0.25), document.querySelector('#heat-cell').innerText].join()
 })"
-is '"100,50,0,Most now: 400 writes/s, 00:10 UTC, keys from the first key to m"'
+is '"100,50,0,Hottest now: 400 writes/s, 00:10 UTC, keys from the first key to m"'
 
 case_of 'light and dark'
 for scheme in light dark; do

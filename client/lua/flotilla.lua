@@ -368,7 +368,7 @@ function handle_index:find_assertions(query)
   if query.subject == '' then error('the subject is empty', 2) end
   if query.predicate == '' then error('the predicate is empty', 2) end
   local ids = table.concat(query.ids or {})
-  if #ids ~= 33 * #(query.ids or {}) then error('an id has 33 bytes', 2) end
+  if #ids ~= 33 * #(query.ids or {}) then error('each id must be 33 bytes long', 2) end
   local pointer = ffi.cast('const uint8_t *', ids)
   if query.ids then q.ids, q.id_count = pointer, #query.ids end
   q.subject, q.predicate = bytes('subject', query.subject or ''), bytes('predicate', query.predicate or '')
@@ -601,7 +601,7 @@ local function write_result(rc, key, value)
     return nil, new_error(rc, ('the key has %d bytes, the value %d; at most %d and %d are allowed'):format(
       #key, value and #value or 0, KEY_MAX, VALUE_MAX))
   end
-  return nil, new_error(rc, rc == TOO_LARGE and 'the batch is full: commit what is there first' or 'the write was not added')
+  return nil, new_error(rc, rc == TOO_LARGE and 'the batch is full: commit it first' or 'the write was not added')
 end
 
 function batch_index:put(key, value)

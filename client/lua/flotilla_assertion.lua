@@ -62,9 +62,11 @@ function key_index:sign(statement)
     if not STATEMENT[field] then error(('a statement has no field %q'):format(tostring(field)), 2) end
   end
   local valid_from_ms = statement.valid_from_ms
-  if valid_from_ms ~= nil and not is_whole(valid_from_ms) then error('valid_from_ms is a whole number, at most 2^53', 2) end
+  if valid_from_ms ~= nil and not is_whole(valid_from_ms) then
+    error('valid_from_ms must be a whole number, at most 2^53', 2)
+  end
   for _, id in ipairs(statement.supersedes or {}) do
-    if #id ~= 33 then error('an id has 33 bytes', 2) end
+    if #id ~= 33 then error('each id must be 33 bytes long', 2) end
   end
   local superseded_ids = table.concat(statement.supersedes or {})
   s.subject, s.predicate = bytes_of(statement.subject), bytes_of(statement.predicate)

@@ -19,7 +19,7 @@ repeat
   assert(#page.missing == 0, 'some shards did not answer')
   for _, found in ipairs(page) do
     local statement = assert(assertion.read(found.record))
-    assert(statement.subject == 'sensor:7', 'the node has answered with another subject')
+    assert(statement.subject == 'sensor:7', 'the node returned a different subject')
     print(statement.predicate, statement.object)
   end
   after = page.next

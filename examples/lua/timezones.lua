@@ -42,7 +42,7 @@ local function index_of(names, prefix)
   for i, name in ipairs(names) do
     if name:sub(1, #prefix) == prefix then return i end
   end
-  error('not in the calendar: ' .. prefix)
+  error('unknown month or weekday: ' .. prefix)
 end
 
 local MONTHS = { 'January', 'February', 'March', 'April', 'May', 'June', 'July', 'August', 'September', 'October', 'November', 'December' }

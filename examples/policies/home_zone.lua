@@ -15,7 +15,7 @@ local home_zone = {
   version = '1.0.0',
   kind = 'placement',
   params = rounds.params {
-    zone = { type = 'string', default = 'east', doc = 'where regions are led: the label `zone` of stores' },
+    zone = { type = 'string', default = 'east', doc = 'the zone (store label `zone`) for region leaders' },
   },
 }
 

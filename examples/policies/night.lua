@@ -15,7 +15,8 @@ local night = {
   kind = 'placement',
   params = rounds.params {
     from = { type = 'number', default = 1, min = 0, max = 24, doc = 'the hour (UTC) at which the night begins' },
-    to = { type = 'number', default = 5, min = 0, max = 24, doc = 'the hour at which it ends; before `from`: on the next day' },
+    to = { type = 'number', default = 5, min = 0, max = 24,
+      doc = 'the hour (UTC) at which the night ends; if less than `from`, on the next day' },
   },
 }
 

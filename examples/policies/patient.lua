@@ -11,7 +11,8 @@ local patient = {
   version = '1.0.0',
   kind = 'placement',
   params = rounds.params {
-    patience = { type = 'integer', default = 5, min = 1, max = 1000, doc = 'plans in a row before a region is split' },
+    patience = { type = 'integer', default = 5, min = 1, max = 1000,
+      doc = 'consecutive plans that must want a split before a region is split' },
   },
 }
 

@@ -7,7 +7,7 @@
 local function keep_greater_counts(text, counts)
   for item in text:gmatch '[^,]+' do
     local name, number = item:match '^([^=]+)=(%d+)$'
-    if not name then error('a value is a list like berlin=12,paris=7', 0) end
+    if not name then error('the value must be a list like berlin=12,paris=7', 0) end
     number = number:gsub('^0+(%d)', '%1') -- removes leading zeros
     local known = counts[name] or ''
     if #number > #known or (#number == #known and number > known) then counts[name] = number end

@@ -24,7 +24,7 @@ end
 -- How error messages describe each type.
 local described = {
   string = 'text', bytes = 'text', boolean = 'true or false', number = 'a number', integer = 'a whole number',
-  u64 = 'a whole number', ids = 'whole numbers with commas between them',
+  u64 = 'a whole number', ids = 'comma-separated whole numbers',
 }
 
 -- Functions that convert a value to a type. They return nil if the value does not fit the type.

@@ -67,7 +67,8 @@ end
 local function load_verbs()
   local files, loaded = core.scripts(), {}
   local function id(x)
-    return assert(tonumber(x) and tonumber(x) % 1 == 0 and tonumber(x) >= 0 and tonumber(x), 'an id is a whole number')
+    return assert(tonumber(x) and tonumber(x) % 1 == 0 and tonumber(x) >= 0 and tonumber(x),
+      'an id must be a whole number')
   end
   local scope = setmetatable({ u64 = id, keys = { INF = {} } }, { __index = _G })
   function scope.require(name)
@@ -116,7 +117,7 @@ local function start_node(self, node)
     assert(self.core:write(node, LUA_DIR .. '/' .. name, self.scripts[name]))
   end
   local ok, code, why = self.core:start(node)
-  if not ok then error(('node %d does not start: %s: %s'):format(node, code, why), 3) end
+  if not ok then error(('node %d failed to start: %s: %s'):format(node, code, why), 3) end
 end
 
 --- Creates a cluster, and waits until it is ready.
@@ -134,7 +135,7 @@ function sim.cluster(options)
   local o = options or {}
   local stores = list_stores(o.stores or 3, o.zones or 3)
   local initial = math.min(#stores, 3)
-  assert(#stores >= 1 and #stores <= core.nodes_max, ('a cluster has 1 to %d stores'):format(core.nodes_max))
+  assert(#stores >= 1 and #stores <= core.nodes_max, ('a cluster must have 1 to %d stores'):format(core.nodes_max))
   local self = setmetatable({
     -- all nodes exist from the start, and are down; those after the initial ones join when c:add() starts them
     core = core.new(o.seed or 1, core.nodes_max, core.nodes_max - initial, o.log),

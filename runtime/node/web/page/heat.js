@@ -66,7 +66,7 @@ function describe() {
   const cell = chosen ?? hottest()
   const column = map.slots[cell.slot]
   if (map.columns.length === 0) {
-    readout.textContent = 'The first half minute is being measured.'
+    readout.textContent = 'No data yet: the first measurement takes 30 seconds.'
     return
   }
   const at = minute(map.end - (map.slots.length - cell.slot) * map.step_ms)
@@ -75,7 +75,8 @@ function describe() {
     return
   }
   const range = `from ${map.rows[cell.row].start || 'the first key'} to ${map.rows[cell.row + 1]?.start ?? 'the end'}`
-  readout.textContent = `${chosen ? '' : 'Most now: '}${unitOf[map.of](column.loads[cell.row])}, ${at} UTC, keys ${range}`
+  readout.textContent = `${chosen ? '' : 'Hottest now: '}${unitOf[map.of](column.loads[cell.row])}, ` +
+    `${at} UTC, keys ${range}`
 }
 
 // Writes labels in a row or a column, evenly spaced.
