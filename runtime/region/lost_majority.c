@@ -290,19 +290,6 @@ static err_t delete_rows(struct region_store *rs, const struct region_sole *want
     return rc;
 }
 
-/* Flushes the engine, and checks that all rows are durable: if the disk is full or very slow, storage_flush() returns
- * ERR_OK although they are not. */
-static err_t make_durable(struct region_store *rs, struct err *e)
-{
-    uint64_t durable = 0, written = storage_batch(rs->store);
-    err_t rc = storage_flush(rs->store, e);
-    if (rc == ERR_OK)
-        rc = storage_durable_batch(rs->store, &durable, e);
-    if (rc == ERR_OK && durable < written)
-        rc = err_set(e, ERR_DISK_FULL, "the disk is full or too slow: make room and start again");
-    return rc;
-}
-
 err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size_t count,
                        struct err *e)
 {
@@ -328,5 +315,5 @@ err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size
     if (rc == ERR_OK)
         rc = storage_apply_run(rs->store, apply, e);
     storage_apply_free(apply);
-    return rc == ERR_OK ? make_durable(rs, e) : rc;
+    return rc == ERR_OK ? storage_make_durable(rs->store, e) : rc;
 }

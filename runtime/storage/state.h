@@ -94,6 +94,9 @@ MUST_USE err_t storage_durable_batch(struct storage *store, uint64_t *ret, struc
  * the disk is full or very slow, or memory is short, the flush gives up, and the function still returns ERR_OK: after
  * the next storage_maintain(), storage_durable_index() shows what is durable. On any error the store has failed. */
 MUST_USE err_t storage_flush(struct storage *store, struct err *e);
+/* Like storage_flush(), for a caller that must not go on until all batches written so far are durable. If the flush has
+ * given up, returns ERR_DISK_FULL: the store still works, and the call may be repeated. */
+MUST_USE err_t storage_make_durable(struct storage *store, struct err *e);
 
 /* After storage_apply_run(): ERR_OK, or ERR_EPOCH_NOT_MATCH if the entry was skipped. */
 err_t storage_apply_outcome(const struct storage_apply *apply, uint32_t slot);

@@ -577,6 +577,9 @@ TEST(a_slow_flush_is_not_a_failure)
     CHECK_OK(storage_flush(fixture.store, &e), e);
     slow.flush = flush_that_times_out;
     CHECK_OK(storage_flush(fixture.store, &e), e);
+    CHECK_EQ(storage_make_durable(fixture.store, &e), ERR_DISK_FULL);
+    slow.flush = engine_mem.flush;
+    CHECK_OK(storage_make_durable(fixture.store, &e), e);
     CHECK(!exists(&fixture, "/store/PANIC"));
     CHECK_EQ(storage_health(fixture.store, &e), ERR_OK);
     fixture_free(&fixture);

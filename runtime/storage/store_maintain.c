@@ -172,6 +172,19 @@ err_t storage_flush(struct storage *store, struct err *e)
     return rc == ERR_OK ? ERR_OK : store_fail(store, rc, e);
 }
 
+err_t storage_make_durable(struct storage *store, struct err *e)
+{
+    uint64_t durable = 0, written = storage_batch(store);
+    err_t rc = storage_flush(store, e);
+    if (rc == ERR_OK)
+        rc = storage_durable_batch(store, &durable, e);
+    if (rc == ERR_OK && durable < written)
+        return err_set(
+            e, ERR_DISK_FULL,
+            "could not flush the engine: the disk is full or too slow, or memory is short");
+    return rc;
+}
+
 err_t storage_preallocate(struct storage *store, struct err *e)
 {
     err_t rc = storage_health(store, e);

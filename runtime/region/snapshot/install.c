@@ -260,7 +260,7 @@ static err_t delete_old_rows(struct region_install *i)
 {
     struct storage_range keys = region_meta_keys(&i->offer.meta);
     err_t rc = storage_delete_range(i->rs->store, &keys, &i->error);
-    return rc == ERR_OK && i->damaged ? storage_flush(i->rs->store, &i->error) : rc;
+    return rc == ERR_OK && i->damaged ? storage_make_durable(i->rs->store, &i->error) : rc;
 }
 
 /* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
