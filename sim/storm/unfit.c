@@ -166,17 +166,20 @@ static const struct storm_leader *leader_of(const struct storm *s, uint64_t regi
     return newest;
 }
 
-/* Returns true if the peer needs a snapshot and cannot get one: a hanging engine neither makes nor installs one. It
- * applies no split either, so its store lacks the replica of the right half. */
-static bool is_stuck(struct storm *s, uint64_t region, const struct region_peer_info *p)
+/* Returns true if the peer can do no more than one that is down, because of a hanging engine. Such an engine makes no
+ * snapshot and installs none. It applies no split, so its store lacks the right half. It applies no change of peers, so
+ * its replica cannot campaign, and does not know the new voters. */
+static bool is_stuck(struct storm *s, const struct region_info *newest,
+                     const struct region_peer_info *p)
 {
-    const struct storm_leader *l = leader_of(s, region);
+    const struct storm_leader *l = leader_of(s, newest->id);
     struct storm_machine *m = &s->machines[p->store - 1];
     struct region_info info;
-    if (m->unfit != STORM_ENGINE_HANGS && (l == NULL || l->machine->unfit != STORM_ENGINE_HANGS))
-        return false;
-    return region_info(m->regions, region, &info) != ERR_OK || info.peer_id != p->id ||
-           (l != NULL && info.last + 1 < l->info.first);
+    bool needs_snapshot = region_info(m->regions, newest->id, &info) != ERR_OK ||
+                          info.peer_id != p->id || (l != NULL && info.last + 1 < l->info.first);
+    if (m->unfit == STORM_ENGINE_HANGS)
+        return needs_snapshot || info.conf_ver < newest->conf_ver;
+    return needs_snapshot && l != NULL && l->machine->unfit == STORM_ENGINE_HANGS;
 }
 
 /* Returns true if the region need not be served: no fit voter can lead it, or it has no majority. An unfit store counts
@@ -189,7 +192,7 @@ static bool is_excused(struct storm *s, const struct region_info *info)
         if (!p->voter)
             continue;
         voters++;
-        if (is_stuck(s, info->id, p))
+        if (is_stuck(s, info, p))
             stuck++;
         else if (s->machines[p->store - 1].unfit == STORM_FIT)
             can_lead++;
