@@ -168,7 +168,7 @@ int admin_run_command(struct cli *cli, int argc, char **argv)
     int code = CLI_OK;
     if (limit_text != NULL && !cli_number(cli, "--limit", limit_text, UINT32_MAX, &limit, &code))
         return code;
-    if (cli->command->keys) {
+    if (cli->command->has_namespace) {
         code = cli_connect(cli);
         if (code != CLI_OK)
             return code;
@@ -192,7 +192,7 @@ int admin_run_command(struct cli *cli, int argc, char **argv)
             value_put_bool(value_set(&arguments, o->name), true);
         else
             value_put_text(value_set(&arguments, o->name), cli_given(cli, o->name));
-    if (cli->command->keys)
+    if (cli->command->has_namespace)
         value_put_text(value_set(&arguments, "namespace"), cli->namespace_name);
     return has_pages ? run_pages(cli, verb, &arguments, limit) : admin_run(cli, verb, &arguments);
 }
@@ -404,7 +404,7 @@ const struct cli_command cli_admin_commands[] = {
       .examples = "flotilla region find user:100\n",
       .least = 1,
       .most = 1,
-      .keys = true,
+      .has_namespace = true,
       VERB },
     { .name = "region split",
       .arguments = "KEY",
@@ -413,7 +413,7 @@ const struct cli_command cli_admin_commands[] = {
       .examples = "flotilla region split user:5\n",
       .least = 1,
       .most = 1,
-      .keys = true,
+      .has_namespace = true,
       VERB },
     { .name = "region move",
       .arguments = "ID FROM TO",

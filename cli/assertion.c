@@ -72,7 +72,7 @@ static int run_new(struct cli *cli, int argc, char **argv)
     int code;
     if (!author_sign(cli, argv, &record, &code))
         return code;
-    code = author_connect(cli);
+    code = cli_assertion_namespace(cli);
     struct flotilla_bytes one = flotilla_bytes(record.data, record.len);
     if (code == CLI_OK &&
         flotilla_assertion_append(cli->db, cli->ns, &one, 1, &result, &error) != FLOTILLA_OK)
@@ -277,7 +277,7 @@ static int run_verify(struct cli *cli, int argc, char **argv)
     struct buf text = { 0 };
     struct verdicts v = { 0 };
     int code = CLI_OK;
-    if (author_read_file(cli, argv[0], INPUT_MAX, &text, &code)) {
+    if (cli_read_input(cli, argv[0], INPUT_MAX, &text, &code)) {
         show_rows_begin(&v.rows, cli, CLI_TEXT, /* cut */ 80);
         code = verify_text(cli, &v, buf_bytes(&text));
         show_rows_end(&v.rows);
@@ -324,7 +324,7 @@ const struct cli_command cli_assert_commands[] = {
       .most = 3,
       .formats = true,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_new },
     { .name = "assert sign",
       .arguments = "SUBJECT PREDICATE OBJECT",

@@ -173,7 +173,7 @@ static int run_query(struct cli *cli, int argc, char **argv)
         q.subject = FLOTILLA_TEXT(subject);
     if (predicate != NULL)
         q.predicate = FLOTILLA_TEXT(predicate);
-    if ((code = author_connect(cli)) != CLI_OK)
+    if ((code = cli_assertion_namespace(cli)) != CLI_OK)
         return code;
     struct listing out = { .cli = cli };
     struct flotilla_assertion_page page = { 0 }, previous = { 0 };
@@ -370,7 +370,7 @@ static int add_newest(struct cli *cli, struct fetched *c, const char *subject,
     struct assertion a;
     int code = check_not_empty(cli, subject, predicate);
     if (code == CLI_OK)
-        code = author_connect(cli);
+        code = cli_assertion_namespace(cli);
     if (code == CLI_OK)
         code = find_newest(cli, subject, predicate, &page);
     if (code == CLI_OK && page.count == 0)
@@ -416,7 +416,7 @@ static int show_ids(struct cli *cli, struct fetched c, bool with_chains)
 {
     struct listing out = { .cli = cli };
     struct assertion a;
-    int code = author_connect(cli);
+    int code = cli_assertion_namespace(cli);
     /* Stops when shards did not answer a request, because the next request would wait for them too. */
     for (size_t requested = 0; code == CLI_OK && c.missing == 0 && requested < c.count;) {
         size_t ids_max = ids_at_once(&c), first_new_page = c.page_count;
@@ -507,7 +507,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .most = 1,
       .formats = true,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_query },
     { .name = "assert get",
       .arguments = "ID...",
@@ -521,7 +521,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .most = -1,
       .formats = true,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_get },
     { .name = "assert chain",
       .arguments = "ID | SUBJECT PREDICATE",
@@ -538,7 +538,7 @@ const struct cli_command cli_assertion_read_commands[] = {
       .most = 2,
       .formats = true,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_chain },
     { 0 },
 };

@@ -39,7 +39,7 @@ static int run_reindex(struct cli *cli, int argc, char **argv)
     struct progress progress;
     struct totals totals = { 0 };
     (void)argc, (void)argv;
-    int code = author_connect(cli);
+    int code = cli_assertion_namespace(cli);
     if (code != CLI_OK)
         return code;
     progress_begin(&progress, cli->err, /* total */ 0);
@@ -69,7 +69,7 @@ const struct cli_command cli_assertion_reindex_commands[] = {
       .examples = "flotilla -n facts assert reindex\n",
       .formats = true,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_reindex },
     { 0 },
 };

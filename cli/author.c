@@ -84,7 +84,7 @@ bool author_read_key(struct cli *cli, const char *path, struct sign_key *ret, in
 
 /* ---- Creating assertions ---- */
 
-bool author_read_file(struct cli *cli, const char *path, size_t max, struct buf *ret, int *code)
+bool cli_read_input(struct cli *cli, const char *path, size_t max, struct buf *ret, int *code)
 {
     FILE *f = strcmp(path, "-") == 0 ? cli->in : fopen(path, "rb");
     bool ended = f == NULL;
@@ -178,7 +178,7 @@ bool author_sign(struct cli *cli, char **argv, struct buf *record, int *code)
     if (!parse_superseded_ids(cli, cli_given(cli, "supersedes"), ids, &superseded_count) ||
         !parse_valid_from(cli, cli_given(cli, "valid-from"), &a.valid_from_ms) ||
         (payload_path != NULL &&
-         !author_read_file(cli, payload_path, ASSERTION_PAYLOAD_MAX, &payload, code)) ||
+         !cli_read_input(cli, payload_path, ASSERTION_PAYLOAD_MAX, &payload, code)) ||
         !author_read_key(cli, cli_given(cli, "key"), &key, code)) {
         buf_free(&payload);
         return false;
@@ -193,7 +193,7 @@ bool author_sign(struct cli *cli, char **argv, struct buf *record, int *code)
     return fault == ASSERTION_NONE;
 }
 
-int author_connect(struct cli *cli)
+int cli_assertion_namespace(struct cli *cli)
 {
     if (!cli->namespace_given)
         cli->namespace_name = "assertions";

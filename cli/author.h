@@ -17,7 +17,7 @@ bool author_read_key(struct cli *cli, const char *path, struct sign_key *ret, in
 bool author_sign(struct cli *cli, char **argv, struct buf *record, int *code);
 /* Connects, and sets cli->ns to the id of the namespace that --namespace names, or of "assertions" if the option is not
  * given. Returns CLI_OK, or prints an error and returns the exit code. */
-int author_connect(struct cli *cli);
+int cli_assertion_namespace(struct cli *cli);
 /* Reads a file of at most `max` bytes into `ret`, which must be empty. The path "-" is standard input. False: an error
  * was printed, and `*code` is the exit code. */
-bool author_read_file(struct cli *cli, const char *path, size_t max, struct buf *ret, int *code);
+bool cli_read_input(struct cli *cli, const char *path, size_t max, struct buf *ret, int *code);

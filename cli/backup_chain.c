@@ -27,7 +27,7 @@ struct backup_chain {
     struct file files[];
 };
 
-void backup_time(uint64_t stamp, char out[BACKUP_TIME_MAX])
+void backup_format_stamp(uint64_t stamp, char out[BACKUP_TIME_MAX])
 {
     uint64_t ms = stamp >> 16; /* without the logical counter */
     time_t s = (time_t)(ms / 1000);
@@ -102,7 +102,7 @@ static int check_place_in_chain(const struct backup_chain *c, int i)
     const struct backup_head *head = backup_reader_head(c->files[i].reader), *previous;
     const char *name = c->files[i].name;
     char since[BACKUP_TIME_MAX];
-    backup_time(head->since_stamp, since);
+    backup_format_stamp(head->since_stamp, since);
     if (i == 0)
         return head->since == 0
                    ? CLI_OK

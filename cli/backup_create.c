@@ -232,8 +232,8 @@ struct backup {
     bool whole; /* the file is complete and has its final name */
     struct progress progress;
     volatile sig_atomic_t *interrupted;
-    struct backup_chain *since;        /* the previous backup; NULL: this one is full */
-    uint8_t sums_key[BACKUP_SUMS_KEY]; /* secret key of the checksums */
+    struct backup_chain *since;              /* the previous backup; NULL: this one is full */
+    uint8_t sums_key[BACKUP_SUMS_KEY_BYTES]; /* secret key of the checksums */
     struct backup_settings settings;
 
     /* State of the present attempt (attempt_reset()). */
@@ -741,8 +741,8 @@ static void print_summary(const struct backup *b, uint64_t elapsed_ms)
 {
     uint64_t rows = backup_writer_row_count(b->writer);
     char stamp[BACKUP_TIME_MAX], since[BACKUP_TIME_MAX];
-    backup_time(b->head.stamp, stamp);
-    backup_time(b->head.since_stamp, since);
+    backup_format_stamp(b->head.stamp, stamp);
+    backup_format_stamp(b->head.since_stamp, since);
     if (b->since != NULL)
         fprintf(b->cli->err, "flotilla backup create: only what has changed since %s\n", since);
     fprintf(b->cli->err,

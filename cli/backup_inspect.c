@@ -13,8 +13,8 @@ int backup_run_verify(struct cli *cli, int argc, char **argv)
         return code;
     const struct backup_head *head = backup_chain_head(c);
     char stamp[BACKUP_TIME_MAX], since[BACKUP_TIME_MAX];
-    backup_time(head->stamp, stamp);
-    backup_time(head->since_stamp, since);
+    backup_format_stamp(head->stamp, stamp);
+    backup_format_stamp(head->since_stamp, since);
     bool single_increment = argc == 1 && head->since != 0;
     fprintf(cli->err, "flotilla backup verify: %s%s whole: %" PRIu64 " rows of %s%s%s\n", argv[0],
             argc == 1 ? " is" : " and the files after it are", backup_chain_row_count(c), stamp,
@@ -52,12 +52,12 @@ int backup_run_show(struct cli *cli, int argc, char **argv)
     const struct backup_head *head = backup_chain_head(c);
     struct buf cluster = { 0 };
     text_encode(head->cluster, CLI_HEX, &cluster);
-    backup_time(head->stamp, time_text);
+    backup_format_stamp(head->stamp, time_text);
     value_put_map(&summary);
     value_put_text(value_set(&summary, "time"), time_text);
     value_put_u64(value_set(&summary, "stamp"), head->stamp);
     if (head->since != 0) {
-        backup_time(head->since_stamp, time_text);
+        backup_format_stamp(head->since_stamp, time_text);
         value_put_text(value_set(&summary, "since"), time_text);
     }
     value_put_bytes(value_set(&summary, "cluster"), buf_bytes(&cluster));

@@ -35,4 +35,4 @@ int backup_run_show(struct cli *cli, int argc, char **argv);
 
 enum { BACKUP_TIME_MAX = 40 };
 /* Writes the time of a stamp as text, in UTC: "2026-01-31T09:30:00.000Z". */
-void backup_time(uint64_t stamp, char out[BACKUP_TIME_MAX]);
+void backup_format_stamp(uint64_t stamp, char out[BACKUP_TIME_MAX]);

@@ -55,10 +55,10 @@ struct cli_command {
     const struct cli_option *options;
     /* names of the columns that a table shows, separated by spaces; NULL: all columns */
     const char *columns;
-    int least, most; /* limits of the number of arguments; `most` -1: no upper limit */
-    bool formats;    /* accepts -o (output format) */
-    bool connects;   /* accepts --endpoint, --timeout, and the options for TLS and passwords */
-    bool keys;       /* accepts --namespace */
+    int least, most;    /* limits of the number of arguments; `most` -1: no upper limit */
+    bool formats;       /* accepts -o (output format) */
+    bool connects;      /* accepts --endpoint, --timeout, and the options for TLS and passwords */
+    bool has_namespace; /* accepts --namespace */
     int (*run)(struct cli *cli, int argc, char **argv);
 };
 
@@ -105,8 +105,10 @@ bool cli_accepts(const struct cli_command *c, const char *option);
 const char *cli_given(const struct cli *cli, const char *option);
 /* Prints a mistake in the command line, with the usage. Returns CLI_USAGE. */
 int cli_usage(struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-/* Prints an error or warning, "flotilla kv get: ...", on standard error. Returns `code`. */
+/* Prints an error, "flotilla kv get: ...", on standard error. Returns `code`. */
 int cli_fail(struct cli *cli, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+/* Prints a warning in the same form. */
+void cli_warn(struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* Parses a whole number up to `max`; `what` names it in errors. False: an error was printed, and
  * `*code` is the exit code. */
 bool cli_number(struct cli *cli, const char *what, const char *text, uint64_t max, uint64_t *ret,

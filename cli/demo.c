@@ -39,7 +39,7 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
     cluster_end(c, (unsigned)leader, SIGKILL);
     if (!load_run(&d->load, seconds, d->cli->out))
         return CLI_INTERRUPTED;
-    int new_leader = cluster_wait_for_leader(c, /* ms */ 20000);
+    int new_leader = cluster_wait_for_any_leader(c, /* ms */ 20000);
     if (new_leader < 0)
         return cli_fail(d->cli, CLI_FAILED, "no new leader was elected; the logs are in %s",
                         c->dir);
@@ -54,7 +54,7 @@ static int kill_and_restart(struct demo *d, int leader, unsigned seconds)
 static int fail_over(struct demo *d, unsigned seconds)
 {
     struct cluster *c = &d->cluster;
-    int code = CLI_OK, leader = cluster_wait_for_leader(c, /* ms */ 20000);
+    int code = CLI_OK, leader = cluster_wait_for_any_leader(c, /* ms */ 20000);
     if (leader < 0)
         return cli_fail(d->cli, CLI_FAILED, "no leader was elected; the logs are in %s", c->dir);
     print_line(

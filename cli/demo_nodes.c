@@ -351,7 +351,7 @@ void cluster_partition(struct cli *cli, const struct cluster *c)
     }
 }
 
-int cluster_wait_for_leader(const struct cluster *c, unsigned ms)
+int cluster_wait_for_any_leader(const struct cluster *c, unsigned ms)
 {
     for (unsigned waited = 0; waited <= ms; waited += 50) {
         for (unsigned i = 0; i < c->count; i++)

@@ -57,7 +57,7 @@ bool cluster_is_partitioned(const struct cluster *c);
 void cluster_partition(struct cli *cli, const struct cluster *c);
 /* Waits up to `ms` milliseconds until a node reports that it leads regions. Returns the index of the node; -1: there
  * was none. */
-int cluster_wait_for_leader(const struct cluster *c, unsigned ms);
+int cluster_wait_for_any_leader(const struct cluster *c, unsigned ms);
 /* Returns true if the admin command region.check reports no problem. `*regions` is the number of
  * regions. */
 bool cluster_is_whole(const struct cluster *c, double *regions);

@@ -102,7 +102,7 @@ const struct cli_command cli_kv_dump_commands[] = {
                   "(flotilla kv dump; flotilla kv dump --cas) > everything.jsonl\n",
       .options = dump_options,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_dump },
     { 0 },
 };

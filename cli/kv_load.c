@@ -134,12 +134,12 @@ static void count_results(struct loader *l, struct load_batch *b)
         int rc = flotilla_batch_result(b->batch, i, &version);
         l->done_rows += rc == FLOTILLA_OK;
         if (rc == FLOTILLA_CONFLICT && l->conflicts++ < 5)
-            cli_fail(l->cli, CLI_OK,
+            cli_warn(l->cli,
                      "line %" PRIu64 ": the versioned key is there already, at version %" PRIu64
                      "; it was left as it is",
                      b->lines[i], version);
         else if (rc != FLOTILLA_OK && rc != FLOTILLA_CONFLICT && l->refused++ < 5)
-            cli_fail(l->cli, CLI_OK, "line %" PRIu64 ": %s", b->lines[i], flotilla_code_name(rc));
+            cli_warn(l->cli, "line %" PRIu64 ": %s", b->lines[i], flotilla_code_name(rc));
     }
 }
 
@@ -652,7 +652,7 @@ const struct cli_command cli_kv_load_commands[] = {
       .least = 1,
       .most = 1,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_load },
     { 0 },
 };

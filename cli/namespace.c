@@ -22,7 +22,7 @@ static bool read_merge_function(struct cli *cli, const char *name, struct buf *r
     struct buf names = { 0 };
     struct bytes text;
     if (!script_merge_find(name, &text) && access(name, F_OK) == 0)
-        return author_read_file(cli, name, SCRIPT_MERGE_TEXT_MAX, ret, code);
+        return cli_read_input(cli, name, SCRIPT_MERGE_TEXT_MAX, ret, code);
     if (script_merge_find(name, &text) && buf_append(ret, text) == ERR_OK)
         return true;
     script_merge_names(&names);
@@ -46,7 +46,7 @@ static int create_with_options(struct cli *cli, const char *name, const char *mo
     if (function != NULL)
         good = strcmp(kind, "merge") == 0
                    ? read_merge_function(cli, function, &text, &code)
-                   : author_read_file(cli, function, SCRIPT_SHARD_TEXT_MAX, &text, &code);
+                   : cli_read_input(cli, function, SCRIPT_SHARD_TEXT_MAX, &text, &code);
     if (good && function != NULL && text.len == 0) {
         /* Refuse an empty file. The node would take it for "no function", and a function cannot be added to the
          * namespace later. */

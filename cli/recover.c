@@ -196,7 +196,7 @@ static int fetch_all_replicas(struct recovery *r)
     int code = CLI_OK;
     free_present_plan(r);
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
-        code = fetch_replicas(r, r->stores.left[i]);
+        code = fetch_replicas(r, r->stores.survivors[i]);
     if (code == CLI_OK && r->replica_count == 0)
         code =
             cli_fail(r->cli, CLI_FAILED, "the stores that are left have no replica of any region");
@@ -258,9 +258,9 @@ static int fetch_all_store_lists(struct recovery *r)
     uint64_t unused;
     int code = CLI_OK;
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
-        code = r->stores.left[i]->cli.db == NULL
-                   ? connect_store(r, r->stores.left[i])
-                   : fetch_store_list(r, &r->stores.left[i]->cli, &unused);
+        code = r->stores.survivors[i]->cli.db == NULL
+                   ? connect_store(r, r->stores.survivors[i])
+                   : fetch_store_list(r, &r->stores.survivors[i]->cli, &unused);
     return code;
 }
 
@@ -572,11 +572,11 @@ static int carry_out(struct recovery *r)
 {
     int code = CLI_OK;
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
-        code = send_plan(r, r->stores.left[i]);
+        code = send_plan(r, r->stores.survivors[i]);
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++) {
         fprintf(r->cli->err, "store %llu starts again\n",
-                (unsigned long long)r->stores.left[i]->id);
-        code = restart(r, r->stores.left[i]);
+                (unsigned long long)r->stores.survivors[i]->id);
+        code = restart(r, r->stores.survivors[i]);
     }
     return code;
 }
@@ -585,12 +585,13 @@ static int carry_out(struct recovery *r)
  * regions serve their keys even if old replicas remain. */
 static void delete_old_replicas(struct recovery *r)
 {
-    for (unsigned waited = 0; r->plan.old_count > 0 && waited < SETTLE_MS; waited += PAUSE_MS) {
-        for (size_t i = 0; i < r->plan.old_count; i++) {
+    for (unsigned waited = 0; r->plan.obsolete_count > 0 && waited < SETTLE_MS;
+         waited += PAUSE_MS) {
+        for (size_t i = 0; i < r->plan.obsolete_count; i++) {
             struct value arguments = { 0 };
             value_put_map(&arguments);
-            value_put_u64(value_set(&arguments, "region"), r->plan.old[i]->region);
-            value_free(run_verb(&recover_stores_find(&r->stores, r->plan.old[i]->store)->cli,
+            value_put_u64(value_set(&arguments, "region"), r->plan.obsolete[i]->region);
+            value_free(run_verb(&recover_stores_find(&r->stores, r->plan.obsolete[i]->store)->cli,
                                 "recover.drop", &arguments,
                                 /* quiet */ true));
             value_put_nil(&arguments);
@@ -613,8 +614,8 @@ static int remove_lost_stores(struct recovery *r)
         value_put_u64(value_set(&arguments, "id"), r->stores.lost[i]);
         value_put_bool(value_set(&arguments, "force"), true);
         for (unsigned waited = 0; answer == NULL && waited < SETTLE_MS; waited += PAUSE_MS) {
-            answer =
-                run_verb(&r->stores.left[0]->cli, "store.remove", &arguments, /* quiet */ true);
+            answer = run_verb(&r->stores.survivors[0]->cli, "store.remove", &arguments,
+                              /* quiet */ true);
             if (answer == NULL)
                 pause_ms(PAUSE_MS);
         }
@@ -683,7 +684,7 @@ static int begin_recovery(struct recovery *r)
     /* Make every node refuse the lost stores. They must never come back from here on, because the surviving replicas
      * are about to commit entries without a majority. */
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
-        code = send_lost_stores(r, r->stores.left[i], /* starts */ 0);
+        code = send_lost_stores(r, r->stores.survivors[i], /* starts */ 0);
     /* if region 1 is not in the plan, it has a majority, and its PD leader can remove stores */
     if (code == CLI_OK && (r->plan.count == 0 || r->plan.regions[0].region != 1))
         code = remove_lost_stores(r);

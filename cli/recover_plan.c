@@ -180,7 +180,7 @@ static int compare_start_keys(const void *a, const void *b)
 
 /* Finds the parts of the region's range that no newer region has, and adds them to `covered`. If the region has no
  * majority, plans to recover each part: the first one keeps the region's id, each other one gets a new id. If a region
- * without a majority has no such part, its replicas are outdated: adds them to plan->old, to be deleted. */
+ * without a majority has no such part, its replicas are outdated: adds them to plan->obsolete, to be deleted. */
 static void plan_region(const struct known_region *k, struct ranges *covered, uint64_t *next_id,
                         struct recover_plan *plan)
 {
@@ -207,7 +207,8 @@ static void plan_region(const struct known_region *k, struct ranges *covered, ui
         *next_id += needs_new_id ? 2 : 0; /* one id for the region, one for its peer */
     }
     for (size_t i = 0; parts == 0 && !k->has_majority && i < k->count; i++)
-        plan->old[plan->old_count++] = &k->best[i]; /* `best` points to all k->count replicas */
+        /* `best` points to all k->count replicas */
+        plan->obsolete[plan->obsolete_count++] = &k->best[i];
 }
 
 /* ---- Missing keys ------------------------------------------------------------------------- */
@@ -273,9 +274,9 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     struct ranges covered = { .items = calloc(ranges_max, sizeof *covered.items) };
     ret->regions = calloc(ranges_max, sizeof *ret->regions);
     ret->missing = calloc(ranges_max, sizeof *ret->missing);
-    ret->old = calloc(count + 1, sizeof *ret->old);
+    ret->obsolete = calloc(count + 1, sizeof *ret->obsolete);
     if (known == NULL || covered.items == NULL || ret->regions == NULL || ret->missing == NULL ||
-        ret->old == NULL)
+        ret->obsolete == NULL)
         abort(); /* no memory for a few numbers for each region */
     qsort(replicas, count, sizeof *replicas, compare_replicas);
     size_t n = find_regions(replicas, count, known, ret);
@@ -295,7 +296,7 @@ void recover_plan_free(struct recover_plan *plan)
 {
     free(plan->regions);
     free(plan->missing);
-    free(plan->old);
+    free(plan->obsolete);
     *plan = (struct recover_plan){ 0 };
 }
 

@@ -59,8 +59,8 @@ struct recover_plan {
     struct recover_range *missing; /* keys of which no replica is left */
     size_t missing_count;
     /* replicas of regions that no longer exist: newer regions have all their keys */
-    const struct recover_replica **old;
-    size_t old_count;
+    const struct recover_replica **obsolete;
+    size_t obsolete_count;
     uint64_t epoch; /* the new `conf_ver` and `version` of all recovered regions */
     /* Number of regions that are about to change: to elect a leader, to lose a leader that has no majority, to split or
      * to merge. If it is not 0, make the plan again after a moment. */

@@ -143,7 +143,7 @@ TEST(recover_plan_prefers_newer_regions)
     recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
     CHECK_EQ(p.count, 1);
     check_region(&p.regions[0], 1, 1, "", "");
-    CHECK(p.old_count == 1 && p.old[0]->region == 12);
+    CHECK(p.obsolete_count == 1 && p.obsolete[0]->region == 12);
     recover_plan_free(&p);
 }
 

@@ -13,29 +13,29 @@ bool recover_stores_is_lost(const struct recover_stores *s, uint64_t id)
 struct recover_store *recover_stores_find(const struct recover_stores *s, uint64_t id)
 {
     for (size_t i = 0; i < s->count; i++)
-        if (s->left[i]->id == id)
-            return s->left[i];
+        if (s->survivors[i]->id == id)
+            return s->survivors[i];
     return NULL;
 }
 
 uint64_t recover_stores_lowest(const struct recover_stores *s)
 {
-    uint64_t lowest = s->left[0]->id;
+    uint64_t lowest = s->survivors[0]->id;
     for (size_t i = 1; i < s->count; i++)
-        lowest = s->left[i]->id < lowest ? s->left[i]->id : lowest;
+        lowest = s->survivors[i]->id < lowest ? s->survivors[i]->id : lowest;
     return lowest;
 }
 
 static void add_store(struct recover_stores *s, uint64_t id, struct bytes address)
 {
     struct recover_store *new = calloc(1, sizeof *new);
-    s->left = realloc(s->left, (s->count + 1) * sizeof(struct recover_store *));
-    if (new == NULL || s->left == NULL)
+    s->survivors = realloc(s->survivors, (s->count + 1) * sizeof(struct recover_store *));
+    if (new == NULL || s->survivors == NULL)
         abort(); /* no memory for a short list */
     new->id = id;
     snprintf(new->address, sizeof new->address, "%.*s", (int)address.len,
              (const char *)address.data);
-    s->left[s->count++] = new;
+    s->survivors[s->count++] = new;
 }
 
 uint64_t recover_stores_add(struct recover_stores *s, const struct value *list)
@@ -58,9 +58,9 @@ uint64_t recover_stores_add(struct recover_stores *s, const struct value *list)
 void recover_stores_free(struct recover_stores *s)
 {
     for (size_t i = 0; i < s->count; i++) {
-        flotilla_close(s->left[i]->cli.db);
-        free(s->left[i]);
+        flotilla_close(s->survivors[i]->cli.db);
+        free(s->survivors[i]);
     }
-    free(s->left);
+    free(s->survivors);
     *s = (struct recover_stores){ 0 };
 }

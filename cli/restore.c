@@ -1,6 +1,6 @@
 /* flotilla restore: writes the rows of a backup into namespaces.
  *
- *   RestoreBegin --> namespaces "restoring-orders-1a2b3c4d" --> their rows, WRITES batches at a time --> RestoreEnd
+ *   RestoreBegin --> namespaces "restoring-orders-1a2b3c4d" --> their rows, in parallel batches --> RestoreEnd
  *
  * 1. A new namespace has a temporary name, and its property `restoring` is true: backups leave it out. RestoreEnd gives
  *    all new namespaces their final names at once. So a namespace with its final name is complete.
@@ -385,8 +385,8 @@ static void print_unfinished(struct restore *r)
         for (size_t t = 0; t < r->target_count && is_foreign; t++)
             is_foreign = !bytes_equal(name, BYTES(r->targets[t].temporary_name));
         if (is_foreign)
-            cli_fail(
-                r->cli, 0,
+            cli_warn(
+                r->cli,
                 "the namespace \"%.*s\" belongs to another restore, which has not ended: run that "
                 "one again with its backup, or delete the keys",
                 (int)name.len, (const char *)name.data);
@@ -458,7 +458,7 @@ static void replace_incomplete(struct restore *r)
         if (is_default(t) || t->stay_deleted == 0)
             continue;
         struct target next = next_generation(r, *t);
-        cli_fail(r->cli, 0,
+        cli_warn(r->cli,
                  "%" PRIu64 " keys were deleted in \"%s\", and cannot be restored there: the next "
                  "attempt uses \"%s\" instead",
                  t->stay_deleted, t->temporary_name, next.temporary_name);
@@ -611,7 +611,7 @@ static int run_restore(struct cli *cli, int argc, char **argv)
     if (r == NULL)
         abort();
     r->cli = cli;
-    for (int i = 0; i < WRITES; i++)
+    for (int i = 0; i < BATCHES_MAX; i++)
         r->batches[i].restore = r;
     r->code = backup_chain_open(cli, argv, argc, /* allow_incremental */ false, &r->chain);
     if (r->code == CLI_OK)
@@ -619,7 +619,7 @@ static int run_restore(struct cli *cli, int argc, char **argv)
     if (r->code == CLI_OK && !cli->namespace_given)
         backup_mention_settings(cli, backup_chain_head(r->chain));
     int code = r->code;
-    for (int i = 0; i < WRITES; i++)
+    for (int i = 0; i < BATCHES_MAX; i++)
         buf_free(&r->batches[i].body);
     buf_free(&r->row);
     backup_chain_close(r->chain);
@@ -653,7 +653,7 @@ const struct cli_command cli_restore_commands[] = {
       .least = 1,
       .most = -1,
       .connects = true,
-      .keys = true,
+      .has_namespace = true,
       .run = run_restore },
     { 0 },
 };

@@ -7,7 +7,7 @@
 #include "progress.h"
 
 enum {
-    WRITES = 8, /* how many batches run at the same time */
+    BATCHES_MAX = 8, /* how many batches run at the same time */
     BATCH_ROWS = 4000,
     /* time limit of a request. A batch with an unknown result is sent again until this time has passed */
     WRITE_MS = 60000,
@@ -65,8 +65,9 @@ struct restore {
     } request;
     /* an earlier attempt has written all rows: only the final names of the namespaces are missing */
     bool all_written;
-    struct batch batches[WRITES], *filling; /* `filling`: gets the next rows; NULL: none does */
-    struct buf row;                         /* memory in which add_row() encodes a row */
+    /* `filling`: gets the next rows; NULL: none does */
+    struct batch batches[BATCHES_MAX], *filling;
+    struct buf row; /* memory in which add_row() encodes a row */
     /* last sequence number; responses raise it to the cluster's clock if that is greater */
     uint64_t last_number;
     uint64_t rows; /* number of rows that are stored */

@@ -1,4 +1,4 @@
-/* Writes the rows of a restore, in batches of which WRITES run at the same time. */
+/* Writes the rows of a restore, in batches of which BATCHES_MAX run at the same time. */
 #include "base/pb.h"
 #include "client/call.h"
 #include "net/method.h"
@@ -98,7 +98,7 @@ static void wait_briefly(struct restore *r)
 {
     flotilla_wait(r->cli->db, 100);
     restore_stop_if_replaced(r);
-    for (int i = 0; i < WRITES; i++) {
+    for (int i = 0; i < BATCHES_MAX; i++) {
         struct batch *b = &r->batches[i];
         if (!b->again)
             continue;
@@ -130,7 +130,7 @@ static void number_batch(struct restore *r)
 {
     struct batch *b = r->filling;
     b->first_number = b->answered = r->last_number + 1;
-    for (int i = 0; i < WRITES; i++)
+    for (int i = 0; i < BATCHES_MAX; i++)
         if (r->batches[i].busy && r->batches[i].first_number < b->answered)
             b->answered = r->batches[i].first_number;
 }
@@ -139,7 +139,7 @@ static void number_batch(struct restore *r)
 static struct batch *next_batch(struct restore *r)
 {
     while (r->filling == NULL && may_continue(r)) {
-        for (int i = 0; i < WRITES && r->filling == NULL; i++)
+        for (int i = 0; i < BATCHES_MAX && r->filling == NULL; i++)
             if (!r->batches[i].busy)
                 r->filling = &r->batches[i];
         if (r->filling == NULL)
@@ -212,7 +212,7 @@ static void write_rows(struct restore *r, struct bytes rows)
 
 static bool is_writing(const struct restore *r)
 {
-    for (int i = 0; i < WRITES; i++)
+    for (int i = 0; i < BATCHES_MAX; i++)
         if (r->batches[i].busy)
             return true;
     return false;

@@ -93,6 +93,14 @@ int cli_fail(struct cli *cli, int code, const char *fmt, ...)
     return code;
 }
 
+void cli_warn(struct cli *cli, const char *fmt, ...)
+{
+    va_list args;
+    va_start(args, fmt);
+    print_error(cli, fmt, args);
+    va_end(args);
+}
+
 int cli_usage(struct cli *cli, const char *fmt, ...)
 {
     va_list args;
@@ -321,7 +329,7 @@ bool cli_accepts(const struct cli_command *c, const char *global)
     case 'p': /* password-file */
         return c->connects;
     case 'n': /* namespace */
-        return c->keys;
+        return c->has_namespace;
     case 'o': /* output */
         return c->formats;
     }

@@ -43,7 +43,7 @@ static int parse_faults(struct cli *cli, struct nemesis_plan *ret)
 {
     const char *list = cli_given(cli, "faults"), *skip = cli_given(cli, "skip");
     char bad[32];
-    ret->allowed = NEMESIS_ALL;
+    ret->allowed = NEMESIS_DEFAULT_MASK;
     if (list != NULL && !seeds_parse_faults(list, &ret->allowed, bad))
         return cli_usage(cli, "there is no fault \"%s\"; flotilla sim --list names them", bad);
     if (skip != NULL && !seeds_parse_skip(skip, ret))

@@ -80,7 +80,7 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
 {
     struct append a = { .f = f, .results = results, .count = count };
     /* An AppendAssertionRequest: 1 context, 2 namespace_id, 3 records. Its Context has only field 5, `hlc`. */
-    size_t context_size = pb_u64_size(5, f->seen),
+    size_t context_size = pb_u64_size(5, f->seen_stamp),
            size = pb_u64_size(2, ns) + pb_item_size(1, context_size);
     client_error_clear(error);
     for (size_t i = 0; i < count; i++) {
@@ -97,7 +97,7 @@ int flotilla_assertion_append(struct flotilla *f, uint32_t ns, const struct flot
         return client_error(error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory for a request");
     uint8_t *at = client_op_body(op);
     pb_put_head(&at, 1, context_size);
-    pb_put_u64(&at, 5, f->seen);
+    pb_put_u64(&at, 5, f->seen_stamp);
     pb_put_u64(&at, 2, ns);
     for (size_t i = 0; i < count; i++)
         pb_put_item(&at, 3, bytes_from(records[i].data, records[i].len));

@@ -64,7 +64,8 @@ size_t flotilla_batch_size(const struct flotilla_batch *b)
 
 bool client_batch_fits_exactly_once(const struct flotilla_batch *b)
 {
-    return b->entry_bytes + b->count * CLIENT_NUMBER_MAX <= CLIENT_BATCH_MAX - ENTRY_OVERHEAD;
+    return b->entry_bytes + b->count * CLIENT_SEQ_CONTEXT_BYTES <=
+           CLIENT_BATCH_MAX - ENTRY_OVERHEAD;
 }
 
 uint32_t client_batch_greatest_namespace(const struct flotilla_batch *b)

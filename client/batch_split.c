@@ -181,7 +181,7 @@ static struct client_op *make_part(struct client_op *from, const struct piece *p
     part->redirects = from->redirects;
     client_once_inherit(part, from);
     part->has_trace = from->has_trace;
-    memcpy(part->trace, from->trace, NET_TRACE);
+    memcpy(part->trace, from->trace, NET_TRACE_BYTES);
     part->finish = finish_part;
     set_routing_key(part);
     return part;
@@ -304,13 +304,13 @@ bool client_split(struct flotilla *f, struct client_op *op)
     op->conn = f->current;
     if (op->key_len == 0)
         set_routing_key(op);
-    if (f->ask_paused && f->region_count == 0)
+    if (f->lookup_paused && f->region_count == 0)
         return false; /* no region is cached, and GetRegion is paused after a failure */
     switch (find_regions(f, op, &unknown)) {
     case ONE_REGION:
         return false;
     case NOT_KNOWN:
-        list_push_back(&f->asking, &op->link);
+        list_push_back(&f->lookup_waiters, &op->link);
         if (client_request_region(f, unknown.ns, unknown.key))
             return true;        /* the batch is routed again after the response */
         list_remove(&op->link); /* GetRegion cannot be sent now: uses the cached regions */

@@ -51,7 +51,7 @@ enum {
     CLIENT_KEY_MAX = 4096,
     CLIENT_VALUE_MAX = 1024 * 1024,
     CLIENT_CONTEXT_MAX = 80, /* bytes of a request's context: region, stamps, sequence number */
-    CLIENT_NUMBER_MAX = 20,  /* bytes that a sequence number adds to each write of a batch */
+    CLIENT_SEQ_CONTEXT_BYTES = 20, /* bytes that a sequence number adds to each write of a batch */
     /* Number of retries while a server's hybrid logical clock is behind the newest stamp that the handle has seen. They
      * take about two seconds in all. */
     CLIENT_CLOCK_TRIES = 10,
@@ -102,7 +102,7 @@ struct client_reply {
 };
 
 struct client_op {
-    /* node in `queue` or `wire` of a connection, or in `delayed`, `asking` or `blocked` of the handle */
+    /* node in `queue` or `in_flight` of a connection, or in `delayed`, `lookup_waiters` or `blocked` of the handle */
     struct list link;
     struct client_conn *conn;          /* the server that was chosen last */
     uint64_t id, deadline, not_before; /* not_before: in `delayed`, when its pause ends */
@@ -110,7 +110,7 @@ struct client_op {
     unsigned flags, attempts, redirects;
     uint16_t method;
     bool sent_whole; /* the request had been sent completely when its connection was lost */
-    bool abandoned;  /* the result was delivered before the response came: drop the response */
+    bool delivered;  /* the caller has the result: drop a late response */
     bool unanswered; /* an attempt was sent completely and not answered */
     size_t size;     /* of header and body */
     /* Sizes of the context, which is before the body, and of the tail, which is after it (end key of a scan). Both are
@@ -140,7 +140,7 @@ struct client_op {
     /* part of a split batch: position of each of its writes in the whole batch */
     uint32_t *order;
     bool has_trace;
-    uint8_t trace[NET_TRACE]; /* trace id: flotilla_set_trace() */
+    uint8_t trace[NET_TRACE_BYTES]; /* trace id: flotilla_set_trace() */
     /* Header, context, body, tail and trace id. The body begins at a fixed offset. Header and context are written
      * directly before it, so bytes at the start may be unused. */
     uint8_t frame[];
@@ -195,19 +195,21 @@ struct client_conn {
     uint64_t retry_at;                    /* earliest time of the next attempt to connect */
     /* deadline of a ping: the connection is closed if nothing has arrived by then; 0: no ping is unanswered */
     uint64_t probe_until;
-    /* start of the server's silence: when the last bytes arrived, or when a request was put into an empty `wire`,
+    /* start of the server's silence: when the last bytes arrived, or when a request was put into an empty `in_flight`,
      * whichever was later */
     uint64_t silent_since;
-    unsigned failures;          /* failed attempts in a row */
-    struct flotilla_error last; /* why the last attempt failed, or the last connection ended */
+    unsigned failures; /* failed attempts in a row */
+    /* why the last attempt failed, or the last connection ended */
+    struct flotilla_error last_error;
     /* limits of this connection: size of a frame, and number of unanswered requests */
     uint32_t frame_max, inflight_max;
-    bool takes_traces;   /* the server accepts trace ids */
-    uint64_t clock;      /* the server's clock in its hello response, as a stamp */
-    struct list queue;   /* requests that wait until the connection is ready and `wire` has room */
-    struct list wire;    /* requests in the order of sending; each stays until its response */
-    struct list *unsent; /* first request of `wire` with unsent bytes; &wire: none */
-    size_t unsent_at;    /* bytes of that request that were sent */
+    bool takes_traces; /* the server accepts trace ids */
+    uint64_t clock;    /* the server's clock in its hello response, as a stamp */
+    /* requests that wait until the connection is ready and `in_flight` has room */
+    struct list queue;
+    struct list in_flight; /* requests in the order of sending; each stays until its response */
+    struct list *unsent;   /* first request of `in_flight` with unsent bytes; &in_flight: none */
+    size_t unsent_at;      /* bytes of that request that were sent */
     size_t wire_count;
     /* received bytes; those before in_at are processed */
     struct buf in;
@@ -228,12 +230,12 @@ struct flotilla {
     bool uses_namespace_ids;
     uint32_t timeout_ms, connect_ms, inflight_max;
     uint32_t stale_ms; /* reads may be this old; 0: reads are linearizable */
-    uint64_t at;       /* reads see at least every write up to this stamp; 0: not set */
+    uint64_t read_at;  /* reads see at least every write up to this stamp; 0: not set */
     /* the newest stamp from responses and flotilla_set_seen(); later writes get greater ones */
-    uint64_t seen;
-    bool once;      /* exactly-once writes are on */
-    bool has_trace; /* operations get the id `trace` */
-    uint8_t trace[NET_TRACE];
+    uint64_t seen_stamp;
+    bool once_enabled; /* exactly-once writes are on */
+    bool has_trace;    /* operations get the id `trace` */
+    uint8_t trace[NET_TRACE_BYTES];
     /* client id, drawn at random, and the last sequence number assigned */
     uint64_t client_id, seq;
     pid_t pid; /* the process that uses the handle: see client_check_fork() */
@@ -253,13 +255,14 @@ struct flotilla {
     struct client_conn *pd_leader;
     struct client_region **regions; /* sorted by start key; no two overlap */
     size_t region_count, region_cap;
-    struct client_op *ask; /* the running GetRegion request; NULL: none */
-    struct list asking;    /* batches that wait for the response to `ask` */
-    bool ask_paused;       /* GetRegion has failed, and is not sent before `ask_again_at` */
-    uint64_t ask_again_at;
+    struct client_op *lookup;   /* the running GetRegion request; NULL: none */
+    struct list lookup_waiters; /* batches that wait for the response to `lookup` */
+    bool lookup_paused;         /* GetRegion has failed, and is not sent before `lookup_retry_at` */
+    uint64_t lookup_retry_at;
     int epoll;         /* epoll of all sockets; -1: not needed yet (loop.c) */
     bool epoll_failed; /* the epoll has failed: poll all sockets every few milliseconds */
-    bool readable;     /* epoll_wait() was called: `readable` of each connection is up to date */
+    /* epoll_wait() was called: `readable` of each connection is up to date */
+    bool epoll_polled;
 
     struct flotilla_server server; /* from the last hello response */
     bool have_server;
@@ -296,7 +299,7 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
 void client_op_free(struct client_op *op);
 /* Starts an operation without counting it in `pending`. `deadline`: a time of client_now(). */
 void client_op_start(struct flotilla *f, struct client_op *op, uint64_t deadline);
-/* Delivers the result of an operation that is not in `wire`, and frees the operation. */
+/* Delivers the result of an operation that is not in `in_flight`, and frees the operation. */
 void client_op_finish(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
 /* Starts an operation. The handle owns it from now on, and frees it after an error. `timeout_ms` 0: the timeout of the
  * handle. */
@@ -312,11 +315,11 @@ void client_op_delay(struct flotilla *f, struct client_op *op, uint64_t due);
 /* Ends an operation with an error that did not come from a server. */
 void client_op_fail(struct flotilla *f, struct client_op *op, int code, uint32_t backoff_ms,
                     const char *fmt, ...) PRINTF_LIKE(5, 6);
-/* Handles the response to an operation that is no longer in `wire`. */
+/* Handles the response to an operation that is no longer in `in_flight`. */
 void client_op_handle_response(struct flotilla *f, struct client_op *op,
                                const struct net_frame *frame);
-/* Handles an operation that was in `wire` when the connection was lost: sends the operation again, or ends it. `whole`:
- * the request had been sent completely. */
+/* Handles an operation that was in `in_flight` when the connection was lost: sends the operation again, or ends it.
+ * `whole`: the request had been sent completely. */
 void client_op_lost(struct flotilla *f, struct client_op *op, bool whole);
 /* Ends the operations whose deadline is over, and sends those whose pause is over. */
 void client_op_tick(struct flotilla *f, uint64_t now);
@@ -370,7 +373,7 @@ void client_route_try_next(struct flotilla *f, struct client_conn *c, uint64_t n
 void client_route_refused(struct flotilla *f, struct client_conn *c);
 
 /* Encodes the context of an operation again: region, staleness, sequence number. The operation must
- * not be in `wire`. */
+ * not be in `in_flight`. */
 void client_route_encode_context(struct flotilla *f, struct client_op *op);
 
 /* Returns true if a server may be tried now. After a failure it must not be tried until its pause is over, even if
@@ -415,14 +418,14 @@ bool client_once_can_unblock(const struct flotilla *f);
 void client_once_unblock(struct flotilla *f);
 /* Copies the client id, the lowest sequence number and `doubtful` from a batch to a part of it. */
 void client_once_inherit(struct client_op *part, struct client_op *from);
-/* Increases f->seen if the response has a newer stamp. */
+/* Increases f->seen_stamp if the response has a newer stamp. */
 void client_once_note_stamp(struct flotilla *f, const struct client_op *op,
                             const struct client_reply *reply);
 /* Handles the response to an exactly-once write. True: the write will be sent again. */
 bool client_once_retry(struct flotilla *f, struct client_op *op, const struct client_reply *reply);
 /* Returns true if the response is the definite result of the write. False: an earlier attempt may have done the write,
  * and the response does not show whether it has. */
-bool client_once_settles(const struct client_op *op, const struct client_reply *reply);
+bool client_once_is_definite(const struct client_op *op, const struct client_reply *reply);
 
 /* ---- regions.c ---- */
 
@@ -515,10 +518,10 @@ uint64_t client_conn_due(const struct client_conn *c);
 void client_conn_receive(struct client_conn *c, bool readable, uint64_t now);
 /* Sends as many queued requests as the server and the socket accept now. */
 void client_conn_send(struct client_conn *c, uint64_t now);
-/* Closes the connection for the reason in c->last. Each request in `wire` is sent again or
+/* Closes the connection for the reason in c->last_error. Each request in `in_flight` is sent again or
  * fails. */
 void client_conn_drop(struct client_conn *c, uint64_t now);
-/* Removes an operation from `wire` if no byte of it was sent. False: it was sent, at least in part. */
+/* Removes an operation from `in_flight` if no byte of it was sent. False: it was sent, at least in part. */
 bool client_conn_unsend(struct client_conn *c, struct client_op *op);
 /* Sends a cancel frame for operation `id`. Without memory it sends nothing. */
 void client_conn_cancel(struct client_conn *c, uint64_t id);

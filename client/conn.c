@@ -2,12 +2,12 @@
  *
  *   OFFLINE -> CONNECTING -> HELLO -> READY             HELLO: also the login, if there is a password
  *      ^            |           |       |
- *      '------------+-----------+-------'   closed, for the reason in c->last. If there are requests for this server,
- *                                           the client connects again after a random pause (route.c)
+ *      '------------+-----------+-------'   closed, for the reason in c->last_error. If there are requests for this
+ *                                           server, the client connects again after a random pause (route.c)
  *
- * `wire` is the list of requests in the order in which they are sent. c->unsent is the first request that was not sent
- * completely. The requests before c->unsent wait for their responses. Those after it may be taken back, because no byte
- * of them was sent. */
+ * `in_flight` is the list of requests in the order in which they are sent. c->unsent is the first request that was not
+ * sent completely. The requests before c->unsent wait for their responses. Those after it may be taken back, because no
+ * byte of them was sent. */
 #include "client_int.h"
 
 #include <errno.h>
@@ -43,8 +43,8 @@ void client_conn_init(struct client_conn *c, struct flotilla *f)
     c->f = f;
     c->fd = -1;
     list_init(&c->queue);
-    list_init(&c->wire);
-    c->unsent = &c->wire;
+    list_init(&c->in_flight);
+    c->unsent = &c->in_flight;
 }
 
 void client_conn_free(struct client_conn *c)
@@ -72,14 +72,14 @@ static void close_socket(struct client_conn *c)
     c->in_at = c->in.len = 0;
 }
 
-/* Moves the requests of `wire` to `lost`, and sets `sent_whole` of each: whether it had been sent
+/* Moves the requests of `in_flight` to `lost`, and sets `sent_whole` of each: whether it had been sent
  * completely. `server_did_none`: the server has reported that it has executed none of these requests, so they
  * count as not sent. */
 static void take_unanswered(struct client_conn *c, struct list *lost, bool server_did_none)
 {
     bool sent_whole = !server_did_none;
-    while (!list_empty(&c->wire)) {
-        struct list *node = c->wire.next;
+    while (!list_empty(&c->in_flight)) {
+        struct list *node = c->in_flight.next;
         if (node == c->unsent)
             sent_whole = false;
         struct client_op *op = container_of(node, struct client_op, link);
@@ -87,7 +87,7 @@ static void take_unanswered(struct client_conn *c, struct list *lost, bool serve
         list_remove(node);
         list_push_back(lost, node);
     }
-    c->unsent = &c->wire;
+    c->unsent = &c->in_flight;
     c->unsent_at = 0;
     c->wire_count = 0;
 }
@@ -97,7 +97,7 @@ static void take_unanswered(struct client_conn *c, struct list *lost, bool serve
 static void drop(struct client_conn *c, uint64_t now, bool server_did_none)
 {
     bool was_ready = c->state == CLIENT_READY,
-         idle = was_ready && !server_did_none && list_empty(&c->wire);
+         idle = was_ready && !server_did_none && list_empty(&c->in_flight);
     close_socket(c);
     if (was_ready)
         c->failures = 0;
@@ -141,7 +141,7 @@ static bool next_address(struct client_conn *c)
     return c->address != NULL;
 }
 
-/* Resolves the host name of the endpoint. This call may block. False: c->last says why it failed. */
+/* Resolves the host name of the endpoint. This call may block. False: c->last_error says why it failed. */
 static bool resolve(struct client_conn *c)
 {
     char host[sizeof c->endpoint], port[sizeof c->endpoint];
@@ -157,7 +157,8 @@ static bool resolve(struct client_conn *c)
     int rc = getaddrinfo(host, port, &hints, &c->addresses);
     if (rc != 0) {
         c->addresses = NULL;
-        client_error(&c->last, FLOTILLA_UNAVAILABLE, "could not resolve \"%s\": %s", c->endpoint,
+        client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "could not resolve \"%s\": %s",
+                     c->endpoint,
                      rc == EAI_SERVICE ? "the port is neither a number nor a name in /etc/services"
                                        : gai_strerror(rc));
         return false;
@@ -200,7 +201,7 @@ static int open_socket(struct client_conn *c)
 /* Handles a failed connect(): tries the next address of the host, or gives up this attempt. */
 static void connect_failed(struct client_conn *c, int error_number, uint64_t now)
 {
-    client_error(&c->last, FLOTILLA_UNAVAILABLE, "could not connect to %s: %s%s", c->endpoint,
+    client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "could not connect to %s: %s%s", c->endpoint,
                  strerror(error_number),
                  error_number == ECONNREFUSED || error_number == ENOENT
                      ? "; is the node running there?"
@@ -216,7 +217,7 @@ static void connect_failed(struct client_conn *c, int error_number, uint64_t now
 
 /* ---- Hello ---- */
 
-/* Inserts a request into `wire`, in front of the node `before`. */
+/* Inserts a request into `in_flight`, in front of the node `before`. */
 static void put_on_wire(struct client_conn *c, struct client_op *op, struct list *before)
 {
     list_push_back(before, &op->link);
@@ -246,7 +247,7 @@ static void ignore_result(struct client_op *op, const struct client_reply *reply
     (void)op, (void)reply;
 }
 
-/* Puts a control frame into `wire`, before all requests of which no byte was sent. False: no memory. */
+/* Puts a control frame into `in_flight`, before all requests of which no byte was sent. False: no memory. */
 static bool send_control(struct client_conn *c, enum net_frame_kind kind, uint16_t method,
                          uint64_t id, unsigned flags, struct bytes body)
 {
@@ -300,7 +301,7 @@ static void send_hello(struct client_conn *c, uint64_t now)
     if ((encrypts && !client_tls_start(c)) ||
         !send_control(c, NET_FRAME_REQUEST, NET_HELLO, /* id */ 0, /* flags */ 0,
                       bytes_from(body, (size_t)(at - body)))) {
-        client_error(&c->last, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to connect");
+        client_error(&c->last_error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to connect");
         client_conn_drop(c, now);
     }
 }
@@ -315,7 +316,7 @@ static void become_ready(struct client_conn *c)
     c->refused = false;
     c->state = CLIENT_READY;
     c->failures = 0;
-    client_error_clear(&c->last);
+    client_error_clear(&c->last_error);
 }
 
 /* Sends the user name and the password, after the hello. By then TLS has checked the server's certificate. */
@@ -324,7 +325,7 @@ static void log_in(struct client_conn *c, uint64_t now)
     struct bytes user = BYTES(c->f->user), password = BYTES(c->f->password);
     if (c->tls == NULL) {
         client_error(
-            &c->last, FLOTILLA_FAILED_PRECONDITION,
+            &c->last_error, FLOTILLA_FAILED_PRECONDITION,
             "%s does not encrypt, and a password is only sent over TLS: leave out the user",
             c->endpoint);
         drop_unusable_server(c, now);
@@ -344,7 +345,7 @@ static void log_in(struct client_conn *c, uint64_t now)
     c->logs_in = true;
     c->attempt_until = now + CLIENT_LOGIN_MS * ms;
     if (!sent) {
-        client_error(&c->last, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to log in");
+        client_error(&c->last_error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to log in");
         client_conn_drop(c, now);
     }
 }
@@ -360,8 +361,9 @@ static void handle_login(struct client_conn *c, const struct net_frame *frame, u
         become_ready(c);
         return;
     }
-    client_error(&c->last, (int)status.code, "%s refuses the user \"%.64s\": %.*s%s", c->endpoint,
-                 c->f->user, (int)(status.message.len > 300 ? 300 : status.message.len),
+    client_error(&c->last_error, (int)status.code, "%s refuses the user \"%.64s\": %.*s%s",
+                 c->endpoint, c->f->user,
+                 (int)(status.message.len > 300 ? 300 : status.message.len),
                  (const char *)status.message.data,
                  status.code == ERR_UNIMPLEMENTED ? "; its version does not support password "
                                                     "login"
@@ -382,7 +384,7 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
                  identity = client_message_bytes(frame->body, 5);
     if (frame->method != NET_HELLO || !client_message_valid(frame->body) ||
         net_status_read(encoded_status, &status) != ERR_OK) {
-        client_error(&c->last, FLOTILLA_FAILED_PRECONDITION,
+        client_error(&c->last_error, FLOTILLA_FAILED_PRECONDITION,
                      "%s sent an invalid response to the hello request", c->endpoint);
         drop_unusable_server(c, now);
         return;
@@ -390,7 +392,7 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     if (status.code != ERR_OK) {
         /* the program uses namespace ids, which another cluster may give to other namespaces */
         bool bound_to_cluster = c->f->uses_namespace_ids && !c->f->cluster_id_is_option;
-        client_error(&c->last, (int)status.code, "%s refuses us: %.*s%s", c->endpoint,
+        client_error(&c->last_error, (int)status.code, "%s refuses us: %.*s%s", c->endpoint,
                      (int)(status.message.len > 300 ? 300 : status.message.len),
                      (const char *)status.message.data,
                      status.code == ERR_FAILED_PRECONDITION && bound_to_cluster
@@ -415,7 +417,7 @@ static void handle_hello(struct client_conn *c, const struct net_frame *frame, u
     server->protocol = bounded_u32(client_message_u64(frame->body, 2), 0, UINT32_MAX);
     server->node_id = client_message_u64(frame->body, 4);
     server->frame_max =
-        bounded_u32(client_message_u64(frame->body, 7), NET_FRAME_MAX_UNKNOWN, NET_FRAME_MAX);
+        bounded_u32(client_message_u64(frame->body, 7), NET_FRAME_MAX_BEFORE_HELLO, NET_FRAME_MAX);
     server->inflight_max = bounded_u32(client_message_u64(frame->body, 8), 1, UINT32_MAX);
     c->f->have_server = true;
     c->takes_traces = (client_message_u64(frame->body, /* features */ 6) & NET_FEATURE_TRACES) != 0;
@@ -473,16 +475,16 @@ bool client_conn_can_send(const struct client_conn *c)
 static void put_trace(const struct client_conn *c, struct client_op *op)
 {
     op->trace_len = 0;
-    if (!c->takes_traces || client_op_wire_size(op) + NET_TRACE > c->frame_max)
+    if (!c->takes_traces || client_op_wire_size(op) + NET_TRACE_BYTES > c->frame_max)
         return;
-    memcpy(client_op_tail(op) + op->tail_len, op->trace, NET_TRACE);
-    op->trace_len = NET_TRACE;
+    memcpy(client_op_tail(op) + op->tail_len, op->trace, NET_TRACE_BYTES);
+    op->trace_len = NET_TRACE_BYTES;
 }
 
-/* Moves queued requests to `wire`, up to the limit of unanswered requests. */
+/* Moves queued requests to `in_flight`, up to the limit of unanswered requests. */
 static void move_queue_to_wire(struct client_conn *c, uint64_t now)
 {
-    if (list_empty(&c->wire))
+    if (list_empty(&c->in_flight))
         c->silent_since = now;
     while (client_conn_can_send(c)) {
         struct client_op *op = container_of(list_pop_front(&c->queue), struct client_op, link);
@@ -499,7 +501,7 @@ static void move_queue_to_wire(struct client_conn *c, uint64_t now)
         }
         uint64_t left_ms = op->deadline > now ? (op->deadline - now + ms - 1) / ms : 1;
         encode_header(op, NET_FRAME_REQUEST, left_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)left_ms);
-        put_on_wire(c, op, &c->wire);
+        put_on_wire(c, op, &c->in_flight);
     }
 }
 
@@ -529,19 +531,19 @@ static void record_why_closed(struct client_conn *c, int error_number)
 {
     const char *why = client_tls_why(c);
     if (why == NULL && error_number == 0)
-        client_error(&c->last, FLOTILLA_UNAVAILABLE, "%s closed the connection", c->endpoint);
+        client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "%s closed the connection", c->endpoint);
     else
-        client_error(&c->last, FLOTILLA_UNAVAILABLE, "the connection to %s broke: %s", c->endpoint,
-                     why != NULL ? why : strerror(error_number));
+        client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "the connection to %s broke: %s",
+                     c->endpoint, why != NULL ? why : strerror(error_number));
 }
 
-/* Sends as many bytes of `wire` as the socket takes. */
+/* Sends as many bytes of `in_flight` as the socket takes. */
 static void send_wire(struct client_conn *c, uint64_t now)
 {
-    while (c->unsent != &c->wire || client_tls_has_output(c)) {
+    while (c->unsent != &c->in_flight || client_tls_has_output(c)) {
         struct iovec iov[IOV_COUNT_MAX];
         size_t n = 0, skip = c->unsent_at, total = 0;
-        for (struct list *node = c->unsent; node != &c->wire && n < IOV_COUNT_MAX;
+        for (struct list *node = c->unsent; node != &c->in_flight && n < IOV_COUNT_MAX;
              node = node->next) {
             struct client_op *op = container_of(node, struct client_op, link);
             size_t size = client_op_wire_size(op) - skip;
@@ -570,7 +572,7 @@ static void send_wire(struct client_conn *c, uint64_t now)
 bool client_conn_unsend(struct client_conn *c, struct client_op *op)
 {
     bool partly_sent = c->unsent_at > 0;
-    for (struct list *node = c->unsent; node != &c->wire; node = node->next) {
+    for (struct list *node = c->unsent; node != &c->in_flight; node = node->next) {
         if (node == &op->link && !partly_sent) {
             if (c->unsent == node)
                 c->unsent = node->next;
@@ -612,7 +614,7 @@ static void refuse_unknown_protocol(struct client_conn *c, uint64_t now)
         first_line[len++] = byte >= 0x20 && byte < 0x7f ? (char)byte : '.';
     }
     first_line[len] = '\0';
-    client_error(&c->last, FLOTILLA_FAILED_PRECONDITION,
+    client_error(&c->last_error, FLOTILLA_FAILED_PRECONDITION,
                  "%s does not speak Flotilla's protocol (it says \"%s\"); check the port",
                  c->endpoint, first_line);
     drop_unusable_server(c, now);
@@ -625,7 +627,7 @@ static void handle_error(struct client_conn *c, const struct net_frame *frame, u
     struct net_status status = { .code = ERR_INTERNAL };
     if (net_status_read(frame->body, &status) != ERR_OK || status.code == ERR_OK)
         status.code = ERR_INTERNAL;
-    client_error(&c->last, (int)status.code, "%s ended the connection: %.*s", c->endpoint,
+    client_error(&c->last_error, (int)status.code, "%s ended the connection: %.*s", c->endpoint,
                  (int)(status.message.len > 300 ? 300 : status.message.len),
                  (const char *)status.message.data);
     bool in_hello = c->state == CLIENT_HELLO;
@@ -636,7 +638,7 @@ static void handle_error(struct client_conn *c, const struct net_frame *frame, u
         drop(c, now, /* server_did_none */ status.code == ERR_UNAVAILABLE);
 }
 
-/* Passes a response to its request. Ignores a response whose request is no longer in `wire`. */
+/* Passes a response to its request. Ignores a response whose request is no longer in `in_flight`. */
 static void handle_frame(struct client_conn *c, const struct net_frame *frame, uint64_t now)
 {
     if (frame->kind == NET_FRAME_ERROR && frame->request_id == 0) {
@@ -645,7 +647,7 @@ static void handle_frame(struct client_conn *c, const struct net_frame *frame, u
     }
     if (frame->kind != NET_FRAME_RESPONSE && frame->kind != NET_FRAME_ERROR)
         return; /* the response to a ping, or a push message */
-    for (struct list *node = c->wire.next; node != c->unsent; node = node->next) {
+    for (struct list *node = c->in_flight.next; node != c->unsent; node = node->next) {
         struct client_op *op = container_of(node, struct client_op, link);
         if (op->id != frame->request_id)
             continue;
@@ -680,7 +682,8 @@ static void handle_frames(struct client_conn *c, uint64_t now)
             return;
         }
         if (rc != ERR_OK) {
-            client_error(&c->last, FLOTILLA_UNAVAILABLE, "a frame from %s is damaged", c->endpoint);
+            client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "a frame from %s is damaged",
+                         c->endpoint);
             client_conn_drop(c, now);
             return;
         }
@@ -708,7 +711,7 @@ static void receive(struct client_conn *c, uint64_t now)
         uint8_t *to =
             c->in.cap - c->in.len >= want ? c->in.data + c->in.len : buf_reserve(&c->in, want);
         if (to == NULL) {
-            client_error(&c->last, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to receive into");
+            client_error(&c->last_error, FLOTILLA_RESOURCE_EXHAUSTED, "no memory to receive into");
             client_conn_drop(c, now);
             return;
         }
@@ -773,7 +776,8 @@ uint64_t client_conn_due(const struct client_conn *c)
 static void handle_timeouts(struct client_conn *c, uint64_t now)
 {
     if ((c->state == CLIENT_CONNECTING || c->state == CLIENT_HELLO) && now >= c->attempt_until) {
-        client_error(&c->last, FLOTILLA_UNAVAILABLE, "%s did not %s within %u ms", c->endpoint,
+        client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "%s did not %s within %u ms",
+                     c->endpoint,
                      c->logs_in                 ? "check the password"
                      : c->state == CLIENT_HELLO ? "answer hello"
                                                 : "accept the connection",
@@ -781,7 +785,7 @@ static void handle_timeouts(struct client_conn *c, uint64_t now)
         next_address(c); /* for the next attempt */
         client_conn_drop(c, now);
     } else if (c->probe_until != 0 && now >= c->probe_until) {
-        client_error(&c->last, FLOTILLA_UNAVAILABLE, "%s does not answer", c->endpoint);
+        client_error(&c->last_error, FLOTILLA_UNAVAILABLE, "%s does not answer", c->endpoint);
         client_conn_drop(c, now);
     } else if (now >= next_ping_at(c)) {
         client_conn_probe(c, now);

@@ -25,7 +25,7 @@
 
 /* Each command of a batch has a context of CONTEXT_SIZE bytes: a tag, a length, and a body of CONTEXT_BODY bytes. The
  * client id begins at byte CLIENT_AT of the context, the sequence number at byte SEQ_AT. */
-enum { CONTEXT_SIZE = CLIENT_NUMBER_MAX, CONTEXT_BODY = 18, CLIENT_AT = 3, SEQ_AT = 12 };
+enum { CONTEXT_SIZE = CLIENT_SEQ_CONTEXT_BYTES, CONTEXT_BODY = 18, CLIENT_AT = 3, SEQ_AT = 12 };
 
 /* Chooses a new random client id, and resets the sequence number. */
 static void renew_client_id(struct flotilla *f)
@@ -46,7 +46,7 @@ void flotilla_set_exactly_once(struct flotilla *f, bool on)
 {
     if (on && f->client_id == 0)
         renew_client_id(f);
-    f->once = on;
+    f->once_enabled = on;
 }
 
 /* ---- Batches ---- */
@@ -127,7 +127,7 @@ static void number_commands(struct client_op *op)
 
 struct client_op *client_make_exactly_once(const struct flotilla *f, struct client_op *op)
 {
-    if (!f->once || !(op->flags & CLIENT_WRITE))
+    if (!f->once_enabled || !(op->flags & CLIENT_WRITE))
         return op;
     if (op->keys == CLIENT_KEYS_MANY) {
         struct client_op *copy = add_contexts(op);
@@ -142,7 +142,7 @@ struct client_op *client_make_exactly_once(const struct flotilla *f, struct clie
 /* Returns the stamp that a sequence number has to exceed if the operation is sent to op->conn. */
 static uint64_t newest_stamp(const struct flotilla *f, const struct client_op *op)
 {
-    return f->seen > op->conn->clock ? f->seen : op->conn->clock;
+    return f->seen_stamp > op->conn->clock ? f->seen_stamp : op->conn->clock;
 }
 
 void client_once_assign_seq(struct flotilla *f, struct client_op *op)
@@ -320,7 +320,7 @@ bool client_once_retry(struct flotilla *f, struct client_op *op, const struct cl
     return true;
 }
 
-bool client_once_settles(const struct client_op *op, const struct client_reply *reply)
+bool client_once_is_definite(const struct client_op *op, const struct client_reply *reply)
 {
     /* Only the region knows whether an earlier attempt has done the write, and only its responses have a stamp. With
      * SESSION_EXPIRED not even the region knows: it has forgotten the result. */

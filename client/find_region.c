@@ -2,7 +2,7 @@
  *
  * What happens meanwhile to the operation that has the key:
  *   one key, or a scan       sent at once, to the current server. The response to GetRegion is for later operations
- *   a batch                  waits in f->asking for the response, because it may have to be split before it is sent
+ *   a batch                  waits in f->lookup_waiters, because it may have to be split before it is sent
  *
  * If GetRegion fails, it is not sent again for a while, and operations go to the current server. A wrong response to
  * GetRegion does no harm: the wrong server refuses the operation, and names the right one. */
@@ -15,8 +15,8 @@ static const uint64_t ms = 1000000; /* one millisecond in ns */
 /* Sends no GetRegion requests for the next `for_ms` milliseconds. */
 static void pause_asking(struct flotilla *f, uint64_t for_ms)
 {
-    f->ask_paused = true;
-    f->ask_again_at = client_now() + for_ms * ms;
+    f->lookup_paused = true;
+    f->lookup_retry_at = client_now() + for_ms * ms;
 }
 
 /* Adds the region and the leader in a GetRegion response to the cache. Returns true if the cache now
@@ -35,23 +35,23 @@ static bool cache_region(struct flotilla *f, struct client_op *op, struct bytes 
 static void finish_ask(struct client_op *op, const struct client_reply *reply)
 {
     struct flotilla *f = op->user;
-    f->ask = NULL;
+    f->lookup = NULL;
     if (reply->code == FLOTILLA_UNIMPLEMENTED)
         pause_asking(f, CLIENT_ASK_UNSUPPORTED_MS);
     else if (reply->code != FLOTILLA_OK || !cache_region(f, op, reply->body))
         pause_asking(f, CLIENT_ASK_FAILED_MS);
     struct list waiting;
     list_init(&waiting);
-    list_splice(&waiting, &f->asking);
+    list_splice(&waiting, &f->lookup_waiters);
     while (!list_empty(&waiting))
         client_route(f, container_of(list_pop_front(&waiting), struct client_op, link));
 }
 
 bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
 {
-    if (f->ask != NULL)
+    if (f->lookup != NULL)
         return true;
-    if (f->ask_paused || f->closing)
+    if (f->lookup_paused || f->closing)
         return false;
     size_t encoded_key_len = 4 + key.len; /* the namespace, then the key */
     struct client_op *op = client_op_new(NET_GET_REGION, CLIENT_INNER,
@@ -67,13 +67,13 @@ bool client_request_region(struct flotilla *f, uint32_t ns, struct bytes key)
     op->key_len = (uint32_t)key.len;
     op->user = f;
     op->finish = finish_ask;
-    f->ask = op;
+    f->lookup = op;
     client_op_start(f, op, client_now() + f->timeout_ms * ms);
     return true;
 }
 
 void client_ask_tick(struct flotilla *f, uint64_t now)
 {
-    if (f->ask_paused && now >= f->ask_again_at)
-        f->ask_paused = false;
+    if (f->lookup_paused && now >= f->lookup_retry_at)
+        f->lookup_paused = false;
 }

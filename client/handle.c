@@ -142,11 +142,11 @@ static int connect_once(struct flotilla *f, struct flotilla_error *error)
         if (f->conns[i]->state == CLIENT_READY)
             return FLOTILLA_OK;
         int n = snprintf(messages + len, sizeof messages - len, "%s%s", i > 0 ? "; " : "",
-                         f->conns[i]->last.message);
+                         f->conns[i]->last_error.message);
         /* if the message was cut off, the buffer is full */
         len = n < 0 || (size_t)n >= sizeof messages - len ? sizeof messages - 1 : len + (size_t)n;
     }
-    return client_error(error, f->current->last.code, "%s", messages);
+    return client_error(error, f->current->last_error.code, "%s", messages);
 }
 
 /* Copies the caller's options to `*ret`. A program that was compiled with an older client.h has a shorter struct: the
@@ -172,7 +172,7 @@ int flotilla_open(const struct flotilla_options *options, struct flotilla **ret,
     f->epoll = -1;
     f->next_deadline = f->next_delayed = UINT64_MAX;
     list_init(&f->delayed);
-    list_init(&f->asking);
+    list_init(&f->lookup_waiters);
     list_init(&f->names);
     list_init(&f->exactly_once);
     list_init(&f->blocked);
@@ -214,7 +214,7 @@ static void end_operations(struct flotilla *f, bool forked)
 {
     f->busy = f->closing = true;
     for (size_t i = 0; i < f->conn_count; i++) {
-        client_error(&f->conns[i]->last, FLOTILLA_CANCELLED,
+        client_error(&f->conns[i]->last_error, FLOTILLA_CANCELLED,
                      forked ? "the process was forked" : "the handle was closed");
         client_conn_drop(f->conns[i], client_now());
     }
@@ -250,7 +250,7 @@ void client_check_fork(struct flotilla *f)
     seed_prng(f);
     if (f->epoll >= 0)
         replace_epoll(f);
-    f->readable = false;
+    f->epoll_polled = false;
     for (size_t i = 0; i < f->conn_count; i++)
         f->conns[i]->watched = 0; /* the new epoll has no sockets */
     end_operations(f, /* forked */ true);
@@ -295,7 +295,7 @@ void flotilla_set_staleness(struct flotilla *f, uint32_t max_age_ms)
 
 void flotilla_set_at(struct flotilla *f, uint64_t stamp)
 {
-    f->at = stamp;
+    f->read_at = stamp;
 }
 
 bool flotilla_set_trace(struct flotilla *f, const char *traceparent)
@@ -306,12 +306,12 @@ bool flotilla_set_trace(struct flotilla *f, const char *traceparent)
 
 uint64_t flotilla_seen(const struct flotilla *f)
 {
-    return f->seen;
+    return f->seen_stamp;
 }
 
 void flotilla_set_seen(struct flotilla *f, uint64_t stamp)
 {
-    f->seen = stamp > f->seen ? stamp : f->seen;
+    f->seen_stamp = stamp > f->seen_stamp ? stamp : f->seen_stamp;
 }
 
 int flotilla_server(const struct flotilla *f, struct flotilla_server *ret)

@@ -29,12 +29,12 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
                                       struct flotilla_error *error)
 {
     struct client_op *request = client_message_request(op, error);
-    if (request != NULL && f->once && op->kind == FLOTILLA_OP_BATCH &&
+    if (request != NULL && f->once_enabled && op->kind == FLOTILLA_OP_BATCH &&
         !client_batch_fits_exactly_once(op->batch)) {
         client_error(error, FLOTILLA_TOO_LARGE,
                      "the batch is too large for writes that are done exactly once, which take %d "
                      "bytes more each: commit fewer at a time",
-                     (int)CLIENT_NUMBER_MAX);
+                     (int)CLIENT_SEQ_CONTEXT_BYTES);
         client_op_free(request);
         return NULL;
     }

@@ -47,7 +47,7 @@ static short events_of(const struct client_conn *c)
         return client_tls_has_output(c) ? POLLIN | POLLOUT : POLLIN;
     if (client_tls_has_output(c))
         return POLLIN | POLLOUT;
-    return c->unsent != &c->wire || client_conn_can_send(c) ? POLLIN | POLLOUT : POLLIN;
+    return c->unsent != &c->in_flight || client_conn_can_send(c) ? POLLIN | POLLOUT : POLLIN;
 }
 
 short flotilla_events(const struct flotilla *f)
@@ -129,7 +129,7 @@ static void poll_epoll(struct flotilla *f, int timeout_ms)
     int n = epoll_wait(f->epoll, events, EPOLL_EVENTS_MAX, timeout_ms);
     for (int i = 0; i < n; i++)
         ((struct client_conn *)events[i].data.ptr)->readable = true;
-    f->readable = true; /* flotilla_process() need not ask the epoll again */
+    f->epoll_polled = true; /* flotilla_process() need not ask the epoll again */
 }
 
 /* ---- Processing ---- */
@@ -142,9 +142,9 @@ void flotilla_process(struct flotilla *f)
     f->busy = true;
     /* True: epoll reports which connections may have input. False: try all of them. */
     bool use_epoll = f->epoll >= 0 && !f->epoll_failed && f->conn_count > 1;
-    if (use_epoll && !f->readable)
+    if (use_epoll && !f->epoll_polled)
         poll_epoll(f, /* timeout_ms */ 0);
-    f->readable = false;
+    f->epoll_polled = false;
     uint64_t now = client_now();
     for (size_t i = 0; i < f->conn_count; i++) {
         struct client_conn *c = f->conns[i];

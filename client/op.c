@@ -54,7 +54,7 @@ struct client_op *client_op_new(uint16_t method, unsigned flags, size_t size, si
     /* The tail is the part of the request after the body: the end key of a scan. It is encoded when the server is
      * chosen, because the request must not go beyond the region. */
     struct client_op *op =
-        malloc(sizeof *op + CLIENT_CONTEXT_MAX + NET_FRAME_HEADER + size + tail + NET_TRACE);
+        malloc(sizeof *op + CLIENT_CONTEXT_MAX + NET_FRAME_HEADER + size + tail + NET_TRACE_BYTES);
     if (op == NULL)
         return NULL;
     /* The body is not cleared: it may be a megabyte, and the caller writes it next. */
@@ -110,7 +110,7 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
     f->uses_namespace_ids = f->uses_namespace_ids || op->ns > FLOTILLA_NAMESPACE;
     if (f->has_trace) {
         op->has_trace = true;
-        memcpy(op->trace, f->trace, NET_TRACE);
+        memcpy(op->trace, f->trace, NET_TRACE_BYTES);
     }
     f->pending++;
     f->pending_bytes += op->size;
@@ -119,7 +119,7 @@ int client_op_submit(struct flotilla *f, struct client_op *op, uint32_t timeout_
 }
 
 /* What happens to an operation after its result was delivered. KEEP_IN_WIRE is for an operation that has timed out
- * after it was sent: it stays in the connection's list `wire` until the late response arrives. */
+ * after it was sent: it stays in the connection's list `in_flight` until the late response arrives. */
 enum afterwards { FREE_OP, KEEP_IN_WIRE };
 
 /* Returns true if the server changes something when it carries out the operation. */
@@ -141,7 +141,7 @@ static bool is_settled(const struct client_op *op, const struct client_reply *re
     if (op->flags & CLIENT_REPEATABLE)
         return !op->unanswered || reply->code == FLOTILLA_OK ||
                reply->code == FLOTILLA_UNDETERMINED;
-    return client_once_settles(op, reply);
+    return client_once_is_definite(op, reply);
 }
 
 /* Delivers the result of an operation: `reply`, or UNDETERMINED if `reply` does not show whether an earlier
@@ -166,7 +166,7 @@ static void finish(struct flotilla *f, struct client_op *op, const struct client
         f->pending_bytes -= op->size;
         f->completed++;
     }
-    op->abandoned = true; /* with KEEP_IN_WIRE, the late response is dropped */
+    op->delivered = true; /* with KEEP_IN_WIRE, the late response is dropped */
     op->finish(op, reply);
     if (afterwards == FREE_OP) {
         list_remove(&op->link);
@@ -190,7 +190,7 @@ static void fail(struct flotilla *f, struct client_op *op, int code, uint32_t ba
 void client_op_fail(struct flotilla *f, struct client_op *op, int code, uint32_t backoff_ms,
                     const char *fmt, ...)
 {
-    char text[sizeof op->conn->last.message + 200];
+    char text[sizeof op->conn->last_error.message + 200];
     va_list args;
     va_start(args, fmt);
     vsnprintf(text, sizeof text, fmt, args);
@@ -242,7 +242,7 @@ static bool read_status(const struct net_frame *frame, struct net_status *ret)
 void client_op_handle_response(struct flotilla *f, struct client_op *op,
                                const struct net_frame *frame)
 {
-    if (op->abandoned) {
+    if (op->delivered) {
         list_remove(&op->link);
         client_op_free(op);
         return;
@@ -278,7 +278,7 @@ void client_op_handle_response(struct flotilla *f, struct client_op *op,
 
 void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
 {
-    if (op->abandoned || (op->flags & CLIENT_CONTROL)) {
+    if (op->delivered || (op->flags & CLIENT_CONTROL)) {
         list_remove(&op->link);
         client_op_free(op);
     } else if (whole && (op->flags & CLIENT_WRITE) && !(op->flags & CLIENT_EXACTLY_ONCE)) {
@@ -286,10 +286,10 @@ void client_op_lost(struct flotilla *f, struct client_op *op, bool whole)
             f, op, FLOTILLA_UNDETERMINED, CLIENT_NO_BACKOFF,
             "the connection was lost after the request was sent, so it may or may not have been done (%s); "
             "read before you decide",
-            op->conn->last.message);
+            op->conn->last_error.message);
     } else if (whole && (op->flags & CLIENT_NO_RETRY)) {
         client_op_fail(f, op, FLOTILLA_UNAVAILABLE, CLIENT_NO_BACKOFF,
-                       "the connection was lost (%s)", op->conn->last.message);
+                       "the connection was lost (%s)", op->conn->last_error.message);
     } else { /* the request was not done, or a repetition is safe: send it again */
         if (whole && (op->flags & CLIENT_EXACTLY_ONCE))
             client_once_mark_doubtful(f, op);
@@ -309,15 +309,16 @@ static void expire_unsent(struct flotilla *f, struct client_op *op)
     if (c->state != CLIENT_READY)
         client_op_fail(f, op, FLOTILLA_UNAVAILABLE, CLIENT_NO_BACKOFF,
                        "no connection to %s within the deadline; nothing was done: %s", c->endpoint,
-                       c->last.message[0] != '\0' ? c->last.message : "it does not answer");
+                       c->last_error.message[0] != '\0' ? c->last_error.message
+                                                        : "it does not answer");
     else
         client_op_fail(
             f, op, FLOTILLA_DEADLINE_EXCEEDED, CLIENT_NO_BACKOFF,
             "the deadline was over before the server took the request; nothing was done");
 }
 
-/* Ends an operation in `wire` whose deadline is over. If its request was sent, the server may still be working on it:
- * sends a cancel frame, and a ping that tests the connection. */
+/* Ends an operation in `in_flight` whose deadline is over. If its request was sent, the server may still be working on
+ * it: sends a cancel frame, and a ping that tests the connection. */
 static void expire_on_wire(struct flotilla *f, struct client_op *op, uint64_t now)
 {
     struct client_conn *c = op->conn;
@@ -339,13 +340,13 @@ static void expire_on_wire(struct flotilla *f, struct client_op *op, uint64_t no
 }
 
 /* Moves the expired operations of `from` to `to`. Lowers `*next_deadline` to the earliest deadline of those that
- * stay. Skips abandoned operations, which have their result already, and control frames such as pings. */
+ * stay. Skips operations that have their result already, and control frames such as pings. */
 static void collect_expired(struct list *from, struct list *to, uint64_t now,
                             uint64_t *next_deadline)
 {
     list_for_each_safe(node, from) {
         struct client_op *op = container_of(node, struct client_op, link);
-        if (op->abandoned || (op->flags & CLIENT_CONTROL))
+        if (op->delivered || (op->flags & CLIENT_CONTROL))
             continue;
         if (op->deadline <= now) {
             list_remove(node);
@@ -356,7 +357,7 @@ static void collect_expired(struct list *from, struct list *to, uint64_t now,
     }
 }
 
-/* Ends the expired operations in `wire`, and lowers `*next_deadline` to the earliest deadline of the others. After
+/* Ends the expired operations in `in_flight`, and lowers `*next_deadline` to the earliest deadline of the others. After
  * each callback the search begins anew, because the callback may have changed the list. */
 static void expire_all_on_wire(struct flotilla *f, struct client_conn *c, uint64_t now,
                                uint64_t *next_deadline)
@@ -364,9 +365,9 @@ static void expire_all_on_wire(struct flotilla *f, struct client_conn *c, uint64
     bool expired_one;
     do {
         expired_one = false;
-        list_for_each(node, &c->wire) {
+        list_for_each(node, &c->in_flight) {
             struct client_op *op = container_of(node, struct client_op, link);
-            if (op->abandoned || (op->flags & CLIENT_CONTROL))
+            if (op->delivered || (op->flags & CLIENT_CONTROL))
                 continue;
             if (op->deadline <= now) {
                 expire_on_wire(f, op, now);
@@ -389,7 +390,7 @@ static void expire(struct flotilla *f, uint64_t now)
     for (size_t i = 0; i < f->conn_count; i++)
         collect_expired(&f->conns[i]->queue, &expired, now, &next_deadline);
     collect_expired(&f->delayed, &expired, now, &next_deadline);
-    collect_expired(&f->asking, &expired, now, &next_deadline);
+    collect_expired(&f->lookup_waiters, &expired, now, &next_deadline);
     collect_expired(&f->blocked, &expired, now, &next_deadline);
     while (!list_empty(&expired))
         expire_unsent(f, container_of(expired.next, struct client_op, link));
@@ -403,7 +404,7 @@ static void expire(struct flotilla *f, uint64_t now)
 bool client_op_cancel(struct flotilla *f, uint64_t id)
 {
     for (size_t i = 0; i < f->conn_count; i++)
-        list_for_each(node, &f->conns[i]->wire)
+        list_for_each(node, &f->conns[i]->in_flight)
             if (container_of(node, struct client_op, link)->id == id) {
                 client_conn_cancel(f->conns[i], id);
                 return true;

@@ -12,8 +12,8 @@ static struct flotilla *open_handle(void)
                                   .lazy = true };
     if (flotilla_open(&o, &f, &e) != FLOTILLA_OK)
         fail_msg("open: %s", e.message);
-    f->ask_paused = true;
-    f->ask_again_at = UINT64_MAX;
+    f->lookup_paused = true;
+    f->lookup_retry_at = UINT64_MAX;
     return f;
 }
 

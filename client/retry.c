@@ -107,8 +107,8 @@ static bool learn_route(struct flotilla *f, struct client_op *op, const struct c
 static bool clock_is_behind(const struct flotilla *f, const struct client_op *op, int code)
 {
     bool writes = client_op_writes_keys(op) || op->method == NET_APPEND_ASSERTION;
-    bool has_stamp = writes ? f->seen != 0 || (op->flags & CLIENT_EXACTLY_ONCE) != 0
-                            : client_op_may_be_stale(f, op) && f->at != 0;
+    bool has_stamp = writes ? f->seen_stamp != 0 || (op->flags & CLIENT_EXACTLY_ONCE) != 0
+                            : client_op_may_be_stale(f, op) && f->read_at != 0;
     return code == FLOTILLA_HLC_REFUSED && has_stamp && op->attempts < CLIENT_CLOCK_TRIES;
 }
 

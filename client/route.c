@@ -37,7 +37,7 @@ bool client_op_writes_keys(const struct client_op *op)
 bool client_op_may_be_stale(const struct flotilla *f, const struct client_op *op)
 {
     return op->keys != CLIENT_KEYS_NONE && !client_op_writes_keys(op) &&
-           (f->stale_ms != 0 || f->at != 0);
+           (f->stale_ms != 0 || f->read_at != 0);
 }
 
 bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op)
@@ -74,8 +74,8 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
 static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
     bool may_be_stale = client_op_may_be_stale(f, op);
-    uint64_t seen = client_op_writes_keys(op) ? f->seen : 0,
-             stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->at : 0;
+    uint64_t seen = client_op_writes_keys(op) ? f->seen_stamp : 0,
+             stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->read_at : 0;
     size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;
@@ -190,21 +190,21 @@ static bool is_down(const struct client_conn *c)
 void client_route_refused(struct flotilla *f, struct client_conn *c)
 {
     /* All servers know the same users. So if a password is wrong, waiting for servers that are down does not help. */
-    bool is_denied = c->last.code == FLOTILLA_PERMISSION_DENIED;
+    bool is_denied = c->last_error.code == FLOTILLA_PERMISSION_DENIED;
     struct list waiting;
     list_init(&waiting);
     /* The operations keep waiting while some server of the options may still accept the client. */
     for (size_t i = 0; i < f->seed_count; i++)
         if (!f->conns[i]->refused && !(is_denied && is_down(f->conns[i])))
             return;
-    /* When a GetRegion request ends, the batches that wait for it in `asking` are routed again. Here they must fail
-     * instead, so they leave that list first. */
-    list_splice(&waiting, &f->asking);
+    /* When a GetRegion request ends, the batches that wait for it in `lookup_waiters` are routed again. Here they must
+     * fail instead, so they leave that list first. */
+    list_splice(&waiting, &f->lookup_waiters);
     for (size_t i = 0; i < f->conn_count; i++)
         list_splice(&waiting, &f->conns[i]->queue);
     list_splice(&waiting, &f->delayed);
     list_splice(&waiting, &f->blocked);
     while (!list_empty(&waiting))
-        client_op_fail(f, container_of(waiting.next, struct client_op, link), c->last.code,
-                       CLIENT_NO_BACKOFF, "%s", c->last.message);
+        client_op_fail(f, container_of(waiting.next, struct client_op, link), c->last_error.code,
+                       CLIENT_NO_BACKOFF, "%s", c->last_error.message);
 }

@@ -30,7 +30,7 @@ static struct client_conn *recycle(struct flotilla *f)
     for (size_t i = f->seed_count; i < f->conn_count; i++) {
         struct client_conn *c = f->conns[i];
         if (c == f->current || c == f->pd_leader || c->state != CLIENT_OFFLINE ||
-            !list_empty(&c->queue) || !list_empty(&c->wire))
+            !list_empty(&c->queue) || !list_empty(&c->in_flight))
             continue;
         if (c->addresses != NULL)
             freeaddrinfo(c->addresses);

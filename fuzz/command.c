@@ -21,7 +21,7 @@ static void check_context(const struct command *c, const Flotilla__Kv__Context *
     if (context == NULL)
         context = &none;
     FUZZ_CHECK(c->region_id == context->region_id && c->conf_ver == context->conf_ver);
-    FUZZ_CHECK(c->version == context->version && c->peer_id == context->peer_id);
+    FUZZ_CHECK(c->epoch_version == context->version && c->peer_id == context->peer_id);
     FUZZ_CHECK(c->client_hlc == context->hlc);
 }
 

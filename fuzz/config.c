@@ -21,7 +21,7 @@ static void fuzz_lines(struct bytes text)
     FUZZ_CHECK(lines.count <= CONFIG_LINES_MAX);
     for (size_t i = 0; i < lines.count; i++) {
         FUZZ_CHECK(strnlen(lines.items[i].path, CONFIG_NAME_MAX) < CONFIG_NAME_MAX);
-        FUZZ_CHECK(lines.items[i].line > 0 && lines.items[i].before <= lines.items[i].line);
+        FUZZ_CHECK(lines.items[i].line > 0 && lines.items[i].earlier_line <= lines.items[i].line);
         FUZZ_CHECK(config_lines_find(&lines, lines.items[i].path) > 0);
     }
     config_lines_free(&lines);

@@ -77,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     uint8_t *writable = (uint8_t *)(uintptr_t)copy.data;
     switch (data[0] % 4) {
     case 0:
-        fuzz_stream(copy, NET_FRAME_MAX_UNKNOWN);
+        fuzz_stream(copy, NET_FRAME_MAX_BEFORE_HELLO);
         break;
     case 1:
         frames_repair(writable, copy.len);

@@ -9,7 +9,7 @@
 #include "frames.h"
 #include "fuzz.h"
 #include "node/node.h"
-#include "peer.h"
+#include "raw_client.h"
 #include "proto/adminpb.pb-c.h"
 #include "proto/assertpb.pb-c.h"
 #include "proto/kvrpc.pb-c.h"
@@ -51,7 +51,7 @@ enum { METHODS = sizeof methods / sizeof *methods };
 /* ---- Requests ---- */
 
 struct client {
-    struct peer *peer;
+    struct raw_client *peer;
     struct {
         const struct method *method;
         struct bytes body;
@@ -157,7 +157,7 @@ static void run_requests(struct sim_world *client_machine, struct node *node, st
     /* namespace 1, key "k", value "v" */
     static const uint8_t put[] = { 0x10, 1, 0x1a, 1, 'k', 0x22, 1, 'v' },
                          get[] = { 0x10, 1, 0x1a, 1, 'k' };
-    struct peer *p = peer_new();
+    struct raw_client *p = raw_client_new();
     struct client client = { .peer = p };
     frames_hello(&p->out);
     uint8_t which, len;
@@ -170,16 +170,16 @@ static void run_requests(struct sim_world *client_machine, struct node *node, st
     }
     add_request(&client, &methods[0], bytes_from(put, sizeof put));
     add_request(&client, &methods[1], bytes_from(get, sizeof get));
-    peer_connect(p, sim_world_env(client_machine), node_address(node));
+    raw_client_connect(p, sim_world_env(client_machine), node_address(node));
     /* waits at most 2 s for the responses to the hello and to all requests */
     for (int i = 0; i < 200 && count_frames(buf_bytes(&p->in)) < 1 + client.count; i++)
         sim_world_run_for(client_machine, 10 * MS);
     FUZZ_CHECK(!p->ended); /* the node must keep the connection open */
     check_responses(&client);
-    peer_close(p);
+    raw_client_close(p);
     while (!p->closed)
         sim_world_run_for(client_machine, 10 * MS);
-    peer_free(p);
+    raw_client_free(p);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)

@@ -173,7 +173,7 @@ static void fuzz_records(struct bytes in)
     if (pd_store_read(in, &store, &e) == ERR_OK) {
         pd_store_put(&again, &store);
         FUZZ_CHECK(pd_store_read(buf_bytes(&again), &same, &e) == ERR_OK);
-        FUZZ_CHECK(pd_store_equal(&store, &same));
+        FUZZ_CHECK(pd_store_same_registration(&store, &same));
     }
     (void)!pd_directives_read(in, &directive, &e);
     (void)!pd_report_read_region(in, &report, &e);

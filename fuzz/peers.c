@@ -198,8 +198,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct net_peer_status s;
     FUZZ_CHECK(net_peers_status(peers, STORE, &s));
     /* the handshake has succeeded, has failed, or is still under way */
-    FUZZ_CHECK(s.connected + s.lost > 0 || s.state == NET_PEER_HELLO);
-    FUZZ_CHECK(unreachable_count == (s.lost > 0)); /* a loss is reported exactly once */
+    FUZZ_CHECK(s.connected + s.failures > 0 || s.state == NET_PEER_HELLO);
+    FUZZ_CHECK(unreachable_count == (s.failures > 0)); /* a loss is reported exactly once */
     /* calls may be pending only while there is a connection */
     FUZZ_CHECK(s.calls <= CALLS &&
                (s.state == NET_PEER_READY || s.state == NET_PEER_HELLO || s.calls == 0));

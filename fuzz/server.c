@@ -11,7 +11,7 @@
 #include "frames.h"
 #include "fuzz.h"
 #include "net/rpc.h"
-#include "peer.h"
+#include "raw_client.h"
 #include "sim_world/world.h"
 
 enum {
@@ -122,7 +122,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     struct net_server *server = NULL;
     FUZZ_CHECK(net_server_open(env, NULL, &config, &server, &e) == ERR_OK);
 
-    struct peer *p = peer_new();
+    struct raw_client *p = raw_client_new();
     if (hello && as_store)
         frames_hello_of_store(&p->out, config.cluster_id, STORE, INCARNATION);
     else if (hello)
@@ -131,7 +131,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(buf_append(&p->out, bytes_from(data + 1, len - 1)) == ERR_OK);
     if (data[0] & 2)
         frames_repair(p->out.data + input_start, p->out.len - input_start);
-    peer_connect(p, env, net_server_address(server));
+    raw_client_connect(p, env, net_server_address(server));
     /* Responds to the held calls repeatedly, because the server accepts only inflight_max requests at a time. */
     for (int i = 0; i < 8; i++) {
         sim_world_run_for(world, 50 * MS);
@@ -140,7 +140,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     if (hello)
         check_responses(buf_bytes(&p->in));
-    peer_close(p);
+    raw_client_close(p);
     sim_world_run_for(world, 200 * MS);
     reply_to_held_calls(&server_state);
     sim_world_run_for(world, 200 * MS);
@@ -155,6 +155,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     FUZZ_CHECK(stats.inflight == 0 && stats.inflight_bytes == 0 && stats.replies <= stats.requests);
     net_server_close(server);
     sim_world_close(world);
-    peer_free(p);
+    raw_client_free(p);
     return 0;
 }

@@ -126,9 +126,9 @@ split_regions() {
 # region_check FIELD: prints a field of `region check`: regions or problem_count.
 region_check() { "$flotilla" region check -o json 2>/dev/null | sed -n "s/.*\"$1\": *\([0-9]*\).*/\1/p"; }
 
-# wait_until_whole SECONDS: waits until every region has all its replicas, and prints how many seconds that took. Fails
-# if it takes longer than SECONDS.
-wait_until_whole() {
+# wait_until_replicated SECONDS: waits until every region has all its replicas, and prints how many seconds that took.
+# Fails if it takes longer than SECONDS.
+wait_until_replicated() {
     local began=$SECONDS
     until [ "$(region_check problem_count)" = 0 ]; do
         [ $((SECONDS - began)) -lt "$1" ] || return 1
@@ -147,14 +147,14 @@ regions_part() {
     local wanted=${REGIONS:-10000} i load count settled memory cpu began idle=20
     cluster_new "$dir/regions" 3 || die "init failed"
     for i in 1 2 3; do cluster_start "$i" || die "node $i did not start"; done
-    wait_until_whole 30 >/dev/null || die "the cluster does not serve"
+    wait_until_replicated 30 >/dev/null || die "the cluster does not serve"
     memory=$(all_memory)
     "$bin/loadgen" --endpoint "$FLOTILLA_ENDPOINT" --op mix --callers 16 --connections 4 --seconds 10 --rate 2000 --value 128 \
         --keys 100000 >"$dir/splits.load" 2>&1 &
     load=$!
     count=$(split_regions "$wanted" $((SECONDS + 300))) || die "there is no leader"
     wait "$load" || die "requests failed during splits: $(tail -3 "$dir/splits.load")"
-    settled=$(wait_until_whole 120) || die "regions miss replicas after 120 s: $("$flotilla" region check | head -5)"
+    settled=$(wait_until_replicated 120) || die "regions miss replicas after 120 s: $("$flotilla" region check | head -5)"
     echo "$count regions on 3 nodes; every replica caught up $settled s after the last split; no request under them failed"
     sleep 5
     cpu=$(all_cpu)
@@ -166,7 +166,7 @@ regions_part() {
     cluster_stop || die "a node did not stop cleanly"
     began=$SECONDS
     for i in 1 2 3; do cluster_start "$i" || die "node $i did not start again"; done
-    wait_until_whole 120 >/dev/null || die "regions miss replicas 120 s after a restart"
+    wait_until_replicated 120 >/dev/null || die "regions miss replicas 120 s after a restart"
     echo "a restart of all nodes: every region has its leader and its replicas after $((SECONDS - began)) s"
     cluster_stop
 }

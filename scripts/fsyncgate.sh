@@ -63,9 +63,9 @@ wait_until_failed() {
     [ $code -eq 3 ] || fail "$1: the writer ended with $code, its store has not failed"
 }
 
-# refused_then_sound NAME STORE: checks a failed store. It must have left a panic mark, and refuse to start because of
+# check_failed_store NAME STORE: checks a failed store. It must have left a panic mark, and refuse to start because of
 # it. With ACCEPT_PANIC=1 it must start with all acknowledged data, or report that it is damaged.
-refused_then_sound() {
+check_failed_store() {
     local result code
     [ -e "$2/PANIC" ] || fail "$1: no panic mark was left"
     "$program" check "$2" "$dir/acks" >/dev/null 2>"$dir/why"
@@ -126,14 +126,14 @@ full_disk() {
         unmount_all
         return 1
     fi
-    refused_then_sound "$name" "$mount/store"
+    check_failed_store "$name" "$mount/store"
     unmount_all
     grep -q "$4" "$dir/writer.err"
 }
 
-# insist NAME FIRST LEFT_KB TEXT: repeats full_disk until the write that FIRST names is the first to fail,
+# repeat_full_disk NAME FIRST LEFT_KB TEXT: repeats full_disk until the write that FIRST names is the first to fail,
 # at most ten times.
-insist() {
+repeat_full_disk() {
     local try
     for try in {1..10}; do
         full_disk "$@" && return 0
@@ -153,8 +153,8 @@ elif ! thin_disk 2>"$dir/why"; then
     unmount_all 2>/dev/null
 else
     unmount_all
-    insist 'log segment' log 2500 'could not make log segment'
-    insist 'flush' flush 300 'RocksDB\|background errors'
+    repeat_full_disk 'log segment' log 2500 'could not make log segment'
+    repeat_full_disk 'flush' flush 300 'RocksDB\|background errors'
     tried=2
 fi
 [ -z "$why" ] || echo "SKIP: fsyncgate: the full disk: $why"
@@ -165,7 +165,7 @@ if [ -r "$shim" ]; then
         ASAN_OPTIONS=verify_asan_link_order=0 "$program" write "$dir/store" 0 >"$dir/acks" 2>"$dir/writer.err" &
     writer=$!
     wait_until_failed 'log sync'
-    refused_then_sound 'log sync' "$dir/store"
+    check_failed_store 'log sync' "$dir/store"
     tried=$((tried + 1))
 else
     echo "SKIP: fsyncgate: the sync of the log: $shim is missing"

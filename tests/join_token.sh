@@ -69,29 +69,29 @@ case_of 'two stores join'
 config 2
 run 2 "$f" init --config "$tmp/2.lua" --join 10.99.0.1:7700
 errs 'flotilla cluster token'
-first=$(token 1) # $first is a token, whereas $second and $third below are store ids
+first_token=$(token 1)
 # with_package COMMAND...: runs the command on a machine whose /etc has only the config $tmp/etc/flotilla/node.lua.
 with_package() { unshare --mount sh -c 'mount --bind "$0" /etc && exec "$@"' "$tmp/etc" "$@"; }
 mkdir -p "$tmp/etc/flotilla"
-run 2 with_package "$f" init --join 10.99.0.1 --token "$first"
+run 2 with_package "$f" init --join 10.99.0.1 --token "$first_token"
 errs 'there is no /etc/flotilla/node.lua'
 sed "s|/var/lib/flotilla/data|$tmp/2|" packaging/node.lua >"$tmp/etc/flotilla/node.lua"
-run 2 with_package "$f" init --join 10.99.0.1 --token "$first"
+run 2 with_package "$f" init --join 10.99.0.1 --token "$first_token"
 errs 'in /etc/flotilla/node.lua set address to'
 cp "$tmp/2.lua" "$tmp/etc/flotilla/node.lua"
-run 0 with_package "$f" init --join 10.99.0.1 --token "$first"
+run 0 with_package "$f" init --join 10.99.0.1 --token "$first_token"
 says 'created store'
-second=$(created_id)
+second_id=$(created_id)
 cluster_start 2 || die 'the second store did not start'
 run 0 names_of 2
-is "IP Address:10.99.0.2, URI:$cluster/store/$second"
+is "IP Address:10.99.0.2, URI:$cluster/store/$second_id"
 config 3
 # Store 2 is not the PD leader. It can make a token as soon as it knows the PD leader. The token is left in $out.
 until_says A token 2 --ttl 10m
 # Passes the token through standard input, so that the list of processes does not show it.
 joins_by_pipe() { printf '%s\n' "$2" | joins "$1" - "$3"; }
 run 0 joins_by_pipe 3 "$out" 2
-third=$(created_id)
+third_id=$(created_id)
 # Without the authority's key, store 3 cannot renew its own certificate: the PD leader has to do it, as for a gateway.
 # To make store 3 renew at once, the test puts another authority at the beginning of its ca.crt. The file looks the same
 # when an administrator replaces the authority.
@@ -110,7 +110,7 @@ until_does replaced
 run 0 stat -c %a "$tmp/3/tls/node.pem"
 is 600
 run 0 names_of 3
-says "URI:$cluster/store/$third"
+says "URI:$cluster/store/$third_id"
 
 case_of 'a gateway has the certificate of one'
 config 6
@@ -121,7 +121,7 @@ config 6 "role = 'gateway', advertise_address = '10.99.0.2:7700', cluster = { jo
 # A gateway with the address of store 2 is refused. Its certificate would have the name of that store, and so could not
 # be revoked.
 run 3 joins 6 "$gateway_token"
-errs "store ${second:?} has the address"
+errs "store ${second_id:?} has the address"
 config 6 "role = 'gateway', cluster = { join = '10.99.0.1:7700' },"
 run 0 joins 6 "$gateway_token"
 run 1 test -e "$tmp/6/tls/ca.key"
@@ -172,10 +172,10 @@ run 1 "$f" cert revoke 10.99.0.33:7700
 errs 'no store, gateway or user of this cluster has the name "10.99.0.33:7700"'
 run 0 "$f" cert unrevoke 10.99.0.33:7700
 run 1 "$f" cert revoke 10.99.0.3:7700
-errs "flotilla store remove ${third:?}"
+errs "flotilla store remove ${third_id:?}"
 serial=$(openssl x509 -noout -serial -in "$tmp/2/tls/node.pem")
 run 1 "$f" cert revoke --serial "${serial#*=}"
-errs "flotilla store remove ${second:?}"
+errs "flotilla store remove ${second_id:?}"
 run 1 "$f" cert revoke anna
 errs 'your own certificate'
 serial=$(openssl x509 -noout -serial -in "$tmp/anna/user.crt")
@@ -210,11 +210,11 @@ rm -rf "$tmp/4" "$tmp/5"
 
 case_of 'an init that was interrupted when the machine had its certificates'
 mkdir "$tmp/4" && cp -r "$tmp/2/tls" "$tmp/4/tls"
-run 2 joins 4 "$first"
+run 2 joins 4 "$first_token"
 errs 'join without a token'
 run 0 "$f" init --config "$tmp/4.lua" --join 10.99.0.1:7700
 says 'created store'
-run 2 joins 4 "$first"
+run 2 joins 4 "$first_token"
 errs 'there is a store already'
 rm -rf "$tmp/4"
 
@@ -231,9 +231,9 @@ for fd in {20..59}; do eval "exec $fd>&-"; done
 
 case_of 'tokens that do not work'
 config 4
-run 3 joins 4 "$first"
+run 3 joins 4 "$first_token"
 errs 'flotilla: the join token was used, by store'
-run 2 joins 4 "x${first:1}"
+run 2 joins 4 "x${first_token:1}"
 errs 'typing error'
 short=$(token 1 --ttl 1s)
 other=$(token 1)
@@ -256,7 +256,7 @@ errs 'does not encrypt'
 
 case_of 'a store is removed, and at once its certificate is revoked'
 cluster_kill 3
-until_does "$f" store remove "$third"
+until_does "$f" store remove "$third_id"
 run 0 "$f" cert revoke 10.99.0.3:7700
 
 case_of 'the authority is replaced at once, after a disk was stolen'
@@ -303,7 +303,7 @@ run 0 answer_to 127.0.0.1 127.0.0.1 /
 is 200
 
 case_of 'what the logs say'
-until_says "cluster.join store=$second" "$f" audit list --limit 50
+until_says "cluster.join store=$second_id" "$f" audit list --limit 50
 says 'cluster.token ttl_s=600'
 run 0 grep -c 'join token of another cluster' "$tmp/9.log"
 run 0 grep -c 'could not join with a token.*was used' "$tmp/1.log"

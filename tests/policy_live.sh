@@ -57,11 +57,11 @@ until_says 'the second version' plan
 kinds=('a syntax error' 'a runtime error' 'an endless loop' 'all memory')
 lines=('this is no Lua' "error('on purpose')" 'while true do end' "local all = 'x' while true do all = all .. all end")
 # the error message that users must see for each kind
-told=('expected near' 'on purpose' 'instructions is used up' 'not enough memory')
+messages=('expected near' 'on purpose' 'instructions is used up' 'not enough memory')
 for i in 0 1 2 3; do
     case_of "${kinds[i]} in the trial run: the last valid version stays in use"
     edit "  ${lines[i]}"
-    every_node "${told[i]}"
+    every_node "${messages[i]}"
     until_says 'the second version' plan
     says '"ok": true'
     [ $i != 0 ] || { run 1 "$f" policy reload && errs "pd.lua:$(grep -n 'this is no Lua' "$tmp/lua/pd.lua" | cut -d: -f1):"; }
@@ -70,9 +70,9 @@ done
 for i in 1 2 3; do
     case_of "${kinds[i]} in a real policy run: the built-in policy is used"
     edit "  if view.store_count < 5 then ${lines[i]} end"
-    until_says "${told[i]}" plan
+    until_says "${messages[i]}" plan
     says '"ok": false'
-    until_says "${told[i]}" "$f" policy decisions
+    until_says "${messages[i]}" "$f" policy decisions
     says 'the policies failed'
 done
 checks=$((checks + 1))

@@ -228,7 +228,7 @@ static err_t take_head(struct bytes in, struct backup_namespace *namespaces,
             (unsigned long long)format, (int)BACKUP_FORMAT);
     /* format 1 has no checksums of rows, and so no key for them */
     bool sound = in.len == 0 && format != 0 && is_increment_sound(ret) &&
-                 ret->sums_key.len == (format == 1 ? 0 : BACKUP_SUMS_KEY);
+                 ret->sums_key.len == (format == 1 ? 0 : BACKUP_SUMS_KEY_BYTES);
     return sound ? ERR_OK : err_set(e, ERR_CORRUPTION, "the head is malformed");
 }
 

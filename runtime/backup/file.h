@@ -43,7 +43,7 @@ struct backup_head {
     uint64_t created_ms; /* wall clock, since 1970 */
     /* id of the cluster, and name of the program that has made the backup */
     struct bytes cluster, program;
-    /* random key for the checksums in SUMS (row_sums.h), BACKUP_SUMS_KEY bytes; empty in format 1 */
+    /* random key for the checksums in SUMS (row_sums.h), BACKUP_SUMS_KEY_BYTES bytes; empty in format 1 */
     struct bytes sums_key;
     uint64_t since, since_stamp; /* id and stamp of the previous backup; 0: this is a full backup */
     struct bytes changed; /* incremental: a bit for each group; 1: its rows are in this file */

@@ -13,7 +13,7 @@ struct sum {
 };
 
 struct backup_sums {
-    uint8_t key[BACKUP_SUMS_KEY];
+    uint8_t key[BACKUP_SUMS_KEY_BYTES];
     uint64_t rows;
     struct sum groups[BACKUP_GROUPS_MAX];
 };

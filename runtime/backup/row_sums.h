@@ -16,12 +16,12 @@ enum {
     BACKUP_GROUPS_MIN = 8, /* so that the bits of backup_sums_compare() fill whole bytes */
     BACKUP_GROUPS_MAX = 1 << 20,
     BACKUP_SUM_SIZE = 16,
-    BACKUP_SUMS_KEY = 16, /* bytes of the key for the hashes */
+    BACKUP_SUMS_KEY_BYTES = 16, /* bytes of the key for the hashes */
 };
 
 struct backup_sums;
 /* Returns empty sums: no row has been added yet. Aborts if out of memory (16 MiB). `key` is the key for the hashes:
- * BACKUP_SUMS_KEY random bytes, the same in all backups that are compared. */
+ * BACKUP_SUMS_KEY_BYTES random bytes, the same in all backups that are compared. */
 struct backup_sums *backup_sums_new(struct bytes key);
 void backup_sums_free(struct backup_sums *s); /* NULL is allowed */
 /* Adds a row. `encoded` is the same row, encoded by backup_row_put(). */

@@ -7,7 +7,7 @@
 #include "base/test.h"
 
 enum { KEYS = 3000 };
-static const uint8_t secret[BACKUP_SUMS_KEY] = { 7 };
+static const uint8_t secret[BACKUP_SUMS_KEY_BYTES] = { 7 };
 
 /* The value of each key; 0: the key does not exist. */
 struct state {

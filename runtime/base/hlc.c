@@ -7,7 +7,7 @@ static uint64_t max_u64(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-int hlc_compare(struct hlc_stamp a, struct hlc_stamp b)
+int hlc_compare(struct hlc_parts a, struct hlc_parts b)
 {
     if (a.physical != b.physical)
         return a.physical < b.physical ? -1 : 1;
@@ -49,8 +49,9 @@ static err_t make_stamp(struct hlc *h, uint64_t wall_ms, uint64_t floor, uint64_
                 return ERR_OVERFLOW;
             next = base + 1;
             /* If the logical part has carried, the physical part must not get too far ahead of the wall clock. */
-            uint64_t reach = atomic_load(&h->wall_high) + h->config.max_offset_ms;
-            if (hlc_logical(next) == 0 && h->config.max_offset_ms > 0 && hlc_physical(next) > reach)
+            uint64_t max_ms = atomic_load(&h->wall_high) + h->config.max_offset_ms;
+            if (hlc_logical(next) == 0 && h->config.max_offset_ms > 0 &&
+                hlc_physical(next) > max_ms)
                 return ERR_OVERFLOW;
         }
         if (h->config.bound_ahead_ms > 0 && hlc_physical(next) > atomic_load(&h->bound))

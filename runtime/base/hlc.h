@@ -46,14 +46,14 @@ static inline uint32_t hlc_logical(uint64_t packed)
     return packed & HLC_LOGICAL_MAX;
 }
 
-struct hlc_stamp {
+struct hlc_parts {
     uint64_t physical, logical, node_id;
 };
 /* Compares physical, then logical, then node id. Returns a negative number, 0 or a positive one. */
-int hlc_compare(struct hlc_stamp a, struct hlc_stamp b);
-static inline struct hlc_stamp hlc_unpack(uint64_t packed, uint64_t node_id)
+int hlc_compare(struct hlc_parts a, struct hlc_parts b);
+static inline struct hlc_parts hlc_unpack(uint64_t packed, uint64_t node_id)
 {
-    return (struct hlc_stamp){ hlc_physical(packed), hlc_logical(packed), node_id };
+    return (struct hlc_parts){ hlc_physical(packed), hlc_logical(packed), node_id };
 }
 
 struct hlc_config {

@@ -198,7 +198,7 @@ TEST(d41_hlc_receive_follows_the_rule_of_the_paper)
 
 TEST(hlc_order_is_physical_logical_node)
 {
-    static const struct hlc_stamp sorted[] = {
+    static const struct hlc_parts sorted[] = {
         { 1, 9, 9 }, { 2, 0, 9 }, { 2, 1, 0 }, { 2, 1, 7 }, { 3, 0, 0 }
     };
     for (int i = 0; i < 5; i++)
@@ -206,7 +206,7 @@ TEST(hlc_order_is_physical_logical_node)
             CHECK_EQ((hlc_compare(sorted[i], sorted[k]) > 0) -
                          (hlc_compare(sorted[i], sorted[k]) < 0),
                      (i > k) - (i < k));
-    struct hlc_stamp s = hlc_unpack(hlc_pack(HLC_PHYSICAL_MAX, 5), 3);
+    struct hlc_parts s = hlc_unpack(hlc_pack(HLC_PHYSICAL_MAX, 5), 3);
     CHECK(s.physical == HLC_PHYSICAL_MAX && s.logical == 5 && s.node_id == 3);
 }
 

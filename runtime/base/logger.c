@@ -247,14 +247,14 @@ static uint64_t hash_more(uint64_t hash, const void *data, size_t len)
 }
 
 /* Returns a number for the kind of a line: a hash of its level, its message, and the fields that are marked with
- * logger_each(). It is never 0. fields[0] is a placeholder. */
+ * logger_per_value(). It is never 0. fields[0] is a placeholder. */
 static uint64_t kind_hash(enum logger_level level, const char *message,
                           const struct logger_field *fields)
 {
     uint64_t hash = hash_more(0xcbf29ce484222325, &level, sizeof level);
     hash = hash_more(hash, message, strlen(message));
     for (const struct logger_field *f = fields + 1; f->kind != LOGGER_FIELD_END; f++) {
-        if (!f->each)
+        if (!f->per_value)
             continue;
         if (f->kind == LOGGER_FIELD_TEXT || f->kind == LOGGER_FIELD_BYTES)
             hash = hash_more(hash, f->bytes.data, f->bytes.len);

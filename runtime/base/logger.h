@@ -8,8 +8,8 @@
  * thread may log. No lock is taken, so a thread with idle priority never makes the event loop wait.
  *
  * Repeated lines are rate-limited: only `burst` lines of one kind are written in a second. Lines are of one kind if
- * they have the same level, message, and values of the fields marked with logger_each(). The first line of that kind in
- * a later second has suppressed=N: N lines were left out. If no such line follows, logger_tick() reports N.
+ * they have the same level, message, and values of the fields marked with logger_per_value(). The first line of that
+ * kind in a later second has suppressed=N: N lines were left out. If no such line follows, logger_tick() reports N.
  *
  * The last lines are kept in memory for the console.
  *
@@ -55,7 +55,7 @@ struct logger_field {
         LOGGER_FIELD_BOOL,
         LOGGER_FIELD_ERR,
     } kind;
-    bool each; /* set by logger_each() */
+    bool per_value; /* set by logger_per_value() */
     const char *key;
     union {
         struct bytes bytes;
@@ -100,9 +100,9 @@ static inline struct logger_field logger_err(const struct err *e)
     return (struct logger_field){ LOGGER_FIELD_ERR, .key = "error", .err = e };
 }
 /* Marks a field so that each of its values has its own rate limit (logger_config.burst), for example one per store. */
-static inline struct logger_field logger_each(struct logger_field field)
+static inline struct logger_field logger_per_value(struct logger_field field)
 {
-    field.each = true;
+    field.per_value = true;
     return field;
 }
 

@@ -252,7 +252,7 @@ TEST(logger_each_limits_lines_separately)
     struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 1, 0);
     for (uint64_t i = 0; i < 30; i++)
-        logger_info(l, "slow store", logger_each(logger_u64("store", i % 3)));
+        logger_info(l, "slow store", logger_per_value(logger_u64("store", i % 3)));
     CHECK_EQ(w.lines, 3);
     close_logger(l, &w);
 }
@@ -263,12 +263,12 @@ TEST(logger_too_many_kinds_of_lines_are_still_limited)
     struct fixture w;
     struct logger *l = new_logger(&w, LOGGER_LOGFMT, /* burst */ 1, 0);
     for (uint64_t i = 0; i < 5000; i++)
-        logger_info(l, "kind", logger_each(logger_u64("i", i)));
+        logger_info(l, "kind", logger_per_value(logger_u64("i", i)));
     CHECK(w.lines >= 200 && w.lines <= 256);
     /* in the next second, a new kind is written again */
     w.lines = 0;
     w.now += 1000000000;
-    logger_info(l, "kind", logger_each(logger_u64("i", 77777)));
+    logger_info(l, "kind", logger_per_value(logger_u64("i", 77777)));
     CHECK_EQ(w.lines, 1);
     close_logger(l, &w);
 }
@@ -321,7 +321,7 @@ static void *log_many_lines(void *user)
 {
     for (uint64_t i = 0; i < 2000; i++) {
         logger_info(user, "from a thread", logger_u64("a", i), logger_u64("b", i));
-        logger_warn(user, "limited", logger_each(logger_u64("a", i % 5)));
+        logger_warn(user, "limited", logger_per_value(logger_u64("a", i % 5)));
     }
     return NULL;
 }

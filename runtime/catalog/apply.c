@@ -173,7 +173,7 @@ static void merge_routes(struct merge *m, const struct route *put)
         while (k < put_count && bytes_compare(put[k].start, r->start) < 0)
             m->routes[m->count++] = put[k++];
         m->routes[m->count] = *r;
-        m->routes[m->count++].load = catalog_table_load(m->old, r);
+        m->routes[m->count++].load = catalog_table_accesses(m->old, r);
     }
     while (k < put_count)
         m->routes[m->count++] = put[k++];

@@ -40,7 +40,7 @@ err_t catalog_version_at(const struct catalog *c, uint64_t ts, uint64_t *ret, st
     return number_at(c, record_version_key(), ts, record_version_decode, ret, e);
 }
 
-err_t catalog_counter_at(const struct catalog *c, uint64_t ts, uint64_t *ret, struct err *e)
+err_t catalog_next_id_at(const struct catalog *c, uint64_t ts, uint64_t *ret, struct err *e)
 {
     return number_at(c, record_next_route_id_key(), ts, record_next_route_id_decode, ret, e);
 }
@@ -224,7 +224,7 @@ err_t catalog_next_route_id_at(const struct catalog *c, uint64_t ts, uint64_t *r
     struct route_list list = { 0 };
     err_t rc = catalog_check(c, e);
     if (rc == ERR_OK)
-        rc = catalog_counter_at(c, ts, &next, e);
+        rc = catalog_next_id_at(c, ts, &next, e);
     if (rc == ERR_OK && next == 0) { /* no counter is stored */
         rc = catalog_routes_at(c, ts, &list, e);
         if (rc == ERR_OK)

@@ -9,7 +9,7 @@ MUST_USE err_t catalog_check(const struct catalog *c, struct err *e);
 MUST_USE err_t catalog_version_at(const struct catalog *c, uint64_t ts, uint64_t *ret,
                                   struct err *e);
 /* Returns the stored id for the next new route as of `ts`; 0: there is none. */
-MUST_USE err_t catalog_counter_at(const struct catalog *c, uint64_t ts, uint64_t *ret,
+MUST_USE err_t catalog_next_id_at(const struct catalog *c, uint64_t ts, uint64_t *ret,
                                   struct err *e);
 /* Returns all routes as of `ts`, in the order of ids. The caller frees `ret`. */
 MUST_USE err_t catalog_routes_at(const struct catalog *c, uint64_t ts, struct route_list *ret,

@@ -153,7 +153,7 @@ void catalog_engine_reclaim(struct catalog_engine *en)
 static struct route with_load(const struct catalog_table *t, const struct route *r)
 {
     struct route copy = *r;
-    copy.load = catalog_table_load(t, r);
+    copy.load = catalog_table_accesses(t, r);
     return copy;
 }
 
@@ -348,7 +348,8 @@ static void handle_hot_route(struct catalog_engine *en, struct bytes key)
     env_lock_enter(en->lock);
     struct catalog_table *t = catalog_engine_current(en);
     const struct route *r = catalog_table_find(t, key);
-    bool still_hot = r != NULL && catalog_table_load(t, r) >= en->config.threshold, notify = false;
+    bool still_hot = r != NULL && catalog_table_accesses(t, r) >= en->config.threshold,
+         notify = false;
     if (still_hot && en->config.hot == NULL) {
         split_hot_route(en, t, r);
     } else if (still_hot) {

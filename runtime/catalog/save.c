@@ -92,7 +92,7 @@ static err_t load_stored(struct save *s, struct err *e)
 static err_t compute_next_id(const struct save *s, uint64_t *ret, struct err *e)
 {
     uint64_t counter, above_stored = 0, above_wanted = 0;
-    err_t rc = catalog_counter_at(s->c, s->read_ts, &counter, e);
+    err_t rc = catalog_next_id_at(s->c, s->read_ts, &counter, e);
     if (rc == ERR_OK)
         rc = route_next_id(s->stored.items, s->stored.count, &above_stored, e);
     if (rc == ERR_OK)

@@ -191,7 +191,7 @@ static _Atomic uint64_t *load_of(const struct catalog_table *t, const struct rou
     return &t->loads[r - t->routes];
 }
 
-uint64_t catalog_table_load(const struct catalog_table *t, const struct route *r)
+uint64_t catalog_table_accesses(const struct catalog_table *t, const struct route *r)
 {
     return atomic_load_explicit(load_of(t, r), memory_order_relaxed);
 }

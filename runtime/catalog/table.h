@@ -16,7 +16,7 @@
 struct catalog_table;
 
 /* Returns the route of `key`; NULL if no route has it. Valid as long as the table. The route's `load` is 0: see
- * catalog_table_load(). */
+ * catalog_table_accesses(). */
 const struct route *catalog_table_find(const struct catalog_table *t, struct bytes key);
 /* Returns the index of the first route whose end is greater than `start`; the number of routes if there is none. */
 size_t catalog_table_seek(const struct catalog_table *t, struct bytes start);
@@ -25,7 +25,7 @@ const struct route *catalog_table_at(const struct catalog_table *t, size_t index
 /* Returns the identity of the catalog version in this table. Version 0: the table is not from a catalog. */
 const struct catalog_identity *catalog_table_identity(const struct catalog_table *t);
 /* Returns the number of accesses to a route of this table. */
-uint64_t catalog_table_load(const struct catalog_table *t, const struct route *r);
+uint64_t catalog_table_accesses(const struct catalog_table *t, const struct route *r);
 /* Returns the size of the table in bytes. */
 size_t catalog_table_bytes(const struct catalog_table *t);
 

@@ -177,7 +177,7 @@ static void add_line(struct scanner *s, const char *path, uint32_t line, size_t 
         found->cap = cap;
     }
     struct config_line *l = &found->items[found->count++];
-    *l = (struct config_line){ .line = line, .before = earlier_line };
+    *l = (struct config_line){ .line = line, .earlier_line = earlier_line };
     snprintf(l->path, sizeof l->path, "%s", path);
 }
 

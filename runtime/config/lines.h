@@ -24,7 +24,8 @@ enum {
 struct config_line {
     char path[CONFIG_NAME_MAX];
     uint32_t line;
-    uint32_t before; /* line where the same key of the same table was set before; 0: it was not */
+    /* line where the same key of the same table was set before; 0: it was not */
+    uint32_t earlier_line;
 };
 struct config_lines {
     struct config_line *items;

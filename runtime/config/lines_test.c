@@ -53,7 +53,7 @@ TEST(config_lines_number_the_items_of_a_list)
     config_lines_scan(&lines, BYTES(text));
     unsigned twice = 0;
     for (size_t i = 0; i < lines.count; i++)
-        twice += lines.items[i].before > 0;
+        twice += lines.items[i].earlier_line > 0;
     CHECK_EQ(twice, 1); /* only s[3] sets a key twice: the items of a list are separate tables */
     config_lines_free(&lines);
 }
@@ -91,12 +91,12 @@ TEST(config_lines_know_a_key_that_is_set_twice)
     struct config_lines lines;
     config_lines_scan(&lines, BYTES("return {\n a = 1,\n b = { a = 2 },\n a = 3 }"));
     CHECK_EQ(lines.count, 4);
-    CHECK_EQ(lines.items[0].before, 0);
+    CHECK_EQ(lines.items[0].earlier_line, 0);
     CHECK_STR(lines.items[2].path, "b.a");
-    CHECK_EQ(lines.items[2].before, 0); /* the other `a` is in another table */
+    CHECK_EQ(lines.items[2].earlier_line, 0); /* the other `a` is in another table */
     CHECK_STR(lines.items[3].path, "a");
     CHECK_EQ(lines.items[3].line, 4);
-    CHECK_EQ(lines.items[3].before, 2);
+    CHECK_EQ(lines.items[3].earlier_line, 2);
     config_lines_free(&lines);
 }
 

@@ -648,9 +648,9 @@ err_t config_schema_check(const struct value *schema, const struct value *given,
     struct checker c = { report, schema };
     for (size_t i = 0; report->lines != NULL && i < report->lines->count; i++) {
         const struct config_line *l = &report->lines->items[i];
-        if (l->before > 0)
+        if (l->earlier_line > 0)
             config_report_add(report, l->path, "is set twice, first in line %u; remove one of them",
-                              l->before);
+                              l->earlier_line);
     }
     struct value *tree = value_new(VALUE_NIL);
     if (given->kind == VALUE_LIST && given->count > 0)

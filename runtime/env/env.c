@@ -134,7 +134,7 @@ void env_lock_wake(struct env_lock *lock)
  * filter, returns `env`. */
 static struct env *network_env(struct env *env)
 {
-    return env->filter != NULL ? env->filter : env;
+    return env->tls_layer != NULL ? env->tls_layer : env;
 }
 
 err_t env_listen(struct env *env, const char *address,

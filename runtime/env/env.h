@@ -164,7 +164,7 @@ void env_listener_close(struct env_listener *listener);
 /* An attempt to connect. The environment uses it until `done` is called. */
 struct env_connect {
     void (*done)(struct env_connect *connect, err_t rc, struct env_stream *stream);
-    void *world; /* used only by the environment; NULL after `done` was called */
+    void *impl; /* used only by the environment; NULL after `done` was called */
 };
 /* Connects to `address`. `done` is called once, later: with ERR_OK and the stream, or with the error and NULL. If
  * env_connect() itself returns an error, `done` is not called. */
@@ -183,7 +183,7 @@ void env_stream_resume(struct env_stream *stream);
 /* A call of env_stream_write(). The environment uses it until `done` is called. */
 struct env_write {
     void (*done)(struct env_write *write, err_t rc);
-    void *world; /* used only by the environment */
+    void *impl; /* used only by the environment */
     struct env_write *next;
 };
 /* Writes all of `iov` after earlier writes. `done` is called later, never inside env_stream_write(): with ERR_OK when
@@ -289,7 +289,7 @@ MUST_USE err_t env_write_file(struct env *env, const char *path, struct bytes co
  * allowed inside `changed`. */
 struct env_watch {
     void (*changed)(struct env_watch *watch);
-    void *world; /* used only by the environment */
+    void *impl; /* used only by the environment */
 };
 MUST_USE err_t env_watch_start(struct env *env, struct env_watch *watch, const char *directory,
                                struct err *e);

@@ -131,7 +131,7 @@ static void talk_connected(struct env_connect *connect, err_t rc, struct env_str
     struct talk *t = container_of(connect, struct talk, connect);
     CHECK(!t->connect_ended);
     CHECK((rc == ERR_OK) == (stream != NULL));
-    CHECK(connect->world == NULL);
+    CHECK(connect->impl == NULL);
     t->connect_ended = true;
     t->connect_rc = rc;
     t->client.stream = stream;

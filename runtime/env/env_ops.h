@@ -83,7 +83,7 @@ struct env {
     const struct env_ops *ops;
     /* The TLS layer (runtime/tls). If it is set, env_listen() and env_connect() go through it, so that their streams
      * are encrypted. Its table has only the functions for listeners, connections and streams. NULL: they use `ops`. */
-    struct env *filter;
+    struct env *tls_layer;
     struct heap timers; /* the started timers */
     /* the list of turn hooks, and the one that env_turns_run() calls next */
     struct env_turn *turns, *turn_next;

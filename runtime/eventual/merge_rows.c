@@ -129,9 +129,9 @@ static bool has_puts(const struct live_puts *live)
 
 /* Sets the value of `row` to the merge of the values of `a` and `b`, and its recent puts to the newest of both. If only
  * one of `a` and `b` has puts, `row` gets the value of that one unchanged. `row` becomes a view of `bytes`. */
-static err_t join_live_puts(const struct live_puts *a, const struct live_puts *b,
-                            const struct eventual_merge *merge, struct buf *bytes,
-                            struct eventual_row *row, struct err *e)
+static err_t merge_live_puts(const struct live_puts *a, const struct live_puts *b,
+                             const struct eventual_merge *merge, struct buf *bytes,
+                             struct eventual_row *row, struct err *e)
 {
     struct eventual_recent recent[2 * RECENTS_MAX];
     unsigned count = unite_recent(a, b, recent);
@@ -161,10 +161,10 @@ static const struct eventual_row *later(const struct eventual_row *a, const stru
     return a->node >= b->node ? a : b;
 }
 
-/* The joined row has the stamp and node of the later row. */
-err_t eventual_join(const struct eventual_row *a, const struct eventual_row *b,
-                    const struct eventual_merge *merge, struct buf *bytes, struct eventual_row *ret,
-                    struct err *e)
+/* The merged row has the stamp and node of the later row. */
+err_t eventual_merge_rows(const struct eventual_row *a, const struct eventual_row *b,
+                          const struct eventual_merge *merge, struct buf *bytes,
+                          struct eventual_row *ret, struct err *e)
 {
     const struct eventual_row *rows[] = { a, b }, *last = later(a, b);
     uint64_t deleted_at = a->deleted_at > b->deleted_at ? a->deleted_at : b->deleted_at;
@@ -182,7 +182,7 @@ err_t eventual_join(const struct eventual_row *a, const struct eventual_row *b,
         if (!rows[i]->deleted && rows[i]->stamp > deleted_at)
             rc = take_live_puts(rows[i], deleted_at, merge, &live[i], e);
     if (rc == ERR_OK && !row.deleted)
-        rc = join_live_puts(&live[0], &live[1], merge, bytes, &row, e);
+        rc = merge_live_puts(&live[0], &live[1], merge, bytes, &row, e);
     buf_free(&live[0].remerged);
     buf_free(&live[1].remerged);
     if (rc == ERR_OK)

@@ -1,4 +1,4 @@
-/* Joins two rows of one key into one, in a namespace with a merge function. A joined row has:
+/* Merges two rows of one key into one, in a namespace with a merge function. A merged row has:
  *
  *   value     the merge of all puts that are newer than the last delete
  *   recent    the newest of these puts one by one, as many as fit into 200 bytes
@@ -7,7 +7,7 @@
  * newer than the delete, the value becomes the merge of these. Otherwise the value stays as it is, because a single put
  * cannot be taken out of a merged value. So no newer put is lost, but older puts may stay in the value.
  *
- * Apart from this last case, rows can be joined in any order and more than once with the same result, if the merge
+ * Apart from this last case, rows can be merged in any order and more than once with the same result, if the merge
  * function is commutative, associative and idempotent. */
 #pragma once
 
@@ -19,8 +19,8 @@ struct eventual_merge {
     void *user;
 };
 
-/* Sets `ret` to the joined row, which is a view of `bytes`. Replaces the old content of `bytes`, so `a` and `b` must
+/* Sets `ret` to the merged row, which is a view of `bytes`. Replaces the old content of `bytes`, so `a` and `b` must
  * not be views of it. Returns the error of the merge function. */
-MUST_USE err_t eventual_join(const struct eventual_row *a, const struct eventual_row *b,
-                             const struct eventual_merge *merge, struct buf *bytes,
-                             struct eventual_row *ret, struct err *e);
+MUST_USE err_t eventual_merge_rows(const struct eventual_row *a, const struct eventual_row *b,
+                                   const struct eventual_merge *merge, struct buf *bytes,
+                                   struct eventual_row *ret, struct err *e);

@@ -54,12 +54,14 @@ static struct eventual_row check_join(struct eventual_row a, struct eventual_row
         struct buf merged = { 0 };
         struct err e = { 0 };
         struct eventual_row joined;
-        CHECK_OK(eventual_join(i == 0 ? &a : &b, i == 0 ? &b : &a, &sets, &merged, &joined, &e), e);
+        CHECK_OK(
+            eventual_merge_rows(i == 0 ? &a : &b, i == 0 ? &b : &a, &sets, &merged, &joined, &e),
+            e);
         buf_free(&bytes[i]);
-        CHECK_EQ(eventual_row_put(&bytes[i], &joined), ERR_OK);
+        CHECK_EQ(eventual_row_encode(&bytes[i], &joined), ERR_OK);
         CHECK_EQ(bytes[i].len, eventual_row_size(&joined));
         buf_free(&merged);
-        CHECK(eventual_row_take(buf_bytes(&bytes[i]), &ret));
+        CHECK(eventual_row_decode(buf_bytes(&bytes[i]), &ret));
         CHECK(ret.merges && ret.stamp == stamp && ret.deleted_at == deleted_at);
         CHECK_EQ(ret.deleted, value == NULL);
         CHECK_BYTES(ret.value, BYTES(value != NULL ? value : ""));
@@ -72,7 +74,7 @@ static struct eventual_row check_join(struct eventual_row a, struct eventual_row
     static unsigned next;
     buf_free(&results[next % 64]);
     results[next % 64] = kept;
-    CHECK(eventual_row_take(buf_bytes(&results[next++ % 64]), &ret));
+    CHECK(eventual_row_decode(buf_bytes(&results[next++ % 64]), &ret));
     return ret;
 }
 
@@ -141,16 +143,16 @@ static void join_all(struct prng *prng, const struct eventual_row *writes, const
     struct err e = { 0 };
     buf_clear(ret);
     if (end - from == 1) {
-        CHECK_EQ(eventual_row_put(ret, &writes[order[from]]), ERR_OK);
+        CHECK_EQ(eventual_row_encode(ret, &writes[order[from]]), ERR_OK);
         return;
     }
     unsigned middle = (unsigned)prng_range(prng, from + 1, end - 1);
     unsigned right_from = middle > from + 1 && prng_chance(prng, 1, 3) ? middle - 1 : middle;
     join_all(prng, writes, order, from, middle, &left);
     join_all(prng, writes, order, right_from, end, &right);
-    CHECK(eventual_row_take(buf_bytes(&left), &a) && eventual_row_take(buf_bytes(&right), &b));
-    CHECK_OK(eventual_join(&a, &b, &sets, &merged, &joined, &e), e);
-    CHECK_EQ(eventual_row_put(ret, &joined), ERR_OK);
+    CHECK(eventual_row_decode(buf_bytes(&left), &a) && eventual_row_decode(buf_bytes(&right), &b));
+    CHECK_OK(eventual_merge_rows(&a, &b, &sets, &merged, &joined, &e), e);
+    CHECK_EQ(eventual_row_encode(ret, &joined), ERR_OK);
     buf_free(&left);
     buf_free(&right);
     buf_free(&merged);
@@ -192,7 +194,7 @@ TEST(eventual_join_returns_errors_of_the_function)
     struct eventual_row a = put(1, "!"), b = put(2, "b"), row = put(3, "unchanged");
     struct buf merged = { 0 };
     struct err e = { 0 };
-    CHECK_EQ(eventual_join(&a, &b, &sets, &merged, &row, &e), ERR_SCRIPT);
+    CHECK_EQ(eventual_merge_rows(&a, &b, &sets, &merged, &row, &e), ERR_SCRIPT);
     CHECK_EQ(row.stamp, 3);
     buf_free(&merged);
 }

@@ -229,7 +229,7 @@ static struct eventual_write *write_new(struct eventual_pending *p, struct bytes
                                   .body = bytes_from(copy, body.len),
                                   .current = true,
                                   .height = height };
-    bool decoded = eventual_row_take(
+    bool decoded = eventual_row_decode(
         bytes_from(copy + (parts->row.data - body.data), parts->row.len), &w->row);
     assert(decoded); /* eventual_pending_add() has checked the body */
     (void)decoded;
@@ -244,7 +244,7 @@ err_t eventual_pending_add(struct eventual_pending *p, struct bytes body, uint64
     struct parts parts;
     struct eventual_row row;
     *ret = NULL;
-    if (!take_parts(body, &parts) || !eventual_row_take(parts.row, &row))
+    if (!take_parts(body, &parts) || !eventual_row_decode(parts.row, &row))
         return ERR_CORRUPTION;
     struct file *file = find_or_add_file(p, file_id);
     struct eventual_write *w = write_new(p, body, &parts), **links[HEIGHT_MAX];

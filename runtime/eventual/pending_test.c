@@ -17,7 +17,7 @@ static struct buf make_body(const char *key, uint64_t stamp, const char *value)
     pb_append_u64(&body, 2, NAMESPACE);
     pb_append_bytes(&body, 3, BYTES(key));
     pb_append_head(&body, 4, EVENTUAL_ROW_HEAD + row.value.len);
-    CHECK_EQ(eventual_row_put(&body, &row), ERR_OK);
+    CHECK_EQ(eventual_row_encode(&body, &row), ERR_OK);
     return body;
 }
 

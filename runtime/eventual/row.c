@@ -3,13 +3,13 @@
 #include "base/codec.h"
 #include "base/digest.h"
 
-/* The third field of an encoded row. The numbers must not change. JOINED_*: in a namespace with a merge function. */
-enum kind { PUT = 0, DELETE = 1, JOINED_PUT = 2, JOINED_DELETE = 3 };
+/* The third field of an encoded row. The numbers must not change. MERGED_*: in a namespace with a merge function. */
+enum kind { PUT = 0, DELETE = 1, MERGED_PUT = 2, MERGED_DELETE = 3 };
 
 static enum kind kind_of(const struct eventual_row *row)
 {
     if (row->merges)
-        return row->deleted ? JOINED_DELETE : JOINED_PUT;
+        return row->deleted ? MERGED_DELETE : MERGED_PUT;
     return row->deleted ? DELETE : PUT;
 }
 
@@ -21,7 +21,7 @@ size_t eventual_row_size(const struct eventual_row *row)
     return EVENTUAL_ROW_HEAD + (row->merges ? 8 + 8 + 1 + row->recent.len : 0) + row->value.len;
 }
 
-err_t eventual_row_put(struct buf *ret, const struct eventual_row *row)
+err_t eventual_row_encode(struct buf *ret, const struct eventual_row *row)
 {
     size_t len = eventual_row_size(row);
     uint8_t *at = buf_reserve(ret, len);
@@ -30,7 +30,7 @@ err_t eventual_row_put(struct buf *ret, const struct eventual_row *row)
     put_u64_be(&at, row->stamp);
     put_u64_be(&at, row->node);
     put_u8(&at, (uint8_t)kind_of(row));
-    if (kind_of(row) == JOINED_PUT) {
+    if (kind_of(row) == MERGED_PUT) {
         put_u64_be(&at, row->deleted_at);
         put_u64_be(&at, row->merged_to);
         put_u8(&at, (uint8_t)row->recent.len);
@@ -53,7 +53,7 @@ bool eventual_recent_take(struct bytes *in, struct eventual_recent *ret)
     return true;
 }
 
-/* Reads the fields between the kind and the value of a JOINED_PUT. False: malformed. */
+/* Reads the fields between the kind and the value of a MERGED_PUT. False: malformed. */
 static bool take_merged(struct bytes *in, struct eventual_row *row)
 {
     uint8_t len;
@@ -69,18 +69,18 @@ static bool take_merged(struct bytes *in, struct eventual_row *row)
     return rest.len == 0;
 }
 
-bool eventual_row_take_version(uint64_t version, struct bytes value, struct eventual_row *ret)
+bool eventual_row_decode_version(uint64_t version, struct bytes value, struct eventual_row *ret)
 {
     struct eventual_row row = { .stamp = version };
     uint8_t kind;
     if (version == 0 || !take_u64_be(&value, &row.node) || !take_u8(&value, &kind) ||
-        kind > JOINED_DELETE)
+        kind > MERGED_DELETE)
         return false;
-    row.merges = kind >= JOINED_PUT;
-    row.deleted = kind == DELETE || kind == JOINED_DELETE;
-    if (kind == JOINED_PUT && !take_merged(&value, &row))
+    row.merges = kind >= MERGED_PUT;
+    row.deleted = kind == DELETE || kind == MERGED_DELETE;
+    if (kind == MERGED_PUT && !take_merged(&value, &row))
         return false;
-    if (kind == JOINED_DELETE)
+    if (kind == MERGED_DELETE)
         row.deleted_at = row.stamp;
     if (row.deleted && value.len > 0)
         return false;
@@ -89,10 +89,10 @@ bool eventual_row_take_version(uint64_t version, struct bytes value, struct even
     return true;
 }
 
-bool eventual_row_take(struct bytes in, struct eventual_row *ret)
+bool eventual_row_decode(struct bytes in, struct eventual_row *ret)
 {
     uint64_t stamp;
-    return take_u64_be(&in, &stamp) && eventual_row_take_version(stamp, in, ret);
+    return take_u64_be(&in, &stamp) && eventual_row_decode_version(stamp, in, ret);
 }
 
 /* Returns a hash of all fields but stamp and node. It orders rows that have the same stamp and node. */
@@ -102,7 +102,7 @@ static struct digest content_digest(const struct eventual_row *row)
     uint8_t kind = (uint8_t)kind_of(row), stamps[16];
     digest_begin(&s);
     digest_add(&s, bytes_from(&kind, 1));
-    if (kind == JOINED_PUT) {
+    if (kind == MERGED_PUT) {
         store_u64_be(stamps, row->deleted_at);
         store_u64_be(stamps + 8, row->merged_to);
         digest_add(&s, bytes_from(stamps, sizeof stamps));

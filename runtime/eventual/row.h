@@ -49,9 +49,9 @@ MUST_USE bool eventual_recent_take(struct bytes *in, struct eventual_recent *ret
 /* Returns the size of the encoded row. */
 size_t eventual_row_size(const struct eventual_row *row);
 /* Appends the encoded row. ERR_NOMEM. */
-MUST_USE err_t eventual_row_put(struct buf *ret, const struct eventual_row *row);
+MUST_USE err_t eventual_row_encode(struct buf *ret, const struct eventual_row *row);
 /* Reads an encoded row. `ret` becomes a view of `in`. False: `in` is malformed, and `ret` is unchanged. */
-MUST_USE bool eventual_row_take(struct bytes in, struct eventual_row *ret);
+MUST_USE bool eventual_row_decode(struct bytes in, struct eventual_row *ret);
 /* Returns an encoded row without its stamp. In a namespace without a merge function, the storage keeps this as the
  * value of the key, and the stamp as its version. */
 static inline struct bytes eventual_row_after_stamp(struct bytes row)
@@ -59,7 +59,7 @@ static inline struct bytes eventual_row_after_stamp(struct bytes row)
     return bytes_from(row.data + 8, row.len - 8);
 }
 /* Reads a row that is stored as a version (its stamp) and a value. False: it is malformed, and `ret` is unchanged. */
-MUST_USE bool eventual_row_take_version(uint64_t version, struct bytes value,
-                                        struct eventual_row *ret);
+MUST_USE bool eventual_row_decode_version(uint64_t version, struct bytes value,
+                                          struct eventual_row *ret);
 /* Returns a positive number if `a` wins, a negative one if `b` wins, and 0 if the rows are equal. */
 int eventual_row_compare(const struct eventual_row *a, const struct eventual_row *b);

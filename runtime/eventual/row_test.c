@@ -19,13 +19,13 @@ TEST(eventual_row_is_read_as_it_was_written)
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
         struct buf bytes = { 0 };
         struct eventual_row back, from_version;
-        CHECK_EQ(eventual_row_put(&bytes, &rows[i]), ERR_OK);
-        CHECK(eventual_row_take(buf_bytes(&bytes), &back));
+        CHECK_EQ(eventual_row_encode(&bytes, &rows[i]), ERR_OK);
+        CHECK(eventual_row_decode(buf_bytes(&bytes), &back));
         CHECK(back.stamp == rows[i].stamp && back.node == rows[i].node);
         CHECK(back.deleted == rows[i].deleted && bytes_equal(back.value, rows[i].value));
         CHECK_EQ(eventual_row_compare(&back, &rows[i]), 0);
-        CHECK(eventual_row_take_version(rows[i].stamp, eventual_row_after_stamp(buf_bytes(&bytes)),
-                                        &from_version));
+        CHECK(eventual_row_decode_version(
+            rows[i].stamp, eventual_row_after_stamp(buf_bytes(&bytes)), &from_version));
         CHECK_EQ(eventual_row_compare(&from_version, &rows[i]), 0);
         buf_free(&bytes);
     }
@@ -35,18 +35,18 @@ TEST(eventual_row_refuses_other_bytes)
 {
     struct eventual_row row = put(1, 2, ""), back = put(9, 9, "unchanged");
     struct buf bytes = { 0 };
-    CHECK_EQ(eventual_row_put(&bytes, &row), ERR_OK);
+    CHECK_EQ(eventual_row_encode(&bytes, &row), ERR_OK);
     for (size_t len = 0; len < EVENTUAL_ROW_HEAD; len++)
-        CHECK(!eventual_row_take(bytes_from(bytes.data, len), &back));
+        CHECK(!eventual_row_decode(bytes_from(bytes.data, len), &back));
     /* the last byte of the head is the kind of the row */
-    bytes.data[EVENTUAL_ROW_HEAD - 1] = 2; /* JOINED_PUT, whose fields are missing */
-    CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
+    bytes.data[EVENTUAL_ROW_HEAD - 1] = 2; /* MERGED_PUT, whose fields are missing */
+    CHECK(!eventual_row_decode(buf_bytes(&bytes), &back));
     bytes.data[EVENTUAL_ROW_HEAD - 1] = 1; /* a delete with a value */
     CHECK_EQ(buf_append(&bytes, BYTES("x")), ERR_OK);
-    CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
+    CHECK(!eventual_row_decode(buf_bytes(&bytes), &back));
     bytes.data[EVENTUAL_ROW_HEAD - 1] = 0; /* a put again, but without a stamp */
     memset(bytes.data, 0, 8);
-    CHECK(!eventual_row_take(buf_bytes(&bytes), &back));
+    CHECK(!eventual_row_decode(buf_bytes(&bytes), &back));
     CHECK_EQ(back.stamp, 9);
     buf_free(&bytes);
 }

@@ -176,8 +176,9 @@ static bool refuse_early(struct net_conn *c, const struct net_frame *f, const st
         respond_status(c, f->method, f->request_id, ERR_SERVER_IS_BUSY,
                        "too many requests of this store are unanswered; nothing was done",
                        NET_BUSY_BACKOFF_MS);
-    } else if (f->raw.len > 0 && f->raw.len != NET_TRACE) {
-        snprintf(text, sizeof text, "only a trace id of %d bytes may follow the body", NET_TRACE);
+    } else if (f->raw.len > 0 && f->raw.len != NET_TRACE_BYTES) {
+        snprintf(text, sizeof text, "only a trace id of %d bytes may follow the body",
+                 NET_TRACE_BYTES);
         respond_status(c, f->method, f->request_id, ERR_INVALID_ARGUMENT, text, /* backoff_ms */ 0);
     } else if (s->draining) {
         respond_status(c, f->method, f->request_id, ERR_UNAVAILABLE,
@@ -299,7 +300,7 @@ void net_call_reply_bytes(struct net_call *call, struct bytes body)
 {
     struct net_conn *c = call->conn;
     run_on_reply(call, body);
-    if (c->state == NET_CONN_OPEN && body.len <= NET_REPLY_COPIED) {
+    if (c->state == NET_CONN_OPEN && body.len <= NET_REPLY_COPY_MAX) {
         update_mean_size(call, body.len);
         net_out_frame(c, &(struct net_frame){ .kind = NET_FRAME_RESPONSE,
                                               .method = call->method,

@@ -28,7 +28,7 @@ static const uint64_t ms = 1000000;
 uint32_t net_conn_frame_max(const struct net_conn *c)
 {
     return c->store != 0                ? NET_FRAME_MAX
-           : c->state == NET_CONN_HELLO ? NET_FRAME_MAX_UNKNOWN
+           : c->state == NET_CONN_HELLO ? NET_FRAME_MAX_BEFORE_HELLO
                                         : c->server->limits.frame_max;
 }
 
@@ -36,7 +36,7 @@ uint32_t net_conn_frame_max(const struct net_conn *c)
  * for which small frames are enough. */
 static uint32_t receive_max(const struct net_conn *c)
 {
-    return c->stranger && c->store == 0 ? 4 * NET_FRAME_MAX_UNKNOWN : net_conn_frame_max(c);
+    return c->stranger && c->store == 0 ? 4 * NET_FRAME_MAX_BEFORE_HELLO : net_conn_frame_max(c);
 }
 
 /* Releases the slab with the received bytes. */
@@ -67,7 +67,7 @@ static bool move_input_to_own_slab(struct net_conn *c)
         return false;
     memcpy(own->data, received.data, received.len);
     /* A short input may be part of a login: no copy of a password may stay in the old slab. */
-    if (received.len <= NET_FRAME_MAX_UNKNOWN)
+    if (received.len <= NET_FRAME_MAX_BEFORE_HELLO)
         explicit_bzero(c->in->data + c->begin, received.len);
     drop_input(c);
     c->in = own;
@@ -208,8 +208,9 @@ static void handle_push(struct net_conn *c, const struct net_frame *f)
     s->stats.protocol_errors++;
     snprintf(text, sizeof text, "a push of method 0x%04x was not understood (%s)",
              (unsigned)f->method, err_name(rc));
-    logger_warn(s->log, "a push was not understood", logger_each(logger_u64("store", c->store)),
-                logger_u64("method", f->method), logger_text("error", err_name(rc)));
+    logger_warn(s->log, "a push was not understood",
+                logger_per_value(logger_u64("store", c->store)), logger_u64("method", f->method),
+                logger_text("error", err_name(rc)));
     net_hello_refuse(c, ERR_INVALID_ARGUMENT, text);
 }
 
@@ -297,7 +298,7 @@ static void dispatch_pending(struct net_conn *c)
         /* The first four bytes of a frame are its length. If the length is too large for a hello, the peer speaks
          * another protocol. The peer gets its answer now, because it may send no more bytes. */
         if (rc == ERR_SHORT && c->state == NET_CONN_HELLO && pending.len >= 4 &&
-            load_u32(pending.data) > NET_FRAME_MAX_UNKNOWN)
+            load_u32(pending.data) > NET_FRAME_MAX_BEFORE_HELLO)
             rc = ERR_CORRUPTION;
         if (rc == ERR_SHORT) {
             if (c->partial_since == 0)
@@ -327,12 +328,12 @@ void net_conn_resume(struct net_conn *c, uint64_t now)
     list_remove(&c->ready);
     list_remove(&c->waiting_for_memory);
     c->now = now;
-    c->parsing = true;
+    c->in_resume = true;
     net_server_update_stranger(c);
     dispatch_pending(c);
     if (c->state >= NET_CONN_LINGER)
         c->begin = c->end; /* after the final error frame, input is ignored */
-    c->parsing = false;
+    c->in_resume = false;
     release_or_grow_input(c);
     if (c->state == NET_CONN_CLOSED)
         return;
@@ -350,7 +351,7 @@ void net_conn_resume(struct net_conn *c, uint64_t now)
 
 void net_conn_resume_soon(struct net_conn *c)
 {
-    if (!c->paused || c->parsing || c->state != NET_CONN_OPEN || list_linked(&c->ready) ||
+    if (!c->paused || c->in_resume || c->state != NET_CONN_OPEN || list_linked(&c->ready) ||
         list_linked(&c->waiting_for_memory))
         return;
     if (c->store == 0 && (c->inflight > c->server->limits.inflight_max / 2 ||
@@ -455,7 +456,7 @@ void net_conn_close(struct net_conn *c)
 
 void net_conn_free_if_done(struct net_conn *c)
 {
-    if (!c->stream_closed || c->inflight > 0 || c->parsing)
+    if (!c->stream_closed || c->inflight > 0 || c->in_resume)
         return;
     assert(c->unsent == 0 && c->out == NULL);
     net_server_remove_conn(c);

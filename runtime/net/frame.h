@@ -14,9 +14,9 @@
 
 enum {
     NET_FRAME_VERSION = 1,
-    NET_FRAME_HEADER = 28,            /* bytes before the body */
-    NET_FRAME_MAX_UNKNOWN = 4096,     /* the largest frame of a peer that has not said hello */
-    NET_FRAME_MAX = 16 * 1024 * 1024, /* the largest frame after hello, header included */
+    NET_FRAME_HEADER = 28,             /* bytes before the body */
+    NET_FRAME_MAX_BEFORE_HELLO = 4096, /* the largest frame of a peer that has not said hello */
+    NET_FRAME_MAX = 16 * 1024 * 1024,  /* the largest frame after hello, header included */
 };
 
 enum net_frame_kind {

@@ -127,7 +127,7 @@ TEST(net_frame_notices_every_flipped_bit)
 }
 
 /* The length field does not include its own 4 bytes. So the smallest valid length is 24 (only a header), and the
- * largest here is 4,092 (NET_FRAME_MAX_UNKNOWN - 4). */
+ * largest here is 4,092 (NET_FRAME_MAX_BEFORE_HELLO - 4). */
 TEST(net_frame_refuses_a_length_before_its_bytes_are_there)
 {
     uint8_t head[5] = { 0, 0, 0, 0, NET_FRAME_VERSION };
@@ -146,10 +146,10 @@ TEST(net_frame_refuses_a_length_before_its_bytes_are_there)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         store_u32(head, cases[i].length);
         size_t size = 0;
-        CHECK_EQ(net_frame_size(bytes_from(head, sizeof head), NET_FRAME_MAX_UNKNOWN, &size),
+        CHECK_EQ(net_frame_size(bytes_from(head, sizeof head), NET_FRAME_MAX_BEFORE_HELLO, &size),
                  cases[i].want);
         CHECK_EQ(size, cases[i].want == ERR_OK ? cases[i].length + 4 : 0);
-        CHECK_EQ(net_frame_size(bytes_from(head, 4), NET_FRAME_MAX_UNKNOWN, &size), ERR_SHORT);
+        CHECK_EQ(net_frame_size(bytes_from(head, 4), NET_FRAME_MAX_BEFORE_HELLO, &size), ERR_SHORT);
     }
 }
 

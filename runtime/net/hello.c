@@ -185,7 +185,7 @@ void net_hello_replace_older(struct net_conn *c)
         if (older != NULL) {
             logger_info(c->server->log,
                         "a store has connected again: its older connection is closed",
-                        logger_each(logger_u64("store", c->store)));
+                        logger_per_value(logger_u64("store", c->store)));
             /* may call callbacks that change the list, so the search starts again */
             net_conn_close(older);
         }

@@ -27,7 +27,7 @@ enum {
     NET_OUT_FIRST = 4096,
     NET_OUT_PIECE_MAX = 64 * 1024,
     /* Response bodies up to this size are copied. The connection takes over the buffer of a larger one. */
-    NET_REPLY_COPIED = 2048,
+    NET_REPLY_COPY_MAX = 2048,
     NET_BUSY_BACKOFF_MS = 50, /* how long a client should wait after SERVER_IS_BUSY */
     NET_LINGER_MS = 1000,     /* how long a connection may stay in NET_CONN_LINGER */
     /* Limit of connections in NET_CONN_LINGER, because each still has a file descriptor. */
@@ -66,7 +66,7 @@ struct net_conn {
     bool paused;      /* because of a limit nothing is read or handled */
     bool reading_off; /* env_stream_pause() is in effect */
     /* net_conn_resume() is running; guards against re-entering it from the handlers that it calls */
-    bool parsing;
+    bool in_resume;
     bool stream_closed; /* ops->closed was called */
     bool ended;         /* env_stream_end() was called: nothing more is written */
     bool peer_ended;    /* the peer has ended its side */

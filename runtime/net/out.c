@@ -104,7 +104,7 @@ void net_out_frame_owned(struct net_conn *c, const struct net_frame *f, struct b
 {
     struct net_frame whole = *f;
     whole.body = buf_bytes(body);
-    if (body->len <= NET_REPLY_COPIED) {
+    if (body->len <= NET_REPLY_COPY_MAX) {
         net_out_frame(c, &whole);
         buf_free(body);
         return;

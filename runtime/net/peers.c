@@ -187,7 +187,7 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
 void net_peers_refuse_too_large(struct net_peers_store *s, struct net_peers_frame *f)
 {
     logger_error(s->peers->log, "a frame exceeds the size limit of the receiving store",
-                 logger_each(logger_u64("store", s->id)), logger_u64("method", f->method),
+                 logger_per_value(logger_u64("store", s->id)), logger_u64("method", f->method),
                  logger_u64("bytes", f->body.len));
     if (f->call != NULL) {
         end_call(f->call, ERR_TOO_LARGE);
@@ -252,7 +252,8 @@ void net_peers_disconnected(struct net_peers_store *s, err_t rc_if_sent)
     bool was_ready = s->state == NET_PEER_READY;
     /* If several attempts in a row fail for the same reason, only the first one is logged. */
     if (strcmp(s->logged_error, s->why) != 0)
-        logger_warn(p->log, "a store cannot be reached", logger_each(logger_u64("store", s->id)),
+        logger_warn(p->log, "a store cannot be reached",
+                    logger_per_value(logger_u64("store", s->id)),
                     logger_text("address", s->current_address), logger_text("reason", s->why));
     memcpy(s->logged_error, s->why, sizeof s->logged_error);
     s->lost++;
@@ -454,9 +455,9 @@ void net_peers_call(struct net_peers *p, uint64_t store, struct net_peer_call *c
     struct net_peers_frame *f = net_peers_frame_new(p, NET_FRAME_REQUEST, call->method, call->id);
     if (buf_append(&f->body, call->body) != ERR_OK)
         abort(); /* no memory for a copy of the request, whose size call_bytes_max limits */
-    f->has_trace = call->trace.len == NET_TRACE;
+    f->has_trace = call->trace.len == NET_TRACE_BYTES;
     if (f->has_trace)
-        memcpy(f->trace, call->trace.data, NET_TRACE);
+        memcpy(f->trace, call->trace.data, NET_TRACE_BYTES);
     f->call = call;
     call->frame = f;
     call->store = s;
@@ -613,7 +614,7 @@ bool net_peers_status(const struct net_peers *p, uint64_t store, struct net_peer
         .sent_bytes = s->sent_bytes,
         .dropped = s->dropped,
         .connected = s->connected,
-        .lost = s->lost,
+        .failures = s->lost,
         .why = s->why,
     };
     return true;

@@ -27,7 +27,7 @@ static const uint64_t ms = 1000000;
 static void conn_free(struct peers_conn *c)
 {
     struct net_peers *p = c->peers;
-    assert(list_empty(&c->given) && c->store == NULL);
+    assert(list_empty(&c->being_written) && c->store == NULL);
     buf_free(&c->in);
     free(c);
     p->conns--;
@@ -75,7 +75,7 @@ static void written(struct env_write *write, err_t rc)
         peers_conn_write_queue(c);
 }
 
-/* Passes a frame to the stream. The frame stays in c->given until written() is called. */
+/* Passes a frame to the stream. The frame stays in c->being_written until written() is called. */
 static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
 {
     /* The other store gets the time until the call's deadline, rounded up. It is at least 1, because 0 means no
@@ -88,8 +88,8 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
     }
     struct bytes trace = { 0 };
     if (f->has_trace && c->takes_traces &&
-        NET_FRAME_HEADER + f->body.len + NET_TRACE <= c->frame_max)
-        trace = bytes_from(f->trace, NET_TRACE);
+        NET_FRAME_HEADER + f->body.len + NET_TRACE_BYTES <= c->frame_max)
+        trace = bytes_from(f->trace, NET_TRACE_BYTES);
     net_frame_encode(&(struct net_frame){ .kind = f->kind,
                                           .method = f->method,
                                           .deadline_ms = left_ms,
@@ -100,7 +100,7 @@ static void write_frame(struct peers_conn *c, struct net_peers_frame *f)
     struct bytes iov[] = { bytes_from(f->header, sizeof f->header), buf_bytes(&f->body), trace };
     f->conn = c;
     f->write.done = written;
-    list_push_back(&c->given, &f->link);
+    list_push_back(&c->being_written, &f->link);
     c->given_bytes += sizeof f->header + f->body.len;
     env_stream_write(c->stream, iov, trace.len > 0 ? 3 : 2, &f->write);
 }
@@ -244,9 +244,9 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
         net_peers_disconnected(s, ERR_UNDETERMINED);
         return;
     }
-    c->frame_max = h.frame_max < NET_FRAME_MAX_UNKNOWN ? NET_FRAME_MAX_UNKNOWN
-                   : h.frame_max > NET_FRAME_MAX       ? NET_FRAME_MAX
-                                                       : (uint32_t)h.frame_max;
+    c->frame_max = h.frame_max < NET_FRAME_MAX_BEFORE_HELLO ? NET_FRAME_MAX_BEFORE_HELLO
+                   : h.frame_max > NET_FRAME_MAX            ? NET_FRAME_MAX
+                                                            : (uint32_t)h.frame_max;
     c->takes_traces = (h.features & NET_FEATURE_TRACES) != 0;
     s->ping_ns = p->limits.ping_ms * ms;
     /* The other store closes connections that are idle for h.idle_ms. So ping within about a third of that time. */
@@ -259,7 +259,7 @@ static void handle_hello(struct peers_conn *c, const struct net_frame *f)
     struct env_peer peer;
     env_stream_peer(c->stream, &peer);
     snprintf(s->reached, sizeof s->reached, "%s", peer.address);
-    logger_info(p->log, "connected to a store", logger_each(logger_u64("store", s->id)),
+    logger_info(p->log, "connected to a store", logger_per_value(logger_u64("store", s->id)),
                 logger_text("address", s->current_address));
     env_timer_start(p->env, &s->timer, s->ping_ns);
     peers_conn_write_queue(c);
@@ -297,7 +297,8 @@ static void handle_frame(struct peers_conn *c, const struct net_frame *f)
 static void handle_frames(struct peers_conn *c)
 {
     while (c->store != NULL && c->at < c->in.len) {
-        uint32_t max = c->store->state == NET_PEER_HELLO ? NET_FRAME_MAX_UNKNOWN : NET_FRAME_MAX;
+        uint32_t max =
+            c->store->state == NET_PEER_HELLO ? NET_FRAME_MAX_BEFORE_HELLO : NET_FRAME_MAX;
         struct net_frame f;
         size_t size;
         err_t rc =
@@ -416,9 +417,9 @@ void peers_conn_start(struct net_peers_store *s)
         abort(); /* no memory for a small struct */
     c->peers = p;
     c->store = s;
-    c->frame_max = NET_FRAME_MAX_UNKNOWN;
+    c->frame_max = NET_FRAME_MAX_BEFORE_HELLO;
     c->connect.done = connected;
-    list_init(&c->given);
+    list_init(&c->being_written);
     p->conns++;
     s->conn = c;
     s->state = NET_PEER_CONNECTING;
@@ -441,11 +442,11 @@ void peers_conn_detach(struct peers_conn *c)
     c->store->conn = NULL;
     c->store = NULL;
     /* The caller, end_all() in peers.c, resets the store's counters. So these frames must not be subtracted again. */
-    list_for_each(node, &c->given) {
+    list_for_each(node, &c->being_written) {
         container_of(node, struct net_peers_frame, link)->counted = false;
     }
     if (c->stream != NULL)
         env_stream_close(c->stream);
-    else if (c->connect.world != NULL) /* the attempt to connect is still running */
+    else if (c->connect.impl != NULL) /* the attempt to connect is still running */
         env_connect_cancel(c->peers->env, &c->connect);
 }

@@ -5,8 +5,8 @@
  *
  * Lifetimes. A store lives from net_peers_set_address() to net_peers_remove(). A connection lives until its stream is
  * closed. Before that it may be detached: conn->store becomes NULL, and the store may open another connection. A frame
- * is in its store's queue, then in the list `given` of its connection until the kernel has accepted it. A call belongs
- * to its caller. */
+ * is in its store's queue, then in the list `being_written` of its connection until the kernel has accepted it. A call
+ * belongs to its caller. */
 #pragma once
 
 #include "base/map.h"
@@ -31,7 +31,7 @@ enum {
 
 struct net_peers_frame {
     struct env_write write;
-    struct list link; /* in store->queue, conn->given or peers->pool */
+    struct list link; /* in store->queue, conn->being_written or peers->pool */
     /* the connection that is writing the frame; NULL: it waits in the queue */
     struct peers_conn *conn;
     /* the call whose request this is; NULL: there is none, or it has ended */
@@ -42,7 +42,7 @@ struct net_peers_frame {
     uint64_t id;
     bool counted; /* included in the limits of its store */
     bool has_trace;
-    uint8_t trace[NET_TRACE];
+    uint8_t trace[NET_TRACE_BYTES];
     uint8_t header[NET_FRAME_HEADER];
 };
 
@@ -51,7 +51,7 @@ struct peers_conn {
     struct net_peers_store *store; /* NULL: the connection is detached, and its input is ignored */
     struct env_connect connect;
     struct env_stream *stream; /* NULL: not connected yet */
-    struct list given;         /* frames given to the stream, not yet accepted by the kernel */
+    struct list being_written; /* frames given to the stream, not yet accepted by the kernel */
     size_t given_bytes;
     struct buf in; /* received bytes; those from `at` on are not decoded yet */
     size_t at;

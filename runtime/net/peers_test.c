@@ -61,7 +61,8 @@ TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
     }
     CHECK_EQ(a->unreachable[2], 1);
     struct net_peer_status s = status_of(a, 2);
-    CHECK(s.lost >= 12 && s.lost <= 40); /* failed attempts in 40 s, with pauses of up to 3 s */
+    CHECK(s.failures >= 12 &&
+          s.failures <= 40); /* failed attempts in 40 s, with pauses of up to 3 s */
     CHECK_EQ(s.dropped, 400);
     CHECK_CONTAINS(s.why, "could not connect");
     /* the store starts, and gets messages */
@@ -467,7 +468,7 @@ TEST(peers_refuse_malformed_hello_responses)
         mute_node.cluster = rows[i].cluster;
         struct env_listener *listener = mute_listen(&mute_node);
         send_to(a, 2, 10);
-        WAIT(status_of(a, 2).lost > 0);
+        WAIT(status_of(a, 2).failures > 0);
         CHECK_CONTAINS(status_of(a, 2).why, rows[i].why);
         CHECK_EQ(status_of(a, 2).sent, 0);
         mute_end(&mute_node, listener);
@@ -514,7 +515,7 @@ TEST(peers_try_both_addresses_alternately)
     net_peers_set_address(a->peers, 2, "127.0.0.1:9"); /* nobody listens there */
     net_peers_set_second_address(a->peers, 2, b->address);
     send_until_ready();
-    CHECK_EQ(status_of(a, 2).lost, 1);
+    CHECK_EQ(status_of(a, 2).failures, 1);
     CHECK_STR(status_of(a, 2).address, b->address);
     CHECK_STR(status_of(a, 2).reached, b->address);
     /* another second address does not change the address of the open connection */
@@ -674,7 +675,7 @@ TEST(peers_pauses_grow_and_are_random)
         net_peers_set_address(a->peers, 2, "127.0.0.1:9"); /* nobody listens there */
         uint64_t began = env_now(a->env);
         for (unsigned n = 0; n < 6; n++) {
-            while (status_of(a, 2).lost == n) {
+            while (status_of(a, 2).failures == n) {
                 send_to(a, 2, 1);
                 run(ms);
             }

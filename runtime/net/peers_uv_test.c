@@ -82,7 +82,7 @@ TEST(peers_find_a_server_that_comes_back)
     stop_serving(b);
     add_store(a, b);
     send_to(a, 2, 10);
-    WAIT(status_of(a, 2).lost > 0 && a->unreachable[2] == 1);
+    WAIT(status_of(a, 2).failures > 0 && a->unreachable[2] == 1);
     serve(b, usual_limits(), b->address, /* id */ 2, cluster_ours);
     /* After a failed connection attempt, `a` drops messages during its backoff. So send until one arrives. */
     while (b->got[1].count == 0) {

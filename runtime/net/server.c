@@ -334,9 +334,9 @@ static void accepted(void *user, struct env_stream *stream)
 static err_t check_config(const struct net_server_config *config, struct err *e)
 {
     const struct net_limits *l = &config->limits;
-    if (l->frame_max < NET_FRAME_MAX_UNKNOWN || l->frame_max > NET_FRAME_MAX)
+    if (l->frame_max < NET_FRAME_MAX_BEFORE_HELLO || l->frame_max > NET_FRAME_MAX)
         return err_set(e, ERR_INVALID_ARGUMENT, "frame_max is %u; choose %d to %d bytes",
-                       (unsigned)l->frame_max, (int)NET_FRAME_MAX_UNKNOWN, (int)NET_FRAME_MAX);
+                       (unsigned)l->frame_max, (int)NET_FRAME_MAX_BEFORE_HELLO, (int)NET_FRAME_MAX);
     if (l->inflight_bytes_max < l->frame_max)
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "inflight_bytes_max is %llu, less than one frame of frame_max %u bytes",

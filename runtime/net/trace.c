@@ -31,27 +31,29 @@ bool net_trace_is_empty(struct bytes trace)
     return i == trace.len;
 }
 
-bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE])
+bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE_BYTES])
 {
     enum { PARENT = 8, INVALID_VERSION = 0xff };
-    uint8_t version, trace[NET_TRACE], parent[PARENT], flags;
+    uint8_t version, trace[NET_TRACE_BYTES], parent[PARENT], flags;
     const char *at = traceparent;
-    if (!take_hex(&at, 1, &version) || *at++ != '-' || !take_hex(&at, NET_TRACE, trace) ||
+    if (!take_hex(&at, 1, &version) || *at++ != '-' || !take_hex(&at, NET_TRACE_BYTES, trace) ||
         *at++ != '-' || !take_hex(&at, PARENT, parent) || *at++ != '-' || !take_hex(&at, 1, &flags))
         return false;
     /* Version 00 must end after the flags. A later version may continue with "-" and more fields. */
     if (version == INVALID_VERSION || (*at != '\0' && (version == 0 || *at != '-')))
         return false;
-    if (net_trace_is_empty(bytes_from(trace, NET_TRACE)) ||
+    if (net_trace_is_empty(bytes_from(trace, NET_TRACE_BYTES)) ||
         net_trace_is_empty(bytes_from(parent, PARENT)))
         return false;
-    memcpy(ret, trace, NET_TRACE);
+    memcpy(ret, trace, NET_TRACE_BYTES);
     return true;
 }
 
 void net_trace_print(struct bytes trace, char ret[NET_TRACE_TEXT])
 {
-    size_t n = net_trace_is_empty(trace) ? 0 : trace.len < NET_TRACE ? trace.len : NET_TRACE;
+    size_t n = net_trace_is_empty(trace)     ? 0
+               : trace.len < NET_TRACE_BYTES ? trace.len
+                                             : NET_TRACE_BYTES;
     ret[0] = '\0';
     for (size_t i = 0; i < n; i++)
         snprintf(ret + 2 * i, 3, "%02x", trace.data[i]);

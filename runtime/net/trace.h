@@ -7,12 +7,12 @@
 
 #include "base/buf.h"
 
-enum { NET_TRACE = 16, NET_TRACE_TEXT = 2 * NET_TRACE + 1 };
+enum { NET_TRACE_BYTES = 16, NET_TRACE_TEXT = 2 * NET_TRACE_BYTES + 1 };
 
 /* Reads the trace id from the value of an HTTP header `traceparent`: "00-TRACE-PARENT-FLAGS", with 32, 16 and 2
  * lower-case hexadecimal digits. Returns false, and leaves `ret` unchanged, if the value is malformed, or if TRACE or
  * PARENT is 0. */
-bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE]);
+bool net_trace_read(const char *traceparent, uint8_t ret[NET_TRACE_BYTES]);
 /* Returns true if there is no trace id: `trace` is empty, or all its bytes are 0. */
 bool net_trace_is_empty(struct bytes trace);
 /* Sets `ret` to the trace id as 32 hexadecimal digits, or to "" if there is none. */

@@ -4,7 +4,7 @@
 static const char *parsed(const char *traceparent)
 {
     static char text[NET_TRACE_TEXT];
-    uint8_t trace[NET_TRACE] = { 0 };
+    uint8_t trace[NET_TRACE_BYTES] = { 0 };
     bool is_read = net_trace_read(traceparent, trace);
     net_trace_print(bytes_from(trace, sizeof trace), text);
     return is_read ? text : "malformed";
@@ -41,7 +41,7 @@ TEST(trace_ids_are_read_as_w3c_says)
 TEST(trace_an_id_of_zeros_is_none)
 {
     char text[NET_TRACE_TEXT] = "?";
-    net_trace_print(bytes_from("\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", NET_TRACE), text);
+    net_trace_print(bytes_from("\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", NET_TRACE_BYTES), text);
     CHECK_STR(text, "");
     net_trace_print((struct bytes){ 0 }, text);
     CHECK_STR(text, "");

@@ -15,7 +15,8 @@ add_layer(node USES base assert eventual env proto raft mvcc catalog storage net
           commands/admin.c commands/cluster.c commands/cluster_changes.c commands/cluster_overview.c
           commands/cluster_queries.c commands/key_commands.c commands/node_info.c commands/recover_commands.c
           commands/script_api.c commands/script_assertions.c
-          eventual/eventual.c eventual/function.c eventual/join.c eventual/merge.c eventual/read.c eventual/send.c
+          eventual/eventual.c eventual/function.c eventual/leader_merge.c eventual/merge.c
+          eventual/read.c eventual/send.c
           eventual/stamp.c eventual/write.c
           hashed/hashed.c hashed/page.c hashed/scan.c hashed/write.c
           kv/backend.c kv/batch.c kv/forward.c kv/kv.c kv/route.c kv/scan.c

@@ -74,8 +74,8 @@ static err_t file_size(struct env *env, const char *path, uint64_t *ret, struct 
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
-void node_ballast_keep(struct env *env, struct logger *log, const char *data_dir, uint64_t bytes,
-                       uint32_t reserve_percent)
+void node_ballast_ensure(struct env *env, struct logger *log, const char *data_dir, uint64_t bytes,
+                         uint32_t reserve_percent)
 {
     char path[CONFIG_PATH_MAX + sizeof NODE_BALLAST_NAME + 1];
     struct err e = { 0 };

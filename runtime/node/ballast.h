@@ -18,5 +18,5 @@
 /* Creates or resizes the ballast file. Its size is `bytes`, but at most 1% of the disk. `bytes` 0: removes it. The
  * file is not created or enlarged if less than `reserve_percent` of the disk would stay free. Blocks while it writes;
  * the caller holds the store's lock. A failure is logged, and the node serves without ballast. */
-void node_ballast_keep(struct env *env, struct logger *log, const char *data_dir, uint64_t bytes,
-                       uint32_t reserve_percent);
+void node_ballast_ensure(struct env *env, struct logger *log, const char *data_dir, uint64_t bytes,
+                         uint32_t reserve_percent);

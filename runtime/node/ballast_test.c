@@ -75,14 +75,14 @@ TEST(ballast_reserves_space_and_begins_with_a_note)
     struct fixture f = fixture_new(100000 * KIB);
     struct buf text = { 0 };
     uint64_t before = free_bytes(&f);
-    node_ballast_keep(f.env, NULL, "/store", 600 * KIB + 7, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 600 * KIB + 7, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 600 * KIB + 7);
     CHECK_EQ(before - free_bytes(&f), 600 * KIB + 7);
     CHECK_EQ(sim_disk_read_file(f.disk, PATH, &text), ERR_OK);
     CHECK(memmem(text.data, 60, "holds room in reserve", 21) != NULL);
     buf_free(&text);
     uint64_t effects = sim_disk_effects(f.disk);
-    node_ballast_keep(f.env, NULL, "/store", 600 * KIB + 7, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 600 * KIB + 7, RESERVE_PERCENT);
     /* nothing is written, because the length was right */
     CHECK_EQ(sim_disk_effects(f.disk), effects);
     fixture_free(&f);
@@ -91,7 +91,7 @@ TEST(ballast_reserves_space_and_begins_with_a_note)
 TEST(ballast_is_at_most_a_hundredth_of_the_disk)
 {
     struct fixture f = fixture_new(10000 * KIB);
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 100 * KIB);
     fixture_free(&f);
 }
@@ -101,12 +101,12 @@ TEST(ballast_follows_the_config)
     struct fixture f = fixture_new(100000 * KIB);
     static const uint64_t sizes[] = { 100, 300 * KIB, 20 };
     for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
-        node_ballast_keep(f.env, NULL, "/store", sizes[i], RESERVE_PERCENT);
+        node_ballast_ensure(f.env, NULL, "/store", sizes[i], RESERVE_PERCENT);
         CHECK_EQ(ballast_size(&f), sizes[i]);
     }
-    node_ballast_keep(f.env, NULL, "/store", 0, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 0, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), -1);
-    node_ballast_keep(f.env, NULL, "/store", 0, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 0, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), -1);
     fixture_free(&f);
 }
@@ -116,23 +116,23 @@ TEST(ballast_follows_the_config)
 TEST(ballast_is_not_made_on_a_disk_without_room)
 {
     struct fixture f = fixture_new(1000 * KIB); /* the ballast has 10 KiB, the reserve is 50 KiB */
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 10 * KIB);
     set_other_file_size(&f, 990 * KIB);
     CHECK_EQ(free_bytes(&f), 0);
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 10 * KIB); /* an existing ballast stays */
     /* the administrator removes it */
     struct err e = { 0 };
     CHECK_OK(env_remove(f.env, PATH, &e), e);
     CHECK_EQ(free_bytes(&f), 10 * KIB);
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), -1);
     set_other_file_size(&f, 941 * KIB); /* one KiB too few: 59 KiB are free, 60 are needed */
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), -1);
     set_other_file_size(&f, 940 * KIB);
-    node_ballast_keep(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", UINT64_MAX, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 10 * KIB);
     fixture_free(&f);
 }
@@ -144,11 +144,11 @@ TEST(ballast_that_cannot_be_written_leaves_nothing_behind)
         struct fixture f = fixture_new(100000 * KIB);
         uint64_t before = free_bytes(&f);
         sim_disk_plan_fault(f.disk, faults[i], "BALLAST", /* nth */ 1);
-        node_ballast_keep(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
+        node_ballast_ensure(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
         CHECK_EQ(sim_disk_fault_count(f.disk, faults[i]), 1);
         CHECK_EQ(ballast_size(&f), -1);
         CHECK_EQ(free_bytes(&f), before);
-        node_ballast_keep(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT); /* the next start */
+        node_ballast_ensure(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT); /* the next start */
         CHECK_EQ(ballast_size(&f), 700 * KIB);
         fixture_free(&f);
     }
@@ -161,9 +161,9 @@ TEST(ballast_that_was_written_in_part_is_completed)
     sim_disk_plan_fault(f.disk, SIM_FAULT_WRITE, "BALLAST", /* nth */ 2);
     /* the node then tries to remove the short file, which fails too */
     sim_disk_plan_fault(f.disk, SIM_FAULT_NAME, "BALLAST", /* nth */ 2);
-    node_ballast_keep(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
     CHECK(ballast_size(&f) > 0 && ballast_size(&f) < 700 * KIB);
-    node_ballast_keep(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
+    node_ballast_ensure(f.env, NULL, "/store", 700 * KIB, RESERVE_PERCENT);
     CHECK_EQ(ballast_size(&f), 700 * KIB);
     fixture_free(&f);
 }

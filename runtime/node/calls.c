@@ -165,7 +165,8 @@ void node_call_refuse(struct node_call *c, err_t rc, const char *message, uint32
         message = why_cut_off;
     /* no leader to name: another error, or the leader is not known, or this gateway reaches no store */
     if (rc != ERR_NOT_LEADER || hint->leader_store == 0 || why_cut_off != NULL) {
-        node_call_fail(c, rc, message, rc == ERR_NOT_LEADER ? NODE_LOST_MS : backoff_ms);
+        node_call_fail(c, rc, message,
+                       rc == ERR_NOT_LEADER ? NODE_NO_LEADER_BACKOFF_MS : backoff_ms);
         return;
     }
     if (c->calls->address_of != NULL)

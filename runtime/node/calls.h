@@ -11,7 +11,8 @@
 #include "monitoring/slow.h"
 
 enum { NODE_METHODS_MAX = 64, NODE_CODES = 64 };
-enum { NODE_LOST_MS = 50 }; /* suggested pause before a retry while the leader is not known */
+/* Suggested pause before a retry while the leader is not known. */
+enum { NODE_NO_LEADER_BACKOFF_MS = 50 };
 
 struct node_call;
 struct node_method {

@@ -109,7 +109,7 @@ TEST(an_unknown_leader_comes_with_a_pause)
     CHECK(r != NULL && r->status != NULL);
     CHECK_EQ(r->status->code, ERR_NOT_LEADER);
     CHECK_EQ(r->status->detail_case, FLOTILLA__KV__STATUS__DETAIL_BACKOFF_MS);
-    CHECK_EQ(r->status->backoff_ms, NODE_LOST_MS);
+    CHECK_EQ(r->status->backoff_ms, NODE_NO_LEADER_BACKOFF_MS);
     flotilla__kv__raw_put_response__free_unpacked(r, NULL);
     buf_free(&net.reply);
 }
@@ -162,7 +162,7 @@ TEST(calls_remember_slow_requests_of_clients)
     struct node_calls calls = { .env = &env };
     struct net_call client = { .method = NET_RAW_PUT }, store = { .store = 2 },
                     admin = { .method = NET_ADMIN };
-    const uint8_t trace[NET_TRACE] = { 0x4b, 0xf9 };
+    const uint8_t trace[NET_TRACE_BYTES] = { 0x4b, 0xf9 };
     (void)node_calls_add(&calls, "RawPut");
     pb_append_u64(&client.body, 2, 1);            /* namespace id */
     pb_append_bytes(&client.body, 3, BYTES("k")); /* key */

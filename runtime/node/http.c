@@ -40,7 +40,7 @@ static enum MHD_Result answer_with_headers(struct MHD_Connection *c, unsigned co
     struct MHD_Response *r = MHD_create_response_from_buffer(text.len, data, MHD_RESPMEM_MUST_COPY);
     if (r == NULL)
         return MHD_NO;
-    if (http_conn_of(c)->http->conn_count > CROWDED)
+    if (http_conn_of(c)->http->conn_count > KEEP_ALIVE_MAX)
         MHD_add_response_header(r, "Connection", "close");
     if (code == MHD_HTTP_UNAUTHORIZED)
         MHD_add_response_header(r, "WWW-Authenticate",
@@ -89,7 +89,7 @@ static enum MHD_Result answer_refusal(const struct http_call *call)
  *
  * The web page and assertions: only the node's own names are allowed. Otherwise a foreign page could read keys and
  * assertions, and add assertions. In a browser on this machine it would even count as a local client, and so bypass
- * node_access_check_http().
+ * node_access_check_remote_http().
  *
  * Metrics: every name is allowed. They contain no keys, and a proxy on this machine may pass on any name. */
 static bool is_name_allowed(const struct node_http *h, struct MHD_Connection *c,

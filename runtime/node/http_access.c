@@ -96,7 +96,7 @@ err_t http_access_check(struct node *n, const struct http_caller *caller, enum h
 
 /* ---- Plain HTTP --------------------------------------------------------------------------- */
 
-err_t node_access_check_http(const struct node *n, struct err *e)
+err_t node_access_check_remote_http(const struct node *n, struct err *e)
 {
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     if (m->users.count > 0)

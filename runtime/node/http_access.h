@@ -44,4 +44,4 @@ MUST_USE err_t http_access_check(struct node *n, const struct http_caller *calle
 
 /* Checks whether a client on another machine may use assertions over plain HTTP: only if allow_remote is set and there
  * are no users. */
-err_t node_access_check_http(const struct node *n, struct err *e);
+err_t node_access_check_remote_http(const struct node *n, struct err *e);

@@ -177,7 +177,7 @@ static void post(struct http_call *call)
  * reserved, one query runs even if it needs more than the limit. The caller holds the lock. */
 static void post_queued(struct node_http *h)
 {
-    list_for_each(link, &h->asked) {
+    list_for_each(link, &h->suspended) {
         struct http_call *call = container_of(link, struct http_call, link);
         if (call->state != QUEUED)
             continue;
@@ -212,14 +212,14 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     env_lock_enter(h->lock);
     if (h->closing || h->shared->ask == NULL)
         why = "the node is starting, or stopping";
-    else if (h->asked_count == ASKED_MAX)
+    else if (h->suspended_count == SUSPENDED_MAX)
         why = "too many requests are running: try again soon";
     if (why == NULL) {
         call->state = state;
         call->suspended_at = env_now(h->env);
         call->job.done = run_on_loop;
-        list_push_back(&h->asked, &call->link);
-        h->asked_count++;
+        list_push_back(&h->suspended, &call->link);
+        h->suspended_count++;
         http_conn_of(call->connection)->state = SUSPENDED;
         MHD_suspend_connection(call->connection);
         if (state == QUEUED)
@@ -233,12 +233,12 @@ static bool suspend(struct http_call *call, enum http_call_state state,
     return why == NULL;
 }
 
-/* Removes a call from h->asked, and lets the HTTP thread continue with it. The caller holds the lock. */
+/* Removes a call from h->suspended, and lets the HTTP thread continue with it. The caller holds the lock. */
 static void resume(struct node_http *h, struct http_call *call)
 {
     call->state = call->state == CHECKING ? GATHERING : ANSWERED;
     list_remove(&call->link);
-    h->asked_count--;
+    h->suspended_count--;
     MHD_resume_connection(call->connection);
 }
 
@@ -259,7 +259,7 @@ static void hand_back(struct http_call *call, unsigned code, err_t rc, const cha
 void http_calls_expire(struct node_http *h)
 {
     uint64_t now = env_now(h->env);
-    for (struct list *link = h->asked.next, *next; link != &h->asked; link = next) {
+    for (struct list *link = h->suspended.next, *next; link != &h->suspended; link = next) {
         struct http_call *call = container_of(link, struct http_call, link);
         next = link->next;
         if (call->state != QUEUED || now - call->suspended_at < QUEUED_MAX_NS)
@@ -302,7 +302,7 @@ static err_t check_access(const struct http_call *call, struct err *e)
     struct storage_namespace ns;
     if (call->is_encrypted)
         return http_access_check(n, &call->caller, need_of(call), call->namespace_name, e);
-    err_t rc = needs_rights(call) ? node_access_check_http(n, e) : ERR_OK;
+    err_t rc = needs_rights(call) ? node_access_check_remote_http(n, e) : ERR_OK;
     if (rc == ERR_OK && call->state == ASKED)
         rc = http_access_find_namespace(n, call->namespace_name, &ns, e);
     return rc;
@@ -400,7 +400,7 @@ void http_call_add_to_body(struct http_call *call, struct bytes part)
 
 struct bytes node_http_trace(const struct http_call *call)
 {
-    return bytes_from(call->trace, call->has_trace ? NET_TRACE : 0);
+    return bytes_from(call->trace, call->has_trace ? NET_TRACE_BYTES : 0);
 }
 
 /* The loop's part of http_call_ask(). admit() checks the rights again: the user or the namespace may have changed while
@@ -460,7 +460,7 @@ void node_http_show(struct node_http *h, enum web_part part, struct value *value
     if (part != WEB_NODE) /* WEB_NODE is the last part of each refresh */
         return;
     env_lock_enter(h->lock);
-    for (struct list *link = h->asked.next, *next; link != &h->asked; link = next) {
+    for (struct list *link = h->suspended.next, *next; link != &h->suspended; link = next) {
         struct http_call *call = container_of(link, struct http_call, link);
         next = link->next;
         if (call->endpoint == HTTP_PAGE && call->state == ASKED)
@@ -473,7 +473,7 @@ void node_http_show(struct node_http *h, enum web_part part, struct value *value
 
 void http_calls_init(struct node_http *h)
 {
-    list_init(&h->asked);
+    list_init(&h->suspended);
     h->shared = calloc(1, sizeof *h->shared);
     if (h->shared == NULL)
         abort(); /* no memory for a small struct */
@@ -485,8 +485,8 @@ void http_calls_stop(struct node_http *h)
     h->shared->closed = true;
     env_lock_enter(h->lock);
     h->closing = true;
-    while (!list_empty(&h->asked)) {
-        struct http_call *call = container_of(h->asked.next, struct http_call, link);
+    while (!list_empty(&h->suspended)) {
+        struct http_call *call = container_of(h->suspended.next, struct http_call, link);
         bool waits_for_retry = env_timer_active(&call->retry);
         env_timer_stop(h->env, &call->retry);
         refuse(call, MHD_HTTP_SERVICE_UNAVAILABLE, ERR_UNAVAILABLE, "the node is stopping");

@@ -107,7 +107,7 @@ static struct http_conn *conn_new(struct node_http *h, struct MHD_Connection *c)
         (conn->tunnel = http_tunnel_open(h->tunnels, conn->fd)) == NULL)
         shutdown(conn->fd, SHUT_RDWR);
     list_push_back(&h->conns, &conn->link);
-    if (++h->conn_count > KEPT)
+    if (++h->conn_count > EVICT_ABOVE)
         close_another(h);
     return conn;
 }

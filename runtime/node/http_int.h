@@ -16,14 +16,20 @@
 
 /* Limits of connections, chosen so that health probes can always connect.
  * - CONNECTIONS_MAX: libmicrohttpd accepts no more than this.
- * - KEPT: above this, a new connection replaces the one that has been idle for the longest time. If none is idle, it
+ * - EVICT_ABOVE: a new connection replaces the one that has been idle for the longest time. If none is idle, it
  *   replaces the oldest one that is not suspended (waiting for the loop).
- * - ASKED_MAX: limit of suspended connections. It is below KEPT, because libmicrohttpd can close them only after their
+ * - SUSPENDED_MAX: is below EVICT_ABOVE, because libmicrohttpd can close suspended connections only after their
  *   response, which takes seconds while a region has no leader.
- * - CROWDED: above this, each connection is closed after its response. Otherwise a client could send its next request
- *   just when its idle connection is being replaced.
+ * - KEEP_ALIVE_MAX: above this, each connection is closed after its response. Otherwise a client could send its next
+ *   request just when its idle connection is being replaced.
  * - TIMEOUT_S: a connection is closed after it was idle for this time. A TLS handshake counts as idle time. */
-enum { CONNECTIONS_MAX = 160, KEPT = 128, ASKED_MAX = 96, CROWDED = 64, TIMEOUT_S = 10 };
+enum {
+    CONNECTIONS_MAX = 160,
+    EVICT_ABOVE = 128,
+    SUSPENDED_MAX = 96,
+    KEEP_ALIVE_MAX = 64,
+    TIMEOUT_S = 10
+};
 
 struct node_http {
     struct env *env;
@@ -44,8 +50,8 @@ struct node_http {
     struct node_http_pages pages; /* does not change */
     struct env_lock *lock;        /* protects the fields below */
     struct buf metrics;
-    struct list asked; /* struct http_call: those that are suspended */
-    unsigned asked_count;
+    struct list suspended; /* struct http_call */
+    unsigned suspended_count;
     struct {
         uint64_t max, reserved;
         uint64_t per_query; /* what a query reserves while it runs */
@@ -112,7 +118,7 @@ struct http_call {
     struct MHD_Connection *connection;
 
     /* written under http->lock */
-    struct list link; /* in http->asked */
+    struct list link; /* in http->suspended */
     enum http_call_state state;
     uint64_t suspended_at;   /* env_now() */
     uint64_t reserved_bytes; /* its part of http->memory.reserved */
@@ -129,7 +135,7 @@ struct http_call {
     char namespace_name[80];
     bool too_long; /* the body is longer than BODY_MAX */
     bool has_trace;
-    uint8_t trace[NET_TRACE]; /* the trace id in the header `traceparent` */
+    uint8_t trace[NET_TRACE_BYTES]; /* the trace id in the header `traceparent` */
 
     bool is_local, is_encrypted;
     bool was_checked;       /* http_call_check() was called */

@@ -24,7 +24,7 @@
 enum {
     BUFFER_BYTES = 32 << 10,
     /* If there are more tunnels, the oldest draining ones are closed, although their clients may lose a response.
-     * The value is above KEPT (http_int.h), because all connections that the server keeps may drain at once. */
+     * The value is above EVICT_ABOVE (http_int.h), because all connections that the server keeps may drain at once. */
     TUNNELS_KEPT = 160,
     /* http_tunnel_open() refuses more. This is only reached if the loop hangs, and so closes no tunnels. */
     TUNNELS_MAX = 192,

@@ -34,7 +34,7 @@ static struct fixture fixture_new(void)
                                        .key = d.node,
                                        .authority = d.authority,
                                        .data_dir = dir,
-                                       .name = "127.0.0.1:7700" };
+                                       .address = "127.0.0.1:7700" };
     CHECK_OK(tls_open(env, /* log */ NULL, &config, &f.tls, &e), e);
     f.tunnels = http_tunnel_set_new(env, f.tls);
     free(dir);

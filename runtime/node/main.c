@@ -348,10 +348,10 @@ static err_t open_tls(struct process *p, struct err *e)
         .authority = c->tls.ca_file,
         .allow_plain = c->allow_remote && p->token == NULL, /* tokens are only sent encrypted */
         .data_dir = p->renews_certificates ? c->data_dir : NULL,
-        .name = name,
+        .address = name,
         .fingerprint = p->token != NULL ? p->token->fingerprint : NULL,
-        .revoked = c->tls.crl_file,
-        .revoked_copy = revoked_copy,
+        .crl_path = c->tls.crl_file,
+        .crl_copy_path = revoked_copy,
     };
     rc = tls_open(p->env, p->log, &config, &p->tls, e);
     if (rc != ERR_OK)

@@ -191,7 +191,7 @@ void node_stop_gracefully(struct node *n)
 
 bool node_starts_again(const struct node *n)
 {
-    return n->recovers && n->state != NODE_FAILED;
+    return n->restarts_to_recover && n->state != NODE_FAILED;
 }
 
 static void reloaded(void *user, err_t rc, const char *message, bool changed)
@@ -239,7 +239,7 @@ static void publish_fired(struct env_timer *timer)
     count_region_problems(n);
     if (n->http != NULL) {
         char not_ready[512];
-        node_not_ready(n, not_ready, sizeof not_ready);
+        node_why_not_ready(n, not_ready, sizeof not_ready);
         buf_clear(&n->metrics_text);
         node_metrics_text(n, &n->metrics_text);
         node_http_publish(n->http, &n->metrics_text, not_ready);
@@ -433,24 +433,24 @@ static uint64_t hlc_for_new_client(void *user)
                                          : region_hlc_certain(n->regions);
 }
 
-/* Sets n->advertised, at which other nodes connect, and n->numeric, the same with an IP address, for clients. Uses the
- * advertised address of the config. If the config has none, uses the address on which the node listens. */
+/* Sets n->advertised, at which other nodes connect, and n->advertised_ip, the same with an IP address, for clients.
+ * Uses the advertised address of the config. If the config has none, uses the address on which the node listens. */
 static void advertise(struct node *n)
 {
     const char *configured = config_advertised_address(&n->config);
     const char *address = configured != NULL ? configured : n->address;
     struct err e = { 0 };
     snprintf(n->advertised, sizeof n->advertised, "%s", address);
-    snprintf(n->numeric, sizeof n->numeric, "%s", address);
-    if (n->options.numeric != NULL && n->options.numeric(address, n->numeric, &e) != ERR_OK) {
-        n->numeric[0] = 0;
+    snprintf(n->advertised_ip, sizeof n->advertised_ip, "%s", address);
+    if (n->options.numeric != NULL && n->options.numeric(address, n->advertised_ip, &e) != ERR_OK) {
+        n->advertised_ip[0] = 0;
         logger_warn(
             n->log,
             "could not resolve this node's advertised address: clients are not directed to it",
             logger_err(&e));
     }
     if (config_is_any_address(address)) {
-        snprintf(n->advertised, sizeof n->advertised, "%s", n->numeric);
+        snprintf(n->advertised, sizeof n->advertised, "%s", n->advertised_ip);
         logger_info(
             n->log,
             "advertising the first address of this machine: set advertise_address if other nodes "
@@ -632,9 +632,9 @@ static err_t open_all(struct node *n, enum node_exit *code, struct err *e)
             "drain and remove that first; or give the gateway a directory of its own",
             n->config.data_dir, (unsigned long long)region_stats(n->regions)->regions);
     }
-    node_ballast_keep(n->env, n->log, n->config.data_dir,
-                      gateway ? 0 : n->config.storage.ballast_bytes,
-                      n->config.storage.disk_reserve_percent);
+    node_ballast_ensure(n->env, n->log, n->config.data_dir,
+                        gateway ? 0 : n->config.storage.ballast_bytes,
+                        n->config.storage.disk_reserve_percent);
     make_handlers(n);
     if ((rc = open_server(n, e)) != ERR_OK) {
         *code = listen_exit_code(rc);
@@ -675,7 +675,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
     n->env = options->env;
     n->log = options->log;
     n->opened = env_now(n->env);
-    list_init(&n->requests);
+    list_init(&n->forwarded);
     list_init(&n->waiting_steps);
     n->drain_timer.fire = drain_timer_fired;
     n->publish_timer.fire = publish_fired;

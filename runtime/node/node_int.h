@@ -61,9 +61,9 @@ struct node {
     bool disk_hangs; /* a sync of the log takes too long */
     bool removed;    /* the cluster has removed this store: the node ends with NODE_EXIT_STORE */
 
-    struct buf recovery; /* the plan from the command recover.plan (recover_commands.h) */
-    bool recovers;       /* the node starts again to carry out this plan */
-    bool awaits_restart; /* it has received a plan after which all stores start again */
+    struct buf recovery;      /* the plan from the command recover.plan (recover_commands.h) */
+    bool restarts_to_recover; /* the node starts again to carry out this plan */
+    bool awaits_restart;      /* it has received a plan after which all stores start again */
 
     struct storage *store;
     struct net_peers *peers; /* connections to other stores */
@@ -95,8 +95,8 @@ struct node {
     struct node_routes *routes;
     struct node_users *users; /* commands that change users, on the PD leader */
     struct node_audit *audit;
-    struct list requests;  /* commands that were forwarded to another store (cluster.c) */
-    bool requests_stopped; /* nothing is forwarded any more */
+    struct list forwarded;   /* commands that were forwarded to another store (cluster.c) */
+    bool forwarding_stopped; /* nothing is forwarded any more */
     /* commands that wait until their change of a region is done (cluster.c) */
     struct list waiting_steps;
     struct node_console *console;
@@ -107,8 +107,9 @@ struct node {
     char address[CONFIG_ADDRESS_MAX]; /* the bound address; stays valid when the server is closed */
     char advertised[CONFIG_ADDRESS_MAX]; /* where other stores connect; may have a host name */
     /* `advertised` with an IP address instead of the host name, for clients; "": the name cannot be resolved */
-    char numeric[128];
-    char cut_off[400]; /* the last result of calls.cut_off(): why a gateway reaches no store */
+    char advertised_ip[128];
+    /* the last result of calls.cut_off(): why a gateway reaches no store */
+    char cut_off_reason[400];
 
     struct node_handover handover;
     struct env_timer drain_timer, publish_timer, loop_delay_timer;
@@ -121,7 +122,7 @@ struct node {
 
 /* readiness.c */
 /* Writes why the node is not ready; "" if it is ready. If there are several reasons, writes the most important one. */
-void node_not_ready(const struct node *n, char *out, size_t len);
+void node_why_not_ready(const struct node *n, char *out, size_t len);
 /* Sets n->disk_hangs while a sync of the log takes too long. */
 void node_notice_hung_disk(struct node *n);
 

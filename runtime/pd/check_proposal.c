@@ -325,7 +325,7 @@ static err_t check_region(const struct pd_region_view *r, const struct pd_propos
         return ERR_OK;
     if (r->busy)
         return err_set(e, ERR_SERVER_IS_BUSY, "a step of the region is under way: wait for it");
-    if (r->leader_store == 0 || r->reported_ms > PD_REPORT_AGE_MAX_MS)
+    if (r->leader_store == 0 || r->report_age_ms > PD_REPORT_AGE_MAX_MS)
         return err_set(e, ERR_UNAVAILABLE, "the region has no known leader: try again soon");
     return ERR_OK;
 }

@@ -104,7 +104,7 @@ TEST(check_refuses_proposals_without_region_reason_or_epoch)
     r.busy = true;
     expect(&r, p, ERR_SERVER_IS_BUSY, "under way");
     r = fresh_region();
-    r.reported_ms = PD_REPORT_AGE_MAX_MS + 1;
+    r.report_age_ms = PD_REPORT_AGE_MAX_MS + 1;
     expect(&r, p, ERR_UNAVAILABLE, "no known leader");
     r = fresh_region();
     expect(&r, proposal(PD_MERGE, NO_STORE, NO_STORE), ERR_OK, "");

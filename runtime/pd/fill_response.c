@@ -80,7 +80,7 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
                          struct pd_response *response, struct buf *out)
 {
     struct bytes snapshot = buf_bytes(&pd->snapshot);
-    bool accepts_parts = store_cursor->part_next != 0;
+    bool accepts_parts = store_cursor->part_bytes_plus_one != 0;
     struct pd_snapshot_part part = { .version = pd->snapshot_identity.version,
                                      .size = snapshot.len };
     /* if the snapshot is older than the catalog, the store also needs the deltas that follow it */
@@ -96,10 +96,11 @@ static void put_snapshot(struct pd *pd, const struct pd_cursor *store_cursor,
                     logger_u64("bytes", snapshot.len));
         return;
     }
-    /* If the store is receiving this same snapshot, continue after the `part_next` - 1 bytes that it has. Otherwise
-     * begin at offset 0. */
-    if (store_cursor->part_version == part.version && store_cursor->part_next - 1 < snapshot.len)
-        part.offset = store_cursor->part_next - 1;
+    /* If the store is receiving this same snapshot, continue after the `part_bytes_plus_one` - 1 bytes that it has.
+     * Otherwise begin at offset 0. */
+    if (store_cursor->part_version == part.version &&
+        store_cursor->part_bytes_plus_one - 1 < snapshot.len)
+        part.offset = store_cursor->part_bytes_plus_one - 1;
     part.bytes = bytes_from(snapshot.data + part.offset, snapshot.len - part.offset);
     if (part.bytes.len > part_bytes(pd)) {
         part.bytes.len = part_bytes(pd);

@@ -20,7 +20,7 @@ void pd_cursor_put(struct buf *out, uint32_t number, const struct pd_cursor *c)
         pb_append_bytes(&body, 7, hash);
     }
     pb_append_u64(&body, 8, c->part_version);
-    pb_append_u64(&body, 9, c->part_next);
+    pb_append_u64(&body, 9, c->part_bytes_plus_one);
     pb_append_fixed64(&body, 10, c->users);
     pb_append_fixed64(&body, 11, c->revoked);
     pb_append_item(out, number, buf_bytes(&body));
@@ -51,7 +51,7 @@ err_t pd_cursor_read(struct bytes in, struct pd_cursor *ret, struct err *e)
         else if (f.number == 8 && f.type == PB_VARINT)
             c.part_version = f.value;
         else if (f.number == 9 && f.type == PB_VARINT)
-            c.part_next = f.value;
+            c.part_bytes_plus_one = f.value;
         else if (f.number == 10 && f.type == PB_FIXED64)
             c.users = f.value;
         else if (f.number == 11 && f.type == PB_FIXED64)

@@ -21,7 +21,7 @@ struct pd_cursor {
     struct catalog_identity catalog;
     uint64_t part_version; /* of the catalog snapshot that the store is receiving in parts */
     /* how many bytes of that snapshot the store has, plus one; 0: the store cannot receive parts */
-    uint64_t part_next;
+    uint64_t part_bytes_plus_one;
     /* Version of the list of users (pd_users_put_if_changed()). In a heartbeat 0 means that the store has not received
      * the list yet; in a response, that the PD leader runs an earlier version, which has no users. */
     uint64_t users;

@@ -43,7 +43,7 @@ struct pd_cursor pd_metadata_cursor(const struct pd_metadata *m)
     struct pd_cursor c = m->cursor;
     catalog_engine_identity(m->catalog, &c.catalog);
     c.part_version = m->parts_version;
-    c.part_next = m->parts.len + 1; /* plus 1, because 0 means "cannot receive parts" */
+    c.part_bytes_plus_one = m->parts.len + 1; /* plus 1, because 0 means "cannot receive parts" */
     c.revoked = m->revoked.version;
     return c;
 }

@@ -113,14 +113,14 @@ static err_t load_replicas(void *user, uint64_t id, struct bytes value, struct e
 static err_t load_rows(struct pd *pd, struct err *e)
 {
     const struct mvcc *rows = pd->system.rows;
-    err_t rc = pd_rows_each(rows, PD_ROW_NUMBERS, load_id_bound, pd, e);
+    err_t rc = pd_rows_each(rows, PD_ROW_ID_BOUND, load_id_bound, pd, e);
     if (rc == ERR_OK)
         rc = pd_version_load(pd, e);
     if (rc == ERR_OK)
         rc = pd_rows_each(rows, PD_ROW_STORE, load_store, pd, e);
     if (rc == ERR_OK)
         rc = pd_rows_each(rows, PD_ROW_REGION, load_region, pd, e);
-    pd_regions_restored(&pd->regions);
+    pd_regions_build_index(&pd->regions);
     if (rc == ERR_OK)
         rc = pd_rows_each(rows, PD_ROW_DIRECTIVE, load_directive, pd, e);
     if (rc == ERR_OK)

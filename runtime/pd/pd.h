@@ -84,10 +84,10 @@ void pd_put_stores(const struct pd *pd, uint32_t number, struct buf *out);
 /* These functions return ERR_NOT_LEADER if another store is the PD leader. A change is durable after pd_wait(). A token
  * is for one new node: only the same request may use it again, as after a lost response.
  *
- *   `secret`    hash of the token's secret
- *   `key`       hash of the new node's request, which has the node's public key
- *   `authority` fingerprint of the authority that signs certificates now. Replacing the authority invalidates
- *               all tokens, because somebody who had its private key may have made them */
+ *   `secret_hash`   hash of the token's secret
+ *   `request_hash`  hash of the new node's request, which has the node's public key
+ *   `authority`     fingerprint of the authority that signs certificates now. Replacing the authority invalidates
+ *                   all tokens, because somebody who had its private key may have made them */
 
 /* Adds a token that expires after `ttl_ms`, and sets `expires_ms` to that time on the hybrid logical clock. `gateway`:
  * only a gateway can join with it. ERR_RESOURCE_EXHAUSTED: there are too many tokens. */
@@ -95,15 +95,15 @@ MUST_USE err_t pd_token_add(struct pd *pd, const struct digest *secret,
                             const struct digest *authority, bool gateway, uint64_t ttl_ms,
                             uint64_t *expires_ms, struct err *e);
 /* Checks whether a node may join with the token. `gateway`: the node is a gateway. ERR_PERMISSION_DENIED: the token is
- * unknown, expired, only for gateways, or was used with another key; the text says which. */
-MUST_USE err_t pd_token_check(struct pd *pd, const struct digest *secret, const struct digest *key,
-                              bool gateway, struct err *e);
+ * unknown, expired, only for gateways, or was used by another request; the text says which. */
+MUST_USE err_t pd_token_check(struct pd *pd, const struct digest *secret_hash,
+                              const struct digest *request_hash, bool gateway, struct err *e);
 /* Checks the token, and allocates the id of the new node. If the same request comes again, it gets the same id. Errors:
  * those of pd_token_check() and of pd_allocate_store_id(); ERR_PERMISSION_DENIED also if the token was made for another
  * authority. */
-MUST_USE err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct digest *key,
-                            const struct digest *authority, bool gateway, uint32_t version,
-                            uint64_t *store_id, struct err *e);
+MUST_USE err_t pd_token_use(struct pd *pd, const struct digest *secret_hash,
+                            const struct digest *request_hash, const struct digest *authority,
+                            bool gateway, uint32_t version, uint64_t *store_id, struct err *e);
 
 /* ---- Revoked certificates (revoked.h) ------------------------------------------------------ */
 

@@ -71,7 +71,7 @@ static void add_progress(struct pd_region_view *r, const struct pd_directive *di
         r->busy || running != NULL || (directive != NULL && directive->state == PD_DIRECTIVE_NEW);
 }
 
-/* Returns the view of a region, without its directive and operator. Stores report only changes, so `reported_ms`
+/* Returns the view of a region, without its directive and operator. Stores report only changes, so `report_age_ms`
  * counts from the last heartbeat of the leader's store, not from the region's last report. */
 static struct pd_region_view view_without_progress(const struct pd *pd, const struct pd_region *r,
                                                    uint64_t now)
@@ -79,7 +79,7 @@ static struct pd_region_view view_without_progress(const struct pd *pd, const st
     struct pd_region_view view = pd_regions_view(r, now);
     const struct pd_store_status *leader = pd_stores_find(&pd->stores, view.leader_store);
     if (leader != NULL)
-        view.reported_ms = (now - leader->last_heartbeat) / PD_MS;
+        view.report_age_ms = (now - leader->last_heartbeat) / PD_MS;
     pd_replicas_of_region(&pd->replicas, pd->config.repair.replicas, &view);
     return view;
 }

@@ -48,7 +48,7 @@ struct pd_region_view {
     size_t peer_count;
     /* time since the region was created or split, as far as this PD leader knows; an aborted merge resets it to 0 */
     uint64_t age_ms;
-    uint64_t reported_ms; /* since the last heartbeat of its leader's store */
+    uint64_t report_age_ms; /* since the last heartbeat of its leader's store */
     /* The region's directive moves a replica from store `from` to store `to`. If `from` is 0, it only adds a replica.
      * If `to` is 0, it only removes one. If both are 0, the region has no directive. */
     uint64_t from, to;

@@ -425,7 +425,7 @@ static void resolve_overlap(struct pd_regions *t, struct pd_region *loser,
 /* Fills `items` with the restored regions that cover the key space. Sorts all regions by start key, then goes through
  * them once, and moves those that keep their range to the beginning of `items`. Where two regions overlap, the one with
  * the greater version keeps its range. */
-void pd_regions_restored(struct pd_regions *t)
+void pd_regions_build_index(struct pd_regions *t)
 {
     size_t count = 0;
     t->cap = t->by_id.count;
@@ -507,7 +507,7 @@ struct pd_region_view pd_regions_view(const struct pd_region *r, uint64_t now)
     view.reads_per_s += former_leaders_reads(r, now);
     view.cooldown_ms = pd_regions_cooldown_ms(r, now);
     view.age_ms = (now - r->created) / MS;
-    view.reported_ms = (now - r->last_report) / MS;
+    view.report_age_ms = (now - r->last_report) / MS;
     return view;
 }
 

@@ -83,9 +83,9 @@ enum pd_report_effect {
 enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struct pd_report *report,
                                                uint64_t now);
 /* Adds a region from its row. Of `report`, only the region's id, epoch, range and peers are set. After the last region,
- * pd_regions_restored() finds out which regions cover the key space. */
+ * pd_regions_build_index() finds out which regions cover the key space. */
 void pd_regions_restore(struct pd_regions *t, const struct pd_report *report, uint64_t now);
-void pd_regions_restored(struct pd_regions *t);
+void pd_regions_build_index(struct pd_regions *t);
 /* Records that an administrator has moved a replica or the leader. The region's row keeps this for the next PD
  * leader. */
 void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now);

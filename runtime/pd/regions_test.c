@@ -250,7 +250,7 @@ TEST(regions_a_new_pd_leader_starts_from_the_saved_rows)
         pd_regions_init(&t, 1);
         pd_regions_restore(&t, right_first ? &right : &whole, /* now */ 5);
         pd_regions_restore(&t, right_first ? &whole : &right, /* now */ 5);
-        pd_regions_restored(&t);
+        pd_regions_build_index(&t);
         check_table(&t);
         CHECK_EQ(t.count, 1); /* the row of region 1 is from before the split */
         CHECK_EQ(t.unsaved, 0);
@@ -317,7 +317,7 @@ TEST(regions_any_order_of_reports_ends_with_the_newest)
             if (id == 1 || prng_chance(&p, 9, 10))
                 pd_regions_restore(&t, row, /* now */ 5);
         }
-        pd_regions_restored(&t);
+        pd_regions_build_index(&t);
         check_table(&t);
         for (size_t i = 0; i < count; i++)
             (void)handle_report(&t, newest[i]);

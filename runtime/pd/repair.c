@@ -195,8 +195,8 @@ static bool next_target_step(const struct pd_view *view, const struct pd_region_
  * cancelled: it makes no progress, but counts against the limit of concurrent moves (PD_STORE_MOVES_MAX). */
 static bool is_stuck(const struct pd_region_view *r, const struct pd_repair_config *config)
 {
-    return (r->from != 0 || r->to != 0) && r->reported_ms > PD_REPORT_AGE_MAX_MS &&
-           r->reported_ms >= config->down_ms;
+    return (r->from != 0 || r->to != 0) && r->report_age_ms > PD_REPORT_AGE_MAX_MS &&
+           r->report_age_ms >= config->down_ms;
 }
 
 bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
@@ -207,7 +207,7 @@ bool pd_repair_step(const struct pd_view *view, const struct pd_region_view *r,
     if (is_stuck(r, config)) {
         *ret = make_proposal(r, PD_CANCEL, NO_STORE, NO_STORE);
         snprintf(ret->reason, sizeof ret->reason, "its leader does not report for %llu s",
-                 ID(r->reported_ms / 1000));
+                 ID(r->report_age_ms / 1000));
         return true;
     }
     if (r->to != 0 && (target_peer == NULL || target_peer->learner))
@@ -333,7 +333,7 @@ size_t pd_repair(const struct pd_view *view, struct pd_store_view *stores,
     size_t n = 0;
     for (size_t i = 0; i < view->region_count && n < max; i++) {
         const struct pd_region_view *r = &view->regions[i];
-        bool has_leader = r->leader_store != 0 && r->reported_ms <= PD_REPORT_AGE_MAX_MS;
+        bool has_leader = r->leader_store != 0 && r->report_age_ms <= PD_REPORT_AGE_MAX_MS;
         if (r->busy || (!has_leader && !is_stuck(r, config)))
             continue;
         /* a region with a directive gets its next step */

@@ -286,9 +286,9 @@ TEST(repair_gives_up_directives_of_regions_without_a_leader)
     /* region 1 has a directive and no leader; its last report is 1 ms younger than down_ms */
     m->regions[0].from = m->regions[0].peers[1].store;
     m->regions[0].leader_store = 0;
-    m->regions[0].reported_ms = 299999;
+    m->regions[0].report_age_ms = 299999;
     CHECK_EQ(pd_repair(&view, m->stores, &m->config, proposals, PROPOSALS), 0);
-    m->regions[0].reported_ms = 300000;
+    m->regions[0].report_age_ms = 300000;
     CHECK_EQ(pd_repair(&view, m->stores, &m->config, proposals, PROPOSALS), 1);
     CHECK_EQ(proposals[0].kind, PD_CANCEL);
     CHECK_EQ(proposals[0].region_id, 1);

@@ -18,7 +18,7 @@ static struct bytes prefix_of(enum pd_row kind)
 /* Returns true if there is only one row of the kind, whose key has no id. */
 static bool is_single(enum pd_row kind)
 {
-    return kind == PD_ROW_NUMBERS || kind == PD_ROW_VERSION || kind == PD_ROW_USERS ||
+    return kind == PD_ROW_ID_BOUND || kind == PD_ROW_VERSION || kind == PD_ROW_USERS ||
            kind == PD_ROW_AUDIT_LOG || kind == PD_ROW_REVOKED || kind == PD_ROW_REPLICAS;
 }
 

@@ -20,7 +20,7 @@
 #include "mvcc/mvcc.h"
 
 enum pd_row {
-    PD_ROW_NUMBERS,
+    PD_ROW_ID_BOUND,
     PD_ROW_STORE,
     PD_ROW_REGION,
     PD_ROW_DIRECTIVE,

@@ -124,7 +124,7 @@ static void add_id_bound(struct pd *pd, struct pd_rows *rows)
     if (pd->save.ids_end == 0)
         return;
     pb_append_fixed64(&value, 1, pd->save.ids_end);
-    pd_rows_put(rows, PD_ROW_NUMBERS, /* id */ 0, buf_bytes(&value));
+    pd_rows_put(rows, PD_ROW_ID_BOUND, /* id */ 0, buf_bytes(&value));
     buf_free(&value);
 }
 
@@ -290,7 +290,7 @@ static void write_done(struct pd_write *w)
         if (pd->save.ids_end != 0)
             pd_ids_saved(&pd->ids, pd->save.ids_end);
         pd->version.saved = pd->version.writing;
-        if (pd_stores_saved(&pd->stores))
+        if (pd_stores_mark_durable(&pd->stores))
             pd_schedule_plan(pd);
         apply_saved_directives(pd);
         rc = add_to_journal(pd, &w->error);

@@ -89,7 +89,7 @@ err_t pd_store_read(struct bytes in, struct pd_store *ret, struct err *e)
     return ERR_OK;
 }
 
-bool pd_store_equal(const struct pd_store *a, const struct pd_store *b)
+bool pd_store_same_registration(const struct pd_store *a, const struct pd_store *b)
 {
     bool same = strcmp(a->address, b->address) == 0 && a->label_count == b->label_count &&
                 a->gateway == b->gateway && a->starts == b->starts && a->start_id == b->start_id;

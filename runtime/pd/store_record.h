@@ -42,4 +42,4 @@ MUST_USE err_t pd_store_read(struct bytes in, struct pd_store *ret, struct err *
 /* Returns "serve", "drain" or "gone"; static. */
 const char *pd_desired_state_name(enum pd_desired_state state);
 /* Returns true if `starts`, `start_id`, the addresses, the labels and `gateway` are equal. */
-bool pd_store_equal(const struct pd_store *a, const struct pd_store *b);
+bool pd_store_same_registration(const struct pd_store *a, const struct pd_store *b);

@@ -118,7 +118,8 @@ err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_heartbeat 
     if (s == NULL) {
         s = pd_stores_add(t, &store, now);
         s->saved = store.gateway; /* a gateway has no row, so there is nothing to save */
-    } else if (s->store.incarnation != store.incarnation || !pd_store_equal(&s->store, &store)) {
+    } else if (s->store.incarnation != store.incarnation ||
+               !pd_store_same_registration(&s->store, &store)) {
         copy_store(s, &store);
         s->saved = store.gateway;
         t->version++;
@@ -167,7 +168,7 @@ err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id, enum pd_desi
     return ERR_OK;
 }
 
-bool pd_stores_saved(struct pd_stores *t)
+bool pd_stores_mark_durable(struct pd_stores *t)
 {
     bool changed = false;
     for (size_t i = 0; i < t->count; i++) {
@@ -189,7 +190,7 @@ uint64_t pd_stores_silence_ms(const struct pd_store_status *s, uint64_t now)
     return (now - s->last_heartbeat) / MS + (pd_stores_is_up(s, now) ? 0 : s->silent_before_ms);
 }
 
-void pd_stores_save_silence(struct pd_stores *t, uint64_t now, uint64_t enough_ms)
+void pd_stores_mark_silent_unsaved(struct pd_stores *t, uint64_t now, uint64_t enough_ms)
 {
     for (size_t i = 0; i < t->count; i++) {
         struct pd_store_status *s = t->items[i];

@@ -62,14 +62,14 @@ MUST_USE err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id,
                                            enum pd_desired_state state, struct err *e);
 /* Call this after a successful write: the rows of all stores whose `saved` is set are durable. Returns true if the
  * desired state in one of these rows has changed. */
-bool pd_stores_saved(struct pd_stores *t);
+bool pd_stores_mark_durable(struct pd_stores *t);
 bool pd_stores_is_up(const struct pd_store_status *s, uint64_t now);
 /* Returns for how many ms the store has sent no heartbeat. Silence in earlier PD sessions counts only if the store is
  * down: before that, it may just not have found the new PD leader yet. */
 uint64_t pd_stores_silence_ms(const struct pd_store_status *s, uint64_t now);
 /* Marks the rows of stores that are down as unsaved. The next write then records how long they have been silent, for
  * the next PD leader. A row is marked once per PD_DOWN_MS of silence, until the recorded time reaches `enough_ms`. */
-void pd_stores_save_silence(struct pd_stores *t, uint64_t now, uint64_t enough_ms);
+void pd_stores_mark_silent_unsaved(struct pd_stores *t, uint64_t now, uint64_t enough_ms);
 /* Removes gateways without a heartbeat for PD_DOWN_NS. */
 void pd_stores_remove_silent_gateways(struct pd_stores *t, uint64_t now);
 /* Returns the store as policies see it. Valid until the store changes. */

@@ -87,8 +87,8 @@ TEST(stores_state_shows_desired_state_and_liveness)
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_DRAINING, &e), e);
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "up"); /* the desired state is not saved yet */
     s->saved = true;
-    CHECK(pd_stores_saved(&t));
-    CHECK(!pd_stores_saved(&t));
+    CHECK(pd_stores_mark_durable(&t));
+    CHECK(!pd_stores_mark_durable(&t));
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "draining");
     /* a drain can be undone, a removal cannot */
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_SERVING, &e), e);
@@ -99,7 +99,7 @@ TEST(stores_state_shows_desired_state_and_liveness)
     /* heartbeats are accepted until the removal is saved */
     CHECK_OK(pd_stores_handle_heartbeat(&t, &back, SECOND, &e), e);
     s->saved = true;
-    CHECK(pd_stores_saved(&t));
+    CHECK(pd_stores_mark_durable(&t));
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "removed");
     CHECK_EQ(pd_stores_handle_heartbeat(&t, &back, SECOND, &e), ERR_FAILED_PRECONDITION);
     CHECK_CONTAINS(e.msg, "was removed");

@@ -21,7 +21,7 @@ void pd_tokens_free(struct pd_tokens *t)
 struct pd_token *pd_tokens_find(const struct pd_tokens *t, const struct digest *secret)
 {
     for (size_t i = 0; i < t->count; i++)
-        if (digest_equal(&t->items[i].secret, secret) && !t->items[i].removed)
+        if (digest_equal(&t->items[i].secret_hash, secret) && !t->items[i].removed)
             return &t->items[i];
     return NULL;
 }
@@ -59,7 +59,7 @@ err_t pd_tokens_add(struct pd_tokens *t, const struct pd_token *token, uint64_t 
 /* Returns the number in the key of the token's row: the first eight bytes of the hash of its secret. */
 static uint64_t row_id(const struct pd_token *token)
 {
-    return load_u64_be(token->secret.bytes);
+    return load_u64_be(token->secret_hash.bytes);
 }
 
 static void read_digest(struct bytes in, struct digest *ret)
@@ -74,13 +74,13 @@ err_t pd_tokens_load(struct pd_tokens *t, struct bytes row, struct err *e)
     struct pb_field f;
     while (pb_next(&row, &f)) {
         if (f.number == 1 && f.type == PB_BYTES)
-            read_digest(f.bytes, &token.secret);
+            read_digest(f.bytes, &token.secret_hash);
         else if (f.number == 2)
             token.expires_ms = f.value;
         else if (f.number == 3)
             token.store = f.value;
         else if (f.number == 4 && f.type == PB_BYTES)
-            read_digest(f.bytes, &token.key);
+            read_digest(f.bytes, &token.request_hash);
         else if (f.number == 5)
             token.gateway = f.value != 0;
         else if (f.number == 6 && f.type == PB_BYTES)
@@ -112,11 +112,11 @@ void pd_tokens_save(struct pd_tokens *t, struct pd_rows *rows)
         }
         if (!token->saved) {
             buf_clear(&value);
-            pb_append_bytes(&value, 1, bytes_from(token->secret.bytes, DIGEST_SIZE));
+            pb_append_bytes(&value, 1, bytes_from(token->secret_hash.bytes, DIGEST_SIZE));
             pb_append_u64(&value, 2, token->expires_ms);
             pb_append_u64(&value, 3, token->store);
             if (token->store != 0)
-                pb_append_bytes(&value, 4, bytes_from(token->key.bytes, DIGEST_SIZE));
+                pb_append_bytes(&value, 4, bytes_from(token->request_hash.bytes, DIGEST_SIZE));
             if (token->gateway)
                 pb_append_u64(&value, 5, 1);
             pb_append_bytes(&value, 6, bytes_from(token->authority.bytes, DIGEST_SIZE));
@@ -142,28 +142,29 @@ err_t pd_token_add(struct pd *pd, const struct digest *secret, const struct dige
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
     uint64_t now = clock_ms(pd);
-    struct pd_token token = {
-        .secret = *secret, .expires_ms = now + ttl_ms, .authority = *authority, .gateway = gateway
-    };
+    struct pd_token token = { .secret_hash = *secret,
+                              .expires_ms = now + ttl_ms,
+                              .authority = *authority,
+                              .gateway = gateway };
     err_t rc = pd_tokens_add(&pd->tokens, &token, now, e);
     if (rc == ERR_OK)
         *expires_ms = token.expires_ms;
     return rc;
 }
 
-err_t pd_token_check(struct pd *pd, const struct digest *secret, const struct digest *key,
-                     bool gateway, struct err *e)
+err_t pd_token_check(struct pd *pd, const struct digest *secret_hash,
+                     const struct digest *request_hash, bool gateway, struct err *e)
 {
     if (!pd_is_leader(pd))
         return err_set(e, ERR_NOT_LEADER, "another store is the PD leader");
-    const struct pd_token *token = pd_tokens_find(&pd->tokens, secret);
+    const struct pd_token *token = pd_tokens_find(&pd->tokens, secret_hash);
     uint64_t now = clock_ms(pd);
     if (token == NULL)
         return err_set(e, ERR_PERMISSION_DENIED,
                        "this cluster does not know the join token, or it was used or expired more "
                        "than a day ago: make one with flotilla cluster token");
     /* a used token is valid only for a repetition of the request that has used it */
-    if (token->store != 0 && !digest_equal(&token->key, key))
+    if (token->store != 0 && !digest_equal(&token->request_hash, request_hash))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "the join token was used, by store %llu, and works once: make another one "
                        "with flotilla cluster token",
@@ -180,14 +181,14 @@ err_t pd_token_check(struct pd *pd, const struct digest *secret, const struct di
     return ERR_OK;
 }
 
-err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct digest *key,
-                   const struct digest *authority, bool gateway, uint32_t version,
-                   uint64_t *store_id, struct err *e)
+err_t pd_token_use(struct pd *pd, const struct digest *secret_hash,
+                   const struct digest *request_hash, const struct digest *authority, bool gateway,
+                   uint32_t version, uint64_t *store_id, struct err *e)
 {
-    err_t rc = pd_token_check(pd, secret, key, gateway, e);
+    err_t rc = pd_token_check(pd, secret_hash, request_hash, gateway, e);
     if (rc != ERR_OK)
         return rc;
-    struct pd_token *token = pd_tokens_find(&pd->tokens, secret);
+    struct pd_token *token = pd_tokens_find(&pd->tokens, secret_hash);
     if (!digest_equal(&token->authority, authority))
         return err_set(e, ERR_PERMISSION_DENIED,
                        "the cluster's authority was replaced after the join token was made: make "
@@ -199,7 +200,7 @@ err_t pd_token_use(struct pd *pd, const struct digest *secret, const struct dige
         uint64_t repeat_until = clock_ms(pd) + REPEAT_MS;
         if (token->expires_ms > repeat_until)
             token->expires_ms = repeat_until;
-        token->key = *key;
+        token->request_hash = *request_hash;
         token->saved = false;
     }
     *store_id = token->store;

@@ -14,10 +14,10 @@
 enum { PD_TOKENS_MAX = 1000 };
 
 struct pd_token {
-    struct digest secret; /* hash of the secret */
-    uint64_t expires_ms;  /* on the hybrid logical clock */
-    uint64_t store;       /* id of the store that has joined with it; 0: not used yet */
-    struct digest key;    /* hash of the request that has used it */
+    struct digest secret_hash;  /* hash of the secret */
+    uint64_t expires_ms;        /* on the hybrid logical clock */
+    uint64_t store;             /* id of the store that has joined with it; 0: not used yet */
+    struct digest request_hash; /* hash of the request that has used it */
     /* fingerprint of the cluster's certificate authority at the time when the token was made */
     struct digest authority;
     bool gateway; /* only gateways may use it */

@@ -62,7 +62,7 @@ void raft_leader_broadcast(struct raft *r)
 static void broadcast_soon(struct raft *r)
 {
     if (raft_flag(r, RAFT_GATHER))
-        r->gather = true;
+        r->appends_due = true;
     else
         raft_leader_broadcast(r);
 }

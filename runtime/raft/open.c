@@ -70,7 +70,7 @@ err_t raft_open(const struct raft_cfg *cfg, const struct raft_boot *boot, struct
         r->cfg.max_inflight_msgs = 256;
     r->window = (struct raft_window){ .msgs = r->cfg.max_inflight_msgs,
                                       .bytes = cfg->max_inflight_bytes,
-                                      .first = cfg->first_inflight_bytes,
+                                      .initial_bytes = cfg->first_inflight_bytes,
                                       .mem = mem,
                                       .mem_ctx = cfg->mem_ctx };
     /* all members have the same seed: the id is mixed in (Fibonacci hashing), so that their election timeouts differ */

@@ -56,8 +56,8 @@ bool raft_peer_paused(const struct raft_peer *p)
 static uint64_t window_bytes(const struct raft_peer *p, const struct raft_window *w)
 {
     uint64_t max_bytes = w->bytes != 0 ? w->bytes : UINT64_MAX;
-    uint64_t grown = (uint64_t)w->first + p->acked_bytes;
-    return w->first != 0 && grown < max_bytes ? grown : max_bytes;
+    uint64_t grown = (uint64_t)w->initial_bytes + p->acked_bytes;
+    return w->initial_bytes != 0 && grown < max_bytes ? grown : max_bytes;
 }
 
 bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w)
@@ -68,7 +68,7 @@ bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w)
 uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t max_bytes)
 {
     uint64_t room = window_bytes(p, w) - p->flight.bytes;
-    return w->first != 0 && room < max_bytes ? room : max_bytes;
+    return w->initial_bytes != 0 && room < max_bytes ? room : max_bytes;
 }
 
 err_t raft_peer_reserve(struct raft_peer *p, const struct raft_window *w)

@@ -40,7 +40,7 @@ struct raft_peer {
     uint8_t state;        /* enum raft_peer_state */
     bool paused;          /* an append is unanswered (probe), or the window is full (replicate) */
     bool active;          /* a message has come since the last check of the quorum */
-    bool heard;           /* `active` as it was just before that check */
+    bool was_active;      /* `active` as it was just before that check */
     uint32_t acked_bytes; /* acknowledged since the last probe; at most UINT32_MAX */
 };
 
@@ -48,7 +48,7 @@ struct raft_peer {
 struct raft_window {
     uint32_t msgs;
     /* limit of bytes right after a probe; it grows by acked_bytes, up to `bytes`. 0: the limit is always `bytes` */
-    uint32_t first;
+    uint32_t initial_bytes;
     uint64_t bytes; /* 0: no limit */
     void *(*mem)(void *ctx, void *old, size_t size);
     void *mem_ctx;
@@ -63,7 +63,7 @@ void raft_peer_snapshot(struct raft_peer *p, raft_index index);
 bool raft_peer_paused(const struct raft_peer *p);
 bool raft_peer_full(const struct raft_peer *p, const struct raft_window *w);
 /* Returns how many bytes the next append may have: `max_bytes`, or what is left of the window if that is less. If
- * w->first is 0, only `max_bytes` counts. */
+ * w->initial_bytes is 0, only `max_bytes` counts. */
 uint64_t raft_peer_room(const struct raft_peer *p, const struct raft_window *w, uint64_t max_bytes);
 /* Makes room for one more unanswered append. On ERR_NOMEM nothing has changed. */
 MUST_USE err_t raft_peer_reserve(struct raft_peer *p, const struct raft_window *w);

@@ -34,7 +34,7 @@ static void acknowledge_all(struct raft_peer *p)
 /* A follower that has lost an append may lose the next ones too, so it gets only a few until it acknowledges them. */
 TEST(peer_window_is_small_after_a_lost_append_and_grows_with_acknowledgements)
 {
-    struct raft_window w = { .msgs = 1000, .bytes = 1000, .first = 100, .mem = memory };
+    struct raft_window w = { .msgs = 1000, .bytes = 1000, .initial_bytes = 100, .mem = memory };
     struct raft_peer p = { .next = 1 };
     raft_peer_replicate(&p);
     /* appends of 10 bytes: the window begins at 100 bytes, and doubles in each round up to 1000 */

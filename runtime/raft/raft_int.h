@@ -86,7 +86,7 @@ struct raft {
     uint64_t wait_until;
 
     struct raft_turn *turn; /* NULL: not needed since raft_trim() */
-    bool gather;            /* appends must be sent with the next Ready */
+    bool appends_due;       /* appends must be sent with the next Ready */
     bool asleep;            /* the group needs no ticks (sleep.c) */
     /* A leader transfers its leadership to this node, which must apply a configuration change before it campaigns
      * (vote.c). */

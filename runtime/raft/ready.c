@@ -211,7 +211,7 @@ static bool may_apply(const struct raft *r)
 }
 
 /* The `*_given` fields hold the values of the last Ready. "Staged" entries and snapshots were in a Ready already.
- * `gather`: the leader has appends to send with the next Ready. */
+ * `appends_due`: the leader has appends to send with the next Ready. */
 bool raft_has_ready(const struct raft *r)
 {
     const struct raft_log *l = &r->log;
@@ -219,7 +219,7 @@ bool raft_has_ready(const struct raft *r)
     return r->why_broken == NULL &&
            (r->lead != r->lead_given || r->role != r->role_given ||
             !hs_equal(hard_state(r), r->hs_given) || (l->snap != NULL && !l->snap_staged) ||
-            (t != NULL && (t->out.n > 0 || t->after.n > 0 || t->reads.n > 0)) || r->gather ||
+            (t != NULL && (t->out.n > 0 || t->after.n > 0 || t->reads.n > 0)) || r->appends_due ||
             l->staged < raft_log_last(l) || may_apply(r));
 }
 
@@ -374,8 +374,8 @@ const struct raft_ready *raft_ready(struct raft *r)
     assert(!r->ready_out); /* raft_advance() must have ended the last Ready */
     r->ready_out = true;
     /* sends the appends that the leader has held back for this Ready */
-    if (r->gather && r->why_broken == NULL && raft_reserve(r, 0) == ERR_OK) {
-        r->gather = false;
+    if (r->appends_due && r->why_broken == NULL && raft_reserve(r, 0) == ERR_OK) {
+        r->appends_due = false;
         raft_leader_broadcast(r);
     }
     if (r->why_broken != NULL || ready_reserve(r) != ERR_OK)

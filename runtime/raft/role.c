@@ -48,7 +48,7 @@ static void reset_for_role(struct raft *r, raft_term term)
     r->granted = r->rejected = 0;
     r->pending_conf = 0;
     r->unapplied = 0;
-    r->gather = false;
+    r->appends_due = false;
     draw_election_timeout(r);
     raft_read_drop(r);
     for (unsigned i = 0; i < r->conf.n; i++) {

@@ -101,8 +101,8 @@ static void wake(struct raft *r)
     r->heartbeat_elapsed = r->cfg.heartbeat_tick;
     for (unsigned i = 0; i < r->conf.n; i++) {
         /* Resets `active` as check_quorum() does: messages from before the sleep do not show that the member is alive
-         * now. `heard` gets the old value of `active`. */
-        r->peers[i].heard = r->peers[i].active;
+         * now. `was_active` gets the old value of `active`. */
+        r->peers[i].was_active = r->peers[i].active;
         r->peers[i].active = r->conf.id[i] == r->cfg.id;
     }
 }

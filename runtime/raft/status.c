@@ -32,7 +32,7 @@ void raft_status(const struct raft *r, struct raft_status *ret)
             .learner = (r->conf.learners & conf_bit(i)) != 0,
             .paused = raft_peer_paused(p),
             .active = p->active,
-            .heard = p->active || p->heard,
+            .heard = p->active || p->was_active,
             .full = raft_peer_full(p, &r->window),
             .inflight = p->flight.count,
         };

@@ -13,7 +13,7 @@ static void check_quorum(struct raft *r)
         raft_role_become_follower(r, r->term, RAFT_NONE);
     /* until the next check, each other member must show again that it is active */
     for (unsigned i = 0; i < r->conf.n; i++) {
-        r->peers[i].heard = r->peers[i].active;
+        r->peers[i].was_active = r->peers[i].active;
         r->peers[i].active = r->conf.id[i] == r->cfg.id;
     }
 }

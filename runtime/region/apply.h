@@ -17,9 +17,9 @@ struct region_apply_task {
     /* `missing`: number of entries that the task does not have yet; they may have to be read from the log */
     uint32_t count, cap, missing;
     raft_index lo;        /* index of the first entry */
-    struct raft_msg done; /* if `ends`: passed to raft_step() when the entries are applied */
+    struct raft_msg done; /* if `is_last`: passed to raft_step() when the entries are applied */
     /* True for the last task of a region_apply_add() call, whose entries may be cut into several tasks. */
-    bool ends;
+    bool is_last;
     bool admin;      /* the task is one administrative entry (admin.h) */
     bool ends_batch; /* no later entry of the region may be in the same batch */
     uint32_t slot;   /* the task's first entry has this position in the batch */

@@ -292,7 +292,7 @@ static err_t open_right(struct region_store *rs, const struct region_meta *meta,
         logged.base = logged.last = STORAGE_FIRST_INDEX;
         logged.base_term = STORAGE_FIRST_TERM;
     }
-    struct storage_region_state group = region_log_state_group(&logged, meta->id);
+    struct storage_region_state group = region_log_state_to_storage(&logged, meta->id);
     err_t rc = region_meta_encode(meta, &bytes);
     group.applied = STORAGE_FIRST_INDEX;
     group.applied_term = STORAGE_FIRST_TERM;

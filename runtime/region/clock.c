@@ -55,7 +55,7 @@ static uint64_t difference(uint64_t a, uint64_t b)
 static bool has_jumped(const struct region_store *rs, uint64_t wall_ms)
 {
     uint64_t by_ms = difference(wall_ms, steady_ms(rs));
-    return rs->clock.compared && by_ms > ROUNDING_MS && by_ms > rs->config.max_offset_ms / 2;
+    return rs->clock.ignores_jumps && by_ms > ROUNDING_MS && by_ms > rs->config.max_offset_ms / 2;
 }
 
 /* Returns the time for stamps: that of the wall clock, or steady_ms() if the wall clock has jumped. */
@@ -74,8 +74,8 @@ static uint64_t stamp_clock_ms(const struct region_store *rs)
 static uint64_t limit_clock_ms(const struct region_store *rs)
 {
     uint64_t ms = stamp_clock_ms(rs), last_stamp_ms = hlc_physical(hlc_last(&rs->clock.hlc));
-    return !rs->clock.compared && last_stamp_ms > ms + rs->config.max_offset_ms ? last_stamp_ms
-                                                                                : ms;
+    return !rs->clock.ignores_jumps && last_stamp_ms > ms + rs->config.max_offset_ms ? last_stamp_ms
+                                                                                     : ms;
 }
 
 /* Sets the time from which steady_ms() continues. */
@@ -145,9 +145,10 @@ static bool has_other_voters(const struct region_store *rs)
  * with which more stores agree wins. In a tie, the wall clock wins only if no region has a voter on another store. */
 static bool wall_is_better(const struct region_store *rs, const struct region_clock_survey *survey)
 {
-    unsigned agree_with_steady = region_offset_survey(rs, steady_ms(rs)).clocks;
-    return !rs->clock.confirmed && (survey->clocks > agree_with_steady ||
-                                    (survey->clocks == agree_with_steady && !has_other_voters(rs)));
+    unsigned agree_with_steady = region_offset_survey(rs, steady_ms(rs)).wall_near;
+    return !rs->clock.confirmed &&
+           (survey->wall_near > agree_with_steady ||
+            (survey->wall_near == agree_with_steady && !has_other_voters(rs)));
 }
 
 /* Chooses the time from which stamps continue. `survey`: the stores that agree with the wall clock.
@@ -159,7 +160,7 @@ static void choose_time(struct region_store *rs, uint64_t wall_ms,
                         const struct region_clock_survey *survey)
 {
     uint64_t common_ms = region_offset_common_ms(rs, wall_ms);
-    bool most_clocks_agree = 2 * survey->clocks > survey->stores;
+    bool most_clocks_agree = 2 * survey->wall_near > survey->stores;
     if (most_clocks_agree && common_ms != 0) {
         if (difference(common_ms, stamp_clock_ms(rs)) > rs->config.max_offset_ms / 2)
             set_anchor(rs, common_ms);
@@ -186,7 +187,7 @@ static bool is_the_cluster(struct region_store *rs)
 static void compare_with_others(struct region_store *rs, bool clocks_agree)
 {
     struct region_clock_survey survey = region_offset_survey(rs, stamp_clock_ms(rs));
-    if (survey.stores == 1 && rs->clock.compared)
+    if (survey.stores == 1 && rs->clock.ignores_jumps)
         return; /* no other store's clock is known now: the last result stays */
     if (2 * (survey.near + 1) > survey.stores) { /* + 1: this store */
         rs->clock.disagrees = false;
@@ -243,15 +244,15 @@ static void watch_fire(struct env_timer *timer)
         rs->clock.remembered_until_ns = env_now(rs->env) + REMEMBERED_NS;
     /* A clock that other stores have confirmed counts as compared for REMEMBERED_NS after the last comparison. A clock
      * that this store has confirmed alone does not: after a jump, no other store could confirm it again. */
-    bool remembers = rs->clock.compared && rs->clock.confirmed &&
+    bool remembers = rs->clock.ignores_jumps && rs->clock.confirmed &&
                      env_now(rs->env) < rs->clock.remembered_until_ns;
     bool has_others = compares || remembers || is_still_wrong(rs, wall_ms);
     /* Comparisons begin now. Any earlier confirmation came from this store alone, so it no longer counts. */
-    if (has_others && !rs->clock.compared)
+    if (has_others && !rs->clock.ignores_jumps)
         rs->clock.confirmed = false;
-    rs->clock.compared = has_others;
+    rs->clock.ignores_jumps = has_others;
     choose_time(rs, wall_ms, &survey);
-    compare_with_others(rs, /* clocks_agree */ 2 * survey.clocks > survey.stores);
+    compare_with_others(rs, /* clocks_agree */ 2 * survey.wall_near > survey.stores);
     set_suspect(rs, has_jumped(rs, wall_ms) && wall_ms > steady_ms(rs) ? "it has jumped ahead"
                     : rs->clock.disagrees ? "it differs from the clocks of most other stores"
                                           : NULL);
@@ -304,7 +305,7 @@ err_t region_clock_open(struct region_store *rs, struct err *e)
     return ERR_OK;
 }
 
-bool region_compares_clocks(const struct region_store *rs)
+bool region_awaits_clocks(const struct region_store *rs)
 {
     return !rs->clock.confirmed && rs->clock.checks_left > 0;
 }
@@ -320,7 +321,7 @@ static bool must_wait_for_clock(struct region_store *rs)
 {
     if (rs->clock.confirmed)
         return false;
-    if (rs->clock.suspect || region_compares_clocks(rs))
+    if (rs->clock.suspect || region_awaits_clocks(rs))
         return true;
     return is_contradicted(rs, stamp_clock_ms(rs)) && !is_the_cluster(rs);
 }
@@ -331,8 +332,8 @@ bool region_clock_stamp(struct region_store *rs, uint64_t *ret)
         return false;
     uint64_t now = stamp_clock_ms(rs), bound = hlc_bound_wanted(&rs->clock.hlc, now);
     if (bound != 0) {
-        /* The bound may count as saved already: region_log_flush() writes it together with the entry that gets this
-         * stamp. */
+        /* The bound may count as saved already: region_log_start_write() writes it together with the entry that gets
+         * this stamp. */
         hlc_bound_saved(&rs->clock.hlc, bound);
         rs->clock.bound_to_save = bound;
     }
@@ -418,9 +419,9 @@ static bool is_far_for_client(const struct region_store *rs, uint64_t stamp, uin
 {
     uint64_t ms = hlc_physical(stamp);
     return is_far(rs, stamp, now) ||
-           (rs->clock.compared && stamp > hlc_last(&rs->clock.hlc) &&
+           (rs->clock.ignores_jumps && stamp > hlc_last(&rs->clock.hlc) &&
             ms > now + rs->config.max_offset_ms / 2 &&
-            region_offset_survey(rs, ms).clocks == 1 /* only this store, which always counts */);
+            region_offset_survey(rs, ms).wall_near == 1 /* only this store, which always counts */);
 }
 
 err_t region_hlc_check(struct region_store *rs, uint64_t stamp, struct err *e)
@@ -433,7 +434,7 @@ err_t region_hlc_check(struct region_store *rs, uint64_t stamp, struct err *e)
 err_t region_clock_check(struct region_store *rs, uint64_t stamp, struct err *e)
 {
     uint64_t now = stamp_clock_ms(rs);
-    bool may_refuse = rs->clock.compared && shares_regions(rs);
+    bool may_refuse = rs->clock.ignores_jumps && shares_regions(rs);
     if (rs->config.max_offset_ms == 0 || (may_refuse && rs->clock.confirmed))
         return region_hlc_observe(rs, stamp, e);
     return is_far(rs, stamp, now) && may_refuse ? refuse_stamp(rs, stamp, now, e) : ERR_OK;

@@ -23,7 +23,7 @@ struct region_clock {
      * - while the store compares its clock with others, and for a minute after that;
      * - while the store waits for their clocks after a start;
      * - while its wall clock is known to be wrong. */
-    bool compared;
+    bool ignores_jumps;
     /* env_now() one minute after the last comparison with other clocks; 0: none since the start */
     uint64_t remembered_until_ns;
     /* Result of the last comparison with the stamps of other stores. Both false: there was no clear result yet. */
@@ -75,8 +75,8 @@ struct region_store_status region_offset_status(const struct region_store *rs,
 /* How many stores agree with a clock that reads `ms`. The survey covers this store and all stores that share regions
  * with it. If it shares no regions, the survey covers the stores of region_store_set_others() whose time is known. */
 struct region_clock_survey {
-    unsigned stores; /* this one included */
-    unsigned clocks; /* stores whose wall clocks read about `ms`; this one always counts */
+    unsigned stores;    /* this one included */
+    unsigned wall_near; /* stores whose wall clocks read about `ms`; this one always counts */
     /* Numbers of other stores whose stamps are within max_offset_ms of `ms`, above that range, and below it. */
     unsigned near, ahead, behind;
 };

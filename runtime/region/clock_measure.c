@@ -26,7 +26,7 @@
 /* greater values from other stores are ignored, so that sums do not overflow */
 #define US_MAX (INT64_C(1) << 58)
 enum {
-    NEAR_WAY_US = 5000,  /* if messages take less time, both stores are in one data centre */
+    NEAR_ONE_WAY_US = 5000, /* if messages take less time, both stores are in one data centre */
     NEAR_OFF_US = 10000, /* a larger difference between clocks in one data centre causes an alarm */
     FAR_OFF_US = 100000, /* a larger difference between other clocks causes an alarm */
 };
@@ -107,12 +107,12 @@ static bool is_compared(const struct region_store *rs, const struct region_link 
  * just after this store's start. */
 static bool is_counted(const struct region_store *rs, const struct region_link *link)
 {
-    return link->shared || is_compared(rs, link) || (link->asks_time && region_compares_clocks(rs));
+    return link->shared || is_compared(rs, link) || (link->asks_time && region_awaits_clocks(rs));
 }
 
 struct region_clock_survey region_offset_survey(const struct region_store *rs, uint64_t ms)
 {
-    struct region_clock_survey c = { .stores = 1, .clocks = 1 };
+    struct region_clock_survey c = { .stores = 1, .wall_near = 1 };
     int64_t our_us = (int64_t)ms * 1000 - steady_us(rs),
             max_offset_us = (int64_t)rs->config.max_offset_ms * 1000;
     for (size_t i = 0; i < rs->links.count; i++) {
@@ -122,7 +122,7 @@ struct region_clock_survey region_offset_survey(const struct region_store *rs, u
             continue;
         int64_t clock_ahead_us = recent_max(&link->clock) - our_us,
                 stamp_ahead_us = recent_max(&link->stamp) - our_us;
-        c.clocks += llabs(clock_ahead_us) <= max_offset_us / 2;
+        c.wall_near += llabs(clock_ahead_us) <= max_offset_us / 2;
         c.behind += stamp_ahead_us < -max_offset_us;
         c.ahead += stamp_ahead_us > max_offset_us;
         c.near += llabs(stamp_ahead_us) <= max_offset_us;
@@ -193,8 +193,8 @@ uint64_t region_offset_common_ms(const struct region_store *rs, uint64_t ms)
 
 /* ---- Reports ------------------------------------------------------------------------------ */
 
-/* Computes how far another store's clock is ahead of ours, and the one-way network delay (`way_us`), as NTP does. We
- * measure offset - delay, and the other store reports -offset - delay. So half of the difference is the offset, and
+/* Computes how far another store's clock is ahead of ours, and the one-way network delay (`one_way_us`), as NTP does.
+ * We measure offset - delay, and the other store reports -offset - delay. So half of the difference is the offset, and
  * half of the negated sum is the delay. */
 static struct region_offset offset_of(const struct region_store *rs, const struct region_link *link)
 {
@@ -205,9 +205,9 @@ static struct region_offset offset_of(const struct region_store *rs, const struc
     if (link->reported_ahead_us == 0)
         return o; /* the other store has received nothing from us: the network delay is unknown */
     o.ahead_us = (measured_ahead_us - link->reported_ahead_us) / 2;
-    o.way_us = measured_ahead_us + link->reported_ahead_us < 0
-                   ? -(measured_ahead_us + link->reported_ahead_us) / 2
-                   : 0;
+    o.one_way_us = measured_ahead_us + link->reported_ahead_us < 0
+                       ? -(measured_ahead_us + link->reported_ahead_us) / 2
+                       : 0;
     return o;
 }
 
@@ -226,10 +226,10 @@ static void warn_if_off(struct region_store *rs, struct region_link *link)
 {
     uint64_t now = env_now(rs->env);
     struct region_offset o = offset_of(rs, link);
-    if (llabs(o.ahead_us) <= (o.way_us < NEAR_WAY_US ? NEAR_OFF_US : FAR_OFF_US)) {
+    if (llabs(o.ahead_us) <= (o.one_way_us < NEAR_ONE_WAY_US ? NEAR_OFF_US : FAR_OFF_US)) {
         if (link->off_logged_ns != 0)
             logger_info(rs->log, "the clocks agree again",
-                        logger_each(logger_u64("store", link->store)));
+                        logger_per_value(logger_u64("store", link->store)));
         link->off_since = link->off_logged_ns = 0;
         return;
     }
@@ -241,7 +241,7 @@ static void warn_if_off(struct region_store *rs, struct region_link *link)
     logger_warn(rs->log,
                 "another store's clock differs from ours: check the time service of both machines",
                 logger_u64("store", link->store), logger_i64("ahead_us", o.ahead_us),
-                logger_u64("way_us", (uint64_t)o.way_us));
+                logger_u64("way_us", (uint64_t)o.one_way_us));
     link->off_logged_ns = now;
 }
 

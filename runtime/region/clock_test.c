@@ -378,7 +378,7 @@ TEST(clock_offsets_are_reported_with_an_alarm_for_wrong_clocks)
                 if (k == i)
                     continue;
                 CHECK_EQ(o->store, k + 1);
-                CHECK(o->way_us > 0 && o->way_us < 2000);
+                CHECK(o->one_way_us > 0 && o->one_way_us < 2000);
                 CHECK(o->ahead_us > want_us - 2000 && o->ahead_us < want_us + 2000);
                 CHECK_EQ(o->alarm, want_us != 0);
             }

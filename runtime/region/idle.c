@@ -57,8 +57,8 @@ static bool has_unsaved_commit(const struct region *r)
  * was saved before this call, or need not be saved. */
 static bool save_commit_index(struct region *r)
 {
-    bool has_new_commits = r->hs.commit != r->log.last_commit;
-    r->log.last_commit = r->hs.commit;
+    bool has_new_commits = r->hs.commit != r->log.previous_commit;
+    r->log.previous_commit = r->hs.commit;
     if (!has_unsaved_commit(r))
         return true;
     if (!has_new_commits)
@@ -90,9 +90,9 @@ void region_idle_tick(struct region_store *rs)
         if (save_commit_index(r) && may_idle(r))
             list_remove(node);
     }
-    if (rs->maintenance.flushed_seen == rs->maintenance.storage.flushed)
+    if (rs->maintenance.flushed_seen == rs->maintenance.storage.durable_changes)
         return;
-    rs->maintenance.flushed_seen = rs->maintenance.storage.flushed;
+    rs->maintenance.flushed_seen = rs->maintenance.storage.durable_changes;
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
         if (r->log.released < r->applied)

@@ -23,9 +23,9 @@ struct region_window {
     bool reading;
     uint64_t used; /* rs->ticks of the last access */
     struct env_job job;
-    /* what the job has read: `count` entries in `ents`, with their data in `bytes` */
+    /* what the job has read: `count` entries in `read_ents`, with their data in `bytes` */
     struct buf bytes;
-    struct raft_ent *ents;
+    struct raft_ent *read_ents;
     uint32_t count;
     err_t rc;
     struct err error;
@@ -36,9 +36,9 @@ struct region_log {
     struct raft_hs saved; /* the hard state that was last given to the log */
     /* number of appends that were given to the log and are not durable yet */
     unsigned writing;
-    unsigned queued;           /* number of these appends that are not completely in a batch yet */
-    raft_index commit_durable; /* after a restart the commit index is this one or a greater one */
-    raft_index last_commit;    /* the commit index a second ago (idle.c) */
+    unsigned queued;            /* number of these appends that are not completely in a batch yet */
+    raft_index commit_durable;  /* after a restart the commit index is this one or a greater one */
+    raft_index previous_commit; /* the commit index a second ago (idle.c) */
     /* every member is known to have the entries up to here */
     raft_index replicated;
     raft_index released;           /* the store may delete the log's entries up to here */
@@ -69,7 +69,7 @@ struct region_log_batch {
         struct raft_msg msg;
         /* true: there is no message to send. The reply only notes that an append of the region, with the commit index
          * `commit`, is durable */
-        bool durable;
+        bool marker_only;
         raft_index commit;
     } * replies;
     size_t reply_count, reply_cap;
@@ -105,7 +105,7 @@ void region_log_save_commit(struct region *r);
  * again later. Entries stay in memory until they are durable, so this limits the memory while the disk is slow. */
 uint64_t region_log_room(const struct region *r);
 /* Starts to write the queued appends, unless a batch is being written. */
-void region_log_flush(struct region_store *rs);
+void region_log_start_write(struct region_store *rs);
 /* Called when the store stops, after the LOG lane was closed. If `clean` is true, writes the remaining appends and the
  * last stamp of the hybrid logical clock. */
 void region_log_finish(struct region_store *rs, bool clean);

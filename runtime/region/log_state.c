@@ -30,8 +30,8 @@ void region_log_state_free(struct region_log_state *logged)
     logged->nruns = 0;
 }
 
-struct storage_region_state region_log_state_group(const struct region_log_state *logged,
-                                                   uint64_t region)
+struct storage_region_state region_log_state_to_storage(const struct region_log_state *logged,
+                                                        uint64_t region)
 {
     return (struct storage_region_state){ .region = region,
                                           .hs = logged->hs,

@@ -18,5 +18,5 @@ void region_log_state_copy(struct region_log_state *logged,
 void region_log_state_free(struct region_log_state *logged);
 /* Returns the state in the form in which storage_each_region() passes it. Its `runs` still belong to `logged`. The
  * caller adds the applied index and the meta. */
-struct storage_region_state region_log_state_group(const struct region_log_state *logged,
-                                                   uint64_t region);
+struct storage_region_state region_log_state_to_storage(const struct region_log_state *logged,
+                                                        uint64_t region);

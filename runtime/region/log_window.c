@@ -37,7 +37,7 @@ static void window_free(struct region_window *w)
 {
     window_clear(w);
     buf_free(&w->bytes);
-    free(w->ents);
+    free(w->read_ents);
     free(w);
 }
 
@@ -48,7 +48,7 @@ static void read_run(struct env_job *job)
     struct region_store *rs = w->region->rs;
     const struct region_limits *limits = &rs->config.limits;
     w->rc = storage_entries(rs->store, w->region->meta.id, w->lo, w->hi, limits->window_bytes,
-                            limits->window_max, &w->bytes, w->ents, &w->count, &w->error);
+                            limits->window_max, &w->bytes, w->read_ents, &w->count, &w->error);
 }
 
 /* Fills w->entries with copies of the entries that the job has read. Stops at the first one that the log has replaced
@@ -59,7 +59,7 @@ static void keep_entries(struct region_window *w)
     uint32_t n = 0;
     w->entries = calloc(w->count, sizeof(void *));
     for (; w->entries != NULL && n < w->count; n++) {
-        const struct raft_ent *ent = &w->ents[n];
+        const struct raft_ent *ent = &w->read_ents[n];
         raft_term term;
         if (!raft_term_of(r->raft, ent->index, &term) || term != ent->term)
             break;
@@ -135,8 +135,8 @@ void region_window_read(struct region *r)
     if (w == NULL)
         return; /* region_payload() will request the entries again */
     window_clear(w);
-    if (w->ents == NULL &&
-        (w->ents = malloc(r->rs->config.limits.window_max * sizeof *w->ents)) == NULL)
+    if (w->read_ents == NULL &&
+        (w->read_ents = malloc(r->rs->config.limits.window_max * sizeof *w->read_ents)) == NULL)
         return;
     w->lo = lo;
     w->hi = hi;

@@ -255,10 +255,10 @@ static void carry_out(struct recovery *r)
 /* Deletes replicas of regions that have ended, because newer regions have all their keys. */
 static void delete_old_replicas(struct recovery *r)
 {
-    for (int i = 0; r->plan.old_count > 0 && i < STEPS_MAX; i++) {
-        for (size_t k = 0; k < r->plan.old_count; k++) {
-            struct machine *m = machine(r->x.c, r->plan.old[k]->store);
-            region_drop_old(m->regions, r->plan.old[k]->region);
+    for (int i = 0; r->plan.obsolete_count > 0 && i < STEPS_MAX; i++) {
+        for (size_t k = 0; k < r->plan.obsolete_count; k++) {
+            struct machine *m = machine(r->x.c, r->plan.obsolete[k]->store);
+            region_drop_old(m->regions, r->plan.obsolete[k]->region);
             kick(m);
         }
         pause_step(r);

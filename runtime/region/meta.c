@@ -70,7 +70,7 @@ err_t region_meta_encode(const struct region_meta *meta, struct buf *ret)
         put_u64(&at, meta->fence.by != 0 ? meta->fence.index : meta->unmerged_since);
         put_u64(&at, meta->fence.by != 0
                          ? meta->fence.term
-                         : (uint64_t)meta->merged_with << 32 | (uint32_t)meta->version);
+                         : (uint64_t)meta->merged_id_hash << 32 | (uint32_t)meta->version);
     }
     return ERR_OK;
 }
@@ -105,7 +105,7 @@ static bool take_merging(struct bytes *in, struct region_meta *m)
         /* The version in this part matches the region's, so the part is up to date. A store of the first release may
          * change the region without updating it (meta.h). */
         m->unmerged_since = index_or_since;
-        m->merged_with = (uint32_t)(term_or_merge >> 32);
+        m->merged_id_hash = (uint32_t)(term_or_merge >> 32);
     }
     return true;
 }
@@ -248,12 +248,12 @@ void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t m
     if (meta->fence.by != 0) {
         /* the encoded meta has room either for the fence or for the last merge */
         meta->unmerged_since = 0;
-        meta->merged_with = 0;
+        meta->merged_id_hash = 0;
     } else if (merged_with != 0 || meta->unmerged_since == 0) {
         /* The entry is a merge, or `unmerged_since` was unknown so far. In both cases the region has not merged after
          * this entry. */
         meta->unmerged_since = hlc;
-        meta->merged_with = short_id(merged_with);
+        meta->merged_id_hash = short_id(merged_with);
         /* region_meta_encode() stores `unmerged_since` only if `merge_refused_up_to` is not 0, so make it at least 1.
          * The value 1 refuses no merge, because all right neighbours have greater versions. */
         if (meta->merge_refused_up_to == 0)
@@ -263,7 +263,7 @@ void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t m
 
 bool region_meta_merged_with(const struct region_meta *meta, uint64_t id)
 {
-    return meta->unmerged_since != 0 && meta->merged_with == short_id(id);
+    return meta->unmerged_since != 0 && meta->merged_id_hash == short_id(id);
 }
 
 err_t region_meta_copy(const struct region_meta *meta, struct region_meta *ret)

@@ -6,7 +6,7 @@
  *   | length u32 | start key | length u32 | end key |                                        little-endian
  *   if `merging` is 1, also:
  *     | merge_refused_up_to u64 | fence.by u64 | fence.index u64 | fence.term u64 |                       fenced region
- *     | merge_refused_up_to u64 | 0 u64 | unmerged_since u64 | version u32 | merged_with u32 |            other region
+ *     | merge_refused_up_to u64 | 0 u64 | unmerged_since u64 | version u32 | merged_id_hash u32 |         other region
  *
  * Stores of the first release do not update `unmerged_since` when they merge regions. To detect a stale value, the low
  * 32 bits of the region's version are stored after it. `unmerged_since` is valid only if they still match the version.
@@ -41,11 +41,11 @@ struct region_meta {
     struct region_fenced fence;
     /* the region must not merge with a right neighbour of this version or a lower one; 0: no limit */
     uint64_t merge_refused_up_to;
-    /* The region has not merged with a right neighbour after this stamp. If `merged_with` is not 0, this is the stamp
-     * of the last merge. A stamp of 0 means: not known, or the region is fenced. */
+    /* The region has not merged with a right neighbour after this stamp. If `merged_id_hash` is not 0, this is the
+     * stamp of the last merge. A stamp of 0 means: not known, or the region is fenced. */
     uint64_t unmerged_since;
     /* short form of the id of the right neighbour in the last merge, for region_meta_merged_with() */
-    uint32_t merged_with;
+    uint32_t merged_id_hash;
 };
 
 /* Makes the meta of a cluster's first region: all keys, epoch {1,1}, and a voter on each of the `n` stores. The peer id
@@ -78,9 +78,9 @@ bool region_meta_is_voter(const struct region_meta *meta, raft_id peer);
 struct storage_range region_meta_keys(const struct region_meta *meta);
 /* Returns true if the range contains the key `key` of namespace `ns`. */
 bool region_meta_holds(const struct region_meta *meta, uint32_t ns, struct bytes key);
-/* Updates `unmerged_since` and `merged_with` of the meta when the region applies an administrative entry with the stamp
- * `hlc`. Not called for changes of peers. The argument `merged_with` is the id of the region that the entry merges into
- * this one; 0: the entry is no merge. */
+/* Updates `unmerged_since` and `merged_id_hash` of the meta when the region applies an administrative entry with the
+ * stamp `hlc`. Not called for changes of peers. The argument `merged_with` is the id of the region that the entry
+ * merges into this one; 0: the entry is no merge. */
 void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t merged_with);
 /* Returns true if, according to the meta, the region's last merge was with region `id`. */
 bool region_meta_merged_with(const struct region_meta *meta, uint64_t id);

@@ -43,7 +43,7 @@ TEST(meta_is_decoded_as_encoded_and_refused_when_cut)
     region_meta_free(&m);
 }
 
-/* Stores of Flotilla's first release do not update `unmerged_since` and `merged_with` when they merge regions. So if
+/* Stores of Flotilla's first release do not update `unmerged_since` and `merged_id_hash` when they merge regions. So if
  * such a store has made the last change to the meta, decoding must return 0 for both. */
 TEST(meta_forgets_when_it_last_merged_if_an_older_version_has_changed_it)
 {
@@ -55,14 +55,14 @@ TEST(meta_forgets_when_it_last_merged_if_an_older_version_has_changed_it)
     CHECK_EQ(region_meta_encode(&m, &bytes), ERR_OK);
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_OK);
     CHECK_EQ(back.unmerged_since, 1000);
-    CHECK_EQ(back.merged_with, 8);
+    CHECK_EQ(back.merged_id_hash, 8);
     CHECK_EQ(back.fence.by, 0);
     region_meta_free(&back);
     bytes.data[VERSION_AT]++; /* as a store of the first release would change the meta */
     CHECK_EQ(region_meta_decode(buf_bytes(&bytes), &back), ERR_OK);
     CHECK_EQ(back.version, 5);
     CHECK_EQ(back.unmerged_since, 0);
-    CHECK_EQ(back.merged_with, 0);
+    CHECK_EQ(back.merged_id_hash, 0);
     region_meta_free(&back);
     region_meta_free(&m);
     buf_free(&bytes);

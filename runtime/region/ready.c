@@ -129,8 +129,8 @@ static void handle_ready(struct region *r, const struct raft_ready *rd)
         role_changed(r, rd);
     r->rs->stats.committed += rd->hs.commit - r->hs.commit;
     if (rd->hs.term != r->hs.term)
-        /* changes of older terms need not be awaited: a new leader proposes a change only after it has applied all
-         * entries of these terms */
+        /* Stop waiting for a change from an older term. A new leader applies all entries of older terms before it
+         * proposes a change. */
         r->writes.last_change = 0;
     r->hs = rd->hs;
     for (uint32_t i = 0; i < rd->nmsgs; i++) {

@@ -24,7 +24,7 @@ TEST(change_after_a_split_both_halves_serve_and_the_old_epoch_is_refused)
     while (!p.done)
         CHECK(sim_world_turn(m->world));
     /* sends the same write again, with the epoch from before the split */
-    p.command.version = 1;
+    p.command.epoch_version = 1;
     p.done = false;
     region_propose(m->regions, &p.write);
     CHECK_EQ(p.write.rc, ERR_EPOCH_NOT_MATCH);

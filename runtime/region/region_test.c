@@ -505,7 +505,7 @@ TEST(d54_region_refuses_a_wrong_epoch_or_region)
     struct machine *m = machine_new(10);
     struct put p;
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);
-    p.command.version = 2;
+    p.command.epoch_version = 2;
     region_propose(m->regions, &p.write);
     CHECK_EQ(p.rc, ERR_EPOCH_NOT_MATCH);
     put_make(&p, COMMAND_RAW_PUT, "k", "v", 0);

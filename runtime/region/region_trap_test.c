@@ -103,7 +103,7 @@ TEST(d03_change_of_peers_refuses_other_changes_but_no_writes)
     CHECK_EQ(p.write.rc, ERR_OK);
     CHECK_EQ(info_of(m, 1).conf_ver, info.conf_ver + 1);
     /* sends the same write again, with the epoch from before the change */
-    p.command.conf_ver = info.conf_ver, p.command.version = info.version;
+    p.command.conf_ver = info.conf_ver, p.command.epoch_version = info.version;
     p.done = false;
     region_propose(m->regions, &p.write);
     while (!p.done)

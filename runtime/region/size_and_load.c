@@ -125,7 +125,7 @@ static void measure_done(struct env_job *job)
     } else if (!m->rs->closing)
         measurement_failed(m);
     struct region_store *rs = m->rs;
-    rs->measured_ns += m->took;
+    rs->measure_spent_ns += m->took;
     buf_free(&m->size.middle);
     buf_free(&m->start);
     buf_free(&m->end);
@@ -157,10 +157,10 @@ static void start_measurement(struct region *r)
 }
 
 /* Starts to measure the next region in rs->unmeasured, unless another measurement runs, or measurements have used up
- * their time budget (rs->measured_ns). */
+ * their time budget (rs->measure_spent_ns). */
 static void measure_next(struct region_store *rs)
 {
-    while (rs->measure.region == NULL && rs->measured_ns < BUDGET_NS_PER_S &&
+    while (rs->measure.region == NULL && rs->measure_spent_ns < BUDGET_NS_PER_S &&
            !list_empty(&rs->unmeasured)) {
         struct region *r = container_of(list_pop_front(&rs->unmeasured), struct region, unmeasured);
         if (needs_measurement(r) || size_may_be_wrong(r))
@@ -184,7 +184,8 @@ void region_load_tick(struct region_store *rs)
     if (list_empty(&rs->unmeasured))
         add_unmeasured(rs, size_may_be_wrong);
     /* a new second adds to the time budget: the time used goes down, but not below 0 */
-    rs->measured_ns -= rs->measured_ns < BUDGET_NS_PER_S ? rs->measured_ns : BUDGET_NS_PER_S;
+    rs->measure_spent_ns -=
+        rs->measure_spent_ns < BUDGET_NS_PER_S ? rs->measure_spent_ns : BUDGET_NS_PER_S;
     measure_next(rs);
 }
 

@@ -157,7 +157,7 @@ static bool commit_proven_entries(struct region_store *rs)
 
 bool region_right_is_superseded(struct region_store *rs, struct region_meta *right)
 {
-    return region_install_replaces(rs, right) || region_remove_again(rs, right);
+    return region_install_take_over_split(rs, right) || region_remove_again(rs, right);
 }
 
 /* ---- Recovery ---------------------------------------------------------------------------- */
@@ -189,7 +189,7 @@ err_t region_recover(struct region_store *rs, struct err *e)
     err_t rc = end_recovery(rs, e);
     if (rc != ERR_OK)
         return rc;
-    region_install_give_up(rs);
+    region_install_suspend_waiting(rs);
     rs->recovery.running = false;
     list_for_each(node, &rs->regions)
         region_start(container_of(node, struct region, node));

@@ -97,7 +97,7 @@ static int next_region(lua_State *L)
 {
     const struct script_state *s = script_state_of(L);
     struct region_iterator *it = lua_touserdata(L, lua_upvalueindex(1));
-    if (s->view == NULL || it->plan != s->plan)
+    if (s->view == NULL || it->plan != s->plan_number)
         return luaL_error(L, "this iterator belongs to an earlier plan");
     const struct pd_region_view *regions = script_view_pd(s->view)->regions;
     /* one pass over all regions for each level of urgency; without `unhealthy` there is only one level */
@@ -292,9 +292,10 @@ static struct region_iterator *new_iterator(lua_State *L, const struct pd_view *
     size_t label_bytes = crowded ? v->store_count * sizeof(uint32_t) : 0;
     struct region_iterator *it = lua_newuserdata(L, sizeof *it + marks_bytes + label_bytes +
                                                         (unhealthy ? v->region_count : 0));
-    *it = (struct region_iterator){
-        .plan = script_state_of(L)->plan, .count = v->region_count, .level = 1, .last_level = 1
-    };
+    *it = (struct region_iterator){ .plan = script_state_of(L)->plan_number,
+                                    .count = v->region_count,
+                                    .level = 1,
+                                    .last_level = 1 };
     it->label_values = crowded ? (uint32_t *)(void *)(it->marks + marks_bytes) : NULL;
     it->urgency = unhealthy ? it->marks + marks_bytes + label_bytes : NULL;
     return it;

@@ -589,7 +589,7 @@ void script_host_close(struct script_host *host)
 /* ---- Status ------------------------------------------------------------------------------- */
 
 /* Describes the active bundle. */
-void script_bundle(const struct script_host *host, struct script_bundle_info *ret)
+void script_get_bundle_info(const struct script_host *host, struct script_bundle_info *ret)
 {
     const struct script_bundle *b = host->active;
     *ret = (struct script_bundle_info){

@@ -269,6 +269,6 @@ static inline struct pd_view large_region_view(void)
 static inline void digest_of(struct fixture *f, char out[65])
 {
     struct script_bundle_info info;
-    script_bundle(f->host, &info);
+    script_get_bundle_info(f->host, &info);
     memcpy(out, info.digest, 65);
 }

@@ -122,7 +122,7 @@ static void wait_for_folder(struct fixture *f, size_t files)
     CHECK_OK(script_sources_read(f->env, f->lua_dir, &sources, &e), e);
     CHECK_EQ(script_sources_count(sources), files);
     for (int i = 0; i < 600; i++) {
-        script_bundle(f->host, &info);
+        script_get_bundle_info(f->host, &info);
         if (strcmp(info.digest, script_sources_digest(sources)) == 0)
             break;
         wait_ms(f, 100);
@@ -248,7 +248,7 @@ TEST(reload_accepts_a_utf8_byte_order_mark_and_refuses_utf16)
     write_file(f, "lua/b.lua", "\xff\xfer"); /* the byte order mark of UTF-16, then "r" */
     struct script_bundle_info info = { 0 };
     for (int i = 0; i < 600 && info.last_error[0] == '\0'; i++, wait_ms(f, 100))
-        script_bundle(f->host, &info);
+        script_get_bundle_info(f->host, &info);
     CHECK_CONTAINS(info.last_error, "b.lua:1: the text is UTF-16");
     fixture_free(f);
 }

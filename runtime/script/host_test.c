@@ -18,7 +18,7 @@ TEST(host_runs_the_embedded_policies)
     struct planned second_plan = plan(&f, &view);
     CHECK_EQ(second_plan.count, 1);
     struct script_bundle_info info;
-    script_bundle(f.host, &info);
+    script_get_bundle_info(f.host, &info);
     CHECK_STR(info.source, "embedded");
     CHECK_EQ(strlen(info.digest), 64);
     CHECK_EQ(info.policy_count, 9);
@@ -193,7 +193,7 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
         digest_of(&f, after);
         CHECK_STR(after, before);
         struct script_bundle_info info;
-        script_bundle(f.host, &info);
+        script_get_bundle_info(f.host, &info);
         CHECK_EQ(info.failures, i + 1);
         CHECK_EQ(info.generation, 1);
         CHECK_STR(info.last_error, a.text);
@@ -228,7 +228,7 @@ TEST(host_reload_keeps_the_policy_state)
     /* the old policy has counted two plans, and had version 2.0.0 */
     CHECK_STR(p.notes, "2\n2.0.0");
     struct script_bundle_info info;
-    script_bundle(f.host, &info);
+    script_get_bundle_info(f.host, &info);
     CHECK_EQ(info.generation, 2);
     CHECK_EQ(info.reloads, 1);
     close_host(&f);
@@ -269,7 +269,7 @@ static void wait_for_generation(struct fixture *f, uint64_t generation)
     struct script_bundle_info info = { 0 };
     for (int i = 0; i < 100 && info.generation != generation; i++) {
         sim_world_run_for(f->world, 50000000);
-        script_bundle(f->host, &info);
+        script_get_bundle_info(f->host, &info);
     }
     CHECK_EQ(info.generation, generation);
 }
@@ -321,7 +321,7 @@ TEST(host_bad_folder_falls_back_to_the_embedded)
                                           .session = limits };
     CHECK_OK(script_host_open(f.env, NULL, &config, &f.host, &e), e);
     struct script_bundle_info info;
-    script_bundle(f.host, &info);
+    script_get_bundle_info(f.host, &info);
     CHECK_STR(info.source, "embedded");
     CHECK_CONTAINS(info.last_error, "nowhere");
     close_host(&f);

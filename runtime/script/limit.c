@@ -126,10 +126,10 @@ static bool spend(struct script_state *s, uint64_t n)
     s->unchecked_bytes = 0;
     if (s->breach != ERR_OK)
         return false;
-    s->used += n;
+    s->instructions += n;
     if (stop_reason(s) != 0)
         s->breach = (err_t)stop_reason(s);
-    else if (s->used > s->budget)
+    else if (s->instructions > s->budget)
         s->breach = ERR_BUDGET;
     return s->breach == ERR_OK;
 }

@@ -232,7 +232,7 @@ bool script_lint(struct bytes text, struct script_finding *ret)
             depth > 0 && open_brackets[depth - 1] == '{' && token_is(&next, "=") &&
             (token_is(&previous, "{") || token_is(&previous, ",") || token_is(&previous, ";"));
         if (t.kind != NAME || is_field_or_label || is_table_key || is_declared(&names, t.text) ||
-            script_sandbox_global(t.text) || token_is(&t, "self") || token_is(&t, "goto"))
+            script_sandbox_has_global(t.text) || token_is(&t, "self") || token_is(&t, "goto"))
             continue;
         snprintf(ret->name, sizeof ret->name, "%.*s", (int)t.text.len, (const char *)t.text.data);
         ret->line = t.line;

@@ -41,7 +41,7 @@ err_t script_load_table_text(struct bytes text, const char *chunk, struct value 
     if (buf_printf(&chunk_name, "@%s%c", chunk, '\0') != ERR_OK)
         abort();
     struct loading loading = { text, (const char *)chunk_name.data };
-    s->chunk = text;
+    s->chunk_source = text;
     rc = script_state_run(s, NULL, load_table, &loading, e);
     if (rc == ERR_OK)
         *ret = script_marshal_take(s);

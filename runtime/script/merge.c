@@ -70,7 +70,7 @@ static void push_function(lua_State *L)
 static int load_function(lua_State *L)
 {
     struct script_merge *m = lua_touserdata(L, 1);
-    script_function_compile(L, m->state->chunk, chunk);
+    script_function_compile(L, m->state->chunk_source, chunk);
     push_function(L);
     lua_pop(L, 1);
     if (lua_istable(L, -1)) {
@@ -87,7 +87,7 @@ static err_t open_state(struct script_merge *m, struct err *e)
     err_t rc = script_state_open(&config, &m->state, e);
     if (rc != ERR_OK)
         return rc;
-    m->state->chunk = m->text;
+    m->state->chunk_source = m->text;
     buf_clear(&m->examples);
     rc = script_state_run(m->state, NULL, load_function, m, e);
     if (rc != ERR_OK) {
@@ -168,7 +168,7 @@ static err_t call_once(struct script_merge *m, struct values *v, struct err *e)
     size_t len_before = v->ret->len;
     prng_seed(&m->state->prng, 0); /* math.random gives every call the same numbers */
     err_t rc = script_state_run(m->state, NULL, call_function, v, e);
-    m->instructions += m->state->used;
+    m->instructions += m->state->instructions;
     if (rc == ERR_OK && v->append_rc != ERR_OK)
         rc = err_set(e, v->append_rc, "no memory for a merged value");
     if (rc != ERR_OK)

@@ -104,7 +104,7 @@ TEST(host_params_are_checked_at_every_reload)
     CHECK_CONTAINS(a.text,
                    "policy.params.split.max_bytes: there is no such parameter; it has none");
     struct script_bundle_info info;
-    script_bundle(f.host, &info);
+    script_get_bundle_info(f.host, &info);
     CHECK_EQ(info.generation, 1);
     CHECK_STR(info.last_error, a.text);
     close_host(&f);
@@ -164,7 +164,7 @@ TEST(host_starts_although_params_fit_only_broken_scripts)
                       "{\"split\":{\"max_bytes\":2147483648},\"mine\":{\"x\":1}}", &e),
              e);
     struct script_bundle_info info;
-    script_bundle(f.host, &info);
+    script_get_bundle_info(f.host, &info);
     CHECK_STR(info.source, "embedded");
     CHECK_CONTAINS(info.last_error, "split.lua:1:");
     struct pd_view view = large_region_view();

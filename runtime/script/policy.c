@@ -294,7 +294,7 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
     struct err e = { 0 };
     *ret = (struct script_plan){ 0 };
     s->view = view;
-    s->plan++; /* objects and iterators of earlier plans become invalid */
+    s->plan_number++; /* objects and iterators of earlier plans become invalid */
     prng_seed(&s->prng, script_view_pd(view)->decision_id);
     err_t rc = script_state_run(s, stop, call_plan, &planning, &e);
     s->view = NULL;
@@ -309,7 +309,7 @@ void script_policy_plan(struct script_bundle *b, const struct script_stop *stop,
                                 .proposals = rc == ERR_OK ? ret->proposals : NULL,
                                 .count = rc == ERR_OK ? ret->count : 0,
                                 .notes = terminate_text(&ret->notes),
-                                .instructions = s->used };
+                                .instructions = s->instructions };
 }
 
 void script_policy_free(struct script_plan *plan)

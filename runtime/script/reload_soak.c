@@ -106,7 +106,7 @@ int main(int argc, char **argv)
     }
     long final_kib = resident_kib();
     struct script_bundle_info info;
-    script_bundle(host, &info);
+    script_get_bundle_info(host, &info);
     printf("%llu reloads; resident memory %ld KiB after %d, %ld KiB at the end: %+ld KiB\n",
            (unsigned long long)info.reloads, warm_kib, WARM_UP, final_kib, final_kib - warm_kib);
     script_host_close(host);

@@ -31,7 +31,7 @@ static const char *const own_globals[] = { "_G",        "_VERSION", "bit",    "e
                                            "xpcall",    "print",    "host" };
 #define COUNT(list) (sizeof(list) / sizeof((list)[0]))
 
-bool script_sandbox_global(struct bytes name)
+bool script_sandbox_has_global(struct bytes name)
 {
     for (size_t i = 0; i < COUNT(base_names); i++)
         if (bytes_equal(name, BYTES(base_names[i])))

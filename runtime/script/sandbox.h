@@ -9,7 +9,7 @@ int script_sandbox_open(lua_State *L);
  * the name of its type, because its address would differ from run to run. May raise a Lua error. */
 void script_sandbox_tostring(lua_State *L, int index);
 /* Returns true if `name` is a global of the sandbox, or `host`. */
-bool script_sandbox_global(struct bytes name);
+bool script_sandbox_has_global(struct bytes name);
 
 /* The parts of the sandbox. Each one adds its globals to the table on top of the stack. */
 void script_strings_open(lua_State *L); /* strings.c: string, and the strings' metatable */

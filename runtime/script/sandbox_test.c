@@ -148,8 +148,8 @@ static void check_budget(struct script *script)
         hit_memory_limit = s->breach == ERR_NOMEM;
         if (getenv("VERBOSE") != NULL)
             print_message("%s: %s after %llu\n", script->name, err_name(rc),
-                          (unsigned long long)s->used);
-        used[i] = s->used;
+                          (unsigned long long)s->instructions);
+        used[i] = s->instructions;
         script_state_close(s);
     }
     /* If a script ends at its memory limit, its two runs may differ by up to 2 %, because the garbage collector

@@ -105,7 +105,7 @@ struct script_bundle_info {
         char name[32], version[32], kind[16], file[68];
     } policies[32];
 };
-void script_bundle(const struct script_host *host, struct script_bundle_info *ret);
+void script_get_bundle_info(const struct script_host *host, struct script_bundle_info *ret);
 
 /* Runs an admin verb of lua/admin.lua in a Lua state of its own. Arguments and result are JSON. `trace`: the trace id
  * of the request, as text, or "". `done` is called once, on the loop thread. */

@@ -155,8 +155,8 @@ static void append_error(struct session_work *w, const struct script_state *s, c
     bool with_traceback =
         w->rc == ERR_SCRIPT && s != NULL && !w->incomplete && s->trace.len > 0 &&
         memmem(s->trace.data, s->trace.len, console_frame, sizeof console_frame - 1) != NULL;
-    if (buf_append(&w->output,
-                   s != NULL && s->text.len > 0 ? buf_bytes(&s->text) : BYTES(e->msg)) != ERR_OK ||
+    if (buf_append(&w->output, s != NULL && s->error_text.len > 0 ? buf_bytes(&s->error_text)
+                                                                  : BYTES(e->msg)) != ERR_OK ||
         (with_traceback && (buf_append(&w->output, BYTES("\n")) != ERR_OK ||
                             buf_append(&w->output, buf_bytes(&s->trace)) != ERR_OK)))
         abort();
@@ -196,12 +196,12 @@ static void eval_run(struct script_task *task)
         buf_clear(&session->text);
         if (buf_append(&session->text, buf_bytes(&w->text)) != ERR_OK)
             abort();
-        s->chunk = buf_bytes(&session->text);
+        s->chunk_source = buf_bytes(&session->text);
         s->out = &w->output;
         s->out_cut = false;
         w->rc = script_state_run(s, &task->stop, evaluate, w, &e);
         s->out = NULL;
-        w->instructions = s->used;
+        w->instructions = s->instructions;
         if (s->out_cut &&
             buf_append(&w->output, BYTES("(the rest of the output is omitted)\n")) != ERR_OK)
             abort();

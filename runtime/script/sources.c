@@ -76,23 +76,23 @@ static struct script_sources *sort_and_hash(struct script_sources *s)
     return s;
 }
 
-struct script_sources *script_sources_embedded(const char *over, struct bytes text)
+struct script_sources *script_sources_embedded(const char *override, struct bytes text)
 {
     struct script_sources *s = sources_new("embedded");
     for (size_t i = 0; i < script_files_count; i++) {
         const struct embedded_file *file = &script_files[i];
         struct buf copy = { 0 };
-        if (over != NULL && strcmp(over, file->name) == 0)
+        if (override != NULL && strcmp(override, file->name) == 0)
             continue;
         if (buf_append(&copy, bytes_from(file->begin, (size_t)(file->end - file->begin))) != ERR_OK)
             abort();
         add_file(s, file->name, copy);
     }
-    if (over != NULL) {
+    if (override != NULL) {
         struct buf copy = { 0 };
         if (buf_append(&copy, text) != ERR_OK)
             abort();
-        add_file(s, over, copy);
+        add_file(s, override, copy);
     }
     return sort_and_hash(s);
 }

@@ -24,9 +24,9 @@ MUST_USE err_t script_sources_read(struct env *env, const char *dir, struct scri
                                    struct err *e);
 /* Returns true if `path` is a folder, or a symbolic link to one. */
 bool script_sources_is_folder(struct env *env, const char *path);
-/* Returns the embedded files. If `over` is not NULL, the file with this name has the content `text` instead; if there
- * is no such file, it is added. */
-struct script_sources *script_sources_embedded(const char *over, struct bytes text);
+/* Returns the embedded files. If `override` is not NULL, the file with this name has the content `text` instead; if
+ * there is no such file, it is added. */
+struct script_sources *script_sources_embedded(const char *override, struct bytes text);
 /* Adds a reference. NULL is allowed. */
 struct script_sources *script_sources_retain(struct script_sources *s);
 void script_sources_release(struct script_sources *s); /* removes a reference; NULL is allowed */

@@ -102,7 +102,7 @@ static int describe(lua_State *L)
 }
 
 /* Runs in lua_cpcall(). Calls entry->body in protected mode. Stores the status of the call in `entry` and, after an
- * error, its message in s->text. */
+ * error, its message in s->error_text. */
 static int enter(lua_State *L)
 {
     struct entry *entry = lua_touserdata(L, 1);
@@ -125,7 +125,7 @@ static int enter(lua_State *L)
     /* if describe() fails, its own error is the message */
     if (lua_pcall(L, 1, 1, 0) == 0 || lua_type(L, -1) == LUA_TSTRING)
         text = lua_tolstring(L, -1, &len);
-    set_text(&s->text, text, len);
+    set_text(&s->error_text, text, len);
     return 0;
 }
 
@@ -135,15 +135,15 @@ static void add_source_line(struct script_state *s)
     char name[128], out[400];
     unsigned line;
     int prefix_len = 0;
-    if (buf_append(&s->text, bytes_from("", 1)) != ERR_OK)
+    if (buf_append(&s->error_text, bytes_from("", 1)) != ERR_OK)
         return;
-    s->text.len--; /* the NUL stays behind the text, for sscanf() */
-    const char *text = (const char *)s->text.data;
+    s->error_text.len--; /* the NUL stays behind the text, for sscanf() */
+    const char *text = (const char *)s->error_text.data;
     if (sscanf(text, "%127[^:\n]:%u:%n", name, &line, &prefix_len) != 2 || prefix_len == 0)
         return;
     struct bytes source;
     if (!script_sources_find(s->sources, name, &source))
-        source = s->chunk;
+        source = s->chunk_source;
     else if (s->hides_sources) /* else a script could read any line, by naming it in an error */
         return;
     const uint8_t *at = source.data, *end = source.data + source.len;
@@ -157,7 +157,7 @@ static void add_source_line(struct script_state *s)
     size_t len = (size_t)((line_end != NULL ? line_end : end) - at);
     int n = snprintf(out, sizeof out, "\n  %u | %.*s", line, (int)(len < 300 ? len : 300),
                      (const char *)at);
-    if (n > 0 && buf_append(&s->text, bytes_from(out, (size_t)n)) != ERR_OK)
+    if (n > 0 && buf_append(&s->error_text, bytes_from(out, (size_t)n)) != ERR_OK)
         return; /* no memory: the error is shown without the source line */
 }
 
@@ -176,21 +176,21 @@ static err_t run_result(struct script_state *s, int status, struct err *e)
     const char *limit_text = script_limit_text(s, text, sizeof text);
     /* An exceeded limit has ended the run, even if the script has caught the error or raised another one afterwards. So
      * the message must name the limit. */
-    bool mentioned = s->breach == ERR_OK ||
-                     (s->text.len >= strlen(limit_text) &&
-                      memmem(s->text.data, s->text.len, limit_text, strlen(limit_text)) != NULL);
+    bool mentioned = s->breach == ERR_OK || (s->error_text.len >= strlen(limit_text) &&
+                                             memmem(s->error_text.data, s->error_text.len,
+                                                    limit_text, strlen(limit_text)) != NULL);
     if (!mentioned)
-        set_text(&s->text, limit_text, strlen(limit_text));
+        set_text(&s->error_text, limit_text, strlen(limit_text));
     add_source_line(s);
-    return err_set(e, rc, "%.*s", (int)s->text.len,
-                   s->text.len > 0 ? (const char *)s->text.data : "");
+    return err_set(e, rc, "%.*s", (int)s->error_text.len,
+                   s->error_text.len > 0 ? (const char *)s->error_text.data : "");
 }
 
 err_t script_state_continue(struct script_state *s, lua_CFunction body, void *arg, struct err *e)
 {
     struct entry entry = { s, body, arg, 0 };
     s->stack = __builtin_frame_address(0);
-    buf_clear(&s->text);
+    buf_clear(&s->error_text);
     buf_clear(&s->trace);
     script_limit_begin(s);
     int cpcall_status = lua_cpcall(s->L, enter, &entry);
@@ -201,7 +201,7 @@ err_t script_state_continue(struct script_state *s, lua_CFunction body, void *ar
 err_t script_state_run(struct script_state *s, const struct script_stop *stop, lua_CFunction body,
                        void *arg, struct err *e)
 {
-    s->used = 0;
+    s->instructions = 0;
     s->unchecked_bytes = 0;
     s->breach = ERR_OK;
     s->stop = stop;
@@ -253,7 +253,7 @@ void script_state_close(struct script_state *s)
         lua_close(s->L);
     }
     value_free(s->value);
-    buf_free(&s->text);
+    buf_free(&s->error_text);
     buf_free(&s->trace);
     free(s);
 }

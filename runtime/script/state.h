@@ -42,7 +42,7 @@ struct script_state {
     uint64_t fail_at; /* for tests: this allocation and all later ones fail; 0: none */
     bool heavy;       /* had a large block of memory, so a single instruction may be slow */
     /* instructions */
-    uint64_t used, budget;
+    uint64_t instructions, budget;
     uint64_t hook_instructions; /* instructions between two calls of the hook */
     uint64_t unchecked_bytes;   /* bytes allocated since spend() in limit.c ran last */
     bool charges_memory;        /* as in struct script_state_config */
@@ -50,20 +50,20 @@ struct script_state {
     const struct script_stop *stop;
     const char *stack; /* position of the C stack when this run began */
     /* input and output */
-    struct value *value;    /* passes a value from Lua to C, or from C to Lua */
-    struct buf text, trace; /* message and traceback of an error, for people */
+    struct value *value;          /* passes a value from Lua to C, or from C to Lua */
+    struct buf error_text, trace; /* message and traceback of an error, for people */
     /* receives the output of print(); NULL: print() does nothing */
     struct buf *out;
     bool out_cut;                         /* print() wrote more than OUT_MAX */
     struct prng prng;                     /* math.random */
     const struct script_sources *sources; /* where require() finds modules; borrowed */
     /* source text of a chunk that is not a file, such as a statement of a console: error messages quote its lines */
-    struct bytes chunk;
+    struct bytes chunk_source;
     bool hides_sources;           /* error messages quote no lines of `sources` */
     struct script_caller *caller; /* for host.call(); NULL: the script cannot send requests */
     struct view *view;            /* valid during a plan */
     /* number of the current plan; view objects of an earlier plan are refused */
-    uint64_t plan;
+    uint64_t plan_number;
 };
 
 struct script_state_config {
@@ -83,8 +83,8 @@ void script_state_close(struct script_state *s); /* NULL is allowed */
 
 /* Calls `body` in protected mode, with `arg` as light userdata at index 1 and a new budget of instructions.
  * `stop` may be NULL. Lua's stack is empty before and after the call. Errors: ERR_SCRIPT, ERR_BUDGET, ERR_CANCELLED,
- * ERR_DEADLINE_EXCEEDED. After an error, s->text has the message and the source line, s->trace has the traceback, and
- * `e` has as much of the message as fits. */
+ * ERR_DEADLINE_EXCEEDED. After an error, s->error_text has the message and the source line, s->trace has the traceback,
+ * and `e` has as much of the message as fits. */
 MUST_USE err_t script_state_run(struct script_state *s, const struct script_stop *stop,
                                 lua_CFunction body, void *arg, struct err *e);
 /* Like script_state_run(), but continues the last run: with the rest of its budget, and with the same `stop`. */

@@ -174,7 +174,7 @@ TEST(state_errors_name_line_and_source)
 {
     struct err e = { 0 };
     struct script_state *s = open_state(16 << 20, 1000000);
-    s->chunk = BYTES("local x = nil\nreturn x.y");
+    s->chunk_source = BYTES("local x = nil\nreturn x.y");
     CHECK_EQ(run_text(s, "local x = nil\nreturn x.y", &e), ERR_SCRIPT);
     CHECK_CONTAINS(e.msg, "test:2: attempt to index local 'x'");
     CHECK_CONTAINS(e.msg, "\n  2 | return x.y");
@@ -217,8 +217,8 @@ TEST(state_counts_instructions_deterministically)
                      "for k, v in pairs(t) do t[k] = v:gsub('v', 'w') end return t.k5",
                      &e),
             e);
-        CHECK(used == 0 || used == s->used);
-        used = s->used;
+        CHECK(used == 0 || used == s->instructions);
+        used = s->instructions;
         script_state_close(s);
     }
 }

@@ -20,7 +20,7 @@ struct handle {
 static void push_handle(lua_State *L, const char *meta, size_t index)
 {
     struct handle *h = lua_newuserdata(L, sizeof *h);
-    *h = (struct handle){ script_state_of(L)->plan, index };
+    *h = (struct handle){ script_state_of(L)->plan_number, index };
     luaL_getmetatable(L, meta);
     lua_setmetatable(L, -2);
 }
@@ -31,7 +31,7 @@ static struct view *check_handle(lua_State *L, int stack_index, const char *meta
 {
     const struct script_state *s = script_state_of(L);
     const struct handle *h = luaL_checkudata(L, stack_index, meta);
-    if (s->view == NULL || h->plan != s->plan)
+    if (s->view == NULL || h->plan != s->plan_number)
         luaL_error(L,
                    "this %s belongs to an earlier plan: keep ids between plans, not view objects",
                    meta + strlen("script."));
@@ -181,7 +181,7 @@ static const struct field region_fields[] = {
     { "split_key", COMPUTED, 0, push_split_key },
     { "peers", COMPUTED, 0, push_peers },
     { "age_ms", COUNT, AT(age_ms) },
-    { "reported_ms", COUNT, AT(reported_ms) },
+    { "reported_ms", COUNT, AT(report_age_ms) },
     { "cooldown_ms", COUNT, AT(cooldown_ms) },
     { "from", ID_OR_NIL, AT(from) },
     { "to", ID_OR_NIL, AT(to) },
@@ -420,7 +420,7 @@ bool script_object_to_region(lua_State *L, int stack_index, const struct pd_regi
     bool is_region = lua_rawequal(L, -1, -2) == 1;
     lua_pop(L, 2);
     const struct handle *h = lua_touserdata(L, stack_index);
-    if (!is_region || h->plan != s->plan)
+    if (!is_region || h->plan != s->plan_number)
         return false;
     *ret = region_at(s->view, h->index);
     return true;

@@ -85,7 +85,7 @@ static struct view *cluster(uint64_t decision)
           .peers = second,
           .peer_count = 3,
           .age_ms = 60,
-          .reported_ms = 70,
+          .report_age_ms = 70,
           .cooldown_ms = 80,
           .replicas = 5,
           .split_namespace = 258,

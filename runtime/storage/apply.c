@@ -167,11 +167,11 @@ static struct layout_apply_state *next_state_of(struct apply *apply, uint64_t id
     if (next->count > 0 && next->regions[next->count - 1]->id == id)
         /* most entries are for the same region as the entry before */
         return &next->states[next->count - 1];
-    struct progress_region *region = progress_region(apply->progress, id);
+    struct progress_region *region = progress_get_or_create(apply->progress, id);
     if (region == NULL)
         return NULL;
     if (region->batch_id == apply->batch_id) /* the region is already in this batch */
-        return &next->states[region->place];
+        return &next->states[region->batch_position];
     if (next->count == next->cap) {
         uint32_t cap = next->cap == 0 ? 16 : next->cap * 2;
         void *regions = realloc(next->regions, cap * sizeof next->regions[0]);
@@ -185,7 +185,7 @@ static struct layout_apply_state *next_state_of(struct apply *apply, uint64_t id
         next->cap = cap;
     }
     region->batch_id = apply->batch_id;
-    region->place = next->count;
+    region->batch_position = next->count;
     next->regions[next->count] = region;
     next->states[next->count] = region->applied;
     return &next->states[next->count++];
@@ -286,7 +286,7 @@ err_t apply_rows(struct apply *apply, uint64_t region, struct engine_batch *batc
     return ERR_OK;
 }
 
-bool apply_has_sessions(const struct apply *apply, uint64_t region)
+bool apply_sessions_loaded(const struct apply *apply, uint64_t region)
 {
     return sessions_loaded(apply->sessions, region);
 }
@@ -444,18 +444,18 @@ static err_t write_version(struct apply *apply, const struct command *command, b
  * CONFLICT_BYTES_MAX bytes of such values, because thousands of commands may request the same large value. Without the
  * limit every replica could run out of memory, and would do so again when it replays the log after a restart. */
 static void set_conflict(struct apply *apply, const struct command *command,
-                         const struct current *now, struct storage_result *result)
+                         const struct current *current, struct storage_result *result)
 {
     result->rc = ERR_CONFLICT;
-    result->version = now->version;
-    result->absent = !now->live;
-    if (!command->want_current || !now->live)
+    result->version = current->version;
+    result->absent = !current->live;
+    if (!command->want_current || !current->live)
         return;
-    result->has_value = apply->conflict_bytes + now->value.len <= CONFLICT_BYTES_MAX &&
-                        buf_append(&result->value, now->value) == ERR_OK;
+    result->has_value = apply->conflict_bytes + current->value.len <= CONFLICT_BYTES_MAX &&
+                        buf_append(&result->value, current->value) == ERR_OK;
     result->no_room = !result->has_value;
     if (result->has_value)
-        apply->conflict_bytes += now->value.len;
+        apply->conflict_bytes += current->value.len;
 }
 
 /* Applies a compare-and-swap or a delete of a versioned key. An unexpected version results in a conflict, a delete of a
@@ -463,8 +463,8 @@ static void set_conflict(struct apply *apply, const struct command *command,
 static err_t apply_versioned(struct apply *apply, const struct command *command,
                              struct storage_result *result, struct err *e)
 {
-    struct current now;
-    err_t rc = read_current(apply, command, &now, e);
+    struct current current;
+    err_t rc = read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
@@ -472,25 +472,26 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
     if (rc != ERR_OK)
         return rc;
     bool erase = command->kind == COMMAND_CAS_DELETE;
-    if (erase && !now.live) {
-        *result =
-            (struct storage_result){ .rc = ERR_NOT_FOUND, .version = now.version, .absent = true };
+    if (erase && !current.live) {
+        *result = (struct storage_result){ .rc = ERR_NOT_FOUND,
+                                           .version = current.version,
+                                           .absent = true };
         return ERR_OK;
     }
     /* a key without a value matches only expected version 0, even if its tombstone has a version */
-    bool match =
-        now.live ? now.version == command->expected_version : command->expected_version == 0;
+    bool match = current.live ? current.version == command->expected_version
+                              : command->expected_version == 0;
     if (erase && !command->conditional)
         match = true;
     if (!match) {
-        set_conflict(apply, command, &now, result);
+        set_conflict(apply, command, &current, result);
         return ERR_OK;
     }
-    if (now.version == UINT64_MAX) {
-        *result = (struct storage_result){ .rc = ERR_OVERFLOW, .version = now.version };
+    if (current.version == UINT64_MAX) {
+        *result = (struct storage_result){ .rc = ERR_OVERFLOW, .version = current.version };
         return ERR_OK;
     }
-    result->version = now.version + 1;
+    result->version = current.version + 1;
     return write_version(apply, command, !erase, result->version, e);
 }
 
@@ -500,20 +501,20 @@ static err_t apply_versioned(struct apply *apply, const struct command *command,
 static err_t apply_eventual(struct apply *apply, const struct command *command,
                             struct storage_result *result, struct err *e)
 {
-    struct current now;
+    struct current current;
     struct eventual_row stored, incoming;
-    err_t rc = read_current(apply, command, &now, e);
+    err_t rc = read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
     }
     if (rc != ERR_OK)
         return rc;
-    bool is_well_formed = eventual_row_take(command->value, &incoming);
+    bool is_well_formed = eventual_row_decode(command->value, &incoming);
     assert(is_well_formed); /* the value was checked when the command was decoded */
-    result->version = now.version;
-    if (now.live) {
-        if (!eventual_row_take_version(now.version, now.value, &stored)) {
+    result->version = current.version;
+    if (current.live) {
+        if (!eventual_row_decode_version(current.version, current.value, &stored)) {
             result->rc = ERR_CORRUPTION;
             return ERR_OK;
         }
@@ -534,8 +535,8 @@ static err_t apply_eventual(struct apply *apply, const struct command *command,
 static err_t apply_backup_row(struct apply *apply, const struct command *command,
                               struct storage_result *result, struct err *e)
 {
-    struct current now;
-    err_t rc = read_current(apply, command, &now, e);
+    struct current current;
+    err_t rc = read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION) {
         result->rc = rc;
         return ERR_OK;
@@ -543,9 +544,9 @@ static err_t apply_backup_row(struct apply *apply, const struct command *command
     if (rc != ERR_OK)
         return rc;
     bool ties_with_tombstone =
-        !now.live && !command->deleted && now.version == command->expected_version;
-    result->version = now.version + (ties_with_tombstone && now.version < UINT64_MAX);
-    if (now.version >= command->expected_version)
+        !current.live && !command->deleted && current.version == command->expected_version;
+    result->version = current.version + (ties_with_tombstone && current.version < UINT64_MAX);
+    if (current.version >= command->expected_version)
         return ERR_OK;
     result->version = command->expected_version;
     return write_version(apply, command, !command->deleted, command->expected_version, e);
@@ -664,12 +665,12 @@ err_t apply_command(struct apply *apply, const struct command *command, uint64_t
 static err_t add_current_value(struct apply *apply, const struct command *command,
                                struct storage_result *result, struct err *e)
 {
-    struct current now;
-    err_t rc = read_current(apply, command, &now, e);
+    struct current current;
+    err_t rc = read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION)
         return ERR_OK;
-    if (rc == ERR_OK && now.live && now.version == result->version)
-        set_conflict(apply, command, &now, result);
+    if (rc == ERR_OK && current.live && current.version == result->version)
+        set_conflict(apply, command, &current, result);
     return rc;
 }
 

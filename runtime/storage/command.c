@@ -82,11 +82,11 @@ static const struct field fields[][FIELDS_MAX] = {
                          [3] = FIELD(FIELD_BYTES, value) },
 };
 static const struct field context_fields[FIELDS_MAX] = {
-    [1] = FIELD(FIELD_U64, region_id),  [2] = FIELD(FIELD_U64, conf_ver),
-    [3] = FIELD(FIELD_U64, version),    [4] = FIELD(FIELD_U64, peer_id),
-    [5] = FIELD(FIELD_U64, client_hlc), [6] = FIELD(FIELD_U64, stale_ms),
-    [7] = FIELD(FIELD_U64, at),         [8] = FIELD(FIELD_FIXED64, client_id),
-    [9] = FIELD(FIELD_FIXED64, seq),    [10] = FIELD(FIELD_FIXED64, answered)
+    [1] = FIELD(FIELD_U64, region_id),     [2] = FIELD(FIELD_U64, conf_ver),
+    [3] = FIELD(FIELD_U64, epoch_version), [4] = FIELD(FIELD_U64, peer_id),
+    [5] = FIELD(FIELD_U64, client_hlc),    [6] = FIELD(FIELD_U64, stale_ms),
+    [7] = FIELD(FIELD_U64, read_at),       [8] = FIELD(FIELD_FIXED64, client_id),
+    [9] = FIELD(FIELD_FIXED64, seq),       [10] = FIELD(FIELD_FIXED64, answered)
 };
 
 /* Reads a varint of at most `max_bytes` bytes and drops the bits above the 64th. Returns false if it is
@@ -257,7 +257,7 @@ static err_t check_namespace(const struct command *command, struct err *e)
 static err_t check_eventual(const struct command *command, struct err *e)
 {
     struct eventual_row row;
-    if (command->key.len == 0 || !eventual_row_take(command->value, &row))
+    if (command->key.len == 0 || !eventual_row_decode(command->value, &row))
         return err_set(e, ERR_INVALID_ARGUMENT, "a row of an eventual namespace is malformed");
     err_t rc = check_size("key", command->key.len, COMMAND_KEY_MAX, e);
     return rc == ERR_OK ? check_size("value", row.value.len, COMMAND_VALUE_MAX, e) : rc;

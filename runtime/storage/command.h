@@ -59,12 +59,13 @@ struct command {
     bool deleted;              /* ROW: the version is that of a tombstone */
     bool want_current;         /* CAS: a conflict returns the current value */
     bool restoring;            /* NAMESPACE: a restore fills the namespace */
-    uint64_t region_id, conf_ver, version, peer_id; /* from the request's Context; 0: not given */
-    uint64_t client_hlc;                            /* a stamp that the client has seen; 0: none */
+    /* from the request's Context; 0: not given */
+    uint64_t region_id, conf_ver, epoch_version, peer_id;
+    uint64_t client_hlc; /* a stamp that the client has seen; 0: none */
     /* For reads only. (A node decodes a read request as COMMAND_RAW_DELETE, which has the same fields.) If both are 0,
-     * only the leader may answer. Otherwise any replica may answer once it has applied all writes up to the stamp `at`,
-     * and all writes that are older than `stale_ms` milliseconds. A field that is 0 sets no condition. */
-    uint64_t stale_ms, at;
+     * only the leader may answer. Otherwise any replica may answer once it has applied all writes up to the stamp
+     * `read_at`, and all writes that are older than `stale_ms` milliseconds. A field that is 0 sets no condition. */
+    uint64_t stale_ms, read_at;
     /* Exactly-once writes only, else 0. The client will not send a write with a `seq` below `answered` again. */
     uint64_t client_id, seq, answered;
     uint64_t window_end_ms; /* TSO: the new end of the window */

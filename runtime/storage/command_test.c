@@ -62,9 +62,9 @@ static struct command command_of(enum command_kind kind, const ProtobufCMessage 
     }
     if (context != NULL) {
         c.region_id = context->region_id, c.conf_ver = context->conf_ver,
-        c.version = context->version;
+        c.epoch_version = context->version;
         c.peer_id = context->peer_id, c.client_hlc = context->hlc;
-        c.stale_ms = context->stale_ms, c.at = context->at;
+        c.stale_ms = context->stale_ms, c.read_at = context->at;
         c.client_id = context->client_id, c.seq = context->seq, c.answered = context->answered;
     }
     return c;
@@ -77,9 +77,10 @@ static bool equal(const struct command *a, const struct command *b)
            a->expected_version == b->expected_version && a->conditional == b->conditional &&
            a->want_current == b->want_current && a->restoring == b->restoring &&
            a->window_end_ms == b->window_end_ms && a->region_id == b->region_id &&
-           a->conf_ver == b->conf_ver && a->version == b->version && a->peer_id == b->peer_id &&
-           a->client_hlc == b->client_hlc && a->client_id == b->client_id && a->seq == b->seq &&
-           a->answered == b->answered && a->stale_ms == b->stale_ms && a->at == b->at;
+           a->conf_ver == b->conf_ver && a->epoch_version == b->epoch_version &&
+           a->peer_id == b->peer_id && a->client_hlc == b->client_hlc &&
+           a->client_id == b->client_id && a->seq == b->seq && a->answered == b->answered &&
+           a->stale_ms == b->stale_ms && a->read_at == b->read_at;
 }
 
 /* Reads a varint of any length, and drops the bits above the 64th. */

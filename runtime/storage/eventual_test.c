@@ -15,7 +15,7 @@ static void add_write(struct buf *entry, const char *key, const struct eventual_
     pb_append_u64(&body, 2, 1);
     pb_append_bytes(&body, 3, BYTES(key));
     pb_append_head(&body, 4, EVENTUAL_ROW_HEAD + row->value.len);
-    CHECK_EQ(eventual_row_put(&body, row), ERR_OK);
+    CHECK_EQ(eventual_row_encode(&body, row), ERR_OK);
     CHECK_EQ(storage_entry_add(entry, COMMAND_EVENTUAL, buf_bytes(&body)), ERR_OK);
     buf_free(&body);
 }
@@ -124,7 +124,7 @@ TEST(d64_a_late_older_put_does_not_undo_a_delete)
     add_write(&entry, "key", &late);
     apply_one_entry(&fixture, 2, &entry, 1);
     CHECK_OK(storage_get_cas(fixture.store, 1, BYTES("key"), &version, &got, &e), e);
-    CHECK(eventual_row_take_version(version, buf_bytes(&got), &row) && row.deleted &&
+    CHECK(eventual_row_decode_version(version, buf_bytes(&got), &row) && row.deleted &&
           row.stamp == 9);
     buf_free(&entry);
     buf_free(&got);

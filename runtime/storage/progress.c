@@ -58,7 +58,7 @@ static err_t load_row(struct progress *progress, struct bytes key, struct bytes 
     enum layout_state kind;
     if (layout_take_raft_state_key(key, &id, &kind) != ERR_OK)
         return err_set(e, ERR_CORRUPTION, "a key of family raft_state has %zu bytes", key.len);
-    struct progress_region *region = progress_region(progress, id);
+    struct progress_region *region = progress_get_or_create(progress, id);
     if (region == NULL)
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
     if (kind != LAYOUT_APPLY_STATE)
@@ -138,7 +138,7 @@ void progress_close(struct progress *progress)
 
 /* ---- The apply thread ---- */
 
-struct progress_region *progress_region(struct progress *progress, uint64_t id)
+struct progress_region *progress_get_or_create(struct progress *progress, uint64_t id)
 {
     struct progress_region *region = map_get_u64(&progress->regions, id);
     if (region != NULL)

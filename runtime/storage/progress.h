@@ -24,7 +24,7 @@ struct progress_region {
     /* Only for the apply thread (apply.c): the last batch that has changed the region, and the region's position among
      * all regions that this batch has changed. */
     uint64_t batch_id;
-    uint32_t place;
+    uint32_t batch_position;
     bool queued; /* the region is in the queue of progress_refresh() */
 };
 
@@ -34,7 +34,7 @@ MUST_USE err_t progress_open(struct env *env, const struct engine_ops *ops, stru
 void progress_close(struct progress *progress); /* NULL is allowed */
 
 /* Apply thread only. Returns the region and creates it if necessary. NULL: out of memory. */
-struct progress_region *progress_region(struct progress *progress, uint64_t id);
+struct progress_region *progress_get_or_create(struct progress *progress, uint64_t id);
 /* Apply thread only. Call it after engine batch `number` was written: `regions[i]` has now applied `states[i]`.
  * ERR_NOMEM. */
 MUST_USE err_t progress_advance(struct progress *progress, uint64_t number,

@@ -61,7 +61,7 @@ static void write_batch(struct state *s)
 
 static void advance_region(struct state *s, uint64_t id, raft_index index)
 {
-    struct progress_region *region = progress_region(s->progress, id);
+    struct progress_region *region = progress_get_or_create(s->progress, id);
     struct layout_apply_state state = { .index = index, .term = 1 };
     CHECK_EQ(progress_advance(s->progress, s->number, &region, &state, 1), ERR_OK);
 }

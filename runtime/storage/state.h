@@ -45,7 +45,7 @@ MUST_USE err_t storage_apply_entry(struct storage_apply *apply, uint64_t region,
  * is still applied, because leaders of the first release proposed and acknowledged such commands when a region was
  * split under load. If new nodes skipped them, these writes would be lost, and the replicas on old and new nodes would
  * differ. */
-void storage_apply_limit_keys(struct storage_apply *apply, const struct storage_range *range);
+void storage_apply_expect_range(struct storage_apply *apply, const struct storage_range *range);
 /* After storage_apply_run(): the number of commands with a key outside of their region's range. */
 uint32_t storage_apply_misplaced(const struct storage_apply *apply);
 /* Call storage_apply_split() if the last added entry splits its region; `right` is the new right half. Call

@@ -178,7 +178,7 @@ struct storage_stats {
     uint64_t segments, spare_segments;
     /* how often storage_durable_index() has changed, summed over all regions; after a change, a region can release more
      * of its log entries for deletion */
-    uint64_t flushed;
+    uint64_t durable_changes;
     uint64_t replayed; /* entries that storage_open() has applied again; 0 if Raft is used */
     struct engine_stats engine;
 };

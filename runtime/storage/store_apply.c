@@ -137,7 +137,7 @@ err_t storage_apply_entry(struct storage_apply *apply, uint64_t region, const st
     return ERR_OK;
 }
 
-void storage_apply_limit_keys(struct storage_apply *apply, const struct storage_range *range)
+void storage_apply_expect_range(struct storage_apply *apply, const struct storage_range *range)
 {
     assert(apply->count > 0 && !apply->ran);
     struct item *item = &apply->items[apply->count - 1];
@@ -286,7 +286,7 @@ bool storage_apply_is_cached(struct storage_apply *apply)
     /* an exactly-once write needs the deduplication records of its region in memory */
     for (uint32_t i = 0; i < apply->count; i++)
         if (apply->items[i].exactly_once &&
-            !apply_has_sessions(store->apply, apply->items[i].region))
+            !apply_sessions_loaded(store->apply, apply->items[i].region))
             return false;
     for (uint32_t i = 0; i < apply->command_count && probes < apply->versioned; i++) {
         const struct command *command = &apply->commands[i].command;

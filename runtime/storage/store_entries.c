@@ -75,8 +75,8 @@ static err_t copy_part(struct copying *copying, uint64_t region, const struct pa
     struct wal_record record = { 0 };
     struct bytes in = batch;
     err_t rc = ERR_DATA_LOSS;
-    if (part->place.at < batch.len) {
-        in = bytes_from(batch.data + part->place.at, batch.len - part->place.at);
+    if (part->place.offset < batch.len) {
+        in = bytes_from(batch.data + part->place.offset, batch.len - part->place.offset);
         rc = wal_format_take_record(&in, &record);
     }
     if (rc != ERR_OK || record.kind != WAL_APPEND || record.region != region ||
@@ -211,7 +211,7 @@ void store_region_state(struct storage *store, uint64_t id, struct store_region_
 {
     struct layout_apply_state applied;
     progress_applied(store->progress, id, &applied);
-    struct storage_region_state *group = &ret->group;
+    struct storage_region_state *group = &ret->state;
     *group = (struct storage_region_state){ .region = id,
                                             .applied = applied.index,
                                             .applied_term = applied.term,
@@ -275,9 +275,9 @@ static err_t visit_region(void *user, struct storage *store, uint64_t id, struct
     if (rc != ERR_OK)
         return rc;
     store_region_state(store, id, &view);
-    view.group.meta = buf_bytes(&visitor->meta);
-    view.group.tail = (struct storage_unapplied){ .rest = unapplied_of(&store->unapplied, id) };
-    return visitor->each(visitor->user, &view.group, e);
+    view.state.meta = buf_bytes(&visitor->meta);
+    view.state.tail = (struct storage_unapplied){ .rest = unapplied_of(&store->unapplied, id) };
+    return visitor->each(visitor->user, &view.state, e);
 }
 
 err_t storage_each_region(struct storage *store,

@@ -1,6 +1,6 @@
 /* The struct behind store.h, and the functions that store.c and the files store_*.c share (README.md lists them).
  *
- * Threads:   log side     one thread at a time, inside stage `log`:   wal, wal_index, batch, watermark;
+ * Threads:   log side     one thread at a time, inside `log_stage`:   wal, wal_index, batch, watermark;
  *                         changes of wal_index also need its lock, so that other threads can read it
  *            apply side   inside stage `applying`, in log order:      apply, engine writes
  *            the rest     any thread
@@ -63,7 +63,7 @@ struct storage {
     struct storage_ident ident;
     struct logger *log_to;
 
-    struct store_stage log;
+    struct store_stage log_stage;
     struct wal *wal;
     struct watermark *watermark;
     uint64_t watermark_at; /* env_now() when the last write of the watermark was tried */
@@ -124,7 +124,7 @@ struct wal_config store_wal_config(const struct storage_config *config, const ch
  * also applies the log entries that the engine has lost. */
 MUST_USE err_t store_recover(struct storage *store, struct err *e);
 
-/* store_records.c: write only inside the critical section `store->log` */
+/* store_records.c: write only inside the critical section `store->log_stage` */
 
 /* Writes a batch to the log, syncs it, and updates the statistics. Marks the store as failed if the log is broken. */
 MUST_USE err_t store_write_batch(struct storage *store, struct wal_batch *batch, struct err *e);
@@ -140,7 +140,7 @@ struct storage_records *store_records_large(struct storage *store);
 
 struct store_region_view {
     /* the state; its pointers point to the fields below, and into the index of the log */
-    struct storage_region_state group;
+    struct storage_region_state state;
     struct storage_pending_snapshot snap;
     struct storage_removed_peer removed_peer;
 };
@@ -153,7 +153,7 @@ MUST_USE err_t store_each_region(struct storage *store,
                                                struct err *e),
                                  void *user, struct err *e);
 
-/* store_maintain.c: call these functions inside the critical section `store->log` */
+/* store_maintain.c: call these functions inside the critical section `store->log_stage` */
 
 /* The work of storage_maintain(). */
 MUST_USE err_t store_maintain_log(struct storage *store, struct err *e);
@@ -161,7 +161,7 @@ MUST_USE err_t store_maintain_log(struct storage *store, struct err *e);
  * end of the log, so that the segment can be freed (store_relocate.c). `*moved`: some were copied. */
 MUST_USE err_t store_relocate_stalled(struct storage *store, bool *moved, struct err *e);
 /* Sets relocate_bytes_max so that programs whose STORAGE_VERSION is `min_version` can read the log. Any thread;
- * also outside `store->log`. */
+ * also outside `store->log_stage`. */
 void store_limit_relocation(struct storage *store, uint32_t min_version);
 
 /* store_apply.c: applies the entries of `apply` as one engine batch. Call it inside the critical section

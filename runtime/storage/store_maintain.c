@@ -123,9 +123,9 @@ err_t store_maintain_log(struct storage *store, struct err *e)
 
 err_t storage_maintain(struct storage *store, struct err *e)
 {
-    store_stage_enter(&store->log);
+    store_stage_enter(&store->log_stage);
     err_t rc = store_maintain_log(store, e);
-    store_stage_leave(&store->log);
+    store_stage_leave(&store->log_stage);
     return rc;
 }
 
@@ -133,7 +133,7 @@ err_t storage_maintain(struct storage *store, struct err *e)
 
 /* True if the oldest segment has entries that are applied but not durable, so that a flush of the
  * engine helps. */
-static bool engine_holds_oldest(struct storage *store)
+static bool oldest_segment_needs_flush(struct storage *store)
 {
     bool unflushed = false;
     raft_index last_in_oldest;
@@ -157,7 +157,7 @@ static bool engine_holds_oldest(struct storage *store)
 static err_t flush_if_log_is_long(struct storage *store, struct err *e)
 {
     bool is_long = atomic_load(&store->segments) > STORE_SEGMENTS_MAX;
-    return is_long && engine_holds_oldest(store) ? storage_flush(store, e) : ERR_OK;
+    return is_long && oldest_segment_needs_flush(store) ? storage_flush(store, e) : ERR_OK;
 }
 
 err_t storage_flush(struct storage *store, struct err *e)

@@ -153,7 +153,7 @@ static void set_region_stats(struct storage *store, struct storage_stats *ret)
     progress_applied(store->progress, STORE_REGION, &applied);
     ret->applied = applied.index;
     ret->durable = durable < applied.index ? durable : applied.index;
-    ret->flushed = progress_durable_changes(store->progress);
+    ret->durable_changes = progress_durable_changes(store->progress);
     env_lock_enter(store->wal_index_lock);
     const struct wal_index_region *region = wal_index_region(&store->wal_index, STORE_REGION);
     ret->last = region != NULL ? region->last : 0;

@@ -199,7 +199,7 @@ err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
 {
     struct pending_record *record;
     /* 32: the size of the record's fixed fields (wal_format.h) */
-    err_t rc = pending_record_new(records, keeps_log ? WAL_SNAPSHOT_AGAIN : WAL_SNAPSHOT, region,
+    err_t rc = pending_record_new(records, keeps_log ? WAL_SNAPSHOT_KEEP_LOG : WAL_SNAPSHOT, region,
                                   WAL_RECORD_HEADER + 32 + conf.len + files.len, &record);
     if (rc != ERR_OK)
         return rc;
@@ -208,7 +208,7 @@ err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
     record->snap.conf = conf;
     record->snap.files = files;
     if (keeps_log)
-        wal_batch_snapshot_again(&records->batch, region, index, term, conf, files);
+        wal_batch_snapshot_keep_log(&records->batch, region, index, term, conf, files);
     else
         wal_batch_snapshot(&records->batch, region, index, term, conf, files);
     return batch_error(records);
@@ -301,8 +301,8 @@ static err_t index_record(struct storage *store, const struct storage_records *r
     case WAL_COMPACT:
         return wal_index_compact(wal_index, record->region, record->snap.index, record->snap.term);
     case WAL_SNAPSHOT:
-    case WAL_SNAPSHOT_AGAIN:
-        return wal_index_snapshot(wal_index, record->region, record->kind == WAL_SNAPSHOT_AGAIN,
+    case WAL_SNAPSHOT_KEEP_LOG:
+        return wal_index_snapshot(wal_index, record->region, record->kind == WAL_SNAPSHOT_KEEP_LOG,
                                   record->snap.index, record->snap.term, record->snap.conf,
                                   record->snap.files);
     case WAL_PEER_REMOVED:
@@ -348,8 +348,8 @@ err_t store_sync(struct storage *store, struct storage_records *records, struct 
 
 err_t storage_sync(struct storage *store, struct storage_records *records, struct err *e)
 {
-    store_stage_enter(&store->log);
+    store_stage_enter(&store->log_stage);
     err_t rc = store_sync(store, records, e);
-    store_stage_leave(&store->log);
+    store_stage_leave(&store->log_stage);
     return rc;
 }

@@ -158,8 +158,8 @@ static err_t replay_record(void *user, const struct wal_place *place,
                                record->compact.term);
         break;
     case WAL_SNAPSHOT:
-    case WAL_SNAPSHOT_AGAIN:
-        rc = wal_index_snapshot(wal_index, record->region, record->kind == WAL_SNAPSHOT_AGAIN,
+    case WAL_SNAPSHOT_KEEP_LOG:
+        rc = wal_index_snapshot(wal_index, record->region, record->kind == WAL_SNAPSHOT_KEEP_LOG,
                                 record->snap.index, record->snap.term, record->snap.conf,
                                 record->snap.files);
         break;
@@ -235,7 +235,7 @@ static err_t check_region(void *user, struct storage *store, uint64_t id, struct
     (void)user;
     struct store_region_view view;
     store_region_state(store, id, &view);
-    const struct storage_region_state *group = &view.group;
+    const struct storage_region_state *group = &view.state;
     const struct wal_index_region *region = wal_index_region(&store->wal_index, id);
     err_t rc = check_gap(region, e);
     /* The region's peer may have been removed from this store, and a new peer added later. The engine may then still

@@ -159,7 +159,7 @@ TEST(writers_share_syncs_and_no_write_is_lost)
     _Atomic unsigned started = 0;
     storage_stats(fixture.store, &before);
     /* locks the log until all writers have started, so that their first writes queue up and share a log entry */
-    store_stage_enter(&fixture.store->log);
+    store_stage_enter(&fixture.store->log_stage);
     for (unsigned i = 0; i <= WRITERS; i++) {
         writers[i] = (struct writer){ .fixture = &fixture, .id = i, .started = &started };
         CHECK_EQ(pthread_create(&writers[i].thread, NULL,
@@ -168,7 +168,7 @@ TEST(writers_share_syncs_and_no_write_is_lost)
     }
     while (atomic_load(&started) < WRITERS)
         usleep(1000);
-    store_stage_leave(&fixture.store->log);
+    store_stage_leave(&fixture.store->log_stage);
     for (unsigned i = 0; i <= WRITERS; i++)
         pthread_join(writers[i].thread, NULL);
     storage_stats(fixture.store, &stats);

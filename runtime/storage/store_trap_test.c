@@ -508,7 +508,7 @@ TEST(d35_a_segment_is_kept_until_all_regions_release_it)
 }
 
 /* A region cannot release entries while their rows are not durable. So that an idle region does not keep the log
- * forever, storage_preallocate() flushes the engine. The test fails if engine_holds_oldest() returns false. */
+ * forever, storage_preallocate() flushes the engine. The test fails if oldest_segment_needs_flush() returns false. */
 TEST(d35_entries_of_an_idle_region_are_flushed)
 {
     struct fixture fixture = open_store(32);

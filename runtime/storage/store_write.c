@@ -157,7 +157,7 @@ static err_t build_entry(struct storage *store, struct store_write_group *group,
 static err_t log_entry(struct storage *store, struct store_write_group *group, struct raft_ent *ent,
                        struct err *e)
 {
-    store_stage_enter(&store->log);
+    store_stage_enter(&store->log_stage);
     const struct wal_index_region *region = wal_index_region(&store->wal_index, STORE_REGION);
     raft_index last = region != NULL ? region->last : 0;
     /* there are no elections: the entry gets the highest term in the log, or 1 in a new store */
@@ -178,7 +178,7 @@ static err_t log_entry(struct storage *store, struct store_write_group *group, s
         err_set(e, rc, "no memory for a log batch");
     else
         rc = store_sync(store, group->records, e);
-    store_stage_leave(&store->log);
+    store_stage_leave(&store->log_stage);
     return rc;
 }
 
@@ -228,12 +228,12 @@ static void run_group(struct storage *store, struct store_write_group *group)
 {
     struct err e = { 0 };
     /* Waits while another group is written to the log. Meanwhile more callers join this group. */
-    store_stage_enter(&store->log);
+    store_stage_enter(&store->log_stage);
     env_lock_enter(store->queue_lock);
     if (store->forming == group)
         store->forming = NULL; /* from now on only this thread uses the group's calls */
     env_lock_leave(store->queue_lock);
-    store_stage_leave(&store->log);
+    store_stage_leave(&store->log_stage);
 
     for (struct call *calls = group->calls, *rest = NULL; calls != NULL; calls = rest) {
         struct raft_ent ent;

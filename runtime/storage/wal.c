@@ -16,7 +16,7 @@ static struct wal *wal_new(struct env *env, const struct wal_config *config)
     if (wal->config.spares > WAL_SPARES_MAX)
         wal->config.spares = WAL_SPARES_MAX;
     wal->config.dir = wal->dir = dir;
-    wal->next = 1;
+    wal->next_segment = 1;
     return wal;
 }
 
@@ -66,14 +66,15 @@ static err_t make_spare(struct wal *wal, struct err *e)
     uint64_t recycled = wal->freed_count > 0 ? wal->freed[--wal->freed_count] : 0;
     env_lock_leave(wal->lock);
     struct wal_segment made;
-    err_t rc = wal_segment_make(wal, wal->next, recycled, wal->config.segment_bytes, &made, e);
+    err_t rc =
+        wal_segment_make(wal, wal->next_segment, recycled, wal->config.segment_bytes, &made, e);
     if (rc != ERR_OK && rc != ERR_DISK_FULL)
         wal_fail(wal, rc);
     env_lock_enter(wal->lock);
     wal->preparing = false;
     if (rc == ERR_OK) {
         wal->spares[wal->spare_count++] = made;
-        wal->next++;
+        wal->next_segment++;
     } else if (recycled != 0) {
         wal_segment_push_freed(wal, recycled); /* the next attempt uses this file */
     }
@@ -113,7 +114,7 @@ static err_t free_spares_if_size_differs(struct wal *wal, struct err *e)
         rc = wal_segment_free(wal, last, e);
         if (rc == ERR_OK) {
             wal_segment_push_freed(wal, last->number);
-            wal->next = last->number;
+            wal->next_segment = last->number;
             wal->spare_count--;
         }
     }
@@ -250,7 +251,7 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
         return rc;
     segment = &wal->live[wal->live_count - 1];
     unsigned iov_count;
-    rc = wal_batch_seal(batch, wal->number + 1, segment->seed, &iov_count);
+    rc = wal_batch_seal(batch, wal->last_batch + 1, segment->seed, &iov_count);
     if (rc != ERR_OK)
         return err_set(e, rc,
                        rc == ERR_NOMEM ? "no memory for a log batch" : "a log batch is too large");
@@ -263,7 +264,7 @@ err_t wal_write(struct wal *wal, struct wal_batch *batch, uint64_t *number, stru
         return wal_fail(wal, rc);
     wal->offset = wal->end;
     wal->end += bytes;
-    *number = ++wal->number;
+    *number = ++wal->last_batch;
     return ERR_OK;
 }
 
@@ -279,7 +280,7 @@ bool wal_broken(const struct wal *wal)
 
 uint64_t wal_last_batch(const struct wal *wal)
 {
-    return wal->number;
+    return wal->last_batch;
 }
 
 uint64_t wal_segment(const struct wal *wal)

@@ -78,7 +78,7 @@ struct wal_cursor {
     uint64_t segment; /* this field and all below are private */
     bool pinned;
     struct env_file *file;
-    uint64_t bytes;
+    uint64_t segment_bytes;
     uint32_t seed;
     uint64_t offset; /* the file offset of `window` */
     struct buf window;

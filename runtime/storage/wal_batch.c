@@ -223,10 +223,10 @@ void wal_batch_snapshot(struct wal_batch *batch, uint64_t region, raft_index ind
     put_snap(batch, WAL_SNAPSHOT, region, index, term, conf, files);
 }
 
-void wal_batch_snapshot_again(struct wal_batch *batch, uint64_t region, raft_index index,
-                              raft_term term, struct bytes conf, struct bytes files)
+void wal_batch_snapshot_keep_log(struct wal_batch *batch, uint64_t region, raft_index index,
+                                 raft_term term, struct bytes conf, struct bytes files)
 {
-    put_snap(batch, WAL_SNAPSHOT_AGAIN, region, index, term, conf, files);
+    put_snap(batch, WAL_SNAPSHOT_KEEP_LOG, region, index, term, conf, files);
 }
 
 static void put_peer_removed(struct wal_batch *batch, enum wal_kind kind, uint64_t region,

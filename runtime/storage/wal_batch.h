@@ -58,10 +58,10 @@ void wal_batch_peer_removed(struct wal_batch *batch, uint64_t region, uint64_t p
                             uint64_t conf_ver, uint64_t version);
 /* Add a copy of the region's newest SNAPSHOT or PEER_REMOVED record, before the segment with the original is freed.
  * Unlike the original, the copy leaves earlier records of the region valid. For this reason
- * wal_batch_snapshot_again() is also used for a new snapshot, if the region keeps its log entries after the snapshot's
- * index. */
-void wal_batch_snapshot_again(struct wal_batch *batch, uint64_t region, raft_index index,
-                              raft_term term, struct bytes conf, struct bytes files);
+ * wal_batch_snapshot_keep_log() is also used for a new snapshot, if the region keeps its log entries after the
+ * snapshot's index. */
+void wal_batch_snapshot_keep_log(struct wal_batch *batch, uint64_t region, raft_index index,
+                                 raft_term term, struct bytes conf, struct bytes files);
 void wal_batch_peer_removed_again(struct wal_batch *batch, uint64_t region, uint64_t peer,
                                   uint64_t conf_ver, uint64_t version);
 /* Adds a record of the store itself, which belongs to no region. `kind`: an enum storage_local. */

@@ -174,7 +174,7 @@ static err_t take_payload(uint8_t kind, struct bytes in, struct wal_record *ret)
     case WAL_APPEND:
         return take_append(in, ret);
     case WAL_SNAPSHOT:
-    case WAL_SNAPSHOT_AGAIN:
+    case WAL_SNAPSHOT_KEEP_LOG:
         return take_snap(in, ret);
     case WAL_COMPACT:
         return take_u64(&in, &ret->region) && take_u64(&in, &ret->compact.index) &&

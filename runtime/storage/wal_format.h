@@ -14,8 +14,8 @@
  *                   meta) and `files` (despite its name, this has the snapshot's id, newest stamp and size)
  *   PEER_REMOVED  region u64, peer u64, conf_ver u64, version u64       earlier records of the region become invalid
  *   *_AGAIN       a copy of the region's newest SNAPSHOT or PEER_REMOVED, written before the segment with the original
- *                 was freed; earlier records of the region stay valid. SNAPSHOT_AGAIN also begins the installation of a
- *                 new snapshot if the region keeps the entries after it
+ *                 was freed; earlier records of the region stay valid. SNAPSHOT_KEEP_LOG also begins the installation
+ *                 of a new snapshot if the region keeps the entries after it
  *   LOCAL         kind u32, 0 u32, then the value: the rest of the payload
  *
  * 1. `length` of a batch counts header and records, not the padding. `crc` covers the same bytes, with the field itself
@@ -62,7 +62,7 @@ enum wal_kind {
     WAL_PEER_REMOVED = 4,
     WAL_LOCAL = 5,
     WAL_PEER_REMOVED_AGAIN = 6,
-    WAL_SNAPSHOT_AGAIN = 7,
+    WAL_SNAPSHOT_KEEP_LOG = 7,
 };
 
 /* A decoded record. Its pointers are views into the input. */

@@ -313,12 +313,12 @@ TEST(rewritten_records_have_kinds_of_their_own)
     struct wal_batch batch = { 0 };
     wal_batch_reset(&batch);
     wal_batch_snapshot(&batch, 1, 10, 11, BYTES("conf"), BYTES("files!"));
-    wal_batch_snapshot_again(&batch, 1, 10, 11, BYTES("conf"), BYTES("files!"));
+    wal_batch_snapshot_keep_log(&batch, 1, 10, 11, BYTES("conf"), BYTES("files!"));
     wal_batch_peer_removed(&batch, 12, 13, 14, 15);
     wal_batch_peer_removed_again(&batch, 12, 13, 14, 15);
     struct bytes in =
         bytes_from(batch.scratch.data + WAL_BATCH_HEADER, batch.scratch.len - WAL_BATCH_HEADER);
-    static const enum wal_kind kinds[] = { WAL_SNAPSHOT, WAL_SNAPSHOT_AGAIN, WAL_PEER_REMOVED,
+    static const enum wal_kind kinds[] = { WAL_SNAPSHOT, WAL_SNAPSHOT_KEEP_LOG, WAL_PEER_REMOVED,
                                            WAL_PEER_REMOVED_AGAIN };
     for (size_t k = 0; k < 4; k++) {
         /* the payload has 42 bytes in these SNAPSHOT records, and 32 in a PEER_REMOVED */

@@ -292,7 +292,7 @@ static err_t add_entries(struct wal_index *wal_index, struct wal_index_region *r
         (struct wal_index_place){ .first = first,
                                   .segment = newest_segment(wal_index)->segment,
                                   .block = (uint32_t)(entries->offset / WAL_BLOCK),
-                                  .at = entries->at };
+                                  .offset = entries->at };
     for (uint32_t i = 0; i < entries->run_count; i++)
         add_run(region, first - 1 + entries->runs[i].last, entries->runs[i].term,
                 entries->runs[i].conf);
@@ -500,9 +500,9 @@ static void rewrite_region(const struct wal_index_region *region, uint64_t segme
     if (live.snap) {
         struct bytes all = buf_bytes(&region->snap->bytes);
         size_t conf_len = region->snap->conf_len;
-        wal_batch_snapshot_again(batch, region->id, region->snap->index, region->snap->term,
-                                 bytes_from(all.data, conf_len),
-                                 bytes_from(all.data + conf_len, all.len - conf_len));
+        wal_batch_snapshot_keep_log(batch, region->id, region->snap->index, region->snap->term,
+                                    bytes_from(all.data, conf_len),
+                                    bytes_from(all.data + conf_len, all.len - conf_len));
     }
     if (live.compact)
         wal_batch_compact(batch, region->id, live.index, live.term);

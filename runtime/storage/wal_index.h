@@ -31,8 +31,8 @@ enum { WAL_LOCAL_KINDS = 8 }; /* kinds of LOCAL records are below this */
 struct wal_index_place {
     raft_index first;
     uint64_t segment;
-    uint32_t block; /* where the batch begins: offset / WAL_BLOCK */
-    uint32_t at;    /* offset of the record in the batch */
+    uint32_t block;  /* where the batch begins: offset / WAL_BLOCK */
+    uint32_t offset; /* offset of the record in the batch */
 };
 
 /* A snapshot that is being installed. The installation ends with a COMPACT record at or above its
@@ -133,7 +133,7 @@ MUST_USE err_t wal_index_append(struct wal_index *wal_index, uint64_t id, struct
                                 const struct wal_index_entries *entries);
 MUST_USE err_t wal_index_compact(struct wal_index *wal_index, uint64_t id, raft_index index,
                                  raft_term term);
-/* `again`: the record is a SNAPSHOT_AGAIN (wal_format.h), so the region's entries after `index` stay valid. */
+/* `again`: the record is a SNAPSHOT_KEEP_LOG (wal_format.h), so the region's entries after `index` stay valid. */
 MUST_USE err_t wal_index_snapshot(struct wal_index *wal_index, uint64_t id, bool again,
                                   raft_index index, raft_term term, struct bytes conf,
                                   struct bytes files);

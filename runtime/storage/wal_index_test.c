@@ -151,8 +151,8 @@ TEST(a_replayed_log_may_begin_with_any_entry)
     wal_index_free(&wal_index);
 }
 
-/* Before the segment with a SNAPSHOT record is freed, the record is copied to the newest segment (SNAPSHOT_AGAIN). The
- * copy must not drop the entries that the region has got after the snapshot. */
+/* Before the segment with a SNAPSHOT record is freed, the record is copied to the newest segment (SNAPSHOT_KEEP_LOG).
+ * The copy must not drop the entries that the region has got after the snapshot. */
 TEST(a_snapshot_resets_the_log_and_its_copy_does_not)
 {
     struct wal_index wal_index;

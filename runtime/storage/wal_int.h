@@ -26,9 +26,9 @@ struct wal {
      * holds `lock` for that, because cursors search the array. */
     struct wal_segment *live;
     size_t live_count, live_cap;
-    uint64_t end;    /* offset of the next batch, in the last live segment */
-    uint64_t offset; /* where the last batch begins; set by wal_write(), not by a replay */
-    uint64_t number; /* number of the last batch */
+    uint64_t end;        /* offset of the next batch, in the last live segment */
+    uint64_t offset;     /* where the last batch begins; set by wal_write(), not by a replay */
+    uint64_t last_batch; /* number of the last batch */
 
     /* protects the fields below, which wal_preallocate() changes on another thread */
     struct env_lock *lock;
@@ -39,8 +39,8 @@ struct wal {
     bool last_spare_allowed; /* set by wal_allow_last_spare(); only the writer uses it */
     uint64_t *freed;         /* numbers of .free files */
     size_t freed_count, freed_cap;
-    uint64_t next;  /* number of the next segment that will be created */
-    bool preparing; /* a thread is creating a spare segment; only one may */
+    uint64_t next_segment; /* number of the next segment that will be created */
+    bool preparing;        /* a thread is creating a spare segment; only one may */
     _Atomic bool broken;
 };
 

@@ -15,11 +15,11 @@
 static err_t read_window(struct wal_cursor *cursor, uint64_t offset, size_t len, struct bytes *ret,
                          struct err *e)
 {
-    assert(offset + len <= cursor->bytes);
+    assert(offset + len <= cursor->segment_bytes);
     if (offset < cursor->offset || offset + len > cursor->offset + cursor->window.len) {
         size_t want = len > cursor->ahead ? len : cursor->ahead;
-        if (want > cursor->bytes - offset)
-            want = (size_t)(cursor->bytes - offset);
+        if (want > cursor->segment_bytes - offset)
+            want = (size_t)(cursor->segment_bytes - offset);
         buf_clear(&cursor->window);
         if (buf_reserve(&cursor->window, want) == NULL)
             return err_set(e, ERR_NOMEM, "no memory to read %zu bytes of the log", want);
@@ -39,7 +39,7 @@ static err_t read_window(struct wal_cursor *cursor, uint64_t offset, size_t len,
 err_t wal_cursor_take(struct wal_cursor *cursor, uint64_t offset, struct wal_batch_header *header,
                       struct bytes *batch, struct err *e)
 {
-    uint64_t room = cursor->bytes - offset;
+    uint64_t room = cursor->segment_bytes - offset;
     struct bytes head;
     err_t rc = read_window(cursor, offset, WAL_BATCH_HEADER, &head, e);
     if (rc == ERR_OK)
@@ -55,7 +55,7 @@ void wal_cursor_point(struct wal_cursor *cursor, const struct wal_segment *segme
 {
     cursor->segment = segment->number;
     cursor->file = segment->file;
-    cursor->bytes = segment->bytes;
+    cursor->segment_bytes = segment->bytes;
     cursor->seed = segment->seed;
     cursor->offset = 0;
     buf_clear(&cursor->window);

@@ -83,7 +83,7 @@ static err_t visit_batch(struct replay *replay, size_t segment, uint64_t offset,
 static err_t check_nothing_follows(struct replay *replay, size_t segment, uint64_t offset,
                                    size_t end_segment, uint64_t end_offset, struct err *e)
 {
-    for (; offset + WAL_BLOCK <= replay->cursor.bytes; offset += WAL_BLOCK) {
+    for (; offset + WAL_BLOCK <= replay->cursor.segment_bytes; offset += WAL_BLOCK) {
         struct wal_batch_header header;
         struct bytes batch;
         err_t rc = wal_cursor_take(&replay->cursor, offset, &header, &batch, e);
@@ -176,7 +176,7 @@ err_t wal_replay(struct wal *wal, wal_visit *visit, void *user, struct err *e)
     wal_cursor_end(&replay.cursor);
     if (rc != ERR_OK)
         return rc;
-    wal->number = replay.number;
+    wal->last_batch = replay.number;
     wal->end = replay.end_offset;
     /* the segments after the end of the log become spare ones */
     size_t live_count = replay.end_segment + 1, spares = wal->live_count - live_count;

@@ -291,7 +291,7 @@ err_t tls_sign_request(const struct tls_pair *authority, struct bytes text,
     return rc;
 }
 
-err_t tls_fingerprint(struct bytes text, uint8_t ret[TLS_FINGERPRINT], struct err *e)
+err_t tls_fingerprint(struct bytes text, uint8_t ret[TLS_FINGERPRINT_BYTES], struct err *e)
 {
     X509 *certificate = parse_certificate(text);
     unsigned len = 0;

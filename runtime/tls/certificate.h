@@ -31,9 +31,9 @@ struct tls_subject {
 #define TLS_GATEWAY_UNIT "Flotilla gateway"
 
 enum {
-    TLS_FINGERPRINT = 32, /* bytes of a SHA-256 hash */
-    TLS_HOST_MAX = 108,   /* bytes of an IP address or host name, with the NUL */
-    TLS_URI_MAX = 80,     /* bytes of the result of tls_node_uri(), with the NUL */
+    TLS_FINGERPRINT_BYTES = 32, /* bytes of a SHA-256 hash */
+    TLS_HOST_MAX = 108,         /* bytes of an IP address or host name, with the NUL */
+    TLS_URI_MAX = 80,           /* bytes of the result of tls_node_uri(), with the NUL */
     /* The certificate of a node or user is valid from this many seconds before it is made, because the clocks of nodes
      * differ. That of an authority is valid from 1970 on. */
     TLS_CLOCK_DIFFERENCE = 3600,
@@ -70,5 +70,5 @@ MUST_USE err_t tls_sign_request(const struct tls_pair *authority, struct bytes r
                                 struct buf *ret, struct err *e);
 /* Gets the SHA-256 hash of the first certificate in a PEM text: the bytes that `openssl x509 -fingerprint -sha256`
  * prints as hexadecimal digits. */
-MUST_USE err_t tls_fingerprint(struct bytes certificate, uint8_t ret[TLS_FINGERPRINT],
+MUST_USE err_t tls_fingerprint(struct bytes certificate, uint8_t ret[TLS_FINGERPRINT_BYTES],
                                struct err *e);

@@ -116,7 +116,7 @@ TEST(a_key_stays_with_its_owner)
     struct tls_pair authority, request, node = { 0 };
     struct err e = { 0 };
     const struct tls_subject subject = { .owner = TLS_NODE, .name = "store 2" };
-    uint8_t fingerprint[TLS_FINGERPRINT], other[TLS_FINGERPRINT];
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES], other[TLS_FINGERPRINT_BYTES];
     CHECK_OK(tls_make_authority("cluster", NOW, AUTHORITY_DAYS, &authority, &e), e);
     CHECK_OK(tls_make_request(&request, &e), e);
     CHECK_OK(tls_sign_request(&authority, buf_bytes(&request.certificate), &subject, NOW,

@@ -293,7 +293,7 @@ static int verify_pinned(X509_STORE_CTX *chain, void *user)
     const struct tls *tls = user;
     STACK_OF(X509) *shown = X509_STORE_CTX_get0_untrusted(chain), *trusted = sk_X509_new_null();
     for (int i = 0; i < sk_X509_num(shown); i++) {
-        uint8_t fingerprint[TLS_FINGERPRINT];
+        uint8_t fingerprint[TLS_FINGERPRINT_BYTES];
         unsigned len;
         X509 *one = sk_X509_value(shown, i);
         if (X509_digest(one, EVP_sha256(), fingerprint, &len) == 1 &&

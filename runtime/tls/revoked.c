@@ -1,7 +1,7 @@
 /* Certificates that are refused although they are valid: revoked ones.
  *
  * - Certificates that the cluster makes are revoked with tls_revoke(), which sets a list of names and serial numbers.
- * - Certificates that the administrator makes are revoked by revocation lists (CRLs) in the file tls_config.revoked.
+ * - Certificates that the administrator makes are revoked by revocation lists (CRLs) in the file tls_config.crl_path.
  *   The file is read again every 30 s. If it is missing or damaged at startup, the node uses its saved copy.
  *
  * A file with any damage is not used at all, because a part of it could lack a revoked certificate. An expired list
@@ -47,16 +47,16 @@ static bool is_in_revocations(const struct tls *tls, X509 *certificate)
     return false;
 }
 
-/* True if the certificate is on a revocation list of the file tls_config.revoked. */
+/* True if the certificate is on a revocation list of the file tls_config.crl_path. */
 static bool is_in_list_file(const struct tls *tls, X509 *certificate)
 {
     X509_REVOKED *entry;
     if ((X509_get_extension_flags(certificate) & EXFLAG_SS) != 0)
         return false; /* a root (self-signed): only the CA file decides whether it is trusted */
-    for (int i = 0; i < sk_X509_CRL_num(tls->lists.items); i++)
-        if (X509_NAME_cmp(X509_CRL_get_issuer(sk_X509_CRL_value(tls->lists.items, i)),
+    for (int i = 0; i < sk_X509_CRL_num(tls->crls.items); i++)
+        if (X509_NAME_cmp(X509_CRL_get_issuer(sk_X509_CRL_value(tls->crls.items, i)),
                           X509_get_issuer_name(certificate)) == 0 &&
-            X509_CRL_get0_by_cert(sk_X509_CRL_value(tls->lists.items, i), &entry, certificate) == 1)
+            X509_CRL_get0_by_cert(sk_X509_CRL_value(tls->crls.items, i), &entry, certificate) == 1)
             return true;
     return false;
 }
@@ -78,7 +78,7 @@ bool tls_is_revoked(struct tls *tls, X509 *certificate)
         return false;
     tls_common_name(certificate, name, sizeof name);
     tls_serial(certificate, serial, sizeof serial);
-    snprintf(tls->revoked, sizeof tls->revoked, "\"%s\", serial number %s", name, serial);
+    snprintf(tls->last_revoked, sizeof tls->last_revoked, "\"%s\", serial number %s", name, serial);
     return true;
 }
 
@@ -123,11 +123,11 @@ void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t coun
 
 /* ---- Revocation lists ---- */
 
-void tls_lists_free(struct tls_lists *lists)
+void tls_crls_free(struct tls_crls *lists)
 {
     sk_X509_CRL_pop_free(lists->items, X509_CRL_free);
     buf_free(&lists->text);
-    *lists = (struct tls_lists){ 0 };
+    *lists = (struct tls_crls){ 0 };
 }
 
 /* Returns true if `list` was signed by one of the certificates in `text` (PEM). */
@@ -165,7 +165,7 @@ static err_t check_list(const struct tls *tls, X509_CRL *list, struct err *e)
  * is the saved copy, whose signatures were checked before it was saved. They are not checked again, because the
  * authority may have been replaced since then. The caller frees `ret`, also after an error. */
 static err_t parse_lists(const struct tls *tls, struct bytes text, bool is_copy,
-                         struct tls_lists *ret, struct err *e)
+                         struct tls_crls *ret, struct err *e)
 {
     BIO *from = BIO_new_mem_buf(text.data, (int)text.len);
     err_t rc = ERR_OK;
@@ -190,12 +190,12 @@ static err_t parse_lists(const struct tls *tls, struct bytes text, bool is_copy,
 }
 
 /* Reads a file with revocation lists. Replaces `*ret` if the content of the file has changed. */
-static err_t read_lists(const struct tls *tls, const char *path, struct tls_lists *ret,
+static err_t read_lists(const struct tls *tls, const char *path, struct tls_crls *ret,
                         struct err *e)
 {
     struct buf text = { 0 };
-    struct tls_lists new = { 0 };
-    bool is_copy = path == tls->lists_copy_path;
+    struct tls_crls new = { 0 };
+    bool is_copy = path == tls->crl_copy_path;
     err_t rc = env_read_file(tls->env, path, LISTS_BYTES_MAX, &text, e);
     bool same =
         rc == ERR_OK && ret->items != NULL && bytes_equal(buf_bytes(&text), buf_bytes(&ret->text));
@@ -204,10 +204,10 @@ static err_t read_lists(const struct tls *tls, const char *path, struct tls_list
         rc = err_wrap(e, rc, "%s", path);
     buf_free(&text);
     if (rc != ERR_OK || same) {
-        tls_lists_free(&new);
+        tls_crls_free(&new);
         return rc;
     }
-    tls_lists_free(ret);
+    tls_crls_free(ret);
     *ret = new;
     return ERR_OK;
 }
@@ -215,16 +215,16 @@ static err_t read_lists(const struct tls *tls, const char *path, struct tls_list
 err_t tls_lists_open(struct tls *tls, struct err *e)
 {
     struct err ignored = { 0 };
-    if (tls->lists_path[0] == '\0' || tls->is_pinned)
+    if (tls->crl_path[0] == '\0' || tls->is_pinned)
         return ERR_OK;
-    err_t rc = read_lists(tls, tls->lists_path, &tls->lists, e);
-    if (rc != ERR_OK && tls->lists_copy_path[0] != '\0' &&
-        read_lists(tls, tls->lists_copy_path, &tls->lists, &ignored) == ERR_OK) {
+    err_t rc = read_lists(tls, tls->crl_path, &tls->crls, e);
+    if (rc != ERR_OK && tls->crl_copy_path[0] != '\0' &&
+        read_lists(tls, tls->crl_copy_path, &tls->crls, &ignored) == ERR_OK) {
         logger_error(tls->log,
                      "the revocation list cannot be used: the node starts with the last good one",
                      logger_err(e));
         *e = (struct err){ 0 };
-        tls->lists.is_saved = true;
+        tls->crls.is_saved = true;
         rc = ERR_OK;
     }
     if (rc != ERR_OK)
@@ -235,16 +235,16 @@ err_t tls_lists_open(struct tls *tls, struct err *e)
 
 err_t tls_lists_reload(struct tls *tls, struct err *e)
 {
-    const STACK_OF(X509_CRL) *before = tls->lists.items;
-    if (tls->lists_path[0] == '\0' || tls->is_pinned)
+    const STACK_OF(X509_CRL) *before = tls->crls.items;
+    if (tls->crl_path[0] == '\0' || tls->is_pinned)
         return ERR_OK;
-    err_t rc = read_lists(tls, tls->lists_path, &tls->lists, e);
+    err_t rc = read_lists(tls, tls->crl_path, &tls->crls, e);
     if (rc != ERR_OK)
         return err_wrap(e, rc, "the revocation list stays as it was");
-    if (tls->lists.items == before)
+    if (tls->crls.items == before)
         return ERR_OK; /* the file has not changed */
     logger_info(tls->log, "the changed revocation list is used",
-                logger_i64("expires", tls->lists.expires));
+                logger_i64("expires", tls->crls.expires));
     log_if_own_is_revoked(tls);
     tls_streams_end_refused(tls);
     return ERR_OK;
@@ -252,7 +252,7 @@ err_t tls_lists_reload(struct tls *tls, struct err *e)
 
 void tls_lists_warn_if_expired(struct tls *tls)
 {
-    struct tls_lists *l = &tls->lists;
+    struct tls_crls *l = &tls->crls;
     int64_t now = (int64_t)(env_wall(tls->env) / UINT64_C(1000000000));
     if (l->expires != 0 && l->expires < now && !l->expiry_logged) {
         l->expiry_logged = true;
@@ -265,11 +265,11 @@ void tls_lists_warn_if_expired(struct tls *tls)
 
 void tls_save_revoked(struct tls *tls)
 {
-    struct tls_lists *l = &tls->lists;
+    struct tls_crls *l = &tls->crls;
     struct err e = { 0 };
-    if (l->items == NULL || l->is_saved || tls->lists_copy_path[0] == '\0')
+    if (l->items == NULL || l->is_saved || tls->crl_copy_path[0] == '\0')
         return;
-    l->is_saved = env_write_file(tls->env, tls->lists_copy_path, buf_bytes(&l->text), &e) == ERR_OK;
+    l->is_saved = env_write_file(tls->env, tls->crl_copy_path, buf_bytes(&l->text), &e) == ERR_OK;
     if (!l->is_saved)
         logger_warn(
             tls->log,
@@ -280,5 +280,5 @@ void tls_save_revoked(struct tls *tls)
 
 int64_t tls_revoked_expires(const struct tls *tls)
 {
-    return tls->lists.expires;
+    return tls->crls.expires;
 }

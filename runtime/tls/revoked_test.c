@@ -59,8 +59,8 @@ static err_t open_with_list(struct pair *p, struct err *e)
     struct tls_config config = { .certificate = "/test/node.crt",
                                  .key = "/test/node.key",
                                  .authority = "/test/ca.crt",
-                                 .revoked = "/test/list.pem",
-                                 .revoked_copy = "/test/copy.pem" };
+                                 .crl_path = "/test/list.pem",
+                                 .crl_copy_path = "/test/copy.pem" };
     tls_close(p->server.tls);
     p->server.tls = NULL;
     return tls_open(p->server.env, p->server.log, &config, &p->server.tls, e);

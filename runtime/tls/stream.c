@@ -360,7 +360,7 @@ static void explain_revoked(const struct tls *tls, char why[TLS_WHY_MAX])
     snprintf(why, TLS_WHY_MAX,
              "the certificate of the other side was revoked: %s. If that was a mistake, run "
              "flotilla cert unrevoke",
-             tls->revoked);
+             tls->last_revoked);
 }
 
 /* Ends a connection after a TLS error, and logs the reason. Logs nothing if the server does not encrypt and allow_plain
@@ -511,8 +511,8 @@ static void recognize(struct tls_stream *s)
             return;
         /* the state stays UNKNOWN until tls_streams_begin() begins the handshake */
         list_push_front(&tls->arrivals, &s->arrival);
-        if (!env_timer_active(&tls->begin))
-            env_timer_start(tls->env, &tls->begin, 0);
+        if (!env_timer_active(&tls->handshake_timer))
+            env_timer_start(tls->env, &tls->handshake_timer, 0);
     } else {
         s->state = PLAIN;
         send_waiting(s);
@@ -677,7 +677,7 @@ static bool make_handshake_slot(struct tls *tls)
  * clients come first, because those that have waited for long may have given up. */
 void tls_streams_begin(struct env_timer *timer)
 {
-    struct tls *tls = container_of(timer, struct tls, begin);
+    struct tls *tls = container_of(timer, struct tls, handshake_timer);
     uint64_t until = env_now(tls->env) + BEGIN_NS;
     while (!list_empty(&tls->arrivals) && make_handshake_slot(tls)) {
         struct tls_stream *s =
@@ -755,7 +755,7 @@ static struct tls_stream *stream_new(struct tls *tls, struct env_stream *under)
     struct tls_stream *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort();
-    s->base.env = &tls->filter;
+    s->base.env = &tls->layer;
     s->tls = tls;
     s->under = under;
     s->reading = true;
@@ -834,7 +834,7 @@ void tls_stream_close(struct env_stream *base)
     list_remove(&s->arrival);
     leave_handshakes(s);
     if (list_empty(&s->tls->arrivals))
-        env_timer_stop(s->tls->env, &s->tls->begin);
+        env_timer_stop(s->tls->env, &s->tls->handshake_timer);
     env_timer_stop(s->tls->env, &s->advance_timer);
     env_stream_close(s->under);
     while (!list_empty(&s->waiting)) {

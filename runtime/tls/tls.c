@@ -34,14 +34,14 @@ void tls_release(struct tls *tls)
     if (--tls->uses > 0)
         return;
     tls_credentials_free(&tls->credentials);
-    tls_lists_free(&tls->lists);
+    tls_crls_free(&tls->crls);
     free(tls->revocations);
-    free(tls->lists_path);
-    free(tls->lists_copy_path);
+    free(tls->crl_path);
+    free(tls->crl_copy_path);
     for (unsigned i = 0; i < 3; i++)
         free(tls->paths[i]);
     free(tls->directory);
-    free(tls->name);
+    free(tls->address);
     free(tls->room);
     BIO_meth_free(tls->bio);
     free(tls);
@@ -60,7 +60,7 @@ struct tls_listener {
 
 static struct tls *tls_of(struct env *env)
 {
-    return container_of(env, struct tls, filter);
+    return container_of(env, struct tls, layer);
 }
 
 static void accepted(void *user, struct env_stream *under)
@@ -108,7 +108,7 @@ void tls_connect_end(struct tls_connect *c, err_t rc, struct env_stream *stream)
     struct env_connect *user = c->user;
     struct tls *tls = c->tls;
     free(c);
-    user->world = NULL;
+    user->impl = NULL;
     user->done(user, rc, stream);
     tls_release(tls);
 }
@@ -150,14 +150,14 @@ static err_t connect_start(struct env *filter, const char *address, struct env_c
         return rc;
     }
     tls->uses++;
-    user->world = c; /* for connect_cancel() */
+    user->impl = c; /* for connect_cancel() */
     return ERR_OK;
 }
 
 static void connect_cancel(struct env *filter, struct env_connect *user)
 {
     struct tls *tls = tls_of(filter);
-    struct tls_connect *c = user->world;
+    struct tls_connect *c = user->impl;
     if (c->stream != NULL)
         tls_stream_cancel(c->stream);
     else
@@ -172,7 +172,7 @@ static void renew(struct tls *tls)
 {
     struct err e = { 0 };
     if (tls->directory != NULL &&
-        tls_directory_renew(tls->env, tls->directory, tls->name, tls->uri, &e) != ERR_OK)
+        tls_directory_renew(tls->env, tls->directory, tls->address, tls->uri, &e) != ERR_OK)
         logger_error(tls->log, "the certificate of this node was not renewed", logger_err(&e));
 }
 
@@ -278,7 +278,7 @@ static void warn_of_expiry(struct tls *tls)
     uint64_t now = env_now(tls->env);
     tls_streams_note_clients(tls);
     const struct tls_expiring *expiring = tls_expiring_client(tls);
-    if (tls->expiry_logged != 0 && now - tls->expiry_logged < DAY_NS)
+    if (tls->expiry_logged_at != 0 && now - tls->expiry_logged_at < DAY_NS)
         return;
     if (expiring != NULL)
         snprintf(client, sizeof client, "client %s", expiring->name);
@@ -289,7 +289,7 @@ static void warn_of_expiry(struct tls *tls)
          of_client = warn_if_expires_soon(tls, expiring != NULL ? expiring->expires : 0,
                                           CLIENT_DAYS, client, "flotilla cert user");
     if (of_node || of_authority || of_client)
-        tls->expiry_logged = now;
+        tls->expiry_logged_at = now;
 }
 
 /* Timer callback, every REFRESH_NS. */
@@ -319,9 +319,9 @@ static void copy_config(struct tls *tls, const struct tls_config *config)
     tls->allow_plain = config->allow_plain;
     for (unsigned i = 0; i < 3; i++)
         tls->paths[i] = copy(paths[i]);
-    tls->name = copy(config->name);
-    tls->lists_path = copy(config->revoked);
-    tls->lists_copy_path = copy(config->revoked_copy);
+    tls->address = copy(config->address);
+    tls->crl_path = copy(config->crl_path);
+    tls->crl_copy_path = copy(config->crl_copy_path);
     if (config->data_dir != NULL) {
         tls->directory = allocate(sizeof *tls->directory);
         tls_directory_paths(config->data_dir, tls->directory);
@@ -350,14 +350,14 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
         .stream_peer = tls_stream_peer,
     };
     struct tls *tls = allocate(sizeof *tls);
-    tls->filter.ops = &ops;
+    tls->layer.ops = &ops;
     tls->env = env;
     tls->log = log;
     tls->uses = 1;
     list_init(&tls->streams);
     list_init(&tls->arrivals);
     list_init(&tls->handshakes);
-    tls->begin.fire = tls_streams_begin;
+    tls->handshake_timer.fire = tls_streams_begin;
     tls->room = allocate(TLS_ROOM);
     tls->bio = tls_stream_bio();
     copy_config(tls, config);
@@ -372,7 +372,7 @@ err_t tls_open(struct env *env, struct logger *log, const struct tls_config *con
     warn_if_not_signed(tls);
     tls->refresh.fire = refresh;
     env_timer_start(env, &tls->refresh, REFRESH_NS);
-    env->filter = &tls->filter;
+    env->tls_layer = &tls->layer;
     *ret = tls;
     return ERR_OK;
 }
@@ -407,7 +407,7 @@ void tls_close(struct tls *tls)
 {
     if (tls == NULL)
         return;
-    tls->env->filter = NULL;
+    tls->env->tls_layer = NULL;
     env_timer_stop(tls->env, &tls->refresh);
     tls_release(tls);
 }

@@ -39,20 +39,20 @@ struct tls_config {
      * after the other. */
     bool allow_plain;
     /* Data directory of a node whose cluster makes its own certificates. The paths above are then those of
-     * tls_directory_paths(), and this node's certificate is made and renewed there, for the address `name`. NULL:
+     * tls_directory_paths(), and this node's certificate is made and renewed there, for `address`. NULL:
      * the administrator makes the files. */
     const char *data_dir;
-    const char *name;
+    const char *address;
     /* For a node that joins, which has no certificate yet and only connects: it trusts the authority with this
-     * fingerprint (TLS_FINGERPRINT bytes), and the paths above are not used. NULL: the node trusts the authorities in
-     * the file `authority`. */
+     * fingerprint (TLS_FINGERPRINT_BYTES bytes), and the paths above are not used. NULL: the node trusts the
+     * authorities in the file `authority`. */
     const uint8_t *fingerprint;
     /* PEM file with revocation lists (CRL) of the authority and of intermediate ones. NULL or "": there is none. A list
      * that has expired is still used. */
-    const char *revoked;
-    /* Path at which the node saves a copy of the file `revoked` (tls_save_revoked). If `revoked` cannot
+    const char *crl_path;
+    /* Path at which the node saves a copy of the file `crl_path` (tls_save_revoked). If `crl_path` cannot
      * be used at the next start, the node uses the copy. NULL: no copy is saved. */
-    const char *revoked_copy;
+    const char *crl_copy_path;
 };
 
 /* Reads the files and encrypts the environment's connections from now on. Copies the config. */
@@ -76,8 +76,8 @@ struct tls_revocation {
     int64_t until; /* seconds since 1970 */
 };
 /* Sets the list of revoked certificates to `items`, replacing the list of the last call. Copies `items`. Certificates
- * in the file tls_config.revoked are refused in any case. Open connections with revoked certificates end at once: later
- * writes are not sent, and their last `read` gets ERR_PERMISSION_DENIED.
+ * in the file tls_config.crl_path are refused in any case. Open connections with revoked certificates end at once:
+ * later writes are not sent, and their last `read` gets ERR_PERMISSION_DENIED.
  *
  * A node never refuses its own certificate. If all nodes use the same one, and it is revoked by mistake, they can still
  * connect to each other. */
@@ -86,7 +86,7 @@ void tls_revoke(struct tls *tls, const struct tls_revocation *items, size_t coun
  * so repeats a failed save. tls_open() does not, because the data directory may not exist yet, or be in use by another
  * process. */
 void tls_save_revoked(struct tls *tls);
-/* Returns the earliest time at which a revocation list in the file tls_config.revoked expires, in seconds since 1970;
+/* Returns the earliest time at which a revocation list in the file tls_config.crl_path expires, in seconds since 1970;
  * 0: there are no lists, or they do not expire. */
 int64_t tls_revoked_expires(const struct tls *tls);
 /* Returns true if `r` names this node's own certificate: by serial number or, if r->serial is "", by common name. */

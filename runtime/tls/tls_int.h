@@ -24,44 +24,44 @@ struct tls_credentials {
     bool is_signed; /* an authority in the files has signed this node's own certificate */
 };
 
-/* The revocation lists in the file tls_config.revoked. */
-struct tls_lists {
+/* The revocation lists in the file tls_config.crl_path. */
+struct tls_crls {
     struct buf text; /* content of the file, to notice a change */
     STACK_OF(X509_CRL) * items;
     int64_t expires;    /* when the first list expires, in seconds since 1970; 0: never */
-    bool is_saved;      /* the copy at the path tls.lists_copy_path has this content */
+    bool is_saved;      /* the copy at the path tls.crl_copy_path has this content */
     bool expiry_logged; /* it was logged that a list has expired */
 };
 
 struct tls {
-    struct env filter; /* env->filter points to it until tls_close() */
+    struct env layer; /* env->tls_layer points to it until tls_close() */
     struct env *env;
     struct logger *log;
     char *paths[3]; /* certificate, key, authority */
     bool allow_plain;
     struct tls_directory *directory; /* NULL: the files are the administrator's */
-    char *name;                      /* this node's address, for certificates that it makes */
+    char *address;                   /* this node's address, for certificates that it makes */
     char uri[TLS_URI_MAX];           /* tls_node_uri() for those certificates; "": not known yet */
     bool is_pinned; /* this node joins, and trusts the authority with `fingerprint`, not files */
-    uint8_t fingerprint[TLS_FINGERPRINT];
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES];
     char refusal[TLS_WHY_MAX]; /* why a connection was refused last */
     /* name and serial number of the last revoked certificate that a peer has shown */
-    char revoked[140];
+    char last_revoked[140];
     struct tls_revocation *revocations;
     size_t revocation_count;
-    char *lists_path, *lists_copy_path; /* tls_config.revoked, revoked_copy; "": none */
-    struct tls_lists lists;
+    char *crl_path, *crl_copy_path; /* tls_config.crl_path, crl_copy_path; "": none */
+    struct tls_crls crls;
     struct list streams; /* all open `struct tls_stream` */
-    /* accepted streams whose handshake has not begun yet, the newest first; the timer `begin` starts them in batches */
+    /* accepted streams whose handshake has not begun yet, the newest first; `handshake_timer` starts them in batches */
     struct list arrivals;
-    struct env_timer begin;
+    struct env_timer handshake_timer;
     /* Accepted streams that count against HANDSHAKES_MAX, the oldest first. A stream is added when its handshake
      * begins. It is removed by the first env_stream_peer() after the handshake, or when it is closed. */
     struct list handshakes;
     unsigned handshake_count;
     struct tls_credentials credentials;
     struct tls_expiring expiring; /* for tls_expiring_client(); may be out of date */
-    uint64_t expiry_logged;       /* env_now() of the last warning about an expiry; 0: none yet */
+    uint64_t expiry_logged_at;    /* env_now() of the last warning about an expiry; 0: none yet */
     struct env_timer refresh;
     /* All encrypted streams receive into this memory. Each one decrypts or copies the bytes before another receives. */
     uint8_t *room;
@@ -117,8 +117,8 @@ MUST_USE err_t tls_lists_open(struct tls *tls, struct err *e);
 MUST_USE err_t tls_lists_reload(struct tls *tls, struct err *e);
 /* Warns once when a list has expired. */
 void tls_lists_warn_if_expired(struct tls *tls);
-void tls_lists_free(struct tls_lists *lists);
-/* Returns true if a certificate is revoked, and not this node's own. Then also describes it in tls->revoked. */
+void tls_crls_free(struct tls_crls *lists);
+/* Returns true if a certificate is revoked, and not this node's own. Then also describes it in tls->last_revoked. */
 bool tls_is_revoked(struct tls *tls, X509 *certificate);
 
 /* ---- tls.c ---- */
@@ -147,7 +147,7 @@ void tls_connect_failed(struct tls_connect *c);
 
 /* Calls tls_note_client() for all clients that are connected. */
 void tls_streams_note_clients(struct tls *tls);
-/* Callback of tls.begin: begins handshakes with clients for a few milliseconds. */
+/* Callback of tls.handshake_timer: begins handshakes with clients for a few milliseconds. */
 void tls_streams_begin(struct env_timer *timer);
 /* Returns the functions with which OpenSSL reads and writes encrypted streams. The caller frees them after the
  * last stream. */

@@ -342,14 +342,14 @@ static void open_with_own_certificates(struct end *x, int64_t made)
                                  .key = d.node,
                                  .authority = d.authority,
                                  .data_dir = "/test",
-                                 .name = "test" };
+                                 .address = "test" };
     CHECK_OK(tls_open(x->env, x->log, &config, &x->tls, &e), e);
 }
 
 /* Opens the TLS of a node that joins: it has only the fingerprint of an authority. */
 static void open_pinned(struct end *x, const struct tls_pair *expected)
 {
-    uint8_t fingerprint[TLS_FINGERPRINT];
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES];
     struct err e = { 0 };
     CHECK_OK(tls_fingerprint(buf_bytes(&expected->certificate), fingerprint, &e), e);
     struct tls_config config = { .fingerprint = fingerprint };

@@ -7,7 +7,7 @@
 #include "base/crc32c.h"
 
 /* Offsets in the decoded token: 0 version, 1 expires, 5 secret, then the fingerprint, and at SUM_AT the checksum. */
-enum { VERSION = 1, SUM_AT = 1 + 4 + TLS_TOKEN_SECRET + TLS_FINGERPRINT, SIZE = SUM_AT + 4 };
+enum { VERSION = 1, SUM_AT = 1 + 4 + TLS_TOKEN_SECRET + TLS_FINGERPRINT_BYTES, SIZE = SUM_AT + 4 };
 
 void tls_token_write(const struct tls_token *token, char ret[TLS_TOKEN_TEXT + 1])
 {

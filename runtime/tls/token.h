@@ -14,7 +14,7 @@ enum { TLS_TOKEN_SECRET = 16, TLS_TOKEN_TEXT = 76 };
 struct tls_token {
     uint32_t expires; /* seconds since 1970 */
     uint8_t secret[TLS_TOKEN_SECRET];
-    uint8_t fingerprint[TLS_FINGERPRINT]; /* of the cluster's authority */
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES]; /* of the cluster's authority */
 };
 
 /* Writes a token as text. */

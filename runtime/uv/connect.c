@@ -45,10 +45,10 @@ static void finish_connect(struct connecting *c, err_t rc)
     if (rc != ERR_OK)
         close_attempt(c);
     struct env_stream *stream = c->stream != NULL ? world_stream_env(c->stream) : NULL;
-    c->world->users--;
+    c->world->open_handles--;
     uv_freeaddrinfo(c->found);
     free(c);
-    user->world = NULL;
+    user->impl = NULL;
     user->done(user, rc, stream);
 }
 
@@ -168,8 +168,8 @@ err_t world_connect(struct env *env, const char *address, struct env_connect *us
         free(c);
         return err_errno(e, -status, "could not connect to %s", address);
     }
-    world->users++;
-    user->world = c; /* for world_connect_cancel() */
+    world->open_handles++;
+    user->impl = c; /* for world_connect_cancel() */
     return ERR_OK;
 }
 
@@ -180,7 +180,7 @@ static void finish_cancelled(struct env_job *job)
 
 void world_connect_cancel(struct env *env, struct env_connect *user)
 {
-    struct connecting *c = user->world;
+    struct connecting *c = user->impl;
     assert(c != NULL);
     if (c->cancelled)
         return;

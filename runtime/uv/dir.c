@@ -157,17 +157,17 @@ err_t world_watch_start(struct env *env, struct env_watch *user, const char *dir
         close_watch(watch);
         return err_errno(e, -rc, "could not watch \"%s\"", directory);
     }
-    watch->world->users++;
-    user->world = watch;
+    watch->world->open_handles++;
+    user->impl = watch;
     return ERR_OK;
 }
 
 void world_watch_stop(struct env *env, struct env_watch *user)
 {
-    struct watch *watch = user->world;
+    struct watch *watch = user->impl;
     if (watch == NULL)
         return;
-    user->world = NULL;
-    world_of(env)->users--;
+    user->impl = NULL;
+    world_of(env)->open_handles--;
     close_watch(watch);
 }

@@ -276,7 +276,7 @@ err_t world_listen(struct env *env, const char *address,
     }
     l->poll.data = l;
     uv_poll_start(&l->poll, UV_READABLE, on_ready);
-    l->world->users++;
+    l->world->open_handles++;
     *ret = &l->base;
     return ERR_OK;
 }
@@ -302,7 +302,7 @@ void world_listener_close(struct env_listener *base)
     if (l->is_unix && stat(path, &st) == 0 && st.st_dev == l->device && st.st_ino == l->inode)
         unlink(path);
     env_timer_stop(&l->world->env, &l->pause);
-    l->world->users--;
+    l->world->open_handles--;
     l->world->closing++;
     uv_poll_stop(&l->poll);
     uv_close((uv_handle_t *)&l->poll, on_closed);

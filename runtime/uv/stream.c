@@ -78,12 +78,12 @@ static void mark_dirty(struct world_stream *s)
  * stream. The number is kept in the pointer field write->world, which is reserved for the environment. */
 static void set_end(struct env_write *write, uint64_t end)
 {
-    write->world = (void *)(uintptr_t)end;
+    write->impl = (void *)(uintptr_t)end;
 }
 
 static uint64_t end_of(const struct env_write *write)
 {
-    return (uint64_t)(uintptr_t)write->world;
+    return (uint64_t)(uintptr_t)write->impl;
 }
 
 /* Records that the kernel has accepted `bytes` more bytes, and ends the writes that it has accepted completely. */
@@ -331,7 +331,7 @@ struct world_stream *world_stream_new(struct world *world, enum world_stream_kin
     assert(rc == 0); /* cannot fail: the socket is created only later */
     (void)rc;
     s->uv.handle.data = s;
-    world->users++;
+    world->open_handles++;
     world->stats.streams++;
     return s;
 }
@@ -372,7 +372,7 @@ void world_stream_close(struct env_stream *base)
     s->reading = false;
     list_remove(&s->dirty);
     fail_writes(s, ERR_CLOSED);
-    world->users--;
+    world->open_handles--;
     world->closing++;
     uv_close(&s->uv.handle, on_closed);
 }

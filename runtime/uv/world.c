@@ -138,7 +138,7 @@ static bool serve_posts(struct world *world)
 void world_write_done(struct world *world, struct env_write *write, err_t rc)
 {
     /* the pointer holds the error code, for world_complete_writes() */
-    write->world = (void *)(uintptr_t)rc;
+    write->impl = (void *)(uintptr_t)rc;
     write->next = NULL;
     if (world->done == NULL)
         world->done = write;
@@ -153,7 +153,7 @@ bool world_complete_writes(struct world *world)
     while (world->done != NULL) {
         struct env_write *write = world->done;
         world->done = write->next;
-        write->done(write, (err_t)(uintptr_t)write->world);
+        write->done(write, (err_t)(uintptr_t)write->impl);
         any = true;
     }
     return any;
@@ -428,7 +428,7 @@ void world_close(struct world *world)
         uv_run(&world->loop, world->closing > 0 ? UV_RUN_ONCE : UV_RUN_NOWAIT);
     }
     /* fails if the owner of a stream, listener, connect, watch or lane has not closed it */
-    assert(world->users == 0);
+    assert(world->open_handles == 0);
     assert(list_empty(&world->lanes));
     list_for_each_safe(at, &world->signals)
         uv_close((uv_handle_t *)&container_of(at, struct signal_watch, link)->handle,

@@ -40,7 +40,8 @@ struct world {
     struct list dirty;   /* streams to flush at the end of this turn */
     /* Writes that have ended, and whose `done` was not called yet. Their field `world` has the error code. */
     struct env_write *done, *done_last;
-    size_t users;   /* number of streams, listeners, connects and watches that are not closing */
+    /* number of streams, listeners, connects and watches that are not closing */
+    size_t open_handles;
     size_t closing; /* number of handles that libuv has not closed yet */
     size_t lookups; /* number of names that are being resolved */
     /* A spare file descriptor. When no other is left, it is closed, so that a connection can be accepted and closed. */

@@ -154,9 +154,9 @@ struct fixture {
     uint64_t now;
 };
 
-/* Stages of a client. IDLE: it has no operation. BEGUN: it has called one. DONE: the register has executed the
+/* Stages of a client. IDLE: it has no operation. BEGUN: it has called one. EXECUTED: the register has executed the
  * operation or skipped it, and only the return is still to be recorded. */
-enum fixture_stage { FIXTURE_IDLE, FIXTURE_BEGUN, FIXTURE_DONE };
+enum fixture_stage { FIXTURE_IDLE, FIXTURE_BEGUN, FIXTURE_EXECUTED };
 enum fixture_fate { FIXTURE_ANSWERED, FIXTURE_LOST, FIXTURE_FAILED };
 
 struct fixture_client {
@@ -260,8 +260,8 @@ static inline void fixture_step(struct fixture *f, struct fixture_client *c, uns
             fixture_execute(&f->registers[op->key], op);
         else if (c->fate == FIXTURE_LOST && prng_chance(p, 1, 2))
             pending[(*pending_count)++] = c->op;
-        c->stage = FIXTURE_DONE;
-    } else if (c->stage == FIXTURE_DONE) {
+        c->stage = FIXTURE_EXECUTED;
+    } else if (c->stage == FIXTURE_EXECUTED) {
         fixture_end(f, c);
     }
 }

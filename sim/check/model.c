@@ -174,7 +174,7 @@ void model_build(struct model *m, const struct history *h, const uint32_t *numbe
     *m = (struct model){ .family = family_of(h, numbers, count),
                          .ops = calloc_or_abort(count, sizeof *m->ops),
                          .values = MODEL_UNSEEN + 1,
-                         .known = &h->texts };
+                         .texts = &h->texts };
     texts_init(&m->appended);
     value_map->registers++; /* from now on, the values of earlier registers are invalid */
     for (size_t i = 0; i < count; i++) {
@@ -265,8 +265,8 @@ static struct bytes text_of(const struct model *m, uint32_t id)
 {
     if (id == MODEL_ABSENT)
         return (struct bytes){ 0 };
-    return id <= m->known->count ? texts_get(m->known, id)
-                                 : texts_get(&m->appended, id - m->known->count);
+    return id <= m->texts->count ? texts_get(m->texts, id)
+                                 : texts_get(&m->appended, id - m->texts->count);
 }
 
 /* Returns the id of the text `front` followed by `back`. Adds the text if it is new. */
@@ -276,9 +276,9 @@ static uint32_t append_texts(struct model *m, uint32_t front, uint32_t back)
     if (buf_append(&whole, text_of(m, front)) != ERR_OK ||
         buf_append(&whole, text_of(m, back)) != ERR_OK)
         abort();
-    uint32_t id = texts_find(m->known, buf_bytes(&whole));
+    uint32_t id = texts_find(m->texts, buf_bytes(&whole));
     if (id == 0)
-        id = m->known->count + texts_add(&m->appended, buf_bytes(&whole));
+        id = m->texts->count + texts_add(&m->appended, buf_bytes(&whole));
     buf_free(&whole);
     return id;
 }

@@ -47,8 +47,8 @@ struct model {
     size_t count;
     struct model_state start;
     uint32_t values;           /* number of values; unused in a register with appends */
-    const struct texts *known; /* texts of the history, which must outlive the model */
-    struct texts appended;     /* values made by appends; their ids follow those of `known` */
+    const struct texts *texts; /* texts of the history, which must outlive the model */
+    struct texts appended;     /* values made by appends; their ids follow those of `texts` */
 };
 
 /* Maps the ids of a history's byte strings (texts.h) to the value numbers of the current register. It is allocated once

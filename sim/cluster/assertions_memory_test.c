@@ -245,7 +245,7 @@ static void request_key(struct sim_cluster *c, enum sim_client_kind kind)
         sim_cluster_run(c, MS);
     CHECK_EQ(r.op.outcome, SIM_CLIENT_DONE);
     CHECK_EQ(r.op.endpoint, GATEWAY);
-    buf_free(&r.op.have);
+    buf_free(&r.op.result);
 }
 
 /* Returns how long a put, a get and a query of shard 0 take together. */

@@ -183,7 +183,7 @@ static struct run start(uint64_t seed)
     prng_seed(&r.prng, seed);
     for (unsigned i = 0; i < NODES; i++) {
         CHECK_OK(sim_cluster_start(r.c, i, &e), e);
-        sim_client_once_writes(sim_cluster_client(r.c, i), i + 1);
+        sim_client_set_exactly_once(sim_cluster_client(r.c, i), i + 1);
     }
     sim_cluster_run(r.c, 10 * SECOND);
     create_eventual(r.c, EVENTUAL, "carts", /* restoring */ false);
@@ -255,7 +255,7 @@ static uint64_t number_of(const struct backup_row *row)
     struct bytes value = row->value;
     char text[24];
     if (row->ns == EVENTUAL) {
-        CHECK(eventual_row_take_version(row->version, row->value, &eventual));
+        CHECK(eventual_row_decode_version(row->version, row->value, &eventual));
         value = eventual.value;
     }
     snprintf(text, sizeof text, "%.*s", (int)value.len, (const char *)value.data);
@@ -449,7 +449,7 @@ static void restore_row(struct run *r, const char *key, const char *value, uint6
 {
     const struct eventual_row row = { .stamp = stamp, .node = 1, .value = BYTES(value) };
     struct buf stored = { 0 }, command = { 0 }, body = { 0 }, reply = { 0 };
-    CHECK_EQ(eventual_row_put(&stored, &row), ERR_OK);
+    CHECK_EQ(eventual_row_encode(&stored, &row), ERR_OK);
     /* RestoredRow: namespace_id 2, key 3, version 4, value 5 */
     pb_append_u64(&command, 2, RESTORING);
     pb_append_bytes(&command, 3, BYTES(key));
@@ -488,7 +488,7 @@ static struct buf send_and_wait(struct run *r, uint32_t ns, enum sim_client_kind
     while (!q.done)
         run_1ms(r);
     CHECK_EQ(q.op.outcome, SIM_CLIENT_DONE);
-    return q.op.have;
+    return q.op.result;
 }
 
 /* The clocks of the backup's cluster were ahead, so the restored value has a stamp that the new cluster's clock has not

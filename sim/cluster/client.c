@@ -118,8 +118,8 @@ static void op_retry(struct sim_client_op *op, uint64_t min_ns, uint64_t max_ns)
     op->sent = false;
     op->next_endpoint = 0;
     c->counts.retries++;
-    if (op->again != NULL)
-        op->again(op);
+    if (op->on_retry != NULL)
+        op->on_retry(op);
     env_timer_start(c->env, &op->pause, prng_range(&c->prng, min_ns, max_ns));
 }
 
@@ -383,7 +383,7 @@ static void handle_response(struct conn *conn, const struct net_frame *frame)
     }
     if (op == NULL)
         return; /* the operation has timed out */
-    buf_clear(&op->have);
+    buf_clear(&op->result);
     buf_clear(&op->next);
     op->more = false;
     op->results = 0;
@@ -601,7 +601,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
     return c;
 }
 
-void sim_client_once_writes(struct sim_client *c, uint64_t id)
+void sim_client_set_exactly_once(struct sim_client *c, uint64_t id)
 {
     assert(id != 0);
     c->client_id = id;

@@ -72,7 +72,7 @@ struct sim_client_op {
     uint64_t timeout_ns;
     void (*done)(struct sim_client_op *op);
     /* Called before each retry; `code` has the reason. May be NULL. */
-    void (*again)(struct sim_client_op *op);
+    void (*on_retry)(struct sim_client_op *op);
 
     /* ---- result ---- */
     enum sim_client_outcome outcome;
@@ -80,7 +80,7 @@ struct sim_client_op {
     bool found;    /* GET, CAS_GET */
     bool absent;   /* CONFLICT: the key has no value now */
     /* GET, CAS_GET: the value; SCAN: the rows, for sim_client_row(). The caller frees it. */
-    struct buf have;
+    struct buf result;
     /* SCAN: the page ended before the end key. The next page begins at `next`, which the caller frees */
     bool more;
     struct buf next;
@@ -126,7 +126,7 @@ struct sim_client *sim_client_new(struct env *env, uint64_t seed, const char *co
                                   unsigned count);
 /* Makes all later writes exactly-once writes: they get sequence numbers, so the client can retry undetermined ones. The
  * client id `id` must be unique in the cluster, and not 0. */
-void sim_client_once_writes(struct sim_client *c, uint64_t id);
+void sim_client_set_exactly_once(struct sim_client *c, uint64_t id);
 /* Stops the client: pending operations never end. Afterwards crash and close the client's sim_world. Call
  * sim_client_free() last, because the sim_world refers to the client's streams. */
 void sim_client_stop(struct sim_client *c);

@@ -165,10 +165,10 @@ TEST(sim_client_reads_and_writes)
     fixture_run(&s, 20 * MS);
     CHECK(put.done && put.op.outcome == SIM_CLIENT_DONE && put.op.code == 0);
     CHECK(get.done && get.op.outcome == SIM_CLIENT_DONE && get.op.found);
-    CHECK_BYTES(buf_bytes(&get.op.have), BYTES("here"));
+    CHECK_BYTES(buf_bytes(&get.op.result), BYTES("here"));
     CHECK_EQ(s.a->requests, 2); /* on one connection */
     CHECK_EQ(sim_client_counts(s.client)->connects, 1);
-    buf_free(&get.op.have);
+    buf_free(&get.op.result);
     fixture_free(&s);
 }
 
@@ -233,7 +233,7 @@ TEST(sim_client_reports_unanswered_writes_as_undetermined)
         fixture_send(&s, &later_put, SIM_CLIENT_PUT, SECOND);
         fixture_run(&s, 500 * MS);
         CHECK(later_put.done && later_put.op.outcome == SIM_CLIENT_DONE);
-        buf_free(&get.op.have);
+        buf_free(&get.op.result);
         fixture_free(&s);
     }
 }
@@ -247,7 +247,7 @@ TEST(sim_client_retries_an_undetermined_exactly_once_write)
         struct request put;
         s.a->silent = true;
         s.b->refuse = retry_refused ? ERR_INVALID_ARGUMENT : ERR_OK;
-        sim_client_once_writes(s.client, /* id */ 7);
+        sim_client_set_exactly_once(s.client, /* id */ 7);
         fixture_send(&s, &put, SIM_CLIENT_PUT, SECOND);
         fixture_run(&s, 20 * MS);
         CHECK(!put.done && s.a->requests == 1);

@@ -279,8 +279,8 @@ static err_t write_with_folders(struct env *env, const char *path, struct bytes 
     return rc == ERR_OK ? env_write_file(env, path, text, e) : rc;
 }
 
-err_t sim_cluster_write(struct sim_cluster *c, unsigned node, const char *path, struct bytes text,
-                        struct err *e)
+err_t sim_cluster_write_file(struct sim_cluster *c, unsigned node, const char *path,
+                             struct bytes text, struct err *e)
 {
     struct machine *m = &c->machines[node];
     free_crashed(m);

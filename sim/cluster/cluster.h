@@ -67,8 +67,8 @@ const char *sim_cluster_address(const struct sim_cluster *c, unsigned node);
 /* Returns the config for the node's next start. Change it only while the node is down. */
 struct config *sim_cluster_node_config(struct sim_cluster *c, unsigned node);
 /* Writes a file to the node's disk and creates missing folders. The node may be up or down. */
-err_t sim_cluster_write(struct sim_cluster *c, unsigned node, const char *path, struct bytes text,
-                        struct err *e);
+err_t sim_cluster_write_file(struct sim_cluster *c, unsigned node, const char *path,
+                             struct bytes text, struct err *e);
 /* Starts the node now if it is down. After an error it stays down and is restarted later. The first start of a joiner
  * only begins here: sim_cluster_run() continues it. */
 err_t sim_cluster_start(struct sim_cluster *c, unsigned node, struct err *e);

@@ -182,7 +182,7 @@ static void use_a_store_that_starts_ahead(enum sim_client_kind kind)
         sim_cluster_run(c, MS);
     ask(c, 2, &first);
     CHECK_EQ(first.op.outcome, SIM_CLIENT_DONE);
-    buf_free(&first.op.have);
+    buf_free(&first.op.result);
     /* the same client writes to node 0, whose clock is right */
     sim_client_set_leader(sim_cluster_client(c, 2), 0);
     sim_client_send(sim_cluster_client(c, 2), &later.op);

@@ -82,7 +82,7 @@ static inline void call_done(struct sim_client_op *op)
     ((struct call *)(void *)op)->done = true;
 }
 
-/* Sends a request, first to `node`, and waits until it has ended. The caller frees `have` and `next` of call->op. */
+/* Sends a request, first to `node`, and waits until it has ended. The caller frees `result` and `next` of call->op. */
 static inline void ask(struct sim_cluster *c, unsigned node, struct call *call)
 {
     call->op.ns = NS;
@@ -113,8 +113,8 @@ static inline void check_value(struct sim_cluster *c, unsigned node, const char 
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
     CHECK_EQ(call.op.found, value != NULL);
     if (value != NULL)
-        CHECK_BYTES(buf_bytes(&call.op.have), BYTES(value));
-    buf_free(&call.op.have);
+        CHECK_BYTES(buf_bytes(&call.op.result), BYTES(value));
+    buf_free(&call.op.result);
 }
 
 /* ---- Seeds ---------------------------------------------------------------------------------- */

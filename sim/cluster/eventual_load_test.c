@@ -146,7 +146,7 @@ static unsigned check_rows(struct load *l, unsigned node)
         buf_clear(&value);
         err_t rc = storage_get_cas(node_storage(n), NS, BYTES(name), &version, &value, &e);
         if (rc != ERR_NOT_FOUND)
-            CHECK(rc == ERR_OK && eventual_row_take_version(version, buf_bytes(&value), &row));
+            CHECK(rc == ERR_OK && eventual_row_decode_version(version, buf_bytes(&value), &row));
         check_row(l, key, &row);
     }
     buf_free(&value);

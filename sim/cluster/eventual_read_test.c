@@ -53,7 +53,7 @@ static bool has_replica(const struct key *k)
 /* Returns the value that a get or a scan has read as a number; 0: there is none. */
 static unsigned value_read(const struct sim_client_op *op)
 {
-    struct bytes value = buf_bytes(&op->have);
+    struct bytes value = buf_bytes(&op->result);
     struct sim_client_row row;
     char text[16];
     if (op->kind == SIM_CLIENT_SCAN)
@@ -81,7 +81,7 @@ static void request_ended(struct sim_client_op *op)
                      k->name, value_read(op));
         k->load->checked++;
     }
-    buf_free(&op->have);
+    buf_free(&op->result);
     buf_free(&op->next);
 }
 

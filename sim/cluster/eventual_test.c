@@ -30,14 +30,14 @@ static void check_page(struct sim_cluster *c, unsigned node, const char *from, c
     char have[32] = "";
     ask(c, node, &call);
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
-    for (struct bytes rows = buf_bytes(&call.op.have); sim_client_row(&rows, &row);)
+    for (struct bytes rows = buf_bytes(&call.op.result); sim_client_row(&rows, &row);)
         snprintf(have + strlen(have), sizeof have - strlen(have), "%.*s", (int)row.key.len,
                  (const char *)row.key.data);
     CHECK_STR(have, keys);
     CHECK_EQ(call.op.more, next != NULL);
     if (next != NULL)
         CHECK_BYTES(buf_bytes(&call.op.next), BYTES(next));
-    buf_free(&call.op.have);
+    buf_free(&call.op.result);
     buf_free(&call.op.next);
 }
 
@@ -68,13 +68,13 @@ static void check_first_two(struct sim_cluster *c, const char *first, const char
     };
     struct sim_client_row row;
     ask(c, 0, &call);
-    struct bytes rows = buf_bytes(&call.op.have);
+    struct bytes rows = buf_bytes(&call.op.result);
     CHECK(sim_client_row(&rows, &row));
     CHECK_BYTES(row.key, BYTES(first));
     CHECK(sim_client_row(&rows, &row));
     CHECK_BYTES(row.key, BYTES(second));
     CHECK(call.op.more);
-    buf_free(&call.op.have);
+    buf_free(&call.op.result);
     buf_free(&call.op.next);
 }
 
@@ -119,11 +119,11 @@ TEST(d65_eventual_namespace_refuses_versions)
                                      .commands = commands } };
         ask(c, 0, &call);
         CHECK_EQ(call.op.code, ERR_MODE_MISMATCH);
-        buf_free(&call.op.have);
+        buf_free(&call.op.result);
     }
     check_value(c, 0, "a", NULL);
     /* from now on the client sends exactly-once writes */
-    sim_client_once_writes(sim_cluster_client(c, 0), /* id */ 7);
+    sim_client_set_exactly_once(sim_cluster_client(c, 0), /* id */ 7);
     CHECK_EQ(put(c, 0, "a", "v"), ERR_MODE_MISMATCH);
     sim_cluster_free(c);
 }
@@ -404,8 +404,8 @@ TEST(eventual_writes_get_new_stamps_only_once)
         struct call call = { .op = { .kind = SIM_CLIENT_GET, .key = BYTES("x") } };
         sim_cluster_run(c, 10 * MS);
         ask(c, 0, &call);
-        passed_on = bytes_equal(buf_bytes(&call.op.have), BYTES("ahead"));
-        buf_free(&call.op.have);
+        passed_on = bytes_equal(buf_bytes(&call.op.result), BYTES("ahead"));
+        buf_free(&call.op.result);
     }
     /* a later write, which must survive the restart of node 2 */
     CHECK_EQ(put(c, 0, "x", "new"), ERR_OK);
@@ -714,7 +714,7 @@ TEST(eventual_store_whose_replica_lags_frees_replaced_writes)
     /* the memory of the store is what its crash frees: less than half of all written values */
     size_t heap_with_store = heap_bytes();
     sim_cluster_crash(c, store, SIM_CRASH_KILL, SECOND);
-    CHECK_OK(sim_cluster_write(c, store, "/file", BYTES(""), &e), e); /* frees the crashed node */
+    CHECK_OK(sim_cluster_write_file(c, store, "/file", BYTES(""), &e), e); /* frees the node */
     CHECK(heap_with_store < heap_bytes() + WRITES * SIZE / 2);
     free(large);
     sim_cluster_free(c);

@@ -36,7 +36,7 @@ static void call_done(struct sim_client_op *op)
     ((struct call *)(void *)op)->done = true;
 }
 
-/* Sends a request, at first to `node`, and waits for its result. The caller frees `have` and `next` of call->op. */
+/* Sends a request, at first to `node`, and waits for its result. The caller frees `result` and `next` of call->op. */
 static void ask(struct sim_cluster *c, unsigned node, struct call *call)
 {
     call->done = false;
@@ -70,8 +70,8 @@ static void check_value(struct sim_cluster *c, unsigned node, const char *key, c
     struct call call = request(c, node, SIM_CLIENT_GET, key, "", 0);
     CHECK_EQ(call.op.found, value != NULL);
     if (value != NULL)
-        CHECK_BYTES(buf_bytes(&call.op.have), BYTES(value));
-    buf_free(&call.op.have);
+        CHECK_BYTES(buf_bytes(&call.op.result), BYTES(value));
+    buf_free(&call.op.result);
 }
 
 /* Reads the whole namespace in pages of at most `limit` rows, and calls `each` for every row. Checks that the keys
@@ -92,7 +92,7 @@ static unsigned scan(struct sim_cluster *c, unsigned node, enum sim_client_kind 
         ask(c, node, &call);
         CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
         more = call.op.more;
-        for (struct bytes in = buf_bytes(&call.op.have); sim_client_row(&in, &row); rows++) {
+        for (struct bytes in = buf_bytes(&call.op.result); sim_client_row(&in, &row); rows++) {
             CHECK(bytes_compare(row.key, buf_bytes(&last_key)) > 0);
             buf_clear(&last_key);
             CHECK_EQ(buf_append(&last_key, row.key), ERR_OK);
@@ -101,7 +101,7 @@ static unsigned scan(struct sim_cluster *c, unsigned node, enum sim_client_kind 
         CHECK(!more || bytes_compare(buf_bytes(&call.op.next), buf_bytes(&last_key)) > 0);
         buf_free(&from);
         from = call.op.next;
-        buf_free(&call.op.have);
+        buf_free(&call.op.result);
     }
     buf_free(&from);
     buf_free(&last_key);
@@ -216,14 +216,14 @@ TEST(hash_namespace_does_no_exactly_once_write_twice)
     /* Two clients use the same client id. The client of `other` sends the write. A later write of the client of
      * `leader` says that all writes with lower numbers were answered, so the region deletes the result of the first
      * write. */
-    sim_client_once_writes(sim_cluster_client(c, leader), /* id */ 7);
-    sim_client_once_writes(sim_cluster_client(c, other), /* id */ 7);
+    sim_client_set_exactly_once(sim_cluster_client(c, leader), /* id */ 7);
+    sim_client_set_exactly_once(sim_cluster_client(c, other), /* id */ 7);
     sim_cluster_cut_link(c, leader, other); /* the request arrives, its answer does not */
     sim_client_send(sim_cluster_client(c, other), &write.op);
     sim_cluster_run(c, SECOND);
     struct call read = request(c, leader, SIM_CLIENT_CAS_GET, "k", "", 0);
     CHECK(read.op.found && !write.done);
-    buf_free(&read.op.have);
+    buf_free(&read.op.result);
     request(c, leader, SIM_CLIENT_PUT, "later", "v", 0);
     sim_cluster_run(c, 3 * SECOND); /* the node gives up its first attempt */
     CHECK(!write.done);
@@ -259,7 +259,7 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
                                  .done = call_done } };
     CHECK(leader != NO_NODE);
     check_value(c, other, "late", NULL);
-    sim_client_once_writes(client, /* id */ 7);
+    sim_client_set_exactly_once(client, /* id */ 7);
     /* `other` cannot forward the late write to the leader */
     sim_cluster_cut_link(c, other, leader);
     sim_client_send(client, &late.op);
@@ -331,8 +331,8 @@ TEST(hash_namespace_is_scanned_through_a_gateway_whose_clock_is_wrong)
         sim_cluster_set_wall_offset(c, GATEWAY, offsets[i]);
         sim_cluster_run(c, 5 * SECOND);
         struct call rows = ask_with(c, client, SIM_CLIENT_SCAN, " ");
-        CHECK(rows.op.have.len > 0);
-        buf_free(&rows.op.have);
+        CHECK(rows.op.result.len > 0);
+        buf_free(&rows.op.result);
         (void)ask_with(c, client, SIM_CLIENT_PUT, "b");
     }
     sim_client_stop(client);
@@ -417,7 +417,7 @@ TEST(hash_namespace_is_scanned_on_a_store_that_starts_ahead)
 
     restart_an_hour_ahead(c, store);
     struct call rows = ask_with(c, scanner, SIM_CLIENT_SCAN, " ");
-    buf_free(&rows.op.have);
+    buf_free(&rows.op.result);
 
     /* the store's clock is set right: from now on it would refuse stamps of its wrong clock */
     sim_cluster_set_wall_offset(c, store, 0);
@@ -426,7 +426,7 @@ TEST(hash_namespace_is_scanned_on_a_store_that_starts_ahead)
     CHECK(!is_ahead(c, store));
 
     /* the writer connects only now, and derives its sequence numbers from the gateway's stamp */
-    sim_client_once_writes(writer, /* id */ 1);
+    sim_client_set_exactly_once(writer, /* id */ 1);
     (void)ask_with(c, writer, SIM_CLIENT_PUT, "b");
 
     sim_client_stop(scanner);
@@ -454,7 +454,7 @@ TEST(hash_namespace_accepts_exactly_once_writes_through_nodes_whose_clocks_are_w
         sim_cluster_run(c, 15 * SECOND);
         clients[i] =
             sim_client_new(sim_cluster_client_env(c, 0), /* seed */ 1, &address, /* count */ 1);
-        sim_client_once_writes(clients[i], i + 1);
+        sim_client_set_exactly_once(clients[i], i + 1);
         (void)ask_with(c, clients[i], SIM_CLIENT_PUT, "a");
     }
     for (unsigned i = 0; i < 6; i++)
@@ -599,11 +599,11 @@ TEST(hash_namespace_scans_no_buckets_that_have_left_the_store)
     sim_cluster_restore_links(c);
     while (!call.done)
         sim_cluster_run(c, MS);
-    for (struct bytes in = buf_bytes(&call.op.have); sim_client_row(&in, &row);)
+    for (struct bytes in = buf_bytes(&call.op.result); sim_client_row(&in, &row);)
         rows++;
     CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
     CHECK(rows == ROWS || call.op.more);
-    buf_free(&call.op.have);
+    buf_free(&call.op.result);
     buf_free(&call.op.next);
     sim_cluster_free(c);
 }
@@ -664,7 +664,7 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
     while (!pages[1].done)
         sim_cluster_run(c, 10 * MS);
     CHECK_EQ(region_info_at(node_regions(sim_cluster_node(c, node)), key, &info), ERR_OK);
-    for (struct bytes in = buf_bytes(&pages[1].op.have); sim_client_row(&in, &row);)
+    for (struct bytes in = buf_bytes(&pages[1].op.result); sim_client_row(&in, &row);)
         rows++;
     /* the scan may fail or have a next page; but a page that claims to be the last one must have all rows */
     if (pages[1].op.outcome == SIM_CLIENT_DONE && !pages[1].op.more)
@@ -672,7 +672,7 @@ TEST(hash_namespace_scans_no_replica_that_has_left_the_store_meanwhile)
     while (!pages[0].done)
         sim_cluster_run(c, 10 * MS);
     for (unsigned i = 0; i < 2; i++) {
-        buf_free(&pages[i].op.have);
+        buf_free(&pages[i].op.result);
         buf_free(&pages[i].op.next);
     }
     sim_cluster_free(c);
@@ -775,7 +775,7 @@ static void write_under_changes(uint64_t seed)
     CHECK(l.writes != NULL);
     prng_seed(&l.prng, seed);
     for (unsigned i = 0; i < NODES; i++)
-        sim_client_once_writes(sim_cluster_client(l.c, i), i + 1);
+        sim_client_set_exactly_once(sim_cluster_client(l.c, i), i + 1);
     while (l.sent < KEYS) {
         unsigned node = (unsigned)prng_below(&l.prng, NODES), until = l.sent + 50;
         change_a_region(&l);

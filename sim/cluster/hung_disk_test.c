@@ -58,7 +58,7 @@ TEST(hung_disk_loses_the_leadership_of_idle_regions)
     static const uint8_t key_m[] = { 0, 0, 0, NS, 'm' }; /* its first 4 bytes are the start of NS */
     struct region_info info;
     /* numbers the writes, so that the client can send them again */
-    sim_client_once_writes(sim_cluster_client(c, 0), /* id */ 7);
+    sim_client_set_exactly_once(sim_cluster_client(c, 0), /* id */ 7);
     /* splits where the namespace begins, and at "m" */
     for (size_t len = 4; len <= sizeof key_m; len++)
         while (!replicas_split_at(c, bytes_from(key_m, len)))
@@ -84,7 +84,7 @@ TEST(hung_engine_loses_its_leaderships)
     struct sim_cluster *c = start_cluster(6, NODES, /* clients */ 1, "strong");
     static const uint8_t ns_start[] = { 0, 0, 0, NS };
     struct region_info info;
-    sim_client_once_writes(sim_cluster_client(c, 0), /* id */ 7);
+    sim_client_set_exactly_once(sim_cluster_client(c, 0), /* id */ 7);
     CHECK_EQ(put(c, "a"), SIM_CLIENT_DONE);
     unsigned hung = leader_of(c, bytes_from(ns_start, 4), &info);
     CHECK(hung != NO_NODE);

@@ -87,12 +87,12 @@ TEST(merge_joins_pending_writes_after_a_restart)
     check_value(c, 1, "k", "10");
     check_value(c, 1, "m", "11");
     ask(c, 1, &page);
-    struct bytes rows = buf_bytes(&page.op.have);
+    struct bytes rows = buf_bytes(&page.op.result);
     CHECK(sim_client_row(&rows, &row));
     CHECK_BYTES(row.value, BYTES("10"));
     CHECK(sim_client_row(&rows, &row));
     CHECK_BYTES(row.value, BYTES("11"));
-    buf_free(&page.op.have);
+    buf_free(&page.op.result);
     heal(c);
     check_everywhere(c, "k", "10");
     check_everywhere(c, "m", "11");
@@ -201,8 +201,8 @@ TEST(merge_function_that_fails_stops_nothing)
     heal(c);
     struct call call = { .op = { .kind = SIM_CLIENT_GET, .key = BYTES("k") } };
     ask(c, 0, &call);
-    char value[] = { (char)call.op.have.data[0], 0 };
-    buf_free(&call.op.have);
+    char value[] = { (char)call.op.result.data[0], 0 };
+    buf_free(&call.op.result);
     CHECK(value[0] == 'x' || value[0] == 'y');
     check_everywhere(c, "k", value);
     check_everywhere(c, "other", "a");
@@ -628,8 +628,8 @@ static void check_all_keys(struct load *l)
         struct call call = { .op = { .kind = SIM_CLIENT_GET, .key = BYTES(name) } };
         ask(l->c, key % l->nodes, &call);
         CHECK_EQ(call.op.outcome, SIM_CLIENT_DONE);
-        check_set(l, key, buf_bytes(&call.op.have));
-        buf_free(&call.op.have);
+        check_set(l, key, buf_bytes(&call.op.result));
+        buf_free(&call.op.result);
     }
 }
 

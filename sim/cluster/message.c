@@ -167,12 +167,12 @@ static bool decode_result(struct sim_client_op *op, struct bytes in)
     return has_status && in.len == 0;
 }
 
-/* Stores a field of the response to a scan: `rows` 2, `more` 3, `next_key` 4 or `hlc` 5. Rows stay encoded in op->have;
- * sim_client_row() decodes them. */
+/* Stores a field of the response to a scan: `rows` 2, `more` 3, `next_key` 4 or `hlc` 5. Rows stay encoded in
+ * op->result; sim_client_row() decodes them. */
 static void decode_page(struct sim_client_op *op, const struct pb_field *f)
 {
     if (f->number == 2)
-        pb_append_item(&op->have, 2, f->bytes);
+        pb_append_item(&op->result, 2, f->bytes);
     if (f->number == 3)
         op->more = f->value != 0;
     if (f->number == 4)
@@ -196,7 +196,7 @@ bool message_decode_field(struct sim_client_op *op, const struct pb_field *f)
         if (f->number == 2)
             op->found = f->value != 0;
         else if (f->number == value_field)
-            append(&op->have, f->bytes);
+            append(&op->result, f->bytes);
         else if (f->number == 3)
             op->version = f->value;
         if (f->number == value_field + 1)

@@ -42,7 +42,7 @@ enum kind_number {
     TRANSFER,
     MERGE,
     LATE,
-    JUMP, /* from here on: on-demand kinds, which no seed draws (NEMESIS_ALL) */
+    JUMP, /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
     BACKUP,
 };
@@ -735,11 +735,11 @@ struct nemesis *nemesis_new(struct sim_cluster *c, uint64_t seed, const struct n
     struct prng p = prng_fork(&n->prng, UINT64_MAX); /* a number that no attack or phase uses */
     /* the swarm: at least four random kinds, and each of the others with a chance of 1/3 */
     while (__builtin_popcountll(n->swarm) < 4)
-        n->swarm |= UINT64_C(1) << prng_below(&p, NEMESIS_SWARM);
-    for (unsigned i = 0; i < NEMESIS_SWARM; i++)
+        n->swarm |= UINT64_C(1) << prng_below(&p, NEMESIS_DEFAULT_KINDS);
+    for (unsigned i = 0; i < NEMESIS_DEFAULT_KINDS; i++)
         if (prng_chance(&p, 1, 3))
             n->swarm |= UINT64_C(1) << i;
-    n->swarm |= plan->allowed & ~NEMESIS_ALL;           /* the on-demand kinds */
+    n->swarm |= plan->allowed & ~NEMESIS_DEFAULT_MASK;  /* the on-demand kinds */
     n->phase_ends_at = sim_cluster_now(c) + 5 * SECOND; /* a run begins with a calm */
     return n;
 }

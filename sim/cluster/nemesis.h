@@ -9,11 +9,11 @@
 
 #include "sim_cluster/cluster.h"
 
-enum { NEMESIS_SWARM = 31, NEMESIS_KINDS = 34, NEMESIS_ATTACKS_MAX = 1024 };
-/* The kinds 0 to NEMESIS_SWARM - 1, from which a seed draws its swarm. The later kinds run only on demand, that is, if
- * nemesis_plan.allowed has them. An example is a disk that lies about syncs. No store can avoid data loss on such a
- * disk, so this kind serves to show that the checks detect a loss. */
-#define NEMESIS_ALL ((UINT64_C(1) << NEMESIS_SWARM) - 1)
+enum { NEMESIS_DEFAULT_KINDS = 31, NEMESIS_KINDS = 34, NEMESIS_ATTACKS_MAX = 1024 };
+/* The kinds 0 to NEMESIS_DEFAULT_KINDS - 1, from which a seed draws its swarm. The later kinds run only on demand, that
+ * is, if nemesis_plan.allowed has them. An example is a disk that lies about syncs. No store can avoid data loss on
+ * such a disk, so this kind serves to show that the checks detect a loss. */
+#define NEMESIS_DEFAULT_MASK ((UINT64_C(1) << NEMESIS_DEFAULT_KINDS) - 1)
 /* The name of a kind for --faults, and its description in one line. */
 const char *nemesis_name(unsigned kind);
 const char *nemesis_doc(unsigned kind);

@@ -8,7 +8,7 @@
 /* The timestamps that one call got. */
 struct allocation {
     uint64_t first, count;
-    uint64_t called, returned; /* values of workload->clock when the call began and ended */
+    uint64_t called, returned; /* values of workload->event_count when the call began and ended */
 };
 
 /* All calls that clients have made to the timestamp oracle. */

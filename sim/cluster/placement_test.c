@@ -77,8 +77,8 @@ static void read_all(struct sim_cluster *c, const char *value)
             snprintf(key, sizeof key, "k%02d", i);
             struct request result = request(c, SIM_CLIENT_GET, key, "", node);
             CHECK(result.op.found);
-            CHECK_BYTES(buf_bytes(&result.op.have), BYTES(value));
-            buf_free(&result.op.have);
+            CHECK_BYTES(buf_bytes(&result.op.result), BYTES(value));
+            buf_free(&result.op.result);
         }
 }
 

@@ -118,7 +118,7 @@ static void begin_key_op(struct slot *s, struct key_op *p)
 void record_call(struct slot *s)
 {
     struct workload *w = s->w;
-    s->called = ++w->clock;
+    s->called = ++w->event_count;
     s->called_ns = sim_cluster_now(w->cluster);
     update_clock_error(w);
     s->stale_stamp = stale_read_limit(s);
@@ -151,7 +151,7 @@ static struct key_result result_of_single(struct slot *s)
                                  .has_version = true,
                                  .version = op->version };
     if (op->outcome == SIM_CLIENT_DONE && op->found)
-        result.number = value_number(s->w, s, buf_bytes(&op->have));
+        result.number = value_number(s->w, s, buf_bytes(&op->result));
     return result;
 }
 
@@ -172,7 +172,7 @@ static struct key_result result_of_row(struct slot *s, const struct key_op *p)
 {
     const struct sim_client_op *op = &s->op;
     struct key_result result = { .outcome = op->outcome, .code = op->code };
-    struct bytes rows = buf_bytes(&op->have), key = BYTES(p->text);
+    struct bytes rows = buf_bytes(&op->result), key = BYTES(p->text);
     struct sim_client_row row;
     if (op->outcome == SIM_CLIENT_DONE && op->more && bytes_compare(key, buf_bytes(&op->next)) >= 0)
         result.outcome = SIM_CLIENT_NOT_DONE;
@@ -279,11 +279,11 @@ void record_result(struct slot *s)
 {
     struct workload *w = s->w;
     uint64_t numbers[KEY_OPS_MAX];
-    w->clock++; /* counts calls and results */
+    w->event_count++; /* counts calls and results */
     update_clock_error(w);
     if (s->op.kind == SIM_CLIENT_TSO) {
         if (s->op.outcome == SIM_CLIENT_DONE)
-            oracle_record(w->oracle, s->op.first, s->op.count, s->called, w->clock);
+            oracle_record(w->oracle, s->op.first, s->op.count, s->called, w->event_count);
         return;
     }
     for (unsigned i = 0; i < s->key_op_count; i++) {

@@ -83,13 +83,13 @@ static bool find_fault(const char *name, size_t len, unsigned *ret)
 bool seeds_parse_faults(const char *list, uint64_t *ret, char bad[32])
 {
     /* a list that begins with an exclusion starts from all kinds */
-    uint64_t set = list[0] == '-' ? NEMESIS_ALL : 0;
+    uint64_t set = list[0] == '-' ? NEMESIS_DEFAULT_MASK : 0;
     for (const char *at = list; *at != '\0';) {
         size_t len = strcspn(at, ",");
         bool excluded = at[0] == '-';
         unsigned kind;
         if (len == 3 && memcmp(at, "all", 3) == 0) {
-            set = NEMESIS_ALL;
+            set = NEMESIS_DEFAULT_MASK;
         } else if (len == 4 && memcmp(at, "none", 4) == 0) {
             set = 0;
         } else if (find_fault(at + excluded, len - excluded, &kind)) {
@@ -147,13 +147,14 @@ static void print_skipped(const struct nemesis_plan *p, FILE *out)
 static void print_allowed(uint64_t allowed, FILE *out)
 {
     const char *separator = " --faults ";
-    if (allowed == NEMESIS_ALL) /* the default */
+    if (allowed == NEMESIS_DEFAULT_MASK) /* the default */
         return;
     if (allowed == 0)
         fprintf(out, "%snone", separator);
-    if ((allowed & NEMESIS_ALL) == NEMESIS_ALL) { /* all, and some on-demand kinds */
+    if ((allowed & NEMESIS_DEFAULT_MASK) ==
+        NEMESIS_DEFAULT_MASK) { /* all, and some on-demand kinds */
         fprintf(out, "%sall", separator);
-        allowed &= ~NEMESIS_ALL;
+        allowed &= ~NEMESIS_DEFAULT_MASK;
         separator = ",";
     }
     for (unsigned i = 0; i < NEMESIS_KINDS; i++)

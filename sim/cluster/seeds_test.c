@@ -7,15 +7,15 @@ TEST(seeds_parse_lists_of_faults)
     uint64_t set;
     char bad[32];
     CHECK(seeds_parse_faults("all", &set, bad));
-    CHECK_EQ(set, NEMESIS_ALL);
+    CHECK_EQ(set, NEMESIS_DEFAULT_MASK);
     CHECK(seeds_parse_faults("none", &set, bad));
     CHECK_EQ(set, 0);
     CHECK(seeds_parse_faults("kill,power", &set, bad));
     CHECK_EQ(set, 3); /* these are the kinds 0 and 1 */
     CHECK(seeds_parse_faults("-kill,-power", &set, bad));
-    CHECK_EQ(set, NEMESIS_ALL & ~UINT64_C(3));
+    CHECK_EQ(set, NEMESIS_DEFAULT_MASK & ~UINT64_C(3));
     CHECK(seeds_parse_faults("all,lie", &set, bad));
-    CHECK(set != NEMESIS_ALL && (set & NEMESIS_ALL) == NEMESIS_ALL);
+    CHECK(set != NEMESIS_DEFAULT_MASK && (set & NEMESIS_DEFAULT_MASK) == NEMESIS_DEFAULT_MASK);
     CHECK(!seeds_parse_faults("kill,powr", &set, bad));
     CHECK_STR(bad, "powr");
 }
@@ -49,7 +49,7 @@ TEST(seeds_run_in_parallel_and_are_summed)
                                .jobs = 2,
                                .repeat_every = 2,
                                .output.log = LOGGER_ERROR };
-    plan.first.faults.allowed = NEMESIS_ALL;
+    plan.first.faults.allowed = NEMESIS_DEFAULT_MASK;
     char *text = NULL;
     CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_PASSED);
     CHECK_CONTAINS(text, "4 passed, 0 failed, 0 void");
@@ -86,7 +86,7 @@ TEST(seeds_without_a_fault_are_void)
                                .count = 1,
                                .jobs = 1,
                                .output.log = LOGGER_ERROR };
-    plan.first.faults.allowed = NEMESIS_ALL; /* the run ends before the first storm */
+    plan.first.faults.allowed = NEMESIS_DEFAULT_MASK; /* the run ends before the first storm */
     char *text = NULL;
     CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_VOID);
     CHECK_CONTAINS(text, "no fault took effect");

@@ -71,8 +71,8 @@ static void print_result(const struct slot *s, char *out, size_t cap)
     static const char *const outcomes[] = { "", "not done: ", "UNDETERMINED: " };
     const struct sim_client_op *op = &s->op;
     uint64_t number = 0;
-    if (op->have.len >= NUMBER_BYTES)
-        memcpy(&number, op->have.data, NUMBER_BYTES);
+    if (op->result.len >= NUMBER_BYTES)
+        memcpy(&number, op->result.data, NUMBER_BYTES);
     if (op->outcome != SIM_CLIENT_DONE)
         snprintf(out, cap, "%s%s", outcomes[op->outcome],
                  op->code != 0 ? err_name((err_t)op->code) : "no answer");
@@ -82,7 +82,7 @@ static void print_result(const struct slot *s, char *out, size_t cap)
         snprintf(out, cap, op->found ? "%" PRIu64 " version %" PRIu64 : "nothing", number,
                  op->version);
     else if (op->kind == SIM_CLIENT_SCAN || op->kind == SIM_CLIENT_CAS_SCAN)
-        print_rows(buf_bytes(&op->have), out, cap);
+        print_rows(buf_bytes(&op->result), out, cap);
     else
         snprintf(out, cap, "%s version %" PRIu64 " stamp %" PRIu64, err_name((err_t)op->code),
                  op->version, op->hlc);
@@ -232,7 +232,7 @@ static void start_op(struct slot *s, enum sim_client_kind kind, unsigned key)
     op->expected = s->key_ops[0].expected;
     op->conditional = s->key_ops[0].conditional;
     op->done = op_done;
-    op->again = trace_retry;
+    op->on_retry = trace_retry;
     s->busy = true;
     w->busy++;
     record_call(s);
@@ -433,7 +433,7 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
                         prng_below(&w->prng, 2 * plan->think_ns));
     }
     for (unsigned i = 0; i < clients && i < plan->exactly_once; i++)
-        sim_client_once_writes(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
+        sim_client_set_exactly_once(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
     slot_init(w, &w->probe, /* client */ 0, w->slot_count);
     w->probe.is_probe = true;
     return w;
@@ -448,7 +448,7 @@ static void slot_free(struct slot *s)
 {
     for (unsigned i = 0; i < KEY_OPS_MAX; i++)
         buf_free(&s->key_ops[i].value);
-    buf_free(&s->op.have);
+    buf_free(&s->op.result);
     buf_free(&s->op.next);
 }
 

@@ -35,7 +35,7 @@ struct slot {
     /* a stale read must include all writes up to this stamp; 0: the operation is not a stale read */
     uint64_t stale_stamp;
     uint64_t stale_called;      /* writes_now() at the call */
-    uint64_t called, called_ns; /* workload.clock and virtual time at the call */
+    uint64_t called, called_ns; /* workload.event_count and virtual time at the call */
     bool busy, is_probe;
 };
 
@@ -49,7 +49,7 @@ struct workload {
     struct slot slots[SIM_CLUSTER_CLIENTS_MAX * SLOTS_MAX];
     unsigned slot_count, busy; /* busy: number of operations in progress */
     bool stopped;
-    uint64_t clock, batches; /* clock: not a time, but the number of calls and results so far */
+    uint64_t event_count, batches; /* event_count: number of calls and results so far */
     /* for each client and key: the version that the client received last; 0: the key was absent */
     uint64_t known_versions[SIM_CLUSTER_CLIENTS_MAX][KEYS_MAX];
     uint64_t clock_error_ms; /* greatest error of any node's wall clock so far */
@@ -84,7 +84,7 @@ static inline bool key_op_is_versioned(const struct key_op *p)
 
 struct oracle *oracle_new(void);
 void oracle_free(struct oracle *o);
-/* Records the timestamps that a call got. `called` and `returned`: values of w->clock when it began and ended. */
+/* Records the timestamps that a call got. `called` and `returned`: values of w->event_count when it began and ended. */
 void oracle_record(struct oracle *o, uint64_t first, uint64_t count, uint64_t called,
                    uint64_t returned);
 /* Returns true if all timestamps are unique and grow: if a call began after another one had returned, it must have got

@@ -98,7 +98,7 @@ void group_send(struct group *g, const struct raft_msg *m, const struct member *
         return;
     }
     bool election = m->type == RAFT_MSG_TIMEOUT_NOW || m->type == RAFT_MSG_VOTE;
-    if (g->swarm.echo > 0 && prng_chance(&g->prng, election ? 8 : 1, 16)) {
+    if (g->swarm.redeliver > 0 && prng_chance(&g->prng, election ? 8 : 1, 16)) {
         /* keeps a copy for redeliver_old_message(): of 1 in 2 election messages, of 1 in 16 others */
         struct group_msg **slot = &g->old_messages[prng_below(&g->prng, OLD_MESSAGES_MAX)];
         msg_free(*slot);
@@ -173,7 +173,7 @@ static bool is_held_back(struct group *g, const struct group_msg *msg)
 static unsigned pick_message(struct group *g)
 {
     unsigned at = 0;
-    if (g->in_flight_count > 0 && chance(g, g->swarm.late)) {
+    if (g->in_flight_count > 0 && chance(g, g->swarm.reorder)) {
         g->ret->counts.late++;
         at = (unsigned)prng_below(&g->prng, g->in_flight_count);
     }
@@ -207,7 +207,7 @@ static void randomize_lease_swarm(struct prng *p, struct group_swarm *s)
 {
     s->members = s->voters = prng_chance(p, 2, 3) ? 3 : 5;
     s->lose = s->duplicate = s->change = s->stall = s->compact = 0;
-    s->late /= 4;
+    s->reorder /= 4;
     s->cut = s->cut == 0 ? 0 : 1;
     s->isolate = (unsigned)prng_range(p, 1, 4);
     s->heal = (unsigned)prng_range(p, 2, 6);
@@ -254,9 +254,9 @@ static void randomize_swarm(struct group *g)
     s->max_unapplied = prng_chance(p, 1, 4) ? 2000 : 0;
     s->lose = zero_or_random(p, 100);
     s->duplicate = zero_or_random(p, 100);
-    s->late = zero_or_random(p, 400);
+    s->reorder = zero_or_random(p, 400);
     s->crash = zero_or_random(p, 8);
-    s->echo = zero_or_random(p, 40);
+    s->redeliver = zero_or_random(p, 40);
     s->hold = zero_or_random(p, 60);
     s->cut = zero_or_random(p, 30);
     s->isolate = zero_or_random(p, 20);
@@ -295,8 +295,8 @@ const char *const group_switches[GROUP_SWITCHES] = {
 static void switch_off(struct group_swarm *s, unsigned without)
 {
     unsigned *const rates[GROUP_SWITCHES] = {
-        &s->lose,    &s->duplicate, &s->late,     &s->echo, &s->crash,   &s->cut,
-        &s->isolate, &s->change,    &s->transfer, &s->read, &s->compact, &s->forget,
+        &s->lose,    &s->duplicate, &s->reorder,  &s->redeliver, &s->crash,   &s->cut,
+        &s->isolate, &s->change,    &s->transfer, &s->read,      &s->compact, &s->forget,
         &s->stall,   &s->hold,      &s->sleep,    NULL,
     };
     for (unsigned i = 0; i < GROUP_SWITCHES; i++)
@@ -464,7 +464,7 @@ static void inject_faults(struct group *g)
         cut_links(g);
     if (chance(g, s->isolate))
         isolate_leader(g);
-    if (chance(g, s->echo))
+    if (chance(g, s->redeliver))
         redeliver_old_message(g);
     if (chance(g, s->heal))
         group_heal(g);

@@ -44,8 +44,8 @@ struct group_msg {
     bool until_lease;
 };
 
-/* The random parameters of a run. Rates are chances in 1,000. Those of `lose`, `duplicate`, `late` and `hold` apply to
- * each message. All others apply to each call of inject_faults(), which is about every tenth event. */
+/* The random parameters of a run. Rates are chances in 1,000. Those of `lose`, `duplicate`, `reorder` and `hold` apply
+ * to each message. All others apply to each call of inject_faults(), which is about every tenth event. */
 struct group_swarm {
     /* members have the ids 1 to `members`; the first `voters` are the initial voters */
     unsigned members;
@@ -54,9 +54,9 @@ struct group_swarm {
     uint16_t election_tick, heartbeat_tick;
     uint32_t max_inflight;
     uint64_t max_msg_bytes, max_inflight_bytes, max_apply_bytes, max_unapplied;
-    /* fault rates; `late`: a random message is delivered before older ones */
-    unsigned lose, duplicate, late;
-    unsigned echo; /* an old message is delivered again */
+    /* fault rates; `reorder`: a random message is delivered before older ones */
+    unsigned lose, duplicate, reorder;
+    unsigned redeliver; /* an old message is delivered again */
     /* a message is delayed for a long time; if this rate is not 0, a third of the election messages are delayed too */
     unsigned hold;
     unsigned isolate; /* a leader is cut off from one or all members, and still accepts proposals */

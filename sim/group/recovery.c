@@ -207,7 +207,7 @@ void recovery_check(struct group *g)
 {
     struct group_swarm *s = &g->swarm;
     group_heal(g);
-    s->lose = s->duplicate = s->late = s->echo = s->crash = s->hold = 0;
+    s->lose = s->duplicate = s->reorder = s->redeliver = s->crash = s->hold = 0;
     for (unsigned i = 0; i < s->members; i++) {
         g->members[i].stalled_until = 0;
         if (!g->members[i].up)

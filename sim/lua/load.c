@@ -36,7 +36,7 @@ static void op_done(struct sim_client_op *op)
 {
     struct slot *s = container_of(op, struct slot, op);
     struct load_counts *n = &s->load->counts;
-    buf_free(&op->have);
+    buf_free(&op->result);
     s->busy = false;
     s->load->in_flight--;
     *(op->outcome == SIM_CLIENT_DONE       ? &n->done

@@ -186,7 +186,8 @@ static int l_write(lua_State *L)
     struct err e = { 0 };
     size_t len;
     const char *path = luaL_checkstring(L, 3), *text = luaL_checklstring(L, 4, &len);
-    err_t rc = sim_cluster_write(self->c, node_argument(L, 2), path, bytes_from(text, len), &e);
+    err_t rc =
+        sim_cluster_write_file(self->c, node_argument(L, 2), path, bytes_from(text, len), &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
 }
@@ -376,11 +377,11 @@ static int l_op(lua_State *L)
             L, request.op.outcome == SIM_CLIENT_NOT_DONE ? ERR_UNAVAILABLE : ERR_UNDETERMINED,
             err_name((err_t)request.op.code));
     if (kind_of[kind] == SIM_CLIENT_GET && request.op.found)
-        lua_pushlstring(L, request.op.have.len > 0 ? (const char *)request.op.have.data : "",
-                        request.op.have.len);
+        lua_pushlstring(L, request.op.result.len > 0 ? (const char *)request.op.result.data : "",
+                        request.op.result.len);
     else
         lua_pushboolean(L, kind_of[kind] != SIM_CLIENT_GET);
-    buf_free(&request.op.have);
+    buf_free(&request.op.result);
     return 1;
 }
 
@@ -462,7 +463,7 @@ static int l_new(lua_State *L)
     for (unsigned i = 0; i < config.nodes; i++)
         sim_cluster_keep_down(self->c, i);
     for (unsigned i = 0; i < CLIENTS; i++)
-        sim_client_once_writes(sim_cluster_client(self->c, i), /* id */ i + 1);
+        sim_client_set_exactly_once(sim_cluster_client(self->c, i), /* id */ i + 1);
     return 1;
 }
 

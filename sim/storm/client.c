@@ -68,8 +68,8 @@ static void add_writes(struct storm_op *op)
     unsigned count = storm_chance(s, 700000) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
     /* A batch is never an exactly-once write, because it might be repeated for ever: once a split has put its keys into
      * different regions, every try is refused. */
-    op->exactly_once = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
-    if (op->exactly_once) { /* its sequence number is the time in microseconds, but always grows */
+    op->resend = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
+    if (op->resend) { /* its sequence number is the time in microseconds, but always grows */
         uint64_t us = storm_now(s) / 1000;
         op->client->seq = us > op->client->seq ? us : op->client->seq + 1;
     }

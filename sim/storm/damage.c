@@ -2,8 +2,9 @@
  * start after a crash needs it again. Before such a start the file may be damaged, or impossible to open for a while.
  *
  * A region survives the loss of rows only on a minority of its voters. So a run damages files on one store only,
- * the "fragile" store (storm_draw.fragile). In such a run all regions keep STORM_VOTERS_MIN voters (change.c), and no
- * other store is lost (lose.c). A file that cannot be opened for a while loses no rows, so that may hit any store. */
+ * the "fragile" store (storm_draw.damaged_store). In such a run all regions keep STORM_VOTERS_MIN voters (change.c),
+ * and no other store is lost (lose.c). A file that cannot be opened for a while loses no rows, so that may hit any
+ * store. */
 #include "storm_int.h"
 
 #define DIRECTORY "/store/snap"
@@ -69,10 +70,10 @@ void storm_damage_snapshots(struct storm_machine *m)
 {
     struct storm *s = m->storm;
     struct files files = { .count = 0 };
-    if (s->draw.fragile == 0 || s->calm ||
+    if (s->draw.damaged_store == 0 || s->calm ||
         env_dir_list(m->env, DIRECTORY, add_file, &files, NULL) != ERR_OK || files.count == 0)
         return;
-    for (unsigned i = 0; i < files.count && m->id == s->draw.fragile; i++)
+    for (unsigned i = 0; i < files.count && m->id == s->draw.damaged_store; i++)
         if (storm_chance(s, s->draw.damage_ppm))
             damage_file(m, files.paths[i]);
     if (storm_chance(s, 250000))

@@ -176,11 +176,11 @@ static void draw_services(struct storm *s)
 static void draw_damage(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
-    d->fragile = storm_random(s, 1, d->stores);
+    d->damaged_store = storm_random(s, 1, d->stores);
     d->damage_ppm = (uint32_t)storm_random(s, 500000, 1000000);
     d->region.behind_max = storm_random_scaled(s, 2, 10);
     d->scene_every_ns = storm_random(s, 6 * SECOND, 18 * SECOND);
-    storm_trace(s, "draw", "snapshot files of s%u are damaged", (unsigned)d->fragile);
+    storm_trace(s, "draw", "snapshot files of s%u are damaged", (unsigned)d->damaged_store);
 }
 
 /* Makes the appends with which a member catches up too large for one write of its log. For that, values are large, and

@@ -100,7 +100,7 @@ static void cause_shortage(struct storm *s, struct storm_machine *m, uint64_t ns
     storm_trace(s, "fault", "s%u has no room (%s) for %.3f s", (unsigned)m->id,
                 sim_fault_name(kind), (double)ns / 1e9);
     s->result->counts.shortages++;
-    storm_disk_fill(m, kind, storm_random_scaled(s, 512, 1 << 20), ns);
+    storm_disk_exhaust(m, kind, storm_random_scaled(s, 512, 1 << 20), ns);
     /* administrators may stop a store while its disk has no room */
     if (storm_chance(s, 300000))
         plan_fault(s, STORM_STOP, m, storm_random(s, 0, ns), /* lasts_ns */ 0);

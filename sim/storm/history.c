@@ -110,7 +110,7 @@ static void add_write(const struct storm_op *op, unsigned i, enum writes_outcome
     }
     /* An exactly-once write has an answer even if it is WRITES_UNDETERMINED. For such a write this outcome only means
      * that we do not know which try took effect. */
-    bool answered = outcome != WRITES_UNDETERMINED || op->exactly_once;
+    bool answered = outcome != WRITES_UNDETERMINED || op->resend;
     if (outcome != WRITES_NOT_DONE || has_result)
         add_operation(op, &call, w->key, answered ? &answer : NULL);
 }

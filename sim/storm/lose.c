@@ -10,7 +10,8 @@ void storm_lose_store(struct storm *s)
 {
     /* If the run damages the files of a store (damage.c), loses this same store. Otherwise a region could lose its rows
      * on two stores, and it is not expected to survive that. */
-    uint64_t id = s->draw.fragile != 0 ? s->draw.fragile : storm_random(s, 1, s->draw.stores);
+    uint64_t id =
+        s->draw.damaged_store != 0 ? s->draw.damaged_store : storm_random(s, 1, s->draw.stores);
     struct storm_machine *m = &s->machines[id - 1];
     storm_trace(s, "fault", "s%u is lost", (unsigned)m->id);
     s->result->counts.losses++;

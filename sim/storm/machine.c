@@ -68,7 +68,7 @@ void storm_lanes_set(struct storm_machine *m)
     sim_disk_set_fault_rate(m->disk, SIM_FAULT_STALL, calm ? 0 : d->disk_stall_ppm);
 }
 
-void storm_disk_fill(struct storm_machine *m, enum sim_fault kind, uint64_t room, uint64_t ns)
+void storm_disk_exhaust(struct storm_machine *m, enum sim_fault kind, uint64_t room, uint64_t ns)
 {
     uint64_t available = 0, total = 0;
     struct err e = { 0 };
@@ -120,7 +120,7 @@ static bool open_store(struct storm_machine *m)
     config.user = m;
     config.behind_max = m->behind_max;
     bool faulty = m->io_errors_until > storm_now(s) || m->shortage_until > storm_now(s);
-    m->start_was_hindered = faulty || s->draw.fragile != 0;
+    m->start_was_hindered = faulty || s->draw.damaged_store != 0;
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
@@ -163,9 +163,9 @@ void storm_machine_create(struct storm *s, unsigned i)
     storm_draw_storage(s, &m->config);
     /* The fragile store rarely flushes, so its starts need snapshot files. The others flush often, so that they can
      * shorten their logs and have to send snapshots. */
-    if (s->draw.fragile != 0)
+    if (s->draw.damaged_store != 0)
         m->config.engine_config.memtable_bytes =
-            m->id == s->draw.fragile ? 1 << 20 : storm_random_scaled(s, 1 << 10, 4 << 10);
+            m->id == s->draw.damaged_store ? 1 << 20 : storm_random_scaled(s, 1 << 10, 4 << 10);
     m->behind_max = s->draw.region.behind_max;
     /* Some stores keep few log entries for slow members, and others many. So where one leader has to send a snapshot,
      * the next leader may still have the entries. */

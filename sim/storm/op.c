@@ -15,13 +15,13 @@ void storm_op_end(struct storm_op *op)
 {
     struct storm_client *c = op->client;
     struct storm *s = c->storm;
-    /* If `exactly_once` is still set, the write has no result. It is kept, and storm_clients_step() sends it again
+    /* If `resend` is still set, the write has no result. It is kept, and storm_clients_step() sends it again
      * after a short pause. */
-    uint64_t pause_max_ns = op->exactly_once ? 50 * MS : s->draw.think_max_ns;
-    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->exactly_once ? MS : 1000, pause_max_ns);
+    uint64_t pause_max_ns = op->resend ? 50 * MS : s->draw.think_max_ns;
+    c->wake_ns = storm_now(s) + storm_random_scaled(s, op->resend ? MS : 1000, pause_max_ns);
     if (op->kind == STORM_SCAN)
         buf_free(&op->scan.next);
-    if (op->exactly_once) {
+    if (op->resend) {
         op->machine = NULL;
         return;
     }
@@ -63,13 +63,13 @@ static void write_done(struct region_write *w)
         counts->acknowledged++;
         record_versions(op);
         storm_history_writes(op, WRITES_DONE);
-        op->exactly_once = false; /* so that it is not sent again */
+        op->resend = false; /* so that it is not sent again */
     } else if (w->rc == ERR_TOO_LARGE && !op->machine->dead) {
         /* The write is too large for this store, but another store may have done it at an earlier try. */
         counts->refused++;
-        op->exactly_once = false;
+        op->resend = false;
         storm_history_writes(op, op->tries > 1 ? WRITES_UNDETERMINED : WRITES_NOT_DONE);
-    } else if (op->exactly_once) {
+    } else if (op->resend) {
         counts->repeated++;
     } else if (op->machine->dead || w->rc == ERR_UNDETERMINED) {
         counts->undetermined++;
@@ -211,7 +211,7 @@ void storm_ops_lost(struct storm_machine *m)
         if (op->machine != m || op->arrived)
             continue;
         env_timer_stop(m->env, &op->arrive);
-        if (op->count > 0 && !op->exactly_once) { /* writes that will not be sent again */
+        if (op->count > 0 && !op->resend) { /* writes that will not be sent again */
             op->write = (struct region_write){ .rc = ERR_UNAVAILABLE };
             storm_history_writes(op, WRITES_NOT_DONE);
         }
@@ -228,7 +228,7 @@ static void put_context(const struct storm_op *op, struct buf *body)
     const struct storm_client *c = op->client;
     struct buf context = { 0 };
     pb_append_u64(&context, /* hlc */ 5, c->hlc);
-    if (op->exactly_once) {
+    if (op->resend) {
         pb_append_fixed64(&context, /* client_id */ 8, FIRST_CLIENT_ID + c->id);
         pb_append_fixed64(&context, /* seq */ 9, c->seq);
         /* the client has one request at a time, so all its writes with lower numbers have a result */

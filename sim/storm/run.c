@@ -184,7 +184,8 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     }
     check_everything(s, "after the storm");
     storm_scene_play_some(s);
-    for (unsigned i = 0; i < 2 && s->draw.fragile != 0; i++) /* twice: the scene often gives up */
+    for (unsigned i = 0; i < 2 && s->draw.damaged_store != 0;
+         i++) /* twice: the scene often gives up */
         undo_last_snapshot(s);
     storm_scene_restart_one(s);
     storm_check_settles(s, "after a restart of one store");

@@ -589,7 +589,7 @@ static void restart_hibernating_leader(struct storm *s, uint64_t region, struct 
  * restart_hibernating_leader() may replace steps 3 and 4. */
 void storm_scene_undo_snapshot(struct storm *s)
 {
-    struct storm_machine *m = &s->machines[s->draw.fragile - 1];
+    struct storm_machine *m = &s->machines[s->draw.damaged_store - 1];
     uint64_t whole = widest_region_on(s, m), region = whole != 0 ? split_off(s, whole) : 0;
     struct region_info info;
     if (region == 0)
@@ -694,7 +694,7 @@ void storm_scene(struct storm *s)
     storm_leaders_find(s);
     if (s->leader_count == 0)
         return;
-    if (s->draw.fragile != 0 && storm_chance(s, 700000)) {
+    if (s->draw.damaged_store != 0 && storm_chance(s, 700000)) {
         storm_scene_undo_snapshot(s);
         return;
     }

@@ -66,7 +66,7 @@ struct storm_draw {
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
-    uint64_t fragile;
+    uint64_t damaged_store;
     uint32_t damage_ppm; /* probability that a start of that store finds a snapshot file damaged */
     struct region_config region;
     uint64_t length_ns; /* of the phase with faults */
@@ -159,7 +159,7 @@ struct storm_op {
     enum storm_kind kind;
     bool arrived; /* the request has arrived at the store */
     /* the request is an exactly-once write that has no result yet: it is sent again until it has one */
-    bool exactly_once;
+    bool resend;
     unsigned tries;
     uint64_t called_ns, timeout_ns;
     unsigned key, end; /* the first key; for reads also the key after the last one */
@@ -335,7 +335,7 @@ void storm_machine_wake(struct storm_machine *m);
 void storm_lanes_set(struct storm_machine *m);
 /* Causes a shortage for `ns`. `kind` is SIM_FAULT_INODE, SIM_FAULT_DESCRIPTOR, or SIM_FAULT_FULL: then only `room`
  * bytes are free. */
-void storm_disk_fill(struct storm_machine *m, enum sim_fault kind, uint64_t room, uint64_t ns);
+void storm_disk_exhaust(struct storm_machine *m, enum sim_fault kind, uint64_t room, uint64_t ns);
 /* Makes disk operations of a kind fail at random, for `ns` or until the calm phase. */
 void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_t per_million,
                            uint64_t ns);
@@ -450,7 +450,7 @@ void storm_scene_play_some(struct storm *s);
 /* Crashes one store and starts it again, while no client sends requests. Often the store has a learner of a region
  * that hibernates. The regions must be settled. */
 void storm_scene_restart_one(struct storm *s);
-/* Plays the scene in which a crash undoes a snapshot on the store `draw.fragile`, which must not be 0. */
+/* Plays the scene in which a crash undoes a snapshot on the store `draw.damaged_store`, which must not be 0. */
 void storm_scene_undo_snapshot(struct storm *s);
 /* Plays the scene in which a region is fenced, and its left neighbour leaves the store that leads it. Both regions have
  * a replica on `member`. */
@@ -489,7 +489,7 @@ void storm_service_stop(struct storm_machine *m);
 
 /* ---- lose.c ---- */
 
-/* Crashes a store, which stays down until storm_lose_end(): `draw.fragile`, or a random store if that is 0. */
+/* Crashes a store, which stays down until storm_lose_end(): `draw.damaged_store`, or a random store if that is 0. */
 void storm_lose_store(struct storm *s);
 /* Takes the next step to replace the replicas of the lost store. */
 void storm_lose_replace(struct storm *s);

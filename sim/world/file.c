@@ -261,20 +261,20 @@ err_t sim_file_watch_start(struct env *env, struct env_watch *user, const char *
     watch->event =
         (struct sim_event){ .world = world, .fire = watch_fires, .what = "watch", .id = dir->id };
     list_push_back(&world->watches, &watch->link);
-    user->world = watch;
+    user->impl = watch;
     return ERR_OK;
 }
 
 void sim_file_watch_stop(struct env *env, struct env_watch *user)
 {
-    struct watch *watch = user->world;
+    struct watch *watch = user->impl;
     if (watch == NULL)
         return;
     sim_cancel(world_of(env)->sim, &watch->event);
     list_remove(&watch->link);
     watch->dir->watched--;
     disk_inode_unref(watch->dir);
-    user->world = NULL;
+    user->impl = NULL;
     free(watch);
 }
 

@@ -195,7 +195,7 @@ static void report_result(struct sim_event *event)
     err_t rc = c->rc;
     list_remove(&c->link);
     free(c);
-    user->world = NULL;
+    user->impl = NULL;
     user->done(user, rc, rc == ERR_OK ? stream : NULL);
 }
 
@@ -269,7 +269,7 @@ err_t sim_net_connect(struct env *env, const char *address, struct env_connect *
     c->deadline = world->sim->now + connect_timeout_ns;
     list_push_back(&world->connects, &c->link);
     sim_schedule(world->sim, &c->event, world->sim->now + latency(world->sim));
-    user->world = c;
+    user->impl = c;
     return ERR_OK;
 }
 
@@ -283,7 +283,7 @@ static void drop_stream(struct pending_connect *c)
 void sim_net_connect_cancel(struct env *env, struct env_connect *user)
 {
     (void)env;
-    struct pending_connect *c = user->world;
+    struct pending_connect *c = user->impl;
     assert(c != NULL);
     drop_stream(c);
     finish_connect(c, ERR_CANCELLED, /* after */ 0);
@@ -329,7 +329,7 @@ bool sim_net_cleanup(struct sim_world *world)
     list_for_each_safe(at, &world->connects) {
         struct pending_connect *c = container_of(at, struct pending_connect, link);
         sim_cancel(world->sim, &c->event);
-        c->user->world = NULL;
+        c->user->impl = NULL;
         list_remove(at);
         free(c);
     }

@@ -41,7 +41,7 @@ struct sim_stream_end {
     size_t iov_len, iov_at, iov_cap;
     size_t backlog; /* number of unsent bytes */
     /* `written`: number of bytes in all writes since the connect; `sent`: how many of them were sent. Each pending
-     * write stores its end offset (`written` after that write) in env_write.world, a field for the env's private use.
+     * write stores its end offset (`written` after that write) in env_write.impl, a field for the env's private use.
      * The write is complete when `sent` reaches this offset. */
     uint64_t written, sent;
     size_t in_flight; /* bytes on their way to this end */
@@ -268,9 +268,9 @@ static bool drop_held_back_of_next_stream(struct sim_world *world)
 /* Calls done() of the writes whose bytes were all sent. If `rc` is an error, calls done() of all pending writes. */
 static void finish_writes(struct sim_stream_end *end, err_t rc)
 {
-    /* env_write.world holds no pointer here: sim_stream_write() stores the write's end offset in the stream in it */
+    /* env_write.impl holds no pointer here: sim_stream_write() stores the write's end offset in the stream in it */
     while (end->first != NULL &&
-           (rc != ERR_OK || (uint64_t)(uintptr_t)end->first->world <= end->sent)) {
+           (rc != ERR_OK || (uint64_t)(uintptr_t)end->first->impl <= end->sent)) {
         struct env_write *write = end->first;
         end->first = write->next;
         write->done(write, rc);
@@ -341,7 +341,7 @@ void sim_stream_write(struct env_stream *stream, const struct bytes *iov, unsign
         end->backlog += iov[i].len;
         end->written += iov[i].len;
     }
-    write->world = (void *)(uintptr_t)end->written; /* its end offset, for finish_writes() */
+    write->impl = (void *)(uintptr_t)end->written; /* its end offset, for finish_writes() */
     if (!end->closing)
         schedule_soon(end, &end->pump);
 }

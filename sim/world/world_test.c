@@ -674,7 +674,7 @@ TEST(sim_crashed_world_can_be_closed_with_open_streams)
 
 static void connect_cancelled(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
-    CHECK(connect->world == NULL && rc == ERR_CANCELLED && stream == NULL);
+    CHECK(connect->impl == NULL && rc == ERR_CANCELLED && stream == NULL);
     connect->done = NULL; /* shows the test that this function was called */
 }
 

@@ -56,7 +56,7 @@ static err_t run_command(struct fixture *f, const char *command, const char *wor
     struct value arguments = arguments_of(words);
     f->done = false;
     f->request = (struct node_cluster_request){ .done = command_done };
-    node_cluster_request(f->node, command, &arguments, &f->request);
+    node_cluster_run(f->node, command, &arguments, &f->request);
     for (int i = 0; i < 100000 && !f->done; i++)
         CHECK(sim_world_turn(f->world));
     CHECK(f->done);
@@ -520,7 +520,7 @@ TEST(access_waits_for_the_users_on_a_node_that_does_not_know_them_yet)
     CHECK_EQ(authorize(f, &local, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     CHECK_EQ(authorize(f, &store, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
     f->node->config.allow_remote = true;
-    CHECK_EQ(node_access_check_http(f->node, &e), ERR_SERVER_IS_BUSY);
+    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_SERVER_IS_BUSY);
     f->node->config.allow_remote = false;
     m->users_known = true;
     CHECK_EQ(authorize(f, &writer, NET_RAW_PUT, buf_bytes(&body)), ERR_OK);
@@ -535,12 +535,12 @@ TEST(access_over_http_from_other_machines_needs_allow_remote)
     struct fixture *f = fixture_new();
     struct err e = { 0 };
     strcpy(f->node->config.tls.cert_file, "node.crt");
-    CHECK_EQ(node_access_check_http(f->node, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_PERMISSION_DENIED);
     CHECK_CONTAINS(e.msg, "allow_remote");
     f->node->config.allow_remote = true;
-    CHECK_EQ(node_access_check_http(f->node, &e), ERR_OK);
+    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_OK);
     make_users(f);
-    CHECK_EQ(node_access_check_http(f->node, &e), ERR_PERMISSION_DENIED);
+    CHECK_EQ(node_access_check_remote_http(f->node, &e), ERR_PERMISSION_DENIED);
     fixture_free(f);
 }
 

@@ -86,7 +86,7 @@ static void send_next(struct node_audit *a)
     const struct record *r = container_of(a->waiting.next, struct record, link);
     a->sending = true;
     a->request = (struct node_cluster_request){ .done = send_done };
-    node_cluster_request(a->node, "audit.add", r->arguments, &a->request);
+    node_cluster_run(a->node, "audit.add", r->arguments, &a->request);
 }
 
 static void retry_fired(struct env_timer *timer)
@@ -182,8 +182,8 @@ static void print_arguments(const struct value *arguments, size_t max, struct bu
         const struct value *v = &arguments->items[i];
         struct bytes key = buf_bytes(&arguments->keys[i]);
         if (bytes_equal(key, BYTES("who")) || bytes_equal(key, BYTES("forwarded")) ||
-            bytes_equal(key, BYTES(NODE_AUDIT_SECRET)) ||
-            bytes_equal(key, BYTES(NODE_AUDIT_SECRETS)) || v->kind == VALUE_NIL ||
+            bytes_equal(key, BYTES(NODE_AUDIT_HASH_ARG)) ||
+            bytes_equal(key, BYTES(NODE_AUDIT_USERS_ARG)) || v->kind == VALUE_NIL ||
             (v->kind == VALUE_BYTES && v->bytes.len == 0))
             continue;
         size_t start = out->len;

@@ -16,8 +16,8 @@ struct node_call;
 struct env_peer;
 
 /* Names of command arguments that are never logged: the hash of a password, and users with such hashes. */
-#define NODE_AUDIT_SECRET  "password_hash"
-#define NODE_AUDIT_SECRETS "users"
+#define NODE_AUDIT_HASH_ARG  "password_hash"
+#define NODE_AUDIT_USERS_ARG "users"
 
 struct node_audit *node_audit_new(struct node *n);
 void node_audit_stop(struct node_audit *a); /* sends no more records; NULL is allowed */

@@ -174,7 +174,7 @@ static void token_save_done(struct pd_wait *w)
 /* Gets the fingerprint of the authority that signs certificates now. */
 static err_t find_fingerprint(const struct tls_pair *authority, struct digest *ret, struct err *e)
 {
-    static_assert(sizeof ret->bytes == TLS_FINGERPRINT, "both are 256 bits");
+    static_assert(sizeof ret->bytes == TLS_FINGERPRINT_BYTES, "both are 256 bits");
     return tls_fingerprint(buf_bytes(&authority->certificate), ret->bytes, e);
 }
 

@@ -61,12 +61,12 @@ static void add_user(struct fixture *f, const char *name, const char *password)
     for (int i = 0; i < 2; i++) {
         f->done = false;
         f->request = (struct node_cluster_request){ .done = command_done };
-        node_cluster_request(f->node, i == 0 ? "user.create" : "user.password", &arguments,
-                             &f->request);
+        node_cluster_run(f->node, i == 0 ? "user.create" : "user.password", &arguments,
+                         &f->request);
         while (!f->done)
             CHECK(sim_world_turn(f->world));
         CHECK_EQ(f->request.rc, ERR_OK);
-        value_put_text(value_set(&arguments, NODE_AUDIT_SECRET), hash); /* for user.password */
+        value_put_text(value_set(&arguments, NODE_AUDIT_HASH_ARG), hash); /* for user.password */
     }
     value_put_nil(&arguments);
     /* the node receives the user with its next heartbeat */
@@ -86,7 +86,7 @@ static void set_up_tls(struct fixture *f)
     int64_t now = (int64_t)(env_wall(env) / SECOND);
     struct tls_pair authority, own;
     struct err e = { 0 };
-    uint8_t fingerprint[TLS_FINGERPRINT];
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES];
     struct config *c = &f->config;
     strcpy(c->tls.cert_file, "/certs/node.crt");
     strcpy(c->tls.key_file, "/certs/node.key");

@@ -206,7 +206,7 @@ static err_t read_import(struct change_op *op, const struct value *arguments, st
     if (rc == ERR_OK)
         rc = pd_check_version(n->pd, PD_VERSION_PASSWORDS, e);
     if (rc == ERR_OK)
-        rc = node_users_parse(n, value_get_bytes(arguments, NODE_AUDIT_SECRETS, BYTES("")),
+        rc = node_users_parse(n, value_get_bytes(arguments, NODE_AUDIT_USERS_ARG, BYTES("")),
                               &op->imported, e);
     op->change.imported = buf_bytes(&op->imported);
     return rc;
@@ -231,7 +231,7 @@ void node_users_change(struct node *n, struct bytes command, const struct value 
                                     : bytes_equal(command, BYTES("user.import")) ? PD_CHANGE_IMPORT
                                                                                  : PD_CHANGE_NONE,
                             .name = value_get_bytes(arguments, "name", BYTES("")),
-                            .password = value_get_bytes(arguments, NODE_AUDIT_SECRET, BYTES("")),
+                            .password = value_get_bytes(arguments, NODE_AUDIT_HASH_ARG, BYTES("")),
                             .by = sender.name,
                             .is_trusted = sender.kind == NODE_SENDER_TRUSTED,
                             .done = change_ended };

@@ -265,7 +265,7 @@ static void decode_response(const struct fan_out_part *part, struct bytes body)
 
 static const struct fan_out_ops append_ops = { .method = NET_APPEND_ASSERTION,
                                                .bucket = bucket_of,
-                                               .weight = weight_of,
+                                               .item_bytes = weight_of,
                                                .run_here = write_here,
                                                .encode_request = encode_request,
                                                .decode_response = decode_response,

@@ -12,7 +12,7 @@
 #define DURATION_MAX_NS UINT64_C(10000000000)
 /* Time for the response to reach the client: a tenth of the time that the request has, but no more than this. */
 #define RESERVE_MAX_NS UINT64_C(500000000)
-enum { APPEND, QUERY }; /* indexes of `counts` and `handlers` */
+enum { APPEND, QUERY }; /* indexes of `metrics` and `handlers` */
 
 /* ---- Shared by both operations ------------------------------------------------------------ */
 
@@ -42,7 +42,7 @@ void assertions_reply(struct assertions_op *op, err_t rc, struct buf *reply)
 
 uint32_t assertions_backoff_ms(err_t rc)
 {
-    return fan_out_may_repeat(rc) ? NODE_LOST_MS : 0;
+    return fan_out_may_repeat(rc) ? NODE_NO_LEADER_BACKOFF_MS : 0;
 }
 
 void assertions_fail(struct assertions_op *op, err_t rc, const char *why)
@@ -159,7 +159,7 @@ static void handle(struct node_assertions *a, unsigned kind, struct net_call *ne
     uint64_t deadline = net_call_deadline(net);
     struct assertions_op *op = op_new(
         a, net_call_method(net), from_store ? deadline : deadline_with_reserve(a->node, deadline));
-    node_call_begin(&op->call, &a->node->calls, a->counts[kind], net);
+    node_call_begin(&op->call, &a->node->calls, a->metrics[kind], net);
     op->body = net_call_body(net);
     op->fan_out.trace = net_call_trace(net);
     op->fan_out.local_only = from_store;
@@ -192,7 +192,7 @@ void node_assertions_ask(struct node_assertions *a, uint16_t method, struct buf 
     op->own = buf_take(body);
     op->body = buf_bytes(&op->own);
     op->fan_out.trace = trace;
-    op->call.method = a->counts[method == NET_APPEND_ASSERTION ? APPEND : QUERY];
+    op->call.method = a->metrics[method == NET_APPEND_ASSERTION ? APPEND : QUERY];
     op->call.began = env_now(a->node->env);
     op->answer = answer;
     op->user = user;
@@ -248,8 +248,8 @@ struct node_assertions *node_assertions_new(struct node *n)
     a->check_ns = 50000; /* time per signature check: a guess, until it is measured */
     list_init(&a->under_way);
     cores_init(&a->cores, n->env, n->options.cores);
-    a->counts[APPEND] = node_calls_add(&n->calls, "AppendAssertion");
-    a->counts[QUERY] = node_calls_add(&n->calls, "QueryAssertions");
+    a->metrics[APPEND] = node_calls_add(&n->calls, "AppendAssertion");
+    a->metrics[QUERY] = node_calls_add(&n->calls, "QueryAssertions");
     a->handlers[APPEND] = (struct net_handler){ .method = NET_APPEND_ASSERTION,
                                                 .name = "AppendAssertion",
                                                 .handle = handle_append,

@@ -19,7 +19,7 @@ struct node_assertions {
     struct cores cores;
     struct list under_way; /* struct assertions_op */
     bool stopped;
-    struct node_method *counts[NODE_ASSERTION_HANDLERS]; /* of requests and their results */
+    struct node_method *metrics[NODE_ASSERTION_HANDLERS]; /* of requests and their results */
     struct net_handler handlers[NODE_ASSERTION_HANDLERS];
     struct ingested *ingested;
     size_t ingested_count;
@@ -97,7 +97,7 @@ struct found_at {
 struct found {
     struct found_at at;
     uint16_t bucket;
-    size_t from, len; /* position and length of the record in found_page.bytes */
+    size_t offset, len; /* position and length of the record in found_page.bytes */
 };
 /* Assertions that were found. They are in any order until assertions_found_sort(). */
 struct found_page {
@@ -138,7 +138,7 @@ struct reading {
     /* only for a search by subject: the assertions must have this predicate; empty: any */
     struct bytes predicate;
     /* the highest stamp that an assertion may have; with `oldest_first`, the lowest one; 0: any */
-    uint64_t from;
+    uint64_t start_stamp;
     bool has_after;
     struct found_at after; /* only assertions after this position */
     /* the search ends when the page has at least this many assertions */

@@ -93,7 +93,7 @@ static err_t read_field(struct query *q, const struct pb_field *f, struct err *e
     if (f->number == 7)
         r->limit = f->value < LIMIT_MAX ? (uint32_t)f->value : LIMIT_MAX;
     if (f->number == 8)
-        r->from = f->value;
+        r->start_stamp = f->value;
     if (f->number == 9 && f->type == PB_BYTES) {
         r->has_after = true;
         return read_cursor(f->bytes, &r->after, e);
@@ -204,7 +204,7 @@ static void put_rows(struct buf *out, struct query *q)
     assertions_found_sort(page, oldest_first);
     for (uint32_t i = 0; i < page->count; i++) {
         const struct found *row = &page->rows[i];
-        struct bytes record = bytes_from(page->bytes.data + row->from, row->len);
+        struct bytes record = bytes_from(page->bytes.data + row->offset, row->len);
         if (i > 0 && memcmp(&row->at.id, &page->rows[i - 1].at.id, sizeof row->at.id) == 0)
             continue; /* a duplicate: its region was read twice */
         if (r->ids == NULL && page->more &&
@@ -418,7 +418,7 @@ static void read_done(struct local_read *local, err_t rc)
     for (uint32_t i = 0; rc == ERR_OK && i < here->page.count; i++) {
         const struct found *row = &here->page.rows[i];
         assertions_found_add(&q->page, &row->at, row->bucket,
-                             bytes_from(here->page.bytes.data + row->from, row->len));
+                             bytes_from(here->page.bytes.data + row->offset, row->len));
     }
     if (rc == ERR_OK && here->page.more)
         lower_page_end(q, &here->page.last);
@@ -483,7 +483,7 @@ static bool has_all_ids(struct fan_out *s)
 
 static const struct fan_out_ops query_ops = { .method = NET_QUERY_ASSERTIONS,
                                               .bucket = bucket_of,
-                                              .weight = weight_of,
+                                              .item_bytes = weight_of,
                                               .run_here = read_here,
                                               .encode_request = encode_request,
                                               .decode_response = decode_response,

@@ -35,7 +35,7 @@ static struct found *page_add(struct found_page *page, const struct found_at *at
 
 static void set_record(struct found_page *page, struct found *row, struct bytes record)
 {
-    row->from = page->bytes.len;
+    row->offset = page->bytes.len;
     row->len = record.len;
     if (buf_append(&page->bytes, record) != ERR_OK)
         abort(); /* no memory for the records of a page, whose size `bytes_max` limits */
@@ -84,9 +84,9 @@ void assertions_found_cut(struct found_page *page, bool oldest_first, uint32_t r
         struct found *row = &page->rows[count];
         size_t from = kept.len;
         if (row->len > 0 &&
-            buf_append(&kept, bytes_from(page->bytes.data + row->from, row->len)) != ERR_OK)
+            buf_append(&kept, bytes_from(page->bytes.data + row->offset, row->len)) != ERR_OK)
             abort(); /* no memory for a page, whose size `bytes` limits */
-        row->from = from;
+        row->offset = from;
     }
     if (count < page->count) {
         const struct found_at *last = &page->rows[count - 1].at;
@@ -190,8 +190,9 @@ static void index_range(const struct reading *r, uint16_t bucket, const struct f
     *end = *start;
     if (r->has_after)
         add_position(first, &r->after);
-    else if (r->from != 0) /* - 1: `end` is exclusive, and rows with stamp `from` are wanted */
-        assertion_row_append_stamp(r->oldest_first ? r->from - 1 : r->from, first);
+    else if (r->start_stamp !=
+             0) /* - 1: `end` is exclusive, and rows with stamp `start_stamp` are wanted */
+        assertion_row_append_stamp(r->oldest_first ? r->start_stamp - 1 : r->start_stamp, first);
     if (until != NULL)
         add_position(last, until);
     /* The prefix ends with a 0 byte. With a 1 in its place, `end` is above all keys that have the prefix. */
@@ -306,7 +307,7 @@ err_t assertions_read(struct storage *store, const struct reading *r, struct fou
         for (uint32_t i = 0; i < found.count; i++)
             assertions_found_add(
                 page, &found.rows[i].at, found.rows[i].bucket,
-                bytes_from(found.bytes.data + found.rows[i].from, found.rows[i].len));
+                bytes_from(found.bytes.data + found.rows[i].offset, found.rows[i].len));
         page->more = found.more;
         page->last = found.last;
         assertions_found_free(&found);

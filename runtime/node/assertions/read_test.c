@@ -19,7 +19,7 @@ static void check(const struct found_page *page, const char *stamps, const char 
     for (uint32_t i = 0; i < page->count; i++) {
         const struct found *row = &page->rows[i];
         CHECK_EQ(row->at.stamp, stamps[i] - '0');
-        CHECK_EQ(buf_append(&have, bytes_from(page->bytes.data + row->from, row->len)), ERR_OK);
+        CHECK_EQ(buf_append(&have, bytes_from(page->bytes.data + row->offset, row->len)), ERR_OK);
     }
     CHECK_BYTES(buf_bytes(&have), BYTES(records));
     CHECK_EQ(page->bytes.len, strlen(records)); /* the page keeps no record of a dropped row */

@@ -145,7 +145,7 @@ void assertions_write_index(struct node_assertions *a, uint32_t ns, const struct
     for (const struct found *row = page->rows; row < page->rows + page->count; row++) {
         struct append_item item = { .id = row->at.id, .bucket = row->bucket };
         enum assertion_fault fault =
-            assertion_decode(bytes_from(page->bytes.data + row->from, row->len), &item.assertion);
+            assertion_decode(bytes_from(page->bytes.data + row->offset, row->len), &item.assertion);
         assert(fault == ASSERTION_NONE);
         for (int i = 0; i < ASSERTION_INDEXES; i++)
             add_index_command(w, COMMAND_RAW_PUT, ns, &item, row->at.stamp,
@@ -169,7 +169,7 @@ static void log_duration(const struct write *w, const struct fan_out *s,
     if (!logger_on(n->log, LOGGER_TRACE))
         return;
     assertion_id_print(&item->id, id);
-    logger_trace(n->log, "append_assertion", logger_each(logger_text("assertion_id", id)),
+    logger_trace(n->log, "append_assertion", logger_per_value(logger_text("assertion_id", id)),
                  logger_u64("shard_id", item->bucket), logger_u64("namespace", s->ns),
                  logger_u64("duration_us", (env_now(n->env) - w->began) / 1000));
 }

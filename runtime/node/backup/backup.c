@@ -30,7 +30,7 @@ static void handle_step(void *user, struct net_call *net)
     struct asked_step *s = calloc(1, sizeof *s);
     if (s == NULL)
         abort(); /* no memory for a small struct */
-    node_call_begin(&s->call, &b->node->calls, b->counts[BACKUP_METHOD_STEP], net);
+    node_call_begin(&s->call, &b->node->calls, b->metrics[BACKUP_METHOD_STEP], net);
     s->step.done = step_done;
     while (pb_next(&in, &f)) {
         if (f.number == 1 && f.type == PB_FIXED64)
@@ -73,8 +73,8 @@ struct node_backups *node_backups_new(struct node *n)
     list_init(&b->cuts);
     list_init(&b->begins);
     for (unsigned i = 0; i < BACKUP_HANDLERS; i++) {
-        b->counts[i] = node_calls_add(&n->calls, methods[i].name);
-        b->counts[i]->is_recorded = methods[i].number == NET_BACKUP_BEGIN;
+        b->metrics[i] = node_calls_add(&n->calls, methods[i].name);
+        b->metrics[i]->is_recorded = methods[i].number == NET_BACKUP_BEGIN;
         b->handlers[i] =
             (struct net_handler){ methods[i].number, methods[i].name, methods[i].handle, b,
                                   .internal = methods[i].internal };

@@ -10,7 +10,7 @@
 enum { BACKUP_HANDLERS = NODE_BACKUP_HANDLERS - NODE_RESTORE_HANDLERS };
 #define BACKUP_NS_PER_MS UINT64_C(1000000) /* a millisecond, in ns */
 
-/* indexes of node_backups.counts and .handlers */
+/* indexes of node_backups.metrics and .handlers */
 enum { BACKUP_METHOD_BEGIN, BACKUP_METHOD_READ, BACKUP_METHOD_END, BACKUP_METHOD_STEP };
 
 /* backup.h says what a store does in each step. */
@@ -38,18 +38,18 @@ struct backup_cut {
     struct node_backups *owner;
     uint64_t id;
     enum {
-        CUT_OPEN,   /* no writes wait */
-        CUT_HELD,   /* writes to eventual namespaces wait */
-        CUT_PAUSED, /* all writes wait */
-        CUT_KEPT,   /* writes continue, and `rows` is the snapshot from the pause */
+        CUT_PREPARED, /* no writes wait */
+        CUT_HELD,     /* writes to eventual namespaces wait */
+        CUT_PAUSED,   /* all writes wait */
+        CUT_RESUMED,  /* writes continue, and `snapshot` is from the pause */
     } state;
     /* env_now() when the store forgets the backup, and waiting writes continue */
     uint64_t deadline;
-    struct backup_step *waiting; /* the step in progress, not answered yet; NULL: none */
-    struct storage_backup *rows; /* the snapshot; NULL: not taken yet */
-    bool had_room; /* the disk has had room for writes at least once in the state CUT_KEPT */
-    /* The regions that this store leads. They are recorded at PREPARE, and again at PAUSE, when `rows` is set. `last`:
-     * the last index of the region's log when it was recorded. */
+    struct backup_step *waiting;     /* the step in progress, not answered yet; NULL: none */
+    struct storage_backup *snapshot; /* NULL: not taken yet */
+    bool had_room; /* the disk has had room for writes at least once in the state CUT_RESUMED */
+    /* The regions that this store leads. They are recorded at PREPARE, and again at PAUSE, when `snapshot` is set.
+     * `last`: the last index of the region's log when it was recorded. */
     struct backup_region {
         uint64_t id, term, last;
         struct buf start, end;
@@ -62,7 +62,7 @@ struct backup_cut {
 
 struct node_backups {
     struct node *node;
-    struct node_method *counts[BACKUP_HANDLERS];
+    struct node_method *metrics[BACKUP_HANDLERS];
     struct net_handler handlers[BACKUP_HANDLERS];
     struct node_restores *restores;
     struct list cuts;                /* struct backup_cut */

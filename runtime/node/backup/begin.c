@@ -466,7 +466,7 @@ void backup_handle_begin(void *user, struct net_call *net)
     g->timer.fire = retry_timer_fire;
     list_init(&g->link);
     list_push_back(&b->begins, &g->link);
-    node_call_begin(&g->call, &b->node->calls, b->counts[BACKUP_METHOD_BEGIN], net);
+    node_call_begin(&g->call, &b->node->calls, b->metrics[BACKUP_METHOD_BEGIN], net);
     if (b->stopped)
         fail(g, ERR_UNAVAILABLE, "the node is stopping: ask another one");
     else
@@ -483,7 +483,7 @@ void backup_handle_end(void *user, struct net_call *net)
     struct pb_field f;
     uint64_t id = 0;
     struct node_call call;
-    node_call_begin(&call, &n->calls, b->counts[BACKUP_METHOD_END], net);
+    node_call_begin(&call, &n->calls, b->metrics[BACKUP_METHOD_END], net);
     while (pb_next(&in, &f))
         if (f.number == 1 && f.type == PB_FIXED64)
             id = f.value;

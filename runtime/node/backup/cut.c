@@ -119,7 +119,7 @@ static void free_regions(struct backup_cut *cut)
 static void cut_free(struct backup_cut *cut)
 {
     list_remove(&cut->link);
-    storage_backup_close(cut->rows);
+    storage_backup_close(cut->snapshot);
     free_regions(cut);
     free(cut);
 }
@@ -200,7 +200,7 @@ static bool try_to_take_snapshot(struct backup_cut *cut)
         return false;
     free_regions(cut); /* the list that the step BACKUP_PREPARE has made */
     region_each(n->regions, add_led_region, cut);
-    cut->rows = storage_backup_open(n->store);
+    cut->snapshot = storage_backup_open(n->store);
     return true;
 }
 
@@ -242,7 +242,7 @@ static void answer_if_done(struct backup_cut *cut)
 /* Returns why the backup has not reached its next step in time. */
 static const char *why_late(const struct backup_cut *cut)
 {
-    return cut->state == CUT_OPEN && cut->waiting != NULL
+    return cut->state == CUT_PREPARED && cut->waiting != NULL
                ? "it applies its writes too slowly for a backup: they would be paused for too long"
            : cut->state == CUT_HELD
                ? "writes to eventual namespaces did not reach their regions in time"
@@ -257,7 +257,7 @@ static bool has_filled_disk(struct backup_cut *cut)
 {
     bool full = region_stats(cut->owner->node->regions)->disk_full;
     /* `had_room` stays true once the disk has had room while the rows are kept */
-    cut->had_room = cut->state == CUT_KEPT && (cut->had_room || !full);
+    cut->had_room = cut->state == CUT_RESUMED && (cut->had_room || !full);
     return cut->had_room && full;
 }
 
@@ -279,7 +279,7 @@ static void timer_fire(struct env_timer *timer)
         }
         if (cut->deadline > now)
             continue;
-        if (cut->state == CUT_KEPT && cut->uses > 0) {
+        if (cut->state == CUT_RESUMED && cut->uses > 0) {
             backup_cut_touch(cut);
             continue;
         }
@@ -396,7 +396,7 @@ static struct backup_cut *find_cut(struct node_backups *b, uint64_t id)
 struct backup_cut *backup_cut_find(struct node_backups *b, uint64_t id)
 {
     struct backup_cut *cut = find_cut(b, id);
-    return cut != NULL && cut->state == CUT_KEPT ? cut : NULL;
+    return cut != NULL && cut->state == CUT_RESUMED ? cut : NULL;
 }
 
 void backup_cut_touch(struct backup_cut *cut)
@@ -435,7 +435,7 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
 {
     struct node_backups *b = cut->owner;
     bool pause = step->kind == BACKUP_PAUSE;
-    bool is_next_step = cut->state == (pause ? CUT_HELD : CUT_OPEN) && cut->waiting == NULL;
+    bool is_next_step = cut->state == (pause ? CUT_HELD : CUT_PREPARED) && cut->waiting == NULL;
     if (!is_next_step || (b->blocking_cut != NULL && b->blocking_cut != cut)) {
         answer(step, ERR_SERVER_IS_BUSY, "another backup is starting at the same time");
         return;
@@ -457,7 +457,7 @@ static void resume(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
     struct err e = { 0 };
-    if (cut->state != CUT_PAUSED || cut->rows == NULL) {
+    if (cut->state != CUT_PAUSED || cut->snapshot == NULL) {
         answer(step, ERR_SERVER_IS_BUSY, "the store resumed writes before the backup was ready");
         return;
     }
@@ -465,7 +465,7 @@ static void resume(struct backup_cut *cut, struct backup_step *step)
      * this store's clock is wrong. This does not matter if the store leads no region. */
     err_t rc = region_hlc_observe(n->regions, step->stamp, &e);
     rc = cut->region_count > 0 ? rc : ERR_OK;
-    cut->state = CUT_KEPT;
+    cut->state = CUT_RESUMED;
     backup_cut_touch(cut);
     continue_writes(cut);
     if (rc != ERR_OK) {

@@ -32,7 +32,8 @@ static void read_run(struct env_job *job)
     struct storage_range range = { .start = buf_bytes(&r->start),
                                    .end = buf_bytes(&r->end),
                                    .end_unbounded = r->end_unbounded };
-    q->rc = storage_backup_read(q->cut->rows, &range, q->bytes_max, &q->rows, &q->after, &q->error);
+    q->rc =
+        storage_backup_read(q->cut->snapshot, &range, q->bytes_max, &q->rows, &q->after, &q->error);
 }
 
 static void read_free(struct read *q)
@@ -104,7 +105,7 @@ void backup_handle_read(void *user, struct net_call *net)
     struct node_call call;
     struct request asked;
     struct err e = { 0 };
-    node_call_begin(&call, &b->node->calls, b->counts[BACKUP_METHOD_READ], net);
+    node_call_begin(&call, &b->node->calls, b->metrics[BACKUP_METHOD_READ], net);
     if (!decode_request(net_call_body(net), &asked)) {
         node_call_fail(&call, ERR_INVALID_ARGUMENT, "the request is malformed", 0);
         return;

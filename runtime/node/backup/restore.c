@@ -103,7 +103,7 @@ static uint64_t stamp_of(const struct storage_namespace *ns, const struct comman
     if (strcmp(ns->mode, "eventual") == 0)
         return c->expected_version; /* a row of this mode has its stamp as its version */
     if (strcmp(ns->mode, "eventual+merge") == 0)
-        return eventual_row_take(c->value, &row) ? row.stamp : 0;
+        return eventual_row_decode(c->value, &row) ? row.stamp : 0;
     return assertion_row_mode(ns->mode, &buckets) &&
                    assertion_row_take_value(c->value, &stamp, &record)
                ? stamp

@@ -94,7 +94,7 @@ static struct fan_out_part *part_with_room(struct fan_out *s, uint16_t bucket, s
     *rc = ERR_OK;
     list_for_each(node, &s->parts) {
         struct fan_out_part *p = container_of(node, struct fan_out_part, link);
-        if (p->first <= bucket && bucket < p->end && p->weight + weight <= max)
+        if (p->first <= bucket && bucket < p->end && p->bytes + weight <= max)
             return p;
     }
     *rc = find_region(s, bucket, &found);
@@ -121,7 +121,7 @@ static void part_add(struct fan_out_part *p, uint32_t item, size_t weight)
             abort(); /* no memory for four bytes for each item of a request */
     }
     p->items[p->count++] = item;
-    p->weight += weight;
+    p->bytes += weight;
 }
 
 /* Refuses the items of a part that are not settled yet. */
@@ -244,7 +244,7 @@ static void round_begin(struct fan_out *s)
         err_t rc;
         if (s->outcomes[i] == ERR_OK || !fan_out_may_repeat(s->outcomes[i]))
             continue;
-        size_t weight = s->ops->weight(s, i);
+        size_t weight = s->ops->item_bytes(s, i);
         struct fan_out_part *p = part_with_room(s, s->ops->bucket(s, i), weight, &rc);
         if (p != NULL)
             part_add(p, i, weight);

@@ -24,7 +24,7 @@ struct fan_out_part {
     uint64_t region;
     uint32_t first, end;         /* [first, end): the buckets that lie completely in the region */
     uint32_t *items, count, cap; /* indexes of the part's items */
-    size_t weight;               /* size of these items, in bytes */
+    size_t bytes;                /* size of these items, in bytes */
     struct net_peer_call call;
 };
 
@@ -32,7 +32,7 @@ struct fan_out_ops {
     uint16_t method; /* of calls to other stores */
     /* Return the bucket of an item, and its size in bytes. */
     uint16_t (*bucket)(struct fan_out *s, uint32_t item);
-    size_t (*weight)(struct fan_out *s, uint32_t item);
+    size_t (*item_bytes)(struct fan_out *s, uint32_t item);
     /* Called for a part whose region this store leads. Runs the operation, settles or refuses each item, and then calls
      * fan_out_part_end(), at once or later. */
     void (*run_here)(struct fan_out_part *part);

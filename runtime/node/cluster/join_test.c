@@ -55,7 +55,7 @@ static void machine_encrypt(struct machine *m)
                               .key = d.node,
                               .authority = d.authority,
                               .data_dir = c->data_dir,
-                              .name = c->address };
+                              .address = c->address };
     CHECK_OK(tls_open(m->options.env, NULL, &tls, &m->tls, &e), e);
     m->options.tls = m->tls;
 }
@@ -72,7 +72,7 @@ static void machine_free(struct machine *m)
 struct first {
     struct machine machine;
     struct node *node;
-    uint8_t fingerprint[TLS_FINGERPRINT];
+    uint8_t fingerprint[TLS_FINGERPRINT_BYTES];
 };
 
 /* Starts the first store of a cluster, which also has the authority for the certificates. */
@@ -647,7 +647,7 @@ TEST(gateway_that_has_moved_is_revoked_by_its_old_name)
     /* revoking the address has no effect, and the note has the name in the certificate */
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), "127.0.0.1:7702");
-    node_cluster_request(c->first.node, "cert.revoke", &arguments, &request);
+    node_cluster_run(c->first.node, "cert.revoke", &arguments, &request);
     sim_world_run_for(c->home, 5 * SECOND);
     CHECK_OK(request.rc, request.error);
     struct bytes note = value_get_bytes(request.result, "note", BYTES(""));
@@ -656,7 +656,7 @@ TEST(gateway_that_has_moved_is_revoked_by_its_old_name)
     value_free(request.result);
     /* revoking that name cuts off the gateway */
     value_put_text(value_set(&arguments, "name"), "gateway");
-    node_cluster_request(c->first.node, "cert.revoke", &arguments, &request);
+    node_cluster_run(c->first.node, "cert.revoke", &arguments, &request);
     sim_world_run_for(c->home, 5 * SECOND);
     CHECK_OK(request.rc, request.error);
     CHECK(!is_connected(c));
@@ -675,7 +675,7 @@ TEST(long_address_revokes_the_certificate_that_has_its_beginning)
     struct value arguments = { 0 };
     value_put_map(&arguments);
     value_put_text(value_set(&arguments, "name"), address);
-    node_cluster_request(c->first.node, "cert.revoke", &arguments, &request);
+    node_cluster_run(c->first.node, "cert.revoke", &arguments, &request);
     sim_world_run_for(c->home, 5 * SECOND);
     CHECK_OK(request.rc, request.error);
     CHECK_BYTES(value_get_bytes(request.result, "certificates", BYTES("")),

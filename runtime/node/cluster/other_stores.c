@@ -82,7 +82,7 @@ const char *node_client_address(struct node *n, uint64_t store)
     struct net_peer_status peer;
     const struct pd_store *s = pd_metadata_find_store(node_pd_client_metadata(n->pd_client), store);
     if (store == n->node_id)
-        return n->numeric;
+        return n->advertised_ip;
     /* `reached` is the IP address and port of the last connection to that store, or "" */
     if (net_peers_status(n->peers, store, &peer) && peer.reached[0] != 0)
         return peer.reached;
@@ -94,7 +94,7 @@ const char *node_stores_why_cut_off(void *self)
     struct node *n = self;
     const struct pd_metadata *m = node_pd_client_metadata(n->pd_client);
     struct net_peer_status peer;
-    n->cut_off[0] = '\0';
+    n->cut_off_reason[0] = '\0';
     for (size_t i = 0; i < m->store_count; i++) {
         const struct pd_store *s = &m->stores[i];
         if (s->gateway || s->desired_state == PD_STORE_REMOVED ||
@@ -103,11 +103,11 @@ const char *node_stores_why_cut_off(void *self)
         if (peer.state == NET_PEER_READY)
             return NULL;
         if (peer.why[0] != '\0')
-            snprintf(n->cut_off, sizeof n->cut_off,
+            snprintf(n->cut_off_reason, sizeof n->cut_off_reason,
                      "this gateway is connected to no store. Its last error, with store %llu: %s",
                      (unsigned long long)s->id, peer.why);
     }
-    return n->cut_off[0] != '\0' ? n->cut_off : NULL;
+    return n->cut_off_reason[0] != '\0' ? n->cut_off_reason : NULL;
 }
 
 static const char *last_tls_refusal(void *self)

@@ -144,7 +144,7 @@ static void handle_get_region(void *user, struct net_call *net)
     if (!node_routes_find(p, key, &route)) {
         node_call_fail(&call, ERR_UNAVAILABLE,
                        "the region of that key is not known here yet: try again soon",
-                       NODE_LOST_MS);
+                       NODE_NO_LEADER_BACKOFF_MS);
         return;
     }
     /* In two cases the response names this node instead of the leader. On a gateway: its clients must send all requests

@@ -347,7 +347,7 @@ void node_cluster_run_here(struct node *n, struct bytes name, const struct value
 
 /* A command that this store forwards if it cannot run the command itself. */
 struct forwarded_request {
-    /* in node.requests, except while this store runs the command */
+    /* in node.forwarded, except while this store runs the command */
     struct list link;
     struct node *node;
     struct node_cluster_request *request;
@@ -384,7 +384,7 @@ static void end_forwarded(struct forwarded_request *p, err_t rc)
 static void retry_or_fail(struct forwarded_request *p)
 {
     struct node *n = p->node;
-    if (p->run_on_leader == NULL || n->requests_stopped ||
+    if (p->run_on_leader == NULL || n->forwarding_stopped ||
         env_now(n->env) + RETRY_NS >= p->deadline) {
         end_forwarded(p, err_set(&p->request->error, ERR_UNAVAILABLE,
                                  "the %s is not known: try again soon",
@@ -392,14 +392,14 @@ static void retry_or_fail(struct forwarded_request *p)
         return;
     }
     if (!list_linked(&p->link))
-        list_push_back(&n->requests, &p->link);
+        list_push_back(&n->forwarded, &p->link);
     env_timer_start(n->env, &p->retry, RETRY_NS);
 }
 
 static void retry_fired(struct env_timer *timer)
 {
     struct forwarded_request *p = container_of(timer, struct forwarded_request, retry);
-    /* Take the command out of node.requests while it runs on this store. If the node stops meanwhile, the region layer
+    /* Take the command out of node.forwarded while it runs on this store. If the node stops meanwhile, the region layer
      * ends the command, so node_cluster_stop() must not. */
     list_remove(&p->link);
     p->tries = 0;
@@ -483,9 +483,9 @@ static void forward_to_leader(struct forwarded_request *p)
 static void local_done(struct node_cluster_request *here)
 {
     struct forwarded_request *p = container_of(here, struct forwarded_request, here);
-    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->requests_stopped) {
+    if (here->rc == ERR_NOT_LEADER && here->leader != 0 && !p->node->forwarding_stopped) {
         p->leader = here->leader;
-        list_push_back(&p->node->requests, &p->link);
+        list_push_back(&p->node->forwarded, &p->link);
         forward_to_leader(p);
         return;
     }
@@ -498,8 +498,8 @@ static void local_done(struct node_cluster_request *here)
     end_forwarded(p, here->rc);
 }
 
-void node_cluster_request(struct node *n, const char *name, const struct value *arguments,
-                          struct node_cluster_request *request)
+void node_cluster_run(struct node *n, const char *name, const struct value *arguments,
+                      struct node_cluster_request *request)
 {
     struct buf packed = { 0 };
     region_command *run_on_leader = find_region_command(BYTES(name));
@@ -530,14 +530,14 @@ void node_cluster_request(struct node *n, const char *name, const struct value *
         value_put_copy(p->arguments, arguments != NULL ? arguments : &nothing);
         run_on_leader(n, p->arguments, &p->here);
     } else {
-        list_push_back(&n->requests, &p->link);
+        list_push_back(&n->forwarded, &p->link);
         forward_to_leader(p);
     }
 }
 
 void node_cluster_stop(struct node *n)
 {
-    n->requests_stopped = true;
+    n->forwarding_stopped = true;
     while (!list_empty(&n->waiting_steps)) {
         struct node_cluster_request *request =
             container_of(n->waiting_steps.next, struct node_cluster_request, link);
@@ -548,9 +548,9 @@ void node_cluster_stop(struct node *n)
                                "the node is stopping, and the command may still be done: check "
                                "before you try again"));
     }
-    while (!list_empty(&n->requests)) {
+    while (!list_empty(&n->forwarded)) {
         struct forwarded_request *p =
-            container_of(n->requests.next, struct forwarded_request, link);
+            container_of(n->forwarded.next, struct forwarded_request, link);
         bool sent = !env_timer_active(&p->retry) && net_peers_cancel(&p->call);
         end_forwarded(p,
                       sent && p->only_once

@@ -36,8 +36,8 @@ bool node_cluster_has_command(const char *name);
 void node_cluster_run_here(struct node *n, struct bytes name, const struct value *arguments,
                            struct node_cluster_request *request);
 /* Runs the command on this store, or forwards it to the store that can run it. `arguments` must live until `done`. */
-void node_cluster_request(struct node *n, const char *name, const struct value *arguments,
-                          struct node_cluster_request *request);
+void node_cluster_run(struct node *n, const char *name, const struct value *arguments,
+                      struct node_cluster_request *request);
 /* Ends all forwarded and waiting commands: with UNDETERMINED if they may still change something, else with
  * UNAVAILABLE. */
 void node_cluster_stop(struct node *n);

@@ -137,7 +137,7 @@ static err_t propose(struct node *n, const struct value *arguments, struct pd_pr
         return err_set(e, ERR_SERVER_IS_BUSY,
                        "another change of region %llu is running: try again later",
                        (unsigned long long)p->region_id);
-    bool has_known_leader = r.leader_store != 0 && r.reported_ms <= PD_REPORT_AGE_MAX_MS;
+    bool has_known_leader = r.leader_store != 0 && r.report_age_ms <= PD_REPORT_AGE_MAX_MS;
     if (!has_known_leader && p->kind != PD_CANCEL)
         return err_set(e, ERR_UNAVAILABLE, "the leader of region %llu is not known",
                        (unsigned long long)p->region_id);

@@ -198,7 +198,7 @@ static void put_region(struct value *v, const struct pd_region_view *r)
     set_number(v, "writes", (double)r->writes);
     set_number(v, "reads_per_s", r->reads_per_s);
     set_number(v, "writes_per_s", r->writes_per_s);
-    set_number(v, "reported_ms", (double)r->reported_ms);
+    set_number(v, "reported_ms", (double)r->report_age_ms);
     value_put_bool(value_set(v, "busy"), r->busy);
     if (r->from != 0)
         set_u64(v, "from", r->from);

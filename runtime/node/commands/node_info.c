@@ -29,7 +29,7 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     char hex[2 * STORAGE_CLUSTER_ID + 1], not_ready[512];
     for (unsigned i = 0; i < STORAGE_CLUSTER_ID; i++)
         snprintf(hex + 2 * i, 3, "%02x", n->cluster_id[i]);
-    node_not_ready(n, not_ready, sizeof not_ready);
+    node_why_not_ready(n, not_ready, sizeof not_ready);
     put_u64(v, "node_id", n->node_id);
     put_text(v, "cluster_id", hex);
     put_text(v, "version", n->options.version);
@@ -64,7 +64,7 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
     put_number(v, "in_flight", (double)net.inflight);
     if (n->scripts != NULL) {
         struct script_bundle_info b;
-        script_bundle(n->scripts, &b);
+        script_get_bundle_info(n->scripts, &b);
         put_text(v, "scripts", b.digest);
         put_text(v, "scripts_from", b.source);
     }

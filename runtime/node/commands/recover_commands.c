@@ -431,7 +431,7 @@ void node_recovery_restart(struct node *n, const struct value *arguments, struct
     }
     logger_warn(n->log, "this node starts again, to recover regions whose majority is lost");
     append_sender(&n->recovery, arguments);
-    n->recovers = true; /* after the stop, node_recovery_write() saves the plan */
+    n->restarts_to_recover = true; /* after the stop, node_recovery_write() saves the plan */
     reply(call, ERR_OK, &e);
     node_stop_gracefully(n);
 }
@@ -441,7 +441,7 @@ void node_recovery_write(struct node *n)
     char path[CONFIG_PATH_MAX + 16];
     struct buf file = { 0 };
     struct err e = { 0 };
-    if (n->recovers) {
+    if (n->restarts_to_recover) {
         recovery_path(n, path);
         err_t rc = buf_append(&file, BYTES(file_head));
         if (rc == ERR_OK)

@@ -230,7 +230,7 @@ static void scan_answered(struct node_cluster_request *request)
     else if (env_now(s->node->env) >= s->deadline)
         scan_end(s, ERR_DEADLINE_EXCEEDED, "the result has too many regions: use a smaller range");
     else
-        node_cluster_request(s->node, s->name, s->arguments, &s->request);
+        node_cluster_run(s->node, s->name, s->arguments, &s->request);
 }
 
 static void start_scan(struct node *n, const char *name, const struct value *arguments,
@@ -250,7 +250,7 @@ static void start_scan(struct node *n, const char *name, const struct value *arg
     s->limit = value_get_number(s->arguments, "limit", ROWS_DEFAULT);
     s->limit = s->limit > ROWS_MAX ? ROWS_MAX : s->limit;
     s->deadline = env_now(n->env) + SCAN_NS;
-    node_cluster_request(n, s->name, s->arguments, &s->request);
+    node_cluster_run(n, s->name, s->arguments, &s->request);
 }
 
 /* Runs a command of a script. Answers `call` before it returns, or later. */
@@ -279,7 +279,7 @@ static void run_command(void *user, const char *name, const struct value *argume
         abort(); /* no memory for a small struct */
     op->request.done = cluster_answered;
     op->call = call;
-    node_cluster_request(n, name, arguments, &op->request);
+    node_cluster_run(n, name, arguments, &op->request);
 }
 
 /* ---- Rights ------------------------------------------------------------------------------- */

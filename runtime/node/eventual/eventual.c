@@ -8,7 +8,7 @@
 #include "node_int.h"
 #include "pd/report.h"
 
-bool node_eventual_has(const struct node_eventual *v, uint32_t ns)
+bool node_is_eventual(const struct node_eventual *v, uint32_t ns)
 {
     if (ns == 1) /* "default", which is strong */
         return false;
@@ -23,7 +23,7 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
     uint32_t checked = 1;
     for (uint32_t i = 0; i < w->count; i++) {
         uint32_t ns = w->commands[i].namespace_id;
-        if (ns != checked && node_eventual_has(v, ns))
+        if (ns != checked && node_is_eventual(v, ns))
             return true;
         checked = ns;
     }
@@ -32,9 +32,9 @@ bool node_eventual_has_any(const struct node_eventual *v, const struct region_wr
 
 uint64_t node_eventual_pending(const struct node_eventual *v)
 {
-    /* Adds 1 for each batch with requests that still wait for the sync of the journal (`asked`). */
-    return eventual_pending_count(v->pending) + !list_empty(&v->next_batch.asked) +
-           !list_empty(&v->running_batch.asked);
+    /* Adds 1 for each batch with requests that still wait for the sync of the journal (`waiters`). */
+    return eventual_pending_count(v->pending) + !list_empty(&v->next_batch.waiters) +
+           !list_empty(&v->running_batch.waiters);
 }
 
 void node_eventual_stats(const struct node_eventual *v, struct node_eventual_stats *ret)
@@ -164,8 +164,8 @@ err_t node_eventual_open(struct node *n, struct node_eventual **ret, struct err 
     v->node = n;
     v->pending = eventual_pending_new(n->node_id);
     list_init(&v->waiting);
-    list_init(&v->next_batch.asked);
-    list_init(&v->running_batch.asked);
+    list_init(&v->next_batch.waiters);
+    list_init(&v->running_batch.waiters);
     list_init(&v->unsent);
     list_init(&v->flights);
     list_init(&v->sent);
@@ -204,13 +204,13 @@ void node_eventual_close(struct node_eventual *v)
 {
     if (v == NULL)
         return;
-    assert(v->under_way == 0 && list_empty(&v->next_batch.asked) &&
-           list_empty(&v->running_batch.asked));
+    assert(v->under_way == 0 && list_empty(&v->next_batch.waiters) &&
+           list_empty(&v->running_batch.waiters));
     eventual_send_free(v);
     eventual_functions_close(v->functions);
     eventual_pending_free(v->pending);
     eventual_journal_close(v->journal);
-    buf_free(&v->left_files);
+    buf_free(&v->unremoved_files);
     buf_free(&v->next_batch.writes);
     buf_free(&v->running_batch.writes);
     free(v);
@@ -218,7 +218,7 @@ void node_eventual_close(struct node_eventual *v)
 
 struct net_handler node_eventual_handler(struct node_eventual *v)
 {
-    v->counts = node_calls_add(&v->node->calls, "EventualWrites");
+    v->metrics = node_calls_add(&v->node->calls, "EventualWrites");
     return (struct net_handler){ NET_EVENTUAL_WRITES, "EventualWrites", eventual_receive, v,
                                  .internal = true };
 }

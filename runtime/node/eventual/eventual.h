@@ -7,7 +7,7 @@
  *                                              |                                              |
  *                                            get, scan: the newer row <-----------------------'
  *
- * With a merge function, two values of a key are merged instead (merge.c, join.c).
+ * With a merge function, two values of a key are merged instead (merge.c, leader_merge.c).
  *
  * A store accepts a write if it has a replica of the key's region, whether the region has a quorum or not. The write is
  * sent until the region's leader acknowledges it. It is pending until this store has applied it. Its region is looked
@@ -31,7 +31,7 @@ void node_eventual_stop(struct node_eventual *v);
 void node_eventual_close(struct node_eventual *v);
 
 /* Returns true if the namespace is known to be an eventual one. */
-bool node_eventual_has(const struct node_eventual *v, uint32_t ns);
+bool node_is_eventual(const struct node_eventual *v, uint32_t ns);
 /* Returns true if one of the commands is for an eventual namespace. */
 bool node_eventual_has_any(const struct node_eventual *v, const struct region_write *w);
 

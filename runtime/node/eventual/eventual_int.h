@@ -11,8 +11,8 @@
 
 /* Requests whose writes are written to the journal together. */
 struct eventual_batch {
-    struct buf writes; /* in the format of the journal */
-    struct list asked; /* struct region_write: answered when the journal is synced */
+    struct buf writes;   /* in the format of the journal */
+    struct list waiters; /* struct region_write: answered when the journal is synced */
     /* merge.c */
     uint32_t merges;                  /* number of writes of namespaces with a merge function */
     struct eventual_merging *merging; /* one for each of these writes */
@@ -20,7 +20,7 @@ struct eventual_batch {
 
 struct node_eventual {
     struct node *node;
-    struct node_method *counts; /* counts the requests to node_eventual_handler() */
+    struct node_method *metrics; /* counts the requests to node_eventual_handler() */
     struct eventual_pending *pending;
     uint64_t under_way;   /* running operations; must be 0 at node_eventual_close() */
     bool is_set_up;       /* eventual_set_up_once() was called */
@@ -39,8 +39,9 @@ struct node_eventual {
 
     /* Set when stamp.c gives pending writes new stamps: the number of the last journal file that has their old stamps.
      * No write is accepted or sent until that file and all earlier ones are removed. 0: there is no such file. */
-    uint64_t replaced_file;
-    uint64_t renewed_stamp; /* while `replaced_file` is set: no pending write has a greater stamp */
+    uint64_t last_stale_file;
+    /* while `last_stale_file` is set: no pending write has a greater stamp */
+    uint64_t renewed_stamp;
 
     struct eventual_functions *functions;
     struct env_lane *merge_lane; /* merges pending writes with stored rows; NULL: not open */
@@ -54,11 +55,11 @@ struct node_eventual {
     bool journal_busy;          /* journal_job is running */
     uint64_t journal_file;      /* file with the last batch; 0: there is none yet */
     uint64_t file_to_remove;    /* file that the job removes; 0: none */
-    /* `next_file_to_remove`: 0 if there is none. Its removal waits until the commit indexes are durable. `saving`: the
-     * number that region_store_save_commits() has returned for these indexes. */
-    uint64_t next_file_to_remove, saving;
+    /* `next_file_to_remove`: 0 if there is none. Its removal waits until the commit indexes are durable.
+     * `commit_save_id`: the number that region_store_save_commits() has returned for these indexes. */
+    uint64_t next_file_to_remove, commit_save_id;
     /* The numbers (u64) of the files whose removal has failed. It is tried again when stamps are replaced (stamp.c). */
-    struct buf left_files;
+    struct buf unremoved_files;
     err_t journal_rc, remove_rc; /* results of the job: writing the batch, removing the file */
     struct err journal_error, remove_error;
 
@@ -118,13 +119,14 @@ void eventual_functions_close(struct eventual_functions *all); /* NULL is allowe
 struct eventual_function *eventual_function_find(struct node_eventual *v, uint32_t ns);
 /* Merges two rows (eventual/merge_rows.h). `ret` is a view of `value`, whose old content is replaced. This blocks,
  * so call it only in lanes. ERR_SCRIPT, ERR_BUDGET, ERR_TOO_LARGE: the function cannot merge the values of the rows. */
-MUST_USE err_t eventual_function_join(struct eventual_function *f, const struct eventual_row *a,
-                                      const struct eventual_row *b, struct buf *value,
-                                      struct eventual_row *ret, struct err *e);
+MUST_USE err_t eventual_function_merge(struct eventual_function *f, const struct eventual_row *a,
+                                       const struct eventual_row *b, struct buf *value,
+                                       struct eventual_row *ret, struct err *e);
 /* Takes the puts out of `row` that a delete with the stamp `deleted_at` removes. Does nothing if `row` has that delete,
- * or a later one. Otherwise like eventual_function_join(). After an error `row` is unchanged. */
-MUST_USE err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at,
-                                        struct buf *value, struct eventual_row *row, struct err *e);
+ * or a later one. Otherwise like eventual_function_merge(). After an error `row` is unchanged. */
+MUST_USE err_t eventual_function_apply_delete(struct eventual_function *f, uint64_t deleted_at,
+                                              struct buf *value, struct eventual_row *row,
+                                              struct err *e);
 /* Appends the value in the function's normal form, which is the result of merging the value with itself. */
 MUST_USE err_t eventual_function_normalize(struct eventual_function *f, struct bytes value,
                                            struct buf *ret, struct err *e);
@@ -136,28 +138,29 @@ void eventual_merge_prepare(struct node_eventual *v, struct eventual_batch *batc
 void eventual_merge_run(struct node_eventual *v);
 void eventual_merge_end(struct eventual_batch *batch);
 
-/* Merges pending writes with the stored rows of a region that this store leads (join.c). */
-struct eventual_joining {
+/* Merges pending writes with the stored rows of a region that this store leads (leader_merge.c). */
+struct eventual_leader_merge {
     struct node_eventual *owner;
     const struct bytes *bodies; /* of COMMAND_EVENTUALs; borrowed until `done` */
     uint32_t count;             /* above 0 */
     uint64_t deadline;
     /* true: all writes must be merged by the deadline, else `rc` is an error. false: a partial result is allowed; see
-     * `joined`. */
-    bool whole;
-    void (*done)(struct eventual_joining *j);
+     * `merged`. */
+    bool all_required;
+    void (*done)(struct eventual_leader_merge *j);
     err_t rc;
-    /* if `rc` is OK: the first `joined` writes are merged; the others must be sent again */
-    uint32_t joined;
+    /* if `rc` is OK: the first `merged` writes are merged; the others must be sent again */
+    uint32_t merged;
     /* if `rc` is OK: a replica that has applied its log up to this stamp has these writes */
     uint64_t hlc;
     struct err error;
 
-    /* the rest is private; join.c explains what a pass is */
-    struct eventual_joining_write *writes;
-    uint64_t enough_at; /* env_now() after which no further pass begins, unless `whole` is set */
-    uint32_t at, next;  /* the running pass merges the writes [at, next) */
-    uint32_t changed;   /* number of rows that this pass changes */
+    /* the rest is private; leader_merge.c explains what a pass is */
+    struct eventual_leader_merge_write *writes;
+    /* env_now() after which no further pass begins, unless `all_required` is set */
+    uint64_t enough_at;
+    uint32_t at, next;        /* the running pass merges the writes [at, next) */
+    uint32_t changed;         /* number of rows that this pass changes */
     struct command *commands; /* one for each changed row; decoded from `encoded` */
     struct bytes *encoded;    /* the same commands, as parts of `text` */
     size_t *ends;             /* where each command ends in `text` */
@@ -171,7 +174,7 @@ struct eventual_joining {
     uint64_t stamp; /* the greatest stamp of the writes */
     unsigned tries; /* how often this pass was repeated after a conflict */
 };
-void eventual_join_start(struct eventual_joining *j);
+void eventual_leader_merge_start(struct eventual_leader_merge *j);
 
 /* ---- The journal and the leaders ---------------------------------------------------------- */
 
@@ -182,7 +185,7 @@ void eventual_renew_stamps(struct node_eventual *v);
  * ahead. */
 MUST_USE err_t eventual_observe(struct node_eventual *v, uint64_t stamp, struct err *e);
 /* Makes the stamp of a new write, above `last_stamp` and this store's clock. ERR_UNAVAILABLE: the clock is too far
- * behind `last_stamp`, or `replaced_file` is set. */
+ * behind `last_stamp`, or `last_stale_file` is set. */
 MUST_USE err_t eventual_next_stamp(struct node_eventual *v, uint64_t *ret, struct err *e);
 
 /* Starts the next journal job, if there is something to do. */

@@ -126,16 +126,16 @@ static err_t merge_values(void *user, struct bytes a, struct bytes b, struct buf
     return ERR_TOO_LARGE;
 }
 
-err_t eventual_function_join(struct eventual_function *f, const struct eventual_row *a,
-                             const struct eventual_row *b, struct buf *value,
-                             struct eventual_row *ret, struct err *e)
+err_t eventual_function_merge(struct eventual_function *f, const struct eventual_row *a,
+                              const struct eventual_row *b, struct buf *value,
+                              struct eventual_row *ret, struct err *e)
 {
     const struct eventual_merge merge = { merge_values, f };
-    return eventual_join(a, b, &merge, value, ret, e);
+    return eventual_merge_rows(a, b, &merge, value, ret, e);
 }
 
-err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at, struct buf *value,
-                               struct eventual_row *row, struct err *e)
+err_t eventual_function_apply_delete(struct eventual_function *f, uint64_t deleted_at,
+                                     struct buf *value, struct eventual_row *row, struct err *e)
 {
     const struct eventual_row deleted = { .stamp = deleted_at,
                                           .deleted = true,
@@ -143,7 +143,7 @@ err_t eventual_function_delete(struct eventual_function *f, uint64_t deleted_at,
                                           .merges = true,
                                           .deleted_at = deleted_at };
     /* Merging the row with a tombstone removes the puts that are older than the tombstone. */
-    return deleted_at > row->deleted_at ? eventual_function_join(f, row, &deleted, value, row, e)
+    return deleted_at > row->deleted_at ? eventual_function_merge(f, row, &deleted, value, row, e)
                                         : ERR_OK;
 }
 

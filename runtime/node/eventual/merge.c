@@ -65,7 +65,7 @@ err_t eventual_take_body(struct bytes body, struct command *command, struct even
                          struct err *e)
 {
     err_t rc = command_decode(COMMAND_EVENTUAL, body, command, e);
-    bool row_is_valid = rc != ERR_OK || eventual_row_take(command->value, row);
+    bool row_is_valid = rc != ERR_OK || eventual_row_decode(command->value, row);
     assert(row_is_valid); /* command_decode() has checked the row */
     (void)row_is_valid;
     return rc;
@@ -179,7 +179,7 @@ static err_t read_stored(struct merge_run *r, const struct command *c, struct ev
     buf_clear(&r->stored);
     err_t rc =
         storage_get_cas(r->owner->node->store, c->namespace_id, c->key, &version, &r->stored, e);
-    if (rc == ERR_OK && !eventual_row_take(buf_bytes(&r->stored), ret))
+    if (rc == ERR_OK && !eventual_row_decode(buf_bytes(&r->stored), ret))
         return err_set(e, ERR_CORRUPTION,
                        "a row of an eventual namespace is damaged: restore it from a backup");
     return rc;
@@ -199,13 +199,13 @@ static err_t check_row_fits_log(const struct node_eventual *v, const struct comm
  * pending, even if they were applied long ago. So `earlier` may have puts that are older than the key's last delete,
  * which has the stamp `deleted_at`. These puts are removed from `earlier` first, because that may be impossible after
  * the merge (eventual/merge_rows.h). */
-static err_t join_earlier_write(struct merge_run *r, struct eventual_function *f,
-                                uint64_t deleted_at, struct eventual_row *earlier,
-                                struct eventual_row *row, struct err *e)
+static err_t merge_earlier_write(struct merge_run *r, struct eventual_function *f,
+                                 uint64_t deleted_at, struct eventual_row *earlier,
+                                 struct eventual_row *row, struct err *e)
 {
     const struct eventual_row put = *row;
-    err_t rc = eventual_function_delete(f, deleted_at, &r->rest, earlier, e);
-    return rc == ERR_OK ? eventual_function_join(f, earlier, &put, &r->merged, row, e) : rc;
+    err_t rc = eventual_function_apply_delete(f, deleted_at, &r->rest, earlier, e);
+    return rc == ERR_OK ? eventual_function_merge(f, earlier, &put, &r->merged, row, e) : rc;
 }
 
 /* Replaces the value in `row` by its normal form, merged with the earlier writes of its key. Fails if the merge
@@ -214,7 +214,7 @@ static err_t merge_put(struct merge_run *r, const struct eventual_merging *m,
                        const struct command *c, struct bytes key, struct eventual_row *row,
                        struct err *e)
 {
-    struct eventual_row earlier, stored = { 0 }, joined;
+    struct eventual_row earlier, stored = { 0 }, merged;
     buf_clear(&r->normalized);
     err_t rc = eventual_function_normalize(m->function, row->value, &r->normalized, e);
     if (rc != ERR_OK)
@@ -225,12 +225,12 @@ static err_t merge_put(struct merge_run *r, const struct eventual_merging *m,
     if (rc == ERR_NOT_FOUND)
         rc = ERR_OK;
     if (rc == ERR_OK && find_earlier_write(r, m, key, &earlier))
-        rc = join_earlier_write(r, m->function, stored.deleted_at, &earlier, row, e);
-    joined = *row;
+        rc = merge_earlier_write(r, m->function, stored.deleted_at, &earlier, row, e);
+    merged = *row;
     if (rc == ERR_OK && found) /* only a check: the leader changes the stored row */
-        rc = eventual_function_join(m->function, &stored, row, &r->checked, &joined, e);
+        rc = eventual_function_merge(m->function, &stored, row, &r->checked, &merged, e);
     if (rc == ERR_OK)
-        rc = check_row_fits_log(r->owner, c, &joined, e);
+        rc = check_row_fits_log(r->owner, c, &merged, e);
     return rc == ERR_OK ? ERR_OK
                         : err_wrap(e, rc, "the value cannot be merged with the one that is there");
 }
@@ -309,7 +309,7 @@ void eventual_merge_run(struct node_eventual *v)
     map_init(&r.request, v->node->node_id);
     list_init(&r.of_batch);
     list_init(&r.of_request);
-    list_for_each(node, &batch->asked)
+    list_for_each(node, &batch->waiters)
         merge_request(&r, container_of(node, struct region_write, node));
     while (!list_empty(&r.of_batch)) {
         struct newest *n = container_of(r.of_batch.next, struct newest, link);

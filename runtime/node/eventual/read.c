@@ -30,13 +30,13 @@ static err_t refuse_damaged(struct err *e)
 static bool take_row(const struct eventual_function *function, uint64_t version, struct bytes value,
                      struct eventual_row *ret)
 {
-    return function != NULL ? eventual_row_take(value, ret)
-                            : eventual_row_take_version(version, value, ret);
+    return function != NULL ? eventual_row_decode(value, ret)
+                            : eventual_row_decode_version(version, value, ret);
 }
 
 /* Adds a pending write to the replica's row: sets `row` to the newer of the two, or to their merge. If the merge
  * function fails, the pending value is ignored, but the key's last delete (pending->deleted_at) is still applied. The
- * leader does the same (join.c). If `function` is not NULL, call this only in a lane. */
+ * leader does the same (leader_merge.c). If `function` is not NULL, call this only in a lane. */
 static void combine_with_pending(struct eventual_function *function,
                                  const struct eventual_row *pending, struct buf *merged,
                                  struct eventual_row *row)
@@ -47,9 +47,9 @@ static void combine_with_pending(struct eventual_function *function,
         return;
     }
     struct eventual_row result = *row;
-    err_t rc = eventual_function_join(function, row, pending, merged, &result, NULL);
+    err_t rc = eventual_function_merge(function, row, pending, merged, &result, NULL);
     if (rc != ERR_OK) /* `result` is still the replica's row */
-        rc = eventual_function_delete(function, pending->deleted_at, merged, &result, NULL);
+        rc = eventual_function_apply_delete(function, pending->deleted_at, merged, &result, NULL);
     if (rc == ERR_OK)
         *row = result;
 }
@@ -91,13 +91,13 @@ static void return_value(struct eventual_get *op)
     get_end(op, rc);
 }
 
-static void join_run(struct env_job *job)
+static void merge_job_run(struct env_job *job)
 {
     struct eventual_get *op = container_of(job, struct eventual_get, job);
     combine_with_pending(op->function, &op->pending->row, &op->merged, &op->row);
 }
 
-static void join_done(struct env_job *job)
+static void merge_job_done(struct env_job *job)
 {
     return_value(container_of(job, struct eventual_get, job));
 }
@@ -122,7 +122,7 @@ static void add_pending_to_get(struct eventual_get *op)
             get_end(op, rc);
             return;
         }
-        op->job = (struct env_job){ .run = join_run, .done = join_done };
+        op->job = (struct env_job){ .run = merge_job_run, .done = merge_job_done };
         env_work(op->owner->merge_lane, &op->job);
         return;
     }

@@ -57,7 +57,7 @@ struct flight {
     size_t bytes;
     /* used if this store leads the region */
     struct region_write write;
-    struct eventual_joining joining; /* with `merges` */
+    struct eventual_leader_merge merge; /* with `merges` */
     struct command *commands;
     struct bytes *bodies;
     /* used if another store leads the region */
@@ -252,11 +252,11 @@ static void flight_write_done(struct region_write *w)
 }
 
 /* Called when this store, as the leader, has merged writes of the flight into its rows, or has failed. */
-static void flight_joining_done(struct eventual_joining *j)
+static void flight_merge_done(struct eventual_leader_merge *j)
 {
-    struct flight *f = container_of(j, struct flight, joining);
+    struct flight *f = container_of(j, struct flight, merge);
     if (j->rc == ERR_OK)
-        requeue_unmerged(f, j->joined);
+        requeue_unmerged(f, j->merged);
     flight_end(f, j->rc, j->hlc);
 }
 
@@ -266,7 +266,7 @@ static err_t read_command(struct bytes body, struct command *ret, struct err *e)
 {
     struct eventual_row row;
     err_t rc = command_decode(COMMAND_EVENTUAL, body, ret, e);
-    if (rc == ERR_OK && eventual_row_take(ret->value, &row))
+    if (rc == ERR_OK && eventual_row_decode(ret->value, &row))
         ret->client_hlc = row.stamp;
     return rc;
 }
@@ -275,7 +275,7 @@ bool eventual_only_deletes(const struct command *commands, uint32_t count)
 {
     struct eventual_row row;
     for (uint32_t i = 0; i < count; i++)
-        if (!eventual_row_take(commands[i].value, &row) || !row.deleted)
+        if (!eventual_row_decode(commands[i].value, &row) || !row.deleted)
             return false;
     return true;
 }
@@ -291,12 +291,12 @@ static void send_here(struct flight *f)
     for (uint32_t i = 0; i < f->count; i++)
         f->bodies[i] = f->writes[i]->body;
     if (f->merges) {
-        f->joining = (struct eventual_joining){ .owner = f->owner,
-                                                .bodies = f->bodies,
-                                                .count = f->count,
-                                                .deadline = deadline,
-                                                .done = flight_joining_done };
-        eventual_join_start(&f->joining);
+        f->merge = (struct eventual_leader_merge){ .owner = f->owner,
+                                                   .bodies = f->bodies,
+                                                   .count = f->count,
+                                                   .deadline = deadline,
+                                                   .done = flight_merge_done };
+        eventual_leader_merge_start(&f->merge);
         return;
     }
     for (uint32_t i = 0; i < f->count; i++) {
@@ -315,13 +315,13 @@ static void send_here(struct flight *f)
 }
 
 /* Called when the leader's store has answered, or cannot be reached. The protobuf fields of the response: 1 `status`;
- * 2 `hlc`; 3 `joined`, the number of merged writes (absent: all); 4 `conf_ver` and 5 `version`, the region's epoch. */
+ * 2 `hlc`; 3 `merged`, the number of merged writes (absent: all); 4 `conf_ver` and 5 `version`, the region's epoch. */
 static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes body)
 {
     struct net_status status = { .code = ERR_INTERNAL };
     struct pb_field field;
     struct flight *f = container_of(call, struct flight, call);
-    uint64_t hlc = 0, joined = 0;
+    uint64_t hlc = 0, merged = 0;
     while (rc == ERR_OK && pb_next(&body, &field)) {
         if (field.number == 1 && field.type == PB_BYTES &&
             net_status_read(field.bytes, &status) != ERR_OK)
@@ -329,15 +329,15 @@ static void flight_call_done(struct net_peer_call *call, err_t rc, struct bytes 
         if (field.number == 2 && field.type == PB_VARINT)
             hlc = field.value;
         if (field.number == 3 && field.type == PB_VARINT)
-            joined = field.value;
+            merged = field.value;
         if (field.number == 4 && field.type == PB_VARINT)
             f->epoch.conf_ver = field.value;
         if (field.number == 5 && field.type == PB_VARINT)
             f->epoch.version = field.value;
     }
     rc = rc == ERR_OK ? (err_t)status.code : rc;
-    if (rc == ERR_OK && joined > 0 && joined < f->count)
-        requeue_unmerged(f, (uint32_t)joined);
+    if (rc == ERR_OK && merged > 0 && merged < f->count)
+        requeue_unmerged(f, (uint32_t)merged);
     flight_end(f, rc, hlc);
 }
 
@@ -578,7 +578,7 @@ void eventual_send_turn(struct node_eventual *v)
         remove_applied(v);
     }
     /* While the journal still has the old stamps of writes that got new ones, nothing is sent (stamp.c). */
-    if (v->send_due && v->replaced_file == 0 && !list_empty(&v->unsent))
+    if (v->send_due && v->last_stale_file == 0 && !list_empty(&v->unsent))
         send_unsent(v, now);
     /* The front of `v->unsent` may be full of writes for a region without a quorum. They must not block the writes
      * behind them, whose regions have leaders. So rounds follow each other after only ROUND_NS until each write was
@@ -631,7 +631,7 @@ bool node_eventual_wait_is_over(const struct node_eventual *v, struct node_event
 {
     uint64_t since = v->acknowledged_at > v->holds_since ? v->acknowledged_at : v->holds_since;
     *ret = (struct node_eventual_unsent){ 0 };
-    if (!list_empty(&v->next_batch.asked) || !list_empty(&v->running_batch.asked))
+    if (!list_empty(&v->next_batch.waiters) || !list_empty(&v->running_batch.waiters))
         return false;
     if (list_empty(&v->unsent) && list_empty(&v->flights))
         return true;
@@ -674,7 +674,7 @@ void eventual_send_free(struct node_eventual *v)
  * EventualWritesRequest: 1 `bodies`, repeated; 2 `accepts_partial`: this store may merge only the first writes. */
 struct received_writes {
     struct region_write write;
-    struct eventual_joining joining; /* only for writes to namespaces with a merge function */
+    struct eventual_leader_merge merge; /* only for writes to namespaces with a merge function */
     struct node_call call;
     struct node_eventual *owner;
     struct command *commands;
@@ -711,7 +711,7 @@ static void received_writes_end(struct received_writes *r, err_t rc, const char 
     pb_append_u64(&reply, 2, r->write.hlc);
     if (rc == ERR_OK) {
         struct region_epoch epoch = epoch_of_all(r);
-        pb_append_u64(&reply, 3, r->joining.joined);
+        pb_append_u64(&reply, 3, r->merge.merged);
         pb_append_u64(&reply, 4, epoch.conf_ver);
         pb_append_u64(&reply, 5, epoch.version);
     }
@@ -729,9 +729,9 @@ static void received_write_done(struct region_write *w)
     received_writes_end(r, first_error(w), w->error.msg);
 }
 
-static void received_joining_done(struct eventual_joining *j)
+static void received_merge_done(struct eventual_leader_merge *j)
 {
-    struct received_writes *r = container_of(j, struct received_writes, joining);
+    struct received_writes *r = container_of(j, struct received_writes, merge);
     r->write.hlc = j->hlc;
     received_writes_end(r, j->rc, j->error.msg);
 }
@@ -770,7 +770,7 @@ void eventual_receive(void *user, struct net_call *net)
     if (r == NULL)
         abort(); /* no memory for a small struct */
     r->owner = v;
-    node_call_begin(&r->call, &v->node->calls, v->counts, net);
+    node_call_begin(&r->call, &v->node->calls, v->metrics, net);
     err_t rc = read_bodies(r, net_call_body(net), &e);
     if (rc != ERR_OK) {
         received_writes_end(r, rc, e.msg);
@@ -779,14 +779,14 @@ void eventual_receive(void *user, struct net_call *net)
     r->epoch = current_epoch(r);
     struct eventual_row first;
     /* either all writes of a request are of namespaces with a merge function, or none is */
-    if (eventual_row_take(r->commands->value, &first) && first.merges) {
-        r->joining = (struct eventual_joining){ .owner = v,
-                                                .bodies = r->bodies,
-                                                .count = r->write.count,
-                                                .deadline = net_call_deadline(net),
-                                                .whole = !r->accepts_partial,
-                                                .done = received_joining_done };
-        eventual_join_start(&r->joining);
+    if (eventual_row_decode(r->commands->value, &first) && first.merges) {
+        r->merge = (struct eventual_leader_merge){ .owner = v,
+                                                   .bodies = r->bodies,
+                                                   .count = r->write.count,
+                                                   .deadline = net_call_deadline(net),
+                                                   .all_required = !r->accepts_partial,
+                                                   .done = received_merge_done };
+        eventual_leader_merge_start(&r->merge);
         return;
     }
     r->write.commands = r->commands;

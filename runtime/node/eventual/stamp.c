@@ -49,7 +49,7 @@ err_t eventual_observe(struct node_eventual *v, uint64_t stamp, struct err *e)
 err_t eventual_next_stamp(struct node_eventual *v, uint64_t *ret, struct err *e)
 {
     uint64_t now = region_hlc(v->node->regions);
-    if (v->last_stamp > stamp_max(v) || v->replaced_file != 0)
+    if (v->last_stamp > stamp_max(v) || v->last_stale_file != 0)
         return err_set(
             e, ERR_UNAVAILABLE,
             "the clock of this machine is behind the last writes of this store: try another node");
@@ -110,10 +110,10 @@ static void end_renewal_if_done(struct node_eventual *v)
 {
     uint64_t first_file = eventual_pending_first_file(v->pending);
     /* no renewal runs; or more writes need new stamps; or a file with old stamps may still be there */
-    if (v->replaced_file == 0 || v->stamps_refused || v->next_file_to_remove != 0 ||
-        (first_file != 0 && first_file <= v->replaced_file))
+    if (v->last_stale_file == 0 || v->stamps_refused || v->next_file_to_remove != 0 ||
+        (first_file != 0 && first_file <= v->last_stale_file))
         return;
-    v->replaced_file = 0;
+    v->last_stale_file = 0;
     v->last_stamp = v->renewed_stamp;
     v->send_due = true;
 }
@@ -124,9 +124,9 @@ static void end_renewal_if_done(struct node_eventual *v)
 static void retry_failed_removals(struct node_eventual *v)
 {
     uint64_t file;
-    for (struct bytes all = buf_bytes(&v->left_files); take_u64(&all, &file);)
+    for (struct bytes all = buf_bytes(&v->unremoved_files); take_u64(&all, &file);)
         eventual_pending_add_file(v->pending, file);
-    buf_free(&v->left_files);
+    buf_free(&v->unremoved_files);
 }
 
 void eventual_renew_stamps(struct node_eventual *v)
@@ -136,7 +136,7 @@ void eventual_renew_stamps(struct node_eventual *v)
     uint64_t renewed_count = 0; /* number of writes with new stamps */
     bool has_room = true;       /* in the journal's next batch */
     end_renewal_if_done(v);
-    if (v->last_stamp > highest_valid && v->replaced_file == 0 && v->next_batch.writes.len == 0 &&
+    if (v->last_stamp > highest_valid && v->last_stale_file == 0 && v->next_batch.writes.len == 0 &&
         eventual_pending_count(v->pending) == 0)
         v->last_stamp = stamp; /* no accepted write has a stamp that is too far ahead */
     if (!v->stamps_refused || v->next_batch.writes.len > 0)
@@ -159,12 +159,12 @@ void eventual_renew_stamps(struct node_eventual *v)
     v->stamps_refused = !has_room;
     v->renewed_stamp = stamp > greatest_kept ? stamp : greatest_kept;
     if (renewed_count == 0) {
-        v->last_stamp = v->replaced_file == 0 ? v->renewed_stamp : v->last_stamp;
+        v->last_stamp = v->last_stale_file == 0 ? v->renewed_stamp : v->last_stamp;
         return;
     }
     retry_failed_removals(v);
-    if (v->replaced_file == 0)
-        v->replaced_file = eventual_pending_last_file(v->pending);
+    if (v->last_stale_file == 0)
+        v->last_stale_file = eventual_pending_last_file(v->pending);
     v->ends_file = true; /* so that the files with the old stamps can be removed */
     logger_warn(
         v->node->log,

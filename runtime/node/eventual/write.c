@@ -52,7 +52,7 @@ static err_t check_store(const struct node_eventual *v, struct err *e)
 /* Returns an error unless the command is a plain put or delete in an eventual namespace. */
 static err_t check_mode(const struct node_eventual *v, const struct command *c, struct err *e)
 {
-    if (!node_eventual_has(v, c->namespace_id))
+    if (!node_is_eventual(v, c->namespace_id))
         return err_set(
             e, ERR_MODE_MISMATCH,
             "a batch writes to namespace %u, which is not an eventual one, and to one that is: "
@@ -129,7 +129,7 @@ static err_t check_request(struct node_eventual *v, struct region_write *w, size
     /* Until this store has compared its clock with those of other stores, the clock may be wrong. If it is behind, the
      * write could lose against older ones. If it is ahead, the client would get a stamp that is too far ahead, and the
      * other stores would refuse its later writes, which carry that stamp. */
-    if (region_compares_clocks(v->node->regions))
+    if (region_awaits_clocks(v->node->regions))
         return err_set(e, ERR_UNAVAILABLE,
                        "this store has just started and still compares its clock with those of the "
                        "others: try another node, or wait some seconds");
@@ -173,7 +173,7 @@ void eventual_put_body(struct buf *to, uint32_t ns, struct bytes key,
     pb_append_u64(to, 2, ns);
     pb_append_bytes(to, 3, key);
     pb_append_head(to, 4, eventual_row_size(row));
-    if (eventual_row_put(to, row) != ERR_OK)
+    if (eventual_row_encode(to, row) != ERR_OK)
         abort(); /* no memory for a row */
 }
 
@@ -211,7 +211,7 @@ static err_t accept_request(struct node_eventual *v, struct region_write *w)
         add_row(writes, c, &row);
         w->hlc = row.stamp;
     }
-    list_push_back(&v->next_batch.asked, &w->node);
+    list_push_back(&v->next_batch.waiters, &w->node);
     return ERR_OK;
 }
 
@@ -277,7 +277,7 @@ static void run_journal_job(struct env_job *job)
         v->remove_rc = eventual_journal_remove(v->journal, v->file_to_remove, &v->remove_error);
     /* While stamps are replaced (stamp.c), the removed file may have the old stamps. So the removal is synced: a power
      * cut must not bring the file back. */
-    if (v->file_to_remove != 0 && v->replaced_file != 0 && v->remove_rc == ERR_OK)
+    if (v->file_to_remove != 0 && v->last_stale_file != 0 && v->remove_rc == ERR_OK)
         v->remove_rc = eventual_journal_sync_removals(v->journal, &v->remove_error);
     if (v->running_batch.writes.len > 0)
         v->journal_rc = eventual_journal_write(v->journal, buf_bytes(&v->running_batch.writes),
@@ -304,7 +304,7 @@ static void answer_running_batch(struct node_eventual *v)
 {
     struct list asked;
     list_init(&asked);
-    list_splice(&asked, &v->running_batch.asked);
+    list_splice(&asked, &v->running_batch.waiters);
     while (!list_empty(&asked)) {
         struct region_write *w = container_of(list_pop_front(&asked), struct region_write, node);
         if (w->rc != ERR_OK) { /* a merge function has refused it */
@@ -329,7 +329,7 @@ static void record_failed_removal(struct node_eventual *v)
 {
     uint8_t number[8];
     store_u64(number, v->file_to_remove);
-    if (buf_append(&v->left_files, bytes_from(number, sizeof number)) != ERR_OK)
+    if (buf_append(&v->unremoved_files, bytes_from(number, sizeof number)) != ERR_OK)
         abort(); /* no memory for a few bytes */
     logger_warn(v->node->log, "a journal of eventual namespaces could not be removed",
                 logger_err(&v->remove_error));
@@ -346,7 +346,7 @@ static void journal_job_done(struct env_job *job)
         v->failed = true;
         node_store_failed(v->node, v->journal_rc, v->journal_error.msg);
     }
-    if (v->remove_rc != ERR_OK && v->replaced_file != 0 && !v->failed) {
+    if (v->remove_rc != ERR_OK && v->last_stale_file != 0 && !v->failed) {
         /* The file still has the old stamps of writes that got new ones. The node exits, and replaces these stamps
          * again after its next start. */
         v->failed = true;
@@ -390,14 +390,15 @@ static size_t files_max(const struct node_eventual *v)
 }
 
 /* Returns true if the pending writes of the oldest file must be copied to the current one, so that it can be removed.
- * Normally that is when there are too many files. While pending writes get new stamps (`replaced_file` != 0, stamp.c),
- * only the files up to `replaced_file` are copied, and only if the next batch is empty, which means that no write has
- * got a new stamp in this turn. An old stamp must not be copied: it would survive the removal of these files. */
+ * Normally that is when there are too many files. While pending writes get new stamps (`last_stale_file` != 0,
+ * stamp.c), only the files up to `last_stale_file` are copied, and only if the next batch is empty, which means that no
+ * write has got a new stamp in this turn. An old stamp must not be copied: it would survive the removal of these
+ * files. */
 static bool must_write_again(const struct node_eventual *v)
 {
     uint64_t first_file = eventual_pending_first_file(v->pending);
-    if (v->replaced_file != 0)
-        return first_file != 0 && first_file <= v->replaced_file && v->next_batch.writes.len == 0;
+    if (v->last_stale_file != 0)
+        return first_file != 0 && first_file <= v->last_stale_file && v->next_batch.writes.len == 0;
     return eventual_pending_files(v->pending) > files_max(v);
 }
 
@@ -409,7 +410,7 @@ static uint64_t first_kept_file(const struct node_eventual *v)
 {
     uint64_t current = v->journal_file != 0 ? v->journal_file : UINT64_MAX;
     uint64_t after_oldest = eventual_pending_first_file(v->pending) + 1;
-    return v->replaced_file != 0 && after_oldest < current ? after_oldest : current;
+    return v->last_stale_file != 0 && after_oldest < current ? after_oldest : current;
 }
 
 /* Returns the file that the next job removes; 0: none. A file without pending writes is not removed at once. Its writes
@@ -423,11 +424,11 @@ static uint64_t take_removable_file(struct node_eventual *v)
         v->next_file_to_remove = eventual_pending_take_unused_file(v->pending, first_kept_file(v));
         if (v->next_file_to_remove == 0)
             return 0;
-        v->saving = region_store_save_commits(regions);
+        v->commit_save_id = region_store_save_commits(regions);
     }
     bool needs_room =
         region_stats(regions)->disk_full || eventual_pending_files(v->pending) > files_max(v);
-    if (!needs_room && !region_store_has_saved(regions, v->saving))
+    if (!needs_room && !region_store_has_saved(regions, v->commit_save_id))
         return 0;
     uint64_t file = v->next_file_to_remove;
     v->next_file_to_remove = 0;
@@ -442,7 +443,7 @@ void eventual_journal_turn(struct node_eventual *v)
         return;
     if (v->failed) { /* refuses all requests of the next batch */
         v->journal_rc = ERR_UNAVAILABLE;
-        list_splice(&v->running_batch.asked, &v->next_batch.asked);
+        list_splice(&v->running_batch.waiters, &v->next_batch.waiters);
         buf_clear(&v->next_batch.writes);
         v->next_batch.merges = 0;
         answer_running_batch(v);
@@ -464,7 +465,7 @@ void eventual_journal_turn(struct node_eventual *v)
     struct buf spare = v->running_batch.writes;
     v->running_batch.writes = v->next_batch.writes;
     v->next_batch.writes = spare;
-    list_splice(&v->running_batch.asked, &v->next_batch.asked);
+    list_splice(&v->running_batch.waiters, &v->next_batch.waiters);
     v->running_batch.merges = v->next_batch.merges;
     v->next_batch.merges = 0;
     if (v->running_batch.merges > 0)

@@ -18,9 +18,9 @@ bool node_hashed_mode(const char *mode, uint32_t *buckets)
     return true;
 }
 
-struct hashed_place node_hashed_place(const struct node_hashed *h, uint32_t ns)
+struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns)
 {
-    struct hashed_place place = { 0 };
+    struct hashed_layout place = { 0 };
     /* namespace 1 is "default", which is strong */
     const struct storage_namespace *found =
         ns > 1 ? node_pd_client_namespace_by_id(h->node->pd_client, ns) : NULL;
@@ -31,7 +31,7 @@ struct hashed_place node_hashed_place(const struct node_hashed *h, uint32_t ns)
 
 uint32_t node_hashed_buckets(const struct node_hashed *h, uint32_t ns)
 {
-    return node_hashed_place(h, ns).buckets;
+    return node_hashed_layout(h, ns).buckets;
 }
 
 void node_hashed_check(struct node_hashed *h, struct node_sharding_check *c)
@@ -75,7 +75,7 @@ struct hashed_get {
     struct region_read region;   /* reads the row */
     struct region_read *request; /* the request, with the client's key */
     struct node_hashed *owner;
-    struct hashed_place place;
+    struct hashed_layout place;
     struct env_job job;      /* finds the bucket */
     err_t rc;                /* result of the job */
     struct bytes region_key; /* namespace, bucket and key; in `encoded` */
@@ -160,7 +160,7 @@ void node_hashed_get(struct node_hashed *h, struct region_read *q)
         abort(); /* too small to fail in practice */
     op->request = q;
     op->owner = h;
-    op->place = node_hashed_place(h, q->ns);
+    op->place = node_hashed_layout(h, q->ns);
     op->job = (struct env_job){ .run = find_bucket, .done = find_bucket_done };
     h->gets++;
     if (op->place.function != NULL) {
@@ -182,7 +182,7 @@ struct node_hashed *node_hashed_new(struct node *n)
     list_init(&h->writes);
     list_init(&h->scans);
     cores_init(&h->cores, n->env, n->options.cores);
-    h->counts = node_calls_add(&n->calls, "HashedScan");
+    h->metrics = node_calls_add(&n->calls, "HashedScan");
     return h;
 }
 

@@ -38,12 +38,12 @@ void node_hashed_stop(struct node_hashed *h);
 void node_hashed_free(struct node_hashed *h); /* no operation may be running */
 
 /* How the keys of a namespace are spread. */
-struct hashed_place {
+struct hashed_layout {
     uint32_t buckets;                /* 0: it is not known to be a hash namespace */
     struct shard_function *function; /* NULL: a hash of the whole key chooses the bucket */
 };
 /* Returns how the keys of a namespace are spread over its buckets. */
-struct hashed_place node_hashed_place(const struct node_hashed *h, uint32_t ns);
+struct hashed_layout node_hashed_layout(const struct node_hashed *h, uint32_t ns);
 /* Returns the number of buckets of a namespace; 0: it is no hash namespace, or not known here. */
 uint32_t node_hashed_buckets(const struct node_hashed *h, uint32_t ns);
 /* Checks a shard function: node_sharding_check(). */

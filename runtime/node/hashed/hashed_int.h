@@ -8,10 +8,10 @@
 
 struct node_hashed {
     struct node *node;
-    struct cores cores;         /* threads that read the pages of scans, and call shard functions */
-    struct node_method *counts; /* counts the requests to node_hashed_handler() */
-    struct list writes, scans;  /* under way */
-    uint64_t gets;              /* number of gets under way */
+    struct cores cores; /* threads that read the pages of scans, and call shard functions */
+    struct node_method *metrics;          /* counts the requests to node_hashed_handler() */
+    struct list writes, scans;            /* under way */
+    uint64_t gets;                        /* number of gets under way */
     const struct hashed_write *answering; /* the write whose `done` is running; NULL: none */
     uint64_t scan_hlc; /* the highest stamp in other stores' responses to scans */
     bool stopped;

@@ -295,7 +295,7 @@ static void answer_scan(struct fan_out *fan_out)
 
 static const struct fan_out_ops scan_ops = { .method = NET_HASHED_SCAN,
                                              .bucket = bucket_of,
-                                             .weight = weight_of,
+                                             .item_bytes = weight_of,
                                              .run_here = read_here,
                                              .encode_request = encode_request,
                                              .decode_response = decode_response,
@@ -380,7 +380,7 @@ void hashed_scan_handle(void *user, struct net_call *net)
     struct node_hashed *h = user;
     struct hashed_scan *op = scan_new(h, net_call_deadline(net));
     struct hashed_range *range = &op->range;
-    node_call_begin(&op->call, &h->node->calls, h->counts, net);
+    node_call_begin(&op->call, &h->node->calls, h->metrics, net);
     bool is_valid = read_request(net_call_body(net), range);
     range->buckets = node_hashed_buckets(h, range->scan.ns);
     if (!is_valid || range->first >= range->end || range->end > range->buckets) {

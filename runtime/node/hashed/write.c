@@ -29,7 +29,7 @@ struct hashed_write {
     struct node_hashed *owner;
     struct region_write *request; /* the request, with the client's keys */
     uint32_t count;               /* number of its commands */
-    struct hashed_place *places;  /* for each command: how its namespace is spread over buckets */
+    struct hashed_layout *places; /* for each command: how its namespace is spread over buckets */
     struct env_job job;           /* runs make_commands() */
     err_t rc;                     /* result of the job */
     struct command *commands;     /* those of the request, with the keys of the rows */
@@ -92,7 +92,7 @@ static uint64_t region_client_id(const struct command *c)
 static err_t encode_command(struct hashed_write *op, uint32_t i, struct err *e)
 {
     const struct command *c = &op->request->commands[i];
-    const struct hashed_place *place = &op->places[i];
+    const struct hashed_layout *place = &op->places[i];
     struct command row = *c;
     uint8_t key[4 + COMMAND_KEY_MAX];
     uint16_t bucket;
@@ -544,7 +544,7 @@ static void write_begin(struct node_hashed *h, struct region_write *w, bool has_
     for (uint32_t i = 0; i < op->count; i++) {
         op->outcomes[i] = ERR_UNAVAILABLE; /* not done so far */
         if (!has_row_keys)
-            op->places[i] = node_hashed_place(h, w->commands[i].namespace_id);
+            op->places[i] = node_hashed_layout(h, w->commands[i].namespace_id);
         has_function = has_function || op->places[i].function != NULL;
     }
     op->job = (struct env_job){ .run = make_commands, .done = make_commands_done };

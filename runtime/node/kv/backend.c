@@ -39,7 +39,7 @@ static const struct storage_result *result_of(void *self, const struct region_wr
 static void get(void *self, struct region_read *q)
 {
     struct node *n = self;
-    if (node_eventual_has(n->eventual, q->ns))
+    if (node_is_eventual(n->eventual, q->ns))
         node_eventual_get(n->eventual, q);
     else if (node_hashed_buckets(n->hashed, q->ns) != 0)
         node_hashed_get(n->hashed, q);
@@ -50,7 +50,7 @@ static void get(void *self, struct region_read *q)
 static void scan(void *self, struct region_scan *s)
 {
     struct node *n = self;
-    if (node_eventual_has(n->eventual, s->args.ns))
+    if (node_is_eventual(n->eventual, s->args.ns))
         node_eventual_scan(n->eventual, s);
     else if (node_hashed_buckets(n->hashed, s->args.ns) != 0)
         node_hashed_scan(n->hashed, s);
@@ -79,8 +79,8 @@ static uint64_t read_hlc(void *self, uint64_t region, uint32_t ns, struct bytes 
     if (node_hashed_buckets(n->hashed, ns) != 0)
         return config_is_gateway(&n->config) ? node_hashed_scan_hlc(n->hashed)
                                              : region_hlc_certain(n->regions);
-    return node_eventual_has(n->eventual, ns) ? node_eventual_hlc(n->eventual)
-                                              : region_read_hlc(n->regions, region, ns, key);
+    return node_is_eventual(n->eventual, ns) ? node_eventual_hlc(n->eventual)
+                                             : region_read_hlc(n->regions, region, ns, key);
 }
 
 /* Writes the namespace and the key to `to`, as in the start keys of regions, and returns the result. The length of the
@@ -97,7 +97,7 @@ static bool find_route(void *self, uint32_t ns, struct bytes key, struct kv_rout
 {
     struct node *n = self;
     uint8_t encoded[REGION_KEY_MAX];
-    struct hashed_place place = node_hashed_place(n->hashed, ns);
+    struct hashed_layout place = node_hashed_layout(n->hashed, ns);
     if (place.function != NULL)
         return false; /* the bucket depends on a Lua function, which only lanes may call */
     return node_routes_find(n->routes,

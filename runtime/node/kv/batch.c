@@ -68,10 +68,10 @@ static err_t decode_command(struct bytes in, bool allow_row, struct command *ret
 /* Copies the batch's region to a command that does not name one, and the batch's stamp to a command without one. */
 static void inherit_context(struct command *c, const struct region_context *context)
 {
-    if (c->region_id == 0 && c->conf_ver == 0 && c->version == 0 && c->peer_id == 0) {
+    if (c->region_id == 0 && c->conf_ver == 0 && c->epoch_version == 0 && c->peer_id == 0) {
         c->region_id = context->region_id;
         c->conf_ver = context->conf_ver;
-        c->version = context->version;
+        c->epoch_version = context->version;
         c->peer_id = context->peer_id;
     }
     if (c->client_hlc == 0)

@@ -27,7 +27,7 @@ struct kv_op *kv_op_begin(const struct kv_method *m, struct net_call *call)
     op->method = m;
     op->error.code = ERR_OK;
     op->error.msg[0] = 0;
-    node_call_begin(&op->call, kv->calls, m->counts, call);
+    node_call_begin(&op->call, kv->calls, m->metrics, call);
     return op;
 }
 
@@ -275,8 +275,8 @@ void kv_handle_get(void *user, struct net_call *call)
         return;
     }
     struct region_read *q = &op->read;
-    q->context = (struct region_context){ c.region_id,  c.conf_ver, c.version, c.peer_id,
-                                          c.client_hlc, c.stale_ms, c.at };
+    q->context = (struct region_context){ c.region_id,  c.conf_ver, c.epoch_version, c.peer_id,
+                                          c.client_hlc, c.stale_ms, c.read_at };
     q->cas = m->cas;
     q->ns = c.namespace_id;
     q->key = c.key;
@@ -318,7 +318,7 @@ struct kv *kv_new(struct node_calls *calls, const struct kv_backend *backend,
     kv->config = *config;
     for (unsigned i = 0; i < KV_HANDLERS; i++) {
         kv->methods[i] = (struct kv_method){ .kv = kv,
-                                             .counts = node_calls_add(calls, methods[i].name),
+                                             .metrics = node_calls_add(calls, methods[i].name),
                                              .kind = methods[i].kind,
                                              .cas = methods[i].cas,
                                              .from_store = methods[i].from_store,

@@ -9,7 +9,7 @@ enum { KV_OPS_KEPT = 1024 }; /* maximum number of operations in the pool */
 /* One RPC method. */
 struct kv_method {
     struct kv *kv;
-    struct node_method *counts;
+    struct node_method *metrics;
     enum command_kind kind; /* only for single writes */
     bool cas;               /* only for reads: the keys are versioned */
     bool from_store;        /* only for batches: another store sends them (kv_backend.write_rows) */

@@ -229,7 +229,7 @@ static void request_columns(struct node_heat *h)
     h->asking = true;
     value_put_map(h->arguments);
     value_set_u64(h->arguments, "since_ms", h->count > 0 ? newest(h)->at_ms : 0);
-    node_cluster_request(h->node, "cluster.heat", h->arguments, &h->request);
+    node_cluster_run(h->node, "cluster.heat", h->arguments, &h->request);
 }
 
 void node_heat_tick(struct node_heat *h)

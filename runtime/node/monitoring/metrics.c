@@ -258,7 +258,7 @@ static void add_scripts(const struct node *n, const struct metrics_sink *s)
     struct script_stats v;
     struct script_bundle_info b;
     script_host_stats(n->scripts, &v);
-    script_bundle(n->scripts, &b);
+    script_get_bundle_info(n->scripts, &b);
     counter(s, "flotilla_script_calls_total", "commands of scripts to their node", v.calls);
     counter(s, "flotilla_script_budget_breaches_total", "scripts ended by their budget",
             v.budget_breaches);
@@ -305,7 +305,7 @@ static void add_process(struct node *n, const struct metrics_sink *s)
               "when the revocation list tls.crl_file expires",
               (double)tls_revoked_expires(n->options.tls));
     char not_ready[512];
-    node_not_ready(n, not_ready, sizeof not_ready);
+    node_why_not_ready(n, not_ready, sizeof not_ready);
     gauge(s, "flotilla_ready", "1 while requests are served, as /readyz", not_ready[0] == 0);
     struct config_memory m = config_divide_memory(&n->config);
     const struct metric memory = { "flotilla_memory_limit_bytes", "how memory_bytes is divided",

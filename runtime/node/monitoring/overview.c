@@ -156,7 +156,7 @@ static void set_error(struct node_overview *o, const char *why)
 static void request_part(struct env_timer *timer)
 {
     struct node_overview *o = container_of(timer, struct node_overview, next_part);
-    node_cluster_request(o->node, "cluster.overview", o->arguments, &o->request);
+    node_cluster_run(o->node, "cluster.overview", o->arguments, &o->request);
 }
 
 /* Called when the request of request_part() has ended. Keeps this part of the PD leader's answer, and requests the next

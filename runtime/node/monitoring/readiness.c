@@ -17,7 +17,7 @@ static uint64_t sync_age(const struct node *n)
     return began != 0 ? env_now(n->env) - began : 0;
 }
 
-void node_not_ready(const struct node *n, char *out, size_t len)
+void node_why_not_ready(const struct node *n, char *out, size_t len)
 {
     out[0] = 0;
     if (n->state == NODE_FAILED)

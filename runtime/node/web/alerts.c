@@ -149,7 +149,7 @@ static void check_node(struct alerts *a)
 {
     struct bytes why = value_get_bytes(a->view->node, "not_ready", BYTES(""));
     char text[700];
-    if (why.len > 0 && a->view->current) {
+    if (why.len > 0 && a->view->up_to_date) {
         snprintf(text, sizeof text, "This node serves nothing: %.*s.", (int)why.len,
                  (const char *)why.data);
         add_alert(a, ERROR, text, "Its log says more:", "admin log.tail lines=50 -o raw");
@@ -364,7 +364,7 @@ void web_alerts(const struct web_view *view, struct value *ret)
     const struct value *stores = value_get(view->cluster, "stores");
     value_put_list(ret);
     check_node(&a);
-    if (!view->current) {
+    if (!view->up_to_date) {
         add_pd_leader_alert(&a);
         return;
     }

@@ -68,7 +68,7 @@ static void put_stores(struct value *list, const struct web_view *view)
         value_put_copy(v, &stores->items[i]);
         uint64_t id = value_get_u64(v, "id", 0);
         const struct value *as_node_sees_it = find_store(stores_of_node, id);
-        if (!view->current)
+        if (!view->up_to_date)
             value_set_text(v, "state",
                            value_get_bool(as_node_sees_it, "connected", false) ? "connected"
                                                                                : "no connection");
@@ -94,7 +94,7 @@ void web_cluster(const struct web_view *view, struct value *ret)
 {
     value_put_map(ret);
     copy_field(ret, view->node, "now_ms");
-    value_set_bool(ret, "current", view->current);
+    value_set_bool(ret, "current", view->up_to_date);
     if (view->cluster != NULL)
         value_set_number(ret, "age_ms", (double)view->cluster_age_ms);
     put_node(value_set(ret, "node"), view->node);

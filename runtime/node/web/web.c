@@ -136,7 +136,7 @@ static unsigned answer_api(struct web *w, const char *path, const struct value *
         put_error(ret, "UNAVAILABLE", "the node has just started: try again");
         return 503;
     }
-    view.current = value_get_bytes(view.node, "pd_error", BYTES("")).len == 0;
+    view.up_to_date = value_get_bytes(view.node, "pd_error", BYTES("")).len == 0;
     if (strcmp(path, "/api/cluster") == 0)
         web_cluster(&view, ret);
     else if (strcmp(path, "/api/decisions") == 0)

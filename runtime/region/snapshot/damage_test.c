@@ -286,7 +286,7 @@ TEST(snapshot_of_a_right_half_waits_for_that_of_the_whole_region)
     struct region_meta right_meta = { .id = 20, .end_unbounded = true };
     CHECK_EQ(buf_append(&right_meta.start, encoded("k5")), ERR_OK);
     /* a split must not create region 20 now: the waiting snapshot will install the region */
-    CHECK(region_install_replaces(late->regions, &right_meta));
+    CHECK(region_install_take_over_split(late->regions, &right_meta));
     CHECK_EQ(info_of(late, 20).id, 0);
     late->isolated = true; /* both regions are restored from their files */
     run_for(c, 5 * SECOND);

@@ -73,8 +73,8 @@ static bool job_ended(struct region_fetch *f)
     f->busy = false;
     if (f->rc != ERR_OK)
         logger_warn(f->rs->log, "could not store an arriving snapshot: requesting another one",
-                    logger_u64("region", f->offer.meta.id), logger_u64("store", f->offer.from),
-                    logger_err(&f->error));
+                    logger_u64("region", f->offer.meta.id),
+                    logger_u64("store", f->offer.leader_store), logger_err(&f->error));
     return !f->rs->closing && !f->rs->stats.store_failed;
 }
 
@@ -121,7 +121,7 @@ static void send_fetch(struct region_fetch *f, bool reject)
         .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader, .reject = reject },
     };
     f->requested_at = f->rs->ticks;
-    region_send_to(f->rs, o->from, &m);
+    region_send_to(f->rs, o->leader_store, &m);
 }
 
 void region_fetch_keep_alive(struct region_store *rs, const struct region_snapshot_offer *o)
@@ -131,8 +131,8 @@ void region_fetch_keep_alive(struct region_store *rs, const struct region_snapsh
         .part = { .snapshot_id = o->snapshot_id, .number = NO_PART },
         .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader },
     };
-    if (o->from != 0)
-        region_send_to(rs, o->from, &m);
+    if (o->leader_store != 0)
+        region_send_to(rs, o->leader_store, &m);
 }
 
 bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at)
@@ -257,8 +257,8 @@ static void write_part_done(struct env_job *job)
 void region_fetch_part(struct region_store *rs, uint64_t store, const struct region_message *m)
 {
     struct region_fetch *f = find_fetch(rs, m->region_id);
-    if (f == NULL || f->offer.snapshot_id != m->part.snapshot_id || f->offer.from != store ||
-        f->busy)
+    if (f == NULL || f->offer.snapshot_id != m->part.snapshot_id ||
+        f->offer.leader_store != store || f->busy)
         return;
     if (m->raft.reject) { /* the sender has ended the snapshot, and will offer another one */
         give_up(f);
@@ -308,12 +308,13 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
 {
     struct bytes head = m->snap_data;
     if (!take_u64(&head, &o->snapshot_id) || !take_u64(&head, &o->hlc) ||
-        region_meta_decode(head, &o->meta) != ERR_OK || buf_append(&o->conf, head) != ERR_OK)
+        region_meta_decode(head, &o->meta) != ERR_OK ||
+        buf_append(&o->encoded_meta, head) != ERR_OK)
         return false;
     o->peer = m->raft.to;
     o->index = m->raft.snap->index;
     o->term = m->raft.snap->term;
-    o->from = store;
+    o->leader_store = store;
     o->leader = m->raft.from;
     o->leader_term = m->raft.term;
     return o->meta.id == m->region_id && same_conf(&o->meta.conf, &m->raft.snap->conf) &&

@@ -70,52 +70,52 @@ struct region_install {
 
 static struct region_install *install_new(struct region_store *rs)
 {
-    struct region_install *i = calloc(1, sizeof *i);
-    if (i == NULL)
+    struct region_install *install = calloc(1, sizeof *install);
+    if (install == NULL)
         abort();
-    i->rs = rs;
-    i->progress_at = rs->ticks;
-    i->records = storage_records_new(rs->store);
-    list_init(&i->node);
-    list_push_back(&rs->snapshots.installs, &i->node);
-    return i;
+    install->rs = rs;
+    install->progress_at = rs->ticks;
+    install->records = storage_records_new(rs->store);
+    list_init(&install->node);
+    list_push_back(&rs->snapshots.installs, &install->node);
+    return install;
 }
 
-static void install_free(struct region_install *i)
+static void install_free(struct region_install *install)
 {
-    assert(!i->busy);
-    list_remove(&i->node);
-    region_ranges_remove(&i->rs->ranges, i->range);
-    region_snapshot_offer_free(&i->offer);
-    storage_records_free(i->records);
-    storage_apply_free(i->apply);
-    for (unsigned k = 0; k < i->replaced_count; k++)
-        region_meta_free(&i->replaced[k]);
-    free(i->replaced);
-    buf_free(&i->end);
-    region_log_state_free(&i->logged);
-    buf_free(&i->rows);
-    free(i);
+    assert(!install->busy);
+    list_remove(&install->node);
+    region_ranges_remove(&install->rs->ranges, install->range);
+    region_snapshot_offer_free(&install->offer);
+    storage_records_free(install->records);
+    storage_apply_free(install->apply);
+    for (unsigned k = 0; k < install->replaced_count; k++)
+        region_meta_free(&install->replaced[k]);
+    free(install->replaced);
+    buf_free(&install->end);
+    region_log_state_free(&install->logged);
+    buf_free(&install->rows);
+    free(install);
 }
 
-static void run_job(struct region_install *i, struct env_lane *lane,
+static void run_job(struct region_install *install, struct env_lane *lane,
                     void (*run)(struct env_job *job), void (*done)(struct env_job *job))
 {
-    assert(!i->busy);
-    i->busy = true;
-    i->error = (struct err){ 0 };
-    i->job = (struct env_job){ .run = run, .done = done };
-    region_run_job(i->rs, lane, &i->job);
+    assert(!install->busy);
+    install->busy = true;
+    install->error = (struct err){ 0 };
+    install->job = (struct env_job){ .run = run, .done = done };
+    region_run_job(install->rs, lane, &install->job);
 }
 
 /* Called when a job has ended; its error makes the store fail. Returns false if no other job may follow, because the
  * store stops or has failed. */
-static bool job_ended(struct region_install *i)
+static bool job_ended(struct region_install *install)
 {
-    i->busy = false;
-    if (i->rc != ERR_OK)
-        region_fail(i->rs, i->rc, &i->error);
-    return i->rc == ERR_OK && !i->rs->closing && !i->rs->stats.store_failed;
+    install->busy = false;
+    if (install->rc != ERR_OK)
+        region_fail(install->rs, install->rc, &install->error);
+    return install->rc == ERR_OK && !install->rs->closing && !install->rs->stats.store_failed;
 }
 
 /* Returns the installation of the region, if it has not passed stage `up_to`. NULL: there is none. */
@@ -123,9 +123,9 @@ static struct region_install *find_install(const struct region_store *rs, uint64
                                            enum stage up_to)
 {
     list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *i = container_of(node, struct region_install, node);
-        if (i->offer.meta.id == region && i->stage <= up_to)
-            return i;
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->offer.meta.id == region && install->stage <= up_to)
+            return install;
     }
     return NULL;
 }
@@ -139,116 +139,119 @@ bool region_install_is_busy(const struct region_store *rs, uint64_t region)
 
 static void remove_run(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    i->rc = region_snapshot_file_remove(&i->offer.file, &i->error);
+    struct region_install *install = container_of(job, struct region_install, job);
+    install->rc = region_snapshot_file_remove(&install->offer.file, &install->error);
 }
 
 /* Writes the record COMPACT to the log, so that no start needs the snapshot's file any more. Then deletes the file. */
 static void compact_run(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    storage_records_reset(i->records);
-    i->rc = storage_records_compact(i->records, i->offer.meta.id, i->offer.index, i->offer.term);
-    if (i->rc == ERR_OK)
-        i->rc = storage_sync(i->rs->store, i->records, &i->error);
-    if (i->rc == ERR_OK)
+    struct region_install *install = container_of(job, struct region_install, job);
+    storage_records_reset(install->records);
+    install->rc = storage_records_compact(install->records, install->offer.meta.id,
+                                          install->offer.index, install->offer.term);
+    if (install->rc == ERR_OK)
+        install->rc = storage_sync(install->rs->store, install->records, &install->error);
+    if (install->rc == ERR_OK)
         remove_run(job);
 }
 
 /* Called after remove_run() or compact_run(): ends the installation if the snapshot's file is deleted. */
 static void cleanup_done(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
+    struct region_install *install = container_of(job, struct region_install, job);
     /* On a full disk the record COMPACT was not logged. The installation stays, and advance_install() starts the job
      * again. */
-    bool again = i->rc == ERR_DISK_FULL;
+    bool again = install->rc == ERR_DISK_FULL;
     if (again)
-        i->rc = ERR_OK;
-    if (job_ended(i) && !again)
-        install_free(i);
+        install->rc = ERR_OK;
+    if (job_ended(install) && !again)
+        install_free(install);
 }
 
 void region_install_forget(struct region_store *rs, uint64_t region)
 {
     list_for_each_safe(node, &rs->snapshots.installs) {
-        struct region_install *i = container_of(node, struct region_install, node);
-        if (i->offer.meta.id != region || (i->stage != SERVING && i->stage != SUSPENDED))
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->offer.meta.id != region ||
+            (install->stage != SERVING && install->stage != SUSPENDED))
             continue;
-        i->stage = REMOVING_FILE;
-        if (!i->busy && !rs->closing)
-            run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
+        install->stage = REMOVING_FILE;
+        if (!install->busy && !rs->closing)
+            run_job(install, rs->lanes.bulk, remove_run, cleanup_done);
     }
 }
 
 /* Acknowledges the snapshot to the leader that has sent it. */
-static void send_ack(struct region_install *i, struct region *r)
+static void send_ack(struct region_install *install, struct region *r)
 {
-    const struct region_snapshot_offer *o = &i->offer;
+    const struct region_snapshot_offer *o = &install->offer;
     struct raft_msg ack = { .type = RAFT_MSG_APP_RESP,
                             .from = o->peer,
                             .to = o->leader,
-                            .term = i->logged.hs.term,
+                            .term = install->logged.hs.term,
                             .index = o->index };
     /* no leader waits if a restart has continued the installation, or if the sender is no member */
-    if (o->from != 0 && region_meta_store(&r->meta, o->leader) != 0)
+    if (o->leader_store != 0 && region_meta_store(&r->meta, o->leader) != 0)
         region_send(r, &ack);
 }
 
 /* Called when all rows and the meta are written: opens the replica, which serves from now on. */
-static void open_replica(struct region_install *i)
+static void open_replica(struct region_install *install)
 {
-    struct region_store *rs = i->rs;
-    const struct region_snapshot_offer *o = &i->offer;
-    struct storage_region_state group = region_log_state_group(&i->logged, o->meta.id);
+    struct region_store *rs = install->rs;
+    const struct region_snapshot_offer *o = &install->offer;
+    struct storage_region_state group = region_log_state_to_storage(&install->logged, o->meta.id);
     group.applied = o->index;
     group.applied_term = o->term;
     group.applied_hlc = o->hlc;
-    group.meta = buf_bytes(&o->conf);
-    region_ranges_remove(&rs->ranges, i->range);
-    i->range = NULL;
-    err_t rc = region_open(rs, &group, &i->error);
+    group.meta = buf_bytes(&o->encoded_meta);
+    region_ranges_remove(&rs->ranges, install->range);
+    install->range = NULL;
+    err_t rc = region_open(rs, &group, &install->error);
     if (rc != ERR_OK) {
-        region_fail(rs, rc, &i->error);
+        region_fail(rs, rc, &install->error);
         return;
     }
-    i->stage = SERVING;
+    install->stage = SERVING;
     rs->stats.snapshots_received++;
     struct region *r = region_find(rs, o->meta.id);
     r->merge.snapshot_hlc = o->hlc;
-    send_ack(i, r);
+    send_ack(install, r);
     logger_info(rs->log, "a snapshot of a region was installed", logger_u64("region", o->meta.id),
                 logger_u64("index", o->index));
 }
 
 /* Leaves the region without rows on this store, until its leader offers another snapshot. The replica still votes
  * meanwhile, but only for candidates whose log has all entries that it has acknowledged (uninitialized.h). */
-static void suspend(struct region_install *i, const char *reason)
+static void suspend(struct region_install *install, const char *reason)
 {
-    struct region_store *rs = i->rs;
-    struct storage_region_state group = region_log_state_group(&i->logged, i->offer.meta.id);
-    region_ranges_remove(&rs->ranges, i->range);
-    i->range = NULL;
-    i->stage = SUSPENDED;
+    struct region_store *rs = install->rs;
+    struct storage_region_state group =
+        region_log_state_to_storage(&install->logged, install->offer.meta.id);
+    region_ranges_remove(&rs->ranges, install->range);
+    install->range = NULL;
+    install->stage = SUSPENDED;
     region_uninit_add(rs, &group);
     logger_warn(rs->log,
                 "a snapshot cannot be installed: waiting for another one from the region's leader",
-                logger_u64("region", i->offer.meta.id), logger_text("reason", reason));
+                logger_u64("region", install->offer.meta.id), logger_text("reason", reason));
 }
 
 /* ---- WRITING ------------------------------------------------------------------------------ */
 
 /* Deletes the rows of a replaced replica, then its meta. If the store stops in between, its next start finds the meta,
  * and deletes the rows again. */
-static err_t clear_replaced(struct region_install *i, const struct region_meta *m)
+static err_t clear_replaced(struct region_install *install, const struct region_meta *m)
 {
-    struct storage *store = i->rs->store;
+    struct storage *store = install->rs->store;
     struct storage_range keys = region_meta_keys(m);
-    err_t rc = storage_delete_range(store, &keys, &i->error);
+    err_t rc = storage_delete_range(store, &keys, &install->error);
     struct storage_apply *apply = storage_apply_new(store);
     if (rc == ERR_OK)
         rc = storage_apply_meta(apply, m->id, /* delete */ (struct bytes){ 0 });
     if (rc == ERR_OK)
-        rc = storage_apply_run(store, apply, &i->error);
+        rc = storage_apply_run(store, apply, &install->error);
     storage_apply_free(apply);
     return rc;
 }
@@ -256,174 +259,184 @@ static err_t clear_replaced(struct region_install *i, const struct region_meta *
 /* Deletes all rows in the range of the snapshot. If the file is damaged, also makes the deletion durable. Otherwise a
  * crash could bring the rows back after a snapshot with a smaller range has replaced this one. Some of these rows would
  * then belong to no region. */
-static err_t delete_old_rows(struct region_install *i)
+static err_t delete_old_rows(struct region_install *install)
 {
-    struct storage_range keys = region_meta_keys(&i->offer.meta);
-    err_t rc = storage_delete_range(i->rs->store, &keys, &i->error);
-    return rc == ERR_OK && i->damaged ? storage_make_durable(i->rs->store, &i->error) : rc;
+    struct storage_range keys = region_meta_keys(&install->offer.meta);
+    err_t rc = storage_delete_range(install->rs->store, &keys, &install->error);
+    return rc == ERR_OK && install->damaged
+               ? storage_make_durable(install->rs->store, &install->error)
+               : rc;
 }
 
 /* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
  * Without this check, a full disk could make the engine fail, and with it the whole store, at every start again. */
-static err_t check_room(struct region_install *i)
+static err_t check_room(struct region_install *install)
 {
-    const struct region_store *rs = i->rs;
+    const struct region_store *rs = install->rs;
     struct storage_stats stats;
     uint64_t file_bytes, available;
     bool is_dir;
-    if (env_stat(rs->env, i->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
+    if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
         return ERR_OK; /* region_snapshot_file_read() reports it */
     storage_stats(rs->store, &stats);
-    uint64_t need = file_bytes - (i->offset < file_bytes ? i->offset : file_bytes) +
+    uint64_t need = file_bytes - (install->offset < file_bytes ? install->offset : file_bytes) +
                     stats.engine.memtable_bytes;
     if (!env_disk_lacks(rs->env, rs->config.path, need, &available))
         return ERR_OK;
-    return err_set(&i->error, ERR_DISK_FULL,
+    return err_set(&install->error, ERR_DISK_FULL,
                    "the disk has %llu bytes free, the snapshot needs %llu",
                    (unsigned long long)available, (unsigned long long)need);
 }
 
 /* Writes the next part. Returns ERR_NOT_FOUND if there are no more parts. */
-static err_t write_next_part(struct region_install *i)
+static err_t write_next_part(struct region_install *install)
 {
-    struct storage_range keys = region_meta_keys(&i->offer.meta);
-    err_t rc = check_room(i);
+    struct storage_range keys = region_meta_keys(&install->offer.meta);
+    err_t rc = check_room(install);
     if (rc == ERR_OK)
-        rc = region_snapshot_file_read(&i->offer.file, &i->offset, &i->rows, &i->error);
-    return rc == ERR_OK ? storage_import(i->rs->store, &keys, buf_bytes(&i->rows), &i->error) : rc;
+        rc = region_snapshot_file_read(&install->offer.file, &install->offset, &install->rows,
+                                       &install->error);
+    return rc == ERR_OK ? storage_import(install->rs->store, &keys, buf_bytes(&install->rows),
+                                         &install->error)
+                        : rc;
 }
 
 /* Called when all rows are written: writes the applied index and the meta. From then on the replica exists also after
  * a crash. */
-static err_t write_meta(struct region_install *i)
+static err_t write_meta(struct region_install *install)
 {
-    struct storage *store = i->rs->store;
-    const struct region_snapshot_offer *o = &i->offer;
+    struct storage *store = install->rs->store;
+    const struct region_snapshot_offer *o = &install->offer;
     /* the first region has the system's rows, which are also in memory */
-    err_t rc = o->meta.start.len == 0 ? storage_reload(store, &i->error) : ERR_OK;
+    err_t rc = o->meta.start.len == 0 ? storage_reload(store, &install->error) : ERR_OK;
     if (rc != ERR_OK)
         return rc;
-    storage_apply_free(i->apply); /* may be left from an attempt that has failed */
-    i->apply = storage_apply_new(store);
-    rc = storage_apply_snapshot(i->apply, o->meta.id, o->index, o->term, o->hlc);
+    storage_apply_free(install->apply); /* may be left from an attempt that has failed */
+    install->apply = storage_apply_new(store);
+    rc = storage_apply_snapshot(install->apply, o->meta.id, o->index, o->term, o->hlc);
     if (rc == ERR_OK)
-        rc = storage_apply_meta(i->apply, o->meta.id, buf_bytes(&o->conf));
-    return rc == ERR_OK ? storage_apply_run(store, i->apply, &i->error) : rc;
+        rc = storage_apply_meta(install->apply, o->meta.id, buf_bytes(&o->encoded_meta));
+    return rc == ERR_OK ? storage_apply_run(store, install->apply, &install->error) : rc;
 }
 
 /* Returns the step after the current one. If the file is damaged, DELETE_OLD is the last step. */
-static enum step step_after(const struct region_install *i)
+static enum step step_after(const struct region_install *install)
 {
-    return i->damaged ? DONE : i->step + 1;
+    return install->damaged ? DONE : install->step + 1;
 }
 
 /* Writes the next part, and chooses the next step: WRITE_ROWS again, WRITE_META after the last part, DELETE_OLD if the
  * file is damaged. */
-static void write_part(struct region_install *i)
+static void write_part(struct region_install *install)
 {
-    i->rc = write_next_part(i);
-    if (i->rc == ERR_OK)
+    install->rc = write_next_part(install);
+    if (install->rc == ERR_OK)
         return;
-    if (err_is_shortage(i->rc))
+    if (err_is_shortage(install->rc))
         return; /* the file is not damaged: try again */
     /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
-    i->damaged = i->rc != ERR_NOT_FOUND && storage_health(i->rs->store, NULL) == ERR_OK;
-    if (i->damaged)
-        logger_error(i->rs->log, "the file of a snapshot is damaged: the region needs another one",
-                     logger_u64("region", i->offer.meta.id), logger_err(&i->error));
-    if (i->damaged || i->rc == ERR_NOT_FOUND)
-        i->rc = ERR_OK;
-    i->step = i->damaged ? DELETE_OLD : WRITE_META;
+    install->damaged =
+        install->rc != ERR_NOT_FOUND && storage_health(install->rs->store, NULL) == ERR_OK;
+    if (install->damaged)
+        logger_error(install->rs->log,
+                     "the file of a snapshot is damaged: the region needs another one",
+                     logger_u64("region", install->offer.meta.id), logger_err(&install->error));
+    if (install->damaged || install->rc == ERR_NOT_FOUND)
+        install->rc = ERR_OK;
+    install->step = install->damaged ? DELETE_OLD : WRITE_META;
 }
 
 /* Does the current step of the stage WRITING, or a part of it: clears one replaced replica, or writes one part. */
 static void write_run(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    if (i->step == WRITE_ROWS) {
-        write_part(i);
+    struct region_install *install = container_of(job, struct region_install, job);
+    if (install->step == WRITE_ROWS) {
+        write_part(install);
         return;
     }
-    if (i->step == DELETE_REPLACED && i->cleared < i->replaced_count) {
-        i->rc = clear_replaced(i, &i->replaced[i->cleared]);
-        i->cleared += i->rc == ERR_OK;
+    if (install->step == DELETE_REPLACED && install->cleared < install->replaced_count) {
+        install->rc = clear_replaced(install, &install->replaced[install->cleared]);
+        install->cleared += install->rc == ERR_OK;
         return;
     }
-    i->rc = i->step == DELETE_REPLACED ? ERR_OK /* all of them are deleted */
-            : i->step == DELETE_OLD    ? delete_old_rows(i)
-                                       : write_meta(i);
-    if (i->rc == ERR_OK)
-        i->step = step_after(i);
+    install->rc = install->step == DELETE_REPLACED ? ERR_OK /* all of them are deleted */
+                  : install->step == DELETE_OLD    ? delete_old_rows(install)
+                                                   : write_meta(install);
+    if (install->rc == ERR_OK)
+        install->step = step_after(install);
 }
 
-static void start_writing(struct region_install *i);
+static void start_writing(struct region_install *install);
 
 /* Called when a job of the stage WRITING has ended: starts the next job. After the last one it opens the replica, or
  * waits for another snapshot if the file is damaged. */
 static void write_done(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    i->rs->bulk_writes--;
-    bool again = err_is_shortage(i->rc); /* try again every second; other regions are served */
-    if (again && !i->in_shortage)
-        logger_warn(i->rs->log, "a snapshot cannot be installed now: its region waits",
-                    logger_u64("region", i->offer.meta.id), logger_err(&i->error));
-    i->in_shortage = again;
+    struct region_install *install = container_of(job, struct region_install, job);
+    install->rs->bulk_writes--;
+    /* try again every second; other regions are served */
+    bool again = err_is_shortage(install->rc);
+    if (again && !install->in_shortage)
+        logger_warn(install->rs->log, "a snapshot cannot be installed now: its region waits",
+                    logger_u64("region", install->offer.meta.id), logger_err(&install->error));
+    install->in_shortage = again;
     if (again)
-        i->rc = ERR_OK;
-    if (!job_ended(i) || again)
+        install->rc = ERR_OK;
+    if (!job_ended(install) || again)
         return;
-    i->progress_at = i->rs->ticks;
-    if (i->step == DONE && i->damaged)
-        suspend(i, "its file is damaged");
-    else if (i->step == DONE)
-        open_replica(i);
+    install->progress_at = install->rs->ticks;
+    if (install->step == DONE && install->damaged)
+        suspend(install, "its file is damaged");
+    else if (install->step == DONE)
+        open_replica(install);
     else
         /* each job writes one part, so that other jobs of the lane can run in between */
-        start_writing(i);
+        start_writing(install);
 }
 
-static void start_writing(struct region_install *i)
+static void start_writing(struct region_install *install)
 {
-    i->stage = WRITING;
-    i->rs->bulk_writes++;
-    run_job(i, i->rs->lanes.bulk, write_run, write_done);
+    install->stage = WRITING;
+    install->rs->bulk_writes++;
+    run_job(install, install->rs->lanes.bulk, write_run, write_done);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
 
 /* Writes the log records that make the installation final: the snapshot of this region, and the end of each other
  * region whose rows it replaces on this store. */
-static err_t write_records(struct region_install *i)
+static err_t write_records(struct region_install *install)
 {
-    const struct region_snapshot_offer *o = &i->offer;
+    const struct region_snapshot_offer *o = &install->offer;
     uint8_t files[FILES_BYTES];
     store_u64(files, o->snapshot_id);
     store_u64(files + 8, o->hlc);
     store_u64(files + 16, o->file.size);
-    storage_records_reset(i->records);
-    err_t rc = storage_records_snapshot(i->records, o->meta.id, o->index, o->term,
-                                        /* keeps_log */ i->logged.nruns > 0, buf_bytes(&o->conf),
-                                        bytes_from(files, sizeof files));
+    storage_records_reset(install->records);
+    err_t rc =
+        storage_records_snapshot(install->records, o->meta.id, o->index, o->term,
+                                 /* keeps_log */ install->logged.nruns > 0,
+                                 buf_bytes(&o->encoded_meta), bytes_from(files, sizeof files));
     if (rc == ERR_OK)
-        rc = storage_records_append(i->records, o->meta.id, i->logged.hs, /* no entries */ NULL, 0);
+        rc = storage_records_append(install->records, o->meta.id, install->logged.hs,
+                                    /* no entries */ NULL, 0);
     /* tombstones of the merged regions: both `peer` and `conf_ver` are REGION_ENDED (struct region_tombstone) */
-    for (unsigned k = 0; k < i->replaced_count && rc == ERR_OK; k++) {
-        const struct region_meta *m = &i->replaced[k];
+    for (unsigned k = 0; k < install->replaced_count && rc == ERR_OK; k++) {
+        const struct region_meta *m = &install->replaced[k];
         if (m->id != o->meta.id)
-            rc = storage_records_peer_removed(i->records, m->id, REGION_ENDED, REGION_ENDED,
+            rc = storage_records_peer_removed(install->records, m->id, REGION_ENDED, REGION_ENDED,
                                               m->version);
     }
-    if (i->lost_right != 0 && rc == ERR_OK)
-        rc = storage_records_peer_removed(i->records, i->lost_right, REGION_ENDED, REGION_ENDED,
-                                          o->meta.version);
-    return rc == ERR_OK ? storage_sync(i->rs->store, i->records, &i->error) : rc;
+    if (install->lost_right != 0 && rc == ERR_OK)
+        rc = storage_records_peer_removed(install->records, install->lost_right, REGION_ENDED,
+                                          REGION_ENDED, o->meta.version);
+    return rc == ERR_OK ? storage_sync(install->rs->store, install->records, &install->error) : rc;
 }
 
 static void log_run(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    i->rc = write_records(i);
+    struct region_install *install = container_of(job, struct region_install, job);
+    install->rc = write_records(install);
 }
 
 /* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. */
@@ -438,53 +451,53 @@ static void forget_merged(struct region_store *rs, uint64_t region)
  * the stage WRITING. */
 static void log_done(struct env_job *job)
 {
-    struct region_install *i = container_of(job, struct region_install, job);
-    bool again = i->rc == ERR_DISK_FULL; /* nothing was written: try again every second */
+    struct region_install *install = container_of(job, struct region_install, job);
+    bool again = install->rc == ERR_DISK_FULL; /* nothing was written: try again every second */
     if (again)
-        i->rc = ERR_OK;
-    if (!job_ended(i) || again)
+        install->rc = ERR_OK;
+    if (!job_ended(install) || again)
         return;
     /* the log names the new file now, so older ones can go */
-    region_install_forget(i->rs, i->offer.meta.id);
-    for (unsigned k = 0; k < i->replaced_count; k++)
-        if (i->replaced[k].id != i->offer.meta.id)
-            region_install_forget(i->rs, i->replaced[k].id);
-    if (i->lost_right != 0)
-        forget_merged(i->rs, i->lost_right);
-    start_writing(i);
+    region_install_forget(install->rs, install->offer.meta.id);
+    for (unsigned k = 0; k < install->replaced_count; k++)
+        if (install->replaced[k].id != install->offer.meta.id)
+            region_install_forget(install->rs, install->replaced[k].id);
+    if (install->lost_right != 0)
+        forget_merged(install->rs, install->lost_right);
+    start_writing(install);
 }
 
 /* If this store's log has the snapshot's last entry, keeps the entries after it: the replica may have acknowledged
  * them, and without this store they may not be on a majority. */
-static void keep_later_entries(struct region_install *i)
+static void keep_later_entries(struct region_install *install)
 {
-    struct region_log_state *log = &i->logged;
-    log->runs =
-        storage_log_after(i->rs->store, i->offer.meta.id, log->base, log->base_term, &log->nruns);
+    struct region_log_state *log = &install->logged;
+    log->runs = storage_log_after(install->rs->store, install->offer.meta.id, log->base,
+                                  log->base_term, &log->nruns);
     if (log->nruns == 0)
         return;
     log->last = log->runs[log->nruns - 1].last;
-    raft_index commit = i->old_hs.commit < log->last ? i->old_hs.commit : log->last;
+    raft_index commit = install->old_hs.commit < log->last ? install->old_hs.commit : log->last;
     if (commit > log->hs.commit)
         log->hs.commit = commit;
 }
 
 /* Starts to write the log records, with the term and the vote that this store must remember. */
-static void start_logging(struct region_install *i)
+static void start_logging(struct region_install *install)
 {
-    const struct region_snapshot_offer *o = &i->offer;
-    struct raft_hs old_hs = i->old_hs;
+    const struct region_snapshot_offer *o = &install->offer;
+    struct raft_hs old_hs = install->old_hs;
     raft_term term = o->leader_term > old_hs.term ? o->leader_term : old_hs.term;
-    i->logged = (struct region_log_state){
+    install->logged = (struct region_log_state){
         /* the old vote holds only in its own term; all entries of the snapshot are committed */
         .hs = { term, term == old_hs.term ? old_hs.vote : RAFT_NONE, o->index },
         .base = o->index,
         .last = o->index,
         .base_term = o->term,
     };
-    keep_later_entries(i);
-    i->stage = LOGGING;
-    run_job(i, i->rs->lanes.log, log_run, log_done);
+    keep_later_entries(install);
+    install->stage = LOGGING;
+    run_job(install, install->rs->lanes.log, log_run, log_done);
 }
 
 /* ---- RETIRING ----------------------------------------------------------------------------- */
@@ -530,11 +543,11 @@ bool region_install_is_allowed(struct region_store *rs, const struct region_meta
 }
 
 /* Returns one range with all keys of the snapshot and of the replicas that it replaces. */
-static struct storage_range all_keys(const struct region_install *i)
+static struct storage_range all_keys(const struct region_install *install)
 {
-    struct storage_range keys = region_meta_keys(&i->offer.meta);
-    for (unsigned k = 0; k < i->replaced_count; k++) {
-        const struct region_meta *m = &i->replaced[k];
+    struct storage_range keys = region_meta_keys(&install->offer.meta);
+    for (unsigned k = 0; k < install->replaced_count; k++) {
+        const struct region_meta *m = &install->replaced[k];
         keys.end_unbounded = keys.end_unbounded || m->end_unbounded;
         if (bytes_compare(buf_bytes(&m->end), keys.end) > 0)
             keys.end = buf_bytes(&m->end);
@@ -546,61 +559,64 @@ static struct storage_range all_keys(const struct region_install *i)
 
 /* Adds the range of all_keys() to the table of ranges, so that no other region can take these keys. Returns false if a
  * region has some of them, or if there is no memory. */
-static bool reserve_keys(struct region_install *i)
+static bool reserve_keys(struct region_install *install)
 {
-    struct storage_range keys = all_keys(i);
-    buf_clear(&i->end);
-    if (buf_append(&i->end, keys.end) != ERR_OK)
+    struct storage_range keys = all_keys(install);
+    buf_clear(&install->end);
+    if (buf_append(&install->end, keys.end) != ERR_OK)
         return false;
-    keys.end = buf_bytes(&i->end); /* a copy, which lives as long as the range */
-    i->range = region_ranges_add(&i->rs->ranges, REGION_INSTALLING, &keys, i->offer.meta.version,
-                                 /* region */ NULL);
-    return i->range != NULL;
+    keys.end = buf_bytes(&install->end); /* a copy, which lives as long as the range */
+    install->range = region_ranges_add(&install->rs->ranges, REGION_INSTALLING, &keys,
+                                       install->offer.meta.version,
+                                       /* region */ NULL);
+    return install->range != NULL;
 }
 
 /* Adds a replica to `replaced`. Takes over the contents of `meta`, which keeps only its id. */
-static void add_replaced(struct region_install *i, struct region_meta *meta)
+static void add_replaced(struct region_install *install, struct region_meta *meta)
 {
-    i->replaced = realloc(i->replaced, (i->replaced_count + 1) * sizeof *i->replaced);
-    if (i->replaced == NULL)
+    install->replaced =
+        realloc(install->replaced, (install->replaced_count + 1) * sizeof *install->replaced);
+    if (install->replaced == NULL)
         abort();
-    i->replaced[i->replaced_count++] = *meta;
+    install->replaced[install->replaced_count++] = *meta;
     *meta = (struct region_meta){ .id = meta->id };
 }
 
 /* Called when no job uses the replaced replica any more: closes it. After the last one, starts LOGGING. */
 static void replica_retired(struct region *r, void *user)
 {
-    struct region_install *i = user;
-    if (r->meta.id == i->offer.meta.id)
-        i->old_hs = r->hs;
+    struct region_install *install = user;
+    if (r->meta.id == install->offer.meta.id)
+        install->old_hs = r->hs;
     region_close(r);
-    if (--i->retiring == 0)
-        start_logging(i);
+    if (--install->retiring == 0)
+        start_logging(install);
 }
 
 /* Adds a tombstone for `region`, a merged right neighbour whose rows are lost on this store (0: none). So this store
  * accepts no further snapshot of it. Does nothing if a snapshot of `region` has arrived already, from a store that has
  * not applied the merge. In that case the region's log is in use again, and the replica is removed later, like any
  * other merged replica (orphan.c). */
-static void end_lost_right(struct region_install *i, uint64_t region)
+static void end_lost_right(struct region_install *install, uint64_t region)
 {
-    if (region == 0 || region_find(i->rs, region) != NULL || region_install_is_busy(i->rs, region))
+    if (region == 0 || region_find(install->rs, region) != NULL ||
+        region_install_is_busy(install->rs, region))
         return;
-    i->lost_right = region;
+    install->lost_right = region;
     region_tombstone_add(
-        i->rs, region,
-        (struct region_tombstone){ REGION_ENDED, REGION_ENDED, i->offer.meta.version });
+        install->rs, region,
+        (struct region_tombstone){ REGION_ENDED, REGION_ENDED, install->offer.meta.version });
 }
 
 void region_install_begin(struct region_store *rs, struct region_snapshot_offer *offer)
 {
-    struct region_install *i = install_new(rs);
+    struct region_install *install = install_new(rs);
     struct storage_range keys = region_meta_keys(&offer->meta);
-    i->offer = *offer;
+    install->offer = *offer;
     *offer = (struct region_snapshot_offer){ 0 };
-    struct region_log_state logged = region_uninit_take(rs, i->offer.meta.id);
-    i->old_hs = logged.hs;
+    struct region_log_state logged = region_uninit_take(rs, install->offer.meta.id);
+    install->old_hs = logged.hs;
     region_log_state_free(&logged);
     /* retires all replicas that have keys of the snapshot */
     size_t at = region_ranges_first(&rs->ranges, keys.start);
@@ -609,21 +625,21 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
         struct region_meta meta;
         if (region_meta_copy(&r->meta, &meta) != ERR_OK)
             abort();
-        add_replaced(i, &meta);
-        if (r->meta.id == i->offer.meta.id)
-            end_lost_right(i, r->merge.lost_right);
+        add_replaced(install, &meta);
+        if (r->meta.id == install->offer.meta.id)
+            end_lost_right(install, r->merge.lost_right);
         else /* another region in the snapshot's range: it was merged */
             region_tombstone_add(
                 rs, r->meta.id,
                 (struct region_tombstone){ REGION_ENDED, REGION_ENDED, r->meta.version });
-        i->retiring++;
+        install->retiring++;
         /* removes its range, so the next range is now at `at` */
-        region_retire(r, replica_retired, i);
+        region_retire(r, replica_retired, install);
     }
-    if (!reserve_keys(i))
+    if (!reserve_keys(install))
         abort(); /* region_install_is_allowed() was true in this turn */
-    if (i->retiring == 0)
-        start_logging(i);
+    if (install->retiring == 0)
+        start_logging(install);
 }
 
 /* ---- Periodic work ------------------------------------------------------------------------ */
@@ -631,11 +647,12 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
 /* Returns true if the log no longer needs the record SNAPSHOT: the snapshot's rows are durable, and this store has
  * missed no merge into the region (region_merge_may_be_missed()). Sets merge.snapshot_hlc to 0 before it returns
  * true. */
-static bool may_compact(const struct region_install *i)
+static bool may_compact(const struct region_install *install)
 {
-    struct region *r = region_find(i->rs, i->offer.meta.id);
+    struct region *r = region_find(install->rs, install->offer.meta.id);
     /* NULL: the region is being removed, which ends this installation too (region_install_forget) */
-    if (r == NULL || storage_durable_index(i->rs->store, i->offer.meta.id) < i->offer.index ||
+    if (r == NULL ||
+        storage_durable_index(install->rs->store, install->offer.meta.id) < install->offer.index ||
         region_merge_may_be_missed(r))
         return false;
     r->merge.snapshot_hlc = 0;
@@ -644,55 +661,55 @@ static bool may_compact(const struct region_install *i)
 
 /* Wakes the other members of the region, so that they elect a leader if they have none. They may still hibernate
  * because they believe that this replica leads: it may have led the region before it lost its rows. */
-static void wake_members(const struct region_install *i)
+static void wake_members(const struct region_install *install)
 {
-    const struct region_meta *m = &i->offer.meta;
+    const struct region_meta *m = &install->offer.meta;
     for (unsigned k = 0; k < m->conf.n; k++)
-        if (m->store[k] != i->rs->store_id)
-            region_send_to(i->rs, m->store[k],
+        if (m->store[k] != install->rs->store_id)
+            region_send_to(install->rs, m->store[k],
                            &(struct region_message){ .region_id = m->id,
                                                      .conf_ver = m->conf_ver,
                                                      .version = m->version,
                                                      .raft = { .type = REGION_MSG_MEMBER,
-                                                               .from = i->offer.peer,
+                                                               .from = install->offer.peer,
                                                                .to = m->conf.id[k] } });
 }
 
 /* Returns true if a suspended installation can continue: its file is intact, nothing has superseded it, and no other
  * region has its keys any more. */
-static bool may_resume(const struct region_install *i)
+static bool may_resume(const struct region_install *install)
 {
-    const struct region_store *rs = i->rs;
-    const struct region_snapshot_offer *o = &i->offer;
-    if (i->damaged || region_install_is_busy(rs, o->meta.id) ||
+    const struct region_store *rs = install->rs;
+    const struct region_snapshot_offer *o = &install->offer;
+    if (install->damaged || region_install_is_busy(rs, o->meta.id) ||
         region_tombstone_has(rs, o->meta.id, o->peer, o->meta.conf_ver))
         return false;
-    struct storage_range keys = all_keys(i);
+    struct storage_range keys = all_keys(install);
     size_t at = region_ranges_first(&rs->ranges, keys.start);
     return at == rs->ranges.count || !region_ranges_overlap(&rs->ranges.items[at]->keys, &keys);
 }
 
-static void resume(struct region_install *i);
+static void resume(struct region_install *install);
 
 /* Called every second: repeats a step that has failed because of a shortage, resumes an installation whose keys have
  * become free, and cleans up after an installation. */
-static void advance_install(struct region_install *i)
+static void advance_install(struct region_install *install)
 {
-    struct region_store *rs = i->rs;
-    if (i->in_shortage || i->stage == SUSPENDED)
-        wake_members(i);
-    if (i->busy)
+    struct region_store *rs = install->rs;
+    if (install->in_shortage || install->stage == SUSPENDED)
+        wake_members(install);
+    if (install->busy)
         return;
-    if (i->stage == LOGGING)
-        run_job(i, rs->lanes.log, log_run, log_done);
-    else if (i->stage == WRITING)
-        start_writing(i);
-    else if (i->stage == SUSPENDED && may_resume(i))
-        resume(i);
-    else if (i->stage == SERVING && may_compact(i))
-        run_job(i, rs->lanes.log, compact_run, cleanup_done);
-    else if (i->stage == REMOVING_FILE)
-        run_job(i, rs->lanes.bulk, remove_run, cleanup_done);
+    if (install->stage == LOGGING)
+        run_job(install, rs->lanes.log, log_run, log_done);
+    else if (install->stage == WRITING)
+        start_writing(install);
+    else if (install->stage == SUSPENDED && may_resume(install))
+        resume(install);
+    else if (install->stage == SERVING && may_compact(install))
+        run_job(install, rs->lanes.log, compact_run, cleanup_done);
+    else if (install->stage == REMOVING_FILE)
+        run_job(install, rs->lanes.bulk, remove_run, cleanup_done);
 }
 
 void region_install_tick(struct region_store *rs)
@@ -704,49 +721,50 @@ void region_install_tick(struct region_store *rs)
 void region_install_keep_all_alive(struct region_store *rs)
 {
     list_for_each(node, &rs->snapshots.installs) {
-        const struct region_install *i = container_of(node, struct region_install, node);
-        if (i->stage < SERVING && !region_fetch_is_stuck(rs, i->progress_at))
-            region_fetch_keep_alive(rs, &i->offer);
+        const struct region_install *install = container_of(node, struct region_install, node);
+        if (install->stage < SERVING && !region_fetch_is_stuck(rs, install->progress_at))
+            region_fetch_keep_alive(rs, &install->offer);
     }
 }
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
-/* Decodes the record SNAPSHOT into i->offer, with the name and size of its file. Returns false if the record is
+/* Decodes the record SNAPSHOT into install->offer, with the name and size of its file. Returns false if the record is
  * malformed. */
-static bool read_snapshot_record(struct region_install *i, const struct storage_region_state *group)
+static bool read_snapshot_record(struct region_install *install,
+                                 const struct storage_region_state *group)
 {
-    struct region_snapshot_offer *o = &i->offer;
+    struct region_snapshot_offer *o = &install->offer;
     struct bytes files = group->snap->files;
     o->index = group->snap->index;
     o->term = group->snap->term;
     if (!take_u64(&files, &o->snapshot_id) || !take_u64(&files, &o->hlc))
         return false;
-    region_snapshot_file_init(&o->file, i->rs->env, i->rs->config.path, group->region,
+    region_snapshot_file_init(&o->file, install->rs->env, install->rs->config.path, group->region,
                               o->snapshot_id);
     (void)!take_u64(&files, &o->file.size); /* records of the first release have no size */
     return region_meta_decode(group->snap->conf, &o->meta) == ERR_OK &&
-           o->meta.id == group->region && buf_append(&o->conf, group->snap->conf) == ERR_OK;
+           o->meta.id == group->region && buf_append(&o->encoded_meta, group->snap->conf) == ERR_OK;
 }
 
 err_t region_install_resume(struct region_store *rs, const struct storage_region_state *group,
                             struct err *e)
 {
-    struct region_install *i = install_new(rs);
-    struct region_snapshot_offer *o = &i->offer;
+    struct region_install *install = install_new(rs);
+    struct region_snapshot_offer *o = &install->offer;
     struct region_meta old = { 0 };
-    bool decoded = read_snapshot_record(i, group);
+    bool decoded = read_snapshot_record(install, group);
     if (!decoded || (group->meta.len > 0 && region_meta_decode(group->meta, &old) != ERR_OK))
         return err_set(e, ERR_DATA_LOSS,
                        "the record of region %llu is malformed: replace this replica",
                        (unsigned long long)group->region);
     o->peer = region_meta_peer(&o->meta, rs->store_id);
-    region_log_state_copy(&i->logged, group);
+    region_log_state_copy(&install->logged, group);
     /* After `flotilla recover` the region may have begun with low indexes again (lost_majority.h). So the applied
      * index of an older peer does not show that the snapshot's rows are in the engine. */
     bool is_older_peer = old.id != 0 && region_meta_peer(&old, rs->store_id) != o->peer;
-    i->stage = group->applied >= o->index && !is_older_peer ? SERVING : WAITING;
-    if (i->stage == SERVING) {
+    install->stage = group->applied >= o->index && !is_older_peer ? SERVING : WAITING;
+    if (install->stage == SERVING) {
         region_meta_free(&old);
         /* the region may have been merged, or this peer removed, after the snapshot was installed */
         if (region_remove_is_pending(rs, group))
@@ -757,7 +775,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
         return rc;
     }
     if (old.id != 0) /* the engine still has an older replica */
-        add_replaced(i, &old);
+        add_replaced(install, &old);
     return ERR_OK;
 }
 
@@ -766,8 +784,8 @@ static bool is_wanted(void *user, const char *name)
 {
     const struct region_store *rs = user;
     list_for_each(node, &rs->snapshots.installs) {
-        const struct region_install *i = container_of(node, struct region_install, node);
-        if (strcmp(region_snapshot_file_name(&i->offer.file), name) == 0)
+        const struct region_install *install = container_of(node, struct region_install, node);
+        if (strcmp(region_snapshot_file_name(&install->offer.file), name) == 0)
             return true;
     }
     return false;
@@ -782,10 +800,10 @@ bool region_install_recover(struct region_store *rs)
 {
     bool any = false;
     list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *i = container_of(node, struct region_install, node);
-        if (i->stage != WAITING || !reserve_keys(i))
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->stage != WAITING || !reserve_keys(install))
             continue;
-        start_writing(i);
+        start_writing(install);
         any = true;
     }
     return any;
@@ -803,9 +821,9 @@ bool region_install_waits_for(const struct region_store *rs, const struct storag
                               uint64_t version)
 {
     list_for_each(node, &rs->snapshots.installs) {
-        const struct region_install *i = container_of(node, struct region_install, node);
-        struct storage_range wanted = region_meta_keys(&i->offer.meta);
-        if (i->stage == WAITING && i->offer.meta.version > version &&
+        const struct region_install *install = container_of(node, struct region_install, node);
+        struct storage_range wanted = region_meta_keys(&install->offer.meta);
+        if (install->stage == WAITING && install->offer.meta.version > version &&
             region_ranges_overlap(&wanted, keys))
             return true;
     }
@@ -816,9 +834,10 @@ bool region_install_waits_for(const struct region_store *rs, const struct storag
 static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
 {
     list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *i = container_of(node, struct region_install, node);
-        if (i->offer.meta.id == region && (i->stage == WAITING || i->stage == SUSPENDED))
-            return i;
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->offer.meta.id == region &&
+            (install->stage == WAITING || install->stage == SUSPENDED))
+            return install;
     }
     return NULL;
 }
@@ -826,47 +845,47 @@ static struct region_install *find_waiting(struct region_store *rs, uint64_t reg
 /* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys.
  * Usually it was suspended because another region still had these keys at the end of recovery, for example while that
  * region waited for disk space. */
-static void resume(struct region_install *i)
+static void resume(struct region_install *install)
 {
-    struct region_log_state logged = region_uninit_take(i->rs, i->offer.meta.id);
-    if (logged.hs.term >= i->logged.hs.term) /* the replica may have voted since suspend() */
-        i->logged.hs = logged.hs;
+    struct region_log_state logged = region_uninit_take(install->rs, install->offer.meta.id);
+    if (logged.hs.term >= install->logged.hs.term) /* the replica may have voted since suspend() */
+        install->logged.hs = logged.hs;
     region_log_state_free(&logged);
-    i->step = DELETE_REPLACED;
-    i->offset = 0;
-    i->damaged = false;
-    if (reserve_keys(i))
-        start_writing(i);
+    install->step = DELETE_REPLACED;
+    install->offset = 0;
+    install->damaged = false;
+    if (reserve_keys(install))
+        start_writing(install);
     else /* the snapshot has more keys than the split has freed */
-        suspend(i, "another region has some of its keys");
+        suspend(install, "another region has some of its keys");
 }
 
-bool region_install_replaces(struct region_store *rs, struct region_meta *right)
+bool region_install_take_over_split(struct region_store *rs, struct region_meta *right)
 {
-    struct region_install *i = find_waiting(rs, right->id);
-    if (i == NULL)
+    struct region_install *install = find_waiting(rs, right->id);
+    if (install == NULL)
         return false;
-    add_replaced(i, right);
-    if (i->stage == SUSPENDED)
-        resume(i);
+    add_replaced(install, right);
+    if (install->stage == SUSPENDED)
+        resume(install);
     return true;
 }
 
-void region_install_give_up(struct region_store *rs)
+void region_install_suspend_waiting(struct region_store *rs)
 {
     list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *i = container_of(node, struct region_install, node);
-        if (i->stage == WAITING)
-            suspend(i, "another region still had some of its keys at the end of recovery");
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->stage == WAITING)
+            suspend(install, "another region still had some of its keys at the end of recovery");
     }
 }
 
 void region_install_close(struct region_store *rs)
 {
     while (!list_empty(&rs->snapshots.installs)) {
-        struct region_install *i =
+        struct region_install *install =
             container_of(rs->snapshots.installs.next, struct region_install, node);
-        i->busy = false; /* the lanes are closed */
-        install_free(i);
+        install->busy = false; /* the lanes are closed */
+        install_free(install);
     }
 }

@@ -7,7 +7,7 @@
 
 struct region_snapshot_offer {
     struct region_meta meta; /* as of the snapshot */
-    struct buf conf;         /* `meta`, encoded */
+    struct buf encoded_meta; /* `meta`, encoded */
     raft_id peer;            /* peer id of the replica on this store */
     raft_index index;
     raft_term term;
@@ -16,7 +16,7 @@ struct region_snapshot_offer {
     struct region_snapshot_file file; /* its rows */
 
     /* The leader's store. 0: the installation was continued after a restart, and no leader waits for a response. */
-    uint64_t from;
+    uint64_t leader_store;
     raft_id leader; /* its peer id */
     raft_term leader_term;
 };
@@ -25,6 +25,6 @@ static inline void region_snapshot_offer_free(struct region_snapshot_offer *o)
 {
     region_snapshot_file_free(&o->file);
     region_meta_free(&o->meta);
-    buf_free(&o->conf);
+    buf_free(&o->encoded_meta);
     *o = (struct region_snapshot_offer){ 0 };
 }

@@ -107,7 +107,7 @@ bool region_install_waits_for(const struct region_store *rs, const struct storag
                               uint64_t version);
 /* Called when a split is about to create the region `right`. If a snapshot of that region waits to be installed,
  * takes ownership of `right` and returns true. Then the split must not create the region: the snapshot will. */
-bool region_install_replaces(struct region_store *rs, struct region_meta *right);
+bool region_install_take_over_split(struct region_store *rs, struct region_meta *right);
 /* Called at the end of recovery: gives up each snapshot whose keys another region still has. The leader of its
  * region offers another snapshot later. */
-void region_install_give_up(struct region_store *rs);
+void region_install_suspend_waiting(struct region_store *rs);

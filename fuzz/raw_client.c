@@ -1,4 +1,4 @@
-#include "peer.h"
+#include "raw_client.h"
 
 #include "base/container.h"
 #include "fuzz.h"
@@ -6,14 +6,14 @@
 static struct env_room make_room(void *user, size_t suggested)
 {
     (void)suggested;
-    struct peer *p = user;
+    struct raw_client *p = user;
     return (struct env_room){ p->room, sizeof p->room };
 }
 
 static void on_read(void *user, size_t len, err_t rc)
 {
     (void)rc;
-    struct peer *p = user;
+    struct raw_client *p = user;
     if (len == 0)
         p->ended = true;
     else
@@ -22,7 +22,7 @@ static void on_read(void *user, size_t len, err_t rc)
 
 static void on_closed(void *user)
 {
-    ((struct peer *)user)->closed = true;
+    ((struct raw_client *)user)->closed = true;
 }
 
 static void on_written(struct env_write *write, err_t rc)
@@ -33,7 +33,7 @@ static void on_written(struct env_write *write, err_t rc)
 static void on_connected(struct env_connect *connect, err_t rc, struct env_stream *stream)
 {
     static const struct env_stream_ops ops = { make_room, on_read, on_closed };
-    struct peer *p = container_of(connect, struct peer, connect);
+    struct raw_client *p = container_of(connect, struct raw_client, connect);
     FUZZ_CHECK(rc == ERR_OK);
     p->stream = stream;
     env_stream_start(stream, &ops, p);
@@ -42,26 +42,26 @@ static void on_connected(struct env_connect *connect, err_t rc, struct env_strea
     env_stream_write(stream, &all, 1, &p->write);
 }
 
-struct peer *peer_new(void)
+struct raw_client *raw_client_new(void)
 {
-    struct peer *p = calloc(1, sizeof *p);
+    struct raw_client *p = calloc(1, sizeof *p);
     FUZZ_CHECK(p != NULL);
     return p;
 }
 
-void peer_connect(struct peer *p, struct env *env, const char *address)
+void raw_client_connect(struct raw_client *p, struct env *env, const char *address)
 {
     struct err e = { 0 };
     p->connect.done = on_connected;
     FUZZ_CHECK(env_connect(env, address, &p->connect, &e) == ERR_OK);
 }
 
-void peer_close(struct peer *p)
+void raw_client_close(struct raw_client *p)
 {
     env_stream_close(p->stream);
 }
 
-void peer_free(struct peer *p)
+void raw_client_free(struct raw_client *p)
 {
     FUZZ_CHECK(p->closed);
     buf_free(&p->out);

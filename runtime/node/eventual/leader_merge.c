@@ -24,7 +24,7 @@ enum {
     PASS_MS = 20,   /* a pass ends after this time, so that other jobs get the lane */
 };
 
-struct eventual_joining_write {
+struct eventual_leader_merge_write {
     struct command command; /* a COMMAND_EVENTUAL */
     struct eventual_row row;
     struct eventual_function *function;
@@ -32,29 +32,29 @@ struct eventual_joining_write {
     char *lost;
 };
 
-static void begin_pass(struct eventual_joining *j);
+static void begin_pass(struct eventual_leader_merge *j);
 
 /* Counts and logs the write if it is lost. */
-static void report_lost(struct node_eventual *v, const struct eventual_joining_write *w)
+static void report_lost(struct node_eventual *v, const struct eventual_leader_merge_write *w)
 {
     if (w->lost == NULL)
         return;
     v->merge_faults++;
-    logger_warn(v->node->log,
-                "a merge function has failed: the stored value stays, and a new one is lost",
-                logger_u64("namespace", w->command.namespace_id),
-                logger_each(logger_bytes("key", w->command.key)), logger_text("error", w->lost));
+    logger_warn(
+        v->node->log, "a merge function has failed: the stored value stays, and a new one is lost",
+        logger_u64("namespace", w->command.namespace_id),
+        logger_per_value(logger_bytes("key", w->command.key)), logger_text("error", w->lost));
 }
 
 /* Ends the operation. After an error, the result is still OK if earlier passes have merged some writes, unless
- * `j->whole` asks for all of them. */
-static void end_joining(struct eventual_joining *j, err_t rc)
+ * `j->all_required` asks for all of them. */
+static void finish(struct eventual_leader_merge *j, err_t rc)
 {
     struct node_eventual *v = j->owner;
-    j->rc = rc != ERR_OK && j->joined > 0 && !j->whole ? ERR_OK : rc;
+    j->rc = rc != ERR_OK && j->merged > 0 && !j->all_required ? ERR_OK : rc;
     v->under_way--;
     for (uint32_t i = 0; i < j->count; i++) {
-        if (i < j->joined && j->rc == ERR_OK) /* the other writes are sent again */
+        if (i < j->merged && j->rc == ERR_OK) /* the other writes are sent again */
             report_lost(v, &j->writes[i]);
         free(j->writes[i].lost);
     }
@@ -69,18 +69,18 @@ static void end_joining(struct eventual_joining *j, err_t rc)
 /* ---- The lane ----------------------------------------------------------------------------- */
 
 /* Reads the stored row of a key, and its version for the compare-and-swap. `ret` is a view of `value`. */
-static err_t read_stored(struct eventual_joining *j, const struct command *c, struct buf *value,
-                         uint64_t *version, struct eventual_row *ret)
+static err_t read_stored(struct eventual_leader_merge *j, const struct command *c,
+                         struct buf *value, uint64_t *version, struct eventual_row *ret)
 {
     buf_clear(value);
     err_t rc =
         storage_get_cas(j->owner->node->store, c->namespace_id, c->key, version, value, &j->error);
-    if (rc == ERR_OK && !eventual_row_take(buf_bytes(value), ret))
+    if (rc == ERR_OK && !eventual_row_decode(buf_bytes(value), ret))
         rc = err_set(&j->error, ERR_CORRUPTION, "a row of an eventual namespace is damaged");
     return rc;
 }
 
-/* Returns true if a join has failed because of its values, so that another try would fail too. */
+/* Returns true if a merge has failed because of its values, so that another try would fail too. */
 static bool cannot_merge(err_t rc)
 {
     return rc == ERR_SCRIPT || rc == ERR_BUDGET || rc == ERR_TOO_LARGE;
@@ -92,9 +92,9 @@ static bool cannot_merge(err_t rc)
  * Sets `w->lost` if the merge function fails, or its result exceeds MERGED_MAX (function.c), which is the same on all
  * stores. A smaller row may still be too large for this store's log. Then the write is not lost: the region refuses
  * the row, and the write stays pending. */
-static err_t join_stored(struct eventual_joining *j, struct eventual_joining_write *w,
-                         struct buf bufs[2], uint64_t *version, struct eventual_row *ret,
-                         bool *changes)
+static err_t merge_stored(struct eventual_leader_merge *j, struct eventual_leader_merge_write *w,
+                          struct buf bufs[2], uint64_t *version, struct eventual_row *ret,
+                          bool *changes)
 {
     struct eventual_row stored;
     struct err e = { 0 };
@@ -110,14 +110,14 @@ static err_t join_stored(struct eventual_joining *j, struct eventual_joining_wri
     if (rc != ERR_OK)
         return rc;
     buf_clear(&bufs[1]);
-    rc = eventual_function_join(w->function, &stored, &w->row, &bufs[1], ret, &e);
+    rc = eventual_function_merge(w->function, &stored, &w->row, &bufs[1], ret, &e);
     if (cannot_merge(rc)) {
         w->lost = strdup(e.msg);
         if (w->lost == NULL)
             abort(); /* no memory for a short text */
         /* The write may also have a delete, which is not lost with the value. */
         *ret = stored;
-        rc = eventual_function_delete(w->function, w->row.deleted_at, &bufs[1], ret, &e);
+        rc = eventual_function_apply_delete(w->function, w->row.deleted_at, &bufs[1], ret, &e);
         if (cannot_merge(rc))
             rc = ERR_OK;
     }
@@ -126,7 +126,7 @@ static err_t join_stored(struct eventual_joining *j, struct eventual_joining_wri
 }
 
 /* Appends a CasRequest to `j->text`: it writes `row` if the stored row still has this version. */
-static void encode_cas(struct eventual_joining *j, const struct command *c, uint64_t version,
+static void encode_cas(struct eventual_leader_merge *j, const struct command *c, uint64_t version,
                        const struct eventual_row *row)
 {
     /* field numbers from proto/kvrpc.proto: 2 namespace_id, 3 key, 4 expected_version, 5 value */
@@ -134,7 +134,7 @@ static void encode_cas(struct eventual_joining *j, const struct command *c, uint
     pb_append_bytes(&j->text, 3, c->key);
     pb_append_u64(&j->text, 4, version);
     pb_append_head(&j->text, 5, eventual_row_size(row));
-    if (eventual_row_put(&j->text, row) != ERR_OK)
+    if (eventual_row_encode(&j->text, row) != ERR_OK)
         abort(); /* no memory for a row */
     j->ends[j->changed++] = j->text.len;
 }
@@ -143,7 +143,7 @@ static void encode_cas(struct eventual_joining *j, const struct command *c, uint
  * PASS_MS are over. */
 static void pass_run(struct env_job *job)
 {
-    struct eventual_joining *j = container_of(job, struct eventual_joining, job);
+    struct eventual_leader_merge *j = container_of(job, struct eventual_leader_merge, job);
     struct env *env = j->owner->node->env;
     size_t bytes_max = storage_entry_max(j->owner->node->store) / 2;
     struct buf bufs[2] = { 0 };
@@ -151,13 +151,13 @@ static void pass_run(struct env_job *job)
     if (begun >= j->deadline)
         j->rc = err_set(&j->error, ERR_DEADLINE_EXCEEDED, "merge functions are too slow");
     for (j->next = j->at; j->next < j->count && j->rc == ERR_OK; j->next++) {
-        struct eventual_joining_write *w = &j->writes[j->next];
+        struct eventual_leader_merge_write *w = &j->writes[j->next];
         struct eventual_row row;
         uint64_t version;
         bool changes;
         if (j->next > j->at && env_now(env) - begun >= PASS_MS * UINT64_C(1000000))
             break;
-        j->rc = join_stored(j, w, bufs, &version, &row, &changes);
+        j->rc = merge_stored(j, w, bufs, &version, &row, &changes);
         if (j->rc != ERR_OK || !changes)
             continue;
         if (j->changed > 0 &&
@@ -172,21 +172,21 @@ static void pass_run(struct env_job *job)
 /* ---- The loop thread ---------------------------------------------------------------------- */
 
 /* Called when a pass is done: begins the next one, or ends the operation. */
-static void next_pass(struct eventual_joining *j)
+static void next_pass(struct eventual_leader_merge *j)
 {
     j->at = j->next;
     j->tries = 0;
-    j->joined = j->at;
-    if (j->at < j->count && (j->whole || env_now(j->owner->node->env) < j->enough_at))
+    j->merged = j->at;
+    if (j->at < j->count && (j->all_required || env_now(j->owner->node->env) < j->enough_at))
         begin_pass(j);
     else
-        end_joining(j, ERR_OK);
+        finish(j, ERR_OK);
 }
 
 /* Called when the region has written the changed rows, or has refused them. */
 static void proposal_done(struct region_write *w)
 {
-    struct eventual_joining *j = container_of(w, struct eventual_joining, write);
+    struct eventual_leader_merge *j = container_of(w, struct eventual_leader_merge, write);
     err_t rc = w->rc;
     for (uint32_t i = 0; i < w->count && rc == ERR_OK; i++)
         rc = region_write_result(w, i)->rc;
@@ -198,12 +198,12 @@ static void proposal_done(struct region_write *w)
         /* merges the writes of this pass again; the rows that had no conflict are already written */
         begin_pass(j);
     else
-        end_joining(j, err_set(&j->error, rc == ERR_CONFLICT ? ERR_SERVER_IS_BUSY : rc, "%s",
-                               w->error.msg));
+        finish(j, err_set(&j->error, rc == ERR_CONFLICT ? ERR_SERVER_IS_BUSY : rc, "%s",
+                          w->error.msg));
 }
 
 /* Proposes the rows that this pass has changed, as compare-and-swaps. */
-static void propose_changes(struct eventual_joining *j)
+static void propose_changes(struct eventual_leader_merge *j)
 {
     for (uint32_t i = 0; i < j->changed; i++) {
         size_t from = i > 0 ? j->ends[i - 1] : 0;
@@ -227,7 +227,7 @@ static void propose_changes(struct eventual_joining *j)
  * several regions, or if this store does not lead the region. There must be only one region, because the store that
  * sent the writes gets a single stamp, `j->hlc`: the writes stay pending there until its replica of the region has
  * applied the log up to this stamp. */
-static err_t find_region(struct eventual_joining *j)
+static err_t find_region(struct eventual_leader_merge *j)
 {
     struct region_store *regions = j->owner->node->regions;
     struct region_info info;
@@ -250,13 +250,13 @@ static err_t find_region(struct eventual_joining *j)
  * its replicas never reach the stamp `j->hlc`, and the write would stay pending. */
 static void barrier_done(struct region_barrier *b)
 {
-    struct eventual_joining *j = container_of(b, struct eventual_joining, barrier);
+    struct eventual_leader_merge *j = container_of(b, struct eventual_leader_merge, barrier);
     struct region_info info;
     err_t rc = b->rc == ERR_OK ? find_region(j) : err_set(&j->error, b->rc, "%s", b->error.msg);
     if (rc == ERR_OK)
         rc = region_info(j->owner->node->regions, j->region, &info);
     if (rc != ERR_OK) {
-        end_joining(j, rc);
+        finish(j, rc);
         return;
     }
     j->hlc = info.applied_hlc > j->hlc ? info.applied_hlc : j->hlc;
@@ -266,7 +266,7 @@ static void barrier_done(struct region_barrier *b)
 /* Called when a pass changes no row: each of its writes is lost, or is in the stored row already. `j->hlc` must be at
  * least the stamp of the last log entry that wrote these rows, but the loop thread may not know that stamp yet. So
  * this function waits until all committed entries are applied. Then barrier_done() sets `j->hlc`. */
-static void wait_until_applied(struct eventual_joining *j)
+static void wait_until_applied(struct eventual_leader_merge *j)
 {
     j->barrier = (struct region_barrier){ .region_id = j->region,
                                           .deadline = j->deadline,
@@ -277,19 +277,19 @@ static void wait_until_applied(struct eventual_joining *j)
 /* Called when the barrier of catch_up_and_retry() has ended: merges the writes of the pass again. */
 static void catch_up_done(struct region_barrier *b)
 {
-    struct eventual_joining *j = container_of(b, struct eventual_joining, barrier);
+    struct eventual_leader_merge *j = container_of(b, struct eventual_leader_merge, barrier);
     j->caught_up = true;
     if (b->rc == ERR_OK)
         begin_pass(j);
     else
-        end_joining(j, err_set(&j->error, b->rc, "%s", b->error.msg));
+        finish(j, err_set(&j->error, b->rc, "%s", b->error.msg));
 }
 
 /* Called when a write cannot be merged with its stored row. The row may be old: this store may lead the region before
  * it has applied all committed entries, and one of these may be a delete, after which the merge works. So this
  * function waits until they are applied. Then the pass is repeated. After a successful merge no such wait is needed,
  * because the compare-and-swap finds out whether the stored row was old. */
-static void catch_up_and_retry(struct eventual_joining *j)
+static void catch_up_and_retry(struct eventual_leader_merge *j)
 {
     j->barrier = (struct region_barrier){ .region_id = j->region,
                                           .deadline = j->deadline,
@@ -298,7 +298,7 @@ static void catch_up_and_retry(struct eventual_joining *j)
 }
 
 /* Returns true if the pass has a write that cannot be merged. */
-static bool has_lost_write(const struct eventual_joining *j)
+static bool has_lost_write(const struct eventual_leader_merge *j)
 {
     for (uint32_t i = j->at; i < j->next; i++)
         if (j->writes[i].lost != NULL)
@@ -309,9 +309,9 @@ static bool has_lost_write(const struct eventual_joining *j)
 /* Called when the lane has merged the writes of a pass: proposes the changed rows, if there are any. */
 static void pass_done(struct env_job *job)
 {
-    struct eventual_joining *j = container_of(job, struct eventual_joining, job);
+    struct eventual_leader_merge *j = container_of(job, struct eventual_leader_merge, job);
     if (j->rc != ERR_OK)
-        end_joining(j, j->rc);
+        finish(j, j->rc);
     else if (!j->caught_up && has_lost_write(j))
         catch_up_and_retry(j);
     else if (j->changed > 0)
@@ -321,16 +321,16 @@ static void pass_done(struct env_job *job)
 }
 
 /* Begins a pass with write number `j->at`. */
-static void begin_pass(struct eventual_joining *j)
+static void begin_pass(struct eventual_leader_merge *j)
 {
     struct node_eventual *v = j->owner;
     if (v->stopped || env_now(v->node->env) >= j->deadline) {
-        end_joining(j, err_set(&j->error, ERR_UNAVAILABLE, "the node is stopping, or too slow"));
+        finish(j, err_set(&j->error, ERR_UNAVAILABLE, "the node is stopping, or too slow"));
         return;
     }
     err_t rc = find_region(j);
     if (rc != ERR_OK) {
-        end_joining(j, rc);
+        finish(j, rc);
         return;
     }
     j->changed = 0;
@@ -340,10 +340,10 @@ static void begin_pass(struct eventual_joining *j)
 }
 
 /* Decodes the writes, and finds their merge functions. */
-static err_t read_writes(struct eventual_joining *j)
+static err_t read_writes(struct eventual_leader_merge *j)
 {
     for (uint32_t i = 0; i < j->count; i++) {
-        struct eventual_joining_write *w = &j->writes[i];
+        struct eventual_leader_merge_write *w = &j->writes[i];
         err_t rc = eventual_take_body(j->bodies[i], &w->command, &w->row, &j->error);
         if (rc == ERR_OK && !w->row.merges)
             rc = err_set(&j->error, ERR_INVALID_ARGUMENT,
@@ -362,7 +362,7 @@ static err_t read_writes(struct eventual_joining *j)
 }
 
 /* Begins to merge the writes `j->bodies` with the stored rows. */
-void eventual_join_start(struct eventual_joining *j)
+void eventual_leader_merge_start(struct eventual_leader_merge *j)
 {
     assert(j->count > 0);
     j->writes = calloc(j->count, sizeof *j->writes);
@@ -373,8 +373,8 @@ void eventual_join_start(struct eventual_joining *j)
         abort(); /* no memory for some hundred bytes for each write of a flight */
     j->owner->under_way++;
     uint64_t now = env_now(j->owner->node->env);
-    /* Unless `whole` is set, further passes begin only in the first half of the remaining time, so that a partial
-     * result reaches the sender before the deadline. */
+    /* Unless `all_required` is set, further passes begin only in the first half of the remaining time, so that a
+     * partial result reaches the sender before the deadline. */
     j->enough_at = now < j->deadline ? now + (j->deadline - now) / 2 : now;
     err_t rc = read_writes(j);
     if (rc == ERR_OK)
@@ -382,5 +382,5 @@ void eventual_join_start(struct eventual_joining *j)
     if (rc == ERR_OK)
         begin_pass(j);
     else
-        end_joining(j, rc);
+        finish(j, rc);
 }
