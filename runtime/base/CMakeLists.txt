@@ -27,7 +27,7 @@ add_layer(base
     sign.h
     slab.h
     test.h
-    tso.h
+    tso_allocator.h
     units.h
     utf8.h
     value.h
@@ -52,7 +52,7 @@ add_layer(base
     prng.c
     sign.c
     slab.c
-    tso.c
+    tso_allocator.c
     units.c
     utf8.c
     value.c
@@ -80,7 +80,7 @@ add_layer(base
     prng_test.c
     sign_test.c
     slab_test.c
-    tso_test.c
+    tso_allocator_test.c
     units_test.c
     utf8_test.c
     value_test.c)
