@@ -35,7 +35,7 @@ enum {
 
 static const uint64_t ms = 1000000; /* one millisecond in ns */
 
-/* ---- Closing ---- */
+/* ---- Creating and closing ---- */
 
 void client_conn_init(struct client_conn *c, struct flotilla *f)
 {

@@ -32,7 +32,7 @@ static err_t use_token(struct fixture *r, const char *secret, const char *key, u
     return pd_token_use(r->pd, &d, &k, &a, /* gateway */ false, STORAGE_VERSION, store, e);
 }
 
-/* Makes another store the PD leader. */
+/* Simulates a change of the PD leader: a new PD starts from the stored rows. */
 static void change_leader(struct fixture *r)
 {
     fixture_run(r, SECOND);

@@ -33,10 +33,10 @@ static inline uint64_t engine_tick_decode(const uint8_t in[8])
 
 /* Options with which engine_rocks_test.c opens unusual databases. `without_atomic_flush`: a flush may make only a part
  * of a batch durable; the test must detect such a torn batch. `without_tick`: the family `tick` is missing. */
-struct engine_rocks_shape {
+struct engine_rocks_test_options {
     bool without_atomic_flush, without_tick;
     const char *extra_family; /* the name of a family that this version does not know */
 };
-MUST_USE err_t engine_rocks_open_shape(struct env *env, const struct engine_config *config,
-                                       const struct engine_rocks_shape *shape, struct engine **ret,
-                                       struct err *e);
+MUST_USE err_t engine_rocks_open_with(struct env *env, const struct engine_config *config,
+                                      const struct engine_rocks_test_options *test_options,
+                                      struct engine **ret, struct err *e);

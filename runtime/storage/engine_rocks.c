@@ -283,8 +283,8 @@ static void add_family(struct families *families, const char *name,
 
 /* Finds the families to open, and their options. `found`: there is a database. */
 static err_t families_init(struct families *families, const char *path, bool found,
-                           const struct all_options *all, const struct engine_rocks_shape *shape,
-                           struct err *e)
+                           const struct all_options *all,
+                           const struct engine_rocks_test_options *test_options, struct err *e)
 {
     *families = (struct families){ 0 };
     if (found) {
@@ -301,14 +301,14 @@ static err_t families_init(struct families *families, const char *path, bool fou
     families->options = abort_if_null(calloc(capacity, sizeof *families->options));
     families->handles = abort_if_null(calloc(capacity, sizeof *families->handles));
     for (unsigned family = 0; family < ENGINE_FAMILIES; family++)
-        if (family != ENGINE_TICK || !shape->without_tick)
+        if (family != ENGINE_TICK || !test_options->without_tick)
             add_family(families, engine_family_name((enum engine_family)family),
                        options_of(all, (enum engine_family)family));
     for (size_t i = 0; i < families->listed_count; i++)
         if (!is_known_family(families->listed[i]))
             add_family(families, families->listed[i], all->plain);
-    if (shape->extra_family != NULL)
-        add_family(families, shape->extra_family, all->plain);
+    if (test_options->extra_family != NULL)
+        add_family(families, test_options->extra_family, all->plain);
     return ERR_OK;
 }
 
@@ -383,14 +383,14 @@ static struct engine *engine_new(struct env *env, const char *path)
 
 /* Opens RocksDB with all its families. `found`: there is a database; else RocksDB creates it. */
 static err_t open_db(struct engine *engine, const struct engine_config *config, bool found,
-                     const struct engine_rocks_shape *shape, struct err *e)
+                     const struct engine_rocks_test_options *test_options, struct err *e)
 {
     struct all_options all;
-    err_t rc = all_options_init(&all, config, !shape->without_atomic_flush, e);
+    err_t rc = all_options_init(&all, config, !test_options->without_atomic_flush, e);
     if (rc != ERR_OK)
         return rc;
     struct families families;
-    rc = families_init(&families, config->path, found, &all, shape, e);
+    rc = families_init(&families, config->path, found, &all, test_options, e);
     if (rc == ERR_OK) {
         char *text = NULL;
         engine->db =
@@ -434,9 +434,9 @@ static err_t tick_get(struct engine *engine, const rocksdb_readoptions_t *readin
     return rc;
 }
 
-err_t engine_rocks_open_shape(struct env *env, const struct engine_config *config,
-                              const struct engine_rocks_shape *shape, struct engine **ret,
-                              struct err *e)
+err_t engine_rocks_open_with(struct env *env, const struct engine_config *config,
+                             const struct engine_rocks_test_options *test_options,
+                             struct engine **ret, struct err *e)
 {
     bool found;
     err_t rc = engine_find_current(env, config, &found, e);
@@ -451,8 +451,8 @@ err_t engine_rocks_open_shape(struct env *env, const struct engine_config *confi
     uint64_t last = 0;
     rc = env_lock_new(env, &engine->lock, e);
     if (rc == ERR_OK)
-        rc = open_db(engine, config, found, shape, e);
-    if (rc == ERR_OK && !shape->without_tick)
+        rc = open_db(engine, config, found, test_options, e);
+    if (rc == ERR_OK && !test_options->without_tick)
         rc = tick_get(engine, engine->reading, &last, e);
     if (rc != ERR_OK) {
         rocks_close(engine);
@@ -466,7 +466,7 @@ err_t engine_rocks_open_shape(struct env *env, const struct engine_config *confi
 static err_t rocks_open(struct env *env, const struct engine_config *config, struct engine **ret,
                         struct err *e)
 {
-    return engine_rocks_open_shape(env, config, &(struct engine_rocks_shape){ 0 }, ret, e);
+    return engine_rocks_open_with(env, config, &(struct engine_rocks_test_options){ 0 }, ret, e);
 }
 
 /* Turns off RocksDB's performance counters for this thread. They take a twelfth of the CPU time

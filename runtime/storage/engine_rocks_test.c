@@ -119,8 +119,8 @@ TEST(unknown_family_is_kept)
     struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ true);
     struct engine *engine = NULL;
     struct err e = { 0 };
-    struct engine_rocks_shape shape = { .extra_family = "from_the_future" };
-    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
+    struct engine_rocks_test_options test_options = { .extra_family = "from_the_future" };
+    CHECK_OK(engine_rocks_open_with(shared_env(), &config, &test_options, &engine, &e), e);
     engine_contract_write(&subject, engine, 1);
     CHECK_OK(engine_rocks.flush(engine, &e), e);
     engine_rocks.close(engine);
@@ -143,8 +143,8 @@ TEST(missing_family_is_created)
     struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ true);
     struct engine *engine = NULL;
     struct err e = { 0 };
-    struct engine_rocks_shape shape = { .without_tick = true };
-    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
+    struct engine_rocks_test_options test_options = { .without_tick = true };
+    CHECK_OK(engine_rocks_open_with(shared_env(), &config, &test_options, &engine, &e), e);
     engine_rocks.close(engine);
     CHECK(!in_manifest(path, "tick"));
     engine = engine_contract_open(&subject);
@@ -442,8 +442,8 @@ TEST(a_batch_that_is_split_on_purpose_is_found)
     struct engine_config config = config_in(path, sizeof path, subject.dir, /* create */ true);
     struct engine *engine = NULL;
     struct err e = { 0 };
-    struct engine_rocks_shape shape = { .without_atomic_flush = true };
-    CHECK_OK(engine_rocks_open_shape(shared_env(), &config, &shape, &engine, &e), e);
+    struct engine_rocks_test_options test_options = { .without_atomic_flush = true };
+    CHECK_OK(engine_rocks_open_with(shared_env(), &config, &test_options, &engine, &e), e);
     CHECK(find_split_batch(engine, numbers_to_see()));
     engine_rocks.close(engine);
     subject_free(&subject);

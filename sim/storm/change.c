@@ -101,7 +101,7 @@ static void split_at(struct storm *s, const struct storm_leader *l, struct bytes
     if (s->leader_count >= s->draw.regions_max || !storm_change_split_at(s, l, key))
         return;
     storm_fault_after_change(s, &l->info, 2 * SECOND);
-    if (s->draw.moves && storm_chance(s, 500000))
+    if (s->draw.moves && storm_chance(s, 50 * PERCENT))
         set_goal_for_new_region(s, l);
 }
 
@@ -161,7 +161,7 @@ static void merge(struct storm *s, const struct storm_leader *l)
     storm_fault_after_change(s, &right->info, 4 * SECOND);
     /* sometimes also merges this region into its left neighbour, while its own merge is still under way */
     for (unsigned i = 0; i < s->leader_count; i++)
-        if (right_neighbour_of(s, &s->leaders[i]) == l && storm_chance(s, 400000))
+        if (right_neighbour_of(s, &s->leaders[i]) == l && storm_chance(s, 40 * PERCENT))
             merge(s, &s->leaders[i]);
 }
 
@@ -279,7 +279,7 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
     const struct storm_leader *right = right_neighbour_of(s, l);
     /* a random bit set of store ids; they begin at 1, so it has `stores` + 1 bits */
     unsigned want = (unsigned)storm_random(s, 0, (2u << s->draw.stores) - 1);
-    if (right != NULL && storm_chance(s, 800000))
+    if (right != NULL && storm_chance(s, 80 * PERCENT))
         want = storm_stores_of(&right->info);
     const struct members m = members_of(info, want);
     bool can_demote = m.extra != NULL && m.extra->id != info->peer_id; /* not the leader */
@@ -296,7 +296,7 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
     } else {
         uint64_t store = storm_random(s, 1, s->draw.stores);
         if (!has_store(storm_stores_of(info), store) &&
-            (has_store(want, store) || storm_chance(s, 200000)))
+            (has_store(want, store) || storm_chance(s, 20 * PERCENT)))
             add_change(&c, RAFT_CC_LEARNER, ++s->last_peer, store);
     }
     change_peers(l, &c);
@@ -324,10 +324,10 @@ static void choose_goal(struct storm *s)
 {
     const struct storm_leader *l = random_leader(s);
     for (unsigned i = 0; i < s->leader_count; i++) /* prefers new regions: they have higher ids */
-        if (s->leaders[i].info.id > l->info.id && storm_chance(s, 700000))
+        if (s->leaders[i].info.id > l->info.id && storm_chance(s, 70 * PERCENT))
             l = &s->leaders[i];
     s->goal.region = l->info.id;
-    s->goal.moves = s->draw.moves && storm_chance(s, 300000);
+    s->goal.moves = s->draw.moves && storm_chance(s, 30 * PERCENT);
     s->goal.until_ns = storm_now(s) + (s->goal.moves ? 40 : 100) * s->draw.change_every_ns;
     s->goal.stores = 0;
 }
@@ -463,7 +463,7 @@ void storm_change_step(struct storm *s)
         return;
     }
     storm_leaders_find(s);
-    if (s->leader_count == 0 || (storm_chance(s, 300000) && undo_last_merge(s)))
+    if (s->leader_count == 0 || (storm_chance(s, 30 * PERCENT) && undo_last_merge(s)))
         return;
     if (storm_chance(s, s->draw.goal_ppm)) {
         step_goal(s);

@@ -14,7 +14,7 @@ static struct storm_machine *find_leader(struct storm *s, unsigned key)
     raft_term best_term = 0;
     char text[4 + 8] = { 0, 0, 0, 1 }; /* namespace 1, then a text of three bytes */
     storm_key_text(key, text + 4);
-    bool any_store = storm_chance(s, 100000);
+    bool any_store = storm_chance(s, 10 * PERCENT);
     for (unsigned i = 0; i < s->draw.stores && !any_store; i++) {
         struct storm_machine *m = &s->machines[i];
         struct region_info info;
@@ -51,7 +51,7 @@ static void make_stale(struct storm_op *op)
     enum { CLOCKS_DIFFER_MS = 700, WRITES_BACK = 30 };
     struct storm *s = op->client->storm;
     uint64_t now_ms = env_wall(sim_world_env(s->home)) / MS;
-    if (storm_chance(s, 700000))
+    if (storm_chance(s, 70 * PERCENT))
         op->stale_ms = storm_random_scaled(s, 10, 3000);
     else
         op->at = writes_recent_stamp(s->writes, storm_random(s, 0, WRITES_BACK));
@@ -65,10 +65,11 @@ static void make_stale(struct storm_op *op)
 static void add_writes(struct storm_op *op)
 {
     struct storm *s = op->client->storm;
-    unsigned count = storm_chance(s, 700000) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
+    unsigned count =
+        storm_chance(s, 70 * PERCENT) ? 1 : (unsigned)storm_random(s, 2, STORM_BATCH_MAX);
     /* A batch is never an exactly-once write, because it might be repeated for ever: once a split has put its keys into
      * different regions, every try is refused. */
-    op->resend = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 300000));
+    op->resend = op->kind == STORM_CAS || (count == 1 && storm_chance(s, 30 * PERCENT));
     if (op->resend) { /* its sequence number is the time in microseconds, but always grows */
         uint64_t us = storm_now(s) / 1000;
         op->client->seq = us > op->client->seq ? us : op->client->seq + 1;
@@ -98,7 +99,7 @@ static void begin_request(struct storm_client *c)
         op->end = op->end < s->draw.keys ? op->end : s->draw.keys;
         storm_key_text(op->end, op->end_text);
     }
-    if (kind != STORM_PUT && kind != STORM_CAS && storm_chance(s, 200000)) {
+    if (kind != STORM_PUT && kind != STORM_CAS && storm_chance(s, 20 * PERCENT)) {
         make_stale(op);
         struct storm_machine *any = storm_machine_random(s);
         to = any != NULL ? any : to;
@@ -110,7 +111,7 @@ void storm_clients_focus(struct storm *s)
 {
     s->first_key = 0;
     s->key_count = s->draw.keys;
-    if (storm_chance(s, 300000))
+    if (storm_chance(s, 30 * PERCENT))
         return;
     s->key_count = (unsigned)storm_random_scaled(s, 1, s->draw.keys / 2);
     s->first_key = (unsigned)storm_random(s, 0, s->draw.keys - s->key_count);

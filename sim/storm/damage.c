@@ -76,6 +76,6 @@ void storm_damage_snapshots(struct storm_machine *m)
     for (unsigned i = 0; i < files.count && m->id == s->draw.damaged_store; i++)
         if (storm_chance(s, s->draw.damage_ppm))
             damage_file(m, files.paths[i]);
-    if (storm_chance(s, 250000))
+    if (storm_chance(s, 25 * PERCENT))
         delay_files(m);
 }

@@ -33,7 +33,7 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
     ret->engine = &engine_mem;
     ret->engine_config.memtable_bytes = storm_random_scaled(s, 1 << 10, 1 << 20);
     /* most segments are small, because filling large ones takes the simulator much time */
-    bool large = storm_chance(s, 100000);
+    bool large = storm_chance(s, 10 * PERCENT);
     ret->segment_bytes = storm_random_scaled(s, 64 << 10, large ? 1 << 20 : 128 << 10);
     ret->spare_segments = 1;
 }
@@ -41,7 +41,8 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
 /* Draws the options of the region layer. */
 static void draw_region(struct storm *s, struct region_config *ret)
 {
-    bool small = storm_chance(s, 700000); /* false: the limits are the defaults of the product */
+    bool small =
+        storm_chance(s, 70 * PERCENT); /* false: the limits are the defaults of the product */
     ret->path = "/store";
     ret->busy_backoff_ms = 20;
     ret->samples = 16;
@@ -51,19 +52,19 @@ static void draw_region(struct storm *s, struct region_config *ret)
     ret->uncommitted_bytes_max = small ? storm_random_scaled(s, 64 << 10, 16 << 20) : 16 << 20;
     ret->uncommitted_max = small ? (uint32_t)storm_random_scaled(s, 10, 10000) : 10000;
     ret->reads_max = small ? (uint32_t)storm_random_scaled(s, 2, 1000) : 1000;
-    ret->apply_inline_bytes = (uint32_t)random_or_zero(s, 600000, 64, 64 << 10);
+    ret->apply_inline_bytes = (uint32_t)random_or_zero(s, 60 * PERCENT, 64, 64 << 10);
     ret->tick_ms = (uint32_t)storm_random_scaled(s, 20, 100);
     ret->election_ticks = (uint32_t)storm_random(s, 5, 15);
     /* At least 2, if the election timeout allows it: a leader that sends heartbeats in every tick never hibernates. */
     ret->heartbeat_ticks =
         (uint32_t)storm_random(s, ret->election_ticks < 6 ? 1 : 2, ret->election_ticks / 3);
-    ret->cache_bytes = small ? random_or_zero(s, 500000, 1, 64 << 10) : 0;
-    ret->behind_max = random_or_zero(s, 750000, 2, 100);
-    ret->copy_bytes_per_s = random_or_zero(s, 500000, 4 << 10, 64 << 20);
+    ret->cache_bytes = small ? random_or_zero(s, 50 * PERCENT, 1, 64 << 10) : 0;
+    ret->behind_max = random_or_zero(s, 75 * PERCENT, 2, 100);
+    ret->copy_bytes_per_s = random_or_zero(s, 50 * PERCENT, 4 << 10, 64 << 20);
     if (small)
         limits_draw(&s->prng, &ret->limits);
     /* A comparison of replicas wakes them. So some runs have no comparisons, and regions hibernate for longer. */
-    ret->limits.compare_s = storm_chance(s, 750000) ? 1 : 0;
+    ret->limits.compare_s = storm_chance(s, 75 * PERCENT) ? 1 : 0;
     ret->limits.compare_timeout_s = 2;
     /* Large values need high limits. Otherwise a write might exceed the limit for uncommitted bytes, and
      * snapshots would take too long. */
@@ -78,22 +79,22 @@ static void draw_delays(struct storm *s)
 {
     struct storm_draw *d = &s->draw;
     d->wire.delay_max_ns = storm_random_scaled(s, MS / 5, 50 * MS);
-    d->wire.tail_ppm = (uint32_t)random_or_zero(s, 500000, 100, 30000);
+    d->wire.tail_ppm = (uint32_t)random_or_zero(s, 50 * PERCENT, 100, 30000);
     d->wire.tail_max_ns = storm_random_scaled(s, 20 * MS, 3 * SECOND);
-    d->wire.loss_ppm = (uint32_t)random_or_zero(s, 500000, 100, 100000);
-    d->wire.held_ppm = (uint32_t)random_or_zero(s, 500000, 1000, 300000);
-    d->wire.in_order = storm_chance(s, 750000);
+    d->wire.loss_ppm = (uint32_t)random_or_zero(s, 50 * PERCENT, 100, 100000);
+    d->wire.held_ppm = (uint32_t)random_or_zero(s, 50 * PERCENT, 1000, 300000);
+    d->wire.in_order = storm_chance(s, 75 * PERCENT);
     for (unsigned i = 0; i < STORM_LANES; i++) {
         bool log = i == ENV_LANE_LOG; /* elections need the log, so its delays are shorter */
-        d->lanes[i].late_ppm = (uint32_t)random_or_zero(s, 500000, 1000, 300000);
+        d->lanes[i].late_ppm = (uint32_t)random_or_zero(s, 50 * PERCENT, 1000, 300000);
         d->lanes[i].late_max_ns = storm_random_scaled(s, MS, log ? 300 * MS : 4 * SECOND);
         d->lanes[i].job_min_ns = 1000;
         d->lanes[i].job_max_ns = MS / 20;
-        if (storm_chance(s, 500000))
+        if (storm_chance(s, 50 * PERCENT))
             d->lanes[i].job_max_ns = storm_random_scaled(s, MS / 10, log ? 10 * MS : 100 * MS);
-        d->lanes[i].lasting = storm_chance(s, 200000);
+        d->lanes[i].lasting = storm_chance(s, 20 * PERCENT);
     }
-    d->disk_stall_ppm = (uint32_t)random_or_zero(s, 250000, 10, 3000);
+    d->disk_stall_ppm = (uint32_t)random_or_zero(s, 25 * PERCENT, 10, 3000);
     d->disk_stall_ns = storm_random_scaled(s, 10 * MS, 3 * SECOND);
 }
 
@@ -126,13 +127,13 @@ static void draw_slow_snapshots(struct storm *s)
 static void draw_scenes(struct storm *s)
 {
     struct region_config *region = &s->draw.region;
-    s->draw.scene_every_ns = random_or_zero(s, 350000, SECOND, 20 * SECOND);
+    s->draw.scene_every_ns = random_or_zero(s, 35 * PERCENT, SECOND, 20 * SECOND);
     if (s->draw.scene_every_ns == 0)
         return;
-    s->draw.late_ppm = storm_chance(s, 500000) ? 900000 : 100000;
+    s->draw.late_ppm = storm_chance(s, 50 * PERCENT) ? 900000 : 100000;
     region->behind_max = storm_random_scaled(s, 2, 100);
     /* sometimes log entries that were read back from the disk stay in memory for long */
-    if (storm_chance(s, 500000)) {
+    if (storm_chance(s, 50 * PERCENT)) {
         region->limits.window_ticks = 1000;
         region->limits.window_max = 4096;
         region->limits.window_bytes = 4 << 20;
@@ -150,15 +151,16 @@ static void draw_faults(struct storm *s)
     };
     /* In some runs faults occur only soon after a change of a region has begun, not at any other time. Then there are
      * fewer faults, so more changes succeed: above all merges, for which all members must be up. */
-    bool only_aimed = storm_chance(s, 400000);
+    bool only_aimed = storm_chance(s, 40 * PERCENT);
     for (unsigned i = 0; i < STORM_FAULTS; i++) {
-        uint64_t every = random_or_zero(s, 600000, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
+        uint64_t every =
+            random_or_zero(s, 60 * PERCENT, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
         s->draw.fault_every_ns[i] = only_aimed ? 0 : every;
     }
     s->draw.aim_ppm = (uint32_t)storm_random(s, only_aimed ? 500000 : 0, 900000);
     s->draw.fault_max_ns = storm_random_scaled(s, 100 * MS, 10 * SECOND);
     s->draw.down_max_ns = storm_random_scaled(s, 20 * MS, 8 * SECOND);
-    s->draw.away_ppm = (uint32_t)random_or_zero(s, 500000, 10000, 300000);
+    s->draw.away_ppm = (uint32_t)random_or_zero(s, 50 * PERCENT, 10000, 300000);
 }
 
 /* Draws how often a store is paused, transfers all its leaderships, or gets other limits. */
@@ -169,7 +171,7 @@ static void draw_services(struct storm *s)
     };
     for (unsigned i = 0; i < STORM_SERVICES; i++)
         s->draw.service_every_ns[i] =
-            random_or_zero(s, 600000, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
+            random_or_zero(s, 60 * PERCENT, every_min_ms[i] * MS, every_min_ms[i] * 30 * MS);
 }
 
 /* Makes the run damage snapshot files (damage.c). Its members often need snapshots, and it has scenes about them. */
@@ -204,19 +206,20 @@ void storm_draw(struct storm *s)
     struct storm_draw *d = &s->draw;
     d->stores = (unsigned)storm_random(s, STORM_FIRST_STORES, STORM_STORES_MAX);
     d->moves = d->stores > STORM_FIRST_STORES;
-    d->loses = d->moves && storm_chance(s, 400000);
+    d->loses = d->moves && storm_chance(s, 40 * PERCENT);
     /* derived from the seed, not drawn: another random number would change all later choices of every seed */
     d->singles = !d->loses && s->seed % 5 == 4;
     d->unfit = !d->loses && s->seed % 4 == 3;
     d->keys = (unsigned)storm_random(s, 12, STORM_KEYS_MAX);
     d->clients = (unsigned)storm_random(s, 3, STORM_CLIENTS_MAX);
     d->regions_max = (unsigned)storm_random(s, 3, 9);
-    bool large = storm_chance(s, 50000); /* some values are larger than the smallest log segments */
+    bool large =
+        storm_chance(s, 5 * PERCENT); /* some values are larger than the smallest log segments */
     d->value_max = (uint32_t)storm_random_scaled(s, 16, large ? 256 << 10 : 4 << 10);
     d->think_max_ns = storm_random_scaled(s, 2 * MS, 60 * MS);
-    d->exactly_once_every_ns = random_or_zero(s, 700000, MS, 100 * MS);
-    d->system_every_ns = random_or_zero(s, 700000, 2 * MS, 200 * MS);
-    d->focus_every_ns = random_or_zero(s, 600000, SECOND, 20 * SECOND);
+    d->exactly_once_every_ns = random_or_zero(s, 70 * PERCENT, MS, 100 * MS);
+    d->system_every_ns = random_or_zero(s, 70 * PERCENT, 2 * MS, 200 * MS);
+    d->focus_every_ns = random_or_zero(s, 60 * PERCENT, SECOND, 20 * SECOND);
     d->change_every_ns = storm_random_scaled(s, 8 * MS, 300 * MS);
     d->goal_ppm = (uint32_t)storm_random(s, 200000, 700000);
     d->length_ns = storm_random(s, 15, 60) * SECOND;
@@ -227,7 +230,7 @@ void storm_draw(struct storm *s)
     draw_scenes(s);
     if (s->seed % 10 == 1) /* derived from the seed, like `singles` */
         draw_backlogs(s);
-    if (storm_chance(s, 60000))
+    if (storm_chance(s, 6 * PERCENT))
         draw_slow_snapshots(s);
     if (s->seed % 5 == 2) /* derived from the seed, like `singles`, and never together with it */
         draw_damage(s);

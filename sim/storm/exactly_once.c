@@ -81,7 +81,7 @@ static struct storm_machine *find_leader(struct storm *s, const struct storm_slo
         struct region_info info;
         if (storm_machine_is_up(m) &&
             region_info_at(m->regions, bytes_from(key, 4 + strlen(slot->key)), &info) == ERR_OK &&
-            info.leads && (found == NULL || storm_chance(s, 500000)))
+            info.leads && (found == NULL || storm_chance(s, 50 * PERCENT)))
             found = m;
     }
     return found;

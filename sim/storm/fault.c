@@ -62,7 +62,7 @@ static void stall(struct storm *s, struct storm_machine *m, uint64_t ns)
 static void cut(struct storm *s, const struct storm_machine *m, uint64_t ns)
 {
     uint64_t other = storm_random(s, 1, s->draw.stores);
-    bool both = storm_chance(s, 500000);
+    bool both = storm_chance(s, 50 * PERCENT);
     if (other == m->id)
         return;
     storm_trace(s, "fault", "s%u and s%u are cut for %.3f s%s", (unsigned)m->id, (unsigned)other,
@@ -76,8 +76,8 @@ static void cut(struct storm *s, const struct storm_machine *m, uint64_t ns)
 /* Cuts the connections of a store to all others, for `ns`: in both directions or in one. */
 static void isolate(struct storm *s, const struct storm_machine *m, uint64_t ns)
 {
-    bool cut_incoming = storm_chance(s, 700000),
-         cut_outgoing = !cut_incoming || storm_chance(s, 700000);
+    bool cut_incoming = storm_chance(s, 70 * PERCENT),
+         cut_outgoing = !cut_incoming || storm_chance(s, 70 * PERCENT);
     storm_trace(s, "fault", "s%u is isolated for %.3f s%s", (unsigned)m->id, (double)ns / 1e9,
                 cut_incoming && cut_outgoing ? ""
                 : cut_incoming               ? ", and can send"
@@ -102,7 +102,7 @@ static void cause_shortage(struct storm *s, struct storm_machine *m, uint64_t ns
     s->result->counts.shortages++;
     storm_disk_exhaust(m, kind, storm_random_scaled(s, 512, 1 << 20), ns);
     /* administrators may stop a store while its disk has no room */
-    if (storm_chance(s, 300000))
+    if (storm_chance(s, 30 * PERCENT))
         plan_fault(s, STORM_STOP, m, storm_random(s, 0, ns), /* lasts_ns */ 0);
 }
 
@@ -124,16 +124,16 @@ static void set_clock(struct storm *s, struct storm_machine *m)
 {
     uint64_t ns = storm_random_scaled(s, 100 * MS, 20 * SECOND);
     static const uint64_t year_ns = 365 * 86400 * SECOND;
-    bool slight = storm_chance(s, 500000);
+    bool slight = storm_chance(s, 50 * PERCENT);
     uint64_t slight_max_ns = s->draw.region.max_offset_ms * MS / 4;
     int64_t error_ns = (int64_t)storm_random_scaled(s, MS, slight ? slight_max_ns : year_ns);
-    if (storm_chance(s, 500000))
+    if (storm_chance(s, 50 * PERCENT))
         error_ns = -error_ns;
     storm_trace(s, "fault", "s%u has a clock that is %.3f s off, for %.3f s", (unsigned)m->id,
                 (double)error_ns / 1e9, (double)ns / 1e9);
     storm_clock_set(m, error_ns, ns);
     /* sometimes the machine also reboots with the wrong clock, and has no network for the first seconds */
-    if (!slight && storm_chance(s, 250000)) {
+    if (!slight && storm_chance(s, 25 * PERCENT)) {
         isolate(s, m, storm_random(s, SECOND, 6 * SECOND));
         plan_fault(s, STORM_CRASH, m, /* after_ns */ MS, /* lasts_ns */ 5 * MS);
     }
@@ -199,7 +199,7 @@ static void stop_full_stores(struct storm *s)
             !region_stats(m->regions)->disk_full)
             continue;
         m->full_noticed = true;
-        if (storm_chance(s, 500000))
+        if (storm_chance(s, 50 * PERCENT))
             plan_fault(s, STORM_STOP, m, storm_random_scaled(s, MS / 5, 300 * MS),
                        /* lasts_ns */ 0);
     }
@@ -226,7 +226,7 @@ void storm_fault_step(struct storm *s, uint64_t step_ns)
  * fault may hit any machine. */
 static struct storm_machine *draw_victim(struct storm *s, const struct region_info *region)
 {
-    bool any = storm_chance(s, 200000);
+    bool any = storm_chance(s, 20 * PERCENT);
     if (any || region->peer_count == 0)
         return NULL;
     uint64_t store = region->peers[storm_random(s, 0, region->peer_count - 1)].store;
@@ -236,7 +236,7 @@ static struct storm_machine *draw_victim(struct storm *s, const struct region_in
 void storm_fault_after_change(struct storm *s, const struct region_info *region, uint64_t lasts_ns)
 {
     enum { FAULTS_MAX = 4 }; /* for one change, at about the same time */
-    bool early = storm_chance(s, 500000);
+    bool early = storm_chance(s, 50 * PERCENT);
     uint64_t first_ns =
         early ? storm_random_scaled(s, MS / 5, lasts_ns) : storm_random(s, 0, lasts_ns);
     for (unsigned i = 0; i < FAULTS_MAX && storm_chance(s, s->draw.aim_ppm); i++) {
@@ -259,7 +259,7 @@ void storm_fault_after_offer(struct storm_machine *from, uint64_t to)
     struct storm *s = from->storm;
     if (s->machines[to - 1].world == NULL)
         return;
-    bool hangs = storm_chance(s, 500000);
+    bool hangs = storm_chance(s, 50 * PERCENT);
     uint64_t soon_ns = storm_random_scaled(s, hangs ? MS / 10 : 20 * MS, hangs ? 5 * MS : 300 * MS);
     /* long enough for an election, but too short for the receiver to give up the snapshot */
     uint64_t away_ns = storm_random(s, 25, 58) * s->draw.region.tick_ms * MS;

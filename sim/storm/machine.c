@@ -170,7 +170,7 @@ void storm_machine_create(struct storm *s, unsigned i)
     /* Some stores keep few log entries for slow members, and others many. So where one leader has to send a snapshot,
      * the next leader may still have the entries. */
     if (s->late_snapshot_ppm != 0)
-        m->behind_max = storm_chance(s, 400000) ? storm_random_scaled(s, 2, 20) : 0;
+        m->behind_max = storm_chance(s, 40 * PERCENT) ? storm_random_scaled(s, 2, 20) : 0;
     m->disk = sim_disk_new(s->seed * 10 + i);
     sim_disk_set_stall_ns(m->disk, s->draw.disk_stall_ns);
     struct logger_config config = {

@@ -274,7 +274,7 @@ void storm_op_put(struct storm_op *op, unsigned key)
     /* a batch is identified by the number of its first write */
     uint64_t batch = op->count > 0 ? op->writes[0].number : writes_count(s->writes) + 1;
     w->key = key;
-    w->deletes = storm_chance(s, 150000);
+    w->deletes = storm_chance(s, 15 * PERCENT);
     w->number =
         writes_begin(s->writes, (struct writes_key){ op->client->id, key, /* versioned */ false },
                      w->deletes, batch);
@@ -287,7 +287,7 @@ void storm_op_cas(struct storm_op *op, unsigned key)
     struct storm_write *w = &op->writes[op->count];
     w->key = key;
     w->expected = op->client->versions[key];
-    w->deletes = w->expected != 0 && storm_chance(s, 150000);
+    w->deletes = w->expected != 0 && storm_chance(s, 15 * PERCENT);
     w->number =
         writes_begin(s->writes, (struct writes_key){ op->client->id, key, /* versioned */ true },
                      w->deletes, /* batch */ 0);

@@ -58,7 +58,7 @@ static void begin(struct storm *s)
     storm_draw(s);
     s->key_count = s->draw.keys;
     storm_exactly_once_begin(s);
-    if (storm_chance(s, 250000))
+    if (storm_chance(s, 25 * PERCENT))
         s->late_snapshot_ppm = (uint32_t)storm_random(s, 600000, 1000000);
     for (unsigned i = 0; i < s->draw.stores; i++)
         storm_machine_create(s, i);

@@ -150,14 +150,14 @@ static void transfer_to(struct storm *s, struct storm_machine *m, uint64_t regio
 
 /* ---- A leader is replaced, and leads again --------------------------------------------------- */
 
-/* Waits until a leader that is cut off has some log entries that no other member has: writes of clients, and often a
- * split. Waits for writes at most half an election timeout, so that the store still leads afterwards. */
+/* Gives a leader that is cut off some log entries that no other member has. Runs the clients until it has appended some
+ * writes, but at most for half an election timeout, so that it still leads afterwards. Then often proposes a split. */
 static void add_unsent_entries(struct storm *s, struct storm_machine *m, uint64_t region)
 {
     struct region_info info;
     uint64_t end = storm_now(s) + election_ns(s) / 2;
     uint64_t entries_wanted = storm_random(s, 2, s->draw.clients);
-    bool splits = storm_chance(s, 700000);
+    bool splits = storm_chance(s, 70 * PERCENT);
     raft_index last_before = find_replica(m, region, &info) ? info.last : 0;
     while (find_replica(m, region, &info) && info.leads &&
            info.last < last_before + entries_wanted && storm_now(s) < end)
@@ -220,10 +220,11 @@ static void replace_leader(struct storm *s, const struct storm_leader *l)
 {
     const struct region_info info = l->info; /* its range is valid only in this turn */
     struct storm_machine *old = l->machine, *next = NULL, *third = NULL;
-    bool lags = storm_chance(s, 500000);             /* `third` is behind from the beginning */
-    bool crashes = !lags && storm_chance(s, 500000); /* `old` crashes while it is cut off */
-    bool misses = lags || storm_chance(s, 500000);   /* `third` gets no entries of `next` */
-    bool quiet = storm_chance(s, 500000); /* clients begin no requests until `old` leads again */
+    bool lags = storm_chance(s, 50 * PERCENT); /* `third` is behind from the beginning */
+    bool crashes = !lags && storm_chance(s, 50 * PERCENT); /* `old` crashes while it is cut off */
+    bool misses = lags || storm_chance(s, 50 * PERCENT);   /* `third` gets no entries of `next` */
+    bool quiet =
+        storm_chance(s, 50 * PERCENT); /* clients begin no requests until `old` leads again */
     if (count_voters(&info) < 3 || !storm_accepts_changes(l) ||
         !storm_clients_focus_on(s, &l->info))
         return;
@@ -282,7 +283,7 @@ static void delay_member(struct storm *s, const struct storm_leader *l)
     cut_off(s, late, /* from_it_too */ false);
     keep_entries(s, storm_random_scaled(s, 2, 20));
     bool is_behind = wait_until_behind(s, leader, info.id, late_info.last, 4 * SECOND);
-    if (storm_machine_is_up(leader) && storm_chance(s, 700000)) { /* the connection breaks */
+    if (storm_machine_is_up(leader) && storm_chance(s, 70 * PERCENT)) { /* the connection breaks */
         region_store_unreachable(leader->regions, late->id);
         storm_machine_wake(leader);
     }
@@ -609,14 +610,14 @@ void storm_scene_undo_snapshot(struct storm *s)
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end; run_with_clients(s, 2 * MS))
         if (find_replica(m, region, &info) && info.first > last + 1)
             break;
-    if (s->seed % 20 == 2 && storm_chance(s, 500000)) { /* by the seed, like `draw.singles` */
+    if (s->seed % 20 == 2 && storm_chance(s, 50 * PERCENT)) { /* by the seed, like `draw.singles` */
         restart_hibernating_leader(s, region, m);
         return;
     }
-    if (storm_chance(s, 500000))
+    if (storm_chance(s, 50 * PERCENT))
         merge_without_a_member(s, region, m);
     else
-        for (uint64_t n = storm_chance(s, 900000) ? 2 : 1; n > 0 && region != 0; n--)
+        for (uint64_t n = storm_chance(s, 90 * PERCENT) ? 2 : 1; n > 0 && region != 0; n--)
             region = merge_into_left(s, region, m, /* unaware */ NULL);
     run_with_clients(s, storm_random_scaled(s, MS, 500 * MS));
     restart(s, m);
@@ -679,7 +680,7 @@ void storm_scene_play_some(struct storm *s)
         overlap_merges, replace_leader, /* again, because it has many variants */
     };
     for (size_t i = 0; i < sizeof scenes / sizeof *scenes; i++) {
-        if (storm_chance(s, 500000))
+        if (storm_chance(s, 50 * PERCENT))
             continue;
         s->calm = false;
         storm_leaders_find(s);
@@ -694,7 +695,7 @@ void storm_scene(struct storm *s)
     storm_leaders_find(s);
     if (s->leader_count == 0)
         return;
-    if (s->draw.damaged_store != 0 && storm_chance(s, 700000)) {
+    if (s->draw.damaged_store != 0 && storm_chance(s, 70 * PERCENT)) {
         storm_scene_undo_snapshot(s);
         return;
     }

@@ -12,8 +12,9 @@
 #include "sim_storm/storm.h"
 #include "sim_world/world.h"
 
-#define MS     UINT64_C(1000000) /* in nanoseconds, like all times here */
-#define SECOND UINT64_C(1000000000)
+#define MS      UINT64_C(1000000) /* in nanoseconds, like all times here */
+#define SECOND  UINT64_C(1000000000)
+#define PERCENT 10000 /* chances are given in parts per million (ppm) */
 
 enum {
     STORM_FIRST_STORES = 3, /* stores with a replica of the first region at the start */

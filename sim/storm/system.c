@@ -93,9 +93,9 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
     batch.commit_ts = region_hlc(w->machine->regions);
     /* Sometimes commits up to an hour after the last batch, so that old versions of rows expire and are deleted. The
      * milliseconds of a stamp begin at bit 16. */
-    if (storm_chance(s, 300000))
+    if (storm_chance(s, 30 * PERCENT))
         batch.commit_ts = last_ts + (storm_random(s, 0, 3600 * 1000) << 16);
-    w->raises_count = storm_chance(s, 500000);
+    w->raises_count = storm_chance(s, 50 * PERCENT);
     if (w->raises_count) {
         store_u64(count, read_count(w->machine, last_ts) + 1);
         mutations[batch.count++] =
@@ -105,7 +105,7 @@ static void make_batch(struct storm *s, struct storm_system_write *w)
         struct mvcc_mutation *m = &mutations[batch.count++];
         snprintf(keys[i - 1], sizeof keys[0], "row%02u", (unsigned)storm_random(s, 0, ROWS - 1));
         *m = (struct mvcc_mutation){ .key = BYTES(keys[i - 1]) };
-        m->remove = storm_chance(s, 300000);
+        m->remove = storm_chance(s, 30 * PERCENT);
         if (!m->remove)
             m->value = bytes_from(filler, storm_random(s, 0, sizeof filler));
     }

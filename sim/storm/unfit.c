@@ -48,9 +48,9 @@ static void change_regions_for(struct storm *s, uint64_t ns)
 
 void storm_unfit_begin(struct storm *s)
 {
-    unsigned count = s->draw.stores == 5 && storm_chance(s, 800000) ? 2 : 1;
+    unsigned count = s->draw.stores == 5 && storm_chance(s, 80 * PERCENT) ? 2 : 1;
     uint64_t first = storm_random(s, 0, s->draw.stores - 1);
-    bool hangs = storm_chance(s, 400000);
+    bool hangs = storm_chance(s, 40 * PERCENT);
     s->calm = false;
     s->draw.scene_every_ns = 0; /* scenes have faults of their own */
     /* A store that has just started cannot notice a jump of its clock. It must first compare it with other clocks. */
@@ -63,7 +63,7 @@ void storm_unfit_begin(struct storm *s)
         s->result->counts.unfit_stores++;
     }
     change_regions_for(s, storm_random_scaled(s, 10 * MS, 3 * SECOND));
-    if (storm_chance(s, 700000))
+    if (storm_chance(s, 70 * PERCENT))
         storm_scene_leave_fenced_region(s, &s->machines[first]);
     s->calm = true;
     storm_machines_update(s);
@@ -76,7 +76,7 @@ void storm_unfit_end(struct storm *s)
         if (m->unfit == STORM_CLOCK_AHEAD)
             storm_clock_set(m, /* error_ns */ 0, /* ns */ 0);
         /* mostly an administrator kills the node; otherwise its engine continues after HANGS_NS */
-        if (m->unfit == STORM_ENGINE_HANGS && storm_chance(s, 800000))
+        if (m->unfit == STORM_ENGINE_HANGS && storm_chance(s, 80 * PERCENT))
             storm_machine_crash(m, SIM_CRASH_KILL);
         m->unfit = STORM_FIT;
     }

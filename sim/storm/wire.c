@@ -190,7 +190,7 @@ void storm_wire_up(struct storm_machine *m)
         one->held = false;
         /* some senders connect again at once, others after up to 2 s */
         uint64_t reconnect_max_ns =
-            storm_chance(s, 500000) ? 2 * s->draw.wire.delay_max_ns : 2 * SECOND;
+            storm_chance(s, 50 * PERCENT) ? 2 * s->draw.wire.delay_max_ns : 2 * SECOND;
         env_timer_start(m->env, &one->timer, storm_random(s, 0, reconnect_max_ns));
     }
 }

@@ -516,21 +516,24 @@ static err_t make_renewed_certificate(struct node_enroll *x, const struct net_ca
     return rc;
 }
 
-/* Called when this store has proved that it leads region 1, or cannot prove it. A revocation by name does not cover
- * certificates that are made later, so a revoked node must not get a new one. Therefore only the PD leader renews
- * certificates, and only after it has applied the latest revocations to its connections. A revoked node is then
- * disconnected, and gets no response. */
-static void leadership_proof_done(struct region_barrier *b)
+/* Answers a request to renew a certificate, after this store has checked that it still leads region 1.
+ *
+ * Revoking a name invalidates only the certificates that were issued so far, so a renewal would undo it. Therefore only
+ * the PD leader renews, and only if its connections enforce the latest revocations: these disconnect a revoked node. */
+static void answer_renewal(struct region_barrier *b)
 {
     struct renewing *r = container_of(b, struct renewing, barrier);
     struct node *n = r->owner->node;
     struct buf answer = { 0 };
     struct err e = { 0 };
-    err_t rc = b->rc != ERR_OK || !pd_is_leader(n->pd)
-                   ? err_set(&e, ERR_NOT_LEADER, "another store is the PD leader")
-               : node_pd_client_metadata(n->pd_client)->revoked.version != pd_revoked_version(n->pd)
-                   ? err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed")
-                   : make_renewed_certificate(r->owner, r->call.net, &answer, &e);
+    uint64_t enforced_version = node_pd_client_metadata(n->pd_client)->revoked.version;
+    err_t rc;
+    if (b->rc != ERR_OK || !pd_is_leader(n->pd))
+        rc = err_set(&e, ERR_NOT_LEADER, "this store is not the PD leader, or cannot confirm it");
+    else if (enforced_version != pd_revoked_version(n->pd))
+        rc = err_set(&e, ERR_SERVER_IS_BUSY, "the revoked certificates have just changed");
+    else
+        rc = make_renewed_certificate(r->owner, r->call.net, &answer, &e);
     if (rc == ERR_OK)
         node_pd_reply(&r->call, &answer);
     else
@@ -556,7 +559,7 @@ static void handle_renew(void *user, struct net_call *net)
     }
     r->barrier = (struct region_barrier){ .region_id = REGION_SYSTEM,
                                           .deadline = env_now(x->node->env) + TIMEOUT_NS,
-                                          .done = leadership_proof_done };
+                                          .done = answer_renewal };
     x->running++;
     region_barrier(x->node->regions, &r->barrier);
 }
