@@ -12,18 +12,20 @@
 
 struct ranges {
     struct storm_machine *machine;
-    struct region_info last; /* the region that was checked last, if `has_last` */
+    struct region_info last; /* the last region that was not fenced, if `has_last` */
     bool has_last;
 };
 
 /* Called for each region of a store, in the order of their ranges: checks that the region does not overlap with the one
- * before. Only a region that is being merged may lie within the range of its neighbour. */
+ * before. Skips fenced regions: while such a region is being merged, its neighbour may already have its keys. */
 static void check_overlap(void *user, const struct region_info *info)
 {
     struct ranges *r = user;
+    if (info->fenced)
+        return;
     bool overlap =
         r->has_last && (r->last.end_unbounded || bytes_compare(r->last.end, info->start) > 0);
-    if (overlap && !info->fenced && !r->last.fenced)
+    if (overlap)
         storm_fail(r->machine->storm, "store %u: regions %llu and %llu have keys in common",
                    (unsigned)r->machine->id, (unsigned long long)r->last.id,
                    (unsigned long long)info->id);
