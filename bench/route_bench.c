@@ -36,7 +36,7 @@ struct bench {
     char (*keys)[KEY_SIZE + 1];
     _Atomic bool done;           /* all readers have ended */
     _Atomic uint64_t reading_ns; /* CPU time of all readers */
-    uint64_t swaps;              /* how often the writer has replaced the table */
+    uint64_t swaps;              /* how many times the writer has replaced the table */
 };
 
 static void check_ok(err_t rc, const struct err *e)

@@ -31,7 +31,7 @@ enum {
     READ_MS = 20000,  /* time limit of a request for rows */
     /* after this long without a request to a store, keep_alive() sends it one */
     KEEP_ALIVE_MS = 30000,
-    ATTEMPTS = 5, /* how often the command tries to write the file */
+    ATTEMPTS = 5, /* how many times the command tries to write the file */
     STORES_MAX = 1024,
 };
 

@@ -9,7 +9,7 @@ enum { RECOVER_LOST_MAX = 4096 };
 struct recover_store {
     uint64_t id;
     char address[128];
-    double starts;  /* how often the store has started */
+    double starts;  /* how many times the store has started */
     struct cli cli; /* the connection to its node; `db` NULL: not connected */
 };
 struct recover_stores {

@@ -44,7 +44,7 @@ enum {
     CLIENT_MANY_CONNECT_MS = 1500,
     /* after this much silence, a server that owes a response gets a ping */
     CLIENT_SILENT_MS = 2000,
-    CLIENT_REDIRECTS_MAX = 3, /* how often a refused request is sent again without a pause */
+    CLIENT_REDIRECTS_MAX = 3, /* how many times a refused request is sent again without a pause */
     /* range of the backoff (client_op_pause()) while a region has no leader, or servers disagree about the leader */
     CLIENT_ROUTE_LEAST_MS = 20,
     CLIENT_ROUTE_MOST_MS = 200,

@@ -237,7 +237,7 @@ static int put(struct flotilla *db)
 }
 
 /* Sends a put to a server whose first connection has the script `first` and the second one `then`.
- * Checks the result, and returns how often the server received the put. */
+ * Checks the result, and returns how many times the server received the put. */
 static unsigned put_to(fake_script *first, fake_script *then, struct log *log, int want)
 {
     struct fake s = { .scripts = { first, then }, .user = log };

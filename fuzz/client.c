@@ -126,7 +126,7 @@ static void check_result(void *user, const struct flotilla_result *r)
         sum = (uint8_t)(sum + ((const uint8_t *)r->value.data)[i]);
 }
 
-/* Opens a client and submits one operation of each kind. end_counts[i] counts how often operation i has ended. */
+/* Opens a client and submits one operation of each kind. end_counts[i] counts how many times operation i has ended. */
 static struct flotilla *submit_all(unsigned end_counts[OPS], struct flotilla_batch *batch)
 {
     char endpoint[120];

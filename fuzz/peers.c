@@ -135,7 +135,7 @@ static void test_call_done(struct net_peer_call *call, err_t rc, struct bytes bo
         __asm__ volatile("" ::"r"(body.data[i]));
 }
 
-/* Counts how often the store under test reports that it has lost the connection to the fake store. */
+/* Counts how many times the store under test reports that it has lost the connection to the fake store. */
 static void unreachable(void *user, uint64_t store)
 {
     FUZZ_CHECK(store == STORE);

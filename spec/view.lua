@@ -50,7 +50,8 @@ local function has_quorum(region, by_id)
     if not peer.learner then voters = voters + 1 end
     if not peer.learner and (peer.alive or peer.leader) then alive = alive + 1 end
   end
-  return leader ~= nil and leader.last_heartbeat_ms < 10000 and (voters == 0 or alive * 2 > voters)
+  local leader_is_up = leader ~= nil and leader.last_heartbeat_ms < 10000 -- the age of the heartbeat
+  return leader_is_up and (voters == 0 or alive * 2 > voters)
 end
 
 -- Returns true if two voters are on stores with the same value of this label. Stores in `lost` do not count.

@@ -187,8 +187,7 @@ uint64_t process_memory(const struct process *p)
     snprintf(path, sizeof path, "/proc/%d/statm", (int)p->pid);
     FILE *f = fopen(path, "r");
     if (f == NULL || fscanf(f, "%lu %lu", &size, &resident) != 2)
-        resident = 0;
-    if (f != NULL)
-        fclose(f);
+        abort(); /* a result of 0 would pass every test of a limit */
+    fclose(f);
     return (uint64_t)resident * (uint64_t)sysconf(_SC_PAGESIZE);
 }

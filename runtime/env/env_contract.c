@@ -233,9 +233,9 @@ struct turns {
     int len;      /* of `log` */
     /* the remaining fields are for the hook post_again() */
     struct env_job job;
-    int events,      /* how often the loop has called job.done */
+    int events,      /* how many times the loop has called job.done */
         seen_events, /* `events` at the last run of the hook */
-        turns;       /* how often the hook has run */
+        turns;       /* how many times the hook has run */
     bool over;       /* the hook has stopped posting */
 };
 

@@ -13,8 +13,8 @@ struct side {
     size_t room_len;    /* how much of `room` is offered for a read; 0: all */
     bool echo, keep;    /* `echo`: write received bytes back; `keep`: keep them in `in` */
     size_t received;
-    int ends,           /* how often `read` has reported the end of the stream */
-        closed;         /* how often `closed` was called */
+    int ends,           /* how many times `read` has reported the end of the stream */
+        closed;         /* how many times `closed` was called */
     err_t end_rc;       /* the error that `read` got at the end of the stream */
     bool close_at_end,  /* side_read() closes the stream when it reads the end */
         close_in_read;  /* side_read() closes the stream after the first bytes */

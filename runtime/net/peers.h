@@ -174,8 +174,8 @@ struct net_peer_status {
     uint64_t message_bytes;
     uint64_t sent, sent_bytes; /* messages that the kernel has accepted */
     uint64_t dropped;          /* messages that were dropped */
-    uint64_t connected;        /* how often the state became READY */
-    uint64_t failures;         /* how often a connection or an attempt has failed */
+    uint64_t connected;        /* how many times the state became READY */
+    uint64_t failures;         /* how many times a connection or an attempt has failed */
     const char *why;           /* reason of the last failure; "": there was none */
 };
 /* Returns false if the store is unknown. */

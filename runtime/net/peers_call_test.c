@@ -199,7 +199,7 @@ TEST(peers_end_calls_that_a_stopping_store_will_not_do)
 /* A call whose `done` starts it again until `left` is 0, and then may remove the store. */
 struct repeated_call {
     struct net_peer_call call;
-    unsigned left; /* how often `done` will still be called */
+    unsigned left; /* how many times `done` will still be called */
     bool removes;
 };
 

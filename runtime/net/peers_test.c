@@ -61,8 +61,8 @@ TEST(peers_unreachable_is_called_once_until_a_message_is_sent)
     }
     CHECK_EQ(a->unreachable[2], 1);
     struct net_peer_status s = status_of(a, 2);
-    CHECK(s.failures >= 12 &&
-          s.failures <= 40); /* failed attempts in 40 s, with pauses of up to 3 s */
+    /* failed attempts in 40 s, with pauses of up to 3 s */
+    CHECK(s.failures >= 12 && s.failures <= 40);
     CHECK_EQ(s.dropped, 400);
     CHECK_CONTAINS(s.why, "could not connect");
     /* the store starts, and gets messages */

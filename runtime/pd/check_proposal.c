@@ -161,7 +161,7 @@ static unsigned count_stores(const struct pd_view *view, uint64_t down_ms)
     for (size_t i = 0; i < view->store_count; i++) {
         const struct pd_store_view *s = &view->stores[i];
         bool leaves = strcmp(s->state, "draining") == 0 || strcmp(s->state, "removed") == 0;
-        count += !leaves && strcmp(s->state, "gateway") != 0 && s->last_heartbeat_ms < down_ms;
+        count += !leaves && strcmp(s->state, "gateway") != 0 && s->heartbeat_age_ms < down_ms;
     }
     return count;
 }

@@ -193,13 +193,13 @@ TEST(check_keeps_as_many_replicas_as_there_are_stores)
     struct pd_region_view r = fresh_region();
     /* Stores 3 to 6 have been silent for `down_ms`. Only two stores count, so two replicas are enough. */
     for (int i = 2; i < 6; i++)
-        stores[i].last_heartbeat_ms = config.down_ms;
+        stores[i].heartbeat_age_ms = config.down_ms;
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_OK, "");
-    stores[2].last_heartbeat_ms = config.down_ms - 1; /* store 3 counts too */
+    stores[2].heartbeat_age_ms = config.down_ms - 1; /* store 3 counts too */
     expect(&r, proposal(PD_MOVE, 3, NO_STORE), ERR_FAILED_PRECONDITION,
            "2 replicas would be left, 3");
     for (int i = 2; i < 6; i++)
-        stores[i].last_heartbeat_ms = 0;
+        stores[i].heartbeat_age_ms = 0;
 }
 
 TEST(check_d77_repairs_have_their_own_limit)

@@ -4,7 +4,7 @@
 
 /* A policy that gives the same answer to every view. */
 struct fixed_policy {
-    unsigned asked; /* how often */
+    unsigned asked; /* how many times */
     uint64_t last_id;
     struct pd_plan answer;
 };

@@ -81,8 +81,8 @@ struct pd_store_view {
      * it has sent and received */
     size_t replica_count;
     uint64_t snapshots;
-    uint64_t starts;            /* start counter of its data directory */
-    uint64_t last_heartbeat_ms; /* age of its last heartbeat */
+    uint64_t starts;           /* start counter of its data directory */
+    uint64_t heartbeat_age_ms; /* in Lua: last_heartbeat_ms */
     /* How many replicas the directives add to the store and take away from it. Policies count them as moved already. */
     uint32_t incoming, outgoing;
     double reads_per_s, writes_per_s;

@@ -37,7 +37,7 @@ static const char *replace_reason(const struct pd_store_view *s, uint64_t down_m
         return "unknown";
     if (strcmp(s->state, "removed") == 0 || strcmp(s->state, "draining") == 0)
         return s->state;
-    return s->last_heartbeat_ms >= down_ms ? "without a heartbeat for too long" : NULL;
+    return s->heartbeat_age_ms >= down_ms ? "without a heartbeat for too long" : NULL;
 }
 
 /* Returns how similar the locations of two stores are. The first label weighs most ("zone" before "host"). */

@@ -202,7 +202,7 @@ static struct model *model_new(size_t stores, size_t regions, size_t replicas)
 static void lose_store(struct model *m, uint64_t store)
 {
     store_of(m, store)->state = "down";
-    store_of(m, store)->last_heartbeat_ms = 2000;
+    store_of(m, store)->heartbeat_age_ms = 2000;
 }
 
 /* Checks that every region has `n` live voters, and neither a learner nor a directive. `except`: a store that must have
@@ -225,7 +225,7 @@ TEST(repair_a_healthy_cluster_is_left_alone)
     CHECK_EQ(m->carried_out, 0);
     lose_store(m, 2);
     /* the store has been down for a short time, and may come back */
-    store_of(m, 2)->last_heartbeat_ms = 500;
+    store_of(m, 2)->heartbeat_age_ms = 500;
     settle(m);
     CHECK_EQ(m->carried_out, 0);
     free(m);
@@ -393,7 +393,7 @@ TEST(repair_settles_whatever_happens_to_stores)
             for (size_t i = 0; i < m->store_count; i++)
                 up += strcmp(m->stores[i].state, "up") == 0;
             if (strcmp(s->state, "up") != 0)
-                s->state = "up", s->last_heartbeat_ms = 0;
+                s->state = "up", s->heartbeat_age_ms = 0;
             else if (up > 3 && prng_chance(&p, 1, 2))
                 lose_store(m, id);
             else if (up > 3)
@@ -401,7 +401,7 @@ TEST(repair_settles_whatever_happens_to_stores)
             settle(m);
         }
         for (size_t i = 0; i < m->store_count; i++)
-            m->stores[i].state = "up", m->stores[i].last_heartbeat_ms = 0;
+            m->stores[i].state = "up", m->stores[i].heartbeat_age_ms = 0;
         settle(m);
         check_replicas(m, 3, /* except */ 0);
         free(m);

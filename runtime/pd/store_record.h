@@ -23,7 +23,7 @@ enum pd_desired_state {
 struct pd_store {
     uint64_t id;
     uint64_t incarnation; /* of its data directory; 0: the store has sent no heartbeat yet */
-    /* how often the store was started, and the id of its last start (storage/start_history.h); 0: not known */
+    /* how many times the store was started, and the id of its last start (storage/start_history.h); 0: not known */
     uint64_t starts, start_id;
     enum pd_desired_state desired_state;
     bool gateway; /* a node without data: it has no row, and is forgotten when its heartbeats end */

@@ -231,7 +231,7 @@ struct pd_store_view pd_stores_view(const struct pd_store_status *s, uint64_t no
         .replica_count = s->replicas,
         .starts = s->store.starts,
         .snapshots = s->snapshots,
-        .last_heartbeat_ms = pd_stores_silence_ms(s, now),
+        .heartbeat_age_ms = pd_stores_silence_ms(s, now),
         .reads_per_s = s->reads_per_s,
         .writes_per_s = s->writes_per_s,
         .version = s->version,

@@ -82,7 +82,7 @@ TEST(stores_state_shows_desired_state_and_liveness)
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "suspect");
     CHECK_STR(pd_stores_view(s, 12 * SECOND).state, "down");
     s->suspect = false;
-    CHECK_EQ(pd_stores_view(s, 12 * SECOND).last_heartbeat_ms, 11000);
+    CHECK_EQ(pd_stores_view(s, 12 * SECOND).heartbeat_age_ms, 11000);
     /* a desired state shows once its row is saved */
     CHECK_OK(pd_stores_set_desired_state(&t, 5, PD_STORE_DRAINING, &e), e);
     CHECK_STR(pd_stores_view(s, 5 * SECOND).state, "up"); /* the desired state is not saved yet */

@@ -37,8 +37,8 @@ struct pd_system {
     /* Returns the version of the list of namespaces. `known`: the version that the receiver has. If the two differ,
      * appends every namespace (pd.Namespace) to `out` as field `number`. */
     uint64_t (*namespaces)(void *self, uint64_t known, uint32_t number, struct buf *out);
-    /* Returns how often region 1 was recovered after the loss of its majority (region/lost_majority.h). This function
-     * pointer may be NULL, which counts as 0 recoveries. */
+    /* Returns how many times region 1 was recovered after the loss of its majority (region/lost_majority.h). This
+     * function pointer may be NULL, which counts as 0 recoveries. */
     uint64_t (*recoveries)(void *self);
     void *self;
 };

@@ -60,7 +60,7 @@ void pd_tso_get(struct pd_tso *t, struct pd_tso_request *q);
 struct pd_tso_stats {
     uint64_t requests, stamps; /* `stamps`: timestamps given */
     uint64_t windows;          /* saved by this store */
-    uint64_t waits;            /* how often requests had to wait for the clock */
+    uint64_t waits;            /* how many times requests had to wait for the clock */
     uint64_t waiting;          /* requests that are not answered yet */
     uint64_t last;             /* the newest timestamp given; 0: none since this node started */
     uint64_t window_end_ms;    /* end of the last window that this store has saved */

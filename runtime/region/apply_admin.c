@@ -36,7 +36,8 @@ bool region_admin_is_entry(const struct raft_ent *ent)
 static bool right_is_known_lost(const struct region_store *rs, const struct region_merge *m)
 {
     const struct region_tombstone *t = map_get_u64(&rs->tombstones, m->right);
-    return region_uninit_is_lost(rs, m->right) || (t != NULL && t->version > m->right_version);
+    return region_uninit_has_lost_rows(rs, m->right) ||
+           (t != NULL && t->version > m->right_version);
 }
 
 /* Called when a merge cannot be applied because its right region is not on this store. During startup, or while a

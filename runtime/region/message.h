@@ -86,7 +86,7 @@ struct region_store_status {
     uint64_t certain_hlc;
     /* the sender compares its clock with the receiver's, although they share no region: it needs a batch in return */
     bool asks_time;
-    uint64_t starts; /* how often the sender was started */
+    uint64_t starts; /* how many times the sender was started */
 };
 /* Ends a batch with the status. Even a full batch has room for it. After ERR_NOMEM the batch can be sent without a
  * status. */

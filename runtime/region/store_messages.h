@@ -14,7 +14,8 @@ struct region_link {
     struct buf out; /* messages of this turn: one batch */
     /* rs->ticks when the last batch was sent to the other store, and when its last batch arrived */
     uint64_t sent, received;
-    uint64_t starts;   /* how often the other store was started, as its last batch has reported */
+    uint64_t
+        starts; /* how many times the other store was started, as its last batch has reported */
     bool has_received; /* a batch from the other store has arrived since this store started */
     /* both stores have replicas of the same region (region_heartbeat_find_stores()) */
     bool shared;

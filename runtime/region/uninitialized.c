@@ -100,10 +100,10 @@ bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t 
     return u != NULL && index < u->logged.base;
 }
 
-bool region_uninit_is_lost(const struct region_store *rs, uint64_t region)
+bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region)
 {
     const struct region_uninit *u = map_get_u64(&rs->uninit, region);
-    return u != NULL && u->logged.last > 0;
+    return u != NULL && u->logged.last > 0; /* only a replica that once had rows has a log */
 }
 
 /* ---- Voting ------------------------------------------------------------------------------- */

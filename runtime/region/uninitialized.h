@@ -28,7 +28,7 @@ void region_uninit_vote(struct region_store *rs, uint64_t store, const struct re
 bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t region,
                                         raft_index index);
 /* Returns true if the region had a replica here whose rows are lost. */
-bool region_uninit_is_lost(const struct region_store *rs, uint64_t region);
+bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region);
 /* Returns true if the log has entries of an uninitialized replica of this region (0: of any region). */
 bool region_uninit_has_log(const struct region_store *rs, uint64_t region);
 void region_uninit_close(struct region_store *rs);

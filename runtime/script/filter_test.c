@@ -26,7 +26,7 @@ static void make_store(struct cluster *c, struct prng *prng, size_t i)
                                            .state = states[prng_below(prng, 4)],
                                            .labels = &c->labels[i],
                                            .label_count = prng_below(prng, 4) > 0,
-                                           .last_heartbeat_ms = prng_below(prng, 3) * 9000 };
+                                           .heartbeat_age_ms = prng_below(prng, 3) * 9000 };
 }
 
 /* Makes a region with random peers on different stores. One peer may be on store 8, which the view does not have. */

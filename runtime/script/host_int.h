@@ -69,7 +69,7 @@ struct script_host {
     uint64_t first_change;
     /* pause before the next attempt if the last reload has exceeded its deadline; else 0 */
     uint32_t retry_ms;
-    /* `generation`: number of the active bundle, from 1. `failures`: how often scripts could not be loaded. */
+    /* `generation`: number of the active bundle, from 1. `failures`: how many times scripts could not be loaded. */
     uint64_t generation, reloads, failures, loaded_at_ms;
     char last_error[512];
     struct script_stats stats;

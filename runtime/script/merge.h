@@ -4,7 +4,7 @@
  *   return { merge = function(a, b) ... end, examples = { 'value', ... } } the same, with values for the check
  *
  * A function runs in a sandbox with limits. It cannot set global variables, and gets the same random numbers in every
- * call. The result must not depend on the order in which values arrive, or on how often one arrives.
+ * call. The result must not depend on the order in which values arrive, or on how many times one arrives.
  * script_merge_check() tests that. */
 #pragma once
 

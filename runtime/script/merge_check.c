@@ -295,7 +295,7 @@ static void fill_pool(struct check *c)
 struct counterexample {
     const struct law *law;
     struct buf values[3];
-    unsigned calls_left; /* how often try_value() may still be called for it */
+    unsigned calls_left; /* how many times try_value() may still be called for it */
 };
 
 static void borrow_values(const struct counterexample *x, struct bytes ret[3])

@@ -12,7 +12,7 @@
 static const struct pd_label east[] = LABELS("east", "e1"), west[] = LABELS("west", "w1"),
                              west_too[] = LABELS("west", "w2"), south[] = LABELS("south", "s1");
 
-/* Returns a store. `last_heartbeat_ms` is the time since its last heartbeat: a day if the store is down. */
+/* Returns a store. Its last heartbeat is a day old if the store is down. */
 static struct pd_store_view store(uint64_t id, const char *state, const struct pd_label *labels)
 {
     return (struct pd_store_view){ .id = id,
@@ -24,7 +24,7 @@ static struct pd_store_view store(uint64_t id, const char *state, const struct p
                                    .leader_count = 1,
                                    .labels = labels,
                                    .label_count = 2,
-                                   .last_heartbeat_ms =
+                                   .heartbeat_age_ms =
                                        strcmp(state, "down") == 0 ? 86400000 : 500 };
 }
 

@@ -96,8 +96,8 @@ MUST_USE err_t script_check_file(struct env *env, const char *path, struct buf *
 struct script_bundle_info {
     char digest[65];    /* BLAKE2b-256 of the bundle, hex */
     const char *source; /* "embedded" or the directory */
-    /* `generation`: number of the active bundle, from 1; `reloads`: how often a new bundle has replaced the active one;
-     * `failures`: how often one was refused */
+    /* `generation`: number of the active bundle, from 1; `reloads`: how many times a new bundle has replaced the active
+     * one; `failures`: how many times one was refused */
     uint64_t generation, reloads, failures, loaded_at_ms;
     char last_error[512]; /* of the last reload; "": it succeeded */
     size_t policy_count;

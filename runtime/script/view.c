@@ -286,7 +286,7 @@ static void add_region(struct view *view, const struct pd_region_view *r,
         r->leader_store != 0 ? script_view_find_store(view, r->leader_store) : SCRIPT_VIEW_NONE;
     if (leader != SCRIPT_VIEW_NONE) {
         summary->quorum = (voters == 0 || 2 * alive_voters > voters) &&
-                          view->pd.stores[leader].last_heartbeat_ms < PD_DOWN_MS;
+                          view->pd.stores[leader].heartbeat_age_ms < PD_DOWN_MS;
         view->expected[leader].leaders++;
         view->expected[leader].ops_per_s += summary->ops_per_s;
     }

@@ -227,7 +227,7 @@ static const struct field store_fields[] = {
     { "regions", COUNT, AT(region_count) },
     { "leaders", COUNT, AT(leader_count) },
     { "labels", COMPUTED, 0, push_labels },
-    { "last_heartbeat_ms", COUNT, AT(last_heartbeat_ms) },
+    { "last_heartbeat_ms", COUNT, AT(heartbeat_age_ms) },
     { "incoming", COUNT32, AT(incoming) },
     { "outgoing", COUNT32, AT(outgoing) },
     { "reads_per_s", RATE, AT(reads_per_s) },
@@ -235,7 +235,7 @@ static const struct field store_fields[] = {
     { "uncertainty_ms", COUNT, AT(uncertainty_ms) },
     { "expected", COMPUTED, 0, push_expected },
     /* aliases: names of these fields up to version 0.1 */
-    { "heard_ms", COUNT, AT(last_heartbeat_ms) },
+    { "heard_ms", COUNT, AT(heartbeat_age_ms) },
     { "coming", COUNT32, AT(incoming) },
     { "going", COUNT32, AT(outgoing) },
 };

@@ -44,7 +44,7 @@ MUST_USE err_t progress_advance(struct progress *progress, uint64_t number,
 /* Any thread. */
 void progress_applied(struct progress *progress, uint64_t id, struct layout_apply_state *ret);
 raft_index progress_durable(struct progress *progress, uint64_t id);
-/* Returns how often a durable index has changed, counted over all regions. */
+/* Returns how many times a durable index has changed, counted over all regions. */
 uint64_t progress_durable_changes(struct progress *progress);
 /* Reads the durable indexes of at most `max` regions from the engine, but only those that may have changed. One thread
  * at a time. If a shortage prevents a read, the next call repeats it. */

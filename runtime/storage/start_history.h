@@ -25,7 +25,7 @@ enum {
 };
 
 struct storage_starts {
-    /* how often the store was started; 0: not known, because the sender runs an older program */
+    /* how many times the store was started; 0: not known, because the sender runs an older program */
     uint64_t count;
     struct storage_start {
         uint64_t id;        /* random, not 0 */

@@ -176,8 +176,8 @@ struct storage_stats {
     uint64_t batches, syncs, commands, wal_bytes, user_bytes;
     uint64_t regions; /* regions that have records in the log */
     uint64_t segments, spare_segments;
-    /* how often storage_durable_index() has changed, summed over all regions; after a change, a region can release more
-     * of its log entries for deletion */
+    /* how many times storage_durable_index() has changed, summed over all regions; after a change, a region can release
+     * more of its log entries for deletion */
     uint64_t durable_changes;
     uint64_t replayed; /* entries that storage_open() has applied again; 0 if Raft is used */
     struct engine_stats engine;

@@ -778,9 +778,9 @@ static err_t find_snapshot(void *user, const struct storage_region_state *group,
     return ERR_OK;
 }
 
-/* A replica has lost its rows, and the installation of a new snapshot at index 6 waits for disk space. One record of
- * the log has the entries 2 to 11, of which 7 to 11 are still needed. When the store copies these to the end of the
- * log, it must also copy the record of the snapshot. */
+/* A replica has lost its rows, and the installation of a new snapshot at index 6 waits for disk space. One WAL record
+ * holds the Raft entries 2 to 11, of which 7 to 11 are still needed. When the store rewrites these at the end of the
+ * WAL, to free the old segment, it must rewrite the record of the snapshot too. */
 TEST(entries_after_a_waiting_snapshot_are_rewritten)
 {
     struct fixture fixture = fixture_ready(17);

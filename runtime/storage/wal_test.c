@@ -22,7 +22,7 @@ struct model {
     } batches[BATCHES_MAX + 1];
     uint64_t synced, written; /* numbers of the last synced and the last written batch */
     uint64_t first, last; /* numbers of the first and the last batch that the replay has found */
-    uint64_t rotations;   /* how often a write has begun a new segment */
+    uint64_t rotations;   /* how many times a write has begun a new segment */
 };
 
 /* Sets the lowest bit of the checksum, because 0 means "no such batch" in the model. */

@@ -54,7 +54,7 @@ struct world_stats {
     uint64_t late_log2[WORLD_HISTOGRAM];
     uint64_t streams;  /* currently open */
     uint64_t accepted; /* number of accepted connections */
-    /* how often accepting has paused for 100 ms, because too few file descriptors were free (see listen.c) */
+    /* how many times accepting has paused for 100 ms, because too few file descriptors were free (see listen.c) */
     uint64_t accept_pauses;
 };
 void world_stats(struct world *world, struct world_stats *ret);

@@ -324,7 +324,7 @@ TEST(unix_socket_without_descriptors_is_not_in_use)
 
 struct signals {
     struct env *env;
-    int got[2]; /* how often SIGUSR1 and SIGUSR2 have arrived */
+    int got[2]; /* how many times SIGUSR1 and SIGUSR2 have arrived */
 };
 
 static void on_signal(void *user, int signum)

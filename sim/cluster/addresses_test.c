@@ -39,7 +39,7 @@ static bool is_known(struct sim_cluster *c, unsigned i)
             continue;
         for (size_t s = 0; s < view.store_count; s++)
             if (strcmp(view.stores[s].address, sim_cluster_address(c, i)) == 0 &&
-                view.stores[s].last_heartbeat_ms < 3000)
+                view.stores[s].heartbeat_age_ms < 3000)
                 return true;
     }
     return false;

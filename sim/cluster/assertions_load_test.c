@@ -27,8 +27,8 @@ struct load {
     struct sim_cluster *c;
     struct prng prng;
     unsigned sent; /* number of assertions that were submitted */
-    /* Counts of events. `searches`: searches that all shards have answered. `duplicates`: how often a response said
-     * that an assertion was already stored. */
+    /* Counts of events. `searches`: searches that all shards have answered. `duplicates`: how many times a response
+     * said that an assertion was already stored. */
     unsigned splits, moves, searches, duplicates;
     struct submission *submissions;
     uint64_t stamps[ASSERTIONS]; /* 0: the assertion is not acknowledged */

@@ -89,7 +89,7 @@ struct sim_client_op {
     uint64_t first;   /* TSO: the first timestamp */
     /* stamp in the response: a write's own stamp; for a read, at least the greatest stamp of its rows; 0: none */
     uint64_t hlc;
-    unsigned attempts, endpoint; /* how often it was sent, and the last server */
+    unsigned attempts, endpoint; /* how many times it was sent, and the last server */
 
     /* ---- private to the client ---- */
     struct sim_client *client;

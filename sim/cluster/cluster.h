@@ -34,7 +34,7 @@ struct sim_cluster_config {
 struct sim_cluster_counts {
     /* `exits_`: nodes that ended by themselves; `refused_starts`: starts that failed */
     uint64_t starts, crashes, exits_clean, exits_failed, refused_starts;
-    /* how often the cluster refused a node that ran on an older copy of its disk (sim_cluster_restore_disk) */
+    /* how many times the cluster refused a node that ran on an older copy of its disk (sim_cluster_restore_disk) */
     uint64_t refused_disk_copies;
 };
 

@@ -35,7 +35,7 @@ void nemesis_step(struct nemesis *n);
 void nemesis_heal(struct nemesis *n);
 /* Returns the number of attacks so far, skipped ones included. */
 unsigned nemesis_attacks(const struct nemesis *n);
-/* Returns how often each kind took effect. For kinds that cause faults of a disk, this is the number of these
+/* Returns how many times each kind took effect. For kinds that cause faults of a disk, this is the number of these
  * faults. */
 void nemesis_counts(const struct nemesis *n, uint64_t ret[NEMESIS_KINDS]);
 /* Returns the swarm as a bit set: all kinds that the seed has drawn, even if plan->allowed lacks them, and the

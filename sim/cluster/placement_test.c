@@ -287,7 +287,7 @@ TEST(placement_store_without_addresses_is_contacted_by_the_pd_leader)
     struct pd_view view;
     CHECK_OK(pd_get_view(pd_leader(c), &view, &e), e);
     CHECK_EQ(view.stores[0].id, 1);
-    CHECK(view.stores[0].last_heartbeat_ms < 3000);
+    CHECK(view.stores[0].heartbeat_age_ms < 3000);
     read_all(c, "first");
     sim_cluster_free(c);
 }

@@ -32,7 +32,7 @@ struct run_result {
     uint64_t hash, events;        /* hash over all events, and their number */
     struct workload_counts ops;
     struct sim_cluster_counts nodes;
-    uint64_t faults[NEMESIS_KINDS]; /* how often each kind of attack took effect */
+    uint64_t faults[NEMESIS_KINDS]; /* how many times each kind of attack took effect */
     unsigned attacks;               /* number of attacks, skipped ones included */
     uint64_t swarm;                 /* bit set of the kinds of attack (nemesis_swarm) */
 };

@@ -78,8 +78,8 @@ struct group_swarm {
 };
 
 /* `torn`: crashes that lost unsynced writes; `redelivered`: old messages that were delivered again; `lost_leaders`:
- * sleeping members that were woken because their leader was lost; `leases`: how often a member had a valid lease when
- * it was checked */
+ * sleeping members that were woken because their leader was lost; `leases`: how many times a member had a valid lease
+ * when it was checked */
 struct group_counts {
     uint64_t events, ticks, delivered, lost, duplicated, late, crashes, torn, restarts, cuts,
         one_way_cuts, heals, isolations, redelivered, held_back;

@@ -41,8 +41,8 @@ void storm_draw_storage(struct storm *s, struct storage_config *ret)
 /* Draws the options of the region layer. */
 static void draw_region(struct storm *s, struct region_config *ret)
 {
-    bool small =
-        storm_chance(s, 70 * PERCENT); /* false: the limits are the defaults of the product */
+    /* false: the limits are the defaults of the product */
+    bool small = storm_chance(s, 70 * PERCENT);
     ret->path = "/store";
     ret->busy_backoff_ms = 20;
     ret->samples = 16;
@@ -213,8 +213,8 @@ void storm_draw(struct storm *s)
     d->keys = (unsigned)storm_random(s, 12, STORM_KEYS_MAX);
     d->clients = (unsigned)storm_random(s, 3, STORM_CLIENTS_MAX);
     d->regions_max = (unsigned)storm_random(s, 3, 9);
-    bool large =
-        storm_chance(s, 5 * PERCENT); /* some values are larger than the smallest log segments */
+    /* some values are larger than the smallest log segments */
+    bool large = storm_chance(s, 5 * PERCENT);
     d->value_max = (uint32_t)storm_random_scaled(s, 16, large ? 256 << 10 : 4 << 10);
     d->think_max_ns = storm_random_scaled(s, 2 * MS, 60 * MS);
     d->exactly_once_every_ns = random_or_zero(s, 70 * PERCENT, MS, 100 * MS);

@@ -35,18 +35,19 @@ enum storm_verdict {
 };
 
 struct storm_counts { /* only uint64_t fields, because seeds.c adds them up as an array */
-    /* ended requests, by their result; `repeated`: how often an exactly-once write had no result and was sent again */
+    /* ended requests, by their result; `repeated`: how many times an exactly-once write had no result and was sent
+     * again */
     uint64_t acknowledged, refused, undetermined, repeated;
     /* sums over all stores: a split of a region with three replicas counts three times */
     uint64_t splits, merges, snapshots, removals;
     uint64_t crashes, stalls, cuts, shortages, disk_errors; /* faults */
-    /* `comparisons`: how often the replicas of a region were compared; the other fields: calls of service.c */
+    /* `comparisons`: how many times the replicas of a region were compared; the other fields: calls of service.c */
     uint64_t comparisons, pauses, transfers_of_all, changes_of_limits;
     uint64_t exactly_once;  /* writes of exactly_once.c that have a result */
     uint64_t system_writes; /* acknowledged writes of system.c */
     uint64_t losses;        /* stores that were lost and replaced (lose.c) */
     uint64_t unfit_stores;  /* stores that were unfit to lead for long (unfit.c) */
-    uint64_t time_skips;    /* how often all clocks were set ahead (clock.c) */
+    uint64_t time_skips;    /* how many times all clocks were set ahead (clock.c) */
     /* damage.c: snapshot files that were damaged; starts after which such files could not be opened for a while */
     uint64_t damaged_snapshots, delayed_snapshots;
 };

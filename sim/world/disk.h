@@ -95,9 +95,9 @@ void sim_disk_plan_fault(struct sim_disk *disk, enum sim_fault fault, const char
                          uint64_t nth);
 /* Sets the probability, in parts per million, that `fault` occurs at an operation that it can affect. 0: never. */
 void sim_disk_set_fault_rate(struct sim_disk *disk, enum sim_fault fault, uint32_t per_million);
-/* Returns how often this fault occurred. A test in which its fault never occurs proves nothing. */
+/* Returns how many times this fault occurred. A test in which its fault never occurs proves nothing. */
 uint64_t sim_disk_fault_count(const struct sim_disk *disk, enum sim_fault fault);
-/* Returns how often the disk crashed in this way. SIM_CRASH_RANDOM counts as the kind that it has chosen. */
+/* Returns how many times the disk crashed in this way. SIM_CRASH_RANDOM counts as the kind that it has chosen. */
 uint64_t sim_disk_crash_count(const struct sim_disk *disk, enum sim_crash how);
 /* Prints one line: the number of effects, then each fault and each kind of crash that occurred with its count. */
 void sim_disk_report(const struct sim_disk *disk, FILE *to);

@@ -53,7 +53,7 @@ struct machine {
     struct env_stream *stream;
     uint8_t room[512]; /* the bytes that were received last */
     size_t received;
-    int ends_read, closed; /* how often the stream reported EOF or a reset, and was closed */
+    int ends_read, closed; /* how many times the stream reported EOF or a reset, and was closed */
 };
 
 struct load {
@@ -604,8 +604,8 @@ TEST(sim_stalled_disk_advances_time)
     sim_world_close(world);
 }
 
-/* Closes the server's crashed world, runs the client's world for `ns`, and frees `l`. Returns how often the client has
- * read the end of the stream. */
+/* Closes the server's crashed world, runs the client's world for `ns`, and frees `l`. Returns how many times the client
+ * has read the end of the stream. */
 static int load_free_after_server_crash(struct load *l, uint64_t ns)
 {
     env_listener_close(l->listener);

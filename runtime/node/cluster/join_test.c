@@ -591,9 +591,9 @@ static err_t search(const struct cluster *c, const struct machine *m, struct nod
     return rc;
 }
 
-/* A store that searches for its cluster must not take the list of stores from a gateway. The list says how often each
- * store has started, and a stolen gateway could report higher numbers. The searching store would then refuse the real
- * stores as outdated copies, and they would stop. */
+/* A store that searches for its cluster must not take the list of stores from a gateway. The list says how many times
+ * each store has started, and a stolen gateway could report higher numbers. The searching store would then refuse the
+ * real stores as outdated copies, and they would stop. */
 TEST(gateway_is_not_asked_for_the_list_of_stores)
 {
     struct cluster *c = cluster_new();

@@ -18,7 +18,7 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_set_u64(v, "id", s->id);
     value_set_text(v, "address", s->address);
     value_set_text(v, "state", s->state);
-    value_set_number(v, "last_heartbeat_ms", (double)s->last_heartbeat_ms);
+    value_set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
     value_set_number(v, "replicas", (double)s->replica_count);
     value_set_number(v, "leaders", (double)s->leader_count);
     value_set_number(v, "incoming", s->incoming);

@@ -87,7 +87,7 @@ static void take_room(struct page *p, struct bytes start, struct bytes end, size
 static uint64_t count_regions(const struct pd_store_view *s)
 {
     bool is_live_and_draining =
-        strcmp(s->state, "draining") == 0 && s->last_heartbeat_ms < PD_DOWN_MS;
+        strcmp(s->state, "draining") == 0 && s->heartbeat_age_ms < PD_DOWN_MS;
     return is_live_and_draining && s->replica_count > s->region_count ? s->replica_count
                                                                       : s->region_count;
 }
@@ -98,7 +98,7 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     set_u64(v, "id", s->id);
     set_text(v, "address", s->address);
     set_text(v, "state", s->state);
-    set_number(v, "heard_ms", (double)s->last_heartbeat_ms);
+    set_number(v, "heard_ms", (double)s->heartbeat_age_ms);
     set_number(v, "regions", (double)count_regions(s));
     set_number(v, "leaders", (double)s->leader_count);
     set_number(v, "held", (double)s->replica_count);

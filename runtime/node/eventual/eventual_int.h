@@ -172,7 +172,7 @@ struct eventual_leader_merge {
     /* this store has applied all entries that were committed when it got the writes */
     bool caught_up;
     uint64_t stamp; /* the greatest stamp of the writes */
-    unsigned tries; /* how often this pass was repeated after a conflict */
+    unsigned tries; /* how many times this pass was repeated after a conflict */
 };
 void eventual_leader_merge_start(struct eventual_leader_merge *j);
 

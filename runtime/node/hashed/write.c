@@ -22,7 +22,7 @@
 #define TIMEOUT_NS (10000 * MS) /* no write takes longer, even if its deadline is later */
 #define CALL_NS    (3000 * MS)  /* time limit of a call that may be repeated */
 #define PAUSE_NS   (10 * MS)    /* before the second attempt; doubles with each further one */
-enum { PAUSE_DOUBLINGS = 4 };   /* how often PAUSE_NS is doubled at most */
+enum { PAUSE_DOUBLINGS = 4 };   /* how many times PAUSE_NS is doubled at most */
 
 struct hashed_write {
     struct list link; /* in owner->writes */

@@ -7,7 +7,7 @@
 #include "base/pb.h"
 #include "net/status.h"
 
-enum { TRIES_MAX = 3 }; /* how often a gateway sends a request, each time to another leader */
+enum { TRIES_MAX = 3 }; /* how many times a gateway sends a request, each time to another leader */
 
 struct node_forwards {
     struct node_forwards_config config;
@@ -21,7 +21,7 @@ struct forwarded {
     struct node_call call;     /* the client's request */
     struct region_hint to;     /* its region, and the store that gets the request */
     struct net_peer_call peer; /* the call to that store */
-    unsigned tries;            /* how often the request was sent */
+    unsigned tries;            /* how many times the request was sent */
 };
 
 /* Returns true if requests with this method may not be idempotent. The writes of a restore are idempotent, so they are

@@ -742,7 +742,8 @@ TEST(snapshot_of_a_lost_region_arrives_with_that_of_its_left_neighbour)
         sim_world_stall_lane(f->world, ENV_LANE_BULK, 5 * SECOND);
         for (int i = 0; i < 3000 && list_empty(&g->regions->snapshots.outgoing); i++)
             run_for(c, MS);
-        /* `g` stops applying, so it keeps region 20. A transfer to `f` makes the new leader append an entry. */
+        /* `g` stops applying, so it keeps region 20. As soon as `f` has that region, `f` becomes its leader and appends
+         * an entry to its log. That write needs the log that the snapshot of region 1 must not delete. */
         g->regions->config.apply_inline_bytes = 0;
         sim_world_stall_lane(g->world, ENV_LANE_APPLY, 10 * SECOND);
         for (int i = 0; i < 100; i++) {
