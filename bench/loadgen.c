@@ -228,7 +228,7 @@ static void process_connections(struct load *l, int64_t wait_ns)
         if (timeout_ms >= 0 && (wait_ns < 0 || timeout_ms < wait_ns / 1000000))
             wait_ns = (int64_t)timeout_ms * 1000000;
     }
-    /* flotilla_process() may have freed a caller: sleep only until the next operation is due. */
+    /* If a simulated user is idle, perhaps since flotilla_process(), sleep only until the next operation is due. */
     if (l->rate > 0 && l->free_count > 0 && !l->stopping) {
         uint64_t now = now_ns();
         int64_t until = l->next_start_ns > now ? (int64_t)(l->next_start_ns - now) : 0;

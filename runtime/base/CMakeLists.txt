@@ -27,7 +27,7 @@ add_layer(base
     sign.h
     slab.h
     test.h
-    tso_allocator.h
+    tso.h
     units.h
     utf8.h
     value.h

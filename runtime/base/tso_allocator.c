@@ -1,5 +1,5 @@
-/* The timestamp oracle (tso_allocator.h has the rules). */
-#include "base/tso_allocator.h"
+/* The timestamp oracle (tso.h has the rules). */
+#include "base/tso.h"
 
 #include <assert.h>
 

@@ -14,7 +14,7 @@
 
 enum { RECORD_ROUTE_KEY_SIZE = 12 + 8, RECORD_NUMBER_SIZE = 9, RECORD_IDENTITY_SIZE = 57 };
 
-/* Keys of the rows. Static. */
+/* Return the keys of the rows. The bytes are constants: do not free them. */
 struct bytes record_version_key(void);
 struct bytes record_next_route_id_key(void);
 struct bytes record_identity_key(void);

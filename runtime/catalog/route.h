@@ -37,7 +37,7 @@ struct route {
     bool end_unbounded; /* the range has no end key, and `end` is empty */
 };
 
-/* Returns "active", "write_fenced", ..., or "unknown". Static. */
+/* Returns "active", "write_fenced", ..., or "unknown". Do not free it. */
 const char *route_state_name(enum route_state state);
 /* Returns ERR_OK if a route in this state accepts the request. ERR_WRITE_FENCED: the request is a write, and may be
  * tried again later. ERR_UNAVAILABLE: the route's data is still being copied, or the state is unknown. Regions do not

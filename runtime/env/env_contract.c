@@ -255,7 +255,7 @@ static void log_and_change_hooks(struct env_turn *turn)
     env_turn_remove(h->all->env, turn);
     /* The second hook has not run yet. */
     env_turn_remove(h->all->env, &h->all->hook[1].turn);
-    /* The third hook is appended behind the hook of env_contract_until(), which has yet to run. So the third hook runs
+    /* The third hook is appended after the hook of env_contract_until(), which has yet to run. So the third hook runs
      * in this same turn. */
     env_turn_add(h->all->env, &h->all->hook[2].turn);
 }

@@ -169,7 +169,7 @@ TEST(net_server_overwrites_requests_with_secrets)
     peer_greet(&p, f);
     peer_request(&p, LATER, 1, BYTES("first"));
     WAIT(f->held_count == 1);
-    /* The held request keeps the read buffer (a slab) alive. The next request arrives in it, behind the 5 bytes of
+    /* The held request keeps the read buffer (a slab) alive. The next request arrives in it, after the 5 bytes of
      * "first". */
     const uint8_t *first_copy = net_call_body(f->held[0]).data + 5;
     CHECK_EQ(net_frame_append(&wire, &request), ERR_OK);

@@ -89,7 +89,7 @@ TEST(net_status_read_never_reads_beyond_its_input)
     prng_seed(&p, 42);
     for (int round = 0; round < 20000; round++) {
         size_t len = prng_below(&p, 40);
-        /* not a byte more than the input, so that AddressSanitizer notices a read behind it */
+        /* not a byte more than the input, so that AddressSanitizer notices a read past its end */
         uint8_t *exact = malloc(len == 0 ? 1 : len);
         prng_fill(&p, exact, len);
         if (len > 0 && round % 2 == 0)

@@ -10,7 +10,7 @@ static int hex_digit_value(char c)
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* Reads `n` bytes from 2 * `n` hexadecimal digits, and moves `*at` behind them. Returns false at another character. */
+/* Reads `n` bytes from 2 * `n` hexadecimal digits, and advances `*at` past them. Returns false at another character. */
 static bool take_hex(const char **at, size_t n, uint8_t *ret)
 {
     for (size_t i = 0; i < n; i++) {

@@ -74,7 +74,7 @@ void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_vi
     }
 }
 
-void pd_directives_put(struct buf *out, const struct pd_directive *m)
+void pd_directives_encode(struct buf *out, const struct pd_directive *m)
 {
     pb_append_u64(out, 1, m->region);
     pb_append_u64(out, 2, m->from);

@@ -53,5 +53,5 @@ bool pd_directives_is_done(const struct pd_directive *directive,
 void pd_directives_count_moves(const struct pd_directives *t, struct pd_store_view *store);
 
 /* Encodes and decodes a pd.Directive. */
-void pd_directives_put(struct buf *out, const struct pd_directive *directive);
+void pd_directives_encode(struct buf *out, const struct pd_directive *directive);
 MUST_USE err_t pd_directives_read(struct bytes in, struct pd_directive *ret, struct err *e);

@@ -10,7 +10,7 @@
 
 /* ---- One region --------------------------------------------------------------------------- */
 
-/* Copies `from` to *at, and moves *at behind the copy. */
+/* Copies `from` to *at, and advances *at past the copy. */
 static struct bytes copy_bytes(uint8_t **at, struct bytes from)
 {
     struct bytes to = bytes_from(*at, from.len);

@@ -103,7 +103,7 @@ static void add_directives(struct pd *pd, struct pd_rows *rows)
             pd_rows_remove(rows, PD_ROW_DIRECTIVE, directive->region);
         } else if (directive->state == PD_DIRECTIVE_NEW) {
             buf_clear(&value);
-            pd_directives_put(&value, directive);
+            pd_directives_encode(&value, directive);
             pd_rows_put(rows, PD_ROW_DIRECTIVE, directive->region, buf_bytes(&value));
         }
     }

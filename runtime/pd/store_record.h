@@ -39,7 +39,7 @@ void pd_store_put(struct buf *out, const struct pd_store *store);
 /* Decodes a pd.Store. ERR_INVALID_ARGUMENT: there is no id; there are too many labels; or a text is too long, contains
  * a NUL or is not UTF-8. */
 MUST_USE err_t pd_store_read(struct bytes in, struct pd_store *ret, struct err *e);
-/* Returns "serve", "drain" or "gone"; static. */
+/* Returns "serve", "drain" or "gone". Do not free it. */
 const char *pd_desired_state_name(enum pd_desired_state state);
 /* Returns true if `starts`, `start_id`, the addresses, the labels and `gateway` are equal. */
 bool pd_store_same_registration(const struct pd_store *a, const struct pd_store *b);

@@ -7,7 +7,7 @@
 #include "base/container.h"
 #include "base/hlc.h"
 #include "base/pb.h"
-#include "base/tso_allocator.h"
+#include "base/tso.h"
 
 /* time limit for saving a window, and for a proof of leadership */
 #define TIMEOUT_NS UINT64_C(5000000000)

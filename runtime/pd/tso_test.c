@@ -3,7 +3,7 @@
 
 #include "base/container.h"
 #include "base/test.h"
-#include "base/tso_allocator.h"
+#include "base/tso.h"
 #include "region/meta.h"
 #include "sim_world/disk.h"
 #include "sim_world/world.h"

@@ -668,7 +668,7 @@ static err_t add_current_value(struct apply *apply, const struct command *comman
     struct current current;
     err_t rc = read_current(apply, command, &current, e);
     if (rc == ERR_CORRUPTION)
-        return ERR_OK;
+        return ERR_OK; /* the recorded conflict is still the result, only without a value */
     if (rc == ERR_OK && current.live && current.version == result->version)
         set_conflict(apply, command, &current, result);
     return rc;

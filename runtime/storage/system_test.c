@@ -491,7 +491,8 @@ TEST(a_malformed_system_change_is_refused)
 /* A store does not open if the row with the last commit and the floor is missing or damaged. */
 TEST(damaged_rows_are_refused)
 {
-    /* In hexadecimal. In the first case that row is missing: the only row is a version of the key "k". */
+    /* Keys and values in hexadecimal. In the first case the row with the last commit is missing: the only row is a
+     * version of the key "k". */
     static const struct {
         const char *key, *value;
     } rows[] = { { "6b000100000000000000ff", "010076" },

@@ -3,7 +3,7 @@
 
 #include "base/container.h"
 #include "base/test.h"
-#include "base/tso_allocator.h"
+#include "base/tso.h"
 #include "region/region.h"
 
 #define SECOND UINT64_C(1000000000)

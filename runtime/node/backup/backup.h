@@ -41,5 +41,5 @@ void node_backups_stop(struct node_backups *b);
 void node_backups_free(struct node_backups *b);
 
 enum { NODE_BACKUP_HANDLERS = 6 }; /* number of the handlers for backups and restores */
-/* Copies the handlers to `to`, and returns the pointer behind the last one. */
+/* Copies the handlers to `to`, and returns a pointer just past the last one. */
 struct net_handler *node_backups_handlers(const struct node_backups *b, struct net_handler *to);

@@ -268,7 +268,7 @@ static void align_split(void *user, struct bytes region_start, struct buf *key)
     key->len = BUCKET_PREFIX; /* now it is the first key of its bucket */
     uint16_t bucket = load_u16_be(key->data + 4);
     if (bytes_compare(buf_bytes(key), region_start) <= 0 && bucket + 1u < buckets)
-        /* the region begins in this bucket, so it can be split only behind this bucket */
+        /* the region begins in this bucket, so it can be split only after this bucket */
         store_u16_be(key->data + 4, bucket + 1);
 }
 
