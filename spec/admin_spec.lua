@@ -18,6 +18,7 @@ describe('args.check', function()
   local schema = {
     { name = 'name', type = 'string', required = true, doc = 'what it is called' },
     { name = 'limit', type = 'integer', default = 10, min = 1, max = 100, doc = 'how many' },
+    { name = 'share', type = 'number', max = 1 },
     { name = 'mode', type = 'string', choices = { 'a', 'b' }, doc = 'which' },
     { name = 'deep', type = 'boolean', doc = 'all of it' },
     { name = 'id', type = 'u64', doc = 'the region' },
@@ -50,6 +51,7 @@ describe('args.check', function()
     { { name = 'x', limit = 0 }, 'limit must be at least 1' },
     { { name = 'x', limit = 101 }, 'limit must be at most 100' },
     { { name = 'x', limit = 1.5 }, 'limit must be a whole number, not 1.5' },
+    { { name = 'x', share = 'nan' }, 'share must be a number, not nan' },
     { { name = 'x', mode = 'c' }, 'mode must be one of: a, b' },
     { { name = 'x', deep = 'maybe' }, 'deep must be true or false, not maybe' },
     { { name = 'x', id = 'seven' }, 'id must be a whole number, not seven' },

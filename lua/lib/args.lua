@@ -36,7 +36,10 @@ local convert = {
     if x == 'false' then return false end
     if type(x) == 'boolean' then return x end
   end,
-  number = function(x) return tonumber(x) end,
+  number = function(x)
+    local n = tonumber(x)
+    return n == n and n or nil -- refuses NaN, which would pass every `min` and `max`
+  end,
   integer = function(x)
     local n = tonumber(x)
     return is_whole(n) and n or nil
