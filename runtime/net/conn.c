@@ -82,15 +82,15 @@ static struct env_room conn_room(void *user, size_t suggested)
     (void)suggested;
     struct net_conn *c = user;
     struct net_server *s = c->server;
-    /* a full slab is replaced by a larger one */
-    bool has_room = c->in == NULL || c->end < c->in->cap || move_input_to_own_slab(c);
+    bool is_full = c->in != NULL && c->end == c->in->cap;
+    bool cannot_grow = is_full && !move_input_to_own_slab(c);
     if (c->in == NULL) {
         c->in = s->shared != NULL ? s->shared : slab_get(s->slabs, NET_READ_SLAB);
         c->begin = c->end = s->shared != NULL ? s->shared_used : 0;
         s->shared = NULL; /* no other connection may use the slab until this read is done */
         c->in_shared = c->in != NULL;
     }
-    c->no_memory = !has_room || c->in == NULL;
+    c->no_memory = cannot_grow || c->in == NULL;
     if (c->no_memory)
         return (struct env_room){ &c->spare_byte, 1 }; /* conn_read() will close `c` */
     return (struct env_room){ c->in->data + c->end, c->in->cap - c->end };

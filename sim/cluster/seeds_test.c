@@ -53,7 +53,7 @@ TEST(seeds_run_in_parallel_and_are_summed)
     char *text = NULL;
     CHECK_EQ(seeds_run_to_text(&plan, &text), RUN_PASSED);
     CHECK_CONTAINS(text, "4 passed, 0 failed, 0 void");
-    /* the virtual time is 1:2x: 60 s of load, and 20 s and more for the final checks */
+    /* matches 1:20 to 1:29 (minutes:seconds): 60 s of load, and at least 20 s for the final checks */
     CHECK_CONTAINS(text, "seed 4  virtual 1:2");
     free(text);
 }

@@ -201,7 +201,7 @@ static unsigned voters_after(const struct region_info *info, const struct peer_c
 static void change_peers(const struct storm_leader *l, const struct peer_changes *c)
 {
     const struct storm_draw *d = &l->machine->storm->draw;
-    if ((d->loses || d->damaged_store != 0) && voters_after(&l->info, c) < STORM_VOTERS_MIN)
+    if ((d->loses_a_store || d->damaged_store != 0) && voters_after(&l->info, c) < STORM_VOTERS_MIN)
         return;
     if (c->count > 0 && region_change_peers(l->machine->regions, l->info.id, epoch_of(&l->info),
                                             c->all, c->count, NULL) == ERR_OK)
@@ -285,13 +285,13 @@ static void change_peers_at_random(struct storm *s, const struct storm_leader *l
     bool can_demote = m.extra != NULL && m.extra->id != info->peer_id; /* not the leader */
     struct peer_changes c = { .count = 0 };
     if (m.learner != NULL) {
-        bool promote = (has_store(want, m.learner->store) && !s->draw.singles) ||
-                       storm_chance(s, s->draw.singles ? 500000 : 200000);
+        bool promote = (has_store(want, m.learner->store) && !s->draw.single_replicas) ||
+                       storm_chance(s, s->draw.single_replicas ? 500000 : 200000);
         add_change(&c, promote ? RAFT_CC_VOTER : RAFT_CC_REMOVE, m.learner->id, /* store */ 0);
         if (promote && can_demote && m.voters >= 3)
             add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
-    } else if (can_demote && m.voters > (s->draw.singles ? 1 : 2) &&
-               storm_chance(s, m.voters > 3 || s->draw.singles ? 700000 : 200000)) {
+    } else if (can_demote && m.voters > (s->draw.single_replicas ? 1 : 2) &&
+               storm_chance(s, m.voters > 3 || s->draw.single_replicas ? 700000 : 200000)) {
         add_change(&c, RAFT_CC_LEARNER, m.extra->id, /* store */ 0);
     } else {
         uint64_t store = storm_random(s, 1, s->draw.stores);
@@ -465,7 +465,7 @@ void storm_change_step(struct storm *s)
     storm_leaders_find(s);
     if (s->leader_count == 0 || (storm_chance(s, 30 * PERCENT) && undo_last_merge(s)))
         return;
-    if (storm_chance(s, s->draw.goal_ppm)) {
+    if (storm_chance(s, s->draw.towards_goal_ppm)) {
         step_goal(s);
         return;
     }

@@ -113,8 +113,8 @@ static void draw_slow_snapshots(struct storm *s)
     d->regions_max = 3;
     /* Writes to region 1 must be rare. It keeps old versions of its rows for hours, so after many writes its snapshot
      * would take minutes. */
-    if (d->system_every_ns != 0)
-        d->system_every_ns = 2 * SECOND;
+    if (d->system_write_every_ns != 0)
+        d->system_write_every_ns = 2 * SECOND;
     d->wire.delay_max_ns = 5 * MS; /* must be well below the short election timeout */
     d->lanes[ENV_LANE_LOG].job_max_ns = MS;
     d->lanes[ENV_LANE_BULK].job_min_ns = 520 * MS;
@@ -206,10 +206,10 @@ void storm_draw(struct storm *s)
     struct storm_draw *d = &s->draw;
     d->stores = (unsigned)storm_random(s, STORM_FIRST_STORES, STORM_STORES_MAX);
     d->moves = d->stores > STORM_FIRST_STORES;
-    d->loses = d->moves && storm_chance(s, 40 * PERCENT);
+    d->loses_a_store = d->moves && storm_chance(s, 40 * PERCENT);
     /* derived from the seed, not drawn: another random number would change all later choices of every seed */
-    d->singles = !d->loses && s->seed % 5 == 4;
-    d->unfit = !d->loses && s->seed % 4 == 3;
+    d->single_replicas = !d->loses_a_store && s->seed % 5 == 4;
+    d->unfit_stores = !d->loses_a_store && s->seed % 4 == 3;
     d->keys = (unsigned)storm_random(s, 12, STORM_KEYS_MAX);
     d->clients = (unsigned)storm_random(s, 3, STORM_CLIENTS_MAX);
     d->regions_max = (unsigned)storm_random(s, 3, 9);
@@ -218,21 +218,22 @@ void storm_draw(struct storm *s)
     d->value_max = (uint32_t)storm_random_scaled(s, 16, large ? 256 << 10 : 4 << 10);
     d->think_max_ns = storm_random_scaled(s, 2 * MS, 60 * MS);
     d->exactly_once_every_ns = random_or_zero(s, 70 * PERCENT, MS, 100 * MS);
-    d->system_every_ns = random_or_zero(s, 70 * PERCENT, 2 * MS, 200 * MS);
-    d->focus_every_ns = random_or_zero(s, 60 * PERCENT, SECOND, 20 * SECOND);
+    d->system_write_every_ns = random_or_zero(s, 70 * PERCENT, 2 * MS, 200 * MS);
+    d->other_keys_every_ns = random_or_zero(s, 60 * PERCENT, SECOND, 20 * SECOND);
     d->change_every_ns = storm_random_scaled(s, 8 * MS, 300 * MS);
-    d->goal_ppm = (uint32_t)storm_random(s, 200000, 700000);
+    d->towards_goal_ppm = (uint32_t)storm_random(s, 200000, 700000);
     d->length_ns = storm_random(s, 15, 60) * SECOND;
     draw_region(s, &d->region);
     draw_delays(s);
     draw_faults(s);
     draw_services(s);
     draw_scenes(s);
-    if (s->seed % 10 == 1) /* derived from the seed, like `singles` */
+    if (s->seed % 10 == 1) /* derived from the seed, like `single_replicas` */
         draw_backlogs(s);
     if (storm_chance(s, 6 * PERCENT))
         draw_slow_snapshots(s);
-    if (s->seed % 5 == 2) /* derived from the seed, like `singles`, and never together with it */
+    if (s->seed % 5 ==
+        2) /* derived from the seed, like `single_replicas`, and never together with it */
         draw_damage(s);
     storm_trace(s, "draw",
                 "%u stores, %u clients, %u keys; tick %u ms, election %u, heartbeat %u; "

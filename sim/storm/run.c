@@ -79,7 +79,8 @@ static void run_storm(struct storm *s)
         storm_service_step(s, step_ns);
         if (prng_below(&s->prng, s->draw.change_every_ns) < step_ns)
             storm_change_step(s);
-        if (s->draw.focus_every_ns != 0 && prng_below(&s->prng, s->draw.focus_every_ns) < step_ns)
+        if (s->draw.other_keys_every_ns != 0 &&
+            prng_below(&s->prng, s->draw.other_keys_every_ns) < step_ns)
             storm_clients_focus(s);
         storm_clients_step(s);
         storm_exactly_once_step(s, step_ns);
@@ -170,14 +171,14 @@ void storm_run(uint64_t seed, FILE *trace, struct storm_result *ret)
     }
     begin(s);
     run_storm(s);
-    if (s->draw.loses)
+    if (s->draw.loses_a_store)
         storm_lose_store(s);
     storm_fault_end_all(s);
-    if (s->draw.loses) {
+    if (s->draw.loses_a_store) {
         storm_check_settles(s, "after the loss of a store");
         storm_lose_end(s);
     }
-    if (s->draw.unfit) {
+    if (s->draw.unfit_stores) {
         storm_unfit_begin(s);
         storm_unfit_check(s);
         storm_unfit_end(s);

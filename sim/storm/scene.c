@@ -559,7 +559,8 @@ static void check_wakes(struct storm *s, struct storm_machine *follower,
 }
 
 /* Splits the region, lets `m` lead the right half until that hibernates, and restarts `m` so fast that it never counts
- * as lost. If `m` loses the rows of the region, it also loses the right half, and does not campaign for it. */
+ * as lost. `m` flushes nothing, so the crash may take the region's rows from it, and with them the right half. Then `m`
+ * does not campaign for the right half. Checks that a follower wakes up nevertheless. */
 static void restart_hibernating_leader(struct storm *s, uint64_t region, struct storm_machine *m)
 {
     if (!storm_machine_is_up(m))
@@ -610,7 +611,8 @@ void storm_scene_undo_snapshot(struct storm *s)
     for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end; run_with_clients(s, 2 * MS))
         if (find_replica(m, region, &info) && info.first > last + 1)
             break;
-    if (s->seed % 20 == 2 && storm_chance(s, 50 * PERCENT)) { /* by the seed, like `draw.singles` */
+    if (s->seed % 20 == 2 &&
+        storm_chance(s, 50 * PERCENT)) { /* by the seed, like `draw.single_replicas` */
         restart_hibernating_leader(s, region, m);
         return;
     }

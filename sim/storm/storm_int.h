@@ -60,10 +60,10 @@ enum storm_fitness { STORM_FIT, STORM_CLOCK_AHEAD, STORM_ENGINE_HANGS };
 /* What the seed has decided for the whole run. Fields that end with `ppm` are probabilities in parts per million. */
 struct storm_draw {
     unsigned stores, keys, clients, regions_max;
-    bool moves;   /* false: all regions stay on all stores, so they can merge at any time */
-    bool loses;   /* a store is lost after the storm (lose.c) */
-    bool unfit;   /* stores are unfit to lead after the storm (unfit.c) */
-    bool singles; /* regions often have a single replica */
+    bool moves;           /* false: all regions stay on all stores, so they can merge at any time */
+    bool loses_a_store;   /* a store is lost after the storm (lose.c) */
+    bool unfit_stores;    /* stores are unfit to lead after the storm (unfit.c) */
+    bool single_replicas; /* regions often have a single replica */
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
@@ -91,11 +91,11 @@ struct storm_draw {
     uint32_t value_max;             /* about the size of the largest value, in bytes */
     uint64_t think_max_ns;          /* longest pause of a client between two requests */
     uint64_t exactly_once_every_ns; /* mean time between two attempts of exactly_once.c; 0: none */
-    uint64_t system_every_ns;       /* mean time between two writes of system.c; 0: none */
-    uint64_t focus_every_ns;        /* mean time until clients choose other keys; 0: never */
+    uint64_t system_write_every_ns; /* mean time between two writes of system.c; 0: none */
+    uint64_t other_keys_every_ns;   /* mean time until clients choose other keys; 0: never */
     uint64_t change_every_ns;       /* mean time between two steps of change.c */
     /* probability that such a step serves the current goal (storm.goal); other steps are random */
-    uint32_t goal_ppm;
+    uint32_t towards_goal_ppm;
     uint64_t scene_every_ns; /* mean time between two scenes (scene.c); 0: none */
     uint32_t late_ppm;       /* probability that a scene is about a late member */
     /* mean time between two random faults of a kind; 0: only planned faults of this kind occur */
@@ -104,8 +104,8 @@ struct storm_draw {
     uint32_t aim_ppm; /* probability that a fault is planned to hit a region while it changes */
     /* the longest time that a fault lasts, and the longest time that a machine is down */
     uint64_t fault_max_ns, down_max_ns;
-    uint32_t
-        away_ppm; /* probability that a machine is down for 2 to 12 s, whatever down_max_ns is */
+    /* probability that a machine is down for 2 to 12 s, whatever down_max_ns is */
+    uint32_t away_ppm;
 };
 
 struct storm_machine {

@@ -172,7 +172,7 @@ static void begin_write(struct storm *s, struct storm_machine *leader)
 
 void storm_system_step(struct storm *s, uint64_t step_ns)
 {
-    uint64_t every_ns = s->draw.system_every_ns;
+    uint64_t every_ns = s->draw.system_write_every_ns;
     if (every_ns == 0 || s->system.write != NULL || prng_below(&s->prng, every_ns) >= step_ns)
         return;
     struct storm_machine *leader = find_leader(s);

@@ -13,8 +13,8 @@ local shell = {}
 --- arguments, `command` is a format string for them.
 function shell.run(command, ...)
   command = select('#', ...) > 0 and command:format(...) or command
-  -- os.execute() would be wrong here. Its child would inherit our pipes to the processes of load.lua, and keep them
-  -- open. These processes end only when their pipes are closed.
+  -- Not os.execute(): its child would keep our pipes to the processes of load.lua open, and these end only when their
+  -- pipes close. A child of io.popen() does not inherit the pipes of earlier io.popen() calls.
   local pipe = assert(io.popen(('{ %s\n} 2>&1; echo " $?"'):format(command)))
   local out, code = pipe:read('*a'):match '^(.-)%s*(%d+)%s*$'
   pipe:close()

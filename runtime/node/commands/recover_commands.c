@@ -15,7 +15,7 @@
 
 enum {
     PAGE_REPLICAS = 500, /* replicas in one result of recover.inspect */
-    PLAN_MAX = 1 << 30,  /* bytes of RECOVER */
+    PLAN_MAX = 1 << 30,  /* maximum size of the file RECOVER, which holds the recovery plan */
     /* limit of the stores that this node knows plus the lost stores that one recover.plan names */
     STORES_MAX = 2048,
 };

@@ -856,7 +856,7 @@ static void resume(struct region_install *install)
     install->damaged = false;
     if (reserve_keys(install))
         start_writing(install);
-    else /* the snapshot has more keys than the split has freed */
+    else /* another region still has a part of the range, or there is no memory */
         suspend(install, "another region has some of its keys");
 }
 
