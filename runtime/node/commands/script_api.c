@@ -54,6 +54,10 @@ static void set_option(struct node *n, const struct value *arguments, struct scr
     char name[64], text[64]; /* longer than all names and values that are allowed */
     struct bytes given_name = value_get_bytes(arguments, "name", BYTES(""));
     struct bytes given_text = value_get_bytes(arguments, "value", BYTES(""));
+    if (given_text.len >= sizeof text) {
+        script_call_reply(call, ERR_INVALID_ARGUMENT, "the value is longer than 63 bytes", NULL);
+        return;
+    }
     snprintf(name, sizeof name, "%.*s", (int)given_name.len, (const char *)given_name.data);
     snprintf(text, sizeof text, "%.*s", (int)given_text.len, (const char *)given_text.data);
     struct err e = { 0 };
