@@ -394,8 +394,38 @@ static void print_unfinished(struct restore *r)
     value_free(all);
 }
 
-/* Finds the namespaces that an earlier attempt has created, creates the others, and sets the mark. Fails if another
- * namespace already has one of the final names. */
+/* Fails the restore if one of the namespaces `all` has the final name of a target. */
+static void check_names_are_free(struct restore *r, const struct flotilla_namespace *all,
+                                 size_t count)
+{
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
+        if (!is_default(&r->targets[i]) && find_namespace(all, count, r->targets[i].name) != NULL)
+            r->code = cli_fail(r->cli, CLI_NO,
+                               "the namespace \"%s\" exists: restore it under another name, with "
+                               "--namespace %.*s --as NEW",
+                               r->targets[i].name, (int)r->targets[i].source->name.len,
+                               (const char *)r->targets[i].source->name.data);
+}
+
+/* Continues with the target's namespace if an earlier attempt has created it. Otherwise creates it. */
+static void find_or_create_namespace(struct restore *r, struct target *t,
+                                     const struct flotilla_namespace *all, size_t count)
+{
+    const struct flotilla_namespace *existing = find_namespace(all, count, t->temporary_name);
+    if (existing == NULL && r->all_written)
+        existing = find_namespace(all, count, t->name); /* already has its final name */
+    if (is_default(t)) {
+        set_replicas(r, t, t->name);
+    } else if (existing != NULL) {
+        t->id = existing->id;
+        t->continued = true;
+        set_replicas(r, t, existing->name);
+    } else {
+        create_namespace(r, t);
+    }
+}
+
+/* Finds or creates the namespaces of all targets, and sets the mark. */
 static void prepare_namespaces(struct restore *r)
 {
     struct flotilla_namespace *all = NULL;
@@ -408,33 +438,18 @@ static void prepare_namespaces(struct restore *r)
     for (size_t i = 0; i < r->target_count; i++)
         find_generation(r, &r->targets[i], all, count);
     print_unfinished(r);
+    /* sets r->all_written if the earlier attempt has written all rows, and may have given final names already */
     bool continues_default = r->code == CLI_OK && r->has_default && read_mark(r);
-    for (size_t i = 0; i < r->target_count && r->code == CLI_OK && !r->all_written; i++)
-        if (!is_default(&r->targets[i]) && find_namespace(all, count, r->targets[i].name) != NULL)
-            r->code = cli_fail(r->cli, CLI_NO,
-                               "the namespace \"%s\" exists: restore it under another name, with "
-                               "--namespace %.*s --as NEW",
-                               r->targets[i].name, (int)r->targets[i].source->name.len,
-                               (const char *)r->targets[i].source->name.data);
+    if (!r->all_written)
+        check_names_are_free(r, all, count);
+    /* if "default" is restored, it has the mark */
     if (r->code == CLI_OK && r->has_default && !continues_default)
         begin_default(r);
     else if (r->code == CLI_OK && continues_default && !r->all_written)
         take_over(r);
-    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++) {
-        struct target *t = &r->targets[i];
-        const struct flotilla_namespace *existing = find_namespace(all, count, t->temporary_name);
-        if (existing == NULL && r->all_written)
-            existing = find_namespace(all, count, t->name); /* already has its final name */
-        if (is_default(t)) {
-            set_replicas(r, t, t->name);
-        } else if (existing != NULL) {
-            t->id = existing->id;
-            t->continued = true;
-            set_replicas(r, t, existing->name);
-        } else {
-            create_namespace(r, t);
-        }
-    }
+    for (size_t i = 0; i < r->target_count && r->code == CLI_OK; i++)
+        find_or_create_namespace(r, &r->targets[i], all, count);
+    /* otherwise the mark goes into one of the new namespaces, which exist only now */
     if (r->code == CLI_OK && r->marked != NULL && !r->has_default)
         mark_without_default(r);
     flotilla_free(all);

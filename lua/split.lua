@@ -1,9 +1,10 @@
 -- Chooses the key at which a region is split.
 --
---   too large   at the middle key, which halves its bytes. Right after a split this key is not known, so it waits
+--   too large   at the middle key, which halves its bytes
 --   too busy    at the median of a sample of the keys that are read and written
 --
--- If the key for the one case is still not known settle_ms after the last split, the key for the other case is used.
+-- Right after a split these keys are not known, so the policy waits. After settle_ms, a large region without a middle
+-- key is split at the median, and a busy region without a usable sample at the middle key.
 -- The key must be strictly inside the region, or one half would be empty.
 
 local split = {

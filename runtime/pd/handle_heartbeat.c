@@ -211,7 +211,7 @@ err_t pd_handle_heartbeat(struct pd *pd, struct bytes in, struct buf *response, 
         rc = pd_version_admit(pd, heartbeat.store.id, heartbeat.version, e);
     if (rc == ERR_OK)
         rc = pd->system.observe(pd->system.self, heartbeat.hlc, e);
-    /* The heartbeat of a store whose disk hangs is not recorded. So the store is treated as if it sent none: it gets no
+    /* The heartbeat of a store whose disk hangs is not recorded. So the store counts as down: it gets no
      * leaderships, and its replicas are replaced. */
     if (rc == ERR_OK && !heartbeat.disk_hangs)
         rc = pd_stores_handle_heartbeat(&pd->stores, &heartbeat, env_now(pd->env), e);

@@ -72,8 +72,9 @@ void region_offset_received(struct region_store *rs, uint64_t store,
 /* Returns what this store reports about its clock to the store at the other end of `link`. */
 struct region_store_status region_offset_status(const struct region_store *rs,
                                                 const struct region_link *link);
-/* How many stores agree with a clock that reads `ms`. The survey covers this store and all stores that share regions
- * with it. If it shares no regions, the survey covers the stores of region_store_set_others() whose time is known. */
+/* Result of region_offset_survey(): how many stores agree with the time `ms`. Counts this store and those that share a
+ * region with it. A store that shares no region counts instead the stores that were given to region_store_set_others(),
+ * if their time is known. */
 struct region_clock_survey {
     unsigned stores;    /* this one included */
     unsigned wall_near; /* stores whose wall clocks read about `ms`; this one always counts */

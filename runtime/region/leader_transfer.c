@@ -58,9 +58,9 @@ static bool is_untried_voter(const struct region *r, const struct raft_conf *con
            is_connected(r->rs, region_meta_store(&r->meta, conf->id[i]));
 }
 
-/* Chooses the target of a transfer: the active and connected voter with the longest log. Skips this replica, voters
- * that were tried already, and voters whose log does not reach `match_min`. Returns the target's index in status->conf,
- * or -1 if there is none. */
+/* Chooses the target of a transfer: the connected and recently heard voter with the longest log. Skips this replica,
+ * voters that were tried already, and voters whose log does not reach `match_min`. Returns the target's index in
+ * status->conf, or -1 if there is none. */
 static int best_target(const struct region *r, const struct raft_status *status,
                        raft_index match_min)
 {

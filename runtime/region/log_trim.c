@@ -1,4 +1,5 @@
-/* Shortens the Raft logs of regions: entries that are applied and that no member needs are deleted. */
+/* Shortens the Raft logs of regions: deletes entries that are applied and that all members have. A member that is too
+ * far behind is not waited for: it gets a snapshot. */
 #include "region_int.h"
 
 #include "base/container.h"

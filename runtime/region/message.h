@@ -79,7 +79,7 @@ struct region_store_status {
     uint64_t clock_us; /* the sender's wall clock */
     /* how far the receiver's clock is ahead of the sender's, as measured by the sender; 0: unknown */
     int64_t ahead_us;
-    /* number of the last batch of its log that the sender has synced (storage/start_history.h) */
+    /* number of the last write to its WAL that the sender has synced (storage/start_history.h) */
     uint64_t synced;
     /* the sender's hybrid logical clock at the end of the batch or, while its wall clock may be wrong, the last stamp
      * that it has made or accepted */

@@ -250,8 +250,8 @@ void region_meta_record_entry(struct region_meta *meta, uint64_t hlc, uint64_t m
         meta->unmerged_since = 0;
         meta->merged_id_hash = 0;
     } else if (merged_with != 0 || meta->unmerged_since == 0) {
-        /* The entry is a merge, or `unmerged_since` was unknown so far. In both cases the region has not merged after
-         * this entry. */
+        /* This entry is a merge, or the time of the last merge is unknown. Either way no merge is newer than this
+         * entry, so its stamp becomes `unmerged_since`. */
         meta->unmerged_since = hlc;
         meta->merged_id_hash = short_id(merged_with);
         /* region_meta_encode() stores `unmerged_since` only if `merge_refused_up_to` is not 0, so make it at least 1.

@@ -115,8 +115,9 @@ struct storage_region_state {
     /* the unapplied entries; empty if storage_open() had no room to keep them in memory */
     struct storage_unapplied tail;
 };
-/* Calls `each` for every region in log or engine, by ascending id. An error of `each` ends the loop. The first
- * call must come before the first sync, and frees the unapplied entries: later calls find `tail` empty. */
+/* Calls `each` for every region in log or engine, by ascending id. An error of `each` ends the loop. Call this
+ * function before the first sync of the log. It frees the unapplied entries: if it is called again, each `tail` is
+ * empty. */
 MUST_USE err_t storage_each_region(struct storage *store,
                                    err_t (*each)(void *user,
                                                  const struct storage_region_state *group,

@@ -154,7 +154,8 @@ static err_t make_engine(struct env *env, const struct storage_config *config, c
     return rc;
 }
 
-/* Writes the file STORES, which only the node reads, or removes the one that an interrupted init has left. */
+/* Writes first->stores to the file STORES, for the layer `node`. If there is nothing to write, removes a file STORES
+ * that an interrupted init has left. */
 static err_t make_stores_file(struct env *env, const char *path, const struct storage_first *first,
                               struct err *e)
 {

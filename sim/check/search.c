@@ -233,8 +233,8 @@ static void find_needs(struct search *s)
             s->needs[i] = needs;
         else if (is_answered(op))
             s->has_impossible_op = true;
-        else
-            s->lifted[i] = true; /* undetermined: it can never take effect */
+        else /* it has no answer, and needs a state that never exists: leave it out of the search */
+            s->lifted[i] = true;
     }
 }
 
@@ -494,7 +494,8 @@ static bool add_search_state(struct search *s)
 {
     if (s->untried_candidates == 0)
         return true;
-    /* Adds 1 to the value, so that the pair differs from all pairs (i, 0), which lift() uses for operations. */
+    /* lift() XORs in fingerprint_of(index of the operation, 0). So 1 is added to the value here: otherwise the state
+     * could hash like an operation, and the two would cancel out. */
     return memo_add(&s->memo, fingerprint_xor(s->fingerprint, fingerprint_of(s->state.version,
                                                                              1 + s->state.value)));
 }

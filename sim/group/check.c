@@ -311,8 +311,8 @@ void check_sent(struct group *g, const struct member *from, const struct raft_ms
         g->ret->counts.snapshots++;
 }
 
-/* A member applies only committed entries, and after each of them all members have the same state (I9). In asynchronous
- * mode, the member's disk must have the entry (I13). */
+/* An applied entry is the one that was committed at its index, and all members have the same state after it (I9). In
+ * asynchronous mode, the member's disk must have the entry (I13). */
 void check_applied(struct member *m, raft_index index, const struct group_ent *ent)
 {
     struct group *g = m->g;

@@ -38,10 +38,10 @@ struct backup_cut {
     struct node_backups *owner;
     uint64_t id;
     enum {
-        CUT_PREPARED, /* no writes wait */
-        CUT_HELD,     /* writes to eventual namespaces wait */
-        CUT_PAUSED,   /* all writes wait */
-        CUT_RESUMED,  /* writes continue, and `snapshot` is from the pause */
+        CUT_PREPARED,        /* no writes wait */
+        CUT_EVENTUAL_PAUSED, /* writes to eventual namespaces wait */
+        CUT_ALL_PAUSED,      /* all writes wait */
+        CUT_RESUMED,         /* writes continue, and `snapshot` is from the pause */
     } state;
     /* env_now() when the store forgets the backup, and waiting writes continue */
     uint64_t deadline;

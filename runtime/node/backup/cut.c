@@ -243,11 +243,11 @@ static void answer_if_done(struct backup_cut *cut)
 static const char *why_late(const struct backup_cut *cut)
 {
     return cut->state == CUT_PREPARED && cut->waiting != NULL
-               ? "it applies its writes too slowly for a backup: they would be paused for too long"
-           : cut->state == CUT_HELD
+               ? "this store applies writes too slowly: a backup would pause them for too long"
+           : cut->state == CUT_EVENTUAL_PAUSED
                ? "writes to eventual namespaces did not reach their regions in time"
-           : cut->state == CUT_PAUSED ? "the writes under way were not done in time"
-                                      : "the backup was not continued in time";
+           : cut->state == CUT_ALL_PAUSED ? "the writes under way were not done in time"
+                                          : "the backup was not continued in time";
 }
 
 /* Returns true if the disk has become nearly full since the snapshot was taken. Then the backup must end: its snapshot
@@ -435,13 +435,14 @@ static void stop_writes(struct backup_cut *cut, struct backup_step *step)
 {
     struct node_backups *b = cut->owner;
     bool pause = step->kind == BACKUP_PAUSE;
-    bool is_next_step = cut->state == (pause ? CUT_HELD : CUT_PREPARED) && cut->waiting == NULL;
+    bool is_next_step =
+        cut->state == (pause ? CUT_EVENTUAL_PAUSED : CUT_PREPARED) && cut->waiting == NULL;
     if (!is_next_step || (b->blocking_cut != NULL && b->blocking_cut != cut)) {
         answer(step, ERR_SERVER_IS_BUSY, "another backup is starting at the same time");
         return;
     }
     b->blocking_cut = cut;
-    cut->state = pause ? CUT_PAUSED : CUT_HELD;
+    cut->state = pause ? CUT_ALL_PAUSED : CUT_EVENTUAL_PAUSED;
     cut->deadline = env_now(b->node->env) + (pause ? PAUSE_NS : HOLD_NS);
     cut->waiting = step;
     if (pause)
@@ -457,7 +458,7 @@ static void resume(struct backup_cut *cut, struct backup_step *step)
 {
     struct node *n = cut->owner->node;
     struct err e = { 0 };
-    if (cut->state != CUT_PAUSED || cut->snapshot == NULL) {
+    if (cut->state != CUT_ALL_PAUSED || cut->snapshot == NULL) {
         answer(step, ERR_SERVER_IS_BUSY, "the store resumed writes before the backup was ready");
         return;
     }

@@ -121,7 +121,8 @@ err_t node_check_restored_row(void *self, struct command *c)
     struct node_pd_client *pd_client = ((struct node *)self)->pd_client;
     const struct storage_namespace *ns =
         c->namespace_id != 1 ? node_pd_client_namespace_by_id(pd_client, c->namespace_id) : NULL;
-    if (ns == NULL) /* "default", which passes this check, or a namespace that is not cached */
+    /* "default" gets ERR_OK here. A namespace that this node does not know gets an error. */
+    if (ns == NULL)
         return node_pd_client_check_namespace(pd_client, c->namespace_id);
     c->client_hlc = stamp_of(ns, c);
     return is_being_restored(ns) ? ERR_OK : ERR_FAILED_PRECONDITION;
