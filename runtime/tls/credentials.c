@@ -165,7 +165,7 @@ bool tls_trusts_only(const struct tls *tls, struct bytes authorities)
 {
     STACK_OF(X509) *all =
         X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(tls->credentials.context));
-    bool only = true;
+    bool only = all != NULL; /* NULL: no memory */
     for (int i = 0; only && i < sk_X509_num(all); i++)
         only = is_in(authorities, sk_X509_value(all, i));
     sk_X509_pop_free(all, X509_free);
