@@ -3,7 +3,8 @@
 --   flotilla policy check examples/policies/by_keys.lua
 --   cp examples/policies/by_keys.lua lua/pd.lua      -- a node whose policy.lua_dir is lua/ loads it at once
 --
--- It merges no regions. In all other respects it does the same as the lua/pd.lua that it replaces.
+-- It neither splits by size or load, nor merges. In all other respects it does the same as the lua/pd.lua that it
+-- replaces.
 
 local rounds = require 'lib.round'
 

@@ -85,9 +85,10 @@ static bool blocks_snapshot(const struct region_store *rs, const struct region *
 }
 
 /* Called for each entry after the commit index, in log order. Sets `ret` to the entry if it is an administrative entry
- * that must have been committed: a split whose right half has a log here, or the entry that frees keys for a snapshot.
- * `snapshot_waits`: an accepted snapshot waits for keys of the region. If so, the first administrative entry must be
- * the one that frees them. */
+ * that must have been committed: a split whose right half has a log here, or the first one if `snapshot_waits`.
+ *
+ * `snapshot_waits`: an accepted snapshot of a newer region overlaps this region's range. So an entry that makes this
+ * range smaller was committed, and with it all earlier entries. */
 static void note_if_proven(const struct region *r, const struct raft_ent *ent, bool snapshot_waits,
                            struct proof *ret)
 {

@@ -216,7 +216,7 @@ static void eval_run(struct script_task *task)
     w->elapsed_ns = env_now(env) - begin;
 }
 
-/* Finds the words for a completion on the session's thread. */
+/* Runs on the session's thread: finds the candidates for tab completion. */
 static void complete_run(struct script_task *task)
 {
     struct session_work *w = container_of(task, struct session_work, task);

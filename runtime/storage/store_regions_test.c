@@ -9,9 +9,9 @@
 #include "store_int.h"
 
 /* LOG_MAX: limit of a region's indexes. META: bytes of its metadata. */
-enum { REGIONS = 5, NOT_APPLIED = 4, LOG_MAX = 1500, META = 24 };
-/* As little-endian bytes, these ids sort differently than as numbers. The last region (NOT_APPLIED) is special: its
- * entries are never applied, and only this region gets snapshots and has its peers removed. */
+enum { REGIONS = 5, APPLIED_REGIONS = 4, UNAPPLIED_REGION = 4, LOG_MAX = 1500, META = 24 };
+/* As little-endian bytes, these ids sort differently than as numbers. The last region (UNAPPLIED_REGION) is special:
+ * its entries are never applied, and only this region gets snapshots and has its peers removed. */
 static const uint64_t ids[REGIONS] = { 1, 256, 257, (uint64_t)1 << 63, UINT64_MAX };
 
 struct entry {
@@ -280,7 +280,7 @@ static void check_rows(struct run *run)
 {
     struct err e = { 0 };
     struct buf have = { 0 }, data = { 0 };
-    for (unsigned g = 0; g < NOT_APPLIED; g++) {
+    for (unsigned g = 0; g < APPLIED_REGIONS; g++) {
         char key[32];
         struct group *group = &run->synced.groups[g];
         raft_index i = group->applied;
@@ -403,21 +403,22 @@ static void add_random_entries(struct run *run, unsigned g, struct raft_ent *ent
     CHECK_EQ(storage_records_append(run->records, ids[g], group->hs, ents, n), ERR_OK);
 }
 
-/* Adds a SNAPSHOT or a PEER_REMOVED record of region NOT_APPLIED to the batch and to `with_pending`. */
+/* Adds a SNAPSHOT or a PEER_REMOVED record of region UNAPPLIED_REGION to the batch and to `with_pending`. */
 static void add_snapshot_or_removal(struct run *run)
 {
-    struct group *group = &run->with_pending.groups[NOT_APPLIED];
+    struct group *group = &run->with_pending.groups[UNAPPLIED_REGION];
     if (chance(run, 1, 2) && group->last + 100 < LOG_MAX && group->peer > group->removed_peer) {
         raft_index index = group->last + 1 + below(run, 20);
         group->base = group->last = group->snap = index;
         group->base_term = group->hs.term;
-        CHECK_EQ(storage_records_snapshot(run->records, ids[NOT_APPLIED], index, group->hs.term,
+        CHECK_EQ(storage_records_snapshot(run->records, ids[UNAPPLIED_REGION], index,
+                                          group->hs.term,
                                           /* keeps_log */ false, BYTES("conf"), BYTES("files")),
                  ERR_OK);
     } else {
         uint64_t removed_peer = ++group->peer;
         *group = (struct group){ .removed_peer = removed_peer, .peer = removed_peer + 1 };
-        CHECK_EQ(storage_records_peer_removed(run->records, ids[NOT_APPLIED], removed_peer,
+        CHECK_EQ(storage_records_peer_removed(run->records, ids[UNAPPLIED_REGION], removed_peer,
                                               /* conf_ver */ 1, /* version */ 1),
                  ERR_OK);
     }
@@ -439,7 +440,7 @@ static err_t step_log(struct run *run, struct err *e)
             group->hs.term++;
             group->hs.vote = 1 + below(run, 3);
         }
-        if (g == NOT_APPLIED && chance(run, 1, 3))
+        if (g == UNAPPLIED_REGION && chance(run, 1, 3))
             add_snapshot_or_removal(run);
         /* The term is 0 after a removal. Near the end of run->data, a record gets no entries. */
         if (group->hs.term > 0)
@@ -467,7 +468,7 @@ static err_t step_apply(struct run *run, struct err *e)
     uint32_t slot;
     struct model next = run->synced;
     storage_apply_reset(run->apply);
-    for (unsigned g = 0; g < NOT_APPLIED && used < 12; g++) {
+    for (unsigned g = 0; g < APPLIED_REGIONS && used < 12; g++) {
         struct group *group = &next.groups[g];
         for (uint64_t n = below(run, 8); n > 0 && used < 12 && group->applied < group->last; n--) {
             struct raft_ent ent = { .index = ++group->applied };
@@ -484,7 +485,7 @@ static err_t step_apply(struct run *run, struct err *e)
     err_t rc = storage_apply_run(run->fixture.store, run->apply, e);
     /* After an error the batch may have been written or not: the model assumes that it was, and adopt_applied_index()
      * corrects that after the next start. */
-    for (unsigned g = 0; g < NOT_APPLIED; g++) {
+    for (unsigned g = 0; g < APPLIED_REGIONS; g++) {
         run->synced.groups[g].applied = run->with_pending.groups[g].applied =
             next.groups[g].applied;
         run->synced.groups[g].meta = run->with_pending.groups[g].meta = next.groups[g].meta;
@@ -510,7 +511,7 @@ static err_t step_maintain(struct run *run, struct err *e)
     if (rc != ERR_OK)
         return rc;
     run->freed += wal_oldest(run->fixture.store->wal) - oldest;
-    for (unsigned g = 0; g < NOT_APPLIED; g++) {
+    for (unsigned g = 0; g < APPLIED_REGIONS; g++) {
         struct group *group = &run->synced.groups[g];
         raft_index durable = storage_durable_index(run->fixture.store, ids[g]);
         CHECK(durable >= group->durable && durable <= group->applied);

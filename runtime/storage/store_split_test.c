@@ -74,7 +74,7 @@ static err_t apply_one(struct fixture *fixture, uint64_t region, raft_index inde
     }
     err_t rc = storage_apply_run(fixture->store, apply, e);
     if (rc == ERR_OK)
-        /* the version matches, so the entry was applied only once */
+        /* the CAS of build_entry() fails if an entry was applied twice, or left out */
         CHECK_EQ(storage_apply_result(apply, slot, 0, NULL)->rc, ERR_OK);
     storage_apply_free(apply);
     buf_free(&data);

@@ -134,10 +134,10 @@ static err_t read_fields(const struct value *map, struct line *line, struct err 
     }
     if (known != map->count)
         return err_set(e, ERR_INVALID_ARGUMENT, "there is an unknown field");
-    static const enum field required[] = { CLIENT, OP, KEY, CALL };
-    for (size_t i = 0; i < sizeof required / sizeof required[0]; i++)
-        if (!line->has[required[i]])
-            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[required[i]].name);
+    static const enum field expected[] = { CLIENT, OP, KEY, CALL };
+    for (size_t i = 0; i < sizeof expected / sizeof expected[0]; i++)
+        if (!line->has[expected[i]])
+            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[expected[i]].name);
     return ERR_OK;
 }
 
@@ -150,13 +150,13 @@ static int find_name(const char *const *names, int count, struct bytes name)
     return i;
 }
 
-/* Returns an error if the field is missing although `required` is true, or present although `required` is false. */
-static err_t check_presence(const struct line *line, enum field f, bool required, struct err *e)
+/* Returns an error if the field is missing although `expected` is true, or present although `expected` is false. */
+static err_t check_presence(const struct line *line, enum field f, bool expected, struct err *e)
 {
-    if (line->has[f] == required)
+    if (line->has[f] == expected)
         return ERR_OK;
     return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" %s", fields[f].name,
-                   required ? "is missing" : "does not belong here");
+                   expected ? "is missing" : "does not belong here");
 }
 
 static err_t read_call(const struct line *line, struct history_call *ret, struct err *e)
@@ -189,7 +189,7 @@ static err_t read_answer(const struct line *line, const struct history_call *cal
                          struct history_answer *ret, struct err *e)
 {
     int outcome = find_name(history_outcome_names, HISTORY_OUTCOMES, line->bytes[OUTCOME]);
-    err_t rc = check_presence(line, RETURN, /* required */ true, e);
+    err_t rc = check_presence(line, RETURN, /* expected */ true, e);
     if (rc != ERR_OK)
         return rc;
     if (outcome == HISTORY_OUTCOMES)
@@ -220,7 +220,7 @@ static err_t read_object(const struct value *map, struct history *h, struct err 
     if (!line.has[OUTCOME]) {
         /* the operation has not ended: no field of an answer may be present */
         for (enum field f = RETURN; f <= SAW && rc == ERR_OK; f++)
-            rc = check_presence(&line, f, /* required */ false, e);
+            rc = check_presence(&line, f, /* expected */ false, e);
         if (rc == ERR_OK)
             history_add(h, &call, /* answer */ NULL);
         return rc;

@@ -871,7 +871,7 @@ TEST(writes_do_not_wait_again_and_again_for_a_store_that_applies_slowly)
         sim_cluster_run(r.c, MS);
     }
     CHECK_EQ(call.rc, ERR_UNAVAILABLE);
-    CHECK(memmem(call.reply.data, call.reply.len, "it applies its writes too slowly", 32) != NULL);
+    CHECK(memmem(call.reply.data, call.reply.len, "applies writes too slowly", 25) != NULL);
     buf_free(&call.reply);
     sim_cluster_free(r.c);
 }

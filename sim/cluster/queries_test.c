@@ -204,6 +204,7 @@ static void check_found(struct run *r, struct query_progress *progress, bool old
         stamp = f.number == 2 ? f.value : stamp;
     }
     char text[16] = ""; /* the object, which is the number of the assertion */
+    CHECK(a.object.len < sizeof text);
     memcpy(text, a.object.data, a.object.len);
     struct submission *s = &r->submissions[strtoul(text, NULL, 10)];
     CHECK_EQ(s->seen, 0); /* each is found once */

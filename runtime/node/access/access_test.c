@@ -88,6 +88,7 @@ static struct fixture *fixture_new(void)
     CHECK_OK(node_open(&f->options, &f->node, &code, &e), e);
     for (int i = 0; i < 100 && !pd_is_leader(node_pd(f->node)); i++)
         sim_world_run_for(f->world, UINT64_C(100000000));
+    CHECK(pd_is_leader(node_pd(f->node)));
     sim_world_run_for(f->world, UINT64_C(2000000000));
     return f;
 }

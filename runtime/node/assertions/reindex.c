@@ -6,7 +6,8 @@
 #include "base/container.h"
 #include "node_int.h"
 
-/* Limits of a page. With the longest subjects and predicates its log entry has about 400 KiB. */
+/* Limits of a page: the assertions that one scan reads. Their index rows go into one log entry, which has about 400 KiB
+ * with the longest subjects and predicates. */
 enum { PAGE_ASSERTIONS = 256, PAGE_BYTES = 1 << 20 };
 
 struct page {

@@ -63,7 +63,7 @@ static void *allocate(size_t count, size_t size)
 {
     void *memory = calloc(count > 0 ? count : 1, size);
     if (memory == NULL)
-        abort(); /* no memory for some bytes for each command of a request */
+        abort(); /* the array is small: a few bytes per command */
     return memory;
 }
 
