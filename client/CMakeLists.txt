@@ -8,12 +8,12 @@ set_source_files_properties(handle.c PROPERTIES COMPILE_DEFINITIONS FLOTILLA_VER
 add_layer(client USES base net TEST_USES proto tls TEST_LINKS PkgConfig::openssl
   FACE console.h call.h
   SOURCES ${sources}
-  TESTS error_test.c batch_test.c servers_test.c regions_test.c client_test.c cluster_test.c exactly_once_test.c stamp_test.c routing_test.c queue_test.c message_test.c nomem_test.c tls_test.c)
+  TESTS error_test.c batch_test.c servers_test.c regions_test.c client_test.c servers_failover_test.c exactly_once_test.c kv_stamp_test.c route_test.c queue_test.c message_test.c nomem_test.c tls_test.c)
 if(PROJECT_IS_TOP_LEVEL)
   target_link_options(client_nomem_test PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc)
   get_target_property(limits layer_storage FACES) # a batch must fit the server
   target_include_directories(client_batch_test PRIVATE ${limits})
-  set_source_files_properties(message_test.c routing_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
+  set_source_files_properties(message_test.c route_test.c PROPERTIES COMPILE_OPTIONS -Wno-missing-braces)
 endif()
 get_target_property(faces layer_client FACES)
 file(MAKE_DIRECTORY ${faces}/flotilla)

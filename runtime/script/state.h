@@ -61,7 +61,8 @@ struct script_state {
     struct bytes chunk_source;
     bool hides_sources;           /* error messages quote no lines of `sources` */
     struct script_caller *caller; /* for host.call(); NULL: the script cannot send requests */
-    struct view *view;            /* valid during a plan */
+    /* the stores and regions that a policy sees; valid only while the policy computes its proposals */
+    struct view *view;
     /* number of the current plan; view objects of an earlier plan are refused */
     uint64_t plan_number;
 };

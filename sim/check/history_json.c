@@ -134,10 +134,10 @@ static err_t read_fields(const struct value *map, struct line *line, struct err 
     }
     if (known != map->count)
         return err_set(e, ERR_INVALID_ARGUMENT, "there is an unknown field");
-    static const enum field expected[] = { CLIENT, OP, KEY, CALL };
-    for (size_t i = 0; i < sizeof expected / sizeof expected[0]; i++)
-        if (!line->has[expected[i]])
-            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[expected[i]].name);
+    static const enum field required[] = { CLIENT, OP, KEY, CALL };
+    for (size_t i = 0; i < sizeof required / sizeof required[0]; i++)
+        if (!line->has[required[i]])
+            return err_set(e, ERR_INVALID_ARGUMENT, "\"%s\" is missing", fields[required[i]].name);
     return ERR_OK;
 }
 
