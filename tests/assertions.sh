@@ -158,14 +158,14 @@ says 'object         23'
 run 0 "$f" console --eval "assertions.show '$id'" -o json
 cp "$tmp/out" "$tmp/back.json"
 run 0 "$f" assert verify "$tmp/back.json"
-run 0 "$f" assert sign --key "$tmp/me.key" door is open -o json
+run 0 "$f" assert sign --key "$tmp/me.key" valve is open -o json
 run 0 "$f" console --eval "assertions.append [[$out]]"
 says 'false'
-run 0 "$f" assert query door
+run 0 "$f" assert query valve
 says open
 run 1 "$f" console --eval "assertions.append '{}'"
 errs 'lacks a member: "subject"'
-run 1 "$f" console --eval "assertions.find { subject = 'door', namespace = 'default' }"
+run 1 "$f" console --eval "assertions.find { subject = 'valve', namespace = 'default' }"
 errs 'is for keys and values'
 run 1 "$f" console --eval "kv.scan { namespace = 'assertions' }"
 errs 'is for signed assertions'

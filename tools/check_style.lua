@@ -148,7 +148,29 @@ local private_words = {
   ['ne' .. 'ws'] = 'message, report, or changed metadata',
   ['wis' .. 'hes'] = 'desired states, or directives',
   ['tai' .. 'ls'] = 'ends, or suffixes',
+  ['do' .. 'or'] = 'script API',
+  ['gue' .. 'st'] = 'unknown peer',
+  ['wi' .. 'sh'] = 'desired state, or directive',
+  ['boo' .. 'ts'] = 'start counter, or starts',
+  ['unw' .. 'ell'] = 'unhealthy',
+  ['bor' .. 'der'] = 'boundary, or end key',
 }
+-- The files that may use such a word (Lua patterns): they keep, test or document an old name, or mean something else by
+-- it. CHANGELOG.md may use each of these words.
+local exceptions = {
+  ['gue' .. 'st'] = { '^bench/peers/' },
+  ['wi' .. 'sh'] = { '^proto/', '^docs/wire', '/cluster_changes%.c$', '^runtime/script/README', '^spec/sim/aliases_spec' },
+  ['boo' .. 'ts'] = { '^proto/', '^docs/wire', '^runtime/storage/fixture%.h$', '/snapshot/damage_test%.c$' },
+  ['unw' .. 'ell'] = { '^docs/policies', '^runtime/script/filter%.c$', '^runtime/script/view_test%.c$' },
+  ['bor' .. 'der'] = { '%.css$', '^spec/admin_spec', '^docs/internals/traps', '^runtime/storage/sessions_test%.c$' },
+}
+
+local function is_exception(word, path)
+  for _, place in ipairs(exceptions[word] or {}) do
+    if path:match(place) or path == 'CHANGELOG.md' then return true end
+  end
+  return false
+end
 
 -- Checks each line for the words above, for its length, and for white space at its end.
 local function check_lines(file)
@@ -158,7 +180,9 @@ local function check_lines(file)
       if line:match(word) then bad(file.path, n, ('"%s" must not be in the tree'):format(word)) end
     end
     for word in line:lower():gmatch('%a+') do
-      if private_words[word] then bad(file.path, n, ('"%s": write %s'):format(word, private_words[word])) end
+      if private_words[word] and not is_exception(word, file.path) then
+        bad(file.path, n, ('"%s": write %s'):format(word, private_words[word]))
+      end
     end
     local columns = #line:gsub('[\128-\191]', '') -- without the continuation bytes of UTF-8
     local text_row = line:match('^%s*{?%s*"') -- a line that begins with a string may be longer

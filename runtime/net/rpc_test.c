@@ -237,7 +237,7 @@ TEST(net_server_cancels_and_pings)
     CHECK_EQ(frame.method, 1); /* the answer to a ping */
     CHECK_EQ(frame.request_id, 77);
     CHECK_EQ(f->cancelled, 1);
-    net_call_fail(f->held[0], ERR_CANCELLED, "as you wish");
+    net_call_fail(f->held[0], ERR_CANCELLED, "as requested");
     f->held_count = 0;
     WAIT(peer_frame(&p, &frame));
     CHECK_EQ(status_of(&frame).code, ERR_CANCELLED);

@@ -104,8 +104,8 @@ static void add_store(struct node *n, struct value *list, const struct pd_store 
 
 /* Returns how many ms a recovery must wait, so that new TSO timestamps and HLC stamps are greater than all that the
  * lost stores have issued. A store may issue them up to `window_ms` ahead of its clock, and clocks differ. The wait is
- * never shortened: the lost stores may have served until just now, even if this store has not heard from them for
- * long. */
+ * never shortened: the lost stores may have served until just now, even if this store has had no message from them
+ * for a long time. */
 static uint64_t timestamp_wait_ms(const struct node *n)
 {
     uint32_t tso = n->config.tso.window_ms, hlc = n->config.hlc.window_ms;
