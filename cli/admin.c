@@ -329,9 +329,13 @@ const struct cli_command cli_admin_commands[] = {
       .arguments = "",
       .summary = "list the stores of the cluster",
       .detail =
-          "Any node can answer. heard_ms: milliseconds since the last heartbeat; starts: how often the store was started;\n"
-          "coming, going: replicas that are being moved to the store, and away from it.\n",
-      .examples = "flotilla store list\n",
+          "Any node can answer. last_heartbeat_ms: milliseconds since the last heartbeat; starts: how often the store was\n"
+          "started; incoming, outgoing: replicas that are being moved to the store, and away from it.\n"
+          "The table has the old names heard_ms, coming and going, for scripts that read it. JSON and Lua have both names.\n",
+      .examples = "flotilla store list\n"
+                  "flotilla store list -o json\n",
+      .columns = "id address state heard_ms regions leaders held starts coming going "
+                 "capacity_bytes available_bytes reads_per_s writes_per_s labels version",
       VERB },
     { .name = "store show",
       .arguments = "ID",

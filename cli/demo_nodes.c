@@ -85,7 +85,7 @@ static int write_config(struct cli *cli, const struct cluster *c, unsigned i, co
         "%s, labels = 'zone=%c' },\n"
         "  policy = { interval_ms = '1s', params = {\n"
         "    split = { max_bytes = 4 * 1024 * 1024, max_ops = 400, min_bytes = 65536, settle_ms = 5000 },\n"
-        "    placement = { max_down_ms = 10000, weigh_ops = 200 }, pd = { rest_ms = 5000 },\n"
+        "    placement = { max_down_ms = 10000, weigh_ops = 200 }, pd = { cooldown_ms = 5000 },\n"
         "  } },\n}\n",
         join == NULL ? "  }" : "", 'a' + (int)(i % c->zones));
     return fclose(f) == 0 ? CLI_OK : cli_fail(cli, CLI_FAILED, "could not write %s", path);

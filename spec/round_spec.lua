@@ -201,3 +201,12 @@ describe('a region that an administrator moved', function()
     assert.is_true(select(2, c:count(1)) < 15)
   end)
 end)
+
+describe('round:rests', function()
+  it('is the old name of round:is_cooling_down', function()
+    local rounds = require 'lib.round'
+    local round = rounds.begin(cluster.new({ 'a', 'b', 'c' }, 1):view(), { cooldown_ms = 1, proposals_max = 1 }, rounds.state())
+    assert.is_true(round:rests { id = 1, cooldown_ms = 5 })
+    assert.is_false(round:rests { id = 1, cooldown_ms = 0 })
+  end)
+end)

@@ -22,7 +22,7 @@ groups:
           summary: "Node {{ $labels.instance }} serves nothing."
           help: "/readyz at {{ $labels.instance }} says why."
       - alert: FlotillaNoPdLeader
-        expr: sum(flotilla_pd_drives) < 1
+        expr: sum(flotilla_pd_is_leader) < 1
         for: 1m
         labels: { severity: critical }
         annotations:

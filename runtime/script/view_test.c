@@ -292,6 +292,18 @@ TEST(filter_sampled_begins_at_a_random_region)
     CHECK_EQ(first_regions, 31); /* all five bits */
 }
 
+TEST(filter_drawn_is_an_alias_of_sampled)
+{
+    for (uint64_t decision = 1; decision <= 5; decision++) {
+        struct script_plan plan = run(
+            "local function first(filter) for r in view:regions(filter) do return r.id end end\n"
+            "return {}, tostring(first { drawn = true } == first { sampled = true })",
+            decision);
+        CHECK(strcmp(plan.pd.notes, "true") == 0);
+        script_policy_free(&plan);
+    }
+}
+
 /* Runs `body` as a policy, which must fail with an error message that contains `expected`. */
 static void check_refused(const char *body, const char *expected)
 {

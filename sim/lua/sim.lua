@@ -475,5 +475,6 @@ end
 -- ---- Old names, which keep working ------------------------------------------------------------------------------
 
 cluster.on, cluster.is_whole, cluster.tell = cluster.regions_on, cluster.is_healthy, cluster.describe
+cluster.is_heard, cluster.listen = cluster.has_heartbeat, cluster.copy_decisions
 
 return sim

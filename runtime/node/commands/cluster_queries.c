@@ -92,6 +92,8 @@ static uint64_t count_regions(const struct pd_store_view *s)
                                                                       : s->region_count;
 }
 
+/* Scripts read the fields by position, so add new ones at the end. `heard_ms`, `coming` and `going` are the old names
+ * of `last_heartbeat_ms`, `incoming` and `outgoing`. */
 static void put_store(struct value *v, const struct pd_store_view *s)
 {
     value_put_map(v);
@@ -109,12 +111,15 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     set_number(v, "available_bytes", (double)s->available_bytes);
     set_number(v, "reads_per_s", s->reads_per_s);
     set_number(v, "writes_per_s", s->writes_per_s);
-    if (s->version != 0)
-        set_number(v, "version", s->version);
     struct value *labels = value_set(v, "labels");
     value_put_map(labels);
     for (size_t i = 0; i < s->label_count; i++)
         set_text(labels, s->labels[i].key, s->labels[i].value);
+    if (s->version != 0)
+        set_number(v, "version", s->version);
+    set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
+    set_number(v, "incoming", s->incoming);
+    set_number(v, "outgoing", s->outgoing);
 }
 
 NODE_CLUSTER_COMMAND(stores)
@@ -267,7 +272,7 @@ err_t node_cluster_key(struct node *n, const struct value *arguments, struct buf
     if (bucketed && key.len > 0 && (key.len < 2 || load_u16_be(key.data) >= buckets))
         return err_set(e, ERR_INVALID_ARGUMENT,
                        "regions of this namespace are found by the two bytes of a bucket or shard, "
-                       "not by a key: for number 4 use flotilla admin region.at namespace=%s "
+                       "not by a key: for number 4 use flotilla admin region.find namespace=%s "
                        "'key={\"base64\":\"AAQ=\"}', or region.split",
                        ns.name);
     store_u32_be(head, ns.id);

@@ -232,7 +232,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
             p.accepted);
     counter(s, "flotilla_policy_proposals_refused_total", "proposals that failed the checks",
             p.refused);
-    gauge(s, "flotilla_pd_drives", "1 on the PD leader", pd_is_leader(n->pd));
+    gauge(s, "flotilla_pd_is_leader", "1 on the PD leader", pd_is_leader(n->pd));
+    gauge(s, "flotilla_pd_drives", "old name of flotilla_pd_is_leader", pd_is_leader(n->pd));
     counter(s, "flotilla_pd_heartbeats_total", "heartbeats of stores", p.heartbeats);
     counter(s, "flotilla_pd_steps_total", "operators that were sent to leaders of regions",
             p.operators);
@@ -248,7 +249,8 @@ static void add_pd(const struct node *n, const struct metrics_sink *s)
     gauge(s, "flotilla_pd_regions_degraded",
           "regions with a leader, of which a replica is missing, down or far behind",
           (double)n->region_problems.degraded);
-    gauge(s, "flotilla_pd_moves", "replicas that are being moved", (double)p.directives);
+    gauge(s, "flotilla_pd_directives", "replicas that are being moved", (double)p.directives);
+    gauge(s, "flotilla_pd_moves", "old name of flotilla_pd_directives", (double)p.directives);
 }
 
 static void add_scripts(const struct node *n, const struct metrics_sink *s)
