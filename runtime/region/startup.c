@@ -77,13 +77,6 @@ struct proof {
     raft_term term;
 };
 
-/* Returns true if an accepted snapshot waits for keys that this region still has. */
-static bool blocks_snapshot(const struct region_store *rs, const struct region *r)
-{
-    struct storage_range keys = region_meta_keys(&r->meta);
-    return region_install_waits_for(rs, &keys, r->meta.version);
-}
-
 /* Called for each entry after the commit index, in log order. Sets `ret` to the entry if it is an administrative entry
  * that must have been committed: a split whose right half has a log here, or the first one if `snapshot_waits`.
  *
@@ -113,7 +106,7 @@ static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
     enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
     struct raft_ent ents[READ_ENTRIES_MAX];
     raft_index next = raft_commit(r->raft) + 1, end = raft_last(r->raft) + 1;
-    bool snapshot_waits = blocks_snapshot(r->rs, r);
+    bool snapshot_waits = region_install_waits_for(r->rs, &r->meta);
     err_t rc = ERR_OK;
     while (rc == ERR_OK && next < end) {
         struct buf bytes = { 0 };

@@ -64,6 +64,29 @@ TEST(snapshot_damage_deletes_its_rows_durably)
     cluster_free(c);
 }
 
+/* Store `f` has only the right half of a split, and the file of its snapshot is damaged. A deposed leader may still
+ * offer the whole region from before the split. `f` must refuse it: its next start would find the snapshot of the right
+ * half waiting for keys of that region, and conclude that an uncommitted split in its log was committed (startup.c). */
+TEST(snapshot_older_than_a_damaged_one_is_refused)
+{
+    struct cluster *c = cluster_of(230, /* stores */ 4, /* behind_max */ 20);
+    struct machine *f = machine(c, 4);
+    put_many(leader(c), 50);
+    split_at(c, 1, "k5", 20);
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 300, f->id);
+    while (region_stats(f->regions)->snapshots_received == 0)
+        run_for(c, MS);
+    uint64_t version = info_of(f, 20).version;
+    damage_snapshot(f);
+    machine_open(f);
+    CHECK_EQ(info_of(f, 20).id, 0);
+    struct region_meta whole = { .id = 1, .end_unbounded = true, .version = version - 1 };
+    CHECK(!region_install_is_allowed(f->regions, &whole));
+    whole.version = version + 1; /* the halves were merged again */
+    CHECK(region_install_is_allowed(f->regions, &whole));
+    cluster_free(c);
+}
+
 /* A snapshot file is truncated at a boundary between parts, so no checksum is wrong. The store must still notice the
  * damage: the replica must not serve without the lost rows. */
 TEST(snapshot_file_that_has_lost_its_end_is_damaged)

@@ -523,10 +523,29 @@ static bool is_replaceable(const struct region_range *range, const struct region
     return order > 0 || (order == 0 && !region_orphan_is_needed(range->region));
 }
 
+/* Returns true if an installation in `stage` is for another region that has some keys of `m` and a greater version. */
+static bool has_newer_install(const struct region_store *rs, enum stage stage,
+                              const struct region_meta *m)
+{
+    struct storage_range keys = region_meta_keys(m);
+    list_for_each(node, &rs->snapshots.installs) {
+        const struct region_install *install = container_of(node, struct region_install, node);
+        const struct region_meta *other = &install->offer.meta;
+        struct storage_range other_keys = region_meta_keys(other);
+        if (install->stage == stage && other->id != m->id && other->version > m->version &&
+            region_ranges_overlap(&other_keys, &keys))
+            return true;
+    }
+    return false;
+}
+
 bool region_install_is_allowed(struct region_store *rs, const struct region_meta *m)
 {
     struct storage_range keys = region_meta_keys(m);
-    bool allowed = true;
+    /* A suspended installation is not in the table of ranges, but still keeps older regions out. Recovery relies on
+     * that: it takes a waiting snapshot as proof that an older region on this store has given up the keys
+     * (startup.c). */
+    bool allowed = !has_newer_install(rs, SUSPENDED, m);
     for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
         const struct region_range *range = rs->ranges.items[k];
         if (!region_ranges_overlap(&range->keys, &keys))
@@ -817,17 +836,9 @@ bool region_install_waits(const struct region_store *rs)
     return false;
 }
 
-bool region_install_waits_for(const struct region_store *rs, const struct storage_range *keys,
-                              uint64_t version)
+bool region_install_waits_for(const struct region_store *rs, const struct region_meta *m)
 {
-    list_for_each(node, &rs->snapshots.installs) {
-        const struct region_install *install = container_of(node, struct region_install, node);
-        struct storage_range wanted = region_meta_keys(&install->offer.meta);
-        if (install->stage == WAITING && install->offer.meta.version > version &&
-            region_ranges_overlap(&wanted, keys))
-            return true;
-    }
-    return false;
+    return has_newer_install(rs, WAITING, m);
 }
 
 /* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
