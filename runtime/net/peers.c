@@ -186,7 +186,7 @@ bool net_peers_handle_response(struct net_peers_store *s, const struct net_frame
 
 void net_peers_refuse_too_large(struct net_peers_store *s, struct net_peers_frame *f)
 {
-    logger_error(s->peers->log, "a frame exceeds the size limit of the receiving store",
+    logger_error(s->peers->log, "a frame is larger than a store takes",
                  logger_per_value(logger_u64("store", s->id)), logger_u64("method", f->method),
                  logger_u64("bytes", f->body.len));
     if (f->call != NULL) {
