@@ -19,6 +19,11 @@ describe('placement.stores', function()
     return placement.stores({ region_count = 0, stores = stores }, params)[1]
   end
 
+  it('keeps `heard` as an alias of `online`', function()
+    assert.is_true(evaluate({}).heard)
+    assert.is_false(evaluate({ last_heartbeat_ms = params.silent_ms }).heard)
+  end)
+
   it('marks a store as lost if it drains, was removed, or is down for max_down_ms', function()
     assert.is_nil(evaluate({}).lost)
     assert.equal('draining', evaluate({ state = 'draining' }).lost)

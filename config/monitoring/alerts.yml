@@ -22,7 +22,8 @@ groups:
           summary: "Node {{ $labels.instance }} serves nothing."
           help: "/readyz at {{ $labels.instance }} says why."
       - alert: FlotillaNoPdLeader
-        expr: sum(flotilla_pd_is_leader) < 1
+        # nodes of the first release have only the alias
+        expr: sum(flotilla_pd_is_leader or flotilla_pd_drives) < 1
         for: 1m
         labels: { severity: critical }
         annotations:
