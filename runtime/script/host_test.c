@@ -158,7 +158,7 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
         { "lua/pd.lua", "return {}", "pd.lua:1: pd.lua must be of kind placement" },
         { "lua/pd.lua", "return { api = 2, kind = 'placement' }", "pd.lua:1: api must be 1" },
         { "lua/pd.lua", "return {\n  api = 1, name = 'pd', version = '1',\n  kind = 'other' }",
-          "pd.lua:3: kind is" },
+          "pd.lua:3: kind must be" },
         { "lua/pd.lua", "return {\n  api = 1, name = 'pd', version = '1',\n  kind = 'placement' }",
           "must have a function plan" },
         { "lua/pd.lua",

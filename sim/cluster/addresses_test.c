@@ -242,7 +242,7 @@ TEST(addresses_of_another_cluster_are_refused)
     CHECK(!is_known(c, 1));
     CHECK(fflush(file) == 0);
     CHECK_CONTAINS(log, "no node of this cluster was reached through cluster.join");
-    CHECK_CONTAINS(log, "10.9.0.3:7800 said: this node belongs to another cluster");
+    CHECK_CONTAINS(log, "from 10.9.0.3:7800: this node belongs to another cluster");
     /* If the first address in cluster.join belongs to another cluster, a node tries the next one. */
     sim_cluster_crash(c, 1, SIM_CRASH_KILL, 100 * SECOND);
     start_elsewhere(c, 0, "10.9.0.3:7800,10.9.0.2:7800");
