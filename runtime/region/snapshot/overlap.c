@@ -1,0 +1,45 @@
+/* Decides whether a snapshot may be installed although other regions on this store have some of its keys. */
+#include "region_int.h"
+
+/* Returns true if a snapshot with meta `m` may replace the replica that has `range`. That is allowed for a replica of
+ * the snapshot's own region, and for a replica of a region that was merged.
+ *
+ * A region was merged if it begins inside the snapshot's range, and has a lower version than the snapshot. The reason:
+ * a region keeps its first key as long as it exists, and a region that takes a key over gets a greater version than the
+ * key's old region.
+ *
+ * A merged region that begins exactly at the snapshot's first key may have to stay: its left neighbour on this store
+ * may still need its rows to apply the merge (orphan.c). */
+static bool is_replaceable(const struct region_range *range, const struct region_meta *m)
+{
+    if (range->state != REGION_SERVING || region_admin_is_running(range->region))
+        return false;
+    if (range->keys.region == m->id)
+        return true;
+    if (range->version >= m->version)
+        return false;
+    int order = bytes_compare(range->keys.start, buf_bytes(&m->start));
+    return order > 0 || (order == 0 && !region_orphan_is_needed(range->region));
+}
+
+bool region_install_is_allowed(struct region_store *rs, const struct region_meta *m)
+{
+    struct storage_range keys = region_meta_keys(m);
+    /* A suspended installation is not in the table of ranges, but still keeps older regions out. Recovery relies on
+     * that: it takes a waiting snapshot as proof that an older region on this store has given up the keys
+     * (startup.c). */
+    bool allowed = !region_install_is_suspended_for(rs, m);
+    for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
+        const struct region_range *range = rs->ranges.items[k];
+        if (!region_ranges_overlap(&range->keys, &keys))
+            break;
+        if (is_replaceable(range, m))
+            continue;
+        allowed = false;
+        if (range->region != NULL)
+            /* This replica may have been removed from its region while it hibernated. Once it is awake,
+             * region_receive_tick() finds out from the other members whether that is so. */
+            region_wake(range->region);
+    }
+    return allowed;
+}
