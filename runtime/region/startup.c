@@ -70,7 +70,9 @@ static bool work_once(struct region_store *rs)
  * not show that such an entry was committed. Each of these two facts proves that the entry was committed:
  *
  *   - The entry is a split, and the right half has a log on this store.
- *   - This store has accepted a snapshot of another region, and only this entry can free the keys of that snapshot. */
+ *   - The first release has accepted a snapshot of another region, and only this entry can free the keys of that
+ *     snapshot. A snapshot that this version has accepted proves nothing: the keys may have been free only because an
+ *     older installation was suspended. */
 
 struct proof {
     raft_index index; /* index and term of a committed administrative entry; index 0: none */

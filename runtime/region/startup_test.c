@@ -243,4 +243,58 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
     cluster_free(c);
 }
 
+/* Store `f` has a snapshot of region 1, and after it a split that is never committed. A start cannot read the file, so
+ * the region's keys become free. Region 1 is split at another key, and `f` gets a snapshot of the right half. The next
+ * start can read both files. It must not commit the first split in the belief that it frees the keys of that half. */
+TEST(recover_commits_no_entry_for_a_snapshot_that_came_while_the_keys_were_free)
+{
+    static const uint64_t peers[] = { 401, 402, 403, 404 };
+    struct cluster *c = cluster_of(2261, /* stores */ 4, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = machine(c, 4), *g = follower(c, 1),
+                   *h = third_member(c, m, g);
+    struct err e = { 0 };
+    put_many(m, 10);
+    f->regions->flush.running =
+        true; /* no flush can begin, so each start needs the snapshot's file */
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 44, f->id);
+    settle(c, 1, STORES_1_TO_3 | bit(f));
+
+    /* only `f` gets the next entry */
+    c->lost[m->id][g->id] = c->lost[m->id][h->id] = true;
+    struct region_info info = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&info), encoded("k3"), 40, peers, 4, &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, 100 * MS);
+    CHECK_EQ(info_of(f, 1).last, info.last + 1);
+    machine_crash(f, SIM_CRASH_LOSE);
+    machine_crash(m, SIM_CRASH_LOSE);
+    run_for(c, 5 * SECOND);
+
+    /* `h` leads region 1, and cannot reach `f`; `g` leads the right half */
+    hand_over(c, 1, h);
+    split_at(c, 1, "k5", 20);
+    hand_over(c, 20, g);
+    c->lost[h->id][f->id] = true;
+    machine_boot(f);
+    sim_disk_plan_fault(f->disk, SIM_FAULT_READ, "/snap/", /* nth */ 1);
+    machine_open(f);
+    CHECK_EQ(info_of(f, 1).id, 0);
+    f->regions->flush.running = true;
+    for (int i = 0; i < WAIT_STEPS && info_of(f, 20).id == 0; i++)
+        run_for(c, 10 * MS);
+    CHECK_EQ(info_of(f, 20).id, 20);
+
+    restart(f, SIM_CRASH_LOSE);
+    CHECK_EQ(info_of(f, 40).id, 0);
+    CHECK(info_of(f, 1).committed <= info.last);
+    memset(c->lost, 0, sizeof c->lost);
+    machine_boot(m);
+    machine_open(m);
+    for (uint64_t id = 1; id <= 20; id += 19) { /* regions 1 and 20 */
+        settle(c, id, STORES_1_TO_3 | bit(f));
+        compare(c, id);
+    }
+    cluster_free(c);
+}
+
 TEST_MAIN()

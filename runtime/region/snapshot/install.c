@@ -55,8 +55,9 @@ struct region_install {
     uint64_t offset;                /* position of the next part in the file */
     /* the file is damaged: the rows written so far are deleted again */
     bool damaged;
-    bool in_shortage;     /* it waits for disk space or another resource that has run out */
-    uint64_t progress_at; /* rs->ticks of its last progress */
+    bool of_first_release; /* the first release has written its record SNAPSHOT */
+    bool in_shortage;      /* it waits for disk space or another resource that has run out */
+    uint64_t progress_at;  /* rs->ticks of its last progress */
     struct buf rows;
     struct storage_records *records;
     struct storage_apply *apply;
@@ -702,7 +703,7 @@ static bool read_snapshot_record(struct region_install *install,
         return false;
     region_snapshot_file_init(&o->file, install->rs->env, install->rs->config.path, group->region,
                               o->snapshot_id);
-    (void)!take_u64(&files, &o->file.size); /* records of the first release have no size */
+    install->of_first_release = !take_u64(&files, &o->file.size); /* its records have no size */
     return region_meta_decode(group->snap->conf, &o->meta) == ERR_OK &&
            o->meta.id == group->region && buf_append(&o->encoded_meta, group->snap->conf) == ERR_OK;
 }
@@ -777,30 +778,33 @@ bool region_install_waits(const struct region_store *rs)
     return false;
 }
 
-/* Returns true if an installation in `stage` is for another region that has some keys of `m` and a greater version. */
-static bool has_newer_install(const struct region_store *rs, enum stage stage,
-                              const struct region_meta *m)
+/* Returns true if the installation is for another region that has some keys of `m` and a greater version. */
+static bool supersedes(const struct region_install *install, const struct region_meta *m)
 {
-    struct storage_range keys = region_meta_keys(m);
+    const struct region_meta *other = &install->offer.meta;
+    struct storage_range keys = region_meta_keys(m), other_keys = region_meta_keys(other);
+    return other->id != m->id && other->version > m->version &&
+           region_ranges_overlap(&other_keys, &keys);
+}
+
+bool region_install_is_suspended_for(const struct region_store *rs, const struct region_meta *m)
+{
     list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *install = container_of(node, struct region_install, node);
-        const struct region_meta *other = &install->offer.meta;
-        struct storage_range other_keys = region_meta_keys(other);
-        if (install->stage == stage && other->id != m->id && other->version > m->version &&
-            region_ranges_overlap(&other_keys, &keys))
+        if (install->stage == SUSPENDED && supersedes(install, m))
             return true;
     }
     return false;
 }
 
-bool region_install_is_suspended_for(const struct region_store *rs, const struct region_meta *m)
-{
-    return has_newer_install(rs, SUSPENDED, m);
-}
-
 bool region_install_waits_for(const struct region_store *rs, const struct region_meta *m)
 {
-    return has_newer_install(rs, WAITING, m);
+    list_for_each(node, &rs->snapshots.installs) {
+        const struct region_install *install = container_of(node, struct region_install, node);
+        if (install->stage == WAITING && install->of_first_release && supersedes(install, m))
+            return true;
+    }
+    return false;
 }
 
 /* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */

@@ -26,8 +26,8 @@ bool region_install_is_allowed(struct region_store *rs, const struct region_meta
 {
     struct storage_range keys = region_meta_keys(m);
     /* A suspended installation is not in the table of ranges, but still keeps older regions out. Recovery relies on
-     * that: it takes a waiting snapshot as proof that an older region on this store has given up the keys
-     * (startup.c). */
+     * that: it takes a waiting snapshot of the first release as proof that an older region on this store has given up
+     * the keys (startup.c). */
     bool allowed = !region_install_is_suspended_for(rs, m);
     for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
         const struct region_range *range = rs->ranges.items[k];

@@ -102,9 +102,10 @@ MUST_USE err_t region_install_remove_files(struct region_store *rs, struct err *
 bool region_install_recover(struct region_store *rs);
 /* Returns true if some snapshots still wait, because other regions on this store may have some of their keys. */
 bool region_install_waits(const struct region_store *rs);
-/* Returns true if a snapshot that waits has some keys of the region `m`, and a greater version. */
+/* Returns true if a waiting snapshot that the first release has accepted has some keys of the region `m`, and a greater
+ * version. */
 bool region_install_waits_for(const struct region_store *rs, const struct region_meta *m);
-/* The same for a snapshot whose installation is suspended, for example because its file is damaged. */
+/* Returns true if a suspended installation has some keys of the region `m`, and a greater version. */
 bool region_install_is_suspended_for(const struct region_store *rs, const struct region_meta *m);
 /* Called when a split is about to create the region `right`. If a snapshot of that region waits to be installed,
  * takes ownership of `right` and returns true. Then the split must not create the region: the snapshot will. */
