@@ -82,8 +82,8 @@ struct proof {
 /* Called for each entry after the commit index, in log order. Sets `ret` to the entry if it is an administrative entry
  * that must have been committed: a split whose right half has a log here, or the first one if `snapshot_waits`.
  *
- * `snapshot_waits`: an accepted snapshot of a newer region overlaps this region's range. So an entry that makes this
- * range smaller was committed, and with it all earlier entries. */
+ * `snapshot_waits`: the first release has accepted a snapshot of a newer region that overlaps this region's range. So
+ * an entry that makes this range smaller was committed, and with it all earlier entries. */
 static void note_if_proven(const struct region *r, const struct raft_ent *ent, bool snapshot_waits,
                            struct proof *ret)
 {
@@ -123,9 +123,9 @@ static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
     return rc;
 }
 
-/* A crash may have lost a region's newest commit index. Raises it to the last administrative entry that must have been
- * committed (find_proof()). Returns true if it was raised for any region. Such an entry may free keys for which a
- * snapshot waits, or create the right half of a split. */
+/* A crash of the first release may have lost a region's newest commit index. Raises it to the last administrative entry
+ * that must have been committed (find_proof()). Returns true if it was raised for any region. Such an entry may free
+ * keys for which a snapshot waits, or create the right half of a split. */
 static bool commit_proven_entries(struct region_store *rs)
 {
     bool any = false;

@@ -178,6 +178,46 @@ TEST(recover_shortage_while_the_log_is_read_is_not_treated_as_damage)
     cluster_free(c);
 }
 
+/* A copy of the record SNAPSHOT of region 20, as the first release writes it: `files` lacks the size of the file. */
+struct old_record {
+    raft_index index;
+    raft_term term;
+    struct buf conf;
+    uint8_t files[16];
+};
+
+/* Callback of storage_each_region(): fills the old_record at `user`. */
+static err_t copy_record(void *user, const struct storage_region_state *state, struct err *e)
+{
+    (void)e;
+    struct old_record *ret = user;
+    if (state->region != 20)
+        return ERR_OK;
+    CHECK(state->snap != NULL);
+    ret->index = state->snap->index;
+    ret->term = state->snap->term;
+    memcpy(ret->files, state->snap->files.data, sizeof ret->files);
+    return buf_append(&ret->conf, state->snap->conf);
+}
+
+/* Makes the store look as if the first release had accepted its snapshot of region 20. The store must be closed. */
+static void log_snapshot_as_first_release(struct machine *m)
+{
+    struct old_record old = { 0 };
+    struct err e = { 0 };
+    machine_open_store(m);
+    CHECK_OK(storage_each_region(m->store, copy_record, &old, &e), e);
+    struct storage_records *records = storage_records_new(m->store);
+    CHECK_EQ(storage_records_snapshot(records, 20, old.index, old.term, /* keeps_log */ true,
+                                      buf_bytes(&old.conf),
+                                      bytes_from(old.files, sizeof old.files)),
+             ERR_OK);
+    CHECK_OK(storage_sync(m->store, records, &e), e);
+    storage_records_free(records);
+    storage_close(m->store);
+    buf_free(&old.conf);
+}
+
 /* Store `f` has got region 30 by a snapshot. Region 1 merges with region 30, and then splits off region 20, of which
  * `f` gets a snapshot too. A crash undoes all of this on `f`, and the next start has no descriptor to open the snapshot
  * of region 30. So region 1 can apply neither the merge nor the split, and still has the keys of region 20. The last
@@ -231,6 +271,7 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
 
     /* `f` starts without region 30, and must not commit its last entry */
     machine_boot(f);
+    log_snapshot_as_first_release(f);
     sim_disk_plan_fault(f->disk, SIM_FAULT_DESCRIPTOR, "/snap/", /* nth */ 1);
     machine_open(f);
     CHECK_EQ(sim_disk_fault_count(f->disk, SIM_FAULT_DESCRIPTOR), 1);
