@@ -329,7 +329,7 @@ static int run_eval(struct console *c, const char *text)
 
 /* ---- The command ---- */
 
-/* Checks that the Unix socket that cli->db has opened belongs to `expected`, the node that told us the socket's path.
+/* Checks that the Unix socket that cli->db has opened belongs to `expected`, the node that has reported this path.
  * If that node runs on another machine, the same path on this machine may be the socket of a different node.
  * expected->node_id == 0 means that the user gave the path: then any node is accepted. */
 static int check_node(struct cli *cli, const struct flotilla_server *expected)

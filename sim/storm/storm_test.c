@@ -48,7 +48,7 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
 }
 
 /* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). */
-TEST(storm_with_stamps_of_the_future_comes_to_rest_when_their_time_has_come)
+TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 {
     CHECK_EQ(result_of(2724, /* traced */ false).counts.time_skips, 1);
 }

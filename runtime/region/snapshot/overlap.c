@@ -1,4 +1,5 @@
-/* Decides whether a snapshot may be installed although other regions on this store have some of its keys. */
+/* Decides whether a snapshot may be installed although other regions on this store, or their suspended snapshots,
+ * have some of its keys. */
 #include "region_int.h"
 
 /* Returns true if a snapshot with meta `m` may replace the replica that has `range`. That is allowed for a replica of
