@@ -46,7 +46,8 @@ struct fixture {
     struct mvcc rows;
     struct env_timer write_timer;
     struct pd_write *write;
-    err_t write_rc; /* result of all writes that end from now on */
+    err_t write_rc;   /* result of all writes that end from now on */
+    size_t write_max; /* larger writes end with ERR_TOO_LARGE; 0: no limit */
     bool leads;
     raft_term term;
     uint64_t stamp; /* the newest reading of the clock of region 1 */
@@ -83,7 +84,7 @@ static inline void fixture_end_write(struct env_timer *timer)
     struct arena arena;
     struct mvcc_batch batch;
     arena_init(&arena, SIZE_MAX, NULL, 0);
-    w->rc = f->write_rc;
+    w->rc = f->write_max != 0 && w->batch.len > f->write_max ? ERR_TOO_LARGE : f->write_rc;
     if (w->rc == ERR_OK)
         w->rc = mvcc_batch_decode(w->batch, &arena, &batch, &w->error);
     if (w->rc == ERR_OK)

@@ -661,6 +661,54 @@ TEST(pd_repeats_a_write_that_was_refused_by_a_busy_region)
     check_write_is_repeated(ERR_UNAVAILABLE);
 }
 
+/* Store 1 reports the first `count` regions of a cluster whose keys are long. Region i + 1 begins at key i. */
+static void report_long_regions(struct fixture *f, unsigned count, uint64_t conf_ver)
+{
+    struct pd_heartbeat heartbeat = { .store = f->stores[0].store,
+                                      .version = f->version,
+                                      .min_version = f->min_version };
+    struct pd_peer_view peer = { .id = 1, .store = 1 };
+    struct buf request = { 0 }, answer = { 0 };
+    struct err e = { 0 };
+    uint8_t start[4000] = { 1 }, end[4000] = { 1 };
+    pd_heartbeat_put(&request, &heartbeat);
+    for (unsigned i = 0; i < count; i++) {
+        struct pd_report report = { .region = { .id = i + 1,
+                                                .conf_ver = conf_ver,
+                                                .version = 1,
+                                                .start_key = bytes_from(start, sizeof start),
+                                                .end_key = bytes_from(end, sizeof end),
+                                                .peers = &peer,
+                                                .peer_count = 1 },
+                                    .term = 1,
+                                    .peer = 1 };
+        start[1] = (uint8_t)i;
+        end[1] = (uint8_t)(i + 1);
+        pd_report_put(&request, PD_HEARTBEAT_REPORT, &report);
+    }
+    CHECK_OK(pd_handle_heartbeat(f->pd, buf_bytes(&request), &answer, &e), e);
+    sim_world_run_for(f->world, SECOND);
+    buf_free(&request);
+    buf_free(&answer);
+}
+
+/* A recovery changes the epochs of all regions at once. Their rows must be saved in writes that fit into the smallest
+ * segment of a log, 1 MiB. Otherwise the write fails in every PD session, and ends it. */
+TEST(pd_saves_many_changed_regions_with_small_log_segments)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    struct err e = { 0 };
+    uint64_t id;
+    f->write_max = 1 << 20;
+    for (unsigned count = 20; count <= 200; count += 20)
+        report_long_regions(f, count, /* conf_ver */ 1);
+    CHECK_EQ(count_rows(f, PD_ROW_REGION), 200);
+    for (int i = 0; i < 10; i++)
+        report_long_regions(f, 200, /* conf_ver */ 2);
+    CHECK_OK(pd_allocate_store_id(f->pd, STORAGE_VERSION, &id, &e), e);
+    fixture_free(f);
+}
+
 /* ---- Everything at once ------------------------------------------------------------------- */
 
 /* Stores fail and return, PD leaders change, responses are lost, regions split, merge and move. In the end every region

@@ -13,8 +13,9 @@
 #include "base/pb.h"
 
 #define SAVE_DELAY_NS (100 * PD_MS)
-/* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. */
-enum { REGIONS_BYTES = 1 << 20 };
+/* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. A write
+ * is one log entry, which must fit into a segment of the log, and that may have only 1 MiB. */
+enum { REGIONS_BYTES = 512 << 10 };
 
 void pd_complete_waits(struct list *waits, err_t rc)
 {
