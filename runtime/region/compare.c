@@ -6,6 +6,7 @@
 
 #include "base/codec.h"
 #include "base/container.h"
+#include "base/prng.h"
 #include "region_int.h"
 
 enum {
@@ -202,11 +203,26 @@ void region_compare_receive(struct region *r, uint64_t store, const struct regio
 
 /* ---- Choosing ----------------------------------------------------------------------------- */
 
-static bool comparison_is_due(const struct region *r, uint64_t now)
+/* The time of a region's last comparison is not saved, so after a start it is assumed to be a random second within the
+ * last `compare_s`. This spreads the first comparisons over that period. The choice differs from start to start, so all
+ * regions get their turn even on a store that never runs for a whole period. */
+static void assume_last_comparison(struct region *r, uint64_t now)
 {
-    return r->role == RAFT_LEADER && r->led_term != 0 && !region_is_alone(r) &&
-           r->meta.fence.by == 0 &&
-           now - r->compare.last_ns >= r->rs->config.limits.compare_s * SECOND_NS;
+    uint32_t period_s = r->rs->config.limits.compare_s;
+    struct prng prng;
+    prng_seed(&prng, env_wall(r->rs->env) + r->meta.id);
+    uint64_t age_s = period_s == 0 ? 0 : 1 + prng_below(&prng, period_s);
+    /* This wraps around if the machine has booted since then. The difference to a later time is still right. */
+    r->compare.last_ns = now - age_s * SECOND_NS;
+}
+
+static bool comparison_is_due(struct region *r, uint64_t now)
+{
+    if (r->role != RAFT_LEADER || r->led_term == 0 || region_is_alone(r) || r->meta.fence.by != 0)
+        return false;
+    if (r->compare.last_ns == 0)
+        assume_last_comparison(r, now);
+    return now - r->compare.last_ns >= r->rs->config.limits.compare_s * SECOND_NS;
 }
 
 /* Chooses the log index at which the replicas are compared, and requests from all members the digests of their rows at

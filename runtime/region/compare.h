@@ -4,7 +4,8 @@
  *   member   digest of the rows --MEMBER(index, digest)--> leader           logs differences, with region and stores
  *
  * Every region is compared about once in `compare_s` (a day), by the store that leads it. A store runs one comparison
- * at a time, and then pauses for a hundred times as long as it took to read the rows.
+ * at a time, and then pauses for a hundred times as long as it took to read the rows. After a start, the first
+ * comparison of each region comes at a random time within `compare_s`.
  *
  * The message type MEMBER has a second use: to ask whether the sender is still a member. A store of an older version
  * knows only that use. It sends no digest, so its replica is not compared. */

@@ -104,4 +104,30 @@ TEST(compare_leaves_out_a_region_that_is_being_merged)
     }
 }
 
+/* No machine ever runs for a whole `compare_s`. A region must still be compared about once in that time: not never, and
+ * not after every start. */
+TEST(compare_keeps_its_rate_on_machines_that_reboot_often)
+{
+    enum { PERIOD_S = 100, UPTIME_S = 20, PERIODS = 10 };
+    struct cluster *c = cluster_new(520);
+    uint64_t compared = 0;
+    put_many(leader(c), 10);
+    for (int boot = 0; boot < PERIODS * PERIOD_S / UPTIME_S; boot++) {
+        for (unsigned i = 0; i < c->count; i++)
+            machine_crash(&c->machines[i], SIM_CRASH_KILL);
+        c->seed++;
+        for (unsigned i = 0; i < c->count; i++) {
+            machine_boot(&c->machines[i]);
+            machine_open(&c->machines[i]);
+            c->machines[i].regions->config.limits.compare_s = PERIOD_S;
+        }
+        run_for(c, UPTIME_S * SECOND);
+        for (unsigned i = 0; i < c->count; i++)
+            compared += region_stats(c->machines[i].regions)->compared;
+    }
+    CHECK(compared >= PERIODS / 3);
+    CHECK(compared <= PERIODS * 2);
+    cluster_free(c);
+}
+
 TEST_MAIN()
