@@ -101,4 +101,37 @@ TEST(read_leader_that_cannot_read_its_rows_transfers_its_leadership)
     cluster_free(c);
 }
 
+/* The engine hangs in a write, and the write's deadline has passed. A region with one replica then gets no more ticks.
+ * A read that waits for the write to be applied must still end at its deadline. */
+TEST(read_in_a_region_with_one_replica_ends_at_its_deadline)
+{
+    struct cluster *c = cluster_new(82);
+    struct machine *m = leader(c);
+    struct put p;
+    struct get g = { 0 };
+    for (unsigned i = 0; i < MEMBERS; i++)
+        if (&c->machines[i] != m)
+            remove_peer(c, 1, info_of(&c->machines[i], 1).peer_id);
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(info_of(m, 1).peer_count, 1);
+    m->regions->config.apply_inline_bytes = 0;
+    sim_world_stall_lane(m->world, ENV_LANE_APPLY, 30 * SECOND);
+    put_start(m, &p, "k", "v", SECOND);
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(p.write.rc, ERR_UNDETERMINED);
+    g.read = (struct region_read){ .ns = 1,
+                                   .key = BYTES("k"),
+                                   .value = &g.value,
+                                   .deadline = env_now(m->env) + SECOND,
+                                   .done = get_done };
+    region_get(m->regions, &g.read);
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, 2 * SECOND);
+    CHECK(g.done);
+    CHECK_EQ(g.read.rc, ERR_DEADLINE_EXCEEDED);
+    run_for(c, 30 * SECOND);
+    buf_free(&g.value);
+    cluster_free(c);
+}
+
 TEST_MAIN()
