@@ -100,4 +100,28 @@ TEST(propose_expired_writes_do_not_keep_their_region_awake)
     cluster_free(c);
 }
 
+/* A follower acknowledges an entry that the leader does not have, which stops the leader's Raft group. The replica must
+ * refuse writes, and no longer count as a leader. */
+TEST(propose_to_a_leader_that_has_stopped_is_refused)
+{
+    struct cluster *c = cluster_new(1310);
+    struct machine *m = leader(c), *f = follower(c, 1);
+    put_many(m, 3);
+    struct region_info info = info_of(m, 1);
+    struct region_message ack = { .region_id = 1,
+                                  .conf_ver = info.conf_ver,
+                                  .version = info.version,
+                                  .raft = { .type = RAFT_MSG_APP_RESP,
+                                            .from = info_of(f, 1).peer_id,
+                                            .to = info.peer_id,
+                                            .term = info.term,
+                                            .index = info.last + 1 } };
+    CHECK_EQ(region_stats(m->regions)->leaders, 1);
+    send_message(m, f->id, &ack);
+    CHECK(info_of(m, 1).broken);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_UNAVAILABLE);
+    CHECK_EQ(region_stats(m->regions)->leaders, 0);
+    cluster_free(c);
+}
+
 TEST_MAIN()
