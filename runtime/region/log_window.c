@@ -98,6 +98,8 @@ static void read_done(struct env_job *job)
     if (w->rc != ERR_OK)
         return; /* the next heartbeat or region_merge_tick() requests the entries again */
     region_apply_continue(r);
+    if (r->retired != NULL)
+        return; /* it sends nothing more, so a snapshot that raft_kick() takes would never be offered */
     for (unsigned i = 0; i < r->meta.conf.n; i++)
         raft_kick(r->raft, r->meta.conf.id[i]);
     region_schedule(r);
