@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/prng.h"
+#include "env/env_ops.h"
 #include "wal_int.h"
 
 enum { BATCHES_MAX = 4000 };
@@ -316,6 +317,57 @@ TEST(a_foreign_segment_is_refused)
     CHECK_OK(env_write_file(env, "/wal/notes.txt", BYTES("x"), &e), e);
     CHECK_EQ(wal_open(env, &model->config, check_record, model, &model->wal, &e), ERR_DATA_LOSS);
     CHECK_CONTAINS(e.msg, "notes.txt");
+    model_free(model);
+}
+
+static void write_until_segment(struct model *model, uint64_t number)
+{
+    while (wal_segment(model->wal) < number)
+        CHECK_EQ(write_one(model), ERR_OK);
+}
+
+/* The log in which dir_sync_and_preallocate() makes a spare segment, and the operations that it has replaced. */
+static struct wal *racing_wal;
+static const struct env_ops *original_ops;
+
+/* Acts as a second thread that makes a spare segment during the next sync of the directory. */
+static err_t dir_sync_and_preallocate(struct env *env, const char *path, struct err *e)
+{
+    bool more;
+    env->ops = original_ops;
+    CHECK_EQ(wal_preallocate(racing_wal, &more, e), ERR_OK);
+    return env_dir_sync(env, path, e);
+}
+
+/* A start with another segment size frees the spare segment 5. Its file is still waiting for reuse when a new segment 5
+ * is freed. So another thread can recycle the file that wal_free_oldest() has just renamed and is about to remove. */
+TEST(a_segment_may_be_recycled_while_it_is_freed)
+{
+    struct model *model = model_new(5, FIXTURE_SEGMENT);
+    struct err e = { 0 };
+    bool more = true;
+    write_until_segment(model, 3);
+    while (more)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    model->config.segment_bytes *= 2;
+    model_crash(model, SIM_CRASH_KILL);
+    for (uint64_t segment = 4; segment <= 6; segment++) {
+        write_until_segment(model, segment);
+        CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    }
+    CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(wal_oldest(model->wal), 5);
+    CHECK_EQ(model->wal->freed[model->wal->freed_count - 1], 5);
+    struct env *env = sim_world_env(model->world);
+    struct env_ops ops = *env->ops;
+    ops.dir_sync = dir_sync_and_preallocate;
+    racing_wal = model->wal;
+    original_ops = env->ops;
+    env->ops = &ops;
+    CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    write_until_segment(model, 9);
+    model_crash(model, SIM_CRASH_LOSE);
     model_free(model);
 }
 
