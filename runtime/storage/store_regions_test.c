@@ -36,6 +36,9 @@ struct group {
 struct model {
     struct group groups[REGIONS];
     uint64_t hlc; /* value of the newest LOCAL record of kind HLC; 0: none */
+    /* Value of the newest LOCAL record of kind TSO. Each batch has such a record with a new value, so that no two
+     * models look the same after a crash. */
+    uint64_t marker;
 };
 
 struct run {
@@ -50,8 +53,8 @@ struct run {
     unsigned used;       /* how many elements of `data` are in use */
     uint32_t last_seed;  /* the last seed of an entry or of metadata */
     unsigned quiet;      /* mask of regions that get no writes for a while */
-    /* counts: entries read back, segments freed, appends that replaced entries */
-    uint64_t reads, freed, replaced;
+    /* counts: entries read back, segments freed, appends that replaced entries, snapshots that kept the log */
+    uint64_t reads, freed, replaced, kept_logs;
 };
 
 /* Builds an entry of region `id` from its seed: an empty entry, a change of configuration with random bytes, or a put
@@ -183,6 +186,13 @@ static err_t compare_region(void *user, const struct storage_region_state *have,
     return ERR_OK;
 }
 
+/* Returns the value of the newest LOCAL record of this kind; 0: none. */
+static uint64_t local_value(struct run *run, enum storage_local kind)
+{
+    struct bytes value = storage_local(run->fixture.store, kind);
+    return value.len == 8 ? load_u64(value.data) : 0;
+}
+
 static bool log_equals(struct run *run, const struct model *want)
 {
     struct err e = { 0 };
@@ -190,8 +200,8 @@ static bool log_equals(struct run *run, const struct model *want)
     CHECK_OK(storage_each_region(run->fixture.store, compare_region, &comparison, &e), e);
     for (; comparison.at < REGIONS; comparison.at++)
         comparison.equal = comparison.equal && is_absent(&want->groups[comparison.at]);
-    struct bytes hlc = storage_local(run->fixture.store, STORAGE_LOCAL_HLC);
-    return comparison.equal && (hlc.len == 8 ? load_u64(hlc.data) : 0) == want->hlc;
+    return comparison.equal && local_value(run, STORAGE_LOCAL_HLC) == want->hlc &&
+           local_value(run, STORAGE_LOCAL_TSO) == want->marker;
 }
 
 /* Checks a region's applied index and metadata after a start, and copies the index to the model. */
@@ -424,6 +434,26 @@ static void add_snapshot_or_removal(struct run *run)
     }
 }
 
+/* Adds a snapshot of region UNAPPLIED_REGION at one of its entries. The entries after that one stay in the log. */
+static void add_snapshot_that_keeps_log(struct run *run)
+{
+    struct group *group = &run->with_pending.groups[UNAPPLIED_REGION];
+    raft_index index = group->base + 1 + below(run, group->last - group->base);
+    group->base = group->snap = index;
+    group->base_term = group->log[index].term;
+    CHECK_EQ(storage_records_snapshot(run->records, ids[UNAPPLIED_REGION], index, group->base_term,
+                                      /* keeps_log */ true, BYTES("conf"), BYTES("files")),
+             ERR_OK);
+    run->kept_logs += index < group->last;
+}
+
+static void add_local(struct run *run, enum storage_local kind, uint64_t number)
+{
+    uint8_t value[8];
+    store_u64(value, number);
+    CHECK_EQ(storage_records_local(run->records, kind, bytes_from(value, 8)), ERR_OK);
+}
+
 /* Writes random records of several regions to the log, as one batch. */
 static err_t step_log(struct run *run, struct err *e)
 {
@@ -440,20 +470,21 @@ static err_t step_log(struct run *run, struct err *e)
             group->hs.term++;
             group->hs.vote = 1 + below(run, 3);
         }
-        if (g == UNAPPLIED_REGION && chance(run, 1, 3))
-            add_snapshot_or_removal(run);
+        if (g == UNAPPLIED_REGION && chance(run, 1, 3)) {
+            if (group->last > group->base && chance(run, 1, 2))
+                add_snapshot_that_keeps_log(run);
+            else
+                add_snapshot_or_removal(run);
+        }
         /* The term is 0 after a removal. Near the end of run->data, a record gets no entries. */
         if (group->hs.term > 0)
             add_random_entries(run, g, ents, run->used < 12 ? (uint32_t)below(run, 4) : 0);
     }
-    if (chance(run, 1, 6)) {
-        uint8_t value[8];
-        store_u64(value, ++run->with_pending.hlc);
-        CHECK_EQ(storage_records_local(run->records, STORAGE_LOCAL_HLC, bytes_from(value, 8)),
-                 ERR_OK);
-    }
+    if (chance(run, 1, 6))
+        add_local(run, STORAGE_LOCAL_HLC, ++run->with_pending.hlc);
     if (storage_records_empty(run->records))
         return ERR_OK;
+    add_local(run, STORAGE_LOCAL_TSO, ++run->with_pending.marker);
     err_t rc = storage_sync(run->fixture.store, run->records, e);
     if (rc == ERR_OK)
         run->synced = run->with_pending;
@@ -564,7 +595,7 @@ static const enum sim_crash crash_kinds[] = { SIM_CRASH_KILL, SIM_CRASH_SECTORS,
 
 TEST(the_log_equals_the_model)
 {
-    uint64_t freed = 0, reads = 0, replaced = 0;
+    uint64_t freed = 0, reads = 0, replaced = 0, kept_logs = 0;
     for (uint64_t seed = 1; seed <= 12; seed++) {
         struct run *run = run_new(seed);
         for (unsigned i = 0; i < 25; i++) {
@@ -580,12 +611,14 @@ TEST(the_log_equals_the_model)
         freed += run->freed;
         reads += run->reads;
         replaced += run->replaced;
+        kept_logs += run->kept_logs;
         run_free(run);
     }
     /* the random steps have reached the cases that matter */
     CHECK(freed > 50);
     CHECK(reads > 10000);
     CHECK(replaced > 500);
+    CHECK(kept_logs > 50);
 }
 
 TEST(a_crash_at_every_effect_loses_no_synced_record)
