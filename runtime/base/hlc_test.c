@@ -354,6 +354,24 @@ TEST(hlc_grows_across_restarts_with_any_clock)
     CHECK(stamps > 20000 && restarts == 300);
 }
 
+/* Each run begins above the bound that the last one has saved. A node that restarts every 10 ms must not add
+ * bound_ahead_ms each time: other nodes would soon refuse its timestamps. */
+TEST(hlc_quick_restarts_do_not_move_timestamps_further_ahead)
+{
+    struct hlc other = new_clock(500);
+    uint64_t saved = 0, stamp;
+    for (uint64_t wall = 1000; wall < 2000; wall += 10) {
+        struct hlc h;
+        hlc_init(&h, &(struct hlc_config){
+                         .max_offset_ms = 500, .bound_ahead_ms = 200, .saved_bound_ms = saved });
+        saved = hlc_bound_wanted(&h, wall);
+        hlc_bound_saved(&h, saved);
+        CHECK_EQ(hlc_now(&h, wall, &stamp), ERR_OK);
+        CHECK(hlc_ahead(&h, wall) <= 200);
+        CHECK_EQ(hlc_observe(&other, wall, stamp), ERR_OK);
+    }
+}
+
 TEST(hlc_ahead_and_uncertainty)
 {
     struct hlc h = new_clock(500);
