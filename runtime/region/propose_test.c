@@ -1,39 +1,47 @@
 /* Writes that wait in their region's queue while the region changes. */
 #include "fixture_change.inc"
 
+/* Splits region 1 at "k5", and starts the writes `first` (to "k1") and `late` (to "k7") on its leader `m`. Returns when
+ * the split is applied, while `first` is being synced and `late` waits in the queue of the left half. The result is the
+ * last index of the log before `late` was started. */
+static raft_index split_while_a_write_waits(struct cluster *c, struct machine *m, struct put *first,
+                                            struct put *late)
+{
+    static const uint64_t peers[] = { 30, 31, 32 };
+    struct err e = { 0 };
+    put_many(m, 10);
+    run_for(c, 3 * SECOND);
+    /* applying the split takes 20 ms */
+    m->regions->config.apply_inline_bytes = 0;
+    sim_world_set_lane_time(m->world, ENV_LANE_APPLY, 20 * MS, 20 * MS);
+    struct region_info info = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&info), encoded("k5"), 20, peers, 3, &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    for (int i = 0; i < 100000 && m->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT; i++)
+        run_for(c, MS / 100);
+    /* The split is being applied now. The sync of `first` takes longer than that, and keeps `late` in the queue. */
+    sim_world_stall_lane(m->world, ENV_LANE_LOG, 50 * MS);
+    put_start(m, first, "k1", "a", 10 * SECOND);
+    for (int i = 0; i < 1000 && !m->regions->log_writer.syncing; i++)
+        run_for(c, MS / 100);
+    raft_index last_index = info_of(m, 1).last;
+    put_start(m, late, "k7", "late", 10 * SECOND);
+    for (int i = 0; i < 40 && info_of(m, 1).version == info.version; i++)
+        run_for(c, MS);
+    CHECK(info_of(m, 1).version != info.version && m->regions->log_writer.syncing && !late->done);
+    return last_index;
+}
+
 /* A write waits in the queue while another one is being synced. Meanwhile a split moves its key to the right half. The
  * write must be done there, or be refused without an effect. */
 TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
 {
-    static const uint64_t peers[] = { 30, 31, 32 };
     static const char old[] = "0123456789012345678901234567890"; /* put_many() has written it */
     for (uint64_t seed = 1300; seed < 1304; seed++) {
         struct cluster *c = cluster_new(seed);
         struct machine *m = leader(c);
         struct put first, late;
-        struct err e = { 0 };
-        put_many(m, 10);
-        run_for(c, 3 * SECOND);
-        /* applying the split takes 20 ms */
-        m->regions->config.apply_inline_bytes = 0;
-        sim_world_set_lane_time(m->world, ENV_LANE_APPLY, 20 * MS, 20 * MS);
-        struct region_info info = info_of(m, 1);
-        CHECK_OK(region_split(m->regions, 1, epoch_of(&info), encoded("k5"), 20, peers, 3, &e), e);
-        env_timer_start(m->env, &m->kick, 0);
-        for (int i = 0; i < 100000 && m->regions->applier.batch.admin.kind != REGION_ADMIN_SPLIT;
-             i++)
-            run_for(c, MS / 100);
-        /* The split is being applied now. The sync of `first` takes longer than that, and keeps `late` in the queue. */
-        sim_world_stall_lane(m->world, ENV_LANE_LOG, 50 * MS);
-        put_start(m, &first, "k1", "a", 10 * SECOND);
-        for (int i = 0; i < 1000 && !m->regions->log_writer.syncing; i++)
-            run_for(c, MS / 100);
-        raft_index last_index = info_of(m, 1).last;
-        put_start(m, &late, "k7", "late", 10 * SECOND);
-        for (int i = 0; i < 40 && info_of(m, 1).version == info.version; i++)
-            run_for(c, MS);
-        CHECK(info_of(m, 1).version != info.version && m->regions->log_writer.syncing &&
-              !late.done);
+        raft_index last_index = split_while_a_write_waits(c, m, &first, &late);
         wait_for(c, &first);
         wait_for(c, &late);
         CHECK_EQ(info_of(m, 1).last, last_index); /* `late` is not in the log of the left half */
@@ -43,6 +51,20 @@ TEST(propose_write_that_waited_for_a_split_uses_the_right_half)
         compare(c, 20);
         cluster_free(c);
     }
+}
+
+/* The split moves the key of a waiting write to a replica that has stopped. The write is refused like a new one. */
+TEST(propose_write_that_waited_for_a_split_is_refused_by_a_stopped_replica)
+{
+    struct cluster *c = cluster_new(1300);
+    struct machine *m = leader(c);
+    struct put first, late;
+    (void)split_while_a_write_waits(c, m, &first, &late);
+    region_find(m->regions, 20)->has_stopped = true;
+    wait_for(c, &first);
+    wait_for(c, &late);
+    CHECK_EQ(late.write.rc, ERR_UNAVAILABLE);
+    cluster_free(c);
 }
 
 /* While the log hangs, nothing is proposed. Queued writes must still end at their deadline, even if their region was
