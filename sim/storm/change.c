@@ -387,13 +387,24 @@ static void step_goal(struct storm *s)
 
 /* ---- Steps ----------------------------------------------------------------------------------- */
 
+/* Returns true if a removed replica can find out that it was removed. It asks the stores of the members that it knows,
+ * so one of these must still have a replica. */
+static bool can_ask(const struct storm_machine *m, const struct region_info *removed,
+                    const struct region_info *newest)
+{
+    unsigned stores = storm_stores_of(removed) & storm_stores_of(newest) & ~(1u << m->id);
+    if (m->storm->lost != NULL)
+        stores &= ~(1u << m->storm->lost->id);
+    return stores != 0;
+}
+
 /* Makes the store delete its replica of a region if this replica is no longer a peer of the region. `newest`: the
  * region as its leader knows it. */
 static void delete_removed_replica(struct storm_machine *m, const struct region_info *newest)
 {
     struct region_info info;
     if (!storm_machine_is_up(m) || region_info(m->regions, newest->id, &info) != ERR_OK ||
-        info.conf_ver >= newest->conf_ver)
+        info.conf_ver >= newest->conf_ver || (m->storm->draw.unaided && can_ask(m, &info, newest)))
         return;
     for (size_t i = 0; i < newest->peer_count; i++)
         if (newest->peers[i].id == info.peer_id)

@@ -1,5 +1,5 @@
-/* Checks the regions. Those of one store must never overlap. After the storm all regions must settle, and the replicas
- * of each must be equal. */
+/* Checks the regions. Those of one store must never overlap, and must keep to its limits for memory. After the storm
+ * all regions must settle, and the replicas of each must be equal. */
 #include "limits.h"
 #include "storm_int.h"
 
@@ -40,6 +40,36 @@ void storm_check_ranges(struct storm *s)
         if (r.machine->regions != NULL)
             region_each(r.machine->regions, check_overlap, &r);
     }
+}
+
+/* A store measures the entries in its memory once a second. If they were above `cache_bytes` the last time, it first
+ * frees those that its followers have on disk, except for `keep_bytes` of each region. The entries that are not on disk
+ * may have twice `cache_bytes`, and each region may exceed that by one append. Leaders free nothing. */
+static void check_memory(struct storm_machine *m)
+{
+    struct storm *s = m->storm;
+    const struct region_config *c = &s->draw.region;
+    const struct region_stats *stats = region_stats(m->regions);
+    uint64_t bytes_max =
+        2 * c->cache_bytes + stats->regions * (c->limits.keep_bytes + s->promises.largest_append);
+    /* the store has measured exactly once since the last call, and had to free entries then */
+    bool has_freed = stats->cache_bytes != m->memory.bytes && m->memory.bytes > c->cache_bytes &&
+                     storm_now(s) - m->memory.at_ns < SECOND / 10;
+    if (has_freed && !m->memory.leads && stats->leaders == 0 && stats->cache_bytes > bytes_max)
+        storm_fail(s, "store %u keeps %llu bytes of entries in memory, but its limits allow %llu",
+                   (unsigned)m->id, (unsigned long long)stats->cache_bytes,
+                   (unsigned long long)bytes_max);
+    m->memory.at_ns = storm_now(s);
+    m->memory.bytes = stats->cache_bytes;
+    m->memory.leads = stats->leaders > 0;
+}
+
+void storm_check_memory(struct storm *s)
+{
+    /* no run reaches the default of cache_bytes */
+    for (unsigned i = 0; i < s->draw.stores && s->draw.region.cache_bytes != 0; i++)
+        if (s->machines[i].regions != NULL)
+            check_memory(&s->machines[i]);
 }
 
 /* ---- After the storm ------------------------------------------------------------------------- */

@@ -224,6 +224,8 @@ void storm_draw(struct storm *s)
     d->towards_goal_ppm = (uint32_t)storm_random(s, 200000, 700000);
     d->length_ns = storm_random(s, 15, 60) * SECOND;
     draw_region(s, &d->region);
+    /* With the default limits a removed replica may hibernate for an hour, which is longer than a run. */
+    d->unaided = d->region.limits.asleep_ticks != 0 && s->seed % 3 != 0;
     draw_delays(s);
     draw_faults(s);
     draw_services(s);

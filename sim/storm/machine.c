@@ -14,13 +14,21 @@
 
 /* ---- Callbacks of the store ----------------------------------------------------------------- */
 
+/* Returns true if a shortage has made the engine fail; `why` is the text of the error. RocksDB does not survive a
+ * shortage, and neither does the memory engine. All other parts of a store must wait until a shortage is over. Even the
+ * engine must not take it for damage: the next start accepts no file PANIC. */
+static bool engine_lacked_room(const struct storm_machine *m, const char *why)
+{
+    return m->shortage_until != 0 && strstr(why, "\"/store/db") != NULL;
+}
+
 /* Called when the store has failed. Fails the run, unless a disk fault or a crash explains the failure. */
 static void store_failed(void *user, err_t rc, const char *why)
 {
     struct storm_machine *m = user;
     /* If the disk has a fault, or has had one lately, the failure is expected: storm_machines_update() restarts the
      * store. */
-    m->stopped = m->shortage_until != 0 || m->io_errors_until != 0;
+    m->stopped = m->io_errors_until != 0 || engine_lacked_room(m, why);
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
                    err_name(rc), why);
@@ -94,6 +102,7 @@ static void boot(struct storm_machine *m)
     m->env = sim_world_env(m->world);
     storm_clock_boot(m);
     m->dead = false;
+    m->memory.bytes = 0;
     storm_lanes_set(m);
 }
 
@@ -119,8 +128,9 @@ static bool open_store(struct storm_machine *m)
     config.failed = store_failed;
     config.user = m;
     config.behind_max = m->behind_max;
-    bool faulty = m->io_errors_until > storm_now(s) || m->shortage_until > storm_now(s);
-    m->start_was_hindered = faulty || s->draw.damaged_store != 0;
+    bool has_errors = m->io_errors_until > storm_now(s),
+         has_shortage = m->shortage_until > storm_now(s);
+    m->start_was_hindered = has_errors || has_shortage || s->draw.damaged_store != 0;
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
     m->config.accept_panic = m->io_errors_until != 0;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
@@ -128,7 +138,11 @@ static bool open_store(struct storm_machine *m)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
     if (rc == ERR_OK)
         set_others(m);
-    if (rc != ERR_OK && !faulty && !sim_disk_stopped(m->disk))
+    /* A start may fail for a shortage, but must say so: after other errors a node is not started again. */
+    bool reports_shortage =
+        rc == ERR_DISK_FULL || rc == ERR_RESOURCE_EXHAUSTED || engine_lacked_room(m, e.msg);
+    if (rc != ERR_OK && !has_errors && !(has_shortage && reports_shortage) &&
+        !sim_disk_stopped(m->disk))
         storm_fail(s, "store %llu does not start: %s: %s", (unsigned long long)m->id, err_name(rc),
                    e.msg);
     m->stopped = (m->stopped || m->io_errors_until != 0) && rc != ERR_OK; /* false once it opens */
@@ -172,6 +186,8 @@ void storm_machine_create(struct storm *s, unsigned i)
     if (s->late_snapshot_ppm != 0)
         m->behind_max = storm_chance(s, 40 * PERCENT) ? storm_random_scaled(s, 2, 20) : 0;
     m->disk = sim_disk_new(s->seed * 10 + i);
+    /* A store that takes a shortage for damage must leave a trace, although it has no inode or descriptor. */
+    sim_disk_spare(m->disk, "PANIC");
     sim_disk_set_stall_ns(m->disk, s->draw.disk_stall_ns);
     struct logger_config config = {
         .level = LOGGER_INFO, .wall = log_time, .write = log_line, .user = m
@@ -204,9 +220,22 @@ static void collect_stats(const struct storm_machine *m)
     c->comparisons += stats->compared;
 }
 
+/* A store that stops completes the jobs in its lanes, and meanwhile no other machine runs. So their duration would pass
+ * for the whole simulation, and could end the storm. Therefore these jobs do not stall, and after a crash they take no
+ * time at all. */
+static void hurry_lanes(struct storm_machine *m)
+{
+    for (unsigned i = 0; i < STORM_LANES; i++) {
+        sim_world_cancel_stalls(m->world, (enum env_lane_kind)i);
+        if (m->dead)
+            sim_world_set_lane_time(m->world, (enum env_lane_kind)i, 0, 0);
+    }
+}
+
 /* Called before a store is stopped: collects its statistics, and drops the requests that have not arrived yet. */
 static void prepare_stop(struct storm_machine *m)
 {
+    hurry_lanes(m);
     collect_stats(m);
     storm_clock_end_time_alone(m);
     env_timer_stop(m->env, &m->wake);

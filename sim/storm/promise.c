@@ -142,12 +142,22 @@ static err_t add_message(struct promises *p, const struct raft_msg *m, struct er
     }
 }
 
+static void add_size(struct promises *p, const struct raft_msg *m)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < m->nents; i++)
+        bytes += m->ents[i].len;
+    if (bytes > p->largest_append)
+        p->largest_append = bytes;
+}
+
 err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
 {
     struct region_message m;
     p->offer = p->overtaken = false;
     err_t rc = region_batch_open(&p->reader, batch, e);
     while (rc == ERR_OK && (rc = region_batch_next(&p->reader, &m, e)) == ERR_OK) {
+        add_size(p, &m.raft);
         add_epoch(p, &m);
         rc = add_message(p, &m.raft, e);
     }

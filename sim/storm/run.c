@@ -66,7 +66,7 @@ static void begin(struct storm *s)
 }
 
 /* The phase with faults: clients send requests while regions change. Checks every 5 ms that the ranges of regions do
- * not overlap, and that replicas keep the promises of their messages (promise.h). */
+ * not overlap, that memory is limited, and that replicas keep the promises of their messages (promise.h). */
 static void run_storm(struct storm *s)
 {
     static const uint64_t check_every_ns = 5 * MS;
@@ -88,6 +88,7 @@ static void run_storm(struct storm *s)
         if (storm_now(s) < next_check_ns)
             continue;
         storm_check_ranges(s);
+        storm_check_memory(s);
         for (unsigned i = 0; i < s->draw.stores; i++)
             storm_check_promises(&s->machines[i]);
         next_check_ns = storm_now(s) + check_every_ns;

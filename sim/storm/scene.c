@@ -18,6 +18,7 @@ static void run_with_clients(struct storm *s, uint64_t ns)
     storm_run_for(s, ns);
     storm_machines_update(s);
     storm_clients_step(s);
+    storm_check_memory(s);
 }
 
 /* Runs the simulation for about `ns`, while clients send requests. */
@@ -479,6 +480,7 @@ static uint64_t merge_into_left(struct storm *s, uint64_t region, struct storm_m
             run_with_clients(s, 2 * MS);
             if (!find_replica(m, region, &info) || !info.fenced)
                 continue;
+            sim_world_cancel_stalls(m->world, ENV_LANE_BULK); /* they would add up */
             sim_world_stall_lane(m->world, ENV_LANE_BULK, CUT_NS);
             if (unaware != NULL)
                 s->muted = (struct storm_muted){ left, unaware->id };

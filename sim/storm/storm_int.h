@@ -64,6 +64,8 @@ struct storm_draw {
     bool loses_a_store;   /* a store is lost after the storm (lose.c) */
     bool unfit_stores;    /* stores are unfit to lead after the storm (unfit.c) */
     bool single_replicas; /* regions often have a single replica */
+    /* stores must find out themselves that a replica was removed, if another member can tell them */
+    bool unaided;
     /* members fall behind by more than a log segment, and get the entries in large appends */
     bool backlogs;
     /* id of the only store whose snapshot files are damaged; 0: the run has no faults of damage.c */
@@ -137,6 +139,11 @@ struct storm_machine {
     uint64_t booted_ns;
     bool is_alone; /* its store has received no message since `booted_ns` */
     enum storm_fitness unfit;
+    /* what storm_check_memory() has seen last */
+    struct {
+        uint64_t at_ns, bytes;
+        bool leads;
+    } memory;
 };
 
 /* Kinds of requests. PUT and GET use raw keys, CAS and CAS_GET versioned ones. */
@@ -439,7 +446,8 @@ void storm_change_merge(struct storm *s, const struct storm_leader *l);
 void storm_change_move(struct storm *s, const struct storm_leader *l, unsigned want);
 /* Transfers to `store` the leadership of every region that has a replica there. */
 void storm_change_leaders(struct storm *s, uint64_t store);
-/* Makes the stores delete replicas that are no longer members of their region, as the placement driver does. */
+/* Makes the stores delete replicas that are no longer members of their region, as the placement driver does. With
+ * `draw.unaided` it leaves out those that can find this out themselves. */
 void storm_change_delete_removed(struct storm *s);
 
 /* ---- scene.c ---- */
@@ -510,6 +518,9 @@ void storm_unfit_end(struct storm *s);
 
 /* Checks that the regions of each store do not overlap, except for a region that is being merged. */
 void storm_check_ranges(struct storm *s);
+/* Checks that stores which lead no region keep no more log entries in memory than their limits allow. Finds nothing
+ * unless it is called several times a second. */
+void storm_check_memory(struct storm *s);
 /* Returns true if the region accepts changes, that is, if no other change is under way. */
 bool storm_accepts_changes(const struct storm_leader *l);
 /* Runs until the regions have settled: they cover all keys, their replicas are in place and up to date, and no change

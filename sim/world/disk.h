@@ -95,6 +95,9 @@ void sim_disk_plan_fault(struct sim_disk *disk, enum sim_fault fault, const char
                          uint64_t nth);
 /* Sets the probability, in parts per million, that `fault` occurs at an operation that it can affect. 0: never. */
 void sim_disk_set_fault_rate(struct sim_disk *disk, enum sim_fault fault, uint32_t per_million);
+/* Exempts the paths that contain `path_part` from the faults of sim_disk_set_fault_rate(). `path_part` is borrowed;
+ * NULL: no path is exempt. */
+void sim_disk_spare(struct sim_disk *disk, const char *path_part);
 /* Returns how many times this fault occurred. A test in which its fault never occurs proves nothing. */
 uint64_t sim_disk_fault_count(const struct sim_disk *disk, enum sim_fault fault);
 /* Returns how many times the disk crashed in this way. SIM_CRASH_RANDOM counts as the kind that it has chosen. */

@@ -32,6 +32,11 @@ void sim_disk_set_fault_rate(struct sim_disk *disk, enum sim_fault fault, uint32
     disk->per_million[fault] = per_million;
 }
 
+void sim_disk_spare(struct sim_disk *disk, const char *path_part)
+{
+    disk->spared = path_part;
+}
+
 uint64_t sim_disk_fault_count(const struct sim_disk *disk, enum sim_fault fault)
 {
     return disk->count[fault];
@@ -106,7 +111,8 @@ bool disk_inject(struct sim_disk *disk, enum sim_fault fault, const char *path)
             free(plan);
         }
     }
-    if (!hit && disk->per_million[fault] != 0)
+    if (!hit && disk->per_million[fault] != 0 &&
+        (disk->spared == NULL || strstr(path, disk->spared) == NULL))
         hit = prng_chance(&disk->prng, disk->per_million[fault], 1000000);
     if (hit) {
         disk->count[fault]++;

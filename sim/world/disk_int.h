@@ -97,6 +97,7 @@ struct sim_disk {
     bool stopped;
     uint64_t used, capacity, stall_ns;
     uint32_t per_million[SIM_FAULT_COUNT]; /* rate of each fault */
+    const char *spared;                    /* from sim_disk_spare() */
     /* how many times each fault and each kind of crash has occurred */
     uint64_t count[SIM_FAULT_COUNT], crashes[SIM_CRASH_COUNT];
     struct disk_host host;

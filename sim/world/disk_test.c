@@ -367,6 +367,19 @@ TEST(disk_shortages_change_nothing)
     end(&f);
 }
 
+TEST(disk_spared_path_has_no_random_faults)
+{
+    struct fixture f;
+    struct env_file *file = NULL;
+    start(&f, /* seed */ 1);
+    sim_disk_set_fault_rate(f.disk, SIM_FAULT_INODE, ALWAYS_PPM);
+    sim_disk_spare(f.disk, "mark");
+    env_file_close(open_file(&f, "/mark.tmp", ENV_OPEN_CREATE));
+    CHECK_EQ(env_file_open(f.env, "/other", ENV_OPEN_WRITE | ENV_OPEN_CREATE, &file, &f.e),
+             ERR_DISK_FULL);
+    end(&f);
+}
+
 TEST(disk_reads_can_fail_or_flip_a_bit)
 {
     struct fixture f;
