@@ -331,6 +331,9 @@ MUST_USE err_t raft_apply_conf(struct raft *r, const struct raft_cc *cc, struct 
  * is needed, for example, if the other members no longer exist, so that no leader reports the commit. ERR_NOT_FOUND:
  * the log does not have that entry. */
 MUST_USE err_t raft_commit_known(struct raft *r, raft_index index, raft_term term);
+/* Like raft_commit_known(), but the log need not have the entry. Commits the entries of `term` up to `index` that it
+ * has: one leader has made them all, so they precede the committed entry in its log. */
+void raft_commit_term_known(struct raft *r, raft_index index, raft_term term);
 
 /* Requests a linearizable read (thesis 6.4). The answer comes in Ready.reads with the same `ctx`. The read sees
  * everything committed before this call. A new leader delays the answer until it has committed an entry of its term. No
@@ -347,6 +350,8 @@ MUST_USE err_t raft_campaign(struct raft *r);
 /* Starts to transfer the leadership to member `to`. The leader gives up after one election timeout. No effect if `to`
  * is no voter. A follower forwards the request to its leader. ERR_UNAVAILABLE: no leader is known. */
 MUST_USE err_t raft_transfer(struct raft *r, raft_id to);
+/* Makes a leader a follower in the same term, so that there is a new election. No effect on others. */
+void raft_step_down(struct raft *r);
 /* Forgets a leader that is known to be dead, without a new term. ERR_FAILED_PRECONDITION: RAFT_LEASE_READ is set. */
 MUST_USE err_t raft_forget_leader(struct raft *r);
 /* Reports to the group that a message to `peer` could not be sent. */

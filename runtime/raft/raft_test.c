@@ -157,6 +157,21 @@ TEST(a_commit_index_in_a_vote_is_used_only_if_the_log_has_that_entry)
     raft_close(r);
 }
 
+TEST(a_committed_entry_commits_the_earlier_entries_of_its_term)
+{
+    struct raft *r = member(/* flags */ 0, /* term */ 5, /* commit */ 0, "1122244");
+    raft_commit_term_known(r, /* index */ 0, /* term */ 0);
+    raft_commit_term_known(r, 9, 3); /* the leader of term 3 may have replaced all our entries */
+    raft_commit_term_known(r, 9, 5);
+    raft_commit_term_known(r, 2, 2);
+    CHECK_EQ(status(r).commit, 0);
+    raft_commit_term_known(r, 4, 2);
+    CHECK_EQ(status(r).commit, 4);
+    raft_commit_term_known(r, 9, 2);
+    CHECK_EQ(status(r).commit, 5);
+    raft_close(r);
+}
+
 /* A candidate steps down if the commit index in a response shows it a committed configuration change that it has not
  * applied. After a pre-vote that is harmless: it campaigns again later. But the target of a leadership transfer skips
  * the pre-vote, and the transfer would fail if it stepped down. So a granted vote must have no commit index. */

@@ -129,6 +129,24 @@ err_t raft_commit_known(struct raft *r, raft_index index, raft_term term)
     return ERR_OK;
 }
 
+void raft_commit_term_known(struct raft *r, raft_index index, raft_term term)
+{
+    raft_index last = raft_log_last(&r->log);
+    raft_term found;
+    index = raft_log_conflict(&r->log, index < last ? index : last, term, &found);
+    if (term != 0 && found == term)
+        (void)!raft_commit_known(r, index, term);
+}
+
+void raft_step_down(struct raft *r)
+{
+    if (r->why_broken != NULL || r->role != RAFT_LEADER)
+        return;
+    raft_sleep_interrupt(r, NULL);
+    raft_role_become_follower(r, r->term, RAFT_NONE);
+    raft_check(r);
+}
+
 err_t raft_forget_leader(struct raft *r)
 {
     if (raft_flag(r, RAFT_LEASE_READ))

@@ -24,16 +24,23 @@ enum region_admin_kind {
     REGION_ADMIN_MERGE
 };
 
+/* The log entry of a split. Index 0: there is none, or it is not known. */
+struct region_split_position {
+    raft_index index;
+    raft_term term;
+};
+
 /* The administrative entry of the current engine batch. */
 struct region_admin {
     /* REGION_ADMIN_NONE: the batch has no administrative entry, or a refused one */
     enum region_admin_kind kind;
     struct region *region;
-    struct region_meta meta;  /* of `region`, after the change */
-    struct region_meta right; /* REGION_ADMIN_SPLIT: the new region */
-    struct region *merged;    /* REGION_ADMIN_MERGE: the right region, which ends */
-    struct raft_cc peers;     /* REGION_ADMIN_PEERS: the change */
-    uint64_t hlc;             /* stamp of the entry; 0 for REGION_ADMIN_PEERS */
+    struct region_meta meta;            /* of `region`, after the change */
+    struct region_meta right;           /* REGION_ADMIN_SPLIT: the new region */
+    struct region *merged;              /* REGION_ADMIN_MERGE: the right region, which ends */
+    struct raft_cc peers;               /* REGION_ADMIN_PEERS: the change */
+    uint64_t hlc;                       /* stamp of the entry; 0 for REGION_ADMIN_PEERS */
+    struct region_split_position split; /* REGION_ADMIN_SPLIT: the entry */
 };
 
 /* Returns true if the entry is an administrative one. */

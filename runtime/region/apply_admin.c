@@ -260,6 +260,7 @@ err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_
     case REGION_ADMIN_PEERS:
         return prepare_peers(admin, batch->apply, ent);
     case REGION_ADMIN_SPLIT:
+        admin->split = (struct region_split_position){ ent->index, ent->term };
         return prepare_split(admin, batch->apply, body);
     case REGION_ADMIN_FENCE:
         return prepare_fence(admin, batch->apply, body, ent);
@@ -312,6 +313,7 @@ static void split_applied(struct region_store *rs, struct region_admin *admin)
     struct region *left = admin->region;
     struct err e = { 0 };
     adopt_meta(left, &admin->meta);
+    left->splits.last = admin->split;
     rs->stats.splits++;
     logger_info(rs->log, "a region was split", logger_u64("region", left->meta.id),
                 logger_u64("right", admin->right.id));

@@ -7,6 +7,7 @@
 #pragma once
 
 #include "region/meta.h"
+#include "region/message.h"
 #include "region/region.h"
 
 #include "base/container.h"
@@ -50,6 +51,7 @@ struct cluster {
     bool lost[MACHINES + 1][MACHINES + 1]; /* [a][b]: messages from a to b are lost */
     /* messages arrive in the order in which they were sent */
     bool in_order;
+    uint64_t withheld; /* batches that offer a snapshot of this region are lost; 0: none */
     struct prng prng;
     uint64_t seed;
     struct list on_the_way; /* struct parcel: batches that were sent and have not arrived */
@@ -92,13 +94,27 @@ static inline uint64_t slow_delay(struct machine *to, size_t len)
     return to->busy_until - now;
 }
 
+static inline bool offers_snapshot(const struct buf *body, uint64_t region)
+{
+    struct region_batch_reader reader = { 0 };
+    struct region_message m;
+    struct err e = { 0 };
+    bool found = false;
+    CHECK_OK(region_batch_open(&reader, buf_bytes(body), &e), e);
+    while (!found && region_batch_next(&reader, &m, &e) == ERR_OK)
+        found = m.region_id == region && m.raft.type == RAFT_MSG_SNAP;
+    region_batch_reader_free(&reader);
+    return found;
+}
+
 /* Sends a batch, which arrives after a delay. The timer for this delay belongs to the receiver's world, so a batch to a
  * machine that crashes is lost. */
 static inline void transport_send(void *user, uint64_t store, struct buf *body)
 {
     struct machine *m = user;
     struct machine *to = machine(m->cluster, store);
-    if (to->world == NULL || m->cluster->lost[m->id][store]) {
+    if (to->world == NULL || m->cluster->lost[m->id][store] ||
+        (m->cluster->withheld != 0 && offers_snapshot(body, m->cluster->withheld))) {
         buf_free(body);
         return;
     }

@@ -271,6 +271,15 @@ static bool write_to_merged_region(struct cluster *c, struct machine *f, struct 
     return p.write.rc == ERR_OK;
 }
 
+/* Waits until store `m` proposes the merge of region 30 into region 20, and isolates `f` before it gets that entry. */
+static void isolate_before_merge(struct cluster *c, struct machine *m, struct machine *f)
+{
+    raft_index last = info_of(m, 20).last;
+    for (int i = 0; i < 100000 && info_of(m, 20).last == last; i++)
+        run_for(c, MS / 20);
+    f->isolated = true;
+}
+
 /* Region 20 merges with region 30. With `merges_both`, region 1 then merges with region 20. After that, the merged
  * region is split again. Two stores have applied none of this, so the old region 30 still has a quorum there. One of
  * them gets a snapshot of the merged region that was made after the split. The old region 30 must stay fenced, or
@@ -298,6 +307,8 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
         sim_world_stall_lane(f->world, ENV_LANE_APPLY, 30 * SECOND);
         sim_world_stall_lane(g->world, ENV_LANE_APPLY, 120 * SECOND);
         CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
+        if (!merges_both) /* the second merge needs `f` */
+            isolate_before_merge(c, m, f);
         for (int i = 0; i < WAIT_STEPS && info_of(m, 30).id != 0; i++)
             run_for(c, 10 * MS);
         if (merges_both)
@@ -309,8 +320,11 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
         f->isolated = true;
         write_and_flush(c, left, merges_both ? "k1" : "k4", f);
         struct region *old = region_find(f->regions, 20);
-        if (merges_both)
+        if (merges_both) {
             old->reads.running++; /* the snapshot cannot replace region 20 during a read */
+            /* both may be replaced although they have not applied their committed entries */
+            old->merge.waits_for_right = region_find(f->regions, 1)->merge.waits_for_right = true;
+        }
         f->isolated = false;
         for (int i = 0; i < 40000 && region_stats(f->regions)->snapshots_received == 0 &&
                         (!merges_both || info_of(f, 20).id != 0);
@@ -357,10 +371,10 @@ static void merge_while_two_are_late(struct cluster *c, struct machine *m, struc
     sim_world_stall_lane(g->world, ENV_LANE_APPLY, 200 * SECOND);
     CHECK_EQ(put_now(c, m, "k7", "0123456789012345678901234567890"), ERR_OK);
     merge_start(c, 20, 30);
+    isolate_before_merge(c, m, f);
     for (int i = 0; i < WAIT_STEPS && info_of(m, 30).id != 0; i++)
         run_for(c, 10 * MS);
     split_at(c, 20, "k6", 40);
-    f->isolated = true;
     write_and_flush(c, 20, "k4", f);
     f->isolated = false;
     c->lost[m->id][f->id] = true; /* so that `f` does not learn of the merge before it leads */
@@ -491,11 +505,11 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
     sim_world_stall_lane(f->world, ENV_LANE_APPLY, 30 * SECOND);
     sim_world_stall_lane(g->world, ENV_LANE_APPLY, 300 * SECOND);
     CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
+    isolate_before_merge(c, m, f);
     for (int i = 0; i < WAIT_STEPS && info_of(m, 30).id != 0; i++)
         run_for(c, 10 * MS);
     split_at(c, 20, "k6", 40);
     /* `f` falls so far behind that it needs a snapshot of region 20 */
-    f->isolated = true;
     write_and_flush(c, 20, "k4", f);
     f->isolated = false;
     for (int i = 0; i < 40000 && region_stats(f->regions)->snapshots_received == 0; i++)

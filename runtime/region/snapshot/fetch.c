@@ -111,7 +111,8 @@ static struct region_fetch *find_fetch(struct region_store *rs, uint64_t region)
 
 /* ---- Parts -------------------------------------------------------------------------------- */
 
-/* Requests the next part. `reject`: refuses the snapshot instead. */
+/* Requests the next part. `reject`: refuses the snapshot instead. The refusal of an outdated snapshot names its
+ * version (missed_split.c). */
 static void send_fetch(struct region_fetch *f, bool reject)
 {
     const struct region_snapshot_offer *o = &f->offer;
@@ -120,6 +121,8 @@ static void send_fetch(struct region_fetch *f, bool reject)
         .part = { .snapshot_id = o->snapshot_id, .number = f->parts },
         .raft = { .type = REGION_MSG_FETCH, .from = o->peer, .to = o->leader, .reject = reject },
     };
+    if (reject && region_install_is_outdated(f->rs, &o->meta))
+        m.version = o->meta.version;
     f->requested_at = f->rs->ticks;
     region_send_to(f->rs, o->leader_store, &m);
 }
@@ -215,6 +218,7 @@ static bool snapshot_is_needed(struct region *r, const struct region_snapshot_of
 static void install_fetched(struct region_fetch *f)
 {
     struct region *r = region_find(f->rs, f->offer.meta.id);
+    region_missed_split_offered(f->rs, &f->offer); /* its log may have grown since the offer */
     bool useless = r != NULL ? !snapshot_is_needed(r, &f->offer)
                              : region_install_is_busy(f->rs, f->offer.meta.id) ||
                                    region_tombstone_has(f->rs, f->offer.meta.id, f->offer.peer,
@@ -314,6 +318,7 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
     o->peer = m->raft.to;
     o->index = m->raft.snap->index;
     o->term = m->raft.snap->term;
+    o->last_split = (struct region_split_position){ m->raft.index, m->raft.log_term };
     o->leader_store = store;
     o->leader = m->raft.from;
     o->leader_term = m->raft.term;
@@ -390,6 +395,7 @@ void region_fetch_offer(struct region_store *rs, uint64_t store, const struct re
     }
     if (older != NULL)
         give_up(older);
+    region_missed_split_offered(rs, &f->offer);
     bool accepted = can_fetch(rs, &f->offer);
     send_fetch(f, /* reject */ !accepted);
     if (!accepted) {

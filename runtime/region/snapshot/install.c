@@ -218,6 +218,7 @@ static void open_replica(struct region_install *install)
     rs->stats.snapshots_received++;
     struct region *r = region_find(rs, o->meta.id);
     r->merge.snapshot_hlc = o->hlc;
+    r->splits.last = o->last_split;
     send_ack(install, r);
     logger_info(rs->log, "a snapshot of a region was installed", logger_u64("region", o->meta.id),
                 logger_u64("index", o->index));
@@ -787,14 +788,15 @@ static bool supersedes(const struct region_install *install, const struct region
            region_ranges_overlap(&other_keys, &keys);
 }
 
-bool region_install_is_suspended_for(const struct region_store *rs, const struct region_meta *m)
+uint64_t region_install_suspended_version(const struct region_store *rs,
+                                          const struct region_meta *m)
 {
     list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *install = container_of(node, struct region_install, node);
         if (install->stage == SUSPENDED && supersedes(install, m))
-            return true;
+            return install->offer.meta.version;
     }
-    return false;
+    return 0;
 }
 
 bool region_install_waits_for(const struct region_store *rs, const struct region_meta *m)

@@ -2,6 +2,7 @@
  * install.c. */
 #pragma once
 
+#include "admin.h"
 #include "region/meta.h"
 #include "file.h"
 
@@ -11,7 +12,8 @@ struct region_snapshot_offer {
     raft_id peer;            /* peer id of the replica on this store */
     raft_index index;
     raft_term term;
-    uint64_t hlc; /* newest stamp of an entry in the snapshot */
+    uint64_t hlc;                            /* newest stamp of an entry in the snapshot */
+    struct region_split_position last_split; /* a committed split of the region */
     uint64_t snapshot_id;
     struct region_snapshot_file file; /* its rows */
 

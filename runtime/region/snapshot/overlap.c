@@ -2,6 +2,15 @@
  * have some of its keys. */
 #include "region_int.h"
 
+#include "region/lost_majority.h"
+
+/* Returns true if the replica can apply committed entries that it has not applied yet. */
+static bool has_entries_to_apply(const struct region *r)
+{
+    return r->applied < raft_commit(r->raft) && !r->has_stopped && !r->merge.waits_for_right &&
+           r->merge.lost_right == 0;
+}
+
 /* Returns true if a snapshot with meta `m` may replace the replica that has `range`. That is allowed for a replica of
  * the snapshot's own region, and for a replica of a region that was merged.
  *
@@ -10,10 +19,15 @@
  * key's old region.
  *
  * A merged region that begins exactly at the snapshot's first key may have to stay: its left neighbour on this store
- * may still need its rows to apply the merge (orphan.c). */
+ * may still need its rows to apply the merge (orphan.c).
+ *
+ * A replica of an older version must apply its committed entries first. One of them may be a split, and the majority of
+ * the right half may need the rows on this store (missed_split.c). */
 static bool is_replaceable(const struct region_range *range, const struct region_meta *m)
 {
     if (range->state != REGION_SERVING || region_admin_is_running(range->region))
+        return false;
+    if (range->version < m->version && has_entries_to_apply(range->region))
         return false;
     if (range->keys.region == m->id)
         return true;
@@ -29,7 +43,7 @@ bool region_install_is_allowed(struct region_store *rs, const struct region_meta
     /* A suspended installation is not in the table of ranges, but still keeps older regions out. Recovery relies on
      * that: it takes a waiting snapshot of the first release as proof that an older region on this store has given up
      * the keys (startup.c). */
-    bool allowed = !region_install_is_suspended_for(rs, m);
+    bool allowed = region_install_suspended_version(rs, m) == 0;
     for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
         const struct region_range *range = rs->ranges.items[k];
         if (!region_ranges_overlap(&range->keys, &keys))
@@ -43,4 +57,24 @@ bool region_install_is_allowed(struct region_store *rs, const struct region_meta
             region_wake(range->region);
     }
     return allowed;
+}
+
+/* Returns true if `version` is later than that of `m`. A recovery makes new versions without any log entry, so a
+ * version from after another recovery says nothing. */
+static bool is_later(uint64_t version, const struct region_meta *m)
+{
+    return version > m->version && region_recoveries(version) == region_recoveries(m->version);
+}
+
+bool region_install_is_outdated(const struct region_store *rs, const struct region_meta *m)
+{
+    struct storage_range keys = region_meta_keys(m);
+    for (size_t k = region_ranges_first(&rs->ranges, keys.start); k < rs->ranges.count; k++) {
+        const struct region_range *range = rs->ranges.items[k];
+        if (!region_ranges_overlap(&range->keys, &keys))
+            break;
+        if (range->keys.region != m->id && is_later(range->version, m))
+            return true;
+    }
+    return is_later(region_install_suspended_version(rs, m), m);
 }

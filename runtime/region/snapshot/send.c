@@ -294,6 +294,8 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
         if (r != NULL)
             wait_after_refusal(r, s->peer);
         give_up(s);
+        if (r != NULL && m->version == r->meta.version)
+            region_missed_split_refused(r);
         return;
     }
     if (r != NULL)
@@ -318,8 +320,13 @@ void region_snapshot_requested(struct region_store *rs, uint64_t store,
 void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
 {
     struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, peer);
-    if (s != NULL && index >= s->snap.index)
-        snapshot_end(s);
+    if (s == NULL || index < s->snap.index)
+        return;
+    snapshot_end(s);
+    /* The peer's store has skipped the region's splits, so the right half need not wait for it (receive.c). */
+    struct region *right = region_right_neighbour(r);
+    if (right != NULL)
+        right->ticks.split_off = 0;
 }
 
 bool region_snapshot_is_used(const struct region *r, raft_id peer)

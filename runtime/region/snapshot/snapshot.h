@@ -71,11 +71,22 @@ void region_fetch_keep_all_alive(struct region_store *rs);
 bool region_fetch_is_stuck(const struct region_store *rs, uint64_t progress_at);
 void region_fetch_close(struct region_store *rs);
 
+/* ---- Splits that a replica does not know to be committed ---------------------------------- */
+
+/* Called on the receiver before it decides about an offer. Commits the entries of its replica that the offer proves to
+ * be committed. */
+void region_missed_split_offered(struct region_store *rs, const struct region_snapshot_offer *o);
+/* Called on the sender when a member has refused a snapshot of the region's present version as outdated
+ * (region_install_is_outdated()). */
+void region_missed_split_refused(struct region *r);
+
 /* ---- On the receiver: installing ---------------------------------------------------------- */
 
 /* Returns true if a snapshot with this meta may be installed now, that is, if it may replace all regions that have some
  * of its keys. */
 bool region_install_is_allowed(struct region_store *rs, const struct region_meta *meta);
+/* Returns true if this store knows that some keys of a snapshot with this meta have gone to another region since. */
+bool region_install_is_outdated(const struct region_store *rs, const struct region_meta *meta);
 /* Starts to install a snapshot of which all parts have arrived. region_install_is_allowed() must be true. The snapshot
  * replaces the older replica and all regions in its range. Takes `offer` over. */
 void region_install_begin(struct region_store *rs, struct region_snapshot_offer *offer);
@@ -105,8 +116,10 @@ bool region_install_waits(const struct region_store *rs);
 /* Returns true if a waiting snapshot that the first release has accepted has some keys of the region `m`, and a greater
  * version. */
 bool region_install_waits_for(const struct region_store *rs, const struct region_meta *m);
-/* Returns true if a suspended installation has some keys of the region `m`, and a greater version. */
-bool region_install_is_suspended_for(const struct region_store *rs, const struct region_meta *m);
+/* Returns the version of a suspended installation that has some keys of the region `m`, and a greater version. 0: there
+ * is none. */
+uint64_t region_install_suspended_version(const struct region_store *rs,
+                                          const struct region_meta *m);
 /* Called when a split is about to create the region `right`. If a snapshot of that region waits to be installed,
  * takes ownership of `right` and returns true. Then the split must not create the region: the snapshot will. */
 bool region_install_take_over_split(struct region_store *rs, struct region_meta *right);

@@ -1,0 +1,59 @@
+/* A replica may have acknowledged a split without learning that it is committed. Usually its leader says so later. But
+ * another member may have skipped the split with a snapshot of one half. If the store that knew is lost then, this
+ * replica has the only rows of the other half, and no entry tells it to split.
+ *
+ *   The replica follows   Its leader offers a snapshot of the left half, which would delete the rows of the right half.
+ *                         The offer names committed entries. The replica applies its log up to them first (overlap.c).
+ *   The replica leads     The member refuses its snapshot, which is from before the split. So the leader has no
+ *                         majority, and commits nothing. The refusal proves that the split is committed. */
+#include "region_int.h"
+
+void region_missed_split_offered(struct region_store *rs, const struct region_snapshot_offer *o)
+{
+    struct region *r = region_find(rs, o->meta.id);
+    if (r == NULL || r->peer != o->peer || r->meta.version >= o->meta.version)
+        return;
+    raft_commit_term_known(r->raft, o->last_split.index, o->last_split.term);
+    raft_commit_term_known(r->raft, o->index, o->term);
+    region_schedule(r);
+}
+
+/* Returns the first administrative entry that the region has not applied. NULL: there is none, or an entry must be read
+ * from the log first. */
+static const struct region_entry *next_admin_entry(struct region *r)
+{
+    for (raft_index i = r->applied + 1; i <= raft_last(r->raft); i++) {
+        struct region_entry *entry = region_payload(r, i);
+        if (entry == NULL)
+            return NULL;
+        struct raft_ent ent = region_entry_ent(entry);
+        if (region_admin_is_entry(&ent))
+            return entry;
+    }
+    return NULL;
+}
+
+/* The refusal proves that an administrative entry after the applied index is committed. But a later leader may have
+ * committed it, and this log may have another entry in its place. So the leader steps down. If it is elected again, its
+ * log has all entries that were committed before the refusal, and its first administrative entry is among them. */
+void region_missed_split_refused(struct region *r)
+{
+    struct region_splits *splits = &r->splits;
+    /* A fenced region may have lost its keys by a merge, which needs no further entry in its log. */
+    if (raft_role(r->raft) != RAFT_LEADER || raft_commit(r->raft) != r->applied ||
+        r->meta.fence.by != 0)
+        return;
+    raft_term term = raft_term_now(r->raft);
+    const struct region_entry *entry = next_admin_entry(r);
+    region_schedule(r);
+    if (entry == NULL || entry->term == term)
+        return;
+    if (splits->refused_term != 0 && splits->refused_term < term &&
+        splits->refused_applied == r->applied) {
+        (void)!raft_commit_known(r->raft, entry->index, entry->term);
+        return;
+    }
+    splits->refused_term = term;
+    splits->refused_applied = r->applied;
+    raft_step_down(r->raft);
+}

@@ -1,0 +1,149 @@
+/* One of three stores has acknowledged a split, but has not learnt that it is committed. Another one skips the split
+ * with a snapshot of one half. Then the leader is lost. The two stores that are left must serve both halves. */
+#include "fixture_change.inc"
+
+struct scene {
+    struct cluster *c;
+    struct machine *leader;  /* applies the split, and is lost */
+    struct machine *unaware; /* has the split in its log */
+    struct machine *behind;  /* needs snapshots */
+};
+
+/* Makes a cluster in which the store `behind` is cut off. */
+static struct scene scene_new(uint64_t seed)
+{
+    struct scene s = { .c = cluster_of(seed, /* stores */ 3, /* behind_max */ 10) };
+    put_many(leader(s.c), 10);
+    run_for(s.c, 2 * SECOND);
+    s.leader = leader(s.c);
+    s.unaware = follower(s.c, 1);
+    s.behind = third_member(s.c, s.leader, s.unaware);
+    s.behind->isolated = true;
+    return s;
+}
+
+/* Writes k7, and splits region 30 off at k6. The store `unaware` is cut off before it gets the commit index. */
+static void split_unnoticed(struct scene *s, uint64_t region)
+{
+    static const uint64_t peers[] = { 300, 301, 302 };
+    struct err e = { 0 };
+    CHECK_EQ(put_now(s->c, s->leader, "k7", "acknowledged"), ERR_OK);
+    run_for(s->c, 100 * MS);
+    struct region_info info = info_of(s->leader, region);
+    CHECK_OK(
+        region_split(s->leader->regions, region, epoch_of(&info), encoded("k6"), 30, peers, 3, &e),
+        e);
+    env_timer_start(s->leader->env, &s->leader->kick, 0);
+    while (info_of(s->unaware, region).last == info.last)
+        run_for(s->c, MS / 50);
+    s->c->lost[s->leader->id][s->unaware->id] = true;
+    run_for(s->c, 100 * MS);
+    s->unaware->isolated = true;
+    s->c->lost[s->leader->id][s->unaware->id] = false;
+    CHECK(info_of(s->leader, 30).id != 0 && info_of(s->unaware, 30).id == 0);
+}
+
+/* Cuts the leader off, and checks that the others serve both halves. Then checks that all three become equal. */
+static void check_without_leader(struct scene *s, uint64_t left)
+{
+    s->leader->isolated = true;
+    s->unaware->isolated = false;
+    s->c->withheld = 0;
+    run_for(s->c, 60 * SECOND);
+    CHECK(info_of(s->behind, left).id != 0 && info_of(s->unaware, 30).id != 0);
+    CHECK_EQ(put_now(s->c, leader_of(s->c, left), "k4", "new"), ERR_OK);
+    CHECK_STR(get_now(s->c, leader_of(s->c, 30), "k7"), "acknowledged");
+    s->leader->isolated = false;
+    settle(s->c, left, STORES_1_TO_3);
+    settle(s->c, 30, STORES_1_TO_3);
+    compare(s->c, left);
+    compare(s->c, 30);
+    cluster_free(s->c);
+}
+
+/* Lets the store `behind` return, and waits until it has the leader's version of the region. */
+static void send_snapshot(struct scene *s, uint64_t region)
+{
+    s->behind->isolated = false;
+    for (int i = 0; info_of(s->behind, region).version != info_of(s->leader, region).version; i++) {
+        CHECK(i < WAIT_STEPS);
+        run_for(s->c, 50 * MS);
+    }
+}
+
+/* Splits region 1, and gives the store `behind` a snapshot of the left half. `withheld`: as in struct cluster. */
+static struct scene scene_with_left_half(uint64_t seed, uint64_t withheld)
+{
+    struct scene s = scene_new(seed);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    split_unnoticed(&s, 1);
+    s.c->withheld = withheld;
+    send_snapshot(&s, 1);
+    return s;
+}
+
+/* Trims the logs of region 1, so that the store `unaware` needs a snapshot. */
+static void trim_left_half(struct scene *s)
+{
+    write_and_flush(s->c, 1, "k1", s->unaware);
+    CHECK(info_of(s->behind, 1).first > info_of(s->unaware, 1).last + 1);
+    CHECK(info_of(s->behind, 30).id == 0);
+}
+
+/* The sender has forgotten the last split, but its snapshot has the term of the split. */
+TEST(missed_split_is_applied_before_a_snapshot_of_its_term)
+{
+    struct scene s = scene_with_left_half(1900, /* withheld */ 30);
+    trim_left_half(&s);
+    s.leader->isolated = true;
+    restart(s.behind, SIM_CRASH_KILL);
+    check_without_leader(&s, 1);
+}
+
+TEST(missed_split_is_applied_before_a_snapshot_of_a_later_term)
+{
+    struct scene s = scene_with_left_half(1901, /* withheld */ 30);
+    hand_over(s.c, 1, s.behind);
+    trim_left_half(&s);
+    check_without_leader(&s, 1);
+}
+
+/* The store `unaware` fetches the snapshot faster than it applies the split. */
+TEST(missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
+{
+    struct scene s = scene_with_left_half(1903, /* withheld */ 30);
+    struct region_message offer;
+    hand_over(s.c, 1, s.behind);
+    trim_left_half(&s);
+    s.leader->isolated = true;
+    s.unaware->isolated = false;
+    CHECK(is_sent_soon(s.behind, s.unaware->id, 1, RAFT_MSG_SNAP, &offer));
+    sim_world_stall_lane(s.unaware->world, ENV_LANE_LOG, SECOND);
+    check_without_leader(&s, 1);
+}
+
+/* The store `behind` has the right half only, so it refuses a snapshot from before the split. */
+TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
+{
+    struct scene s = scene_new(280);
+    split_at(s.c, 1, "k3", 20);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    hand_over(s.c, 20, s.leader);
+    split_unnoticed(&s, 20);
+    s.c->withheld = 20;
+    send_snapshot(&s, 30);
+    CHECK(info_of(s.behind, 20).id == 0);
+    check_without_leader(&s, 20);
+}
+
+/* The leader of a right half waits ten election timeouts for stores to apply the split, but not for one that has
+ * skipped it. */
+TEST(right_half_is_sent_soon_after_a_snapshot_of_the_left_half)
+{
+    struct scene s = scene_with_left_half(1902, /* withheld */ 0);
+    run_for(s.c, 4 * SECOND);
+    CHECK(info_of(s.behind, 30).id != 0);
+    cluster_free(s.c);
+}
+
+TEST_MAIN()
