@@ -52,6 +52,7 @@ test-mutations: build-all
 	@scripts/layer-mutations.sh catalog
 	@scripts/layer-mutations.sh mvcc
 	@scripts/trap-mutations.sh
+	@JOBS=$(JOBS) scripts/storm-mutations.sh --cluster
 
 bench: build-all
 	@scripts/bench.sh

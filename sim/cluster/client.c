@@ -287,6 +287,7 @@ static void update_stamps(struct sim_client *c, const struct sim_client_op *op)
 static void follow_leader_hint(struct conn *conn, struct sim_client_op *op, struct bytes leader)
 {
     struct sim_client *c = conn->client;
+    op->named_itself |= bytes_equal(leader, BYTES(conn->address));
     for (unsigned i = 0; leader.len > 0 && i < c->count; i++) {
         if (i == conn->index || !bytes_equal(leader, BYTES(c->conns[i].address)))
             continue;
@@ -561,7 +562,7 @@ void sim_client_send(struct sim_client *c, struct sim_client_op *op)
     op->client = c;
     op->outcome = SIM_CLIENT_NOT_DONE;
     op->code = 0;
-    op->found = op->absent = op->sent = false;
+    op->found = op->absent = op->sent = op->named_itself = false;
     op->version = op->first = op->hlc = 0;
     op->attempts = 0;
     op->next_endpoint = 0;

@@ -90,6 +90,8 @@ struct sim_client_op {
     /* stamp in the response: a write's own stamp; for a read, at least the greatest stamp of its rows; 0: none */
     uint64_t hlc;
     unsigned attempts, endpoint; /* how many times it was sent, and the last server */
+    bool
+        named_itself; /* a server has refused it with NOT_LEADER, and has named itself as the leader */
 
     /* ---- private to the client ---- */
     struct sim_client *client;

@@ -600,6 +600,12 @@ static void randomize_limits(struct machine *m)
     config->region.apply_inline_bytes =
         prng_chance(&p, 1, 2) ? 0 : (uint32_t)limits_random(&p, 64, 64 << 10);
     config->region.copy_bytes_per_s = limits_random(&p, 16 << 10, 64 << 20);
+    if (m->cluster->config.small_frames) {
+        config->limits.frame_max =
+            (uint32_t)limits_random(&p, SIM_CLUSTER_FRAME_MIN, 2 * SIM_CLUSTER_FRAME_MIN);
+        config->region.scan_bytes_max =
+            (uint32_t)limits_random(&p, 4 << 10, SIM_CLUSTER_FRAME_MIN / 2);
+    }
 }
 
 static void machine_new(struct sim_cluster *c, unsigned i)

@@ -18,15 +18,17 @@
 #include "node/node.h"
 #include "sim_world/world.h"
 
-enum { SIM_CLUSTER_NODES_MAX = 9, SIM_CLUSTER_CLIENTS_MAX = 8 };
+enum { SIM_CLUSTER_NODES_MAX = 9, SIM_CLUSTER_CLIENTS_MAX = 8, SIM_CLUSTER_FRAME_MIN = 64 << 10 };
 
 struct sim_cluster_config {
     uint64_t seed;
     unsigned nodes, clients;
     unsigned joiners;   /* the last `joiners` nodes are not initial members: they join the others */
     bool random_limits; /* each node gets random limits of sizes and counts, often small ones */
-    bool scripts;       /* nodes run the Lua policies; false: the built-in policy */
-    FILE *trace;        /* receives a line per action and the nodes' logs; NULL: none */
+    /* nodes accept only small frames from clients, but at least SIM_CLUSTER_FRAME_MIN bytes; needs `random_limits` */
+    bool small_frames;
+    bool scripts;          /* nodes run the Lua policies; false: the built-in policy */
+    FILE *trace;           /* receives a line per action and the nodes' logs; NULL: none */
     enum logger_level log; /* lowest log level in the trace */
     FILE *events;          /* receives every event (docs/internals/sim.md); NULL: none */
 };

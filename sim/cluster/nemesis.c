@@ -2,6 +2,7 @@
 #include "sim_cluster/nemesis.h"
 
 #include "sim_cluster/replicas.h"
+#include "sim_storm/limits.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -42,10 +43,16 @@ enum kind_number {
     TRANSFER,
     MERGE,
     LATE,
+    AHEAD, /* from here on: attacks on the PD leader (nemesis_targets.pd) */
+    LAG,
+    BOUNCE,
+    DRAIN,
     JUMP, /* from here on: on-demand kinds, which no seed draws (NEMESIS_DEFAULT_MASK) */
     LIE,
     BACKUP,
 };
+
+enum { FIRST_PD_KIND = AHEAD };
 
 struct attack {
     struct prng prng;
@@ -57,6 +64,8 @@ struct attack {
 
 struct nemesis {
     struct sim_cluster *c;
+    struct workload *load;
+    struct admin *admin;
     struct nemesis_plan plan;
     struct prng prng; /* forked for each attack and each phase; never used directly */
     uint64_t swarm;   /* bit set of kinds (nemesis.h) */
@@ -488,8 +497,8 @@ static void step_move(struct nemesis *n, struct attack *a)
     n->counts[MOVE] += replicas_step_move(n->c, node, &a->prng);
 }
 
-/* The `end` function of MOVE and MERGE. There is nothing to undo, but only a kind with an `end` function stays active
- * and takes further steps. */
+/* The `end` function of MOVE, MERGE and BOUNCE. There is nothing to undo, but only a kind with an `end` function stays
+ * active and takes further steps. */
 static void end_steps(struct nemesis *n, struct attack *a)
 {
     (void)n, (void)a;
@@ -511,6 +520,59 @@ static void step_merge(struct nemesis *n, struct attack *a)
 {
     unsigned node = (unsigned)random_between(a, 0, node_count(n) - 1);
     n->counts[MERGE] += replicas_merge(n->c, node, &a->prng);
+}
+
+/* ---- The PD leader ------------------------------------------------------------------------------------------- */
+
+/* Sets the wall clock ahead by a second to a year. The other stores' clocks show that it is wrong. */
+static bool begin_ahead(struct nemesis *n, struct attack *a)
+{
+    uint64_t seconds = limits_random(&a->prng, 1, 365 * 24 * 3600);
+    sim_cluster_set_wall_offset(n->c, a->node, (int64_t)(seconds * SECOND));
+    return true;
+}
+
+/* Makes the next job in the APPLY lane take up to 12 s longer. That may exceed the time limits of the PD leader's
+ * writes, and the time after which a store takes its engine for hanging. */
+static bool begin_lag(struct nemesis *n, struct attack *a)
+{
+    if (!sim_cluster_is_up(n->c, a->node))
+        return false;
+    sim_world_stall_lane(sim_cluster_world(n->c, a->node), ENV_LANE_APPLY,
+                         random_between(a, 1 * SECOND, 12 * SECOND));
+    return true;
+}
+
+static bool begin_bounce(struct nemesis *n, struct attack *a)
+{
+    (void)n, (void)a;
+    return false; /* step_bounce() counts the transfers */
+}
+
+/* Requests a timestamp. Sometimes delays the APPLY lane of the leader of region 1, or transfers this leadership. So a
+ * store may lead again while requests and log entries of its earlier term still wait. */
+static void step_bounce(struct nemesis *n, struct attack *a)
+{
+    unsigned leader;
+    workload_request_timestamp(n->load);
+    if (!replicas_find_system_leader(n->c, &leader))
+        return;
+    if (prng_chance(&a->prng, 1, 8))
+        sim_world_stall_lane(sim_cluster_world(n->c, leader), ENV_LANE_APPLY,
+                             random_between(a, 1 * MS, 500 * MS));
+    else if (prng_chance(&a->prng, 1, 4))
+        n->counts[BOUNCE] += replicas_transfer_system_leader(n->c, leader, &a->prng);
+}
+
+static bool begin_drain(struct nemesis *n, struct attack *a)
+{
+    admin_set_draining(n->admin, a->node, true);
+    return false; /* nemesis_counts() asks the administrator for the number of requests */
+}
+
+static void end_drain(struct nemesis *n, struct attack *a)
+{
+    admin_set_draining(n->admin, a->node, false);
 }
 
 /* ---- The table ---------------------------------------------------------------------------------------------- */
@@ -574,6 +636,13 @@ static const struct kind kinds[NEMESIS_KINDS] = {
                 "a region is merged with its right neighbour" },
     [LATE] = { "late", begin_late, end_late, -1,
                "a node's threads start their jobs up to 2 s late" },
+    [AHEAD] = { "ahead", begin_ahead, end_wall, -1,
+                "the PD leader's wall clock is set ahead by up to a year" },
+    [LAG] = { "lag", begin_lag, NULL, -1, "the PD leader's apply thread stops for up to 12 s" },
+    [BOUNCE] = { "bounce", begin_bounce, end_steps, -1,
+                 "the PD leader changes several times a second, while clients request timestamps" },
+    [DRAIN] = { "drain", begin_drain, end_drain, -1,
+                "an administrator drains a store, and undrains it" },
     [JUMP] = { "jump", begin_jump, end_wall, -1,
                "a wall clock is set ahead by up to an hour; on demand only" },
     [LIE] = { "lie", begin_lie, end_lie, SIM_FAULT_LIE,
@@ -608,14 +677,18 @@ static void step_active(struct nemesis *n)
     static const struct {
         unsigned kind;
         void (*step)(struct nemesis *n, struct attack *a);
-    } stepped_kinds[] = { { MOVE, step_move }, { MERGE, step_merge } };
+        uint64_t pause_max_ns; /* between two steps */
+    } stepped_kinds[] = { { MOVE, step_move, 2 * SECOND },
+                          { MERGE, step_merge, 2 * SECOND },
+                          { BOUNCE, step_bounce, 20 * MS } };
     for (unsigned i = 0; i < sizeof stepped_kinds / sizeof *stepped_kinds; i++) {
         struct attack *a = &n->active[stepped_kinds[i].kind];
         if (!(n->active_set >> stepped_kinds[i].kind & 1) ||
             sim_cluster_now(n->c) < a->next_step_at)
             continue;
         stepped_kinds[i].step(n, a);
-        a->next_step_at = sim_cluster_now(n->c) + random_between(a, 20 * MS, 2 * SECOND);
+        a->next_step_at =
+            sim_cluster_now(n->c) + random_between(a, 20 * MS, stepped_kinds[i].pause_max_ns);
     }
 }
 
@@ -656,6 +729,9 @@ static void begin_attack(struct nemesis *n)
     n->next_attack_at = sim_cluster_now(n->c) +
                         random_between(&a, 100 * MS, random_between(&a, 200 * MS, 10 * SECOND));
     a.node = choose_node(n, &a);
+    if (kind == AHEAD || kind == LAG || kind == BOUNCE)
+        (void)replicas_find_system_leader(n->c,
+                                          &a.node); /* without a leader, the chosen node stays */
     a.ends_at = sim_cluster_now(n->c) +
                 random_between(&a, 50 * MS, random_between(&a, 100 * MS, 20 * SECOND));
     bool skipped =
@@ -723,24 +799,31 @@ void nemesis_counts(const struct nemesis *n, uint64_t ret[NEMESIS_KINDS])
             ret[i] +=
                 sim_disk_fault_count(sim_cluster_disk(n->c, k), (enum sim_fault)kinds[i].fault);
     }
+    ret[DRAIN] = admin_requests(n->admin);
 }
 
-struct nemesis *nemesis_new(struct sim_cluster *c, uint64_t seed, const struct nemesis_plan *plan)
+struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed,
+                            const struct nemesis_plan *plan)
 {
     struct nemesis *n = calloc(1, sizeof *n);
     assert(n != NULL);
-    n->c = c;
+    n->c = targets->cluster;
+    n->load = targets->load;
+    n->admin = targets->admin;
     n->plan = *plan;
     prng_seed(&n->prng, seed);
     struct prng p = prng_fork(&n->prng, UINT64_MAX); /* a number that no attack or phase uses */
     /* the swarm: at least four random kinds, and each of the others with a chance of 1/3 */
     while (__builtin_popcountll(n->swarm) < 4)
-        n->swarm |= UINT64_C(1) << prng_below(&p, NEMESIS_DEFAULT_KINDS);
-    for (unsigned i = 0; i < NEMESIS_DEFAULT_KINDS; i++)
+        n->swarm |= UINT64_C(1) << prng_below(&p, FIRST_PD_KIND);
+    for (unsigned i = 0; i < FIRST_PD_KIND; i++)
         if (prng_chance(&p, 1, 3))
             n->swarm |= UINT64_C(1) << i;
-    n->swarm |= plan->allowed & ~NEMESIS_DEFAULT_MASK;  /* the on-demand kinds */
-    n->phase_ends_at = sim_cluster_now(c) + 5 * SECOND; /* a run begins with a calm */
+    for (unsigned i = FIRST_PD_KIND; targets->pd && i < NEMESIS_DEFAULT_KINDS; i++)
+        if (prng_chance(&p, 3, 4))
+            n->swarm |= UINT64_C(1) << i;
+    n->swarm |= plan->allowed & ~NEMESIS_DEFAULT_MASK;     /* the on-demand kinds */
+    n->phase_ends_at = sim_cluster_now(n->c) + 5 * SECOND; /* a run begins with a calm */
     return n;
 }
 

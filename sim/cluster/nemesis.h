@@ -7,12 +7,14 @@
  * seed and on k, so a failed run can be repeated without some attacks while the others stay the same. */
 #pragma once
 
-#include "sim_cluster/cluster.h"
+#include "sim_cluster/admin.h"
+#include "sim_cluster/workload.h"
 
-enum { NEMESIS_DEFAULT_KINDS = 31, NEMESIS_KINDS = 34, NEMESIS_ATTACKS_MAX = 1024 };
-/* The kinds 0 to NEMESIS_DEFAULT_KINDS - 1, from which a seed draws its swarm. The later kinds run only on demand, that
- * is, if nemesis_plan.allowed has them. An example is a disk that lies about syncs. No store can avoid data loss on
- * such a disk, so this kind serves to show that the checks detect a loss. */
+enum { NEMESIS_DEFAULT_KINDS = 35, NEMESIS_KINDS = 38, NEMESIS_ATTACKS_MAX = 1024 };
+/* The kinds 0 to NEMESIS_DEFAULT_KINDS - 1, from which a seed draws its swarm; the last of them only with
+ * nemesis_targets.pd. The later kinds run only on demand, that is, if nemesis_plan.allowed has them. An example is a
+ * disk that lies about syncs. No store can avoid data loss on such a disk, so this kind serves to show that the checks
+ * detect a loss. */
 #define NEMESIS_DEFAULT_MASK ((UINT64_C(1) << NEMESIS_DEFAULT_KINDS) - 1)
 /* The name of a kind for --faults, and its description in one line. */
 const char *nemesis_name(unsigned kind);
@@ -26,8 +28,17 @@ struct nemesis_plan {
     uint64_t skipped[NEMESIS_ATTACKS_MAX / 64]; /* bit set of attack numbers to skip */
 };
 
+/* What the attacks act on. All of it must outlive the nemesis. */
+struct nemesis_targets {
+    struct sim_cluster *cluster;
+    struct workload *load;
+    struct admin *admin;
+    bool pd; /* the swarm also has attacks on the PD leader */
+};
+
 struct nemesis;
-struct nemesis *nemesis_new(struct sim_cluster *c, uint64_t seed, const struct nemesis_plan *plan);
+struct nemesis *nemesis_new(const struct nemesis_targets *targets, uint64_t seed,
+                            const struct nemesis_plan *plan);
 void nemesis_free(struct nemesis *n);
 /* Starts and ends the attacks that are due. Call it every few milliseconds of virtual time. */
 void nemesis_step(struct nemesis *n);

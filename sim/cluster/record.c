@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/hlc.h"
+#include "base/tso.h"
 #include "workload_int.h"
 
 #define MS UINT64_C(1000000)
@@ -275,6 +276,24 @@ static void check_page(struct slot *s, const uint64_t numbers[KEY_OPS_MAX])
                 report_error(s->w, s, why);
 }
 
+/* Checks that timestamps are not far ahead of the true time. One wrong clock must not move them. All clocks together
+ * may: they run up to 4 % too fast (nemesis.c), and timestamps keep that lead when the clocks are corrected. The margin
+ * covers the windows that are saved ahead, and the error that stores tolerate. With fewer than three nodes, no majority
+ * can show that a clock is wrong. */
+static void check_timestamp_time(struct slot *s)
+{
+    enum { MARGIN_MS = 3000, DRIFT_PERCENT = 4 };
+    struct workload *w = s->w;
+    uint64_t now_ms = env_wall(sim_cluster_client_env(w->cluster, s->client)) / MS;
+    uint64_t ahead_max_ms = MARGIN_MS + sim_cluster_now(w->cluster) / MS * DRIFT_PERCENT / 100;
+    uint64_t ms = tso_physical(s->op.first);
+    if (sim_cluster_config(w->cluster)->nodes >= 3 && ms > now_ms + ahead_max_ms &&
+        w->error[0] == '\0')
+        snprintf(w->error, sizeof w->error,
+                 "timestamp %" PRIu64 " is %" PRIu64 " ms ahead of the true time", s->op.first,
+                 ms - now_ms);
+}
+
 void record_result(struct slot *s)
 {
     struct workload *w = s->w;
@@ -282,8 +301,10 @@ void record_result(struct slot *s)
     w->event_count++; /* counts calls and results */
     update_clock_error(w);
     if (s->op.kind == SIM_CLIENT_TSO) {
-        if (s->op.outcome == SIM_CLIENT_DONE)
+        if (s->op.outcome == SIM_CLIENT_DONE) {
             oracle_record(w->oracle, s->op.first, s->op.count, s->called, w->event_count);
+            check_timestamp_time(s);
+        }
         return;
     }
     for (unsigned i = 0; i < s->key_op_count; i++) {

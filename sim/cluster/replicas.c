@@ -141,6 +141,21 @@ bool replicas_agree(struct sim_cluster *c, char *why, size_t len)
     return cmp.agree;
 }
 
+bool replicas_find_system_leader(struct sim_cluster *c, unsigned *ret)
+{
+    raft_term newest = 0;
+    for (unsigned i = 0; i < sim_cluster_config(c)->nodes; i++) {
+        struct node *n = sim_cluster_node(c, i);
+        struct region_info info;
+        if (n != NULL && region_info(node_regions(n), REGION_SYSTEM, &info) == ERR_OK &&
+            info.leads && info.term > newest) {
+            newest = info.term;
+            *ret = i;
+        }
+    }
+    return newest != 0;
+}
+
 /* ---- Changes ------------------------------------------------------------------------------------------------- */
 
 struct led_regions {
@@ -302,4 +317,16 @@ bool replicas_transfer_leader(struct sim_cluster *c, unsigned node, struct prng 
     uint64_t store = 1 + prng_below(prng, sim_cluster_config(c)->nodes);
     return random_led_region(c, node, prng, &info) &&
            region_transfer(node_regions(sim_cluster_node(c, node)), info.id, store, NULL) == ERR_OK;
+}
+
+bool replicas_transfer_system_leader(struct sim_cluster *c, unsigned node, struct prng *prng)
+{
+    struct region_store *regions = node_regions(sim_cluster_node(c, node));
+    struct region_info info;
+    if (region_info(regions, REGION_SYSTEM, &info) != ERR_OK)
+        return false;
+    size_t peer = (size_t)prng_below(prng, info.peer_count);
+    if (info.peers[peer].id == info.peer_id)
+        peer = (peer + 1) % info.peer_count;
+    return region_transfer(regions, REGION_SYSTEM, info.peers[peer].store, NULL) == ERR_OK;
 }

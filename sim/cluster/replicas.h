@@ -12,12 +12,17 @@
  * up. Call this function only while no client writes. */
 bool replicas_agree(struct sim_cluster *c, char *why, size_t len);
 
+/* Sets `ret` to the node that leads region 1 in the newest term. Returns false if no node that is up leads it. */
+bool replicas_find_system_leader(struct sim_cluster *c, unsigned *ret);
+
 /* Each function proposes a random change of a region that `node` leads, and returns true if the node accepted the
  * change. replicas_split() and replicas_step_move() need new ids, so they return false if there is no PD leader. */
 bool replicas_split(struct sim_cluster *c, unsigned node, struct prng *prng);
 bool replicas_step_move(struct sim_cluster *c, unsigned node, struct prng *prng);
 bool replicas_merge(struct sim_cluster *c, unsigned node, struct prng *prng);
 bool replicas_transfer_leader(struct sim_cluster *c, unsigned node, struct prng *prng);
+/* Transfers the leadership of region 1 from `node` to another, random replica. Returns true if the transfer began. */
+bool replicas_transfer_system_leader(struct sim_cluster *c, unsigned node, struct prng *prng);
 
 /* Splits the region that has this encoded key, so that the new region begins at the key. Returns false if that is not
  * possible now. */

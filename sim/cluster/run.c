@@ -15,11 +15,16 @@ static const uint64_t step_ns = 20 * MS;
 /* How long the stages after the last fault may take. Election timeouts are 1 to 2 s, so there is time for many
  * elections. */
 static const uint64_t all_up_timeout_ns = 60 * SECOND;  /* until all nodes are up */
+static const uint64_t undrain_timeout_ns = 60 * SECOND; /* until no store is draining */
 static const uint64_t settle_ns = 20 * SECOND;          /* fixed time of load without faults */
 static const uint64_t idle_timeout_ns = 40 * SECOND;    /* until no operation is in flight */
 static const uint64_t compare_timeout_ns = 90 * SECOND; /* until the replicas are equal */
 
-enum { CLIENTS = 3 };
+enum {
+    CLIENTS = 3,
+    /* A batch of four such values fits into the smallest frame; a few log entries or a snapshot do not. */
+    LARGE_VALUE_MAX = SIM_CLUSTER_FRAME_MIN / 5,
+};
 
 struct run {
     const struct run_plan *plan;
@@ -27,6 +32,7 @@ struct run {
     struct run_result *ret;
     struct sim_cluster *cluster;
     struct workload *load;
+    struct admin *admin;
     struct nemesis *nemesis;
 };
 
@@ -43,10 +49,12 @@ static void fail(struct run *r, const char *fmt, ...)
     sim_cluster_trace(r->cluster, "run", "FAILED: %s", r->ret->why);
 }
 
-/* Returns true if the run has failed. An error that the workload has found makes it fail. */
+/* Returns true if the run has failed. An error that the workload or the administrator has found makes it fail. */
 static bool failed(struct run *r)
 {
     const char *error = workload_error(r->load);
+    if (error == NULL)
+        error = admin_error(r->admin);
     if (error != NULL)
         fail(r, "%s", error);
     return r->ret->verdict == RUN_FAILED;
@@ -59,12 +67,17 @@ static void set_up(struct run *r)
 {
     struct prng prng;
     struct workload_plan load;
+    /* One seed in three has attacks on the PD leader. They need other stores that can take over. */
+    bool attacks_pd = r->plan->seed % 3 == 2 && r->plan->nodes >= 3;
+    /* One seed in six has large values and small frames. These seeds are odd, so they have random limits. */
+    bool small_frames = attacks_pd && r->plan->seed % 2 == 1;
     prng_seed(&prng, r->plan->seed);
     struct sim_cluster_config config = { .seed = r->plan->seed,
                                          .nodes = r->plan->nodes,
                                          .joiners = r->plan->joiners,
                                          .clients = CLIENTS,
                                          .random_limits = r->plan->seed % 4 != 0,
+                                         .small_frames = small_frames,
                                          .trace = r->output->trace,
                                          .log = r->output->log,
                                          .events = r->output->events };
@@ -73,13 +86,19 @@ static void set_up(struct run *r)
     /* The number of clients that send exactly-once writes. It comes from the seed, not from `prng`: one more random
      * number would change all later choices of every seed. */
     load.exactly_once = (unsigned)(r->plan->seed % (CLIENTS + 1));
+    if (small_frames)
+        load.value_max = LARGE_VALUE_MAX;
     for (unsigned i = 0; i < config.nodes; i++) {
         struct err e = { 0 };
         if (sim_cluster_start(r->cluster, i, &e) != ERR_OK)
             fail(r, "n%u did not start at first: %s", i + 1, e.msg);
     }
     r->load = workload_new(r->cluster, prng_u64(&prng), &load);
-    r->nemesis = nemesis_new(r->cluster, prng_u64(&prng), &r->plan->faults);
+    r->admin = admin_new(r->cluster);
+    struct nemesis_targets targets = {
+        .cluster = r->cluster, .load = r->load, .admin = r->admin, .pd = attacks_pd
+    };
+    r->nemesis = nemesis_new(&targets, prng_u64(&prng), &r->plan->faults);
 }
 
 /* Runs the load with faults for the planned time, or until the run fails. Then ends all faults. */
@@ -89,6 +108,7 @@ static void run_load(struct run *r)
     while (sim_cluster_now(r->cluster) < until && !failed(r)) {
         sim_cluster_run(r->cluster, step_ns);
         nemesis_step(r->nemesis);
+        admin_step(r->admin);
     }
     nemesis_heal(r->nemesis);
 }
@@ -109,6 +129,17 @@ static bool wait_until_up(struct run *r)
     while (first_down(r) < r->plan->nodes && sim_cluster_now(r->cluster) < end)
         sim_cluster_run(r->cluster, step_ns);
     return first_down(r) == r->plan->nodes;
+}
+
+/* Runs until the administrator has undrained all stores. Returns false after undrain_timeout_ns. */
+static bool wait_until_undrained(struct run *r)
+{
+    uint64_t end = sim_cluster_now(r->cluster) + undrain_timeout_ns;
+    while (!admin_is_done(r->admin) && sim_cluster_now(r->cluster) < end) {
+        sim_cluster_run(r->cluster, step_ns);
+        admin_step(r->admin);
+    }
+    return admin_is_done(r->admin);
 }
 
 /* Runs until no operation is in flight. Returns false after idle_timeout_ns. */
@@ -145,6 +176,17 @@ static void compare_replicas(struct run *r)
     }
 }
 
+/* Checks that batches are done or refused for good, wherever the regions of their keys are. */
+static void check_batches(struct run *r)
+{
+    workload_probe_batches(r->load);
+    if (!wait_until_idle(r) || workload_probe_failures(r->load) > 0)
+        fail(
+            r,
+            "after all faults ended, %u batches are neither done nor refused with EPOCH_NOT_MATCH at once",
+            workload_probe_failures(r->load));
+}
+
 /* After all faults have ended, all nodes must start and serve, and their replicas must become equal. */
 static void check_after_faults(struct run *r)
 {
@@ -154,6 +196,8 @@ static void check_after_faults(struct run *r)
              sim_cluster_start_error(r->cluster, i));
         return;
     }
+    if (!wait_until_undrained(r))
+        fail(r, "after all faults ended, a store cannot be undrained");
     sim_cluster_run(r->cluster, settle_ns);
     workload_stop(r->load);
     if (!wait_until_idle(r))
@@ -162,6 +206,8 @@ static void check_after_faults(struct run *r)
         check_endpoint(r, i);
     if (!failed(r))
         compare_replicas(r);
+    if (!failed(r))
+        check_batches(r);
 }
 
 /* ---- The verdict -------------------------------------------------------------------------------------------- */
@@ -241,4 +287,5 @@ void run_one(const struct run_plan *plan, const struct run_output *output, struc
     nemesis_free(r.nemesis);
     sim_cluster_free(r.cluster);
     workload_free(r.load);
+    admin_free(r.admin);
 }

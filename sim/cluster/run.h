@@ -3,7 +3,7 @@
  *   start ── load, storms, calms ──> heal ── all nodes start ── every endpoint serves ── all keys are read ──> check
  *
  * passed   no acknowledged write was lost, no read was stale, timestamps grew; after the faults all nodes serve again,
- *          and their replicas are equal
+ *          and their replicas are equal; the states of stores changed only on request
  * failed   one of these is not true; `why` says which
  * void     the run proves nothing: few operations were acknowledged, no fault had an effect, or the checker gave up */
 #pragma once

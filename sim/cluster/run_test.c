@@ -48,6 +48,21 @@ TEST(run_with_three_nodes_passes_and_repeats)
     }
 }
 
+/* Seed 17 has all attacks on the PD leader. Each of them takes effect, and the run passes and repeats exactly. */
+TEST(run_with_attacks_on_the_pd_leader_passes_and_repeats)
+{
+    struct run_plan plan =
+        make_plan(17, /* nodes */ 3, /* seconds */ 120, "ahead,lag,bounce,drain");
+    struct run_result a, b;
+    run_one(&plan, &silent, &a);
+    if (a.verdict != RUN_PASSED)
+        fail_msg("flotilla sim --seed 17 --minutes 2 --faults ahead,lag,bounce,drain: %s", a.why);
+    for (unsigned kind = 0; kind < NEMESIS_KINDS; kind++)
+        CHECK_EQ(a.faults[kind] > 0, plan.faults.allowed >> kind & 1);
+    run_one(&plan, &silent, &b);
+    CHECK(a.hash == b.hash && a.events == b.events);
+}
+
 /* Tracing and logging do not change a run. */
 TEST(run_is_unchanged_by_tracing)
 {

@@ -144,7 +144,7 @@ static void op_done(struct sim_client_op *op)
     w->busy--;
     if (s->is_probe) {
         probe_answered(w);
-    } else if (!w->stopped) {
+    } else if (!w->stopped && !s->is_extra) {
         /* Some operations start at once, so that the history has events with equal times. */
         bool at_once = prng_chance(&w->prng, 1, 4);
         env_timer_start(sim_cluster_client_env(w->cluster, s->client), &s->think,
@@ -285,9 +285,31 @@ static void think_ended(struct env_timer *timer)
     start_op(s, kind, key);
 }
 
+void workload_request_timestamp(struct workload *w)
+{
+    struct slot *s = w->extra_slots;
+    while (s < w->extra_slots + EXTRA_SLOTS && s->busy)
+        s++;
+    if (s == w->extra_slots + EXTRA_SLOTS)
+        return;
+    s->client = (unsigned)prng_below(&w->prng, sim_cluster_config(w->cluster)->clients);
+    s->op.count = (uint32_t)prng_range(&w->prng, 1, 20);
+    s->op.timeout_ns = 5 * SECOND;
+    start_op(s, SIM_CLIENT_TSO, /* key */ 0);
+}
+
 /* ---- Probe --------------------------------------------------------------------------------------------------- */
 
-/* Sends the next request of the probe: a put, a get, a timestamp, then a raw and a versioned read of each key. */
+/* Sends a batch of the probe. Each key takes one step for each node. */
+static void probe_batch(struct workload *w, unsigned step)
+{
+    unsigned nodes = sim_cluster_config(w->cluster)->nodes;
+    sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), step % nodes);
+    start_op(&w->probe, SIM_CLIENT_BATCH, step / nodes);
+}
+
+/* Sends the next request of the probe: a put, a get, a timestamp, then a raw and a versioned read of each key. A probe
+ * of batches sends only batches. */
 static void probe_next(struct workload *w)
 {
     static const enum sim_client_kind first_requests[] = { SIM_CLIENT_PUT, SIM_CLIENT_GET,
@@ -300,10 +322,11 @@ static void probe_next(struct workload *w)
     s->op.conditional = false;
     s->op.count = 1;
     s->op.timeout_ns = 5 * SECOND;
-    /* after the first requests, each key takes two steps */
-    if (step < 3)
+    if (w->probes_batches)
+        probe_batch(w, step);
+    else if (step < 3)
         start_op(s, first_requests[step], w->plan.keys); /* a key that only the probe uses */
-    else
+    else /* after the first requests, each key takes two steps */
         start_op(s, step % 2 == 1 ? SIM_CLIENT_GET : SIM_CLIENT_CAS_GET, (step - 3) / 2);
 }
 
@@ -311,12 +334,14 @@ static void probe_next(struct workload *w)
  * w->probe_until: it may have failed only because an earlier crash has broken the client's connection. */
 static void probe_answered(struct workload *w)
 {
-    bool retry =
-        w->probe.op.outcome != SIM_CLIENT_DONE && sim_cluster_now(w->cluster) < w->probe_until;
-    if (retry)
+    const struct sim_client_op *op = &w->probe.op;
+    bool succeeded = op->outcome == SIM_CLIENT_DONE;
+    if (w->probes_batches)
+        succeeded = (succeeded || op->code == ERR_EPOCH_NOT_MATCH) && !op->named_itself;
+    if (!succeeded && sim_cluster_now(w->cluster) < w->probe_until)
         w->probe_step--;
     else
-        w->probe_failures += w->probe.op.outcome != SIM_CLIENT_DONE;
+        w->probe_failures += !succeeded;
     probe_next(w);
 }
 
@@ -324,9 +349,19 @@ void workload_probe(struct workload *w, unsigned endpoint, bool all_keys)
 {
     w->probe_until = sim_cluster_now(w->cluster) + PROBE_NS;
     sim_client_set_leader(sim_cluster_client(w->cluster, w->probe.client), endpoint);
+    w->probes_batches = false;
     w->probe_step = w->probe_failures = 0;
     /* a put, a get and a timestamp request; with `all_keys` also two reads of each key, the probe's own key included */
     w->probe_end = all_keys ? 3 + 2 * (w->plan.keys + 1) : 3;
+    probe_next(w);
+}
+
+void workload_probe_batches(struct workload *w)
+{
+    w->probe_until = sim_cluster_now(w->cluster) + PROBE_NS;
+    w->probes_batches = true;
+    w->probe_step = w->probe_failures = 0;
+    w->probe_end = (w->plan.keys - 1) * sim_cluster_config(w->cluster)->nodes;
     probe_next(w);
 }
 
@@ -436,6 +471,10 @@ struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
         sim_client_set_exactly_once(sim_cluster_client(c, i), /* id, never 0 */ seed / 2 + i + 1);
     slot_init(w, &w->probe, /* client */ 0, w->slot_count);
     w->probe.is_probe = true;
+    for (unsigned i = 0; i < EXTRA_SLOTS; i++) {
+        slot_init(w, &w->extra_slots[i], /* client */ 0, w->slot_count + 1 + i);
+        w->extra_slots[i].is_extra = true;
+    }
     return w;
 }
 
@@ -459,6 +498,8 @@ void workload_free(struct workload *w)
     for (unsigned i = 0; i < w->slot_count; i++)
         slot_free(&w->slots[i]);
     slot_free(&w->probe);
+    for (unsigned i = 0; i < EXTRA_SLOTS; i++)
+        slot_free(&w->extra_slots[i]);
     history_free(w->history);
     writes_free(w->writes);
     oracle_free(w->oracle);

@@ -34,6 +34,8 @@ struct workload;
 void workload_plan_random(struct workload_plan *plan, struct prng *prng);
 struct workload *workload_new(struct sim_cluster *c, uint64_t seed,
                               const struct workload_plan *plan);
+/* Sends one more request for timestamps from a random client, unless many such requests are in flight. */
+void workload_request_timestamp(struct workload *w);
 /* Ends the load: no new operations start, except those of a probe. */
 void workload_stop(struct workload *w);
 void workload_free(struct workload *w); /* call after the cluster is freed; NULL is allowed */
@@ -44,6 +46,10 @@ unsigned workload_in_flight(const struct workload *w);
  * workload_stop(), when no operation is in flight. The probe has ended when workload_in_flight() is 0 again. Then
  * workload_probe_failures() returns the number of failed requests. */
 void workload_probe(struct workload *w, unsigned endpoint, bool all_keys);
+/* Starts another kind of probe. It sends each node a batch of consecutive keys from each key on, so that every boundary
+ * between regions is in one. A batch fails unless it is done, or refused with EPOCH_NOT_MATCH. It also fails if a node
+ * has named itself as the leader to ask instead: a client that follows such hints never gets a result. */
+void workload_probe_batches(struct workload *w);
 unsigned workload_probe_failures(const struct workload *w);
 void workload_counts(const struct workload *w, struct workload_counts *ret);
 /* Returns the first error found so far, such as a damaged value, or NULL. The text is valid as long as `w`. */

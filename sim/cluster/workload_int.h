@@ -8,7 +8,14 @@
 #include "sim_cluster/workload.h"
 #include "sim_check/writes.h"
 
-enum { SLOTS_MAX = 8, KEYS_MAX = 64, KEY_OPS_MAX = 8, BATCH_MAX = 4, NUMBER_BYTES = 8 };
+enum {
+    SLOTS_MAX = 8,
+    EXTRA_SLOTS = 32,
+    KEYS_MAX = 64,
+    KEY_OPS_MAX = 8,
+    BATCH_MAX = 4,
+    NUMBER_BYTES = 8
+};
 
 /* The part of an operation that concerns one key: a whole get or put, one key of a scan, or one write of a batch. */
 struct key_op {
@@ -36,7 +43,7 @@ struct slot {
     uint64_t stale_stamp;
     uint64_t stale_called;      /* writes_now() at the call */
     uint64_t called, called_ns; /* workload.event_count and virtual time at the call */
-    bool busy, is_probe;
+    bool busy, is_probe, is_extra;
 };
 
 struct workload {
@@ -47,7 +54,8 @@ struct workload {
     struct writes *writes;
     struct oracle *oracle;
     struct slot slots[SIM_CLUSTER_CLIENTS_MAX * SLOTS_MAX];
-    unsigned slot_count, busy; /* busy: number of operations in progress */
+    struct slot extra_slots[EXTRA_SLOTS]; /* for workload_request_timestamp() */
+    unsigned slot_count, busy;            /* busy: number of operations in progress */
     bool stopped;
     uint64_t event_count, batches; /* event_count: number of calls and results so far */
     /* for each client and key: the version that the client received last; 0: the key was absent */
@@ -57,6 +65,7 @@ struct workload {
     char error[300];
     /* the probe (workload_probe): its slot and progress */
     struct slot probe;
+    bool probes_batches;                            /* it was started by workload_probe_batches() */
     unsigned probe_step, probe_end, probe_failures; /* numbers of requests: sent, total, failed */
     uint64_t probe_until;                           /* failed requests are retried until then */
 };
