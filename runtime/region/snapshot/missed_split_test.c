@@ -122,10 +122,10 @@ TEST(missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
     check_without_leader(&s, 1);
 }
 
-/* The store `behind` has the right half only, so it refuses a snapshot from before the split. */
-TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
+/* The store `behind` gets the right half only, so it refuses a snapshot from before the split. */
+static struct scene scene_with_right_half(uint64_t seed)
 {
-    struct scene s = scene_new(280);
+    struct scene s = scene_new(seed);
     split_at(s.c, 1, "k3", 20);
     write_until_behind(s.c, s.behind, 1, "k1");
     hand_over(s.c, 20, s.leader);
@@ -133,7 +133,52 @@ TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
     s.c->withheld = 20;
     send_snapshot(&s, 30);
     CHECK(info_of(s.behind, 20).id == 0);
+    return s;
+}
+
+TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
+{
+    struct scene s = scene_with_right_half(280);
     check_without_leader(&s, 20);
+}
+
+/* An installation reserves the keys of the old replica too. Its version says nothing about the regions that have these
+ * keys now, so their leaders must not take a refusal as proof that a split is committed. */
+TEST(split_is_not_committed_because_a_member_installs_a_neighbour)
+{
+    static const uint64_t peers[] = { 400, 401, 402 };
+    struct scene s = scene_new(1904);
+    struct machine *proposer = s.leader, *other = s.unaware;
+    struct err e = { 0 };
+    write_until_behind(s.c, s.behind, 1, "k1");
+    split_at(s.c, 1, "k6", 30);
+    split_at(s.c, 1, "k3", 20); /* so region 1 has a later version than region 30 */
+    hand_over(s.c, 30, proposer);
+    CHECK_EQ(put_now(s.c, proposer, "k9", "old"), ERR_OK);
+    other->isolated = true;
+    struct region_info info = info_of(proposer, 30);
+    CHECK_OK(region_split(proposer->regions, 30, epoch_of(&info), encoded("k8"), 40, peers, 3, &e),
+             e);
+    env_timer_start(proposer->env, &proposer->kick, 0);
+    run_for(s.c, 12 * SECOND);
+    s.behind->isolated = false;
+    for (int i = 0; !region_install_is_busy(s.behind->regions, 1); i++) {
+        CHECK(i < 1000000);
+        run_for(s.c, MS / 20);
+    }
+    sim_world_stall_lane(s.behind->world, ENV_LANE_BULK, 8 * SECOND);
+    run_for(s.c, 7 * SECOND);
+    /* the two other stores have never seen the split, and put another entry in its place */
+    proposer->isolated = true;
+    other->isolated = false;
+    run_for(s.c, 30 * SECOND);
+    CHECK_EQ(put_now(s.c, other, "k9", "new"), ERR_OK);
+    proposer->isolated = false;
+    run_for(s.c, 30 * SECOND);
+    CHECK(info_of(proposer, 40).id == 0);
+    settle(s.c, 30, STORES_1_TO_3);
+    compare(s.c, 30);
+    cluster_free(s.c);
 }
 
 /* The leader of a right half waits ten election timeouts for stores to apply the split, but not for one that has

@@ -73,7 +73,10 @@ bool region_install_is_outdated(const struct region_store *rs, const struct regi
         const struct region_range *range = rs->ranges.items[k];
         if (!region_ranges_overlap(&range->keys, &keys))
             break;
-        if (range->keys.region != m->id && is_later(range->version, m))
+        /* An installation also reserves the keys of the replicas that it replaces. Its version says nothing about
+         * those: they may belong to a region that was split off long before. */
+        if (range->state != REGION_INSTALLING && range->keys.region != m->id &&
+            is_later(range->version, m))
             return true;
     }
     return is_later(region_install_suspended_version(rs, m), m);
