@@ -18,14 +18,20 @@ void region_missed_split_offered(struct region_store *rs, const struct region_sn
     region_schedule(r);
 }
 
-/* Returns the first administrative entry that the region has not applied. NULL: there is none, or an entry must be read
- * from the log first. */
+/* Returns the first administrative entry that the leader has not applied. NULL: there is none, or an entry must be read
+ * from the log first. The next call continues there, because the entries before it need not stay in memory. */
 static const struct region_entry *next_admin_entry(struct region *r)
 {
-    for (raft_index i = r->applied + 1; i <= raft_last(r->raft); i++) {
-        struct region_entry *entry = region_payload(r, i);
-        if (entry == NULL)
+    struct region_splits *splits = &r->splits;
+    if (splits->searched_term != raft_term_now(r->raft) || splits->searched_to < r->applied)
+        splits->searched_to = r->applied;
+    splits->searched_term = raft_term_now(r->raft);
+    for (; splits->searched_to < raft_last(r->raft); splits->searched_to++) {
+        struct region_entry *entry = region_payload(r, splits->searched_to + 1);
+        if (entry == NULL) {
+            r->refusals.until = 0; /* the next refusal must come while the entry is in memory */
             return NULL;
+        }
         struct raft_ent ent = region_entry_ent(entry);
         if (region_admin_is_entry(&ent))
             return entry;

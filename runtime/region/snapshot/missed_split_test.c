@@ -142,6 +142,24 @@ TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
     check_without_leader(&s, 20);
 }
 
+/* Entries that were read back from the log stay in memory for less time than may pass between two refusals. */
+TEST(missed_split_is_applied_by_a_leader_that_must_read_it_from_the_log)
+{
+    struct scene s = scene_with_right_half(280);
+    restart(s.unaware, SIM_CRASH_KILL);
+    s.leader->isolated = true;
+    s.unaware->isolated = false;
+    s.c->withheld = 0;
+    for (int i = 0; region_find(s.unaware->regions, 20)->splits.refused_term == 0; i++) {
+        CHECK(i < WAIT_STEPS);
+        run_for(s.c, 100 * MS);
+    }
+    s.behind->isolated = true; /* delays the second election */
+    run_for(s.c, 3 * SECOND);
+    s.behind->isolated = false;
+    check_without_leader(&s, 20);
+}
+
 /* An installation reserves the keys of the old replica too. Its version says nothing about the regions that have these
  * keys now, so their leaders must not take a refusal as proof that a split is committed. */
 TEST(split_is_not_committed_because_a_member_installs_a_neighbour)
