@@ -322,11 +322,11 @@ void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
     struct region_snapshot *s = find_snapshot(r->rs, r->meta.id, peer);
     if (s == NULL || index < s->snap.index)
         return;
-    snapshot_end(s);
-    /* The peer's store has skipped the region's splits, so the right half need not wait for it (receive.c). */
+    /* If the peer's store has skipped the region's last split, the right half need not wait for it (receive.c). */
     struct region *right = region_right_neighbour(r);
-    if (right != NULL)
+    if (right != NULL && s->snap.index >= r->splits.last.index)
         right->ticks.split_off = 0;
+    snapshot_end(s);
 }
 
 bool region_snapshot_is_used(const struct region *r, raft_id peer)
