@@ -1,19 +1,18 @@
 #!/usr/bin/env bash
 # Tests the upgrade from the first release, here called the released version:
-#   - Nodes of the released version are killed while regions are split, merged and moved. This version opens their data.
+#   - This version opens stored data of the released one. For stores that were killed, see gate-upgrade-killed.sh.
 #   - The nodes of a running cluster get the new program one by one, in any order. Until the upgrade is finalized, they
 #     can go back to the released program. Clients see no error and no long pause.
 #   - After the upgrade the nodes are restarted one by one. Again clients see no error and no long pause.
+#   - At the end the replicas are equal, and no node has logged an error.
 #
 #   scripts/gate-upgrade.sh [RELEASED_PROGRAM]      default: builds commit c9a489a from the project's history, once
 #
 # PAUSE_MAX_MS (1000): the longest time that a request of the client may take.
 # FLOTILLA_SHARED (../shared): its folder `released` has data of released versions. With CI=true it must be there.
 released=${1:-}
-# shellcheck source=gate.sh
-. "$(dirname "$0")/gate.sh"
-root=$(cd "$(dirname "$0")/.." && pwd)
-current=$flotilla
+# shellcheck source=lib-upgrade.sh
+. "$(dirname "$0")/lib-upgrade.sh"
 
 # region ARGUMENT...: runs `flotilla region` as a job, because the shell runs no trap during a foreground command.
 region() {
@@ -26,16 +25,18 @@ region() {
 change_regions() {
     local i id
     trap 'kill $(jobs -p) 2>/dev/null; wait; exit' TERM
+    # This split keeps the keys of the steady client out of the right halves of merges. A right half accepts no writes
+    # until its merge ends, which takes seconds if one of its stores is restarted meanwhile.
+    region split "${1}0" >/dev/null 2>&1
     for ((i = 0; ; i++)); do
-        region split "$1/$(printf %05d $((i * 37 % 3000)))"
+        # Both halves of a split have the same stores and the same leader, so they can be merged.
+        region split -o json "$1/$(printf %05d $((i * 37 % 3000)))" >"$gate_dir/split"
+        [ $((i % 2)) -eq 1 ] || region merge "$(sed -n 's/.*"region": *\([0-9]*\).*/\1/p' "$gate_dir/split")"
         id=$("$flotilla" region list -o raw | awk -F'\t' '{ print $3 }' | shuf -n 1)
         region transfer-leader "$id" $((i % 3 + 1))
-        [ $((i % 2)) -eq 0 ] || region merge "$id"
         region move "$id" $((i % 3 + 1)) 4
     done >/dev/null 2>&1
 }
-
-can_be_read() (gate_read "$1") # a subshell, because gate_read exits on failure and the first tries may fail
 
 check=${FLOTILLA_SHARED:-$root/../shared}/released/check.sh
 if [ -f "$check" ]; then
@@ -47,42 +48,14 @@ else
 fi
 
 [ -n "$released" ] || build_released
-flotilla=$released
-gate_begin 4
-
-for name in one two three; do
-    gate_write "$name" &
-    writer=$!
-    change_regions "$name" &
-    changer=$!
-    wait $writer || exit 1
-    kill $changer 2>/dev/null
-    wait $changer 2>/dev/null
-    cluster_kill_all
-    # After "one" and "two" the released version is restarted. This version starts only after "three", when the logs
-    # are longer.
-    [ "$name" != three ] || flotilla=$current
-    for i in 1 2 3 4; do cluster_start "$i" || die "node $i does not open the data of the released version"; done
-    for seen in one two three; do
-        gate_until "$seen can be read" can_be_read "$seen"
-        [ "$seen" != "$name" ] || break
-    done
-done
-echo "opened: data of nodes that were killed while their regions changed"
 
 # The rolling upgrade, with a client that must see neither an error nor a long pause.
 pause_max_ms=${PAUSE_MAX_MS:-1000}
-cluster_kill_all
-rm -rf "${gate_dir:?}"/*
-cluster_ports=() cluster_pids=()
 flotilla=$released
-cluster_new "$gate_dir" 4 "$gate_config" || die 'init failed'
-for i in 1 2 3 4; do cluster_start "$i" || die "node $i did not start"; done
+gate_begin 4
 # The client starts only after the first election and two more seconds, so that it does not measure the pauses of the
 # start. In its first two seconds, the released version delays writes for a second after a split or a leader transfer.
-cluster_leader >/dev/null || die 'the new cluster has no leader'
 sleep 2
-export FLOTILLA_LIBRARY=${FLOTILLA_LIBRARY:-$root/build/release/lib/libflotilla.so}
 
 # leads_nothing STORE: succeeds if the store leads no region.
 leads_nothing() {
@@ -147,16 +120,26 @@ gate_until 'the upgrade is final' "$flotilla" cluster finalize
 
 # The rolling restart. Now all nodes run this version, and regions are merged too.
 drain_first=false
+# count_logged PATTERN: prints the number of lines with this pattern in the logs of all nodes.
+count_logged() { cat "$gate_dir"/?.log | grep -cE "$1"; }
+misplaced_before=$(count_logged "$upgrade_misplaced_keys")
 for node in "${order[@]}"; do
     replace "$current" "$node" "restarted$node"
     gate_until 'all regions are healthy' gate_is_healthy
 done
 for name in upgraded{1..5} taken-back restarted{1..4}; do gate_read "$name"; done
+upgrade_compare_replicas
+[ "$(count_logged "$upgrade_misplaced_keys")" -eq "$misplaced_before" ] ||
+    die "without a released node: $upgrade_misplaced_keys"
+splits=$(count_logged 'a region was split') merges=$(count_logged 'two regions (are one|were merged)')
+snapshots=$(count_logged 'a copy of a region is here|a snapshot of a region was installed')
+echo "applied by the stores: splits $splits, merges $merges, snapshots $snapshots"
+((splits && merges && snapshots)) || die 'void: one kind of change has never happened'
 
 # After the upgrade, the released program must refuse to start on the data directory of a store.
 cluster_kill 1
 "$released" start --config "$gate_dir/1.lua" >/dev/null 2>"$gate_dir/said"
 [ $? -eq 3 ] || die 'the released program opens a directory after the upgrade'
 cluster_start 1 || die 'node 1 did not start again'
-grep -hE 'different rows|store has failed' "$gate_dir"/*.log && die 'a node reports an error'
+upgrade_check_logs "$gate_dir"/?.log
 gate_end
