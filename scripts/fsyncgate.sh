@@ -154,7 +154,7 @@ elif ! thin_disk 2>"$dir/why"; then
 else
     unmount_all
     repeat_full_disk 'log segment' log 2500 'could not make log segment'
-    repeat_full_disk 'flush' flush 300 'RocksDB\|background errors'
+    repeat_full_disk 'flush' flush 300 'RocksDB'
     tried=2
 fi
 [ -z "$why" ] || echo "SKIP: fsyncgate: the full disk: $why"

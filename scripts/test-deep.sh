@@ -6,6 +6,9 @@
 # KIND is one of the names in the loop below, such as storms. Repeats the loop until the time is over. At the end prints
 # one line with the number of rounds of each kind, and appends it to build/deep-runs.md. After a failure it prints the
 # command that repeats the test, finishes the current pass of the loop, and exits with 1.
+#
+# A void seed of `flotilla sim` proves nothing, because too little happened. It is neither a round nor a failure. But if
+# all storms or all sim-seeds of a pass are void, that kind has failed.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 minutes=${1:-60}
@@ -22,7 +25,7 @@ logs=build/deep
 mkdir -p $logs
 rm -f $logs/*.all.log
 failed=0
-declare -A rounds=() skipped=()
+declare -A rounds=() skipped=() void=()
 
 for preset in release fuzz; do
     echo "deep: building preset $preset"
@@ -43,6 +46,15 @@ run_kind() {
     [ -z "${skipped[$kind]:-}" ] || return 0
     "$@" >"$logs/$kind.log" 2>&1
     code=$?
+    # `flotilla sim` exits with 3 if some seeds are void and none has failed. Its last line has the numbers.
+    local some_passed='^([1-9][0-9]*) passed, 0 failed, ([0-9]+) void$'
+    if [ $code -eq 3 ] && [[ $(tail -1 "$logs/$kind.log") =~ $some_passed ]]; then
+        code=0 count=${BASH_REMATCH[1]}
+        void[$kind]=$((${void[$kind]:-0} + BASH_REMATCH[2]))
+    elif [ $code -eq 3 ] && [ "$kind" = sim-compilers ]; then # it ends at a void seed, and has then compared nothing
+        void[$kind]=$((${void[$kind]:-0} + count))
+        code=0 count=0
+    fi
     case $code in
     0)
         rounds[$kind]=$((${rounds[$kind]:-0} + count))
@@ -93,6 +105,7 @@ while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind shards 1 tests/shards.sh limited
     run_kind fsyncgate 1 scripts/fsyncgate.sh
     run_kind upgrades 1 scripts/gate-upgrade.sh
+    run_kind upgrade-kills 2 scripts/gate-upgrade-killed.sh 2
     run_kind flush-cuts 500 env HUNT_CUTS=500 build/release/bin/storage_engine_rocks_test never_split
     run_kind fuzz-seconds 10 env FUZZ_SEED="$seed" scripts/fuzz.sh 10
     seed=$((seed + 1000))
@@ -101,14 +114,17 @@ done
 {
     [ -s build/deep-runs.md ] || printf '# Deep runs\n\nAppended by scripts/test-deep.sh; each line is one run.\n\n| date | commit | minutes | counts | failures |\n|---|---|---|---|---|\n'
     counts=''
-    for kind in raft-seeds node-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards fsyncgate upgrades flush-cuts fuzz-seconds; do
+    for kind in raft-seeds node-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards \
+        fsyncgate upgrades upgrade-kills flush-cuts fuzz-seconds; do
         detail=''
         case $kind in
         raft-seeds) detail=$(sums $kind 'events |crashes |elections ') ;;
         storms) detail=$(sums $kind 'total|  acknowledged|  splits|  crashes') ;;
         node-faults) detail=$(sums $kind 'node-faults:') ;;
+        upgrade-kills) detail=$(sums $kind 'unfinished:') ;;
         sim-seeds) detail=$(sums $kind 'total|  ops|  nodes|  faults') ;;
         esac
+        [ -z "${void[$kind]:-}" ] || detail="void ${void[$kind]} $detail"
         [ -z "${rounds[$kind]:-}${skipped[$kind]:-}" ] ||
             counts+="$kind ${rounds[$kind]:-0}${skipped[$kind]:+ (skipped)}${detail:+ ($detail)}, "
     done
