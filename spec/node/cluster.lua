@@ -114,11 +114,16 @@ function cluster:stop(signal, ...)
   end
 end
 
---- Restarts the nodes that have exited by themselves, for example because the disk was full. Returns their number.
+--- Restarts the nodes that have exited for lack of disk space or descriptors. Returns their number. Raises an error if
+--- a node has ended in another way than with the documented exit code 5, for example by a crash.
 function cluster:restart_ended()
   local ended = {}
   for i in pairs(self.pids) do
     if not self:process_state(i) then ended[#ended + 1] = i end
+  end
+  for _, i in ipairs(ended) do
+    local this_run = shell.read(('%s/%d.log'):format(self.dir, i)):match '.*msg=serving(.*)'
+    if not this_run:find 'msg=stopped exit_code=5' then self:check_running(i) end -- raises the error
   end
   self:start(unpack(ended))
   return #ended
@@ -249,13 +254,13 @@ function cluster:find_leader(except)
   end)
 end
 
---- Returns a metric of node i. `label`: a Lua pattern that occurs in the labels of the metric. Returns nil if the
---- node does not respond to two requests: on a busy machine the first may time out.
-function cluster:metric(i, name, label)
+--- Returns a metric of node i. Returns nil if the node does not respond to two requests: on a busy machine the first
+--- may time out.
+function cluster:metric(i, name)
   local function ask() return with_node(i, function(db) return db:admin('metrics', ('{"prefix":"%s"}'):format(name)) end) end
   local text = self:process_state(i) and (ask() or ask())
-  -- `text` is JSON; the pattern captures the value of the first metric with this name and label
-  local pattern = ('"name":"%s","labels":"[^}]-%s[^}]-","value":([%%d.e+-]+)'):format(name, label or '')
+  -- `text` is JSON; the pattern captures the value of the first metric with this name
+  local pattern = ('"name":"%s","labels":"[^}]-","value":([%%d.e+-]+)'):format(name)
   return text and tonumber(text:match(pattern))
 end
 
@@ -277,29 +282,27 @@ function cluster:wait_for_write()
   return took
 end
 
--- Returns the number of scans that node i has answered itself. In the patterns, `..` matches an escaped quote.
-local function scans(c, i)
-  local name = 'flotilla_requests_total'
-  return (c:metric(i, name, 'RawScan..,code=..OK') or 0) + (c:metric(i, name, 'CasScan..,code=..OK') or 0)
-end
+-- Returns the number of keys that node i has read from its own replicas. Scans that it forwards add nothing.
+local function keys_read(c, i) return c:metric(i, 'flotilla_region_reads_total') end
 
 --- Returns all rows of node i as one text, read from its own replicas. Returns nil if another node answered.
 function cluster:rows(i)
-  local before = scans(self, i)
+  local before, rows = keys_read(self, i), {}
   local text = with_node(i, function(db)
     -- Allows stale reads, so that node i answers from its own replicas even as a follower. They may miss only the
     -- writes of the last 1 ms, and there are none: the clients have stopped.
     db:set_staleness(1)
-    local rows = {}
     for _, scan in ipairs { 'scan', 'cas_scan' } do
-      for _, row in ipairs(db[scan](db) or {}) do
+      local found = db[scan](db)
+      if not found then return nil end
+      for _, row in ipairs(found) do
         rows[#rows + 1] = ('%s=%s@%s'):format(row.key, row.value, tostring(row.version))
       end
     end
     return table.concat(rows, '\n')
   end)
-  -- node i must have answered both scans itself
-  return scans(self, i) >= before + 2 and text or nil
+  local after = keys_read(self, i)
+  return before and after and after >= before + #rows and text or nil
 end
 
 --- Waits until `region check` finds that every region has its replicas.

@@ -14,6 +14,9 @@ local cluster, network, shell = require 'cluster', require 'network', require 's
 -- FAULT_S: how long a fault lasts if its scenario has no `lasts`. LOADS: number of processes that run load.lua.
 local FAULT_S, LOADS = 3, 3
 local ANSWERS_MIN = 500 -- a run with fewer answered operations is void
+-- A campaign is void if a kind of change was tried in so many scenarios and has never succeeded. In fewer scenarios
+-- that can happen by chance: about every second one has no merge.
+local VOID_AFTER = { splits = 5, merges = 30, transfers = 20, moves = 8 }
 
 -- ---- The load -------------------------------------------------------------------------------------------------
 
@@ -35,13 +38,28 @@ local function start_churn(c, number)
     package.path, here, c:endpoints(1), number, c.count > 3 and 1 or 0, c.dir), 'w'))
 end
 
---- Ends the churn and returns its summary.
+local changed = { splits = 0, merges = 0, transfers = 0, moves = 0 } -- successful changes of all scenarios
+local churned = { all = 0, with_moves = 0 } -- number of scenarios whose changes were counted
+
+--- Ends the churn, counts its changes, and returns its summary.
 local function stop_churn(c)
   c.churn:close()
   c.churn = nil
   local output = shell.read(c.dir .. '/churn')
   if not output:find '^%d+ splits' then error('churn failed: ' .. output, 0) end
-  return output:match '[^\n]*'
+  local summary = output:match '[^\n]*'
+  for number, kind in summary:gmatch '(%d+) (%a+)' do changed[kind] = changed[kind] + number end
+  churned.all = churned.all + 1
+  if c.count > 3 then churned.with_moves = churned.with_moves + 1 end
+  return summary
+end
+
+--- Returns a kind of change that has never succeeded, although it was tried in enough scenarios; nil if there is none.
+local function missing_change()
+  for kind, number in pairs(changed) do
+    local scenarios = kind == 'moves' and churned.with_moves or churned.all
+    if number == 0 and scenarios >= VOID_AFTER[kind] then return kind end
+  end
 end
 
 --- Ends the load. Returns the checker's summary and the number of answered operations. Raises an error if the history
@@ -168,5 +186,9 @@ for round = 1, rounds do
   end
 end
 if c then finish() end
-print(('node-faults: passed %d, failed %d, skipped %d, operations %d'):format(count.ok, count.FAIL, count.SKIP, operations))
-os.exit(count.FAIL == 0 and count.ok > 0 and 0 or 1)
+print(('node-faults: passed %d, failed %d, skipped %d, operations %d, splits %d, merges %d, transfers %d, moves %d')
+  :format(count.ok, count.FAIL, count.SKIP, operations,
+    changed.splits, changed.merges, changed.transfers, changed.moves))
+local missing = missing_change()
+if missing then print(('FAIL void: the campaign has no %s'):format(missing)) end
+os.exit(count.FAIL == 0 and count.ok > 0 and not missing and 0 or 1)
