@@ -601,6 +601,9 @@ static void randomize_limits(struct machine *m)
         prng_chance(&p, 1, 2) ? 0 : (uint32_t)limits_random(&p, 64, 64 << 10);
     config->region.copy_bytes_per_s = limits_random(&p, 16 << 10, 64 << 20);
     if (m->cluster->config.small_frames) {
+        /* With their default sizes, appends and parts of snapshots exceed these frames. Most random sizes do not. */
+        m->limits.append_bytes = 0;
+        m->limits.part_bytes = 0;
         config->limits.frame_max =
             (uint32_t)limits_random(&p, SIM_CLUSTER_FRAME_MIN, 2 * SIM_CLUSTER_FRAME_MIN);
         config->region.scan_bytes_max =
