@@ -646,6 +646,26 @@ TEST(a_transfer_ends_when_its_target_is_removed)
     raft_close(r);
 }
 
+/* No entry is applied after the transfer, so only its end can make the leader propose the change. */
+TEST(a_joint_configuration_is_left_when_a_transfer_is_given_up)
+{
+    struct raft *r = leader(NO_FLAGS, "12");
+    struct raft_cc cc = { RAFT_CC_IMPLICIT, .n = 1, .change = { { RAFT_CC_LEARNER, 2 } } };
+    handle_readys(r);
+    CHECK_EQ(raft_transfer(r, 3), ERR_OK);
+    CHECK_EQ(raft_apply_conf(r, &cc, NULL), ERR_OK);
+    step(r,
+         (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 3 });
+    step(r,
+         (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 3, .to = 1, .term = 3, .index = 3 });
+    handle_readys(r);
+    CHECK_EQ(raft_last(r), 3);
+    raft_tick(r, ELECTION_TICKS);
+    CHECK_EQ(status(r).transferee, RAFT_NONE);
+    CHECK_EQ(raft_last(r), 4);
+    raft_close(r);
+}
+
 /* Entry 2 is written with term 1, replaced by one of term 2, and written with term 1 again, all before the first sync
  * ends. That sync must not count, because the entry that it made durable was replaced. */
 TEST(a_sync_of_a_replaced_entry_makes_nothing_durable)
