@@ -17,6 +17,7 @@ void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns)
     if (m->world != NULL)
         sim_world_step_wall(m->world, error_ns - m->clock_error_ns);
     m->clock_error_ns = error_ns;
+    m->storm->clock_was_wrong = m->storm->clock_was_wrong || error_ns != 0;
     m->clock_until = ns != 0 ? storm_now(m->storm) + ns : 0;
 }
 
@@ -25,6 +26,18 @@ void storm_clock_boot(struct storm_machine *m)
     sim_world_step_wall(m->world, (int64_t)m->storm->skipped_ns + m->clock_error_ns);
     m->booted_ns = storm_now(m->storm);
     m->is_alone = true;
+}
+
+/* A start begins above the bound that the last run has saved, which was `hlc_window_ms` ahead of the clock. More
+ * restarts must not add to that, or the other stores would refuse the stamps. */
+void storm_clock_check(struct storm_machine *m)
+{
+    enum { ROUNDING_MS = 20 }; /* each start may add two milliseconds */
+    uint64_t stamp_ms = hlc_physical(region_hlc(m->regions)), now_ms = env_wall(m->env) / MS;
+    if (!m->storm->clock_was_wrong &&
+        stamp_ms > now_ms + m->storm->draw.region.hlc_window_ms + ROUNDING_MS)
+        storm_fail(m->storm, "store %u starts with stamps that are %llu ms ahead of all clocks",
+                   (unsigned)m->id, (unsigned long long)(stamp_ms - now_ms));
 }
 
 /* For region_each(): sets the bool at `user` if this store has the only voter of the region. */

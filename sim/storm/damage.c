@@ -52,12 +52,11 @@ static void damage_file(struct storm_machine *m, const char *path)
     s->result->counts.damaged_snapshots++;
 }
 
-/* Makes some of the next attempts to open a snapshot file fail for lack of descriptors. Sometimes the first few
- * succeed, so that one snapshot is installed and another one waits. */
-static void delay_files(struct storm_machine *m)
+/* Makes some of the next attempts to open a snapshot file fail for lack of descriptors. The attempts before number
+ * `first` succeed, so that one snapshot may be installed while another one waits. */
+static void delay_files(struct storm_machine *m, uint64_t first)
 {
     struct storm *s = m->storm;
-    uint64_t first = storm_random_scaled(s, 1, 8);
     uint64_t count = storm_random_scaled(s, 1, FAILED_OPENS_MAX);
     for (uint64_t i = 0; i < count; i++)
         sim_disk_plan_fault(m->disk, SIM_FAULT_DESCRIPTOR, DIRECTORY "/", first + i);
@@ -73,9 +72,13 @@ void storm_damage_snapshots(struct storm_machine *m)
     if (s->draw.damaged_store == 0 || s->calm ||
         env_dir_list(m->env, DIRECTORY, add_file, &files, NULL) != ERR_OK || files.count == 0)
         return;
+    if (m->files_wait) {
+        delay_files(m, /* first */ 1);
+        return;
+    }
     for (unsigned i = 0; i < files.count && m->id == s->draw.damaged_store; i++)
         if (storm_chance(s, s->draw.damage_ppm))
             damage_file(m, files.paths[i]);
     if (storm_chance(s, 25 * PERCENT))
-        delay_files(m);
+        delay_files(m, storm_random_scaled(s, 1, 8));
 }

@@ -237,6 +237,7 @@ static void prepare_stop(struct storm_machine *m)
 {
     hurry_lanes(m);
     collect_stats(m);
+    storm_restart_remember(m);
     storm_clock_end_time_alone(m);
     env_timer_stop(m->env, &m->wake);
     storm_service_stop(m);
@@ -335,6 +336,8 @@ static void start_machine(struct storm_machine *m)
     storm_damage_snapshots(m);
     if (open_store(m)) {
         storm_check_promises(m);
+        storm_restart_check(m);
+        storm_clock_check(m);
         storm_wire_up(m);
         storm_trace(s, "fault", "s%u is up again", (unsigned)m->id);
         return;

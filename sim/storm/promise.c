@@ -14,6 +14,12 @@ struct promise {
     raft_index offered;        /* index of the last snapshot that it was offered; 0: none */
     raft_term offered_in;      /* term of the leader that offered it */
     struct region_epoch epoch; /* the newest epoch in a message of the peer */
+    /* the index of the last append that it has rejected, if no leader has sent that append again */
+    struct {
+        bool exists;
+        raft_index index;
+    } rejected;
+    uint64_t heartbeats, repeats; /* sent to it: all heartbeats; that append, after a rejection */
 };
 
 void promises_init(struct promises *p)
@@ -142,6 +148,32 @@ static err_t add_message(struct promises *p, const struct raft_msg *m, struct er
     }
 }
 
+/* Counts how often leaders repeat an append that its receiver has rejected. A heartbeat may cause that. A rejection
+ * must not, or the two would send each other messages as fast as the network allows. */
+static err_t add_repeat(struct promises *p, const struct raft_msg *m, struct err *e)
+{
+    enum { OTHER_REPEATS_MAX = 30 }; /* after elections, transfers and broken connections */
+    if (m->type == RAFT_MSG_APP_RESP && m->reject) {
+        struct promise *from = promise_of(p, m->from);
+        if (m->index != from->rejected.index)
+            from->repeats = 0;
+        from->rejected.exists = true;
+        from->rejected.index = m->index;
+    }
+    if (m->type == RAFT_MSG_HEARTBEAT)
+        promise_of(p, m->to)->heartbeats++;
+    /* appends without entries do not count: each new commit index causes one, until the rejection has arrived */
+    struct promise *to = m->type == RAFT_MSG_APP && m->nents > 0 ? promise_of(p, m->to) : NULL;
+    if (to == NULL || !to->rejected.exists || to->rejected.index != m->index)
+        return ERR_OK;
+    to->rejected.exists = false;
+    if (++to->repeats <= to->heartbeats + OTHER_REPEATS_MAX)
+        return ERR_OK;
+    return err_set(e, ERR_RESOURCE_EXHAUSTED,
+                   "peer %llu gets the entries after %llu in a loop, although it rejects them",
+                   (unsigned long long)m->to, (unsigned long long)m->index);
+}
+
 static void add_size(struct promises *p, const struct raft_msg *m)
 {
     uint64_t bytes = 0;
@@ -160,6 +192,8 @@ err_t promises_add(struct promises *p, struct bytes batch, struct err *e)
         add_size(p, &m.raft);
         add_epoch(p, &m);
         rc = add_message(p, &m.raft, e);
+        if (rc == ERR_OK)
+            rc = add_repeat(p, &m.raft, e);
     }
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }

@@ -31,7 +31,8 @@ struct promises {
 void promises_init(struct promises *p);
 void promises_free(struct promises *p);
 /* Records the promises in the messages of a batch: terms, votes and acknowledged log entries. Returns ERR_DATA_LOSS if
- * a message contradicts an earlier one, and ERR_CORRUPTION if the batch is invalid. */
+ * a message contradicts an earlier one, ERR_RESOURCE_EXHAUSTED if a leader repeats a rejected append much more often
+ * than it sends heartbeats, and ERR_CORRUPTION if the batch is invalid. */
 MUST_USE err_t promises_add(struct promises *p, struct bytes batch, struct err *e);
 /* Returns ERR_DATA_LOSS if the replica has broken a promise: its term is older, or its log is shorter, than its
  * messages have said. */

@@ -452,8 +452,19 @@ void storm_scene_restart_one(struct storm *s)
 void storm_scene_play_some(struct storm *s)
 {
     static void (*const scenes[])(struct storm *, const struct storm_leader *) = {
-        replace_leader, delay_member,   interrupt_catch_up,
-        overlap_merges, replace_leader, /* again, because it has many variants */
+        replace_leader,
+        delay_member,
+        interrupt_catch_up,
+        overlap_merges,
+        replace_leader, /* again, because it has many variants */
+        storm_scene_miss_merge,
+        storm_scene_recover_late,
+        storm_scene_fill_disk,
+        /* the following ones change the peers of regions, so they would hinder the scenes above */
+        storm_scene_hang_during_merges,
+        storm_scene_leave_after_split,
+        storm_scene_add_two_learners,
+        storm_scene_change_idle_region,
     };
     for (size_t i = 0; i < sizeof scenes / sizeof *scenes; i++) {
         if (storm_chance(s, 50 * PERCENT))

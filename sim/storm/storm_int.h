@@ -134,6 +134,7 @@ struct storm_machine {
     /* Its last start may have failed to restore a snapshot: the disk had a fault, or the run has the faults of
      * damage.c. Then the epochs of its replicas are not checked (promises_check_epoch()). */
     bool start_was_hindered;
+    bool files_wait; /* its starts find their snapshot files intact, but cannot open them at once */
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
     uint64_t booted_ns;
@@ -144,6 +145,14 @@ struct storm_machine {
         uint64_t at_ns, bytes;
         bool leads;
     } memory;
+    /* the regions that its store must have after the next start (restart.c) */
+    struct {
+        uint64_t ids[STORM_REGIONS_MAX];
+        unsigned count;
+        /* A fault may have suspended a snapshot. Any later start may install that one first, and suspend a newer one
+         * with the same keys. */
+        bool unchecked;
+    } replicas;
 };
 
 /* Kinds of requests. PUT and GET use raw keys, CAS and CAS_GET versioned ones. */
@@ -237,6 +246,7 @@ struct storm {
 
     /* clock.c: how far stamps are ahead of the true time, and how far all clocks were set ahead for that reason */
     uint64_t stamps_ahead_ns, skipped_ns;
+    bool clock_was_wrong; /* that of any machine, at any time so far */
 
     struct storm_machine machines[STORM_STORES_MAX];
     struct storm_machine *lost; /* stays down until its replicas are replaced; NULL: none */
@@ -349,7 +359,17 @@ void storm_disk_add_errors(struct storm_machine *m, enum sim_fault kind, uint32_
                            uint64_t ns);
 enum sim_crash storm_crash_kind(struct storm_machine *m); /* returns a random kind */
 
+/* ---- restart.c ---- */
+
+/* Called before a store stops: records its replicas. */
+void storm_restart_remember(struct storm_machine *m);
+/* Called when the store has started again: fails the run if it lacks one of them. */
+void storm_restart_check(struct storm_machine *m);
+
 /* ---- clock.c ---- */
+
+/* Called when a store has started. Fails the run if its stamps are too far ahead, although no clock was ever wrong. */
+void storm_clock_check(struct storm_machine *m);
 /* Sets the wall clock `error_ns` ahead of the true time, for `ns`. `ns` 0: until the next call. */
 void storm_clock_set(struct storm_machine *m, int64_t error_ns, uint64_t ns);
 /* Sets the wall clock of a machine that has just booted. */
@@ -464,6 +484,30 @@ void storm_scene_undo_snapshot(struct storm *s);
 /* Plays the scene in which a region is fenced, and its left neighbour leaves the store that leads it. Both regions have
  * a replica on `member`. */
 void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine *member);
+
+/* ---- scene_idle.c, scene_member.c ----
+ *
+ * These scenes are played on settled regions. Call storm_fault_end_all() after each. */
+
+/* Gives the region a learner, lets it hibernate, and then promotes or removes the learner while a member gets no
+ * messages. */
+void storm_scene_change_idle_region(struct storm *s, const struct storm_leader *l);
+/* Merges three neighbours while the engine of a member hangs. Often the merged region is then split again, or leaves
+ * the member, which often crashes in the end. */
+void storm_scene_hang_during_merges(struct storm *s, const struct storm_leader *l);
+/* Lets a member miss a merge, often also a new split, and so many entries that it needs snapshots. Often it then
+ * crashes. */
+void storm_scene_miss_merge(struct storm *s, const struct storm_leader *l);
+/* In a run with a fragile store (damage.c): a crash undoes a snapshot, a split and a merge on that store. Its next
+ * start cannot open the snapshot's file, so it repeats all three while it serves. */
+void storm_scene_recover_late(struct storm *s, const struct storm_leader *l);
+/* Splits a region, and moves a half away from a member whose reads are late, whose engine hangs, or which restarts. In
+ * the last two cases the member then goes down. */
+void storm_scene_leave_after_split(struct storm *s, const struct storm_leader *l);
+/* Adds two learners at once, so that both need a snapshot in the same turn of their leader. */
+void storm_scene_add_two_learners(struct storm *s, const struct storm_leader *l);
+/* Gives a member a shortage until its log can take no more entries. Then mostly stops it cleanly. */
+void storm_scene_fill_disk(struct storm *s, const struct storm_leader *l);
 
 /* ---- fault.c ---- */
 

@@ -160,4 +160,36 @@ TEST(promise_of_an_epoch)
     promises_free(&p);
 }
 
+/* Lets peer 11 reject an append, and peer 12 send it again. Returns the result for that append. */
+static err_t reject_and_repeat(struct promises *p)
+{
+    struct raft_ent entry = { .term = 5, .index = 1 };
+    struct raft_msg no = { .type = RAFT_MSG_APP_RESP, .to = 12, .term = 5, .reject = true };
+    struct raft_msg append = { .type = RAFT_MSG_APP,
+                               .from = 12,
+                               .to = 11,
+                               .term = 5,
+                               .first = 1,
+                               .nents = 1,
+                               .ents = &entry };
+    CHECK_EQ(send_message(p, no), ERR_OK);
+    return send_message(p, append);
+}
+
+TEST(rejected_append_may_be_repeated_only_with_heartbeats)
+{
+    struct promises p;
+    struct raft_msg heartbeat = { .type = RAFT_MSG_HEARTBEAT, .from = 12, .to = 11, .term = 5 };
+    err_t rc = ERR_OK;
+    promises_init(&p);
+    for (unsigned i = 0; i < 100; i++) {
+        CHECK_EQ(send_message(&p, heartbeat), ERR_OK);
+        CHECK_EQ(reject_and_repeat(&p), ERR_OK);
+    }
+    for (unsigned i = 0; i < 100 && rc == ERR_OK; i++)
+        rc = reject_and_repeat(&p);
+    CHECK_EQ(rc, ERR_RESOURCE_EXHAUSTED);
+    promises_free(&p);
+}
+
 TEST_MAIN()
