@@ -82,10 +82,11 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
      * may no longer exist on any other store, so nobody could send a snapshot of it. */
     left->merge.lost_right = right->merge.lost_right;
     left->merge.waits_for_right = right->merge.waits_for_right;
-    if (right->applied >= m.index) /* m.index and m.term name the entry of the fence */
+    raft_index last = region_recover_last_write(right, &m);
+    if (right->applied >= last)
         return true;
-    if (raft_commit_known(right->raft, m.index, m.term) == ERR_OK) {
-        region_recover_to(right, m.index);
+    if (raft_commit_known(right->raft, last, m.term) == ERR_OK) { /* m.term: that of the fence */
+        region_recover_to(right, last);
         region_schedule(right);
     }
     return false;

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "base/container.h"
+#include "merge.h"
 #include "region_int.h"
 #include "split_entry.h"
 
@@ -66,6 +67,31 @@ static bool work_once(struct region_store *rs)
 
 /* ---- Data of the first release ------------------------------------------------------------ */
 
+/* Calls `visit` for each entry of the region's log after index `after`, in log order. If the log cannot be read, makes
+ * the store fail and returns false. */
+static bool visit_entries(struct region *r, raft_index after,
+                          void (*visit)(const struct raft_ent *ent, void *user), void *user)
+{
+    enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
+    struct raft_ent ents[READ_ENTRIES_MAX];
+    struct err e = { 0 };
+    raft_index next = after + 1, end = raft_last(r->raft) + 1;
+    err_t rc = ERR_OK;
+    while (rc == ERR_OK && next < end) {
+        struct buf bytes = { 0 };
+        uint32_t n = 0;
+        rc = storage_entries(r->rs->store, r->meta.id, next, end, READ_BYTES_MAX, READ_ENTRIES_MAX,
+                             &bytes, ents, &n, &e);
+        for (uint32_t i = 0; i < n; i++)
+            visit(&ents[i], user);
+        buf_free(&bytes);
+        next += n;
+    }
+    if (rc != ERR_OK)
+        region_fail(r->rs, rc, &e);
+    return rc == ERR_OK;
+}
+
 /* The first release did not make the commit index durable before an administrative entry took effect. So its log may
  * not show that such an entry was committed. Each of these two facts proves that the entry was committed:
  *
@@ -75,56 +101,38 @@ static bool work_once(struct region_store *rs)
  *     older installation was suspended. */
 
 struct proof {
+    const struct region *region;
+    /* The first release has accepted a snapshot of a newer region that overlaps this region's range. So an entry that
+     * makes this range smaller was committed, and with it all earlier entries. */
+    bool snapshot_waits;
     raft_index index; /* index and term of a committed administrative entry; index 0: none */
     raft_term term;
 };
 
-/* Called for each entry after the commit index, in log order. Sets `ret` to the entry if it is an administrative entry
- * that must have been committed: a split whose right half has a log here, or the first one if `snapshot_waits`.
- *
- * `snapshot_waits`: the first release has accepted a snapshot of a newer region that overlaps this region's range. So
- * an entry that makes this range smaller was committed, and with it all earlier entries. */
-static void note_if_proven(const struct region *r, const struct raft_ent *ent, bool snapshot_waits,
-                           struct proof *ret)
+/* Called for each entry after the commit index. Notes the entry in the proof `user` if it is an administrative entry
+ * that must have been committed: a split whose right half has a log here, or the first one if a snapshot waits. */
+static void note_if_proven(const struct raft_ent *ent, void *user)
 {
+    struct proof *proof = user;
     enum command_kind kind = COMMAND_FENCE;
     struct region_split split;
     struct bytes body = { 0 };
     if (!region_admin_is_entry(ent))
         return;
-    bool frees_keys = ret->index == 0 && snapshot_waits;
+    bool frees_keys = proof->index == 0 && proof->snapshot_waits;
     bool right_half_has_log = ent->type == RAFT_ENT_NORMAL &&
                               storage_entry_admin(bytes_from(ent->data, ent->len), &kind, &body) &&
                               kind == COMMAND_SPLIT &&
                               region_split_decode(body, &split) == ERR_OK &&
-                              region_uninit_has_log(r->rs, split.right);
-    if (frees_keys || right_half_has_log)
-        *ret = (struct proof){ ent->index, ent->term };
-}
-
-/* Finds the last administrative entry after the commit index that was certainly committed (note_if_proven()). */
-static err_t find_proof(struct region *r, struct proof *ret, struct err *e)
-{
-    enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
-    struct raft_ent ents[READ_ENTRIES_MAX];
-    raft_index next = raft_commit(r->raft) + 1, end = raft_last(r->raft) + 1;
-    bool snapshot_waits = region_install_waits_for(r->rs, &r->meta);
-    err_t rc = ERR_OK;
-    while (rc == ERR_OK && next < end) {
-        struct buf bytes = { 0 };
-        uint32_t n = 0;
-        rc = storage_entries(r->rs->store, r->meta.id, next, end, READ_BYTES_MAX, READ_ENTRIES_MAX,
-                             &bytes, ents, &n, e);
-        for (uint32_t i = 0; i < n; i++)
-            note_if_proven(r, &ents[i], snapshot_waits, ret);
-        buf_free(&bytes);
-        next += n;
+                              region_uninit_has_log(proof->region->rs, split.right);
+    if (frees_keys || right_half_has_log) {
+        proof->index = ent->index;
+        proof->term = ent->term;
     }
-    return rc;
 }
 
 /* A crash of the first release may have lost a region's newest commit index. Raises it to the last administrative entry
- * that must have been committed (find_proof()). Returns true if it was raised for any region. Such an entry may free
+ * that must have been committed (note_if_proven()). Returns true if it was raised for any region. Such an entry may free
  * keys for which a snapshot waits, or create the right half of a split. */
 static bool commit_proven_entries(struct region_store *rs)
 {
@@ -133,22 +141,45 @@ static bool commit_proven_entries(struct region_store *rs)
         return false;
     list_for_each(node, &rs->regions) {
         struct region *r = container_of(node, struct region, node);
-        struct proof proof = { 0 };
-        struct err e = { 0 };
+        struct proof proof = { .region = r,
+                               .snapshot_waits = region_install_waits_for(rs, &r->meta) };
         if (must_apply_more(r))
             /* This region has committed entries that wait for another region. One of them may free the keys, so a
              * waiting snapshot proves nothing about the later entries. */
             continue;
-        err_t rc = find_proof(r, &proof, &e);
-        if (rc != ERR_OK)
-            region_fail(rs, rc, &e);
-        if (rc != ERR_OK || proof.index == 0 ||
+        if (!visit_entries(r, raft_commit(r->raft), note_if_proven, &proof) || proof.index == 0 ||
             raft_commit_known(r->raft, proof.index, proof.term) != ERR_OK)
             continue;
         region_recover_to(r, proof.index);
         any = true;
     }
     return any;
+}
+
+/* A leader of the first release proposed the writes that had waited for a fence directly after it, and acknowledged
+ * them. It proposed the merge later, into the same log of its store. So a store that has the merge has these writes
+ * too, although perhaps not their commit index. */
+
+struct late_writes {
+    const struct region_merge *merge;
+    raft_index last; /* the last one; without any, the fence */
+};
+
+static void note_if_late_write(const struct raft_ent *ent, void *user)
+{
+    struct late_writes *late = user;
+    if (ent->term == late->merge->term && !region_admin_is_entry(ent) &&
+        storage_entry_version(bytes_from(ent->data, ent->len)) == late->merge->right_version)
+        late->last = ent->index;
+}
+
+raft_index region_recover_last_write(struct region *right, const struct region_merge *merge)
+{
+    struct late_writes late = { merge, merge->index };
+    if (right->rs->recovery.running)
+        (void)!visit_entries(right, right->applied > merge->index ? right->applied : merge->index,
+                             note_if_late_write, &late);
+    return late.last;
 }
 
 bool region_right_is_superseded(struct region_store *rs, struct region_meta *right)

@@ -338,4 +338,29 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_came_while_the_keys_were_free)
     cluster_free(c);
 }
 
+/* A leader of the first release could acknowledge a write after the fence of a merge. A store that crashes has the
+ * write and the merge in its log, but the commit index of the merge only. */
+TEST(recover_applies_a_write_after_the_fence_before_the_merge)
+{
+    struct cluster *c = cluster_of(2262, /* stores */ 3, /* behind_max */ 0);
+    split_at(c, 1, "k5", 20);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1);
+    f->regions->flush.running = true; /* no flush can begin, so the crash undoes the merge */
+    merge_start(c, 1, 20);
+    struct region *right = region_find(m->regions, 20);
+    for (int i = 0; i < WAIT_STEPS && right->meta.fence.by == 0; i++)
+        run_for(c, MS);
+    right->meta.fence.by = 0;
+    CHECK_EQ(put_now(c, m, "k7", "acknowledged"), ERR_OK);
+    right->meta.fence.by = 1;
+    for (int i = 0; i < WAIT_STEPS && info_of(f, 20).id != 0; i++)
+        run_for(c, 10 * MS);
+    CHECK_EQ(info_of(f, 20).id, 0);
+    restart(f, SIM_CRASH_LOSE);
+    settle(c, 1, STORES_1_TO_3);
+    hand_over(c, 1, f);
+    CHECK_STR(get_now(c, f, "k7"), "acknowledged");
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -131,6 +131,8 @@ void storage_entry_end(struct buf *ret, uint16_t count);
 enum { STORAGE_ENTRY_HEADER = 24, STORAGE_COMMAND_HEADER = 8 };
 /* The packed stamp of an entry; 0: none. */
 uint64_t storage_entry_hlc(struct bytes entry);
+/* The region's version for which the entry was made; 0: none. */
+uint64_t storage_entry_version(struct bytes entry);
 /* True if the entry is administrative: its only command is a SPLIT, MERGE or FENCE. `body` points into the entry; the
  * region layer decodes it. */
 bool storage_entry_admin(struct bytes entry, enum command_kind *kind, struct bytes *body);

@@ -513,3 +513,10 @@ uint64_t storage_entry_hlc(struct bytes entry)
     uint64_t hlc, version;
     return command_take_entry(&entry, &count, &hlc, &version, NULL) == ERR_OK ? hlc : 0;
 }
+
+uint64_t storage_entry_version(struct bytes entry)
+{
+    uint16_t count;
+    uint64_t hlc, version;
+    return command_take_entry(&entry, &count, &hlc, &version, NULL) == ERR_OK ? version : 0;
+}
