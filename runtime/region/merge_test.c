@@ -404,7 +404,9 @@ TEST(merge_fence_stays_also_if_it_is_applied_late)
         run_for(c, 2 * SECOND);
         struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
         merge_while_two_are_late(c, m, f, g);
-        if (!crashes)
+        if (crashes) /* lets `f` remove the replica before it has applied its committed entries */
+            region_find(f->regions, 30)->merge.waits_for_right = true;
+        else
             put_start(f, &p, "k7", "after the fence", 100 * SECOND);
         for (int i = 0; i < 100000 && region_stats(f->regions)->snapshots_received == 0; i++)
             run_for(c, MS);

@@ -4,18 +4,36 @@
  *
  *   The replica follows   Its leader offers a snapshot of the left half, which would delete the rows of the right half.
  *                         The offer names committed entries. The replica applies its log up to them first (overlap.c).
+ *   It was removed        The same holds for the message that reports its removal from the left half (receive.c).
  *   The replica leads     The member refuses its snapshot, which is from before the split. So the leader has no
  *                         majority, and commits nothing. The refusal proves that the split is committed. */
 #include "region_int.h"
 
+#include "region/lost_majority.h"
+
+void region_missed_split_learn(struct region *r, uint64_t version, raft_index index, raft_term term)
+{
+    /* after a recovery, another leader may have used the same term */
+    if (version <= r->meta.version ||
+        region_recoveries(version) != region_recoveries(r->meta.version))
+        return;
+    raft_commit_term_known(r->raft, index, term);
+    region_schedule(r);
+}
+
+bool region_missed_split_is_possible(const struct region *r)
+{
+    return r->applied < raft_commit(r->raft) && !r->has_stopped && !r->merge.waits_for_right &&
+           r->merge.lost_right == 0;
+}
+
 void region_missed_split_offered(struct region_store *rs, const struct region_snapshot_offer *o)
 {
     struct region *r = region_find(rs, o->meta.id);
-    if (r == NULL || r->peer != o->peer || r->meta.version >= o->meta.version)
+    if (r == NULL || r->peer != o->peer)
         return;
-    raft_commit_term_known(r->raft, o->last_split.index, o->last_split.term);
-    raft_commit_term_known(r->raft, o->index, o->term);
-    region_schedule(r);
+    region_missed_split_learn(r, o->meta.version, o->last_split.index, o->last_split.term);
+    region_missed_split_learn(r, o->meta.version, o->index, o->term);
 }
 
 /* Returns the first administrative entry that the leader has not applied. NULL: there is none, or an entry must be read

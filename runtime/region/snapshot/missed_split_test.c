@@ -122,6 +122,26 @@ TEST(missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
     check_without_leader(&s, 1);
 }
 
+/* The leader that has the right half refuses to remove the store `unaware` from the left half. Another leader does. */
+TEST(missed_split_is_applied_before_the_replica_is_removed)
+{
+    struct scene s = scene_with_left_half(1905, /* withheld */ 30);
+    struct region_peer_change removal = { RAFT_CC_REMOVE, info_of(s.unaware, 1).peer_id, 0 };
+    change_one(s.c, 1, RAFT_CC_LEARNER, removal.peer, /* store */ 0);
+    struct region_info info = info_of(s.leader, 1);
+    CHECK_EQ(region_change_peers(s.leader->regions, 1, epoch_of(&info), &removal, 1, NULL),
+             ERR_FAILED_PRECONDITION);
+    hand_over(s.c, 1, s.behind);
+    change_one(s.c, 1, RAFT_CC_REMOVE, removal.peer, /* store */ 0);
+    s.leader->isolated = true;
+    s.unaware->isolated = false;
+    s.c->withheld = 0;
+    run_for(s.c, 60 * SECOND);
+    CHECK_EQ(info_of(s.unaware, 1).id, 0);
+    CHECK_STR(get_now(s.c, leader_of(s.c, 30), "k7"), "acknowledged");
+    cluster_free(s.c);
+}
+
 /* The store `behind` gets the right half only, so it refuses a snapshot from before the split. */
 static struct scene scene_with_right_half(uint64_t seed)
 {

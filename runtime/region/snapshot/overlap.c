@@ -4,13 +4,6 @@
 
 #include "region/lost_majority.h"
 
-/* Returns true if the replica can apply committed entries that it has not applied yet. */
-static bool has_entries_to_apply(const struct region *r)
-{
-    return r->applied < raft_commit(r->raft) && !r->has_stopped && !r->merge.waits_for_right &&
-           r->merge.lost_right == 0;
-}
-
 /* Returns true if a snapshot with meta `m` may replace the replica that has `range`. That is allowed for a replica of
  * the snapshot's own region, and for a replica of a region that was merged.
  *
@@ -27,7 +20,7 @@ static bool is_replaceable(const struct region_range *range, const struct region
 {
     if (range->state != REGION_SERVING || region_admin_is_running(range->region))
         return false;
-    if (range->version < m->version && has_entries_to_apply(range->region))
+    if (range->version < m->version && region_missed_split_is_possible(range->region))
         return false;
     if (range->keys.region == m->id)
         return true;
