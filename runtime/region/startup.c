@@ -132,8 +132,8 @@ static void note_if_proven(const struct raft_ent *ent, void *user)
 }
 
 /* A crash of the first release may have lost a region's newest commit index. Raises it to the last administrative entry
- * that must have been committed (note_if_proven()). Returns true if it was raised for any region. Such an entry may free
- * keys for which a snapshot waits, or create the right half of a split. */
+ * that must have been committed (note_if_proven()). Returns true if it was raised for any region. Such an entry may
+ * free keys for which a snapshot waits, or create the right half of a split. */
 static bool commit_proven_entries(struct region_store *rs)
 {
     bool any = false;
