@@ -85,6 +85,8 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     raft_index last = region_recover_last_write(right, &m);
     if (right->applied >= last)
         return true;
+    if (right->has_stopped) /* it applies nothing more */
+        left->merge.waits_for_right = true;
     if (raft_commit_known(right->raft, last, m.term) == ERR_OK) { /* m.term: that of the fence */
         region_recover_to(right, last);
         region_schedule(right);

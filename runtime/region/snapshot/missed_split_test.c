@@ -229,4 +229,40 @@ TEST(right_half_is_sent_soon_after_a_snapshot_of_the_left_half)
     cluster_free(s.c);
 }
 
+/* A merge waits for a right region that has stopped before it has applied its fence. So the left replica cannot apply
+ * its committed entries, and they must not delay its removal. */
+TEST(replica_is_removed_although_its_merge_waits_for_a_stopped_region)
+{
+    struct cluster *c = cluster_of(1906, /* stores */ 3, /* behind_max */ 10);
+    struct raft_cc no_joint = { 0 };
+    struct err e = { 0 };
+    put_many(leader(c), 10);
+    run_for(c, 2 * SECOND);
+    split_at(c, 1, "k6", 30);
+    run_for(c, 2 * SECOND);
+    struct machine *m = leader_of(c, 1), *f = machine(c, m->id % 3 + 1);
+    hand_over(c, 30, m);
+    run_for(c, SECOND);
+    struct region_info left = info_of(m, 1), right = info_of(m, 30);
+    CHECK_OK(region_merge(m->regions, 1, epoch_of(&left), epoch_of(&right), &e), e);
+    env_timer_start(m->env, &m->kick, 0);
+    while (info_of(f, 30).last == right.last)
+        run_for(c, MS / 50);
+    c->lost[m->id][f->id] = true;
+    run_for(c, 100 * MS);
+    struct region *stopped = region_find(f->regions, 30);
+    CHECK(raft_apply_conf(stopped->raft, &no_joint, NULL) != ERR_OK);
+    c->lost[m->id][f->id] = false;
+    run_for(c, 5 * SECOND);
+    CHECK(info_of(f, 30).broken);
+    CHECK_EQ(stopped->meta.fence.by, 0);
+    CHECK_EQ(info_of(m, 30).id, 0);
+    uint64_t peer = info_of(f, 1).peer_id;
+    change_one(c, 1, RAFT_CC_LEARNER, peer, /* store */ 0);
+    change_one(c, 1, RAFT_CC_REMOVE, peer, /* store */ 0);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(info_of(f, 1).id, 0);
+    cluster_free(c);
+}
+
 TEST_MAIN()
