@@ -606,4 +606,56 @@ TEST(merge_with_two_regions_whose_ids_have_the_same_low_bits)
     cluster_free(c);
 }
 
+/* Writes to region 1 until the log of its leader `m` no longer has the entries that a stopped store lacks. */
+static void leave_behind(struct cluster *c, struct machine *m)
+{
+    struct err e = { 0 };
+    for (int i = 0; i < 30; i++)
+        CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
+    CHECK_OK(storage_flush(m->store, &e), e);
+    CHECK_OK(storage_maintain(m->store, &e), e);
+    region_log_trim_tick(m->regions);
+}
+
+static void stop_store(struct machine *m, struct machine *leader)
+{
+    machine_crash(m, SIM_CRASH_KILL);
+    region_store_unreachable(leader->regions, m->id);
+}
+
+static void wait_for_snapshot(struct cluster *c, struct machine *m)
+{
+    for (int i = 0; i < 3000 && region_stats(m->regions)->snapshots_received == 0; i++)
+        run_for(c, MS);
+    CHECK_EQ(region_stats(m->regions)->snapshots_received, 1);
+}
+
+/* The left region's meta does not record its last merge. During the fence two stores restart, one after the other, and
+ * get the left region by a snapshot. Then the third store is lost. The right region must serve again. */
+TEST(merge_fence_is_removed_if_both_survivors_got_a_snapshot)
+{
+    struct cluster *c = cluster_of(1731, MEMBERS, /* behind_max */ 10);
+    put_many(leader(c), 10);
+    split_at(c, 1, "k5", 20);
+    run_for(c, 3 * SECOND);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
+    hand_over(c, 20, m);
+    region_find(m->regions, 1)->meta.unmerged_since = 0; /* as in data of the first release */
+    merge_start(c, 1, 20);
+    stop_store(g, m);
+    leave_behind(c, m);
+    machine_boot(g);
+    machine_open(g);
+    stop_store(f, m);
+    wait_for_snapshot(c, g);
+    leave_behind(c, m);
+    machine_boot(f);
+    machine_open(f);
+    wait_for_snapshot(c, f);
+    machine_crash(m, SIM_CRASH_KILL);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
+    cluster_free(c);
+}
+
 TEST_MAIN()
