@@ -353,7 +353,9 @@ static bool handle_without_fetch(struct region_store *rs, const struct region_me
         return true; /* an administrative entry is being applied; the leader offers the snapshot again later */
     /* The offer is for a newer peer, so ours was removed from the region. Our rows must be deleted first. */
     if (r->peer < m->raft.to) {
-        region_remove(r, m->conf_ver);
+        region_missed_split_learn(r, m->version, m->raft.index, m->raft.log_term);
+        if (!region_missed_split_is_possible(r))
+            region_remove(r, m->conf_ver);
         return true;
     }
     /* the offer is for an older peer, or from an older leader */
