@@ -46,7 +46,7 @@ build_mutation() {
             echo "$1 changes $changed, but this script compiles only changes of .c files" >&2
             return 1
         fi
-        in_build "$source/CMakeFiles/layer_$layer.dir/$changed.o" -w -iquote "$PWD/$source/$(dirname "$changed")" \
+        in_build "$source/CMakeFiles/layer_$layer.dir/$changed.o" -w -iquote "$dir" \
             -c "$dir/$changed" -o "$dir/$changed.o"
         objects+=("$dir/$changed.o")
     done

@@ -43,15 +43,16 @@ void storm_check_ranges(struct storm *s)
 }
 
 /* A store measures the entries in its memory once a second. If they were above `cache_bytes` the last time, it first
- * frees those that its followers have on disk, except for `keep_bytes` of each region. The entries that are not on disk
- * may have twice `cache_bytes`, and each region may exceed that by one append. Leaders free nothing. */
+ * frees those that its followers have on disk, except for `keep_bytes` of each region. Two turns may have added entries
+ * that are not on disk: each up to `cache_bytes`, and one more append for each region. A store that has hung gets many
+ * batches in one turn, and may take entries from all of them. Leaders free nothing. */
 static void check_memory(struct storm_machine *m)
 {
     struct storm *s = m->storm;
     const struct region_config *c = &s->draw.region;
     const struct region_stats *stats = region_stats(m->regions);
-    uint64_t bytes_max =
-        2 * c->cache_bytes + stats->regions * (c->limits.keep_bytes + s->promises.largest_append);
+    uint64_t bytes_max = 2 * (c->cache_bytes + stats->regions * s->promises.largest_append) +
+                         stats->regions * c->limits.keep_bytes + m->arrivals.most_extra_bytes;
     /* the store has measured exactly once since the last call, and had to free entries then */
     bool has_freed = stats->cache_bytes != m->memory.bytes && m->memory.bytes > c->cache_bytes &&
                      storm_now(s) - m->memory.at_ns < SECOND / 10;

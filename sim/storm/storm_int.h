@@ -145,6 +145,10 @@ struct storm_machine {
         uint64_t at_ns, bytes;
         bool leads;
     } memory;
+    /* Batches that came at the same time as an earlier one: their bytes at `at_ns`, and the most at any time. */
+    struct {
+        uint64_t at_ns, extra_bytes, most_extra_bytes;
+    } arrivals;
     /* the regions that its store must have after the next start (restart.c) */
     struct {
         uint64_t ids[STORM_REGIONS_MAX];
