@@ -72,9 +72,8 @@ TEST(heartbeat_hibernating_replica_that_was_removed_before_a_merge_is_deleted)
 {
     struct cluster *c = cluster_with_forgotten_replica(811);
     struct machine *f = machine(c, 4);
-    /* instead of an hour: the replica wakes up soon, and checks whether it is still a member */
-    f->regions->config.limits.asleep_ticks = 100;
-    run_for(c, 10 * SECOND);
+    /* a learner wakes up after five minutes, and checks whether it is still a member */
+    run_for(c, 310 * SECOND);
     CHECK_EQ(info_of(f, 20).id, 0);
     CHECK_EQ(info_of(f, 30).id, 30);
     cluster_free(c);
