@@ -144,8 +144,9 @@ static bool is_in_place(struct storm *s, const struct region_info *info, struct 
         struct err e = { 0 };
         bool member = (storm_stores_of(info) >> m->id & 1) != 0;
         if (m == s->lost && member)
-            return not_yet(why, "region %llu has a peer on store %u, which is lost",
-                           (unsigned long long)info->id, i + 1);
+            /* the number shows progress while this region waits for its turn */
+            return not_yet(why, "store %u is lost, and has a peer of %u regions, such as %llu",
+                           i + 1, storm_lose_regions_left(s), (unsigned long long)info->id);
         if (m == s->lost)
             continue;
         bool has_replica = region_info(m->regions, info->id, &replica) == ERR_OK;

@@ -44,6 +44,14 @@ void storm_lose_replace(struct storm *s)
     }
 }
 
+unsigned storm_lose_regions_left(const struct storm *s)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < s->leader_count; i++)
+        count += storm_stores_of(&s->leaders[i].info) >> s->lost->id & 1;
+    return count;
+}
+
 void storm_lose_end(struct storm *s)
 {
     storm_trace(s, "fault", "s%u is replaced, and returns", (unsigned)s->lost->id);

@@ -550,6 +550,8 @@ void storm_service_stop(struct storm_machine *m);
 void storm_lose_store(struct storm *s);
 /* Takes the next step to replace the replicas of the lost store. */
 void storm_lose_replace(struct storm *s);
+/* Returns how many of the regions in s->leaders have a peer on the lost store. */
+unsigned storm_lose_regions_left(const struct storm *s);
 /* Starts the lost store again, with its old data. */
 void storm_lose_end(struct storm *s);
 
