@@ -637,18 +637,44 @@ static void wake_members(const struct region_install *install)
                                                                .to = m->conf.id[k] } });
 }
 
-/* Returns true if a suspended installation can continue: its file is intact, nothing has superseded it, and no other
- * region has its keys any more. */
+/* Returns true if the file of a suspended installation is intact, and nothing has superseded it. */
+static bool is_usable(const struct region_install *install)
+{
+    const struct region_snapshot_offer *o = &install->offer;
+    return !install->damaged && !region_install_is_busy(install->rs, o->meta.id) &&
+           !region_tombstone_has(install->rs, o->meta.id, o->peer, o->meta.conf_ver);
+}
+
+/* Returns true if a range in the table has some of the installation's keys. `only_serving`: ignores the ranges that
+ * are being installed or removed. */
+static bool keys_are_taken(const struct region_install *install, bool only_serving)
+{
+    const struct region_ranges *t = &install->rs->ranges;
+    struct storage_range keys = all_keys(install);
+    for (size_t k = region_ranges_first(t, keys.start);
+         k < t->count && region_ranges_overlap(&t->items[k]->keys, &keys); k++)
+        if (!only_serving || t->items[k]->state == REGION_SERVING)
+            return true;
+    return false;
+}
+
+/* Returns true if a suspended installation can continue. */
 static bool may_resume(const struct region_install *install)
 {
-    const struct region_store *rs = install->rs;
-    const struct region_snapshot_offer *o = &install->offer;
-    if (install->damaged || region_install_is_busy(rs, o->meta.id) ||
-        region_tombstone_has(rs, o->meta.id, o->peer, o->meta.conf_ver))
-        return false;
-    struct storage_range keys = all_keys(install);
-    size_t at = region_ranges_first(&rs->ranges, keys.start);
-    return at == rs->ranges.count || !region_ranges_overlap(&rs->ranges.items[at]->keys, &keys);
+    return is_usable(install) && !keys_are_taken(install, /* only_serving */ false);
+}
+
+bool region_install_resumes_left_of(const struct region_store *rs, struct bytes key)
+{
+    list_for_each(node, &rs->snapshots.installs) {
+        const struct region_install *install = container_of(node, struct region_install, node);
+        const struct region_meta *m = &install->offer.meta;
+        if (install->stage == SUSPENDED && !m->end_unbounded &&
+            bytes_equal(buf_bytes(&m->end), key) && is_usable(install) &&
+            !keys_are_taken(install, /* only_serving */ true))
+            return true;
+    }
+    return false;
 }
 
 static void resume(struct region_install *install);

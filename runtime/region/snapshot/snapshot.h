@@ -100,6 +100,8 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
 /* Returns true while a snapshot of the region is being installed. Meanwhile this store fetches no other
  * snapshot of the region. */
 bool region_install_is_busy(const struct region_store *rs, uint64_t region);
+/* Returns true if a suspended installation ends at `key`, and will continue: no region that serves has its keys. */
+bool region_install_resumes_left_of(const struct region_store *rs, struct bytes key);
 /* Deletes the region's snapshot file. Call it when the log no longer names the file. */
 void region_install_forget(struct region_store *rs, uint64_t region);
 /* Every second: retries the steps that have failed for lack of disk space or another resource, and deletes snapshot
