@@ -109,7 +109,7 @@ TEST(missed_split_is_applied_before_a_snapshot_of_a_later_term)
 }
 
 /* The store `unaware` fetches the snapshot faster than it applies the split. */
-TEST(missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
+TEST(d06_missed_split_is_applied_before_a_snapshot_although_the_log_is_slow)
 {
     struct scene s = scene_with_left_half(1903, /* withheld */ 30);
     struct region_message offer;
@@ -156,7 +156,7 @@ static struct scene scene_with_right_half(uint64_t seed)
     return s;
 }
 
-TEST(missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
+TEST(d06_missed_split_is_applied_by_a_leader_whose_snapshot_is_outdated)
 {
     struct scene s = scene_with_right_half(280);
     check_without_leader(&s, 20);
