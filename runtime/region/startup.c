@@ -67,15 +67,17 @@ static bool work_once(struct region_store *rs)
 
 /* ---- Data of the first release ------------------------------------------------------------ */
 
-/* Calls `visit` for each entry of the region's log after index `after`, in log order. If the log cannot be read, makes
- * the store fail and returns false. */
+/* Calls `visit` for each entry of the region's log after index `after`, in log order. Returns false if the log cannot
+ * be read. That makes the store fail, unless it serves already and the cause is a shortage. */
 static bool visit_entries(struct region *r, raft_index after,
                           void (*visit)(const struct raft_ent *ent, void *user), void *user)
 {
     enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
     struct raft_ent ents[READ_ENTRIES_MAX];
     struct err e = { 0 };
-    raft_index next = after + 1, end = raft_last(r->raft) + 1;
+    /* the newest entries are in memory, and may not be in the log on disk yet */
+    const struct region_entries *cached = &r->log.entries;
+    raft_index next = after + 1, end = cached->count > 0 ? cached->first : raft_last(r->raft) + 1;
     err_t rc = ERR_OK;
     while (rc == ERR_OK && next < end) {
         struct buf bytes = { 0 };
@@ -87,7 +89,12 @@ static bool visit_entries(struct region *r, raft_index after,
         buf_free(&bytes);
         next += n;
     }
-    if (rc != ERR_OK)
+    const struct region_entry *entry;
+    for (; rc == ERR_OK && (entry = region_entries_get(cached, next)) != NULL; next++) {
+        struct raft_ent ent = region_entry_ent(entry);
+        visit(&ent, user);
+    }
+    if (rc != ERR_OK && (r->rs->recovery.running || !err_is_shortage(rc)))
         region_fail(r->rs, rc, &e);
     return rc == ERR_OK;
 }
@@ -176,9 +183,12 @@ static void note_if_late_write(const struct raft_ent *ent, void *user)
 raft_index region_recover_last_write(struct region *right, const struct region_merge *merge)
 {
     struct late_writes late = { merge, merge->index };
-    if (right->rs->recovery.running)
-        (void)!visit_entries(right, right->applied > merge->index ? right->applied : merge->index,
-                             note_if_late_write, &late);
+    raft_index after = right->applied > merge->index ? right->applied : merge->index;
+    raft_term term;
+    /* usually no entry of the fence's term follows, so nothing is read */
+    if (raft_term_of(right->raft, after + 1, &term) && term == merge->term &&
+        !visit_entries(right, after, note_if_late_write, &late))
+        return UINT64_MAX;
     return late.last;
 }
 

@@ -363,4 +363,34 @@ TEST(recover_applies_a_write_after_the_fence_before_the_merge)
     cluster_free(c);
 }
 
+/* The same write, but the store crashes before it learns that the merge is committed. So it applies the merge after its
+ * start, when the right region has no leader any more. */
+TEST(recover_applies_a_write_after_the_fence_before_a_later_merge)
+{
+    struct cluster *c = cluster_of(2262, /* stores */ 3, /* behind_max */ 0);
+    split_at(c, 1, "k5", 20);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1);
+    merge_start(c, 1, 20);
+    struct region *right = region_find(m->regions, 20);
+    for (int i = 0; i < WAIT_STEPS && right->meta.fence.by == 0; i++)
+        run_for(c, MS);
+    right->meta.fence.by = 0;
+    CHECK_EQ(put_now(c, m, "k7", "acknowledged"), ERR_OK);
+    right->meta.fence.by = 1;
+    struct region *left = region_find(f->regions, 1);
+    raft_index before = raft_last(left->raft);
+    for (int i = 0; i < 100 * WAIT_STEPS && raft_last(left->raft) == before; i++)
+        run_for(c, MS / 10);
+    CHECK(raft_last(region_find(f->regions, 20)->raft) == raft_last(right->raft));
+    machine_crash(f, SIM_CRASH_LOSE);
+    run_for(c, 3 * SECOND);
+    CHECK_EQ(info_of(m, 20).id, 0);
+    machine_boot(f);
+    machine_open(f);
+    settle(c, 1, STORES_1_TO_3);
+    hand_over(c, 1, f);
+    CHECK_STR(get_now(c, f, "k7"), "acknowledged");
+    cluster_free(c);
+}
+
 TEST_MAIN()
