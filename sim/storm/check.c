@@ -51,18 +51,25 @@ static void check_memory(struct storm_machine *m)
     struct storm *s = m->storm;
     const struct region_config *c = &s->draw.region;
     const struct region_stats *stats = region_stats(m->regions);
-    uint64_t bytes_max = 2 * (c->cache_bytes + stats->regions * s->promises.largest_append) +
-                         stats->regions * c->limits.keep_bytes + m->arrivals.most_extra_bytes;
+    /* a region may have left since the store has measured */
+    uint64_t regions = stats->regions > m->memory.regions ? stats->regions : m->memory.regions;
+    uint64_t bytes_max = 2 * (c->cache_bytes + regions * s->promises.largest_append) +
+                         regions * c->limits.keep_bytes + m->arrivals.most_extra_bytes;
+    if (stats->leaders > 0)
+        m->memory.led_ns = storm_now(s);
+    /* a former leader may still have writes of its own that wait for a stalled log */
+    bool has_led = m->memory.led_ns != 0 &&
+                   storm_now(s) - m->memory.led_ns < 2 * s->draw.fault_max_ns + SECOND;
     /* the store has measured exactly once since the last call, and had to free entries then */
     bool has_freed = stats->cache_bytes != m->memory.bytes && m->memory.bytes > c->cache_bytes &&
                      storm_now(s) - m->memory.at_ns < SECOND / 10;
-    if (has_freed && !m->memory.leads && stats->leaders == 0 && stats->cache_bytes > bytes_max)
+    if (has_freed && !has_led && stats->cache_bytes > bytes_max)
         storm_fail(s, "store %u keeps %llu bytes of entries in memory, but its limits allow %llu",
                    (unsigned)m->id, (unsigned long long)stats->cache_bytes,
                    (unsigned long long)bytes_max);
     m->memory.at_ns = storm_now(s);
     m->memory.bytes = stats->cache_bytes;
-    m->memory.leads = stats->leaders > 0;
+    m->memory.regions = stats->regions;
 }
 
 void storm_check_memory(struct storm *s)

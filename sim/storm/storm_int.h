@@ -142,8 +142,8 @@ struct storm_machine {
     enum storm_fitness unfit;
     /* what storm_check_memory() has seen last */
     struct {
-        uint64_t at_ns, bytes;
-        bool leads;
+        uint64_t at_ns, bytes, regions;
+        uint64_t led_ns; /* the last time at which the store has led a region; 0: never */
     } memory;
     /* Batches that came at the same time as an earlier one: their bytes at `at_ns`, and the most at any time. */
     struct {
