@@ -7,6 +7,7 @@
  *                                               compared (clock.c)
  *   a store was silent for longer than an
  *   election timeout, or has restarted          regions that it led wake up and elect another leader
+ *   a store has restarted                       leaders wake up, and find out whether it still has their replicas
  *   a replica got no message for an hour        it wakes up, and checks whether it is still a member (receive.c)
  *
  * So the traffic of an idle cluster grows with its stores, not with its regions. */
@@ -87,6 +88,16 @@ static void wake_regions_led_by(struct region_store *rs, uint64_t store)
     }
 }
 
+/* Wakes the hibernating regions that this store leads, and that have a peer on store `store`. */
+static void wake_leaders_with_peer_on(struct region_store *rs, uint64_t store)
+{
+    list_for_each(node, &rs->regions) {
+        struct region *r = container_of(node, struct region, node);
+        if (r->role == RAFT_LEADER && region_meta_peer(&r->meta, store) != RAFT_NONE)
+            region_wake(r);
+    }
+}
+
 void region_heartbeat_tick(struct region_store *rs)
 {
     uint64_t lost_after_ticks = 3 * (uint64_t)rs->config.election_ticks / 2;
@@ -105,10 +116,12 @@ void region_heartbeat_tick(struct region_store *rs)
 void region_heartbeat_received(struct region_store *rs, uint64_t store, uint64_t starts)
 {
     struct region_link *link = region_link_of(rs, store);
-    /* If the store has restarted, wake the regions that it led. Its own campaigns would wake most of them, but not
-     * those whose replicas it has lost. */
-    if (starts != link->starts)
+    /* If the store has restarted, wake the regions that it shares with this one. Its own campaigns would wake
+     * most of them, but not those whose replicas it has lost. */
+    if (starts != link->starts) {
         wake_regions_led_by(rs, store);
+        wake_leaders_with_peer_on(rs, store);
+    }
     link->starts = starts;
     link->received = rs->ticks;
     link->has_received = true;

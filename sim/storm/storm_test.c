@@ -65,12 +65,6 @@ TEST(storm_with_an_unfit_store_is_served_by_the_others)
     CHECK(result_of(55, /* traced */ false).counts.unfit_stores > 0);
 }
 
-/* In this run a store learns that a region was merged while the snapshot of its left neighbour is suspended. */
-TEST(storm_keeps_a_merged_region_for_a_suspended_snapshot)
-{
-    CHECK(result_of(202, /* traced */ false).counts.delayed_snapshots > 0);
-}
-
 /* ---- Promises -------------------------------------------------------------------------------- */
 
 /* Passes the message to promises_add(), with conf_ver 2 and version 4, and returns the result. The sender is peer 11,

@@ -249,10 +249,11 @@ TEST(snapshot_that_a_leader_cannot_write_again_does_not_stop_its_region)
     cluster_free(c);
 }
 
-/* A store gets a region by a snapshot. After a split it leads the right half, which hibernates. A crash loses the rows
- * and damages the snapshot's file, so the store no longer has the right half. It restarts so fast that the other stores
- * never count it as lost, and no client sends a request. The right half must still elect another leader. */
-TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
+/* A store gets a region by a snapshot. After a split the right half hibernates; with `leads`, the store leads it. A
+ * crash loses the rows and damages the snapshot's file, so the store no longer has the right half. It restarts so fast
+ * that the other stores never count it as lost, and no client sends a request. Another store must still lead the right
+ * half, and send a snapshot of it. */
+static void lose_a_hibernating_right_half(bool leads)
 {
     struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
     struct machine *f = follower(c, 1), *other = leader(c);
@@ -265,7 +266,7 @@ TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
         run_for(c, MS);
     split_at(c, 1, "k5", 20);
     settle(c, 20, STORES_1_TO_3);
-    hand_over(c, 20, f);
+    hand_over(c, 20, leads ? f : other);
     run_for(c, 30 * SECOND);
     CHECK(info_of(f, 20).asleep);
     damage_snapshot(f);
@@ -273,9 +274,21 @@ TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
     run_for(c, 10 * SECOND);
     uint64_t elected = info_of(other, 20).leader_store;
     CHECK(elected != 0 && elected != f->id);
+    run_for(c, 20 * SECOND);
+    CHECK_EQ(info_of(f, 20).id, 20);
     settle(c, 20, STORES_1_TO_3);
     compare(c, 20);
     cluster_free(c);
+}
+
+TEST(snapshot_damage_does_not_stop_a_right_half_that_the_store_has_led)
+{
+    lose_a_hibernating_right_half(/* leads */ true);
+}
+
+TEST(snapshot_damage_does_not_leave_a_hibernating_right_half_with_a_replica_too_few)
+{
+    lose_a_hibernating_right_half(/* leads */ false);
 }
 
 /* A store gets a snapshot of the whole region, then applies a split, and then gets a snapshot of the right half for a
