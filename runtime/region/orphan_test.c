@@ -82,6 +82,54 @@ TEST(orphan_is_not_replaced_by_a_snapshot_while_its_left_neighbour_is_being_inst
     CHECK(reached > 0);
 }
 
+/* A store has missed the split of region 18 from region 1, and has got a snapshot of each half. Region 18 merges with
+ * region 17 on its right. A crash undoes all that, and the start has no descriptor for the file of region 1. So the
+ * snapshot of region 18 is suspended, and resumes up to a second after region 1 is installed. In between, region 17 has
+ * no left neighbour in the table of ranges. It must stay, because the log of region 18 has the merge. */
+TEST(orphan_waits_for_a_left_neighbour_whose_snapshot_is_suspended)
+{
+    struct cluster *c = cluster_of(2160, MEMBERS, /* behind_max */ 10);
+    struct machine *late = follower(c, 1);
+    struct region_info info;
+    struct err e = { 0 };
+    put_many(leader(c), 10);
+    split_at(c, 1, "k6", 17);
+    settle(c, 17, STORES_1_TO_3);
+    CHECK_OK(storage_flush(late->store, &e), e);
+    late->isolated = true;
+    split_at(c, 1, "k3", 18);
+    write_until_behind(c, late, 1, "k1");
+    write_until_behind(c, late, 18, "k4");
+    late->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    settle(c, 18, STORES_1_TO_3);
+    CHECK_EQ(region_stats(late->regions)->snapshots_received, 2);
+    sim_world_stall_lane(late->world, ENV_LANE_BULK, 60 * SECOND); /* so that nothing is flushed */
+    merge(c, 18, 17);
+    wait_until_removed(c, 17);
+
+    machine_crash(late, SIM_CRASH_LOSE);
+    machine_boot(late);
+    sim_disk_plan_fault(late->disk, SIM_FAULT_DESCRIPTOR, "/snap/", 1);
+    late->isolated = true; /* both regions are restored from their files */
+    machine_open(late);
+    CHECK_EQ(info_of(late, 1).id, 0);
+    for (int i = 0; i < 3000 && info_of(late, 1).id == 0; i++)
+        run_for(c, MS);
+    CHECK_EQ(info_of(late, 1).id, 1);
+    CHECK_EQ(region_info_at(late->regions, encoded("k4"), &info), ERR_REGION_NOT_FOUND);
+    CHECK_EQ(info_of(late, 17).id, 17);
+    region_removed(late->regions, 17, info_of(late, 17).peer_id, REGION_ENDED);
+    CHECK_EQ(info_of(late, 17).id, 17);
+
+    run_for(c, 5 * SECOND);
+    CHECK(info_of(late, 18).end_unbounded); /* it has applied the merge again */
+    late->isolated = false;
+    settle(c, 18, STORES_1_TO_3);
+    compare(c, 18);
+    cluster_free(c);
+}
+
 /* ---- The left neighbour is being removed -------------------------------------------------- */
 
 /* A store removes region 1, whose log has the merge with region 20. Region 20 must stay until the tombstone of region 1
