@@ -202,6 +202,20 @@ static void overlap_merges(struct storm *s, const struct storm_leader *l)
     s->muted = (struct storm_muted){ 0 };
 }
 
+/* Transfers the leadership of the region to the peer before that of `member`. A leader that gives its leadership to
+ * the next voter then tries `member` first. */
+static void transfer_to_previous(struct storm *s, uint64_t region,
+                                 const struct storm_machine *member)
+{
+    struct storm_machine *leader = scene_leader_except(s, region, NULL);
+    struct region_info info;
+    if (leader == NULL || !scene_find_replica(leader, region, &info))
+        return;
+    for (size_t i = 0; i < info.peer_count; i++)
+        if (info.peers[(i + 1) % info.peer_count].store == member->id)
+            scene_transfer_to(s, &s->machines[info.peers[i].store - 1], region);
+}
+
 /* The store `unaware` misses the fence, and takes over the left region. So it accepts changes of that region, and
  * removes its replica from the store that leads the fenced one. That store cannot end the merge: it must transfer the
  * leadership to a voter that can. */
@@ -209,6 +223,8 @@ void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine
 {
     uint64_t left = scene_widest_region_on(s, member),
              right = left != 0 ? scene_split_off(s, left) : 0;
+    if (right != 0 && storm_chance(s, 80 * PERCENT))
+        transfer_to_previous(s, left, member);
     if (right == 0 || !scene_begin_merge(s, right))
         return;
     struct storm_machine *leader = scene_leader_except(s, right, NULL), *unaware = NULL;
@@ -458,13 +474,18 @@ void storm_scene_play_some(struct storm *s)
         overlap_merges,
         replace_leader, /* again, because it has many variants */
         storm_scene_miss_merge,
+        storm_scene_recover_late, /* three times, because few runs have a fragile store */
+        storm_scene_recover_late,
         storm_scene_recover_late,
         storm_scene_fill_disk,
+        storm_scene_overtake_snapshot,
+        storm_scene_miss_split,
         /* the following ones change the peers of regions, so they would hinder the scenes above */
         storm_scene_hang_during_merges,
         storm_scene_leave_after_split,
         storm_scene_add_two_learners,
-        storm_scene_change_idle_region,
+        storm_scene_remove_idle_learner,
+        storm_scene_swap_idle_voter,
     };
     for (size_t i = 0; i < sizeof scenes / sizeof *scenes; i++) {
         if (storm_chance(s, 50 * PERCENT))

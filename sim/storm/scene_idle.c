@@ -1,4 +1,4 @@
-/* A scene in which a region changes while no client uses it. Under load the next write wakes all members and makes the
+/* Scenes in which a region changes while no client uses it. Under load the next write wakes all members and makes the
  * leader look at the region again, which hides a change that is stuck. */
 #include "scene_parts.h"
 
@@ -16,49 +16,65 @@ static void move_once(struct storm *s, const struct storm_leader *l, const struc
     storm_machine_wake(l->machine);
 }
 
-/* Makes the learner a voter, in place of another voter. At once transfers the leadership to a member, which may miss
- * the transfer. */
-static void swap_and_transfer(struct storm *s, const struct storm_leader *l,
-                              const struct storm_machine *learner)
-{
-    struct storm_machine *leaving = scene_member_except(s, &l->info, l->machine, learner);
-    uint64_t target = l->info.peers[storm_random(s, 0, l->info.peer_count - 1)].store;
-    if (leaving == NULL)
-        return;
-    storm_trace(s, "scene", "idle region %llu: a transfer begins during a change of its voters",
-                (unsigned long long)l->info.id);
-    move_once(s, l, leaving);
-    (void)!region_transfer(l->machine->regions, l->info.id, target, NULL);
-    if (storm_chance(s, 70 * PERCENT))
-        s->muted = (struct storm_muted){ l->info.id, target };
-}
-
-/* Removes the learner, which gets no messages of its region meanwhile. */
-static void remove_unnoticed(struct storm *s, const struct storm_leader *l,
-                             const struct storm_machine *learner)
-{
-    storm_trace(s, "scene", "idle region %llu: s%u misses that it is removed",
-                (unsigned long long)l->info.id, (unsigned)learner->id);
-    s->muted = (struct storm_muted){ l->info.id, learner->id };
-    move_once(s, l, learner);
-}
-
-void storm_scene_change_idle_region(struct storm *s, const struct storm_leader *l)
+/* Ends the requests of clients, gives the region a learner, and waits until it hibernates. Sets `ret` to its leader.
+ * Returns the store of the learner; NULL: the region has no learner, or no leader. */
+static struct storm_machine *hibernate_with_learner(struct storm *s, const struct storm_leader *l,
+                                                    struct storm_leader *ret)
 {
     const uint64_t region = l->info.id;
-    struct storm_machine *m = &s->machines[storm_random(s, 0, s->draw.stores - 1)], *learner;
-    struct storm_leader now;
+    uint64_t i = storm_random(s, 0, s->draw.stores - 1);
+    if (&s->machines[i] == l->machine)
+        i = (i + 1) % s->draw.stores;
     s->quiet = true;
     /* the first step of a move gives the region a learner */
-    if (scene_learner_of(s, &l->info) == NULL && m != l->machine)
-        move_once(s, l, m);
+    if (scene_learner_of(s, &l->info) == NULL)
+        move_once(s, l, &s->machines[i]);
     scene_play_for(s, SECOND);
     for (uint64_t end = storm_now(s) + 6 * SECOND;
-         storm_now(s) < end && find_leader(s, region, &now) && !now.info.asleep;)
+         storm_now(s) < end && find_leader(s, region, ret) && !ret->info.asleep;)
         scene_run_with_clients(s, 50 * MS);
     scene_play_for(s, s->draw.wire.delay_max_ns); /* until the followers hibernate too */
-    if (find_leader(s, region, &now) && (learner = scene_learner_of(s, &now.info)) != NULL) {
-        (storm_chance(s, 50 * PERCENT) ? swap_and_transfer : remove_unnoticed)(s, &now, learner);
+    return find_leader(s, region, ret) ? scene_learner_of(s, &ret->info) : NULL;
+}
+
+/* Drops the messages that tell the target of a transfer to campaign, so that the transfer fails. */
+static bool is_no_transfer(struct storm_filter *filter, uint64_t store,
+                           const struct region_message *m)
+{
+    (void)filter;
+    (void)store;
+    return m->raft.type != RAFT_MSG_TIMEOUT_NOW;
+}
+
+void storm_scene_swap_idle_voter(struct storm *s, const struct storm_leader *l)
+{
+    struct storm_filter no_transfers = { is_no_transfer };
+    struct storm_leader now;
+    struct storm_machine *learner = hibernate_with_learner(s, l, &now), *leaving, *target;
+    if (learner != NULL &&
+        (leaving = scene_member_except(s, &now.info, now.machine, learner)) != NULL) {
+        storm_trace(s, "scene", "idle region %llu: a transfer begins during a change of its voters",
+                    (unsigned long long)now.info.id);
+        target = storm_chance(s, 80 * PERCENT) ? leaving : learner;
+        if (storm_chance(s, 80 * PERCENT))
+            s->filter = &no_transfers;
+        move_once(s, &now, leaving);
+        (void)!region_transfer(now.machine->regions, now.info.id, target->id, NULL);
+        scene_play_for(s, 2 * scene_election_ns(s));
+    }
+    s->filter = NULL;
+    s->quiet = false;
+}
+
+void storm_scene_remove_idle_learner(struct storm *s, const struct storm_leader *l)
+{
+    struct storm_leader now;
+    struct storm_machine *learner = hibernate_with_learner(s, l, &now);
+    if (learner != NULL) {
+        storm_trace(s, "scene", "idle region %llu: s%u misses that it is removed",
+                    (unsigned long long)now.info.id, (unsigned)learner->id);
+        s->muted = (struct storm_muted){ now.info.id, learner->id };
+        move_once(s, &now, learner);
         scene_play_for(s, storm_random(s, 0, 2 * scene_election_ns(s)));
     }
     s->muted = (struct storm_muted){ 0 };

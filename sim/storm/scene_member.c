@@ -39,6 +39,21 @@ static void move_away(struct storm *s, uint64_t region, const struct storm_machi
     }
 }
 
+/* Takes steps that give the region a voter on the store and leave it no learner. Gives up after 5 s. */
+static void move_to(struct storm *s, uint64_t region, const struct storm_machine *m)
+{
+    struct storm_leader l;
+    for (uint64_t end = storm_now(s) + 5 * SECOND; storm_now(s) < end;
+         scene_run_with_clients(s, 10 * MS)) {
+        l.machine = scene_leader_except(s, region, NULL);
+        if (l.machine == NULL || !scene_find_replica(l.machine, region, &l.info) ||
+            ((storm_stores_of(&l.info) >> m->id & 1) != 0 && scene_learner_of(s, &l.info) == NULL))
+            return;
+        storm_change_move(s, &l, storm_stores_of(&l.info) | 1u << m->id);
+        storm_machine_wake(l.machine);
+    }
+}
+
 /* ---- Its engine hangs during merges ---------------------------------------------------------- */
 
 void storm_scene_hang_during_merges(struct storm *s, const struct storm_leader *l)
@@ -145,16 +160,18 @@ void storm_scene_recover_late(struct storm *s, const struct storm_leader *l)
         return;
     struct storm_machine *m = &s->machines[s->draw.damaged_store - 1], *other;
     struct region_info info;
-    uint64_t whole = scene_widest_region_on(s, m);
-    (void)l;
+    uint64_t whole = scene_widest_region_on(s, l->machine);
+    move_to(s, whole, m);
     if (!scene_find_replica(m, whole, &info) ||
         (other = scene_member_except(s, &info, m, NULL)) == NULL)
         return;
     scene_transfer_to(s, other, whole);
-    uint64_t right = scene_split_off(s, whole);
+    scene_keep_entries(s, s->draw.region.behind_max); /* an earlier scene may have changed that */
+    uint64_t right = scene_split_off_last_key(s, whole);
     if (right == 0 || !cause_snapshot(s, m, whole))
         return;
-    uint64_t middle = scene_split_off(s, whole);
+    scene_keep_entries(s, /* all */ UINT32_MAX); /* another snapshot would repair a wrong state */
+    uint64_t middle = scene_split_off_last_key(s, whole);
     if (middle == 0 || !scene_begin_merge(s, right))
         return;
     storm_trace(s, "scene", "region %llu: s%u repeats a snapshot, a split and a merge late",
@@ -168,10 +185,18 @@ void storm_scene_recover_late(struct storm *s, const struct storm_leader *l)
     scene_restart(s, m);
     m->files_wait = false;
     if (storm_machine_is_up(m)) {
-        scene_keep_entries(s, s->draw.region.behind_max);
-        scene_slow_lane(m, ENV_LANE_APPLY, storm_random(s, SECOND / 2, 2 * SECOND));
+        scene_keep_entries(s, /* all */ UINT32_MAX);
+        scene_slow_lane(m, ENV_LANE_APPLY, storm_random_scaled(s, 200 * MS, 2 * SECOND));
     }
-    scene_play_for(s, storm_random(s, 5 * SECOND, 15 * SECOND));
+    for (uint64_t end = storm_now(s) + 20 * SECOND;
+         storm_now(s) < end && !scene_find_replica(m, whole, &info);)
+        scene_run_with_clients(s, 10 * MS);
+    /* the placement driver may report at any moment of the recovery that the right region has ended */
+    uint64_t report_every_ns = storm_random_scaled(s, 50 * MS, 500 * MS);
+    for (uint64_t end = storm_now(s) + storm_random(s, 5 * SECOND, 15 * SECOND); storm_now(s) < end;
+         scene_play_for(s, report_every_ns))
+        storm_change_delete_removed(s);
+    scene_keep_entries(s, s->draw.region.behind_max);
     s->muted = (struct storm_muted){ 0 };
     s->quiet = false;
 }

@@ -145,7 +145,16 @@ uint64_t scene_widest_region_on(struct storm *s, const struct storm_machine *m)
     return widest;
 }
 
-uint64_t scene_split_off(struct storm *s, uint64_t region)
+/* Proposes a split at the last of the keys that clients use. Returns false if that is refused. */
+static bool split_at_last_key(struct storm *s, const struct storm_leader *l)
+{
+    char key[4 + 8] = { 0, 0, 0, 1 }; /* namespace 1, then a text of three bytes */
+    storm_key_text(s->first_key + s->key_count - 1, key + 4);
+    return storm_change_split_at(s, l, bytes_from(key, 4 + 3));
+}
+
+static uint64_t split_off(struct storm *s, uint64_t region,
+                          bool (*split)(struct storm *, const struct storm_leader *))
 {
     uint64_t right = 0;
     for (uint64_t end = storm_now(s) + 2 * SECOND; storm_now(s) < end;
@@ -157,11 +166,21 @@ uint64_t scene_split_off(struct storm *s, uint64_t region)
             continue;
         if (!storm_clients_focus_on(s, &l.info))
             return 0;
-        if (storm_change_split(s, &l))
+        if (split(s, &l))
             right = s->last_region;
         storm_machine_wake(l.machine);
     }
     return 0;
+}
+
+uint64_t scene_split_off(struct storm *s, uint64_t region)
+{
+    return split_off(s, region, storm_change_split);
+}
+
+uint64_t scene_split_off_last_key(struct storm *s, uint64_t region)
+{
+    return split_off(s, region, split_at_last_key);
 }
 
 const struct storm_leader *scene_left_neighbour_of(struct storm *s, uint64_t region)

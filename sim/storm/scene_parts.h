@@ -49,6 +49,8 @@ uint64_t scene_widest_region_on(struct storm *s, const struct storm_machine *m);
 /* Splits the region, and waits until the right half has a leader. Returns the id of that half; 0: the split was not
  * done in 2 s. */
 uint64_t scene_split_off(struct storm *s, uint64_t region);
+/* The same, but the right half gets only one key. So the left half mostly has enough keys for another split. */
+uint64_t scene_split_off_last_key(struct storm *s, uint64_t region);
 /* Returns the left neighbour of a region; NULL: there is none, or one of the two has no leader. */
 const struct storm_leader *scene_left_neighbour_of(struct storm *s, uint64_t region);
 /* Takes steps until a merge of the region into its left neighbour has begun. Returns false if it has not after 3 s. */

@@ -238,6 +238,11 @@ struct storm_leader {
     struct region_info info;
 };
 
+/* Lets a scene look at each message that is sent to `store`. The message is lost if `passes` returns false. */
+struct storm_filter {
+    bool (*passes)(struct storm_filter *filter, uint64_t store, const struct region_message *m);
+};
+
 struct storm {
     uint64_t seed;
     FILE *trace;
@@ -264,6 +269,7 @@ struct storm {
     struct storm_muted {
         uint64_t region, store;
     } muted;
+    struct storm_filter *filter; /* belongs to the current scene; NULL: none */
     /* [from][to]: arrival time of the message that was sent last */
     uint64_t arrival[STORM_STORES_MAX + 1][STORM_STORES_MAX + 1];
 
@@ -489,13 +495,19 @@ void storm_scene_undo_snapshot(struct storm *s);
  * a replica on `member`. */
 void storm_scene_leave_fenced_region(struct storm *s, const struct storm_machine *member);
 
-/* ---- scene_idle.c, scene_member.c ----
+/* ---- scene_idle.c, scene_member.c, scene_snapshot.c ----
  *
  * These scenes are played on settled regions. Call storm_fault_end_all() after each. */
 
-/* Gives the region a learner, lets it hibernate, and then promotes or removes the learner while a member gets no
- * messages. */
-void storm_scene_change_idle_region(struct storm *s, const struct storm_leader *l);
+/* Gives the region a learner, lets it hibernate, and then removes the learner, which gets no messages meanwhile. */
+void storm_scene_remove_idle_learner(struct storm *s, const struct storm_leader *l);
+/* Gives the region a learner, lets it hibernate, and then promotes the learner during a transfer that mostly fails. */
+void storm_scene_swap_idle_voter(struct storm *s, const struct storm_leader *l);
+/* Lets a member acknowledge entries of the next leader while it stores the last part of a snapshot. */
+void storm_scene_overtake_snapshot(struct storm *s, const struct storm_leader *l);
+/* Splits a region. One member misses the commit index, and another one skips the split with a snapshot of one half.
+ * Then the leader is lost. Fails the run unless these two members serve both halves. */
+void storm_scene_miss_split(struct storm *s, const struct storm_leader *l);
 /* Merges three neighbours while the engine of a member hangs. Often the merged region is then split again, or leaves
  * the member, which often crashes in the end. */
 void storm_scene_hang_during_merges(struct storm *s, const struct storm_leader *l);
@@ -559,7 +571,8 @@ void storm_lose_end(struct storm *s);
 
 /* Makes one or two stores unfit to lead, and begins some changes of regions. All other faults must have ended. */
 void storm_unfit_begin(struct storm *s);
-/* Runs until fit stores serve the regions. Fails the run if that takes too long. */
+/* Runs until fit stores serve the regions. Fails the run if that takes too long, or if a store whose clock is wrong
+ * accepts a leadership. */
 void storm_unfit_check(struct storm *s);
 /* Lets the stores recover. An engine may continue to hang for some minutes. */
 void storm_unfit_end(struct storm *s);

@@ -4,7 +4,7 @@
  *   storm ── stores become unfit ── regions change ──> fit stores lead and acknowledge writes ── the stores recover
  *
  * docs/troubleshooting.md promises this ("Clocks", "A disk hangs"). is_excused() has the exceptions. */
-#include "storm_int.h"
+#include "scene_parts.h"
 
 #include <stdlib.h>
 
@@ -46,25 +46,46 @@ static void change_regions_for(struct storm *s, uint64_t ns)
     }
 }
 
+/* Sets `ret` to the stores of the last two peers of a region with at least three voters, and lets one of them lead it.
+ * Of equal voters a leader prefers the last one, so these two would pass the leadership back and forth. Leaves `ret`
+ * unchanged if there is no such region. */
+static void choose_rivals(struct storm *s, struct storm_machine *ret[2])
+{
+    storm_leaders_find(s);
+    for (unsigned i = 0; i < s->leader_count; i++) {
+        const struct region_info *info = &s->leaders[i].info;
+        if (info->peer_count < 3 || scene_count_voters(info) != info->peer_count)
+            continue;
+        ret[0] = &s->machines[info->peers[info->peer_count - 1].store - 1];
+        ret[1] = &s->machines[info->peers[info->peer_count - 2].store - 1];
+        scene_transfer_to(s, ret[0], info->id);
+        return;
+    }
+}
+
 void storm_unfit_begin(struct storm *s)
 {
     unsigned count = s->draw.stores == 5 && storm_chance(s, 80 * PERCENT) ? 2 : 1;
     uint64_t first = storm_random(s, 0, s->draw.stores - 1);
+    struct storm_machine *unfit[2] = { &s->machines[first],
+                                       &s->machines[(first + 1) % s->draw.stores] };
     bool hangs = storm_chance(s, 40 * PERCENT);
     s->calm = false;
     s->draw.scene_every_ns = 0; /* scenes have faults of their own */
     /* A store that has just started cannot notice a jump of its clock. It must first compare it with other clocks. */
     if (!hangs)
         change_regions_for(s, 5 * SECOND);
+    if (count == 2 && storm_chance(s, 70 * PERCENT))
+        choose_rivals(s, unfit);
     for (unsigned i = 0; i < count; i++) {
-        struct storm_machine *m = &s->machines[(first + i) % s->draw.stores];
+        struct storm_machine *m = unfit[i];
         if (storm_machine_is_up(m))
             (hangs ? hang_engine : set_clock_ahead)(m);
         s->result->counts.unfit_stores++;
     }
     change_regions_for(s, storm_random_scaled(s, 10 * MS, 3 * SECOND));
     if (storm_chance(s, 70 * PERCENT))
-        storm_scene_leave_fenced_region(s, &s->machines[first]);
+        storm_scene_leave_fenced_region(s, unfit[0]);
     s->calm = true;
     storm_machines_update(s);
 }
@@ -238,6 +259,58 @@ static const char *probe_regions(struct storm *s, uint64_t *ret_region)
     return last_why;
 }
 
+/* Notices when a peer campaigns because the leader of a term has told it to. */
+struct takeover {
+    struct storm_filter filter;
+    raft_id peer;
+    raft_term term;
+    bool has_begun;
+};
+
+static bool note_takeover(struct storm_filter *filter, uint64_t store,
+                          const struct region_message *m)
+{
+    struct takeover *t = container_of(filter, struct takeover, filter);
+    (void)store;
+    if (m->raft.type == RAFT_MSG_VOTE && m->raft.forced && m->raft.from == t->peer &&
+        m->raft.term == t->term + 1)
+        t->has_begun = true;
+    return true;
+}
+
+static bool knows_its_clock_is_wrong(const struct storm_machine *m)
+{
+    return storm_machine_is_up(m) && region_stats(m->regions)->clock_suspect;
+}
+
+/* Transfers a region to the store if that knows that its clock is wrong. Fails the run if it accepts. The probes rarely
+ * notice that, because the store passes the leadership on, and some time a fit store gets it. */
+static void check_declines(struct storm *s, struct storm_machine *m)
+{
+    struct takeover t = { .filter = { note_takeover } };
+    struct region_info info;
+    storm_leaders_find(s);
+    for (unsigned i = 0; i < s->leader_count && t.peer == RAFT_NONE; i++) {
+        const struct storm_leader *l = &s->leaders[i];
+        if (l->machine == m || !knows_its_clock_is_wrong(m) ||
+            !scene_find_replica(m, l->info.id, &info) || info.term != l->info.term ||
+            region_transfer(l->machine->regions, l->info.id, m->id, NULL) != ERR_OK)
+            continue;
+        storm_machine_wake(l->machine);
+        t.peer = info.peer_id;
+        t.term = info.term;
+    }
+    if (t.peer == RAFT_NONE)
+        return;
+    s->filter = &t.filter;
+    for (uint64_t end = storm_now(s) + scene_election_ns(s);
+         storm_now(s) < end && knows_its_clock_is_wrong(m); storm_run_for(s, MS))
+        if (t.has_begun)
+            storm_fail(s, "store %u takes over region %llu, although its clock is wrong",
+                       (unsigned)m->id, (unsigned long long)info.id);
+    s->filter = NULL;
+}
+
 void storm_unfit_check(struct storm *s)
 {
     uint64_t began = storm_now(s), region = 0;
@@ -252,4 +325,7 @@ void storm_unfit_check(struct storm *s)
     }
     storm_trace(s, "check", "fit stores serve the regions, after %.1f s",
                 (double)(storm_now(s) - began) / 1e9);
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (s->machines[i].unfit == STORM_CLOCK_AHEAD)
+            check_declines(s, &s->machines[i]);
 }

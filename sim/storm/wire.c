@@ -104,8 +104,14 @@ static void delay_snapshot(struct storm_machine *m, uint64_t other)
         storm_wire_cut(s, other, m->id, storm_random(s, SECOND, 6 * SECOND));
 }
 
-/* Removes the messages of one region from a valid batch. */
-static void drop_messages(struct buf *body, uint64_t region)
+static bool passes(struct storm *s, uint64_t store, const struct region_message *m)
+{
+    return (store != s->muted.store || m->region_id != s->muted.region) &&
+           (s->filter == NULL || s->filter->passes(s->filter, store, m));
+}
+
+/* Removes the messages that a scene withholds from a valid batch to `store`. */
+static void drop_messages(struct storm *s, uint64_t store, struct buf *body)
 {
     struct region_batch_reader reader = { 0 };
     struct region_message m;
@@ -114,7 +120,7 @@ static void drop_messages(struct buf *body, uint64_t region)
     if (rc == ERR_OK)
         rc = region_batch_begin(&rest, reader.from_store, reader.to_store, reader.hlc);
     while (rc == ERR_OK && (rc = region_batch_next(&reader, &m, NULL)) == ERR_OK)
-        if (m.region_id != region)
+        if (passes(s, store, &m))
             rc = region_batch_add(&rest, &m);
     if (rc != ERR_NOT_FOUND || region_batch_end(&rest, &reader.status) != ERR_OK)
         abort();
@@ -143,8 +149,8 @@ void storm_wire_send(void *machine, uint64_t store, struct buf *body)
         buf_free(body);
         return;
     }
-    if (store == s->muted.store)
-        drop_messages(body, s->muted.region);
+    if (store == s->muted.store || s->filter != NULL)
+        drop_messages(s, store, body);
     send(s, m->id, store, body);
 }
 
