@@ -187,6 +187,16 @@ static const struct storm_leader *leader_of(const struct storm *s, uint64_t regi
     return newest;
 }
 
+/* Returns true if the leader may believe that the peer needs a snapshot. The peer's log may end in another term, or its
+ * acknowledgement of a snapshot may have been lost. */
+static bool may_wait_for_snapshot(const struct storm_leader *l, raft_id peer)
+{
+    for (size_t i = 0; i < l->info.peer_count; i++)
+        if (l->info.peers[i].id == peer)
+            return l->info.peers[i].match + 1 < l->info.first;
+    return false;
+}
+
 /* Returns true if the peer can do no more than one that is down, because of a hanging engine. Such an engine makes no
  * snapshot and installs none. It applies no split, so its store lacks the right half. It applies no change of peers, so
  * its replica cannot campaign, and does not know the new voters. */
@@ -200,7 +210,8 @@ static bool is_stuck(struct storm *s, const struct region_info *newest,
                           info.peer_id != p->id || (l != NULL && info.last + 1 < l->info.first);
     if (m->unfit == STORM_ENGINE_HANGS)
         return needs_snapshot || info.conf_ver < newest->conf_ver;
-    return needs_snapshot && l != NULL && l->machine->unfit == STORM_ENGINE_HANGS;
+    return l != NULL && l->machine->unfit == STORM_ENGINE_HANGS &&
+           (needs_snapshot || may_wait_for_snapshot(l, p->id));
 }
 
 /* Returns true if the region need not be served: no fit voter can lead it, or it has no majority. An unfit store counts
