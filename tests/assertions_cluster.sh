@@ -104,7 +104,8 @@ are_apart() {
     return 1
 }
 until_does are_apart
-are_apart # again: until_does has run it in a subshell, where the variables were lost
+# again: until_does has run it in a subshell, where the variables were lost
+are_apart || failed "regions $left and $right are not apart: $("$f" region list; grep -h "an operator of" "$tmp"/*.log | sort | tail)"
 kill -STOP "${cluster_pids[hanging]}"
 run 4 "$f" -n alone assert query --predicate is --timeout 3000 -o raw -e "127.0.0.1:${cluster_ports[serving]}"
 errs '1 of 2 shards did not answer'
