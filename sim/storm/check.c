@@ -43,33 +43,26 @@ void storm_check_ranges(struct storm *s)
 }
 
 /* A store measures the entries in its memory once a second. If they were above `cache_bytes` the last time, it first
- * frees those that its followers have on disk, except for `keep_bytes` of each region. Two turns may have added entries
- * that are not on disk: each up to `cache_bytes`, and one more append for each region. A store that has hung gets many
- * batches in one turn, and may take entries from all of them. Leaders free nothing. */
+ * frees those that its followers have on disk, except for `keep_bytes` of each region. Entries that are not on disk
+ * usually have at most twice `cache_bytes` and two appends for each region. But a burst of messages may exceed that
+ * for a moment, and leaders free nothing. So the run fails only if a follower has too many several times in a row. */
 static void check_memory(struct storm_machine *m)
 {
+    enum { EXCESSES_MAX = 3 };
     struct storm *s = m->storm;
     const struct region_config *c = &s->draw.region;
     const struct region_stats *stats = region_stats(m->regions);
-    /* a region may have left since the store has measured */
-    uint64_t regions = stats->regions > m->memory.regions ? stats->regions : m->memory.regions;
-    uint64_t bytes_max = 2 * (c->cache_bytes + regions * s->promises.largest_append) +
-                         regions * c->limits.keep_bytes + m->arrivals.most_extra_bytes;
-    if (stats->leaders > 0)
-        m->memory.led_ns = storm_now(s);
-    /* a former leader may still have writes of its own that wait for a stalled log */
-    bool has_led = m->memory.led_ns != 0 &&
-                   storm_now(s) - m->memory.led_ns < 2 * s->draw.fault_max_ns + SECOND;
-    /* the store has measured exactly once since the last call, and had to free entries then */
-    bool has_freed = stats->cache_bytes != m->memory.bytes && m->memory.bytes > c->cache_bytes &&
-                     storm_now(s) - m->memory.at_ns < SECOND / 10;
-    if (has_freed && !has_led && stats->cache_bytes > bytes_max)
+    uint64_t bytes_max = 2 * (c->cache_bytes + stats->regions * s->promises.largest_append) +
+                         stats->regions * c->limits.keep_bytes;
+    if (stats->leaders > 0 || stats->cache_bytes <= bytes_max)
+        m->memory.excesses = 0;
+    else if (stats->cache_bytes != m->memory.bytes) /* a new measurement */
+        m->memory.excesses++;
+    m->memory.bytes = stats->cache_bytes;
+    if (m->memory.excesses > EXCESSES_MAX)
         storm_fail(s, "store %u keeps %llu bytes of entries in memory, but its limits allow %llu",
                    (unsigned)m->id, (unsigned long long)stats->cache_bytes,
                    (unsigned long long)bytes_max);
-    m->memory.at_ns = storm_now(s);
-    m->memory.bytes = stats->cache_bytes;
-    m->memory.regions = stats->regions;
 }
 
 void storm_check_memory(struct storm *s)

@@ -142,13 +142,9 @@ struct storm_machine {
     enum storm_fitness unfit;
     /* what storm_check_memory() has seen last */
     struct {
-        uint64_t at_ns, bytes, regions;
-        uint64_t led_ns; /* the last time at which the store has led a region; 0: never */
+        uint64_t bytes;
+        unsigned excesses; /* measurements in a row that were above the limits */
     } memory;
-    /* Batches that came at the same time as an earlier one: their bytes at `at_ns`, and the most at any time. */
-    struct {
-        uint64_t at_ns, extra_bytes, most_extra_bytes;
-    } arrivals;
     /* the regions that its store must have after the next start (restart.c) */
     struct {
         uint64_t ids[STORM_REGIONS_MAX];

@@ -27,15 +27,6 @@ static void message_free(struct message *m)
     free(m);
 }
 
-static void count_arrival(struct storm_machine *m, uint64_t bytes)
-{
-    uint64_t now = storm_now(m->storm);
-    m->arrivals.extra_bytes = now == m->arrivals.at_ns ? m->arrivals.extra_bytes + bytes : 0;
-    m->arrivals.at_ns = now;
-    if (m->arrivals.extra_bytes > m->arrivals.most_extra_bytes)
-        m->arrivals.most_extra_bytes = m->arrivals.extra_bytes;
-}
-
 /* A batch of messages, or the report of a broken connection, has arrived at a store. */
 static void arrive(struct env_timer *timer)
 {
@@ -47,7 +38,6 @@ static void arrive(struct env_timer *timer)
         region_store_unreachable(receiver->regions, m->from);
     } else if (storm_now(s) >= s->cut_until[m->from][m->to]) {
         storm_clock_end_time_alone(receiver);
-        count_arrival(receiver, m->body.len);
         if (region_store_receive(receiver->regions, m->from, buf_bytes(&m->body), &e) != ERR_OK)
             storm_fail(s, "store %u refuses a batch of store %u: %s", (unsigned)m->to,
                        (unsigned)m->from, e.msg);
