@@ -55,7 +55,8 @@ bool region_log_is_applied(struct region_store *rs, uint64_t region);
 MUST_USE err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size_t count,
                                 struct err *e);
 /* Deletes this store's replica of a region that has ended, because newer regions have all its keys. Has no effect while
- * region_removed() would have none: repeat the call until region_info() no longer finds the region. */
+ * the replica has committed entries to apply, or the left neighbour may still need it for a merge: repeat the call
+ * until region_info() no longer finds the region. */
 void region_drop_old(struct region_store *rs, uint64_t region);
 /* Returns the greatest id of all regions and peers that this store has or remembers, the removed ones too. A store
  * would delete a new region that had the id of a removed one, so new ids must be greater. */

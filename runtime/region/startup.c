@@ -165,7 +165,7 @@ static bool commit_proven_entries(struct region_store *rs)
 
 /* A leader of the first release proposed the writes that had waited for a fence directly after it, and acknowledged
  * them. It proposed the merge later. So a store that has the merge nearly always has these writes too, although perhaps
- * not their commit index. Nothing tells a store that it lacks one. */
+ * not their commit index. A store cannot find out that it lacks such a write. */
 
 struct late_writes {
     const struct region_merge *merge;

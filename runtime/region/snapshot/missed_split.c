@@ -1,6 +1,6 @@
-/* A replica may have acknowledged a split without learning that it is committed. Usually its leader says so later. But
- * another member may have skipped the split with a snapshot of one half. If the store that knew is lost then, this
- * replica has the only rows of the other half, and no entry tells it to split.
+/* A replica may have acknowledged a split without learning that it is committed. Usually its leader reports that later.
+ * But another member may have skipped the split with a snapshot of one half. If the store that knew is lost then,
+ * this replica has the only rows of the other half, and its log does not show that it must split.
  *
  *   The replica follows   Its leader offers a snapshot of the left half, which would delete the rows of the right half.
  *                         The offer names committed entries. The replica applies its log up to them first (overlap.c).
