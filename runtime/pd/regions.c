@@ -328,16 +328,40 @@ static bool was_merged(const struct pd_regions *t, const struct pd_region_view *
     return r != NULL && r->view.id != reported->id && r->view.version > reported->version;
 }
 
+/* Returns true if the region's leader has reported that a majority of the voters have rows. */
+static bool has_rows_on_majority(const struct pd_region_view *r)
+{
+    size_t voters = 0, with_rows = 0;
+    for (const struct pd_peer_view *p = r->peers; p < r->peers + r->peer_count; p++) {
+        voters += !p->learner;
+        with_rows += !p->learner && (p->leader || (p->alive && p->behind != PD_BEHIND_ALL));
+    }
+    return 2 * with_rows > voters;
+}
+
+/* Returns true if a replica that has left its region may still be needed. It may have missed a split, and then have the
+ * rows without which the right half gets no majority (region/snapshot/missed_split.c). */
+static bool may_be_needed(const struct pd_regions *t, const struct pd_region_view *reported)
+{
+    const struct pd_region *r = pd_regions_find_by_key(t, reported->start_key);
+    while (r != NULL && !r->view.end_unbounded && !ends_before(reported, r->view.end_key)) {
+        r = pd_regions_find_by_key(t, r->view.end_key);
+        if (r != NULL && !has_rows_on_majority(&r->view))
+            return true;
+    }
+    return r == NULL;
+}
+
 /* Handles the report of a replica that does not lead the region. If it was known as the leader, the region now has no
  * known leader. The report's epoch, range and peers are used if they are newer. */
 static enum pd_report_effect handle_follower_report(struct pd_regions *t, struct pd_region *r,
                                                     const struct pd_report *report, uint64_t now)
 {
     if (r == NULL && was_merged(t, &report->region))
-        return PD_REPORT_OF_MERGED_REGION;
+        return may_be_needed(t, &report->region) ? PD_REPORT_STALE : PD_REPORT_OF_MERGED_REGION;
     if (r != NULL && report->region.conf_ver < r->view.conf_ver &&
         !has_peer(&r->view, report->peer))
-        return PD_REPORT_FROM_REMOVED_PEER;
+        return may_be_needed(t, &report->region) ? PD_REPORT_STALE : PD_REPORT_FROM_REMOVED_PEER;
     if (r != NULL && is_older(&report->region, &r->view))
         return PD_REPORT_STALE;
     bool was_leader = r != NULL && is_led_by(&r->view, report->peer);

@@ -12,6 +12,7 @@
 
 #include "base/map.h"
 #include "region/meta.h"
+#include "split_history.h"
 
 struct region;
 struct region_store;
@@ -24,12 +25,6 @@ enum region_admin_kind {
     REGION_ADMIN_MERGE
 };
 
-/* The log entry of a split. Index 0: there is none, or it is not known. */
-struct region_split_position {
-    raft_index index;
-    raft_term term;
-};
-
 /* The administrative entry of the current engine batch. */
 struct region_admin {
     /* REGION_ADMIN_NONE: the batch has no administrative entry, or a refused one */
@@ -40,7 +35,7 @@ struct region_admin {
     struct region *merged;              /* REGION_ADMIN_MERGE: the right region, which ends */
     struct raft_cc peers;               /* REGION_ADMIN_PEERS: the change */
     uint64_t hlc;                       /* stamp of the entry; 0 for REGION_ADMIN_PEERS */
-    struct region_split_position split; /* REGION_ADMIN_SPLIT: the entry */
+    struct region_split_history splits; /* REGION_ADMIN_SPLIT: of `region`, after the change */
 };
 
 /* Returns true if the entry is an administrative one. */

@@ -39,6 +39,13 @@ static inline uint64_t region_recoveries(uint64_t conf_ver)
     return conf_ver >> 32;
 }
 
+/* Returns true if log entries have led from the version `than` to `version`. A recovery makes new versions without any
+ * entry, so a version from after another recovery says nothing. */
+static inline bool region_version_is_later(uint64_t version, uint64_t than)
+{
+    return version > than && region_recoveries(version) == region_recoveries(than);
+}
+
 /* Commits the replica's log, whose last entry must have the index `last`. If an entry removes this replica from the
  * region, commits only the entries before it, because the replica would delete itself. Returns before the entries are
  * applied: repeat the call until region_log_is_applied(). ERR_REGION_NOT_FOUND; ERR_FAILED_PRECONDITION: the log has

@@ -222,6 +222,16 @@ err_t apply_snapshot(struct apply *apply, uint64_t region, const struct layout_a
     return ERR_OK;
 }
 
+void apply_split_history(struct apply *apply, uint64_t region, struct bytes history)
+{
+    uint8_t key[9];
+    layout_raft_state_key(region, LAYOUT_SPLIT_HISTORY, key);
+    if (history.len > 0)
+        apply->ops->put(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), history);
+    else
+        apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
+}
+
 err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct err *e)
 {
     uint8_t key[9];
@@ -234,6 +244,7 @@ err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct
         return ERR_OK;
     }
     apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
+    apply_split_history(apply, region, /* delete */ (struct bytes){ 0 });
     *state = (struct layout_apply_state){ 0 }; /* index 0 makes put_state() delete it */
     return ERR_OK;
 }

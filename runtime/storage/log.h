@@ -38,7 +38,7 @@ MUST_USE err_t storage_records_append(struct storage_records *records, uint64_t 
                                       struct raft_hs hs, const struct raft_ent *ents, uint32_t n);
 /* Records that the installation of a snapshot at `index` begins. From now on the region's log begins after `index`.
  * With `keeps_log`, the entries after `index` stay (see storage_log_after()); otherwise the log becomes empty. Only the
- * region layer knows the format of `conf` (the region's peers) and `files` (the snapshot's id, stamp and size). Both
+ * region layer knows the format of `conf` (the region's peers) and `files` (the rest of the snapshot's offer). Both
  * are borrowed until storage_records_reset(). After a restart, storage_each_region() returns them, unless
  * storage_records_compact() has ended the installation. */
 MUST_USE err_t storage_records_snapshot(struct storage_records *records, uint64_t region,
@@ -107,6 +107,7 @@ struct storage_region_state {
     uint64_t applied_hlc;
     /* as it was passed to storage_apply_meta() or storage_init(); empty: none */
     struct bytes meta;
+    struct bytes split_history; /* as it was passed to storage_apply_split_history(); empty: none */
     /* a snapshot whose installation has begun and has not ended; `base` is at least its index. NULL: none */
     const struct storage_pending_snapshot *snap;
     /* The last peer that was removed from this store; NULL: none. The store may have other data of the region too. That

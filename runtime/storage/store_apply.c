@@ -35,7 +35,8 @@ struct command_with_result {
 /* New metadata of a region. */
 struct meta {
     uint64_t region;
-    size_t offset, len; /* position of the metadata in `meta_bytes` */
+    enum layout_state kind; /* LAYOUT_META or LAYOUT_SPLIT_HISTORY */
+    size_t offset, len;     /* position of the metadata in `meta_bytes` */
 };
 
 /* The apply state with which a region begins after a snapshot or a split. */
@@ -157,18 +158,32 @@ void storage_apply_merge(struct storage_apply *apply, uint64_t right)
     apply->items[apply->count - 1].merges = true;
 }
 
-err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, struct bytes meta)
+static err_t add_meta(struct storage_apply *apply, uint64_t region, enum layout_state kind,
+                      struct bytes meta)
 {
     assert(!apply->ran);
     if (!grow((void **)&apply->metas, &apply->meta_cap, apply->meta_count, 1,
               sizeof apply->metas[0]))
         return ERR_NOMEM;
     struct meta *to = &apply->metas[apply->meta_count];
-    *to = (struct meta){ .region = region, .offset = apply->meta_bytes.len, .len = meta.len };
+    *to = (struct meta){
+        .region = region, .kind = kind, .offset = apply->meta_bytes.len, .len = meta.len
+    };
     err_t rc = buf_append(&apply->meta_bytes, meta);
     if (rc == ERR_OK)
         apply->meta_count++;
     return rc;
+}
+
+err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, struct bytes meta)
+{
+    return add_meta(apply, region, LAYOUT_META, meta);
+}
+
+err_t storage_apply_split_history(struct storage_apply *apply, uint64_t region,
+                                  struct bytes history)
+{
+    return add_meta(apply, region, LAYOUT_SPLIT_HISTORY, history);
 }
 
 err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region, raft_index index,
@@ -358,8 +373,11 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
     }
     for (uint32_t i = 0; i < apply->meta_count && rc == ERR_OK; i++) {
         const struct meta *meta = &apply->metas[i];
-        rc = apply_meta(store->apply, meta->region,
-                        bytes_from(apply->meta_bytes.data + meta->offset, meta->len), e);
+        struct bytes bytes = bytes_from(apply->meta_bytes.data + meta->offset, meta->len);
+        if (meta->kind == LAYOUT_META)
+            rc = apply_meta(store->apply, meta->region, bytes, e);
+        else
+            apply_split_history(store->apply, meta->region, bytes);
     }
     return rc == ERR_OK ? apply_commit(store->apply, e) : rc;
 }

@@ -6,7 +6,7 @@
  *   the system namespace with its history                                       system
  *   deduplication records of exactly-once writes                                sessions
  *   each region's apply state (index, term, stamp) and its metadata             raft_state, kinds 2 and 3
- *   left out, because they differ between replicas:                             raft_log, raft_state kind 1, tick
+ *   left out, because they differ between replicas:                             raft_log; raft_state kinds 1, 4; tick
  *
  * rows.c has the digest of a single range. */
 #include "store_int.h"
@@ -20,14 +20,15 @@ void store_digest_row(struct digest_state *digest, enum engine_family family, st
     digest_add(digest, value);
 }
 
-/* True if the digest leaves the row out: the hard state, which belongs to this replica alone, or a row of `raft_state`
- * with a malformed key. */
+/* True if the digest leaves the row out: a row of `raft_state` that belongs to this replica alone, or has a malformed
+ * key. */
 static bool is_left_out(enum engine_family family, struct bytes key)
 {
     uint64_t region;
     enum layout_state kind;
     return family == ENGINE_RAFT_STATE &&
-           (layout_take_raft_state_key(key, &region, &kind) != ERR_OK || kind == LAYOUT_HARD_STATE);
+           (layout_take_raft_state_key(key, &region, &kind) != ERR_OK ||
+            kind == LAYOUT_HARD_STATE || kind == LAYOUT_SPLIT_HISTORY);
 }
 
 static err_t add_family(struct storage *store, enum engine_family family,

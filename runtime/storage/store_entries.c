@@ -176,10 +176,12 @@ static err_t list_region_ids(struct storage *store, struct buf *ret)
     return rc;
 }
 
-static err_t read_meta(struct storage *store, uint64_t id, struct buf *ret, struct err *e)
+/* Reads a row of family `raft_state`. `ret` is empty if there is none. */
+static err_t read_state(struct storage *store, uint64_t id, enum layout_state kind, struct buf *ret,
+                        struct err *e)
 {
     uint8_t key[9];
-    layout_raft_state_key(id, LAYOUT_META, key);
+    layout_raft_state_key(id, kind, key);
     buf_clear(ret);
     err_t rc = store->ops->get(store->engine, ENGINE_RAFT_STATE, bytes_from(key, sizeof key),
                                ENGINE_READ_DISK, ret, e);
@@ -263,7 +265,7 @@ err_t store_each_region(struct storage *store,
 struct visitor {
     err_t (*each)(void *user, const struct storage_region_state *group, struct err *e);
     void *user;
-    struct buf meta;
+    struct buf meta, split_history;
 };
 
 /* Passes the state of one region to the callback of storage_each_region(). */
@@ -271,11 +273,14 @@ static err_t visit_region(void *user, struct storage *store, uint64_t id, struct
 {
     struct visitor *visitor = user;
     struct store_region_view view;
-    err_t rc = read_meta(store, id, &visitor->meta, e);
+    err_t rc = read_state(store, id, LAYOUT_META, &visitor->meta, e);
+    if (rc == ERR_OK)
+        rc = read_state(store, id, LAYOUT_SPLIT_HISTORY, &visitor->split_history, e);
     if (rc != ERR_OK)
         return rc;
     store_region_state(store, id, &view);
     view.state.meta = buf_bytes(&visitor->meta);
+    view.state.split_history = buf_bytes(&visitor->split_history);
     view.state.tail = (struct storage_unapplied){ .rest = unapplied_of(&store->unapplied, id) };
     return visitor->each(visitor->user, &view.state, e);
 }
@@ -288,6 +293,7 @@ err_t storage_each_region(struct storage *store,
     struct visitor visitor = { .each = each, .user = user };
     err_t rc = store_each_region(store, visit_region, &visitor, e);
     buf_free(&visitor.meta);
+    buf_free(&visitor.split_history);
     unapplied_free(&store->unapplied);
     return rc;
 }

@@ -253,14 +253,19 @@ static const char *probe_regions(struct storm *s, uint64_t *ret_region)
 {
     const char *last_why = NULL;
     uint64_t previous = 0;
+    bool excused = false;
     storm_leaders_find(s);
     for (unsigned number = 0; number <= s->draw.keys; number++) {
         struct region_info info;
         char text[4 + 8];
         bool found = find_newest(s, probe_key(number, text), &info);
-        if (found && (info.id == previous || is_excused(s, &info)))
+        if (found && info.id == previous)
             continue;
         previous = info.id;
+        /* a fence stays while the left neighbour is not served, because only that one can give the merge up */
+        excused = found && (is_excused(s, &info) || (excused && info.fenced));
+        if (excused)
+            continue;
         const char *why = found ? probe_region(s, info.id, number) : "is on no store";
         if (why != NULL) {
             last_why = why;

@@ -318,7 +318,7 @@ static bool read_offer(const struct region_store *rs, uint64_t store,
     o->peer = m->raft.to;
     o->index = m->raft.snap->index;
     o->term = m->raft.snap->term;
-    o->last_split = (struct region_split_position){ m->raft.index, m->raft.log_term };
+    o->splits = region_split_history_decode(m->split_history, o->meta.version);
     o->leader_store = store;
     o->leader = m->raft.from;
     o->leader_term = m->raft.term;
@@ -353,7 +353,7 @@ static bool handle_without_fetch(struct region_store *rs, const struct region_me
         return true; /* an administrative entry is being applied; the leader offers the snapshot again later */
     /* The offer is for a newer peer, so ours was removed from the region. Our rows must be deleted first. */
     if (r->peer < m->raft.to) {
-        region_missed_split_learn(r, m->version, m->raft.index, m->raft.log_term);
+        region_missed_split_removed(r, m);
         if (!region_missed_split_is_possible(r))
             region_remove(r, m->conf_ver);
         return true;

@@ -16,7 +16,6 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
 #include "base/container.h"
 
 enum stage {
@@ -33,8 +32,6 @@ enum stage {
 /* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
  * left in the snapshot's range. */
 enum step { DELETE_REPLACED, DELETE_OLD, WRITE_ROWS, WRITE_META, DONE };
-/* bytes of the field `files` in the record SNAPSHOT: snapshot id, newest stamp, size of the file */
-enum { FILES_BYTES = 24 };
 
 struct region_install {
     struct list node; /* rs->snapshots.installs */
@@ -55,9 +52,8 @@ struct region_install {
     uint64_t offset;                /* position of the next part in the file */
     /* the file is damaged: the rows written so far are deleted again */
     bool damaged;
-    bool of_first_release; /* the first release has written its record SNAPSHOT */
-    bool in_shortage;      /* it waits for disk space or another resource that has run out */
-    uint64_t progress_at;  /* rs->ticks of its last progress */
+    bool in_shortage;     /* it waits for disk space or another resource that has run out */
+    uint64_t progress_at; /* rs->ticks of its last progress */
     struct buf rows;
     struct storage_records *records;
     struct storage_apply *apply;
@@ -218,7 +214,7 @@ static void open_replica(struct region_install *install)
     rs->stats.snapshots_received++;
     struct region *r = region_find(rs, o->meta.id);
     r->merge.snapshot_hlc = o->hlc;
-    r->splits.last = o->last_split;
+    r->splits.history = o->splits;
     send_ack(install, r);
     logger_info(rs->log, "a snapshot of a region was installed", logger_u64("region", o->meta.id),
                 logger_u64("index", o->index));
@@ -315,9 +311,7 @@ static err_t write_meta(struct region_install *install)
         return rc;
     storage_apply_free(install->apply); /* may be left from an attempt that has failed */
     install->apply = storage_apply_new(store);
-    rc = storage_apply_snapshot(install->apply, o->meta.id, o->index, o->term, o->hlc);
-    if (rc == ERR_OK)
-        rc = storage_apply_meta(install->apply, o->meta.id, buf_bytes(&o->encoded_meta));
+    rc = region_offer_apply(o, install->apply);
     return rc == ERR_OK ? storage_apply_run(store, install->apply, &install->error) : rc;
 }
 
@@ -410,15 +404,11 @@ static void start_writing(struct region_install *install)
 static err_t write_records(struct region_install *install)
 {
     const struct region_snapshot_offer *o = &install->offer;
-    uint8_t files[FILES_BYTES];
-    store_u64(files, o->snapshot_id);
-    store_u64(files + 8, o->hlc);
-    store_u64(files + 16, o->file.size);
+    uint8_t files[REGION_OFFER_RECORD_BYTES];
     storage_records_reset(install->records);
-    err_t rc =
-        storage_records_snapshot(install->records, o->meta.id, o->index, o->term,
-                                 /* keeps_log */ install->logged.nruns > 0,
-                                 buf_bytes(&o->encoded_meta), bytes_from(files, sizeof files));
+    err_t rc = storage_records_snapshot(install->records, o->meta.id, o->index, o->term,
+                                        /* keeps_log */ install->logged.nruns > 0,
+                                        buf_bytes(&o->encoded_meta), region_offer_encode(o, files));
     if (rc == ERR_OK)
         rc = storage_records_append(install->records, o->meta.id, install->logged.hs,
                                     /* no entries */ NULL, 0);
@@ -717,31 +707,13 @@ void region_install_keep_all_alive(struct region_store *rs)
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
-/* Decodes the record SNAPSHOT into install->offer, with the name and size of its file. Returns false if the record is
- * malformed. */
-static bool read_snapshot_record(struct region_install *install,
-                                 const struct storage_region_state *group)
-{
-    struct region_snapshot_offer *o = &install->offer;
-    struct bytes files = group->snap->files;
-    o->index = group->snap->index;
-    o->term = group->snap->term;
-    if (!take_u64(&files, &o->snapshot_id) || !take_u64(&files, &o->hlc))
-        return false;
-    region_snapshot_file_init(&o->file, install->rs->env, install->rs->config.path, group->region,
-                              o->snapshot_id);
-    install->of_first_release = !take_u64(&files, &o->file.size); /* its records have no size */
-    return region_meta_decode(group->snap->conf, &o->meta) == ERR_OK &&
-           o->meta.id == group->region && buf_append(&o->encoded_meta, group->snap->conf) == ERR_OK;
-}
-
 err_t region_install_resume(struct region_store *rs, const struct storage_region_state *group,
                             struct err *e)
 {
     struct region_install *install = install_new(rs);
     struct region_snapshot_offer *o = &install->offer;
     struct region_meta old = { 0 };
-    bool decoded = read_snapshot_record(install, group);
+    bool decoded = region_offer_restore(o, rs->env, rs->config.path, group);
     if (!decoded || (group->meta.len > 0 && region_meta_decode(group->meta, &old) != ERR_OK))
         return err_set(e, ERR_DATA_LOSS,
                        "the record of region %llu is malformed: replace this replica",
@@ -829,7 +801,7 @@ bool region_install_waits_for(const struct region_store *rs, const struct region
 {
     list_for_each(node, &rs->snapshots.installs) {
         const struct region_install *install = container_of(node, struct region_install, node);
-        if (install->stage == WAITING && install->of_first_release && supersedes(install, m))
+        if (install->stage == WAITING && install->offer.of_first_release && supersedes(install, m))
             return true;
     }
     return false;

@@ -3,7 +3,7 @@
  * this replica has the only rows of the other half, and its log does not show that it must split.
  *
  *   The replica follows   Its leader offers a snapshot of the left half, which would delete the rows of the right half.
- *                         The offer names committed entries. The replica applies its log up to them first (overlap.c).
+ *                         The offer has the split history. The replica applies these splits first (overlap.c).
  *   It was removed        The same holds for the message that reports its removal from the left half (receive.c).
  *   The replica leads     The member refuses its snapshot, which is from before the split. So the leader has no
  *                         majority, and commits nothing. The refusal proves that the split is committed. */
@@ -11,14 +11,20 @@
 
 #include "region/lost_majority.h"
 
-void region_missed_split_learn(struct region *r, uint64_t version, raft_index index, raft_term term)
+/* Commits the replica's entries up to each of the splits, as far as they have the term of that split. */
+static void commit_splits(struct region *r, const struct region_split_history *h)
 {
-    /* after a recovery, another leader may have used the same term */
-    if (version <= r->meta.version ||
-        region_recoveries(version) != region_recoveries(r->meta.version))
-        return;
-    raft_commit_term_known(r->raft, index, term);
+    for (unsigned i = 0; i < h->count; i++)
+        raft_commit_term_known(r->raft, h->splits[i].index, h->splits[i].term);
     region_schedule(r);
+}
+
+void region_missed_split_removed(struct region *r, const struct region_message *m)
+{
+    if (!region_version_is_later(m->version, r->meta.version))
+        return;
+    struct region_split_history h = region_split_history_decode(m->split_history, m->version);
+    commit_splits(r, &h);
 }
 
 bool region_missed_split_is_possible(const struct region *r)
@@ -30,10 +36,12 @@ bool region_missed_split_is_possible(const struct region *r)
 void region_missed_split_offered(struct region_store *rs, const struct region_snapshot_offer *o)
 {
     struct region *r = region_find(rs, o->meta.id);
-    if (r == NULL || r->peer != o->peer)
+    if (r == NULL || r->peer != o->peer ||
+        !region_version_is_later(o->meta.version, r->meta.version))
         return;
-    region_missed_split_learn(r, o->meta.version, o->last_split.index, o->last_split.term);
-    region_missed_split_learn(r, o->meta.version, o->index, o->term);
+    /* The snapshot's last entry often helps if the sender has no split history: the first release keeps none. */
+    raft_commit_term_known(r->raft, o->index, o->term);
+    commit_splits(r, &o->splits);
 }
 
 /* Returns the first administrative entry that the leader has not applied. NULL: there is none, or an entry must be read

@@ -90,13 +90,13 @@ static void trim_left_half(struct scene *s)
     CHECK(info_of(s->behind, 30).id == 0);
 }
 
-/* The sender has forgotten the last split, but its snapshot has the term of the split. */
+/* The sender has no split history, like one that was just upgraded. But its snapshot has the term of the split. */
 TEST(missed_split_is_applied_before_a_snapshot_of_its_term)
 {
     struct scene s = scene_with_left_half(1900, /* withheld */ 30);
     trim_left_half(&s);
     s.leader->isolated = true;
-    restart(s.behind, SIM_CRASH_KILL);
+    region_find(s.behind->regions, 1)->splits.history.count = 0;
     check_without_leader(&s, 1);
 }
 
@@ -104,6 +104,49 @@ TEST(missed_split_is_applied_before_a_snapshot_of_a_later_term)
 {
     struct scene s = scene_with_left_half(1901, /* withheld */ 30);
     hand_over(s.c, 1, s.behind);
+    trim_left_half(&s);
+    check_without_leader(&s, 1);
+}
+
+TEST(missed_split_is_applied_although_the_sender_has_restarted)
+{
+    struct scene s = scene_with_left_half(1907, /* withheld */ 30);
+    hand_over(s.c, 1, s.behind);
+    trim_left_half(&s);
+    s.leader->isolated = true;
+    restart(s.behind, SIM_CRASH_LOSE);
+    check_without_leader(&s, 1);
+}
+
+/* The engine loses the snapshot, so the store installs it again from its log record. */
+TEST(missed_split_is_applied_although_the_sender_has_installed_its_snapshot_twice)
+{
+    struct scene s = scene_with_left_half(1908, /* withheld */ 30);
+    restart(s.behind, SIM_CRASH_LOSE);
+    CHECK_EQ(region_stats(s.behind->regions)->snapshots_received, 1);
+    hand_over(s.c, 1, s.behind);
+    trim_left_half(&s);
+    check_without_leader(&s, 1);
+}
+
+TEST(missed_split_is_applied_although_its_leader_has_restarted)
+{
+    struct scene s = scene_new(1909);
+    write_until_behind(s.c, s.behind, 1, "k1");
+    split_unnoticed(&s, 1);
+    CHECK_OK(storage_flush(s.leader->store, &(struct err){ 0 }), (struct err){ 0 });
+    restart(s.leader, SIM_CRASH_KILL);
+    s.c->withheld = 30;
+    send_snapshot(&s, 1);
+    trim_left_half(&s);
+    check_without_leader(&s, 1);
+}
+
+TEST(missed_split_is_applied_although_another_leader_has_split_again)
+{
+    struct scene s = scene_with_left_half(1910, /* withheld */ 30);
+    hand_over(s.c, 1, s.behind);
+    split_at(s.c, 1, "k5", 20);
     trim_left_half(&s);
     check_without_leader(&s, 1);
 }

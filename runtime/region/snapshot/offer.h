@@ -2,9 +2,9 @@
  * install.c. */
 #pragma once
 
-#include "admin.h"
-#include "region/meta.h"
 #include "file.h"
+#include "region/meta.h"
+#include "split_history.h"
 
 struct region_snapshot_offer {
     struct region_meta meta; /* as of the snapshot */
@@ -12,8 +12,8 @@ struct region_snapshot_offer {
     raft_id peer;            /* peer id of the replica on this store */
     raft_index index;
     raft_term term;
-    uint64_t hlc;                            /* newest stamp of an entry in the snapshot */
-    struct region_split_position last_split; /* a committed split of the region */
+    uint64_t hlc;                       /* newest stamp of an entry in the snapshot */
+    struct region_split_history splits; /* may have splits after `index` */
     uint64_t snapshot_id;
     struct region_snapshot_file file; /* its rows */
 
@@ -21,12 +21,23 @@ struct region_snapshot_offer {
     uint64_t leader_store;
     raft_id leader; /* its peer id */
     raft_term leader_term;
+
+    bool of_first_release; /* restored from a record SNAPSHOT that the first release has written */
 };
 
-static inline void region_snapshot_offer_free(struct region_snapshot_offer *o)
-{
-    region_snapshot_file_free(&o->file);
-    region_meta_free(&o->meta);
-    buf_free(&o->encoded_meta);
-    *o = (struct region_snapshot_offer){ 0 };
-}
+void region_snapshot_offer_free(struct region_snapshot_offer *o);
+
+/* The field `files` of the log record SNAPSHOT, little-endian. The first release wrote only the first two numbers.
+ *
+ *   | snapshot_id u64 | hlc u64 | size of the file u64 | split history | */
+enum { REGION_OFFER_RECORD_BYTES = 24 + REGION_SPLIT_HISTORY_BYTES };
+/* Encodes that field into `out`, and returns it. */
+struct bytes region_offer_encode(const struct region_snapshot_offer *o,
+                                 uint8_t out[REGION_OFFER_RECORD_BYTES]);
+/* Fills an empty offer from the region's record SNAPSHOT. `dir`: the store's directory. Returns false if the record is
+ * malformed. */
+bool region_offer_restore(struct region_snapshot_offer *o, struct env *env, const char *dir,
+                          const struct storage_region_state *group);
+/* Adds the state with which the new replica begins to an engine batch. ERR_NOMEM. */
+MUST_USE err_t region_offer_apply(const struct region_snapshot_offer *o,
+                                  struct storage_apply *apply);

@@ -52,13 +52,6 @@ bool region_install_is_allowed(struct region_store *rs, const struct region_meta
     return allowed;
 }
 
-/* Returns true if `version` is later than that of `m`. A recovery makes new versions without any log entry, so a
- * version from after another recovery says nothing. */
-static bool is_later(uint64_t version, const struct region_meta *m)
-{
-    return version > m->version && region_recoveries(version) == region_recoveries(m->version);
-}
-
 bool region_install_is_outdated(const struct region_store *rs, const struct region_meta *m)
 {
     struct storage_range keys = region_meta_keys(m);
@@ -69,8 +62,8 @@ bool region_install_is_outdated(const struct region_store *rs, const struct regi
         /* An installation also reserves the keys of the replicas that it replaces. Its version says nothing about
          * those: they may belong to a region that was split off long before. */
         if (range->state != REGION_INSTALLING && range->keys.region != m->id &&
-            is_later(range->version, m))
+            region_version_is_later(range->version, m->version))
             return true;
     }
-    return is_later(region_install_suspended_version(rs, m), m);
+    return region_version_is_later(region_install_suspended_version(rs, m), m->version);
 }

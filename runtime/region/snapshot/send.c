@@ -324,7 +324,7 @@ void region_snapshot_acked(struct region *r, raft_id peer, raft_index index)
         return;
     /* If the peer's store has skipped the region's last split, the right half need not wait for it (receive.c). */
     struct region *right = region_right_neighbour(r);
-    if (right != NULL && s->snap.index >= r->splits.last.index)
+    if (right != NULL && s->snap.index >= region_split_history_last(&r->splits.history))
         right->ticks.split_off = 0;
     snapshot_end(s);
 }

@@ -73,10 +73,9 @@ void region_fetch_close(struct region_store *rs);
 
 /* ---- Splits that a replica does not know to be committed ---------------------------------- */
 
-/* Called when a replica of the region with this `version` names a committed entry. If the version is later than that of
- * `r`, commits the entries of `r` that this proves to be committed. */
-void region_missed_split_learn(struct region *r, uint64_t version, raft_index index,
-                               raft_term term);
+/* Called when message `m` shows that the replica was removed. Commits the entries of `r` that the message proves to be
+ * committed. */
+void region_missed_split_removed(struct region *r, const struct region_message *m);
 /* Returns true if the replica has committed entries that it can apply, but has not yet. One of them may be a split, so
  * its rows must stay for now. */
 bool region_missed_split_is_possible(const struct region *r);
