@@ -371,4 +371,64 @@ TEST(a_segment_may_be_recycled_while_it_is_freed)
     model_free(model);
 }
 
+/* Acts as a second thread that frees the oldest segment just before the next rename. */
+static err_t free_oldest_and_rename(struct env *env, const char *from, const char *to,
+                                    struct err *e)
+{
+    env->ops = original_ops;
+    CHECK_EQ(wal_free_oldest(racing_wal, e), ERR_OK);
+    return env_rename(env, from, to, e);
+}
+
+/* Writes a batch that needs a larger segment. */
+static void write_oversized(struct model *model)
+{
+    static const uint8_t value[FIXTURE_SEGMENT];
+    struct err e = { 0 };
+    struct buf batch = { 0 };
+    uint64_t number;
+    wal_batch_reset(&model->batch);
+    wal_batch_local(&model->batch, 1, bytes_from(value, sizeof value));
+    CHECK_OK(wal_write(model->wal, &model->batch, &number, &e), e);
+    CHECK_OK(wal_read(model->wal, wal_segment(model->wal), WAL_BLOCK, &batch, &e), e);
+    model->batches[number].checksum = checksum_of_records(buf_bytes(&batch));
+    model->synced = model->written = number;
+    buf_free(&batch);
+}
+
+/* A crash leaves the spare segment 3 oversized, so the start frees the spare segments 3 and 4. The file 4.free, which
+ * has the configured size, is still waiting for reuse when a new, oversized segment 4 is freed and replaces it. */
+TEST(an_oversized_segment_is_not_recycled_while_it_is_freed)
+{
+    struct model *model = model_new(6, FIXTURE_SEGMENT);
+    struct err e = { 0 };
+    struct wal_segment larger;
+    bool more = true;
+    write_until_segment(model, 2);
+    while (more)
+        CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_OK(wal_segment_make(model->wal, 3, /* from */ 0, 2 * FIXTURE_SEGMENT, &larger, &e), e);
+    env_file_close(larger.file);
+    model_crash(model, SIM_CRASH_KILL);
+    write_until_segment(model, 3);
+    CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    write_oversized(model);
+    CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    write_until_segment(model, 5);
+    CHECK_OK(wal_free_oldest(model->wal, &e), e);
+    CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    CHECK_EQ(wal_oldest(model->wal), 4);
+    CHECK_EQ(model->wal->freed[model->wal->freed_count - 1], 4);
+    struct env *env = sim_world_env(model->world);
+    struct env_ops ops = *env->ops;
+    ops.rename = free_oldest_and_rename;
+    racing_wal = model->wal;
+    original_ops = env->ops;
+    env->ops = &ops;
+    CHECK_OK(wal_preallocate(model->wal, &more, &e), e);
+    write_until_segment(model, 8);
+    model_crash(model, SIM_CRASH_LOSE);
+    model_free(model);
+}
+
 TEST_MAIN()
