@@ -661,8 +661,10 @@ TEST(pd_repeats_a_write_that_was_refused_by_a_busy_region)
     check_write_is_repeated(ERR_UNAVAILABLE);
 }
 
-/* Store 1 reports the first `count` regions of a cluster whose keys are long. Region i + 1 begins at key i. */
-static void report_long_regions(struct fixture *f, unsigned count, uint64_t conf_ver)
+/* Store 1 reports the regions of the first `count` keys of a cluster whose keys are long. Each region has `width` of
+ * these keys. Region i + 1 begins at key i. */
+static void report_long_regions(struct fixture *f, unsigned count, unsigned width,
+                                uint64_t conf_ver, uint64_t version)
 {
     struct pd_heartbeat heartbeat = { .store = f->stores[0].store,
                                       .version = f->version,
@@ -672,10 +674,10 @@ static void report_long_regions(struct fixture *f, unsigned count, uint64_t conf
     struct err e = { 0 };
     uint8_t start[4000] = { 1 }, end[4000] = { 1 };
     pd_heartbeat_put(&request, &heartbeat);
-    for (unsigned i = 0; i < count; i++) {
+    for (unsigned i = 0; i < count; i += width) {
         struct pd_report report = { .region = { .id = i + 1,
                                                 .conf_ver = conf_ver,
-                                                .version = 1,
+                                                .version = version,
                                                 .start_key = bytes_from(start, sizeof start),
                                                 .end_key = bytes_from(end, sizeof end),
                                                 .peers = &peer,
@@ -683,7 +685,7 @@ static void report_long_regions(struct fixture *f, unsigned count, uint64_t conf
                                     .term = 1,
                                     .peer = 1 };
         start[1] = (uint8_t)i;
-        end[1] = (uint8_t)(i + 1);
+        end[1] = (uint8_t)(i + width);
         pd_report_put(&request, PD_HEARTBEAT_REPORT, &report);
     }
     CHECK_OK(pd_handle_heartbeat(f->pd, buf_bytes(&request), &answer, &e), e);
@@ -701,11 +703,31 @@ TEST(pd_saves_many_changed_regions_with_small_log_segments)
     uint64_t id;
     f->write_max = 1 << 20;
     for (unsigned count = 20; count <= 200; count += 20)
-        report_long_regions(f, count, /* conf_ver */ 1);
+        report_long_regions(f, count, /* width */ 1, /* conf_ver */ 1, /* version */ 1);
     CHECK_EQ(count_rows(f, PD_ROW_REGION), 200);
     for (int i = 0; i < 10; i++)
-        report_long_regions(f, 200, /* conf_ver */ 2);
+        report_long_regions(f, 200, /* width */ 1, /* conf_ver */ 2, /* version */ 1);
     CHECK_OK(pd_allocate_store_id(f->pd, STORAGE_VERSION, &id, &e), e);
+    fixture_free(f);
+}
+
+/* After a recovery from an old replica of region 1, very many routes differ from the catalog. They are saved in several
+ * writes. No version in between has routes that overlap: the store would refuse its delta. */
+TEST(pd_saves_many_changed_routes_with_small_log_segments)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    f->write_max = 1 << 20;
+    f->region_count = 0; /* the heartbeats of fixture_run() only fetch the catalog */
+    for (unsigned version = 1; version <= 4; version++) {
+        /* the first catalog; then all regions merge, split, and merge again */
+        unsigned width = version % 2 == 1 ? 1 : 2;
+        report_long_regions(f, 250, width, /* conf_ver */ 1, version);
+        fixture_run(f, 2 * SECOND);
+        CHECK_EQ(count_rows(f, PD_ROW_REGION), 250 / width);
+        struct catalog_reader *reader = f->stores[0].metadata.reader;
+        CHECK_EQ(catalog_table_count(catalog_reader_enter(reader)), 250 / width);
+        catalog_reader_leave(reader);
+    }
     fixture_free(f);
 }
 

@@ -138,8 +138,7 @@ size_t pd_regions_index(const struct pd_regions *t, const struct pd_region *r)
     return at;
 }
 
-/* Records that the region's route must be compared with the catalog. */
-static void note_route_change(struct pd_regions *t, uint64_t id)
+void pd_regions_note_route_change(struct pd_regions *t, uint64_t id)
 {
     t->changed_routes = grow(t->changed_routes, &t->changed_routes_cap, t->changed_routes_count,
                              sizeof *t->changed_routes);
@@ -153,7 +152,7 @@ static void remove_range(struct pd_regions *t, struct pd_region *r)
     memmove(t->items + at, t->items + at + 1, (t->count - at - 1) * sizeof(struct pd_region *));
     t->count--;
     r->has_range = false;
-    note_route_change(t, r->view.id);
+    pd_regions_note_route_change(t, r->view.id);
 }
 
 static bool is_within(const struct pd_region_view *inner, const struct pd_region_view *outer)
@@ -186,7 +185,7 @@ static void displace_others(struct pd_regions *t, const struct pd_region_view *r
     for (size_t i = at; i < at + n; i++) {
         struct pd_region *r = t->items[i];
         r->has_range = false;
-        note_route_change(t, r->view.id);
+        pd_regions_note_route_change(t, r->view.id);
         if (is_within(&r->view, range))
             remove_merged(t, r);
     }
@@ -206,7 +205,7 @@ static void add_range(struct pd_regions *t, struct pd_region *r)
     t->items[at] = r;
     t->count++;
     r->has_range = true;
-    note_route_change(t, r->view.id);
+    pd_regions_note_route_change(t, r->view.id);
 }
 
 struct pd_region *pd_regions_find_by_key(const struct pd_regions *t, struct bytes key)
@@ -402,7 +401,7 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
         /* Normally `fenced` changes only together with the epoch. But a new PD session reads the epoch from the
          * region's row, which lacks `fenced`. So it may learn of a fence only here, and must then update the route. */
         if (r->has_range && r->view.fenced != reported->fenced)
-            note_route_change(t, reported->id);
+            pd_regions_note_route_change(t, reported->id);
         apply_statistics(t, r, report);
         if (!r->has_range)
             add_range(t, r);

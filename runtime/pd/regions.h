@@ -86,6 +86,8 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
  * pd_regions_build_index() finds out which regions cover the key space. */
 void pd_regions_restore(struct pd_regions *t, const struct pd_report *report, uint64_t now);
 void pd_regions_build_index(struct pd_regions *t);
+/* Records that the region's route must be compared with the catalog. */
+void pd_regions_note_route_change(struct pd_regions *t, uint64_t id);
 /* Records that an administrator has moved a replica or the leader. The region's row keeps this for the next PD
  * leader. */
 void pd_regions_note_admin_move(struct pd_regions *t, struct pd_region *r, uint64_t now);

@@ -16,6 +16,8 @@
 /* When the rows of a write have this many bytes, no more regions are added. The next write saves the others. A write
  * is one log entry, which must fit into a segment of the log, and that may have only 1 MiB. */
 enum { REGIONS_BYTES = 512 << 10 };
+/* The same for the routes of the catalog, which are added first. They leave room for regions. */
+enum { ROUTES_BYTES = REGIONS_BYTES / 2 };
 
 void pd_complete_waits(struct list *waits, err_t rc)
 {
@@ -86,11 +88,11 @@ static void add_regions(struct pd *pd, struct pd_rows *rows)
     buf_free(&value);
 }
 
+/* Removes the rows of merged regions, until `rows` has REGIONS_BYTES. */
 static void remove_merged_regions(struct pd *pd, struct pd_rows *rows)
 {
-    for (size_t i = 0; i < pd->regions.merged_count; i++)
-        pd_rows_remove(rows, PD_ROW_REGION, pd->regions.merged[i]);
-    pd->regions.merged_count = 0;
+    while (pd->regions.merged_count > 0 && rows->bytes < REGIONS_BYTES)
+        pd_rows_remove(rows, PD_ROW_REGION, pd->regions.merged[--pd->regions.merged_count]);
 }
 
 /* Adds the rows of new directives, and removes those of directives that have ended. */
@@ -186,6 +188,33 @@ static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct
     return rc;
 }
 
+/* If the plan has more than ROUTES_BYTES, replaces it by a plan of its first changes, and leaves the others to the next
+ * write. Removals come first, then the other routes in the order of their keys. So no routes overlap in between: a
+ * region keeps its start key, so an outdated route can only reach into the ranges to its right. */
+static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *e)
+{
+    const struct catalog_delta *all = &plan->delta;
+    size_t removed = 0, put = 0, bytes = 0;
+    for (; removed < all->removed_count && bytes < ROUTES_BYTES; removed++)
+        bytes += RECORD_ROUTE_KEY_SIZE;
+    for (; put < all->put_count && bytes < ROUTES_BYTES; put++)
+        bytes += RECORD_ROUTE_KEY_SIZE + route_encoded_size(&all->put[put]);
+    if (removed == all->removed_count && put == all->put_count)
+        return ERR_OK;
+    for (size_t i = removed; i < all->removed_count; i++)
+        pd_regions_note_route_change(&pd->regions, all->removed[i]);
+    for (size_t i = put; i < all->put_count; i++)
+        pd_regions_note_route_change(&pd->regions, all->put[i].id);
+    struct catalog_plan part = { 0 };
+    err_t rc = pd->head.version == 0
+                   ? catalog_plan(&pd->catalog, /* expected */ 0, all->put, put, &part, e)
+                   : catalog_plan_part(&pd->catalog, pd->head.version, all->removed, removed,
+                                       all->put, put, &part, e);
+    catalog_plan_free(plan);
+    *plan = part;
+    return rc;
+}
+
 /* Adds the changed rows of the route catalog. The first save of a PD session compares all routes with the stored ones;
  * later saves only compare the routes that have changed since. */
 static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
@@ -199,6 +228,9 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
         return rc;
     pd->catalog_compared = true;
     pd->regions.changed_routes_count = 0;
+    rc = shorten_plan(pd, plan, e);
+    if (rc != ERR_OK)
+        return rc;
     if (plan->delta.put_count + plan->delta.removed_count > 0)
         pd_rows_add_borrowed(rows, plan->batch.mutations, plan->batch.count);
     else
@@ -210,10 +242,11 @@ static err_t add_catalog(struct pd *pd, struct pd_rows *rows, struct err *e)
 
 static bool has_unsaved_changes(const struct pd *pd)
 {
-    bool unsaved = pd->regions.unsaved > 0 || pd->regions.changed_routes_count > 0 ||
-                   !pd->catalog_compared || pd_ids_next_bound(&pd->ids) != 0 ||
-                   pd->version.next != pd->version.saved || pd_tokens_has_unsaved(&pd->tokens) ||
-                   pd->revoked.unsaved || pd->replicas.unsaved;
+    bool unsaved = pd->regions.unsaved > 0 || pd->regions.merged_count > 0 ||
+                   pd->regions.changed_routes_count > 0 || !pd->catalog_compared ||
+                   pd_ids_next_bound(&pd->ids) != 0 || pd->version.next != pd->version.saved ||
+                   pd_tokens_has_unsaved(&pd->tokens) || pd->revoked.unsaved ||
+                   pd->replicas.unsaved;
     for (size_t i = 0; !unsaved && i < pd->stores.count; i++)
         unsaved = !pd->stores.items[i]->saved;
     list_for_each(node, &pd->directives.items)
@@ -310,7 +343,7 @@ static void write_done(struct pd_write *w)
 }
 
 /* Encodes the unsaved changes as one batch in pd->save.bytes. If very many regions have changed, leaves some of them to
- * the next write (REGIONS_BYTES). */
+ * the next write (REGIONS_BYTES, ROUTES_BYTES). */
 static err_t make_batch(struct pd *pd, struct err *e)
 {
     struct pd_rows rows = { 0 };
