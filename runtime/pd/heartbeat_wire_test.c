@@ -43,6 +43,7 @@ static struct pd_report a_report(void)
                                .term = 8,
                                .peer = 4,
                                .changing = true,
+                               .is_new = true,
                                .measured = true };
 }
 
@@ -120,7 +121,7 @@ TEST(wire_heartbeat_is_decoded_as_it_was_encoded)
     CHECK_BYTES(got.region.middle_key, BYTES("bz"));
     CHECK_BYTES(got.region.samples[1], BYTES("c"));
     CHECK(got.region.reads_per_s == 1.5 && got.region.writes_per_s == 2000);
-    CHECK(got.changing && got.measured && got.region.fenced);
+    CHECK(got.changing && got.is_new && got.measured && got.region.fenced);
     CHECK(pd_next_item(&in, PD_HEARTBEAT_OPERATOR_RESULT, &item));
     CHECK_OK(pd_operator_result_read(item, &decoded, &e), e);
     CHECK_EQ(decoded.rc, ERR_EPOCH_NOT_MATCH);

@@ -327,17 +327,6 @@ static bool was_merged(const struct pd_regions *t, const struct pd_region_view *
     return r != NULL && r->view.id != reported->id && r->view.version > reported->version;
 }
 
-/* Returns true if the region's leader has reported that a majority of the voters have rows. */
-static bool has_rows_on_majority(const struct pd_region_view *r)
-{
-    size_t voters = 0, with_rows = 0;
-    for (const struct pd_peer_view *p = r->peers; p < r->peers + r->peer_count; p++) {
-        voters += !p->learner;
-        with_rows += !p->learner && (p->leader || (p->alive && p->behind != PD_BEHIND_ALL));
-    }
-    return 2 * with_rows > voters;
-}
-
 /* Returns true if a replica that has left its region may still be needed. It may have missed a split, and then have the
  * rows without which the right half gets no majority (region/snapshot/missed_split.c). */
 static bool may_be_needed(const struct pd_regions *t, const struct pd_region_view *reported)
@@ -345,7 +334,7 @@ static bool may_be_needed(const struct pd_regions *t, const struct pd_region_vie
     const struct pd_region *r = pd_regions_find_by_key(t, reported->start_key);
     while (r != NULL && !r->view.end_unbounded && !ends_before(reported, r->view.end_key)) {
         r = pd_regions_find_by_key(t, r->view.end_key);
-        if (r != NULL && !has_rows_on_majority(&r->view))
+        if (r != NULL && !r->has_committed)
             return true;
     }
     return r == NULL;
@@ -375,14 +364,10 @@ static enum pd_report_effect handle_follower_report(struct pd_regions *t, struct
     return PD_REPORT_CHANGED;
 }
 
-enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struct pd_report *report,
-                                               uint64_t now)
+static enum pd_report_effect handle_leader_report(struct pd_regions *t, struct pd_region *r,
+                                                  const struct pd_report *report, uint64_t now)
 {
     const struct pd_region_view *reported = &report->region;
-    struct pd_region *r = pd_regions_find(t, reported->id);
-    /* only a report of the leader has a term */
-    if (report->term == 0)
-        return handle_follower_report(t, r, report, now);
     bool newer_epoch = r == NULL || is_older(&r->view, reported);
     /* Terms are compared only within one epoch: a region that was recovered from a single replica
      * (region/lost_majority.h) has a newer epoch, and perhaps an earlier term. */
@@ -412,6 +397,19 @@ enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struc
     r->last_report = now;
     r->view.busy = report->changing;
     return newer_epoch || new_leader ? PD_REPORT_CHANGED : PD_REPORT_STATISTICS;
+}
+
+enum pd_report_effect pd_regions_handle_report(struct pd_regions *t, const struct pd_report *report,
+                                               uint64_t now)
+{
+    struct pd_region *r = pd_regions_find(t, report->region.id);
+    /* only a report of the leader has a term */
+    enum pd_report_effect effect = report->term != 0 ? handle_leader_report(t, r, report, now)
+                                                     : handle_follower_report(t, r, report, now);
+    r = pd_regions_find(t, report->region.id); /* the report may have added it */
+    if (r != NULL && !report->is_new)
+        r->has_committed = true;
+    return effect;
 }
 
 /* ---- Rows --------------------------------------------------------------------------------- */

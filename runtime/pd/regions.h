@@ -34,8 +34,10 @@ struct pd_region {
      * two fields carry the former rate over a leader change. */
     double former_reads;   /* reads per second of former leaders when the leader changed last */
     uint64_t leader_since; /* env_now() when the leader changed last */
-    bool has_range;        /* it is in pd_regions.items */
-    bool saved;            /* its row is up to date, or will be after the write under way */
+    /* A replica has reported in this PD session that the region has committed an entry, so a majority has its rows. */
+    bool has_committed;
+    bool has_range; /* it is in pd_regions.items */
+    bool saved;     /* its row is up to date, or will be after the write under way */
     /* pd_regions.change when its epoch or leader changed last */
     uint64_t change;
     struct list changes_node;

@@ -223,23 +223,19 @@ TEST(regions_d22_the_report_of_a_removed_replica_is_recognized)
 }
 
 /* Peer 1 has missed the split of region 1, and was then removed from the left half. */
-TEST(regions_a_removed_replica_stays_until_the_right_half_has_a_majority)
+TEST(regions_a_removed_replica_stays_until_the_right_half_has_committed_an_entry)
 {
     struct pd_regions t;
-    struct pd_peer_view peers[] = {
-        { .id = 11, .store = 1, .behind = PD_BEHIND_ALL },
-        { .id = 12, .store = 2, .leader = true },
-        { .id = 13, .store = 3, .alive = true, .behind = PD_BEHIND_ALL }
-    };
     struct pd_report removed = report(1, 1, 1, "", NULL, 0), right = report(2, 1, 2, "m", NULL, 2);
     removed.peer = 1;
-    right.region.peers = peers;
+    right.is_new = true;
     pd_regions_init(&t, 1);
     CHECK_EQ(handle_report(&t, report(1, 2, 2, "", "m", 4)), PD_REPORT_CHANGED);
     CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE); /* the right half is unknown */
     CHECK_EQ(handle_report(&t, right), PD_REPORT_CHANGED);
-    CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE); /* only its leader has rows */
-    peers[2].behind = 0;
+    CHECK_EQ(handle_report(&t, removed), PD_REPORT_STALE);
+    /* No other voter of the right half is alive. It may wait for store 1, which refuses its snapshots until then. */
+    right.is_new = false;
     CHECK_EQ(handle_report(&t, right), PD_REPORT_STATISTICS);
     CHECK_EQ(handle_report(&t, removed), PD_REPORT_FROM_REMOVED_PEER);
     pd_regions_free(&t);

@@ -144,6 +144,7 @@ static void put_report_fields(struct buf *out, const struct pd_report *report)
     pb_append_u64(out, 15, r->fenced);
     pb_append_u64(out, 16, r->differing);
     pb_append_u64(out, 17, r->replicas);
+    pb_append_u64(out, 18, report->is_new);
 }
 
 void pd_report_put(struct buf *out, uint32_t number, const struct pd_report *report)
@@ -213,6 +214,9 @@ static void read_number(const struct pb_field *f, struct pd_report *ret)
         break;
     case 17:
         r->replicas = (uint32_t)f->value;
+        break;
+    case 18:
+        ret->is_new = f->value != 0;
         break;
     default:
         break;

@@ -82,7 +82,7 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
      * may no longer exist on any other store, so nobody could send a snapshot of it. */
     left->merge.lost_right = right->merge.lost_right;
     left->merge.waits_for_right = right->merge.waits_for_right;
-    raft_index last = region_recover_last_write(right, &m);
+    raft_index last = region_last_write_before_merge(right, &m);
     if (right->applied >= last)
         return true;
     if (right->has_stopped) /* it applies nothing more */

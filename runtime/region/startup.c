@@ -180,7 +180,7 @@ static void note_if_late_write(const struct raft_ent *ent, void *user)
         late->last = ent->index;
 }
 
-raft_index region_recover_last_write(struct region *right, const struct region_merge *merge)
+raft_index region_last_write_before_merge(struct region *right, const struct region_merge *merge)
 {
     struct late_writes late = { merge, merge->index };
     raft_index after = right->applied > merge->index ? right->applied : merge->index;

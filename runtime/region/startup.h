@@ -33,7 +33,7 @@ void region_recover_to(struct region *r, raft_index index);
 /* Returns the index up to which the right region of a committed merge must apply its log first. That is its fence,
  * unless its log has writes after it that a leader of the first release has proposed. They have the fence's term.
  * UINT64_MAX: the log cannot be read now. */
-raft_index region_recover_last_write(struct region *right, const struct region_merge *merge);
+raft_index region_last_write_before_merge(struct region *right, const struct region_merge *merge);
 /* Gives a job to a lane. Before the store serves, region_recover() runs the job on this thread instead. If the
  * store stops and has closed the lane (NULL), the job never runs: the next start does its work, as after a crash. */
 void region_run_job(struct region_store *rs, struct env_lane *lane, struct env_job *job);
