@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/pb.h"
+#include "pd/report.h"
 
 /* Stale locations are dropped when there are more than 2 * regions + LOCATIONS_SPARE locations. */
 enum { LOCATIONS_SPARE = 100 };
@@ -385,27 +386,37 @@ static void update_locations(struct pd_metadata *m, struct bytes in)
     }
 }
 
-/* Drops the locations of merged regions, which are no longer in the catalog. Does nothing until the locations far
- * outnumber the regions. */
+/* Returns true if the start key of the location's region now belongs to another region with a greater version. That
+ * the catalog lacks the region proves nothing: a location is sent only once, and may arrive before its route. */
+static bool was_merged(const struct pd_metadata *m, const struct location *p)
+{
+    struct pd_report own, other;
+    struct pd_region_location owner;
+    if (pd_report_read_region(bytes_from(p->region, p->len), &own, NULL) != ERR_OK)
+        return true; /* it is of no use */
+    return pd_metadata_locate(m, own.region.start_key, &owner) && owner.id != own.region.id &&
+           pd_report_read_region(owner.region, &other, NULL) == ERR_OK &&
+           other.region.version > own.region.version;
+}
+
+/* Drops the locations of merged regions. Does nothing until the locations far outnumber the regions. */
 static void drop_stale_locations(struct pd_metadata *m)
 {
-    const struct catalog_table *table = catalog_reader_enter(m->reader);
-    size_t region_count = catalog_table_count(table);
-    struct map kept;
-    map_init(&kept, m->locations.seed);
-    if (m->locations.count > 2 * region_count + LOCATIONS_SPARE) {
-        for (size_t i = 0; i < region_count; i++) {
-            uint64_t id = catalog_table_at(table, i)->group_id;
-            struct location *p = map_remove_u64(&m->locations, id);
-            if (p != NULL && map_put_u64(&kept, id, p, NULL) != ERR_OK)
-                free(p); /* harmless: without a location, clients try another store */
-        }
-        map_for_each(entry, &m->locations)
-            free(entry->value);
-        map_free(&m->locations);
-        m->locations = kept;
-    }
+    size_t region_count = catalog_table_count(catalog_reader_enter(m->reader)), count = 0;
     catalog_reader_leave(m->reader);
+    if (m->locations.count <= 2 * region_count + LOCATIONS_SPARE)
+        return;
+    uint64_t *stale = calloc(m->locations.count, sizeof *stale);
+    if (stale == NULL)
+        return; /* tried again after the next response */
+    map_for_each(entry, &m->locations) {
+        const struct location *p = entry->value;
+        if (was_merged(m, p))
+            stale[count++] = region_id(bytes_from(p->region, p->len));
+    }
+    while (count > 0)
+        free(map_remove_u64(&m->locations, stale[--count]));
+    free(stale);
 }
 
 bool pd_metadata_locate(const struct pd_metadata *m, struct bytes key,

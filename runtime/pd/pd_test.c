@@ -662,9 +662,9 @@ TEST(pd_repeats_a_write_that_was_refused_by_a_busy_region)
 }
 
 /* Store 1 reports the regions of the first `count` keys of a cluster whose keys are long. Each region has `width` of
- * these keys. Region i + 1 begins at key i. */
-static void report_long_regions(struct fixture *f, unsigned count, unsigned width,
-                                uint64_t conf_ver, uint64_t version)
+ * these keys. Region i + 1 begins at key i + `shift`. */
+static void send_long_regions(struct fixture *f, unsigned count, unsigned width, unsigned shift,
+                              uint64_t conf_ver, uint64_t version)
 {
     struct pd_heartbeat heartbeat = { .store = f->stores[0].store,
                                       .version = f->version,
@@ -684,14 +684,21 @@ static void report_long_regions(struct fixture *f, unsigned count, unsigned widt
                                                 .peer_count = 1 },
                                     .term = 1,
                                     .peer = 1 };
-        start[1] = (uint8_t)i;
-        end[1] = (uint8_t)(i + width);
+        start[1] = (uint8_t)(i + shift);
+        end[1] = (uint8_t)(i + shift + width);
         pd_report_put(&request, PD_HEARTBEAT_REPORT, &report);
     }
     CHECK_OK(pd_handle_heartbeat(f->pd, buf_bytes(&request), &answer, &e), e);
-    sim_world_run_for(f->world, SECOND);
     buf_free(&request);
     buf_free(&answer);
+}
+
+/* Like send_long_regions(), and gives the PD leader a second to save them. */
+static void report_long_regions(struct fixture *f, unsigned count, unsigned width,
+                                uint64_t conf_ver, uint64_t version)
+{
+    send_long_regions(f, count, width, /* shift */ 0, conf_ver, version);
+    sim_world_run_for(f->world, SECOND);
 }
 
 /* A recovery changes the epochs of all regions at once. Their rows must be saved in writes that fit into the smallest
@@ -728,6 +735,47 @@ TEST(pd_saves_many_changed_routes_with_small_log_segments)
         CHECK_EQ(catalog_table_count(catalog_reader_enter(reader)), 250 / width);
         catalog_reader_leave(reader);
     }
+    fixture_free(f);
+}
+
+/* Returns how many of the keys of send_long_regions() store 1 can locate. */
+static unsigned count_located(struct fixture *f, unsigned count)
+{
+    struct pd_region_location location;
+    uint8_t key[4000] = { 1 };
+    unsigned found = 0;
+    for (unsigned i = 0; i < count; i++) {
+        key[1] = (uint8_t)i;
+        found += pd_metadata_locate(&f->stores[0].metadata, bytes_from(key, sizeof key), &location);
+    }
+    return found;
+}
+
+/* A location is sent only once, and may arrive before the route of its region is saved. */
+TEST(pd_store_keeps_locations_that_arrive_before_their_routes)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    struct err e = { 0 };
+    f->region_count = 0;
+    send_long_regions(f, 250, /* width */ 1, /* shift */ 0, /* conf_ver */ 1, /* version */ 1);
+    sim_world_run_for(f->world, SECOND * 15 / 100); /* the first of several writes has ended */
+    for (int i = 0; i < 10; i++) /* the responses ask for the next heartbeat at once */
+        CHECK_OK(fixture_heartbeat(f, &f->stores[0], &e), e);
+    fixture_run(f, 30 * SECOND);
+    CHECK_EQ(count_located(f, 250), 250);
+    fixture_free(f);
+}
+
+/* A recovery may give a region a later start key. Its outdated route then reaches into the range to its left. */
+TEST(pd_saves_many_routes_whose_start_keys_have_changed)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    f->region_count = 0;
+    report_long_regions(f, 250, /* width */ 2, /* conf_ver */ 1, /* version */ 1);
+    fixture_run(f, 2 * SECOND);
+    send_long_regions(f, 250, /* width */ 2, /* shift */ 1, /* conf_ver */ 2, /* version */ 2);
+    fixture_run(f, 10 * SECOND); /* checks that the store accepts each delta */
+    CHECK_EQ(count_located(f, 251), 250);
     fixture_free(f);
 }
 

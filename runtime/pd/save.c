@@ -188,9 +188,37 @@ static err_t plan_changed_routes(struct pd *pd, struct catalog_plan *ret, struct
     return rc;
 }
 
+/* Plans to remove the stored routes of regions that have another start key by now, up to ROUTES_BYTES. Only a recovery
+ * changes a start key. ERR_NOT_FOUND: there is no such route. */
+static err_t plan_removal_of_moved_routes(struct pd *pd, struct catalog_plan *ret, struct err *e)
+{
+    struct catalog_snapshot stored;
+    size_t count = 0;
+    err_t rc = catalog_snapshot(&pd->catalog, &stored, e);
+    if (rc != ERR_OK)
+        return rc;
+    uint64_t *ids = calloc(stored.routes.count + 1, sizeof *ids);
+    if (ids == NULL)
+        abort(); /* no memory for a number for each region */
+    for (size_t i = 0; i < stored.routes.count && count * RECORD_ROUTE_KEY_SIZE < ROUTES_BYTES;
+         i++) {
+        const struct route *route = &stored.routes.items[i];
+        const struct pd_region *r = pd_regions_find(&pd->regions, route->id);
+        if (r != NULL && !bytes_equal(r->view.start_key, route->start))
+            ids[count++] = route->id;
+    }
+    rc = count == 0 ? ERR_NOT_FOUND
+                    : catalog_plan_part(&pd->catalog, pd->head.version, ids, count,
+                                        /* routes */ NULL, 0, ret, e);
+    free(ids);
+    catalog_snapshot_free(&stored);
+    return rc;
+}
+
 /* If the plan has more than ROUTES_BYTES, replaces it by a plan of its first changes, and leaves the others to the next
  * write. Removals come first, then the other routes in the order of their keys. So no routes overlap in between: a
- * region keeps its start key, so an outdated route can only reach into the ranges to its right. */
+ * region keeps its start key, so an outdated route can only reach into the ranges to its right. The routes for which a
+ * recovery has made that untrue are removed before all others. */
 static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *e)
 {
     const struct catalog_delta *all = &plan->delta;
@@ -201,15 +229,18 @@ static err_t shorten_plan(struct pd *pd, struct catalog_plan *plan, struct err *
         bytes += RECORD_ROUTE_KEY_SIZE + route_encoded_size(&all->put[put]);
     if (removed == all->removed_count && put == all->put_count)
         return ERR_OK;
-    for (size_t i = removed; i < all->removed_count; i++)
-        pd_regions_note_route_change(&pd->regions, all->removed[i]);
-    for (size_t i = put; i < all->put_count; i++)
-        pd_regions_note_route_change(&pd->regions, all->put[i].id);
     struct catalog_plan part = { 0 };
     err_t rc = pd->head.version == 0
                    ? catalog_plan(&pd->catalog, /* expected */ 0, all->put, put, &part, e)
-                   : catalog_plan_part(&pd->catalog, pd->head.version, all->removed, removed,
-                                       all->put, put, &part, e);
+                   : plan_removal_of_moved_routes(pd, &part, e);
+    if (rc == ERR_NOT_FOUND)
+        rc = catalog_plan_part(&pd->catalog, pd->head.version, all->removed, removed, all->put, put,
+                               &part, e);
+    /* all are compared again by the next write, which finds no difference in those that this one saves */
+    for (size_t i = 0; i < all->removed_count; i++)
+        pd_regions_note_route_change(&pd->regions, all->removed[i]);
+    for (size_t i = 0; i < all->put_count; i++)
+        pd_regions_note_route_change(&pd->regions, all->put[i].id);
     catalog_plan_free(plan);
     *plan = part;
     return rc;
