@@ -17,7 +17,7 @@ struct region_apply_task {
     /* `missing`: number of entries that the task does not have yet; they may have to be read from the log */
     uint32_t count, cap, missing;
     raft_index lo;        /* index of the first entry */
-    struct raft_msg done; /* if `is_last`: passed to raft_step() when the entries are applied */
+    struct raft_msg done; /* the response for all entries of the region_apply_add() call */
     /* True for the last task of a region_apply_add() call, whose entries may be cut into several tasks. */
     bool is_last;
     bool admin;      /* the task is one administrative entry (admin.h) */

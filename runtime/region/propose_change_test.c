@@ -60,6 +60,29 @@ TEST(change_leader_that_lost_a_change_removes_a_fence)
     cluster_free(c);
 }
 
+/* The follower learns at the same moment that a change of peers and a later write are committed. It applies the change,
+ * and then its engine hangs. It may have the longest log, so it must still be able to campaign. */
+TEST(change_that_is_applied_does_not_keep_a_replica_from_campaigning)
+{
+    struct cluster *c = cluster_of(804, /* stores */ 4, /* behind_max */ 1000);
+    struct machine *m = leader(c), *late = follower(c, 1);
+    run_for(c, 2 * SECOND);
+    late->isolated = true;
+    change_one(c, 1, RAFT_CC_LEARNER, 104, /* store */ 4);
+    put_big(c, m, 20 << 10);
+    late->regions->config.apply_inline_bytes = 1 << 10; /* only the write needs the lane */
+    sim_world_stall_lane(late->world, ENV_LANE_APPLY, 8 * SECOND);
+    late->isolated = false;
+    run_for(c, 2 * SECOND);
+    CHECK_EQ(info_of(late, 1).conf_ver, info_of(m, 1).conf_ver);
+    CHECK_OK(region_transfer(m->regions, 1, late->id, &(struct err){ 0 }), (struct err){ 0 });
+    env_timer_start(m->env, &m->kick, 0);
+    run_for(c, 2 * SECOND);
+    CHECK(info_of(late, 1).leads && info_of(late, 1).applied < info_of(late, 1).committed);
+    run_for(c, 10 * SECOND);
+    cluster_free(c);
+}
+
 /* While a leader transfers its leadership, it cannot propose the entry that ends the joint configuration. It must do so
  * after the transfer has failed, even if no client writes then. */
 TEST(change_joint_configuration_ends_after_a_failed_leader_transfer)
