@@ -6,7 +6,8 @@
 
 #include "base/container.h"
 
-#define MS UINT64_C(1000000)
+#define MS                 UINT64_C(1000000)
+#define NEW_REGION_WAIT_NS (600000 * MS) /* see may_need_rows() */
 
 /* ---- One region --------------------------------------------------------------------------- */
 
@@ -327,14 +328,22 @@ static bool was_merged(const struct pd_regions *t, const struct pd_region_view *
     return r != NULL && r->view.id != reported->id && r->view.version > reported->version;
 }
 
-/* Returns true if a replica that has left its region may still be needed. It may have missed a split, and then have the
- * rows without which the right half gets no majority (region/snapshot/missed_split.c). */
+/* Returns true if the region may need rows that an older replica of this `version` has. That replica may have missed
+ * the split that has created the region (region/snapshot/missed_split.c). But it also makes its store refuse the
+ * region's snapshots. So a region that has a leader is waited for only for a limited time. */
+static bool may_need_rows(const struct pd_region *r, uint64_t version)
+{
+    bool is_outdated = r->view.version <= version; /* a newer region has not reported yet */
+    return is_outdated || (!r->has_committed && r->last_report < r->created + NEW_REGION_WAIT_NS);
+}
+
+/* Returns true if a replica that has left its region may still be needed by a region that was split off. */
 static bool may_be_needed(const struct pd_regions *t, const struct pd_region_view *reported)
 {
     const struct pd_region *r = pd_regions_find_by_key(t, reported->start_key);
     while (r != NULL && !r->view.end_unbounded && !ends_before(reported, r->view.end_key)) {
         r = pd_regions_find_by_key(t, r->view.end_key);
-        if (r != NULL && !r->has_committed)
+        if (r != NULL && may_need_rows(r, reported->version))
             return true;
     }
     return r == NULL;

@@ -241,6 +241,27 @@ TEST(regions_a_removed_replica_stays_until_the_right_half_has_committed_an_entry
     pd_regions_free(&t);
 }
 
+/* The right half cannot commit an entry, because the store of the removed replica refuses its snapshots. */
+TEST(regions_a_removed_replica_stays_for_a_limited_time_if_the_right_half_has_a_leader)
+{
+    static const uint64_t later = UINT64_C(601000000000);
+    struct pd_regions t;
+    struct pd_report removed = report(1, 1, 1, "", NULL, 0), right = report(2, 1, 2, "m", NULL, 2);
+    removed.peer = 1;
+    right.is_new = true;
+    pd_regions_init(&t, 1);
+    CHECK_EQ(handle_report(&t, report(1, 2, 2, "", "m", 4)), PD_REPORT_CHANGED);
+    CHECK_EQ(handle_report(&t, right), PD_REPORT_CHANGED);
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, later),
+             PD_REPORT_STALE); /* the leader may be lost */
+    CHECK_EQ(pd_regions_handle_report(&t, &right, later), PD_REPORT_STATISTICS);
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_FROM_REMOVED_PEER);
+    /* this replica had the keys of region 2 later than region 2 itself, so their present region is not known */
+    removed.region.version = 3;
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_STALE);
+    pd_regions_free(&t);
+}
+
 /* Region 2 was merged into region 1, which was split at the same key again. A store that was down still has a replica
  * of region 2. No peer can tell it about the merge: all that it knows have left the region before. So the PD leader
  * must recognize from the replica's report that its region was merged. */
