@@ -458,11 +458,12 @@ static int run(struct process *p, FILE *ready)
     env_timer_start(p->env, &p->idle_timer, IDLE_CHECK_NS);
     world_run(p->world);
     env_timer_stop(p->env, &p->idle_timer);
-    bool again = p->code == NODE_EXIT_CLEAN && node_starts_again(p->node);
-    node_close(p->node);
+    bool starts_again = node_starts_again(p->node);
+    if (node_close(p->node) != ERR_OK)
+        p->code = NODE_EXIT_WRITE_ERROR;
     p->node = NULL;
     logger_info(p->log, "stopped", logger_u64("exit_code", p->code));
-    return again ? START_AGAIN : (int)p->code;
+    return starts_again && p->code == NODE_EXIT_CLEAN ? START_AGAIN : (int)p->code;
 }
 
 /* Opens the env, the log and TLS, calls `body`, and closes them. Returns the exit code. */

@@ -702,7 +702,7 @@ err_t node_open(const struct node_options *options, struct node **ret, enum node
 
 /* Closes all parts. First the running requests end: those of regions, then those of scripts, then those of connections.
  * Only then the parts that they use are freed. `clean`: marks the store as cleanly closed. */
-static void close_all(struct node *n, bool clean)
+static err_t close_all(struct node *n, bool clean)
 {
     node_handover_cancel(&n->handover);
     env_timer_stop(n->env, &n->drain_timer);
@@ -758,8 +758,9 @@ static void close_all(struct node *n, bool clean)
     node_store_check_free(n->store_check);
     if (n->outdated)
         storage_mark_refused(n->store, n->failure);
+    err_t rc = ERR_OK;
     if (clean)
-        storage_close(n->store);
+        rc = storage_close(n->store);
     else
         storage_abandon(n->store);
     node_recovery_write(n);
@@ -767,12 +768,12 @@ static void close_all(struct node *n, bool clean)
     node_heat_free(n->heat);
     buf_free(&n->metrics_text);
     free(n);
+    return rc;
 }
 
-void node_close(struct node *n)
+err_t node_close(struct node *n)
 {
-    if (n != NULL)
-        close_all(n, n->state != NODE_FAILED);
+    return n != NULL ? close_all(n, n->state != NODE_FAILED) : ERR_OK;
 }
 
 void node_abandon(struct node *n)

@@ -79,8 +79,8 @@ bool node_starts_again(const struct node *n);
 /* Reloads the scripts. */
 void node_reload(struct node *n);
 /* Answers running requests and closes all parts. Marks the store as cleanly closed, unless it has failed. Must not be
- * called from a callback of the node. NULL is allowed. */
-void node_close(struct node *n);
+ * called from a callback of the node. Returns an error if the store fails during this call. NULL is allowed. */
+err_t node_close(struct node *n);
 /* Closes the node without marking the store as cleanly closed, like kill -9. For tests, and after a failed write. */
 void node_abandon(struct node *n);
 

@@ -77,8 +77,9 @@ MUST_USE err_t storage_init(struct env *env, const struct storage_config *config
 MUST_USE err_t storage_open(struct env *env, const struct storage_config *config,
                             struct storage **ret, struct err *e);
 /* Flushes the engine, records a clean stop in the write-ahead log, and closes the store. If one of the first two steps
- * fails, logs a warning; the next start then applies entries again. NULL is allowed. */
-void storage_close(struct storage *store);
+ * fails, logs a warning; the next start then applies entries again. Returns what storage_health() would: an error means
+ * that the store has failed, before or during this call. NULL is allowed. */
+err_t storage_close(struct storage *store);
 /* Closes without recording a clean stop, as after kill -9. For tests. */
 void storage_abandon(struct storage *store);
 const struct storage_ident *storage_ident(const struct storage *store);

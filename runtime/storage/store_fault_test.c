@@ -585,6 +585,32 @@ TEST(a_slow_flush_is_not_a_failure)
     fixture_free(&fixture);
 }
 
+static err_t flush_that_fails(struct engine *engine, struct err *e)
+{
+    (void)engine;
+    return err_set(e, ERR_IO, "the disk is broken");
+}
+
+/* The process must not end with exit code 0, because its next start will be refused. */
+TEST(a_failure_while_closing_is_returned)
+{
+    static struct engine_ops broken;
+    struct err e = { 0 };
+    struct fixture fixture = fixture_new(12);
+    broken = engine_mem;
+    fixture.config.engine = &broken;
+    CHECK_OK(fixture_init(&fixture, &e), e);
+    CHECK_OK(fixture_open(&fixture, &e), e);
+    CHECK_EQ(storage_close(fixture.store), ERR_OK);
+    fixture.store = NULL;
+    CHECK_OK(fixture_open(&fixture, &e), e);
+    broken.flush = flush_that_fails;
+    CHECK_EQ(storage_close(fixture.store), ERR_IO);
+    fixture.store = NULL;
+    CHECK(exists(&fixture, "/store/PANIC"));
+    fixture_free(&fixture);
+}
+
 /* The disk is full of log segments that are no longer needed. Freeing them must work without free
  * space. */
 TEST(a_log_on_a_full_disk_can_shrink)
