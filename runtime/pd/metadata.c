@@ -394,9 +394,14 @@ static bool was_merged(const struct pd_metadata *m, const struct location *p)
     struct pd_region_location owner;
     if (pd_report_read_region(bytes_from(p->region, p->len), &own, NULL) != ERR_OK)
         return true; /* it is of no use */
-    return pd_metadata_locate(m, own.region.start_key, &owner) && owner.id != own.region.id &&
-           pd_report_read_region(owner.region, &other, NULL) == ERR_OK &&
-           other.region.version > own.region.version;
+    struct bytes key = own.region.start_key;
+    if (!pd_metadata_locate(m, key, &owner) || owner.id == own.region.id ||
+        pd_report_read_region(owner.region, &other, NULL) != ERR_OK)
+        return false;
+    /* the route may be older than the location, and have keys that were split off since */
+    bool has_key = bytes_compare(other.region.start_key, key) <= 0 &&
+                   (other.region.end_unbounded || bytes_compare(key, other.region.end_key) < 0);
+    return has_key && other.region.version > own.region.version;
 }
 
 /* Drops the locations of merged regions. Does nothing until the locations far outnumber the regions. */

@@ -766,6 +766,24 @@ TEST(pd_store_keeps_locations_that_arrive_before_their_routes)
     fixture_free(f);
 }
 
+/* The outdated route of region 1 still has the keys of the regions that were split off. Region 1 was split once more
+ * than they were, so it has a greater version. */
+TEST(pd_store_keeps_locations_of_regions_that_are_within_an_outdated_route)
+{
+    struct fixture *f = fixture_new(/* seed */ 1, /* stores */ 1);
+    struct err e = { 0 };
+    f->region_count = 0;
+    report_long_regions(f, 250, /* width */ 250, /* conf_ver */ 1, /* version */ 1);
+    fixture_run(f, 2 * SECOND);
+    send_long_regions(f, 250, /* width */ 1, /* shift */ 0, /* conf_ver */ 1, /* version */ 2);
+    send_long_regions(f, 1, /* width */ 1, /* shift */ 0, /* conf_ver */ 1, /* version */ 3);
+    for (int i = 0; i < 10; i++) /* the responses ask for the next heartbeat at once */
+        CHECK_OK(fixture_heartbeat(f, &f->stores[0], &e), e);
+    fixture_run(f, 30 * SECOND);
+    CHECK_EQ(count_located(f, 250), 250);
+    fixture_free(f);
+}
+
 /* A recovery may give a region a later start key. Its outdated route then reaches into the range to its left. */
 TEST(pd_saves_many_routes_whose_start_keys_have_changed)
 {
