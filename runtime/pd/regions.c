@@ -334,7 +334,8 @@ static bool was_merged(const struct pd_regions *t, const struct pd_region_view *
 static bool may_need_rows(const struct pd_region *r, uint64_t version)
 {
     bool is_outdated = r->view.version <= version; /* a newer region has not reported yet */
-    return is_outdated || (!r->has_committed && r->last_report < r->created + NEW_REGION_WAIT_NS);
+    uint64_t led_since = r->leader_since > r->created ? r->leader_since : r->created;
+    return is_outdated || (!r->has_committed && r->last_report < led_since + NEW_REGION_WAIT_NS);
 }
 
 /* Returns true if a replica that has left its region may still be needed by a region that was split off. */

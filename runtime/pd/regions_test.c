@@ -254,11 +254,15 @@ TEST(regions_a_removed_replica_stays_for_a_limited_time_if_the_right_half_has_a_
     CHECK_EQ(handle_report(&t, right), PD_REPORT_CHANGED);
     CHECK_EQ(pd_regions_handle_report(&t, &removed, later),
              PD_REPORT_STALE); /* the leader may be lost */
-    CHECK_EQ(pd_regions_handle_report(&t, &right, later), PD_REPORT_STATISTICS);
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_FROM_REMOVED_PEER);
+    right.term++;
+    right.region.leader_store = 3; /* for a new leader the time begins again */
+    CHECK_EQ(pd_regions_handle_report(&t, &right, later), PD_REPORT_CHANGED);
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_STALE);
+    CHECK_EQ(pd_regions_handle_report(&t, &right, 2 * later), PD_REPORT_STATISTICS);
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, 2 * later), PD_REPORT_FROM_REMOVED_PEER);
     /* this replica had the keys of region 2 later than region 2 itself, so their present region is not known */
     removed.region.version = 3;
-    CHECK_EQ(pd_regions_handle_report(&t, &removed, later), PD_REPORT_STALE);
+    CHECK_EQ(pd_regions_handle_report(&t, &removed, 2 * later), PD_REPORT_STALE);
     pd_regions_free(&t);
 }
 
