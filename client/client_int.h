@@ -122,6 +122,9 @@ struct client_op {
     uint32_t ns, key_at, key_len; /* the key: offset and length in the body; MANY: the first key */
     uint32_t count;               /* MANY: number of writes in the batch */
     struct client_epoch region;   /* region and epoch that the context names */
+    /* reads: the handle's settings of the same names, as they were when the get or the scan began */
+    uint32_t stale_ms;
+    uint64_t read_at;
     /* EXACTLY_ONCE: client id and sequence number (MANY: that of the first write); 0: not assigned yet */
     uint64_t client, seq;
     /* EXACTLY_ONCE: node in the handle's list `exactly_once`, while the write has a number and no result */
@@ -385,7 +388,7 @@ bool client_op_writes_keys(const struct client_op *op);
 /* Returns true for a request whose keys are in a namespace that is cached as an eventual one. */
 bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op);
 /* Returns true for a read whose result may be stale (flotilla_set_staleness(), flotilla_set_at()). */
-bool client_op_may_be_stale(const struct flotilla *f, const struct client_op *op);
+bool client_op_may_be_stale(const struct client_op *op);
 
 /* ---- retry.c ---- */
 

@@ -41,8 +41,11 @@ static struct client_op *make_request(const struct flotilla *f, const struct flo
     if (request != NULL && (request = client_make_exactly_once(f, request)) == NULL)
         client_error(error, FLOTILLA_RESOURCE_EXHAUSTED,
                      "no memory for the sequence numbers of a batch");
-    if (request != NULL)
-        request->finish = finish_public;
+    if (request == NULL)
+        return NULL;
+    request->stale_ms = f->stale_ms;
+    request->read_at = f->read_at;
+    request->finish = finish_public;
     return request;
 }
 

@@ -214,4 +214,44 @@ TEST(stamp_can_be_required_by_reads)
     fake_stop(&s);
 }
 
+static void receive_one_and_close(struct fake *s)
+{
+    struct net_frame f;
+    if (fake_hello(s))
+        (void)fake_request(s, &f);
+}
+
+/* A read keeps the settings that the handle had when the read began, also if it is sent again or sent later. */
+TEST(read_does_not_become_stale_by_a_later_setting)
+{
+    struct leader leader = { .key = "a", .clock = CLOCK };
+    struct fake s = { .scripts = { receive_one_and_close, serve }, .user = &leader };
+    struct flotilla_op get = { .kind = FLOTILLA_OP_GET, .ns = 1, .key = FLOTILLA_TEXT("a") };
+    struct flotilla_scan *scan;
+    struct flotilla_row row;
+    struct flotilla_error e;
+    uint64_t stamp = 0;
+    fake_start(&s);
+    struct flotilla *db = fake_connect(&s, 5000);
+    CHECK_EQ(flotilla_submit(db, &get, store_stamp, &stamp, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_scan(db, 1, NULL, &scan, &e), FLOTILLA_OK);
+    flotilla_set_staleness(db, 60000);
+    flotilla_set_at(db, 1);
+    while (flotilla_pending(db) > 0)
+        flotilla_wait(db, -1);
+    CHECK_EQ(leader.stale_ms, 0);
+    CHECK_EQ(leader.at, 0);
+    CHECK(!flotilla_scan_next(scan, &row, &e) && e.code == FLOTILLA_OK);
+    CHECK_EQ(leader.stale_ms, 0);
+    CHECK_EQ(leader.at, 0);
+    flotilla_scan_close(scan);
+    /* A scan that begins now has the new settings. */
+    CHECK_EQ(flotilla_scan(db, 1, NULL, &scan, &e), FLOTILLA_OK);
+    CHECK(!flotilla_scan_next(scan, &row, &e) && e.code == FLOTILLA_OK);
+    CHECK(leader.stale_ms == 60000 && leader.at == 1);
+    flotilla_scan_close(scan);
+    flotilla_close(db);
+    fake_stop(&s);
+}
+
 TEST_MAIN()

@@ -108,7 +108,7 @@ static bool clock_is_behind(const struct flotilla *f, const struct client_op *op
 {
     bool writes = client_op_writes_keys(op) || op->method == NET_APPEND_ASSERTION;
     bool has_stamp = writes ? f->seen_stamp != 0 || (op->flags & CLIENT_EXACTLY_ONCE) != 0
-                            : client_op_may_be_stale(f, op) && f->read_at != 0;
+                            : client_op_may_be_stale(op) && op->read_at != 0;
     return code == FLOTILLA_HLC_REFUSED && has_stamp && op->attempts < CLIENT_CLOCK_TRIES;
 }
 

@@ -34,10 +34,10 @@ bool client_op_writes_keys(const struct client_op *op)
     return op->keys != CLIENT_KEYS_NONE && (op->flags & CLIENT_WRITE) != 0;
 }
 
-bool client_op_may_be_stale(const struct flotilla *f, const struct client_op *op)
+bool client_op_may_be_stale(const struct client_op *op)
 {
     return op->keys != CLIENT_KEYS_NONE && !client_op_writes_keys(op) &&
-           (f->stale_ms != 0 || f->read_at != 0);
+           (op->stale_ms != 0 || op->read_at != 0);
 }
 
 bool client_op_is_eventual(const struct flotilla *f, const struct client_op *op)
@@ -58,7 +58,7 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
                                       const struct client_region *r)
 {
     bool is_first_try = op->attempts == 0 && op->redirects == 0;
-    if (client_op_may_be_stale(f, op) && is_first_try && client_conn_is_usable(f->current))
+    if (client_op_may_be_stale(op) && is_first_try && client_conn_is_usable(f->current))
         return f->current;
     /* Any replica serves the keys of an eventual namespace, so they stay with the current server. The leader would be a
      * worse choice: it may be unreachable, and may not yet have the writes that the current server has accepted. */
@@ -73,9 +73,9 @@ static struct client_conn *server_for(struct flotilla *f, const struct client_op
  * region and its epoch; id 0: not known. The field numbers are those of Context in proto/kvrpc.proto. */
 static void put_context(const struct flotilla *f, struct client_op *op, struct client_epoch region)
 {
-    bool may_be_stale = client_op_may_be_stale(f, op);
+    bool may_be_stale = client_op_may_be_stale(op);
     uint64_t seen = client_op_writes_keys(op) ? f->seen_stamp : 0,
-             stale_ms = may_be_stale ? f->stale_ms : 0, at_stamp = may_be_stale ? f->read_at : 0;
+             stale_ms = may_be_stale ? op->stale_ms : 0, at_stamp = may_be_stale ? op->read_at : 0;
     size_t size = pb_u64_size(5, seen) + pb_u64_size(6, stale_ms) + pb_u64_size(7, at_stamp);
     /* Only for a single write: a batch has its sequence numbers in the contexts of its commands. */
     bool exactly_once = op->seq != 0 && op->keys == CLIENT_KEYS_ONE;

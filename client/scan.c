@@ -20,6 +20,9 @@ struct flotilla_scan {
     bool bounded;  /* the scan ends before the key `end` */
     bool keys_only, limited;
     uint64_t left; /* number of rows that may still be returned, if `limited` */
+    /* the handle's settings of the same names, as they were when the scan began */
+    uint32_t stale_ms;
+    uint64_t read_at;
     /* start key of the next page; end key of the scan */
     struct buf start, end;
     struct buf response; /* the current page */
@@ -73,6 +76,8 @@ static struct client_op *page_request(struct flotilla_scan *s, struct flotilla_e
     pb_put_bytes(&at, 3, buf_bytes(&s->start));
     op->keys = CLIENT_KEYS_RANGE;
     op->ns = s->ns;
+    op->stale_ms = s->stale_ms;
+    op->read_at = s->read_at;
     op->key_len = (uint32_t)s->start.len;
     op->key_at = (uint32_t)(at - client_op_body(op)) - op->key_len;
     if (s->bounded)
@@ -227,6 +232,8 @@ static int scan_new(struct flotilla *f, uint16_t method, uint32_t ns,
     s->f = f;
     s->method = method;
     s->ns = ns;
+    s->stale_ms = f->stale_ms;
+    s->read_at = f->read_at;
     s->page = r->page != 0 ? r->page : PAGE_DEFAULT;
     s->bounded = r->end.data != NULL;
     s->keys_only = r->keys_only;
