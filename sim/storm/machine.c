@@ -103,6 +103,7 @@ static void boot(struct storm_machine *m)
     storm_clock_boot(m);
     m->dead = false;
     m->memory.bytes = 0;
+    m->memory.excesses = 0; /* a store frees entries only after its first measurement */
     storm_lanes_set(m);
 }
 
