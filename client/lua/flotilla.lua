@@ -156,9 +156,13 @@ local function options_of(what, t, known, level)
   return t
 end
 
+-- Converts a C number, such as 5000ULL or 5000LL, to a Lua number. Returns any other value as it is.
+local function plain(v) return type(v) == 'cdata' and tonumber(v) or v end
+
 -- Returns `v` rounded up to a whole number, because computed timeouts often have a fraction; nil: 0. Raises an error if
 -- it does not fit into 32 bits.
 local function u32(what, v, level)
+  v = plain(v)
   if v ~= nil and (type(v) ~= 'number' or not (v >= 0 and v <= 2 ^ 32 - 1)) then
     error(('%s must be a whole number below 2^32, not %s'):format(what, tostring(v)), level or 3)
   end
@@ -510,8 +514,8 @@ local function begin_scan(self, c_scan, range, versioned)
   local from, to = bounds_of(range)
   if from then r.start = bytes('from', from) end
   if to then r.end_ = bytes('to', to) end
-  local limit = range.limit or 0
-  if limit == math.huge then limit = 0 end -- no limit
+  local limit = plain(range.limit) or 0
+  if type(limit) == 'number' and limit > 2 ^ 53 then limit = 0 end -- no limit
   r.limit = u64('limit', type(limit) == 'number' and math.floor(limit) or limit, --[[ error level ]] 4)
   r.page = u32('page', range.page, --[[ error level ]] 4)
   r.keys_only = range.keys_only or false
@@ -654,6 +658,7 @@ end
 -- Returns `count`; nil: 1. Raises an error if it is not a valid number of timestamps.
 local function tso_count(count)
   if count == nil then return 1 end
+  count = plain(count)
   if type(count) ~= 'number' or not (count >= 1 and count < 2 ^ 32) or count % 1 ~= 0 then
     error(('count must be a whole number from 1 to 2^32 - 1, not %s'):format(tostring(count)), 3)
   end

@@ -32,7 +32,8 @@ FLOTILLA_API int flotilla_uv_submit(struct flotilla_uv *uv, const struct flotill
  * flotilla_queue_submit(). */
 FLOTILLA_API void flotilla_uv_wake(struct flotilla_uv *uv);
 /* Removes the handle from the loop and frees `uv`; then the loop calls `stopped` (may be NULL). The handle stays open,
- * and its operations stay pending. Must not be called in a `done` callback. */
+ * and its operations stay pending: their `done` callbacks, which flotilla_close() calls, must not use `uv`. Must not be
+ * called in a `done` callback. */
 FLOTILLA_API void flotilla_uv_stop(struct flotilla_uv *uv, void (*stopped)(void *user), void *user);
 
 #ifdef __cplusplus
