@@ -195,6 +195,12 @@ void raft_leader_announce_commit(struct raft *r)
     broadcast_soon(r);
 }
 
+bool raft_leader_has_committed(const struct raft *r)
+{
+    raft_term term;
+    return raft_log_term(&r->log, r->log.commit, &term) && term == r->term;
+}
+
 /* ---- Responses ---- */
 
 static void append_rejected(struct raft *r, unsigned place, const struct raft_msg *m)
@@ -221,11 +227,22 @@ static void append_rejected(struct raft *r, unsigned place, const struct raft_ms
     raft_leader_send(r, place, /* even_if_empty */ true);
 }
 
+/* A member answers a stale append with its commit index. It may have learned that index without the term of the leader
+ * that committed it: from a pre-vote, or by raft_commit_term_known(). Then this leader has been replaced. But once it
+ * has committed an entry of its own term, later leaders add only entries of later terms to its log. */
+static void acked_beyond_the_log(struct raft *r)
+{
+    if (raft_leader_has_committed(r))
+        raft_break(r, "a member acknowledged an index beyond the end of the log");
+    else
+        raft_role_become_follower(r, r->term, RAFT_NONE);
+}
+
 static void append_acked(struct raft *r, unsigned place, const struct raft_msg *m)
 {
     struct raft_peer *p = &r->peers[place];
     if (m->index > raft_log_last(&r->log)) {
-        raft_break(r, "a member acknowledged an index beyond the end of the log");
+        acked_beyond_the_log(r);
         return;
     }
     /* an ack without new entries still ends the probe */

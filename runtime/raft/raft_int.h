@@ -177,6 +177,8 @@ void raft_vote_step(struct raft *r, const struct raft_msg *m);
 void raft_vote_learn_commit(struct raft *r, const struct raft_msg *m);
 
 /* leader.c */
+/* True if an entry of the leader's own term is committed. Until then its commit index may be too low for reads. */
+bool raft_leader_has_committed(const struct raft *r);
 err_t raft_leader_step(struct raft *r, const struct raft_msg *m);
 /* Fills in the terms and indexes of the entries, appends them to the log, and sends them to the members. A
  * configuration change that is not allowed now becomes an empty entry. ERR_UNAVAILABLE: this node was removed, or

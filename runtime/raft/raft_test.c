@@ -341,6 +341,60 @@ TEST(a_leader_refuses_conf_changes_that_cannot_be_applied)
     raft_close(r);
 }
 
+/* Returns the answer of a member to the first append of a leader of term 3, whose log is "13". The member has learned
+ * from a pre-vote that its five entries of term 1 are committed. So a leader of a later term has committed them. */
+static struct raft_msg ack_of_a_later_commit(void)
+{
+    struct raft *r =
+        member(RAFT_PREVOTE | RAFT_COMMIT_IN_VOTE, /* term */ 1, /* commit */ 0, "11111");
+    step(r, (struct raft_msg){ .type = RAFT_MSG_PREVOTE,
+                               .from = 3,
+                               .to = 1,
+                               .term = 5,
+                               .index = 5,
+                               .log_term = 1,
+                               .commit = 5,
+                               .commit_term = 1 });
+    step(r, (struct raft_msg){ .type = RAFT_MSG_APP,
+                               .from = 2,
+                               .to = 1,
+                               .term = 3,
+                               .index = 1,
+                               .log_term = 1,
+                               .nents = 1,
+                               .ents = &(struct raft_ent){ .term = 3 } });
+    struct raft_msg ack = sent(r, 2);
+    CHECK(ack.type == RAFT_MSG_APP_RESP && !ack.reject && ack.term == 3 && ack.index == 5);
+    raft_close(r);
+    ack.from = 2;
+    ack.to = 1;
+    return ack;
+}
+
+TEST(a_replaced_leader_steps_down_if_a_member_has_committed_more_than_its_log)
+{
+    struct raft *r = leader(NO_FLAGS, "1");
+    handle_readys(r);
+    step(r, ack_of_a_later_commit());
+    CHECK(!raft_broken(r));
+    CHECK_EQ(status(r).role, RAFT_FOLLOWER);
+    CHECK_EQ(status(r).commit, 0);
+    raft_close(r);
+}
+
+TEST(a_leader_that_has_committed_stops_if_a_member_has_committed_more_than_its_log)
+{
+    struct raft *r = leader(NO_FLAGS, "1");
+    struct raft_msg impossible = ack_of_a_later_commit();
+    handle_readys(r);
+    step(r,
+         (struct raft_msg){ .type = RAFT_MSG_APP_RESP, .from = 3, .to = 1, .term = 3, .index = 2 });
+    CHECK_EQ(status(r).commit, 2);
+    (void)!raft_step(r, &impossible);
+    CHECK(raft_broken(r));
+    raft_close(r);
+}
+
 TEST(invalid_messages_are_refused_and_change_nothing)
 {
     struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 1, "12");

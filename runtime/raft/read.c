@@ -14,14 +14,6 @@
 #include <assert.h>
 #include <string.h>
 
-/* True if an entry of the leader's own term is committed. Until then the leader's commit index may be too low for
- * reads. */
-static bool committed_in_term(const struct raft *r)
-{
-    raft_term term;
-    return raft_log_term(&r->log, r->log.commit, &term) && term == r->term;
-}
-
 /* Puts a read of this node into the next Ready. The driver (raft.h) may serve it when entry `index` is applied. */
 void raft_read_answer(struct raft *r, raft_index index, uint64_t ctx)
 {
@@ -56,7 +48,7 @@ void raft_read_request(struct raft *r, raft_id from, uint64_t ctx)
     struct raft_waiting_read w = { .from = from, .ctx = ctx };
     assert(r->nwaiting_reads < r->waiting_reads_cap);
     /* Even a sole voter must wait for a commit in its term: after a restart its commit index may be old. */
-    if (!committed_in_term(r)) {
+    if (!raft_leader_has_committed(r)) {
         r->waiting_reads[r->nwaiting_reads++] = w;
         return;
     }
@@ -73,7 +65,7 @@ void raft_read_request(struct raft *r, raft_id from, uint64_t ctx)
 void raft_read_committed(struct raft *r)
 {
     bool needs_round = false;
-    if (r->nwaiting_reads == 0 || !committed_in_term(r))
+    if (r->nwaiting_reads == 0 || !raft_leader_has_committed(r))
         return;
     /* reads with `seq` 0 have waited for the first commit of the term */
     for (uint32_t i = 0; i < r->nwaiting_reads; i++)
@@ -132,7 +124,7 @@ void raft_read_end_lease(struct raft *r)
  * - a configuration change is committed but not applied here. The other member may have applied it already. */
 bool raft_lease_valid(const struct raft *r)
 {
-    return r->role == RAFT_LEADER && raft_flag(r, RAFT_LEASE_READ) && committed_in_term(r) &&
-           r->ticks < r->lease_until && raft_role_promotable(r) &&
+    return r->role == RAFT_LEADER && raft_flag(r, RAFT_LEASE_READ) &&
+           raft_leader_has_committed(r) && r->ticks < r->lease_until && raft_role_promotable(r) &&
            !raft_log_has_conf(&r->log, r->log.applied, r->log.commit);
 }
