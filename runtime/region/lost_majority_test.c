@@ -179,6 +179,21 @@ TEST(sole_replica_does_not_carry_out_its_own_removal)
     cluster_free(c);
 }
 
+/* Merges region 20 into region 1. Store `leader` leads both. Store `late` is isolated before the merge arrives. */
+static void merge_without(struct cluster *c, struct machine *leader, struct machine *late)
+{
+    struct machine *other = third_member(c, leader, late);
+    merge_start(c, 1, 20);
+    /* waits until the leader has proposed the MERGE entry */
+    raft_index before = info_of(leader, 1).last;
+    while (info_of(leader, 1).last == before)
+        run_for(c, MS / 20);
+    late->isolated = true;
+    for (int i = 0; i < WAIT_STEPS && info_of(other, 20).id != 0; i++)
+        run_for(c, 10 * MS);
+    CHECK(info_of(other, 20).id == 0 && info_of(late, 20).id == 20);
+}
+
 /* Region 20 is merged into region 1. Then store `lost` is lost for good, and the replica of region 1 on store `other`
  * is removed. Store `late` has missed the merge, so the recovery brings back both regions there. Store `other` still
  * has the tombstone of region 20. It must not report to others that region 20 has ended, and must accept a new replica
@@ -194,15 +209,7 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     struct machine *lost = leader_of(c, 1), *late = follower(c, 1),
                    *other = third_member(c, lost, late);
     hand_over(c, 20, lost);
-    merge_start(c, 1, 20);
-    /* waits until the leader has proposed the MERGE entry */
-    raft_index before = info_of(lost, 1).last;
-    while (info_of(lost, 1).last == before)
-        run_for(c, MS / 20);
-    late->isolated = true; /* before the merge arrives */
-    for (int i = 0; i < WAIT_STEPS && info_of(other, 20).id != 0; i++)
-        run_for(c, 10 * MS);
-    CHECK(info_of(other, 20).id == 0 && info_of(late, 20).id == 20);
+    merge_without(c, lost, late);
     lose_store(c, lost->id);
     region_removed(other->regions, 1, info_of(other, 1).peer_id, RECOVERED_EPOCH);
     run_for(c, 5 * SECOND);
@@ -239,6 +246,57 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     settle(c, 1, bit(late) | bit(other));
     CHECK_EQ(info_of(other, 20).id, 0);
     compare(c, 1);
+    cluster_free(c);
+}
+
+/* Region 20 is merged into region 1, and its keys are split off again. Their replicas are lost, but region 1 keeps its
+ * majority. The recovery brings region 20 back from a store that has missed the merge. The meta of region 1 still names
+ * the old merge. If that were taken for the result of a new one, region 20 would stay fenced. */
+TEST(sole_region_merges_again_with_a_neighbour_that_was_not_recovered)
+{
+    struct err e = { 0 };
+    struct cluster *c = cluster_of(12, MACHINES, /* behind_max */ 0);
+    put_many(leader(c), 10);
+    run_for(c, 3 * SECOND);
+    split_at(c, 1, "k5", 20);
+    run_for(c, 3 * SECOND);
+    struct machine *first = machine(c, 1), *late = machine(c, 3);
+    uint64_t first_peer = info_of(first, 1).peer_id, late_peer = info_of(late, 1).peer_id;
+    hand_over(c, 1, first);
+    hand_over(c, 20, first);
+    merge_without(c, first, late);
+    split_at(c, 1, "k5", 30);
+    run_for(c, 3 * SECOND);
+    move_peer(c, 1, late_peer, /* next */ 400, /* store */ 4);
+    move_peer(c, 1, info_of(machine(c, 2), 1).peer_id, /* next */ 401, /* store */ 5);
+    run_for(c, 3 * SECOND);
+    lose_store(c, 1);
+    lose_store(c, 2);
+    late->isolated = false;
+    region_removed(late->regions, 1, late_peer,
+                   /* conf_ver */ 100); /* as the placement driver does */
+    run_for(c, 10 * SECOND);
+
+    commit_log(c, late, 20);
+    stop_store(late);
+    machine_open(late);
+    struct region_sole wanted = sole_with_all_keys(late, 20);
+    CHECK_OK(region_make_sole(late->regions, &wanted, 1, &e), e);
+    stop_store(late);
+    machine_open(late);
+    run_for(c, 3 * SECOND);
+
+    /* both regions get their replicas on the stores 3, 4 and 5 */
+    for (uint64_t store = 4; store <= 5; store++) {
+        change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 500 + store, store);
+        run_for(c, 3 * SECOND);
+        change_one(c, 20, RAFT_CC_VOTER, /* peer */ 500 + store, /* store */ 0);
+    }
+    move_peer(c, 1, first_peer, /* next */ 600, late->id);
+    run_for(c, 5 * SECOND);
+    merge(c, 1, 20);
+    wait_until_removed(c, 20);
+    CHECK_EQ(put_now(c, leader_of(c, 1), "k7", "merged"), ERR_OK);
     cluster_free(c);
 }
 
