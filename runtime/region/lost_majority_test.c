@@ -2,6 +2,7 @@
 #include "region/lost_majority.h"
 
 #include "fixture_change.inc"
+#include "merge.h"
 
 /* both parts of a region's epoch after the first recovery */
 #define RECOVERED_EPOCH (UINT64_C(1) << 32)
@@ -297,6 +298,64 @@ TEST(sole_region_merges_again_with_a_neighbour_that_was_not_recovered)
     merge(c, 1, 20);
     wait_until_removed(c, 20);
     CHECK_EQ(put_now(c, leader_of(c, 1), "k7", "merged"), ERR_OK);
+    cluster_free(c);
+}
+
+/* Store `other` has the tombstone of region 20 from a merge that the recovery has undone. It installs a snapshot of
+ * region 20 while it leads region 30, which is fenced for a merge into region 20. It must not take region 20 for ended:
+ * the fence must stay until region 20 has refused the merge.
+ *
+ * Two shortcuts: a stalled lane makes the installation slow, and the test proposes the fence itself. In a real cluster
+ * the fence comes first, and then the replica falls behind and needs the snapshot. */
+TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
+{
+    struct err e = { 0 };
+    struct cluster *c = cluster_new(12);
+    struct machine *lost = machine(c, 1), *late = machine(c, 2), *other = machine(c, 3);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k5", 30);
+    hand_over(c, 1, lost);
+    hand_over(c, 20, lost);
+    merge_without(c, lost, late);
+    lose_store(c, lost->id);
+    region_removed(other->regions, 1, info_of(other, 1).peer_id, RECOVERED_EPOCH);
+    run_for(c, 5 * SECOND);
+    /* the recovery of regions 1 and 20 on `late`; region 30 still has a majority */
+    commit_log(c, late, 1);
+    commit_log(c, late, 20);
+    stop_store(late);
+    machine_open(late);
+    struct region_sole wanted[] = { sole_with_all_keys(late, 1), sole_with_all_keys(late, 20) };
+    CHECK_OK(region_make_sole(late->regions, wanted, 2, &e), e);
+    stop_store(late);
+    machine_open(late);
+    late->isolated = false;
+    hand_over(c, 30, other);
+
+    /* `other` begins to install a snapshot of region 20 */
+    struct region_peer_change learner = { RAFT_CC_LEARNER, /* peer */ 500, other->id };
+    struct region_info left = info_of(leader_of(c, 20), 20);
+    CHECK_OK(region_change_peers(late->regions, 20, epoch_of(&left), &learner, 1, &e), e);
+    for (int i = 0; i < 100000 && !region_install_is_busy(other->regions, 20); i++)
+        run_for(c, MS / 20);
+    sim_world_stall_lane(other->world, ENV_LANE_BULK, 100 * SECOND);
+
+    struct region *right = region_find(other->regions, 30);
+    struct region_fence_command fence = { REGION_FENCE_UP, right->meta.conf_ver,
+                                          right->meta.version, /* other */ 20 };
+    struct buf body = { 0 };
+    CHECK_EQ(region_fence_command_encode(&fence, &body), ERR_OK);
+    CHECK_OK(region_change_propose(right, COMMAND_FENCE, buf_bytes(&body), &e), e);
+    buf_free(&body);
+    for (int i = 0; i < 1000 && !info_of(other, 30).fenced; i++)
+        run_for(c, MS);
+    CHECK(info_of(other, 30).fenced && leader_of(c, 30) == other);
+    uint64_t fenced_version = right->meta.version;
+
+    for (int i = 0; i < WAIT_STEPS && info_of(other, 30).fenced; i++)
+        run_for(c, 100 * MS);
+    CHECK(!info_of(other, 30).fenced && region_install_is_busy(other->regions, 20));
+    CHECK_EQ(region_find(late->regions, 20)->meta.merge_refused_up_to, fenced_version);
     cluster_free(c);
 }
 
