@@ -4,6 +4,7 @@
 #   scripts/node-faults.sh [ROUNDS [WORDS]]      default: 1 round of all scenarios
 #
 # WORDS: runs only the scenarios whose names contain this text.
+# FAULTS_SEED (1): chooses the order of the scenarios after the first round, and the nodes that are killed at random.
 # FLOTILLA, FLOTILLA_LIBRARY, FLOTILLA_ASSERTION_LIBRARY, MACHINE_LIBRARY, POWER_STORE, HISTORY_CHECK: paths of the
 # programs and libraries; default: build/release. TMPDIR: the folder for the data. The nodes write and sync much there.
 set -uo pipefail

@@ -3,9 +3,9 @@
 #
 #   scripts/test-deep.sh MINUTES [KIND]...      default: 60 minutes, all kinds
 #
-# KIND is one of the names in the loop below, such as storms. Repeats the loop until the time is over. At the end prints
-# one line with the number of rounds of each kind, and appends it to build/deep-runs.md. After a failure it prints the
-# command that repeats the test, finishes the current pass of the loop, and exits with 1.
+# KIND is one of `all_kinds`, such as storms. Runs one kind after the other, and again, until the time is over. At the
+# end prints one line with the number of rounds of each kind, and appends it to build/deep-runs.md. After a failure it
+# prints the command that repeats the test, finishes the current pass of the loop, and exits with 1.
 #
 # A void seed of `flotilla sim` proves nothing, because too little happened. It is neither a round nor a failure. But if
 # all storms or all sim-seeds of a pass are void, that kind has failed.
@@ -13,12 +13,19 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 minutes=${1:-60}
 shift || true
-kinds=" $* " # empty: all kinds
+all_kinds=(raft-seeds node-seeds region-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards
+    fsyncgate upgrades upgrade-kills flush-cuts fuzz-seconds)
+kinds=${*:-${all_kinds[*]}}
 case $minutes in '' | *[!0-9]*)
     echo "usage: scripts/test-deep.sh MINUTES [KIND]..." >&2
     exit 2
     ;;
 esac
+for kind in $kinds; do
+    [[ " ${all_kinds[*]} " == *" $kind "* ]] && continue
+    echo "deep: unknown kind \"$kind\"; the kinds are: ${all_kinds[*]}" >&2
+    exit 2
+done
 ends=$((SECONDS + minutes * 60))
 jobs=${JOBS:-$(nproc)}
 logs=build/deep
@@ -42,7 +49,7 @@ run_kind() {
     local kind=$1 count=$2 code
     shift 2
     [ $SECONDS -lt $ends ] || return 0
-    [[ $kinds =~ ^\ *$ || $kinds == *" $kind "* ]] || return 0
+    [[ " $kinds " == *" $kind "* ]] || return 0
     [ -z "${skipped[$kind]:-}" ] || return 0
     "$@" >"$logs/$kind.log" 2>&1
     code=$?
@@ -59,6 +66,7 @@ run_kind() {
     0)
         rounds[$kind]=$((${rounds[$kind]:-0} + count))
         cat "$logs/$kind.log" >>"$logs/$kind.all.log"
+        sed -n "s/^SKIP/deep: $kind: &/p" "$logs/$kind.log" | sort -u # parts that cannot run on this machine
         ;;
     77)
         skipped[$kind]=$(grep -m1 -iE '^skip' "$logs/$kind.log" || echo "skipped")
@@ -96,12 +104,13 @@ echo "deep: $minutes minutes, first seed $seed"
 while [ $SECONDS -lt $ends ] && [ $failed -eq 0 ]; do
     run_kind raft-seeds 200 build/release/bin/raft_sim --seed "$seed" --seeds 200
     run_kind node-seeds 100 build/release/bin/node_node_sim_test --seeds "$seed" 100
+    run_kind region-seeds 500 env CHANGE_SEED="$seed" CHANGE_SEEDS=500 build/release/bin/region_region_chaos_test
     run_kind storms 50 build/release/bin/flotilla sim --storm --seed "$seed" --seeds 50 --jobs "$jobs"
     run_kind sim-seeds 20 build/release/bin/flotilla sim --seed "$seed" --seeds 20 --jobs "$jobs"
     run_kind sim-compilers 3 scripts/sim-compilers.sh "$seed" 3
     run_kind kill-rounds 20 build/release/bin/kill_loop 20 8 "$seed"
     run_kind power-cuts 5 scripts/powercut.sh 5 "$seed"
-    run_kind node-faults 3 scripts/node-faults.sh 3
+    run_kind node-faults 3 env FAULTS_SEED="$seed" scripts/node-faults.sh 3
     run_kind shards 1 tests/shards.sh limited
     run_kind fsyncgate 1 scripts/fsyncgate.sh
     run_kind upgrades 1 scripts/gate-upgrade.sh
@@ -114,19 +123,18 @@ done
 {
     [ -s build/deep-runs.md ] || printf '# Deep runs\n\nAppended by scripts/test-deep.sh; each line is one run.\n\n| date | commit | minutes | counts | failures |\n|---|---|---|---|---|\n'
     counts=''
-    for kind in raft-seeds node-seeds storms sim-seeds sim-compilers kill-rounds power-cuts node-faults shards \
-        fsyncgate upgrades upgrade-kills flush-cuts fuzz-seconds; do
+    for kind in $kinds; do
         detail=''
         case $kind in
         raft-seeds) detail=$(sums $kind 'events |crashes |elections ') ;;
+        region-seeds) detail=$(sums $kind 'total') ;;
         storms) detail=$(sums $kind 'total|  acknowledged|  splits|  crashes') ;;
         node-faults) detail=$(sums $kind 'node-faults:') ;;
         upgrade-kills) detail=$(sums $kind 'unfinished:') ;;
         sim-seeds) detail=$(sums $kind 'total|  ops|  nodes|  faults') ;;
         esac
         [ -z "${void[$kind]:-}" ] || detail="void ${void[$kind]} $detail"
-        [ -z "${rounds[$kind]:-}${skipped[$kind]:-}" ] ||
-            counts+="$kind ${rounds[$kind]:-0}${skipped[$kind]:+ (skipped)}${detail:+ ($detail)}, "
+        counts+="$kind ${rounds[$kind]:-0}${skipped[$kind]:+ (skipped)}${detail:+ ($detail)}, "
     done
     printf '| %s | %s | %s | %s | %s |\n' "$(date -u +%F)" "$(git rev-parse --short HEAD)" $((SECONDS / 60)) "${counts%, }" $failed
 } >>build/deep-runs.md

@@ -8,7 +8,7 @@
 -- With WORDS, runs only the scenarios whose names contain this text.
 local here = arg[0]:match '^(.*)/' or '.'
 package.path = here .. '/?.lua;' .. here .. '/../../client/lua/?.lua;' .. package.path
-math.randomseed(os.time())
+math.randomseed(tonumber(os.getenv 'FAULTS_SEED') or 1)
 local cluster, network, shell = require 'cluster', require 'network', require 'shell'
 
 -- FAULT_S: how long a fault lasts if its scenario has no `lasts`. LOADS: number of processes that run load.lua.
