@@ -3,7 +3,7 @@
  *                                                             commands to the nodes (node/commands/recover_commands.h)
  *   1. ask each store that is left for its replicas           recover.inspect
  *   2. make a plan (recover_plan.h), and ask the user to confirm it
- *   3. have the chosen replicas apply their whole logs        recover.commit
+ *   3. have the chosen replicas apply their logs              recover.commit
  *      That may split or merge regions: make the plan again
  *   4. send each node its part of the plan, and restart it    recover.plan, recover.restart
  *   5. repeat this from 1 until nothing is left to recover; then remove the lost stores from the cluster
@@ -142,6 +142,8 @@ static void add_replica(struct recovery *r, uint64_t store, const struct value *
                                    .last = value_get_u64(v, "last", 0),
                                    .last_term = value_get_u64(v, "last_term", 0),
                                    .applied = value_get_u64(v, "applied", 0),
+                                   .committed = value_get_u64(v, "committed", 0),
+                                   .uncommitted_change = value_get_u64(v, "uncommitted_change", 0),
                                    .hlc = value_get_u64(v, "hlc", 0) };
     x->voter_count = read_store_ids(v, "voters", x->voters);
     x->outgoing_count = read_store_ids(v, "outgoing", x->outgoing);
@@ -423,18 +425,19 @@ static bool confirm(const struct recovery *r, int *code)
 
 /* ---- 3. Logs ------------------------------------------------------------------------------ */
 
-/* Makes the replicas that the plan has chosen apply their whole logs. Returns how many of them had not done so yet. */
+/* Makes the replicas that the plan has chosen apply their logs. Returns how many of them had not done so yet. */
 static size_t commit_logs(struct recovery *r)
 {
     size_t unapplied = 0;
     for (size_t i = 0; i < r->plan.count; i++) {
         const struct recover_replica *from = r->plan.regions[i].from;
-        if (from == NULL || from->applied >= from->last)
+        if (!recover_region_must_apply(&r->plan.regions[i]))
             continue;
         struct value arguments = { 0 };
         value_put_map(&arguments);
         value_put_u64(value_set(&arguments, "region"), from->region);
         value_put_u64(value_set(&arguments, "last"), from->last);
+        value_put_u64(value_set(&arguments, "committed"), r->plan.regions[i].committed);
         /* an error needs no message here: wait_for_logs() tries again, and prints one when it gives up */
         value_free(run_verb(&recover_stores_find(&r->stores, from->store)->cli, "recover.commit",
                             &arguments, /* quiet */ true));

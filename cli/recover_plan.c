@@ -178,6 +178,27 @@ static int compare_start_keys(const void *a, const void *b)
                          ((const struct recover_region *)b)->start);
 }
 
+/* Returns the greatest commit index of the region's replicas. A replica from before a recovery has another log. */
+static uint64_t greatest_commit(const struct known_region *k)
+{
+    uint64_t committed = 0;
+    for (const struct recover_replica *x = k->best; x < k->best + k->count; x++)
+        if (x->conf_ver >> 32 == k->best->conf_ver >> 32 && x->committed > committed)
+            committed = x->committed;
+    return committed;
+}
+
+bool recover_region_must_apply(const struct recover_region *region)
+{
+    const struct recover_replica *from = region->from;
+    if (from == NULL)
+        return false;
+    /* The replica could learn of that commit from the other one at any time, and would then not fit the plan. */
+    bool change_is_committed =
+        from->uncommitted_change != 0 && from->uncommitted_change <= region->committed;
+    return from->applied < from->last || change_is_committed;
+}
+
 /* Finds the parts of the region's range that no newer region has, and adds them to `covered`. If the region has no
  * majority, plans to recover each part: the first one keeps the region's id, each other one gets a new id. If a region
  * without a majority has no such part, its replicas are outdated: adds them to plan->obsolete, to be deleted. */
@@ -203,7 +224,8 @@ static void plan_region(const struct known_region *k, struct ranges *covered, ui
                                          .peer = needs_new_id ? *next_id + 1 : best->peer,
                                          .start = part.start,
                                          .end = part.end,
-                                         .cut = cut };
+                                         .cut = cut,
+                                         .committed = greatest_commit(k) };
         *next_id += needs_new_id ? 2 : 0; /* one id for the region, one for its peer */
     }
     for (size_t i = 0; parts == 0 && !k->has_majority && i < k->count; i++)

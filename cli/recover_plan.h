@@ -32,8 +32,10 @@ struct recover_replica {
      * has a majority. Counting the listed replicas may not show this majority: uninitialized replicas vote, but are not
      * listed. */
     bool has_quorum;
-    uint64_t last, last_term; /* the last log entry */
-    uint64_t applied, hlc;    /* `hlc`: stamp of its newest write */
+    uint64_t last, last_term;    /* the last log entry */
+    uint64_t applied, hlc;       /* `hlc`: stamp of its newest write */
+    uint64_t committed;          /* its commit index */
+    uint64_t uncommitted_change; /* region_uncommitted_change() */
     /* the stores whose replicas vote; `outgoing`: those in the old half of a joint configuration, else none */
     uint64_t voters[RECOVER_PEERS_MAX], outgoing[RECOVER_PEERS_MAX];
     unsigned voter_count, outgoing_count;
@@ -48,6 +50,8 @@ struct recover_region {
     uint64_t region, store, peer;
     struct bytes start, end; /* as in struct recover_replica */
     bool cut;                /* `from` has further keys, which the region does not get */
+    uint64_t
+        committed; /* the greatest commit index of `from` and the other replicas of its region */
 };
 struct recover_range {
     struct bytes start, end;
@@ -75,6 +79,8 @@ struct recover_plan {
  * keys. So choose it deterministically, for example the store with the lowest id. */
 void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t greatest_id,
                        uint64_t fill_store, struct recover_plan *ret);
+/* Returns true if the region's replica must apply more of its log before the plan is carried out. */
+bool recover_region_must_apply(const struct recover_region *region);
 /* Makes the plan's epoch greater than `known`, a `conf_ver` or `version`. recover_plan_make() does so for all replicas.
  * Also call it with the epochs of the regions that the placement driver knows, because some of them may have no replica
  * left. The placement driver ignores a new region unless its version is greater than that of the region that had its

@@ -55,6 +55,33 @@ TEST(recover_plan_takes_the_most_advanced_log)
     recover_plan_free(&p);
 }
 
+/* Returns true if the plan for these two replicas has the first one apply more of its log. */
+static bool must_apply(struct recover_replica best, struct recover_replica other)
+{
+    struct recover_plan p;
+    struct recover_replica all[] = { best, other };
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
+    CHECK(p.count == 1 && p.regions[0].store == best.store);
+    bool ret = recover_region_must_apply(&p.regions[0]);
+    recover_plan_free(&p);
+    return ret;
+}
+
+TEST(recover_plan_waits_for_a_change_only_if_a_replica_knows_it_to_be_committed)
+{
+    struct recover_replica best = replica(1, 1, 1, "", "", 50),
+                           other = replica(4, 1, 1, "", "", 48);
+    best.committed = other.committed = 44;
+    best.uncommitted_change = 45;
+    CHECK(!must_apply(best, other));
+    other.committed = 45;
+    CHECK(must_apply(best, other));
+    best.conf_ver = UINT64_C(1) << 32; /* the other replica is from before a recovery */
+    CHECK(!must_apply(best, other));
+    best.applied = 40;
+    CHECK(must_apply(best, other));
+}
+
 TEST(recover_plan_leaves_regions_alone_that_can_elect_a_leader)
 {
     struct recover_plan p;

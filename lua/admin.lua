@@ -215,11 +215,12 @@ verb {
 
 verb {
   name = 'recover.commit', role = 'admin',
-  doc = 'Forces a replica to apply its whole log, after its region has permanently lost its majority.',
+  doc = 'Forces a replica to apply its log, after its region has permanently lost its majority.',
   example = 'recover.commit region=7 last=120',
   args = {
     { name = 'region', type = 'u64', required = true, doc = 'the region' },
     { name = 'last', type = 'u64', required = true, doc = 'the last log entry, as planned' },
+    { name = 'committed', type = 'u64', default = 0, doc = 'splits and merges after this log entry are left out' },
   },
   run = ask 'recover.commit',
 }

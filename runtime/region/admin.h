@@ -40,6 +40,8 @@ struct region_admin {
 
 /* Returns true if the entry is an administrative one. */
 bool region_admin_is_entry(const struct raft_ent *ent);
+/* Returns true if the entry is a split, a fence or a merge that a region with this meta would not refuse. */
+bool region_admin_changes_version(const struct region_meta *meta, const struct raft_ent *ent);
 /* Returns true while an administrative entry that changes or ends this region is being applied. Also returns true while
  * a merge of this region into its left neighbour is queued for an engine batch. Meanwhile the region can neither be
  * removed nor replaced. */

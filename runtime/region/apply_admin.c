@@ -249,6 +249,13 @@ static bool is_applicable(const struct region_meta *meta, enum command_kind kind
            region_merge_refused(meta, &merge) == NULL;
 }
 
+bool region_admin_changes_version(const struct region_meta *meta, const struct raft_ent *ent)
+{
+    enum command_kind kind;
+    struct bytes body;
+    return decode_admin_command(ent, &kind, &body) && is_applicable(meta, kind, body);
+}
+
 err_t region_admin_prepare(struct region *r, const struct raft_ent *ent, uint32_t *slot)
 {
     /* No region has this version, so an entry that is added with it is skipped. */

@@ -23,11 +23,24 @@ static bool is_own_removal(const struct region *r, const struct region_entry *en
     return false;
 }
 
-/* Returns true if the replica has applied its whole log, or all entries before its own removal. region_make_sole()
- * applies the rest. */
+/* Returns true if the next entry to apply changes the region's version, and is not known to be committed. */
+static bool is_at_uncommitted_change(struct region *r)
+{
+    if (r->applied >= raft_last(r->raft) || r->applied < raft_commit(r->raft))
+        return false;
+    const struct region_entry *entry = region_payload(r, r->applied + 1);
+    if (entry == NULL)
+        return false;
+    struct raft_ent ent = region_entry_ent(entry);
+    return region_admin_changes_version(&r->meta, &ent);
+}
+
+/* Returns true if the replica has applied all entries that region_commit_log() commits. region_make_sole() deals with
+ * the rest. */
 static bool has_applied_log(struct region *r)
 {
-    return r->applied >= raft_last(r->raft) || is_own_removal(r, region_payload(r, r->applied + 1));
+    return r->applied >= raft_last(r->raft) || is_at_uncommitted_change(r) ||
+           is_own_removal(r, region_payload(r, r->applied + 1));
 }
 
 bool region_log_is_applied(struct region_store *rs, uint64_t region)
@@ -36,7 +49,27 @@ bool region_log_is_applied(struct region_store *rs, uint64_t region)
     return r != NULL && has_applied_log(r);
 }
 
-err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index last, struct err *e)
+raft_index region_uncommitted_change(struct region_store *rs, uint64_t region)
+{
+    struct region *r = region_find(rs, region);
+    return r != NULL && is_at_uncommitted_change(r) ? r->applied + 1 : 0;
+}
+
+/* Returns true if region_commit_log() may commit the entry now. */
+static bool may_commit(const struct region *r, const struct region_entry *entry,
+                       raft_index committed)
+{
+    struct raft_ent ent = region_entry_ent(entry);
+    if (ent.type == RAFT_ENT_CONF)
+        return !is_own_removal(r, entry);
+    if (ent.index <= committed || !region_admin_is_entry(&ent))
+        return true;
+    /* A change that the region refuses does no harm. That is known only when all earlier entries are applied. */
+    return ent.index == r->applied + 1 && !region_admin_changes_version(&r->meta, &ent);
+}
+
+err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index last,
+                        raft_index committed, struct err *e)
 {
     struct region *r = region_find(rs, region);
     const struct region_entry *entry;
@@ -50,7 +83,7 @@ err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index las
     /* If an entry is not in memory, region_payload() has it read from the log, and a later call commits it. */
     raft_index commit_to = r->applied;
     while (commit_to < last && (entry = region_payload(r, commit_to + 1)) != NULL &&
-           !is_own_removal(r, entry))
+           may_commit(r, entry, committed))
         commit_to++;
     region_schedule(r);
     if (commit_to == r->applied || !raft_term_of(r->raft, commit_to, &term))
@@ -207,9 +240,9 @@ static err_t delete_rows_given_up(struct region_store *rs, const struct region_m
     return rc == ERR_OK && more ? storage_delete_range(rs->store, &rest, e) : rc;
 }
 
-/* Adds to `apply` the entries that region_commit_log() has left out: the replica's own removal, and the entries after
- * it. Only the writes among them have an effect, and only if the region keeps its whole range. Otherwise newer regions
- * have some of the keys, and these old writes must not change them. */
+/* Adds to `apply` the entries that region_commit_log() has left out: the replica's own removal or an uncommitted
+ * change, and the entries after it. Only the writes after a removal have an effect, and only if the region keeps its
+ * whole range. Otherwise newer regions have some of the keys, and these old writes must not change them. */
 static err_t add_writes(struct region *r, const struct region_sole *w, struct storage_apply *apply)
 {
     const struct region_entry *entry;
@@ -217,12 +250,13 @@ static err_t add_writes(struct region *r, const struct region_sole *w, struct st
     bool keeps_whole_range = bytes_equal(buf_bytes(&meta->start), w->start) &&
                              bytes_equal(buf_bytes(&meta->end), w->end) &&
                              meta->end_unbounded == w->end_unbounded;
+    bool writes_count = keeps_whole_range && !is_at_uncommitted_change(r);
     err_t rc = ERR_OK;
     uint32_t slot;
     for (raft_index i = r->applied + 1;
          rc == ERR_OK && i <= w->last && (entry = region_payload(r, i)) != NULL; i++) {
         struct raft_ent ent = region_entry_ent(entry);
-        bool has_effect = keeps_whole_range && !region_admin_is_entry(&ent);
+        bool has_effect = writes_count && !region_admin_is_entry(&ent);
         /* An entry changes rows only if it was proposed for the region version that is passed here. So with version 0
          * it only advances the applied index. */
         rc = storage_apply_entry(apply, meta->id, &ent, has_effect ? meta->version : 0, &slot);

@@ -1,7 +1,7 @@
 /* Lets one replica of a region continue alone, because the majority is lost for good (`flotilla recover`).
  *
  *   before   region 7 [a ...... z)   epoch {5, 3}   peers on stores 1, 2, 3; stores 2 and 3 are lost
- *            region_commit_log():  the replica on store 1 applies its whole log. Its last entries may be acknowledged
+ *            region_commit_log():  the replica on store 1 applies its log. Its last entries may be acknowledged
  *                                  writes, even if store 1 does not know that they are committed
  *            restart of the store: region_make_sole() writes the new meta
  *   after    region 7 [a ...... z)   epoch {2^32, 2^32}   one peer, on store 1. It leads alone
@@ -46,14 +46,20 @@ static inline bool region_version_is_later(uint64_t version, uint64_t than)
     return version > than && region_recoveries(version) == region_recoveries(than);
 }
 
-/* Commits the replica's log, whose last entry must have the index `last`. If an entry removes this replica from the
- * region, commits only the entries before it, because the replica would delete itself. Returns before the entries are
- * applied: repeat the call until region_log_is_applied(). ERR_REGION_NOT_FOUND; ERR_FAILED_PRECONDITION: the log has
- * changed since the recovery was planned. */
+/* Commits the replica's log, whose last entry must have the index `last`. `committed`: the greatest commit index of the
+ * region's remaining replicas. Stops before these entries:
+ * - The removal of this replica, because it would delete itself.
+ * - A split, fence or merge after `committed`. Another leader may have replaced it. Its new version would then let old
+ *   rows win against a newer region with the same keys. No later write in this log was acknowledged: a write that is
+ *   proposed for the new version arrives with the commit index of the change.
+ * Returns before the entries are applied: repeat the call until region_log_is_applied(). ERR_REGION_NOT_FOUND;
+ * ERR_FAILED_PRECONDITION: the log has changed since the recovery was planned. */
 MUST_USE err_t region_commit_log(struct region_store *rs, uint64_t region, raft_index last,
-                                 struct err *e);
-/* Returns true if region_commit_log() has nothing left to do. */
+                                 raft_index committed, struct err *e);
+/* Returns true if region_commit_log() has nothing left to do, unless it gets a greater `committed`. */
 bool region_log_is_applied(struct region_store *rs, uint64_t region);
+/* Returns the index of the split, fence or merge before which the replica has stopped; 0: there is none. */
+raft_index region_uncommitted_change(struct region_store *rs, uint64_t region);
 /* Makes this store's replica the only one of each region in `wanted`, and creates the new regions. Call it after
  * region_store_open() and before the event loop runs; then close the store, and open it again. Blocks until the change
  * is durable. After a crash either all of these regions are changed, or none. Skips the regions that an earlier call

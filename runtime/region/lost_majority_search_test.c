@@ -68,7 +68,7 @@ static void add_replica(void *user, const struct region_info *info)
     struct recovery *r = user;
     CHECK(r->count < REPLICAS_MAX);
     struct recover_replica *x = &r->replicas[r->count++];
-    /* a log also counts as applied if the replica has stopped before the entry that would remove it */
+    /* a log also counts as applied if the replica has stopped before an entry that the recovery leaves out */
     bool log_is_applied = region_log_is_applied(r->asked->regions, info->id);
     *x = (struct recover_replica){ .store = r->asked->id,
                                    .region = info->id,
@@ -80,6 +80,9 @@ static void add_replica(void *user, const struct region_info *info)
                                    .last = info->last,
                                    .last_term = info->last_term,
                                    .applied = log_is_applied ? info->last : info->applied,
+                                   .committed = info->committed,
+                                   .uncommitted_change =
+                                       region_uncommitted_change(r->asked->regions, info->id),
                                    .hlc = info->applied_hlc };
     if (!info->end_unbounded)
         x->end = copy_key(r, info->end);
@@ -190,11 +193,12 @@ static bool commit_logs(struct recovery *r)
     bool all_applied = true;
     for (size_t i = 0; i < r->plan.count; i++) {
         const struct recover_replica *from = r->plan.regions[i].from;
-        if (from == NULL || from->applied >= from->last)
+        if (!recover_region_must_apply(&r->plan.regions[i]))
             continue;
         struct machine *m = machine(r->x.c, from->store);
         /* errors are ignored: if the log has changed, the next plan takes that into account */
-        (void)!region_commit_log(m->regions, from->region, from->last, NULL);
+        (void)!region_commit_log(m->regions, from->region, from->last, r->plan.regions[i].committed,
+                                 NULL);
         kick(m);
         all_applied = false;
     }

@@ -34,15 +34,23 @@ static struct region_sole sole_with_all_keys(struct machine *m, uint64_t region)
                                  .end_unbounded = info.end_unbounded };
 }
 
-/* Commits the whole log of the machine's replica, and waits until it is applied. */
-static void commit_log(struct cluster *c, struct machine *m, uint64_t region)
+/* Commits the log of the machine's replica, and waits until it is applied. `committed`: the commit index of other
+ * replicas. */
+static void commit_log_knowing(struct cluster *c, struct machine *m, uint64_t region,
+                               raft_index committed)
 {
     struct err e = { 0 };
-    CHECK_OK(region_commit_log(m->regions, region, info_of(m, region).last, &e), e);
-    env_timer_start(m->env, &m->kick, 0);
-    for (int i = 0; i < 100 && !region_log_is_applied(m->regions, region); i++)
+    for (int i = 0; i == 0 || !region_log_is_applied(m->regions, region); i++) {
+        CHECK(i < 100);
+        CHECK_OK(region_commit_log(m->regions, region, info_of(m, region).last, committed, &e), e);
+        env_timer_start(m->env, &m->kick, 0);
         run_for(c, 10 * MS);
-    CHECK(region_log_is_applied(m->regions, region));
+    }
+}
+
+static void commit_log(struct cluster *c, struct machine *m, uint64_t region)
+{
+    commit_log_knowing(c, m, region, /* committed */ 0);
 }
 
 /* After the recovery the region has every acknowledged write that the remaining store has received, even if only the
@@ -87,6 +95,95 @@ TEST(sole_replica_has_all_writes_that_it_has_received)
         CHECK_STR(get_now(c, survivor, "after"), "v");
         cluster_free(c);
     }
+}
+
+/* An isolated leader has a merge in its log that the others have given up. They have written to the right region since
+ * then. If the recovery applied the merge, the left region would take these keys with their old rows. */
+TEST(sole_replica_leaves_out_a_merge_that_was_given_up)
+{
+    struct err e = { 0 };
+    struct cluster *c = cluster_new(12);
+    put_many(leader(c), 10);
+    run_for(c, 3 * SECOND);
+    split_at(c, 1, "k5", 20);
+    run_for(c, 3 * SECOND);
+    struct machine *survivor = machine(c, 3);
+    hand_over(c, 1, survivor);
+    hand_over(c, 20, survivor);
+    merge_start(c, 1, 20);
+    raft_index merge_index = info_of(survivor, 1).last + 1;
+    while (!info_of(survivor, 20).fenced)
+        run_for(c, MS / 20);
+    run_for(c, 20 * MS); /* the others acknowledge the fence */
+    survivor->isolated = true;
+    run_for(c, 20 * SECOND);
+    CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "newer"), ERR_OK);
+    lose_store(c, 1);
+    lose_store(c, 2);
+    survivor->isolated = false;
+
+    commit_log(c, survivor, 1);
+    CHECK_EQ(region_uncommitted_change(survivor->regions, 1), merge_index);
+    stop_store(survivor);
+    machine_open(survivor);
+    struct region_sole wanted = sole_with_all_keys(survivor, 1);
+    CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
+    CHECK(!wanted.refused);
+    stop_store(survivor);
+    machine_open(survivor);
+    CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
+    CHECK_BYTES(info_of(survivor, 1).end, encoded("k5"));
+    cluster_free(c);
+}
+
+/* Returns a cluster of which only store 3 is left. It led region 1, and its log ends with entries that no other store
+ * has got: a split, and a write of "k1" for the version before that split. */
+static struct cluster *cluster_with_uncommitted_split(void)
+{
+    struct cluster *c = cluster_new(13);
+    struct machine *survivor = machine(c, 3);
+    struct put p;
+    hand_over(c, 1, survivor);
+    CHECK_EQ(put_now(c, survivor, "k1", "acknowledged"), ERR_OK);
+    lose_store(c, 1);
+    lose_store(c, 2);
+    struct region_info info = info_of(survivor, 1);
+    CHECK_EQ(region_split(survivor->regions, 1, epoch_of(&info), encoded("k5"), /* right */ 20,
+                          (uint64_t[]){ 201, 202, 203 }, 3, NULL),
+             ERR_OK);
+    put_start(survivor, &p, "k1", "refused", SECOND);
+    run_for(c, 5 * SECOND);
+    CHECK(p.done);
+    CHECK_EQ(info_of(survivor, 1).last, info.last + 2);
+    return c;
+}
+
+/* If the lost stores had committed the split, they would have refused the write. So it must not take effect. */
+TEST(sole_replica_leaves_out_an_uncommitted_split_and_later_writes)
+{
+    struct err e = { 0 };
+    struct cluster *c = cluster_with_uncommitted_split();
+    struct machine *survivor = machine(c, 3);
+    commit_log(c, survivor, 1);
+    stop_store(survivor);
+    machine_open(survivor);
+    struct region_sole wanted = sole_with_all_keys(survivor, 1);
+    CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
+    stop_store(survivor);
+    machine_open(survivor);
+    CHECK_STR(get_now(c, leader(c), "k1"), "acknowledged");
+    CHECK(info_of(survivor, 1).end_unbounded);
+    cluster_free(c);
+}
+
+TEST(sole_replica_applies_a_split_that_another_replica_knows_to_be_committed)
+{
+    struct cluster *c = cluster_with_uncommitted_split();
+    struct machine *survivor = machine(c, 3);
+    commit_log_knowing(c, survivor, 1, region_uncommitted_change(survivor->regions, 1));
+    CHECK_EQ(region_uncommitted_change(survivor->regions, 1), 0);
+    CHECK_EQ(info_of(survivor, 20).id, 20);
+    cluster_free(c);
 }
 
 /* A crash at any disk operation leaves either the old region or the recovered one, and the recovery can be repeated. */

@@ -80,8 +80,11 @@ static void add_replica(void *user, const struct region_info *info)
     value_put_bool(value_set(v, "leads"), info->leads);
     value_put_u64(value_set(v, "last"), info->last);
     value_put_u64(value_set(v, "last_term"), info->last_term);
-    /* recover.commit stops before an entry that removes this replica, because the replica would delete itself. If it
-     * has nothing else left to apply, the whole log is reported as applied. */
+    value_put_u64(value_set(v, "committed"), info->committed);
+    value_put_u64(value_set(v, "uncommitted_change"),
+                  region_uncommitted_change(page->regions, info->id));
+    /* recover.commit stops before some entries (region_commit_log()). If the replica has nothing else left to apply,
+     * the whole log is reported as applied. */
     value_put_u64(value_set(v, "applied"),
                   region_log_is_applied(page->regions, info->id) ? info->last : info->applied);
     value_put_u64(value_set(v, "hlc"), info->applied_hlc);
@@ -195,7 +198,8 @@ void node_recovery_commit(struct node *n, const struct value *arguments, struct 
     struct err e = { 0 };
     reply(call,
           region_commit_log(n->regions, value_get_u64(arguments, "region", 0),
-                            value_get_u64(arguments, "last", 0), &e),
+                            value_get_u64(arguments, "last", 0),
+                            value_get_u64(arguments, "committed", 0), &e),
           &e);
 }
 

@@ -1,7 +1,7 @@
 /* This node's part of `flotilla recover`, for regions whose majority is lost for good.
  *
  *   recover.inspect   lists the replicas on this store, and the stores that this node knows
- *   recover.commit    makes a chosen replica apply its whole log (region/lost_majority.h)
+ *   recover.commit    makes a chosen replica apply its log (region/lost_majority.h)
  *   recover.plan      receives a part of the plan for this store, and keeps it in memory
  *   recover.restart   the node stops, writes the plan into the file RECOVER, and starts again in the same process.
  *                     Before it serves, it carries out the plan and removes the file. If it crashes in between, the
@@ -27,7 +27,7 @@ struct value;
 
 /* The functions of the commands above, called by script_api.c. */
 struct value *node_recovery_inspect(struct node *n, const struct value *arguments);
-/* Commits the whole log of this store's replica of a region, even if no majority has it (region_commit_log). */
+/* Commits the log of this store's replica of a region, even if no majority has it (region_commit_log). */
 void node_recovery_commit(struct node *n, const struct value *arguments, struct script_call *call);
 /* Deletes this store's replica of a region (region_drop_old). The result is true when the replica is gone; until then,
  * repeat the command. ERR_FAILED_PRECONDITION: the region has a leader. */
