@@ -11,6 +11,7 @@
 
 #include "base/container.h"
 #include "merge.h"
+#include "region/lost_majority.h"
 #include "split_entry.h"
 
 static bool decode_admin_command(const struct raft_ent *ent, enum command_kind *kind,
@@ -73,7 +74,9 @@ static bool right_region_is_ready(struct region *left, struct bytes body)
     if (region_merge_decode(body, &m) != ERR_OK || region_merge_refused(&left->meta, &m) != NULL)
         return true; /* the merge will be refused, so it needs no right region */
     struct region *right = region_find(rs, m.right);
-    if (right == NULL) {
+    /* A right region that `flotilla recover` has brought back since the merge has newer rows, and must stay. */
+    if (right == NULL ||
+        region_recoveries(right->meta.version) > region_recoveries(m.right_version)) {
         note_missing_right(left, &m);
         return false;
     }

@@ -146,6 +146,34 @@ static bool is_done(struct region_store *rs, const struct region_sole *w)
     return r != NULL && r->meta.conf_ver >= w->conf_ver;
 }
 
+/* A start keeps only a limited amount of log entries in memory. Reads all uncommitted entries of the replica, if it has
+ * no others to apply. `r` NULL: does nothing. */
+static err_t load_uncommitted(struct region *r, struct err *e)
+{
+    enum { READ_ENTRIES_MAX = 256, READ_BYTES_MAX = 1 << 20 };
+    struct raft_ent ents[READ_ENTRIES_MAX];
+    err_t rc = ERR_OK;
+    if (r == NULL || r->applied < raft_commit(r->raft))
+        return ERR_OK;
+    for (raft_index next = r->applied + 1, last = raft_last(r->raft);
+         rc == ERR_OK && next <= last;) {
+        struct buf bytes = { 0 };
+        uint32_t n = 0;
+        rc = storage_entries(r->rs->store, r->meta.id, next, last + 1, READ_BYTES_MAX,
+                             READ_ENTRIES_MAX, &bytes, ents, &n, e);
+        for (uint32_t i = 0; rc == ERR_OK && i < n; i++) {
+            struct region_entry *entry = region_entry_copy(&ents[i]);
+            if (entry == NULL)
+                rc = err_set(e, ERR_NOMEM, "no memory for the log of region %llu", ID(r->meta.id));
+            else
+                region_entries_push(&r->log.entries, entry);
+        }
+        buf_free(&bytes);
+        next += n;
+    }
+    return rc;
+}
+
 /* Returns NULL if the replica is as planned and has nothing left to apply. Otherwise returns what is wrong. */
 static const char *check_replica(struct region *r, const struct region_sole *w)
 {
@@ -327,6 +355,11 @@ static err_t delete_rows(struct region_store *rs, const struct region_sole *want
 err_t region_make_sole(struct region_store *rs, struct region_sole *wanted, size_t count,
                        struct err *e)
 {
+    for (size_t i = 0; i < count; i++) {
+        err_t rc = load_uncommitted(region_find(rs, wanted[i].region), e);
+        if (rc != ERR_OK)
+            return rc;
+    }
     struct storage_apply *apply = storage_apply_new(rs->store);
     qsort(wanted, count, sizeof *wanted, by_start);
     check_all(rs, wanted, count);

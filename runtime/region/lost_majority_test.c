@@ -97,11 +97,24 @@ TEST(sole_replica_has_all_writes_that_it_has_received)
     }
 }
 
-/* An isolated leader has a merge in its log that the others have given up. They have written to the right region since
- * then. If the recovery applied the merge, the left region would take these keys with their old rows. */
-TEST(sole_replica_leaves_out_a_merge_that_was_given_up)
+/* Lets the machine's replica continue alone, with all its keys. region_make_sole() runs between two restarts. */
+static void recover(struct cluster *c, struct machine *m, uint64_t region)
 {
     struct err e = { 0 };
+    commit_log(c, m, region);
+    stop_store(m);
+    machine_open(m);
+    struct region_sole wanted = sole_with_all_keys(m, region);
+    CHECK_OK(region_make_sole(m->regions, &wanted, 1, &e), e);
+    CHECK(!wanted.refused);
+    stop_store(m);
+    machine_open(m);
+}
+
+/* Returns a cluster of which only store 3 is left. Its log of region 1 has a merge with region 20. It was isolated, and
+ * the others have given that merge up, and have written to region 20. */
+static struct cluster *cluster_with_uncommitted_merge(void)
+{
     struct cluster *c = cluster_new(12);
     put_many(leader(c), 10);
     run_for(c, 3 * SECOND);
@@ -121,18 +134,35 @@ TEST(sole_replica_leaves_out_a_merge_that_was_given_up)
     lose_store(c, 1);
     lose_store(c, 2);
     survivor->isolated = false;
-
-    commit_log(c, survivor, 1);
     CHECK_EQ(region_uncommitted_change(survivor->regions, 1), merge_index);
-    stop_store(survivor);
-    machine_open(survivor);
-    struct region_sole wanted = sole_with_all_keys(survivor, 1);
-    CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
-    CHECK(!wanted.refused);
-    stop_store(survivor);
-    machine_open(survivor);
+    return c;
+}
+
+/* With the merge, region 1 would get a greater version, and its old rows would win against a newer replica of region
+ * 20. */
+TEST(sole_replica_leaves_out_a_merge_that_was_given_up)
+{
+    struct cluster *c = cluster_with_uncommitted_merge();
+    recover(c, machine(c, 3), 1);
     CHECK_EQ(put_now(c, leader_of(c, 1), "k1", "v"), ERR_OK);
-    CHECK_BYTES(info_of(survivor, 1).end, encoded("k5"));
+    CHECK_BYTES(info_of(machine(c, 3), 1).end, encoded("k5"));
+    cluster_free(c);
+}
+
+/* An outdated replica of region 1 learns only after the recovery of region 20 that their merge was committed. */
+TEST(sole_region_is_not_ended_by_a_merge_from_before_its_recovery)
+{
+    struct cluster *c = cluster_with_uncommitted_merge();
+    struct machine *survivor = machine(c, 3);
+    restart(survivor, SIM_CRASH_KILL); /* it still leads region 20, which hibernates */
+    recover(c, survivor, 20);
+    CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "recovered"), ERR_OK);
+    raft_index last = info_of(survivor, 1).last;
+    CHECK_EQ(region_commit_log(survivor->regions, 1, last, /* committed */ last, NULL), ERR_OK);
+    env_timer_start(survivor->env, &survivor->kick, 0);
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(info_of(survivor, 1).committed, last);
+    CHECK_STR(get_now(c, leader_of(c, 20), "k7"), "recovered");
     cluster_free(c);
 }
 
@@ -161,18 +191,25 @@ static struct cluster *cluster_with_uncommitted_split(void)
 /* If the lost stores had committed the split, they would have refused the write. So it must not take effect. */
 TEST(sole_replica_leaves_out_an_uncommitted_split_and_later_writes)
 {
+    struct cluster *c = cluster_with_uncommitted_split();
+    recover(c, machine(c, 3), 1);
+    CHECK_STR(get_now(c, leader(c), "k1"), "acknowledged");
+    CHECK(info_of(machine(c, 3), 1).end_unbounded);
+    cluster_free(c);
+}
+
+/* A start drops the first entries of a long log from memory (storage/unapplied.c). Here the test drops them. */
+TEST(sole_replica_reads_entries_that_are_not_in_memory)
+{
     struct err e = { 0 };
     struct cluster *c = cluster_with_uncommitted_split();
     struct machine *survivor = machine(c, 3);
-    commit_log(c, survivor, 1);
     stop_store(survivor);
     machine_open(survivor);
     struct region_sole wanted = sole_with_all_keys(survivor, 1);
+    region_entries_drop(&region_find(survivor->regions, 1)->log.entries, wanted.last - 1);
     CHECK_OK(region_make_sole(survivor->regions, &wanted, 1, &e), e);
-    stop_store(survivor);
-    machine_open(survivor);
-    CHECK_STR(get_now(c, leader(c), "k1"), "acknowledged");
-    CHECK(info_of(survivor, 1).end_unbounded);
+    CHECK(!wanted.refused);
     cluster_free(c);
 }
 
@@ -352,7 +389,6 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
  * the old merge. If that were taken for the result of a new one, region 20 would stay fenced. */
 TEST(sole_region_merges_again_with_a_neighbour_that_was_not_recovered)
 {
-    struct err e = { 0 };
     struct cluster *c = cluster_of(12, MACHINES, /* behind_max */ 0);
     put_many(leader(c), 10);
     run_for(c, 3 * SECOND);
@@ -375,13 +411,7 @@ TEST(sole_region_merges_again_with_a_neighbour_that_was_not_recovered)
                    /* conf_ver */ 100); /* as the placement driver does */
     run_for(c, 10 * SECOND);
 
-    commit_log(c, late, 20);
-    stop_store(late);
-    machine_open(late);
-    struct region_sole wanted = sole_with_all_keys(late, 20);
-    CHECK_OK(region_make_sole(late->regions, &wanted, 1, &e), e);
-    stop_store(late);
-    machine_open(late);
+    recover(c, late, 20);
     run_for(c, 3 * SECOND);
 
     /* both regions get their replicas on the stores 3, 4 and 5 */
