@@ -29,6 +29,7 @@ static void store_failed(void *user, err_t rc, const char *why)
     /* If the disk has a fault, or has had one lately, the failure is expected: storm_machines_update() restarts the
      * store. */
     m->stopped = m->io_errors_until != 0 || engine_lacked_room(m, why);
+    m->may_have_panic_file = m->may_have_panic_file || m->io_errors_until != 0;
     if (!m->dead && !m->stopped && !sim_world_crashed(m->world))
         storm_fail(m->storm, "store %llu has failed: %s: %s", (unsigned long long)m->id,
                    err_name(rc), why);
@@ -133,7 +134,7 @@ static bool open_store(struct storm_machine *m)
          has_shortage = m->shortage_until > storm_now(s);
     m->start_was_hindered = has_errors || has_shortage || s->draw.damaged_store != 0;
     /* After a disk error a store starts only if an administrator accepts the damage. A shortage damages nothing. */
-    m->config.accept_panic = m->io_errors_until != 0;
+    m->config.accept_panic = m->io_errors_until != 0 || m->may_have_panic_file;
     err_t rc = storage_open(m->env, &m->config, &m->storage, &e);
     if (rc == ERR_OK)
         rc = region_store_open(m->env, m->log, m->storage, &config, &m->regions, &e);
@@ -147,6 +148,8 @@ static bool open_store(struct storm_machine *m)
         storm_fail(s, "store %llu does not start: %s: %s", (unsigned long long)m->id, err_name(rc),
                    e.msg);
     m->stopped = (m->stopped || m->io_errors_until != 0) && rc != ERR_OK; /* false once it opens */
+    if (rc == ERR_OK && m->io_errors_until == 0)
+        m->may_have_panic_file = false;
     return rc == ERR_OK;
 }
 
@@ -208,7 +211,11 @@ static void collect_stats(const struct storm_machine *m)
     if (stats->misplaced_keys > 0)
         storm_fail(m->storm, "store %u: log entries have changed keys of another region",
                    (unsigned)m->id);
-    if (stats->missing_regions > 0)
+    /* A store that has lost a region with a damaged snapshot file keeps no right neighbour for it. If it then gets a
+     * snapshot from before their merge, it needs a second one. */
+    bool has_lost_regions =
+        m->id == m->storm->draw.damaged_store && m->storm->result->counts.damaged_snapshots > 0;
+    if (stats->missing_regions > 0 && !has_lost_regions)
         storm_fail(m->storm, "store %u: a region had left before it was merged", (unsigned)m->id);
     if (stats->differing > 0)
         storm_fail(m->storm, "store %u: replicas of a region differed when they were compared",

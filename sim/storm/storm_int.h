@@ -135,6 +135,8 @@ struct storm_machine {
      * damage.c. Then the epochs of its replicas are not checked (promises_check_epoch()). */
     bool start_was_hindered;
     bool files_wait; /* its starts find their snapshot files intact, but cannot open them at once */
+    /* The store has stopped after a disk error, and has not started since the errors have ended. */
+    bool may_have_panic_file;
     int64_t clock_error_ns; /* how far its wall clock is ahead */
     uint64_t clock_until;   /* when the clock is corrected; 0: it is right */
     uint64_t booted_ns;
