@@ -50,8 +50,8 @@ struct recover_region {
     uint64_t region, store, peer;
     struct bytes start, end; /* as in struct recover_replica */
     bool cut;                /* `from` has further keys, which the region does not get */
-    uint64_t
-        committed; /* the greatest commit index of `from` and the other replicas of its region */
+    /* the greatest commit index of `from` and the other replicas of its region */
+    uint64_t committed;
 };
 struct recover_range {
     struct bytes start, end;
