@@ -111,6 +111,20 @@ static void recover(struct cluster *c, struct machine *m, uint64_t region)
     machine_open(m);
 }
 
+/* The same for regions 1 and 20 together. */
+static void recover_both(struct cluster *c, struct machine *m)
+{
+    struct err e = { 0 };
+    commit_log(c, m, 1);
+    commit_log(c, m, 20);
+    stop_store(m);
+    machine_open(m);
+    struct region_sole wanted[] = { sole_with_all_keys(m, 1), sole_with_all_keys(m, 20) };
+    CHECK_OK(region_make_sole(m->regions, wanted, 2, &e), e);
+    stop_store(m);
+    machine_open(m);
+}
+
 /* Returns a cluster of which only store 3 is left. Its log of region 1 has a merge with region 20. It was isolated, and
  * the others have given that merge up, and have written to region 20. */
 static struct cluster *cluster_with_uncommitted_merge(void)
@@ -335,7 +349,6 @@ static void merge_without(struct cluster *c, struct machine *leader, struct mach
  * of it. */
 TEST(sole_region_comes_back_although_another_store_has_merged_it)
 {
-    struct err e = { 0 };
     struct cluster *c = cluster_new(12);
     put_many(leader(c), 10);
     run_for(c, 3 * SECOND);
@@ -348,15 +361,7 @@ TEST(sole_region_comes_back_although_another_store_has_merged_it)
     lose_store(c, lost->id);
     region_removed(other->regions, 1, info_of(other, 1).peer_id, RECOVERED_EPOCH);
     run_for(c, 5 * SECOND);
-    /* the recovery of both regions on `late` */
-    commit_log(c, late, 1);
-    commit_log(c, late, 20);
-    stop_store(late);
-    machine_open(late);
-    struct region_sole wanted[] = { sole_with_all_keys(late, 1), sole_with_all_keys(late, 20) };
-    CHECK_OK(region_make_sole(late->regions, wanted, 2, &e), e);
-    stop_store(late);
-    machine_open(late);
+    recover_both(c, late);
     late->isolated = false;
 
     /* `other` gets a replica of region 20 again, and keeps it over a restart */
@@ -447,15 +452,7 @@ TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
     lose_store(c, lost->id);
     region_removed(other->regions, 1, info_of(other, 1).peer_id, RECOVERED_EPOCH);
     run_for(c, 5 * SECOND);
-    /* the recovery of regions 1 and 20 on `late`; region 30 still has a majority */
-    commit_log(c, late, 1);
-    commit_log(c, late, 20);
-    stop_store(late);
-    machine_open(late);
-    struct region_sole wanted[] = { sole_with_all_keys(late, 1), sole_with_all_keys(late, 20) };
-    CHECK_OK(region_make_sole(late->regions, wanted, 2, &e), e);
-    stop_store(late);
-    machine_open(late);
+    recover_both(c, late); /* region 30 still has a majority */
     late->isolated = false;
     hand_over(c, 30, other);
 
