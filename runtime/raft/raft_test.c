@@ -251,6 +251,31 @@ TEST(a_late_request_for_a_snapshot_is_granted)
     raft_close(r);
 }
 
+/* A member acknowledges entry 4, and then reports an empty log. The leader cannot probe before entry 4. If it repeated
+ * its append, the two would send each other messages for ever (storm seed 8100005492). */
+TEST(a_member_that_has_lost_acknowledged_entries_gets_a_snapshot)
+{
+    struct raft_snap snap = { 0 };
+    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 0, "1112"));
+    struct raft_msg answer = {
+        .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 4
+    };
+    handle_readys(r);
+    snap = (struct raft_snap){ .index = 4, .term = 2, .conf = status(r).conf };
+    step(r, answer);
+    handle_readys(r);
+    answer.reject = true;
+    step(r, answer); /* may be older than the acknowledgement */
+    CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES);
+    answer.index = 5;
+    step(r, answer);
+    CHECK_EQ(sent(r, 2).index, 4);
+    answer.index = 4;
+    step(r, answer);
+    CHECK_EQ(sent(r, 2).type, RAFT_MSG_SNAP);
+    raft_close(r);
+}
+
 TEST(a_new_leader_commits_older_entries_only_with_its_own)
 {
     struct raft *r = leader(NO_FLAGS, "12");
