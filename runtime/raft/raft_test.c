@@ -87,6 +87,17 @@ TEST(no_campaign_while_a_committed_conf_change_is_not_applied)
     raft_close(r);
 }
 
+TEST(a_candidate_steps_down_when_its_driver_commits_a_conf_change)
+{
+    struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12C2");
+    CHECK_EQ(raft_campaign(r), ERR_OK);
+    CHECK_EQ(raft_commit_known(r, /* index */ 1, /* term */ 1), ERR_OK);
+    CHECK_EQ(status(r).role, RAFT_CANDIDATE);
+    CHECK_EQ(raft_commit_known(r, /* index */ 2, /* term */ 2), ERR_OK);
+    CHECK_EQ(status(r).role, RAFT_FOLLOWER);
+    raft_close(r);
+}
+
 TEST(a_node_votes_once_per_term_even_if_it_forgets_its_leader)
 {
     struct raft *r = member(NO_FLAGS, /* term */ 2, /* commit */ 0, "12");

@@ -124,7 +124,7 @@ err_t raft_commit_known(struct raft *r, raft_index index, raft_term term)
         return ERR_NOT_FOUND;
     if (index > r->log.commit)
         /* all earlier entries are committed too: logs that have the same entry are equal up to it (thesis 3.5) */
-        r->log.commit = index;
+        raft_vote_raise_commit(r, index);
     raft_check(r);
     return ERR_OK;
 }

@@ -73,16 +73,20 @@ static void attach_commit(const struct raft *r, struct raft_msg *m)
     }
 }
 
+void raft_vote_raise_commit(struct raft *r, raft_index index)
+{
+    bool campaigns = r->role == RAFT_PRECANDIDATE || r->role == RAFT_CANDIDATE;
+    r->log.commit = index;
+    if (campaigns && raft_log_has_conf(&r->log, r->log.applied, index))
+        raft_role_become_follower(r, r->term, RAFT_NONE);
+}
+
 void raft_vote_learn_commit(struct raft *r, const struct raft_msg *m)
 {
     if (r->role == RAFT_LEADER || m->commit_term == 0 || m->commit <= r->log.commit ||
         !raft_log_match(&r->log, m->commit, m->commit_term))
         return;
-    r->log.commit = m->commit;
-    /* A committed configuration change may change who votes. So this candidate steps down, and campaigns again when the
-     * change is applied. */
-    if (r->role != RAFT_FOLLOWER && raft_log_has_conf(&r->log, r->log.applied, r->log.commit))
-        raft_role_become_follower(r, r->term, RAFT_NONE);
+    raft_vote_raise_commit(r, m->commit);
 }
 
 /* Rejects a vote request. The answer has our term, which a candidate of an older term needs. */
