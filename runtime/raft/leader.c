@@ -203,27 +203,15 @@ bool raft_leader_has_committed(const struct raft *r)
 
 /* ---- Responses ---- */
 
-/* Returns true if the rejection is no log conflict, but comes from a member that has lost its rows. There are two
- * signs of that:
- *
- *   - It rejects the append after index 0, which matches every log. That is how a member requests a snapshot.
- *   - Its log is empty, and it rejects a probe after an entry that it has acknowledged. A member cannot always know
- *     that it had rows: it acknowledges the index at which its log begins without writing an entry. */
-static bool reports_lost_rows(const struct raft_peer *p, const struct raft_msg *m)
-{
-    bool probes_at_match = p->state == RAFT_PROBE && p->next == p->match + 1;
-    if (m->index == 0)
-        return p->state != RAFT_SNAPSHOT;
-    return m->hint == 0 && probes_at_match && m->index == p->match;
-}
-
 static void append_rejected(struct raft *r, unsigned place, const struct raft_msg *m)
 {
     struct raft_peer *p = &r->peers[place];
     raft_index hint = m->hint;
     raft_term ignored;
-    if (reports_lost_rows(p, m)) {
-        /* the member may also lack entries after the snapshot, so the leader forgets what it has acknowledged */
+    if (m->index == 0 && p->state != RAFT_SNAPSHOT) {
+        /* An append after index 0 matches every log, so this rejection is no log conflict. It is how a member that has
+         * lost its rows requests a snapshot. The member may also lack entries after the snapshot, so the leader forgets
+         * what the member has acknowledged. */
         p->match = 0;
         (void)raft_leader_send_snapshot(r, place);
         return;

@@ -126,6 +126,10 @@ bool raft_peer_rejected(struct raft_peer *p, raft_index rejected, raft_index hin
     } else {
         if (p->next - 1 != rejected)
             return false; /* the answer to an older probe */
+        /* The member has lost an entry that it has acknowledged, or its answer is late. Without forgetting the
+         * acknowledgement, the leader would repeat this probe for ever. */
+        if (rejected == p->match)
+            p->match = 0;
         /* `next` moves back to hint + 1, and by at least one entry, but stays above `match` */
         p->next = max_index(min_index(rejected, hint + 1), p->match + 1);
         p->paused = false;

@@ -262,29 +262,40 @@ TEST(a_late_request_for_a_snapshot_is_granted)
     raft_close(r);
 }
 
-/* A member acknowledges entry 4, and then reports an empty log. The leader cannot probe before entry 4. If it repeated
- * its append, the two would send each other messages for ever (storm seed 8100005492). */
-TEST(a_member_that_has_lost_acknowledged_entries_gets_a_snapshot)
+/* Member 2 acknowledges entry 4. Then it rejects appends, because its log ends at `last`. The leader has compacted its
+ * entry 1. Returns the leader's message after the rejection of entry 4. */
+static struct raft_msg sent_after_lost_entries(raft_index last)
 {
     struct raft_snap snap = { 0 };
-    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 0, "1112"));
+    struct raft *r = elect(member_with(&snap, NO_FLAGS, /* term */ 2, /* commit */ 4, "1112"));
     struct raft_msg answer = {
         .type = RAFT_MSG_APP_RESP, .from = 2, .to = 1, .term = 3, .index = 4
     };
     handle_readys(r);
     snap = (struct raft_snap){ .index = 4, .term = 2, .conf = status(r).conf };
+    CHECK_EQ(raft_compacted(r, 1), ERR_OK);
     step(r, answer);
     handle_readys(r);
     answer.reject = true;
-    step(r, answer); /* may be older than the acknowledgement */
-    CHECK_EQ(sent(r, 2).type, RAFT_MSG_TYPES);
+    answer.hint = last;
     answer.index = 5;
     step(r, answer);
     CHECK_EQ(sent(r, 2).index, 4);
     answer.index = 4;
     step(r, answer);
-    CHECK_EQ(sent(r, 2).type, RAFT_MSG_SNAP);
+    struct raft_msg m = sent(r, 2);
     raft_close(r);
+    return m;
+}
+
+/* The right half of a split acknowledges its first index without writing an entry. If it then loses its rows, its store
+ * reports an empty log, and does not request a snapshot (storm seed 8100005492). */
+TEST(a_member_that_has_lost_acknowledged_entries_gets_them_again)
+{
+    CHECK_EQ(sent_after_lost_entries(/* last */ 0).type, RAFT_MSG_SNAP);
+    struct raft_msg m = sent_after_lost_entries(/* last */ 2);
+    CHECK_EQ(m.type, RAFT_MSG_APP);
+    CHECK_EQ(m.index, 2);
 }
 
 TEST(a_new_leader_commits_older_entries_only_with_its_own)
