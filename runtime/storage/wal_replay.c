@@ -133,9 +133,16 @@ static err_t replay_segment(struct replay *replay, size_t segment, struct err *e
         replay->end_segment = segment;
         replay->end_offset = offset;
     }
-    if (offset == WAL_BLOCK)
+    if (offset == WAL_BLOCK) {
         /* This segment begins without a valid batch, so the log has ended. Any newer batch is a sign of damage. */
         replay->ended = true;
+    } else if (segment > 0) {
+        /* Only the last segment with batches and the spare ones stay open: a log may have more segments than the
+         * process has descriptors. */
+        struct wal_segment *previous = &replay->wal->live[segment - 1];
+        env_file_close(previous->file);
+        previous->file = NULL;
+    }
     return check_nothing_follows(replay, segment, offset, replay->end_segment, replay->end_offset,
                                  e);
 }
@@ -186,10 +193,5 @@ err_t wal_replay(struct wal *wal, wal_visit *visit, void *user, struct err *e)
     memcpy(wal->spares, wal->live + live_count, spares * sizeof wal->spares[0]);
     wal->spare_count = spares;
     wal->live_count = live_count;
-    /* only the segment that is being written stays open */
-    for (size_t i = 0; i + 1 < live_count; i++) {
-        env_file_close(wal->live[i].file);
-        wal->live[i].file = NULL;
-    }
     return ERR_OK;
 }

@@ -39,6 +39,8 @@ static err_t check_record(void *user, const struct wal_place *place,
     struct model *model = user;
     (void)e;
     CHECK(record->kind >= WAL_APPEND && record->kind <= WAL_LOCAL);
+    /* a log may have more segments than the process has descriptors: only this one and the previous one are open */
+    CHECK(sim_disk_open_files(model->disk) <= 2);
     if (place->number != model->last) { /* the first record of a batch */
         CHECK(model->last == 0 || place->number == model->last + 1);
         CHECK(place->number <= model->written);
