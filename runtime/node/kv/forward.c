@@ -109,6 +109,13 @@ static void call_done(struct net_peer_call *peer, err_t rc, struct bytes body)
     struct forwarded *f = container_of(peer, struct forwarded, peer);
     struct net_status status = read_status(body);
     struct buf reply = { 0 };
+    if (rc == ERR_TOO_LARGE) { /* trying again would not help */
+        node_call_fail(&f->call, rc,
+                       "the request is larger than the region's leader accepts (limits.frame_max)",
+                       /* backoff_ms */ 0);
+        forwarded_free(f);
+        return;
+    }
     if (rc != ERR_OK) {
         fail_forwarded(f, /* may_be_done */ rc == ERR_UNDETERMINED);
         return;

@@ -553,7 +553,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
 
     /* The call to the other store fails with `call_error`: UNAVAILABLE if it was not sent, else UNDETERMINED. The
      * client gets `response`: NOT_LEADER if it can safely try again, UNDETERMINED for a write that may have been
-     * done. */
+     * done. A request that is too large for that store would fail again, so the client gets TOO_LARGE. */
     static const struct {
         uint16_t method;
         struct bytes body;
@@ -562,6 +562,7 @@ TEST(kv_requests_without_a_region_are_forwarded_to_the_leader)
         { NET_RAW_GET, { get, sizeof get }, ERR_UNDETERMINED, ERR_NOT_LEADER },
         { NET_RAW_PUT, { put, sizeof put }, ERR_UNAVAILABLE, ERR_NOT_LEADER },
         { NET_RAW_PUT, { put, sizeof put }, ERR_UNDETERMINED, ERR_UNDETERMINED },
+        { NET_RAW_PUT, { put, sizeof put }, ERR_TOO_LARGE, ERR_TOO_LARGE },
     };
     for (unsigned i = 0; i < sizeof cases / sizeof *cases; i++) {
         call_handler(f, cases[i].method, cases[i].body);
