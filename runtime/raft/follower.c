@@ -67,9 +67,9 @@ void raft_follower_handle_heartbeat(struct raft *r, const struct raft_msg *m)
 {
     if (m->commit > raft_log_last(&r->log)) {
         /* The commit index in a heartbeat is never beyond what this node has acknowledged. So this node has lost
-         * acknowledged entries. It must not commit, and answers with a rejection. That does not bring the entries back:
-         * a leader never sends again what a member has acknowledged (raft_peer_rejected()). Only the next leader or a
-         * snapshot does. (etcd's library panics here, which ends the whole process: etcd-io/raft#197.) */
+         * acknowledged entries. It must not commit, and answers with a rejection. While the leader replicates, it takes
+         * that for a late answer. It sends the entries again when this node rejects a probe too
+         * (raft_peer_rejected()). (etcd's library panics here, which ends the whole process: etcd-io/raft#197.) */
         raft_term hint_term;
         raft_index last = raft_log_last(&r->log);
         raft_index hint = raft_log_conflict(&r->log, last, m->term, &hint_term);

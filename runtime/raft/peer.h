@@ -73,7 +73,8 @@ void raft_peer_sent(struct raft_peer *p, const struct raft_window *w, uint32_t n
  * known already. */
 bool raft_peer_acked(struct raft_peer *p, raft_index index);
 /* Records that the member has rejected the append after entry `rejected`, and that its log may agree
- * with the leader's at `hint`. Returns false for a late answer, which changes nothing. */
+ * with the leader's at `hint`. Returns false for a late answer, which changes nothing. If the member rejects a probe
+ * after `match`, `match` becomes 0. */
 bool raft_peer_rejected(struct raft_peer *p, raft_index rejected, raft_index hint);
 /* Removes the appends up to `index` from the unanswered ones. */
 void raft_peer_free_to(struct raft_peer *p, raft_index index);
