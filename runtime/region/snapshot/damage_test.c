@@ -291,6 +291,55 @@ TEST(snapshot_damage_does_not_leave_a_hibernating_right_half_with_a_replica_too_
     lose_a_hibernating_right_half(/* leads */ false);
 }
 
+/* A store gets a region by a snapshot, and applies a split. The right half acknowledges its first index, which needs no
+ * entry in the log. A crash loses the rows and damages the snapshot's file. Now nothing on the store shows that it had
+ * the right half, but the leader must still send a snapshot of it (storm seed 8100005492). */
+TEST(snapshot_damage_does_not_lose_a_right_half_without_entries)
+{
+    struct cluster *c = cluster_of(238, /* stores */ 3, /* behind_max */ 20);
+    struct machine *f = follower(c, 1), *m = leader(c);
+    put_many(m, 50);
+    run_for(c, SECOND);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k1");
+    f->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    struct region_info whole = info_of(m, 1);
+    const uint64_t peers[MEMBERS] = { 201, 202, 203 };
+    struct err e = { 0 };
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&whole), encoded("k5"), 20, peers, MEMBERS, &e),
+             e);
+    env_timer_start(m->env, &m->kick, 0);
+    while (info_of(f, 20).id == 0)
+        run_for(c, MS / 20);
+
+    /* only an append without entries reaches the right half */
+    c->lost[m->id][f->id] = true;
+    run_for(c, 100 * MS);
+    struct region_info right = info_of(m, 20);
+    struct region_message append = { .region_id = 20,
+                                     .conf_ver = right.conf_ver,
+                                     .version = right.version,
+                                     .raft = { .type = RAFT_MSG_APP,
+                                               .from = right.peer_id,
+                                               .to = info_of(f, 20).peer_id,
+                                               .term = right.term,
+                                               .index = STORAGE_FIRST_INDEX,
+                                               .log_term = STORAGE_FIRST_TERM } };
+    send_message(f, m->id, &append);
+    run_for(c, 100 * MS);
+    CHECK_EQ(info_of(f, 20).last, STORAGE_FIRST_INDEX);
+    CHECK_EQ(info_of(m, 20).peers[f->id - 1].match, STORAGE_FIRST_INDEX);
+
+    damage_snapshot(f);
+    machine_open(f);
+    CHECK_EQ(info_of(f, 20).id, 0);
+    c->lost[m->id][f->id] = false;
+    settle(c, 20, STORES_1_TO_3);
+    compare(c, 20);
+    cluster_free(c);
+}
+
 /* A store gets a snapshot of the whole region, then applies a split, and then gets a snapshot of the right half for a
  * new peer. A crash loses all rows. At the next start there is no descriptor to open the file of the first snapshot. So
  * the split is applied again only when the store already serves. The right half must not start without its rows. */
