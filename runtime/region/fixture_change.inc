@@ -60,6 +60,27 @@ static inline void restart(struct machine *m, enum sim_crash how)
     machine_open(m);
 }
 
+/* Callback of env_dir_list(): stores the path of a snapshot file in `user`, a buffer of 100 bytes. */
+static inline err_t copy_path(void *user, const char *name, bool is_dir)
+{
+    if (!is_dir)
+        snprintf(user, 100, "/store/snap/%s", name);
+    return ERR_OK;
+}
+
+/* Cuts the power of the machine, changes a bit in its only snapshot file, and turns it on. The caller opens the
+ * store. */
+static inline void damage_snapshot(struct machine *m)
+{
+    char path[100] = "";
+    struct err e = { 0 };
+    CHECK_OK(env_dir_list(m->env, "/store/snap", copy_path, path, &e), e);
+    CHECK(path[0] != 0);
+    machine_crash(m, SIM_CRASH_LOSE);
+    CHECK_OK(sim_disk_flip_bit(m->disk, path, /* offset */ 100, /* bit */ 3), e);
+    machine_boot(m);
+}
+
 /* Transfers the leadership until `to` leads the region. */
 static inline void hand_over(struct cluster *c, uint64_t region, struct machine *to)
 {

@@ -434,16 +434,17 @@ TEST(sole_region_merges_again_with_a_neighbour_that_was_not_recovered)
 }
 
 /* Store `other` has the tombstone of region 20 from a merge that the recovery has undone. It installs a snapshot of
- * region 20 while it leads region 30, which is fenced for a merge into region 20. It must not take region 20 for ended:
- * the fence must stay until region 20 has refused the merge.
+ * region 20; with `damaged`, it has lost the rows of that snapshot. It leads region 30, which is fenced for a merge
+ * into region 20. It must not take region 20 for ended: the fence must stay until region 20 has refused the merge.
  *
  * Two shortcuts: a stalled lane makes the installation slow, and the test proposes the fence itself. In a real cluster
  * the fence comes first, and then the replica falls behind and needs the snapshot. */
-TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
+static void fence_while_the_left_region_has_no_rows(bool damaged)
 {
     struct err e = { 0 };
     struct cluster *c = cluster_new(12);
     struct machine *lost = machine(c, 1), *late = machine(c, 2), *other = machine(c, 3);
+    put_many(leader(c), 50);
     split_at(c, 1, "k3", 20);
     split_at(c, 20, "k5", 30);
     hand_over(c, 1, lost);
@@ -462,7 +463,16 @@ TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
     CHECK_OK(region_change_peers(late->regions, 20, epoch_of(&left), &learner, 1, &e), e);
     for (int i = 0; i < 100000 && !region_install_is_busy(other->regions, 20); i++)
         run_for(c, MS / 20);
-    sim_world_stall_lane(other->world, ENV_LANE_BULK, 100 * SECOND);
+    if (damaged) {
+        while (info_of(other, 20).id == 0)
+            run_for(c, MS / 20);
+        c->withheld = 20;
+        damage_snapshot(other);
+        machine_open(other);
+        hand_over(c, 30, other);
+    } else {
+        sim_world_stall_lane(other->world, ENV_LANE_BULK, 100 * SECOND);
+    }
 
     struct region *right = region_find(other->regions, 30);
     struct region_fence_command fence = { REGION_FENCE_UP, right->meta.conf_ver,
@@ -478,9 +488,20 @@ TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
 
     for (int i = 0; i < WAIT_STEPS && info_of(other, 30).fenced; i++)
         run_for(c, 100 * MS);
-    CHECK(!info_of(other, 30).fenced && region_install_is_busy(other->regions, 20));
+    CHECK(!info_of(other, 30).fenced && info_of(other, 20).id == 0);
+    CHECK_EQ(region_install_is_busy(other->regions, 20), !damaged);
     CHECK_EQ(region_find(late->regions, 20)->meta.merge_refused_up_to, fenced_version);
     cluster_free(c);
+}
+
+TEST(sole_region_keeps_its_neighbour_fenced_while_its_snapshot_is_installed)
+{
+    fence_while_the_left_region_has_no_rows(/* damaged */ false);
+}
+
+TEST(sole_region_keeps_its_neighbour_fenced_after_its_snapshot_was_damaged)
+{
+    fence_while_the_left_region_has_no_rows(/* damaged */ true);
 }
 
 /* Store `former_holder` has deleted its replica of region 20, and all other replicas are lost. The recovery creates the

@@ -2,26 +2,6 @@
  * the region gets its rows. */
 #include "fixture_change.inc"
 
-/* Callback of env_dir_list(): stores the path of a snapshot file in `user`, a buffer of 100 bytes. */
-static err_t copy_path(void *user, const char *name, bool is_dir)
-{
-    if (!is_dir)
-        snprintf(user, 100, "/store/snap/%s", name);
-    return ERR_OK;
-}
-
-/* Cuts the power of the machine, changes a bit in its only snapshot file, and boots it. The caller opens the store. */
-static void damage_snapshot(struct machine *m)
-{
-    char path[100] = "";
-    struct err e = { 0 };
-    CHECK_OK(env_dir_list(m->env, "/store/snap", copy_path, path, &e), e);
-    CHECK(path[0] != 0);
-    machine_crash(m, SIM_CRASH_LOSE);
-    CHECK_OK(sim_disk_flip_bit(m->disk, path, /* offset */ 100, /* bit */ 3), e);
-    machine_boot(m);
-}
-
 /* A crash loses the rows of a snapshot and damages its file. The store must start, and get the rows from the other
  * stores. */
 TEST(snapshot_damaged_file_does_not_prevent_a_start)
