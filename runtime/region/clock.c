@@ -28,6 +28,8 @@
 /* How long a store that has just started waits for the clocks of others, before it makes stamps without them. */
 #define COMPARE_NS   UINT64_C(3000000000)
 #define WATCH_MAX_NS UINT64_C(1000000000) /* longest time between two checks of the clocks */
+/* How long a store whose stamps are ahead waits for another store to follow them. */
+#define FOLLOW_NS UINT64_C(3000000000)
 /* A store that has compared its clock with others in the last minute does not trust a jump of its wall clock. The clock
  * may jump while the machine hangs, or while the last shared region moves away. */
 #define REMEMBERED_NS UINT64_C(60000000000)
@@ -151,15 +153,30 @@ static bool wall_is_better(const struct region_store *rs, const struct region_cl
             (survey->wall_near == agree_with_steady && !has_other_voters(rs)));
 }
 
+/* Returns the time of the stamps that most stores have if these are far ahead of the wall clock; else 0.
+ *
+ * Of two stores, one with such stamps is enough: the other one should follow. But that one may compare its clock with
+ * more stores, and then does not. So a store that is ahead alone waits only FOLLOW_NS. Then it returns to its wall
+ * clock, whose time will reach its stamps. Otherwise the other store would refuse its messages for ever. */
+static uint64_t common_stamps_ms(struct region_store *rs, uint64_t wall_ms,
+                                 const struct region_clock_survey *survey)
+{
+    uint64_t ms = region_offset_common_ms(rs, wall_ms), now = env_now(rs->env);
+    bool is_ahead_alone = ms != 0 && survey->wall_near > 1 && survey->ahead == 0;
+    if (!is_ahead_alone)
+        rs->clock.ahead_alone_since_ns = now;
+    return now - rs->clock.ahead_alone_since_ns < FOLLOW_NS ? ms : 0;
+}
+
 /* Chooses the time from which stamps continue. `survey`: the stores that agree with the wall clock.
  *
- *   most wall clocks agree, but stamps are far ahead of them     region_offset_common_ms()
+ *   most wall clocks agree, but stamps are far ahead of them     common_stamps_ms()
  *   the wall clock has jumped, and the others do not confirm it  the steady clock
  *   else                                                         the wall clock */
 static void choose_time(struct region_store *rs, uint64_t wall_ms,
                         const struct region_clock_survey *survey)
 {
-    uint64_t common_ms = region_offset_common_ms(rs, wall_ms);
+    uint64_t common_ms = common_stamps_ms(rs, wall_ms, survey);
     bool most_clocks_agree = 2 * survey->wall_near > survey->stores;
     if (most_clocks_agree && common_ms != 0) {
         if (difference(common_ms, stamp_clock_ms(rs)) > rs->config.max_offset_ms / 2)

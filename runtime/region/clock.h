@@ -26,6 +26,8 @@ struct region_clock {
     bool ignores_jumps;
     /* env_now() one minute after the last comparison with other clocks; 0: none since the start */
     uint64_t remembered_until_ns;
+    /* env_now() since which only this store has had stamps that are far ahead (common_stamps_ms()) */
+    uint64_t ahead_alone_since_ns;
     /* Result of the last comparison with the stamps of other stores. Both false: there was no clear result yet. */
     bool disagrees;            /* most stores have another time than this one */
     bool confirmed;            /* most stores, this one included, have about the same time */

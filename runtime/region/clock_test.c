@@ -552,6 +552,30 @@ TEST(clock_messages_of_a_store_are_accepted_after_a_crash_although_its_window_is
     cluster_free(c);
 }
 
+/* Store 2 shares a region only with store 3, so no majority tells it that its clock drifts ahead. Then the clock is
+ * corrected. Store 3 does not follow the stamps of store 2, because it also compares its clock with store 1. So store 2
+ * must return to its wall clock, or store 3 would refuse its messages for ever (storm seed 8600002119). */
+TEST(clock_stamps_that_the_only_other_store_does_not_follow_return_to_the_wall_clock)
+{
+    enum { STEPS = 4, STEP_MS = 200 }; /* one step is too small to count as a jump */
+    struct cluster *c = cluster_new(24);
+    struct machine *ahead = machine(c, 2), *partner = machine(c, 3);
+    split_at(c, 1, "k5", 20);
+    hand_over(c, 1, partner);
+    hand_over(c, 20, partner);
+    remove_peer(c, 1, info_of(ahead, 1).peer_id);
+    remove_peer(c, 20, info_of(machine(c, 1), 20).peer_id);
+    run_for(c, 20 * SECOND);
+    for (unsigned i = 0; i < STEPS; i++) {
+        step_clock(ahead, STEP_MS * (int64_t)MS);
+        run_for(c, SECOND);
+    }
+    step_clock(ahead, -STEPS * STEP_MS * (int64_t)MS);
+    run_for(c, 10 * SECOND);
+    CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "v"), ERR_OK);
+    cluster_free(c);
+}
+
 /* The stamps of the stores that have regions are an hour ahead, because their clocks were wrong for some time. An empty
  * store has compared its clock with those of other empty stores. It must accept its first region nevertheless. */
 TEST(clock_empty_store_accepts_a_region_whose_stamps_are_ahead)
