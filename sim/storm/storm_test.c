@@ -50,7 +50,7 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
 /* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). */
 TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 {
-    CHECK_EQ(result_of(8100002019, /* traced */ false).counts.time_skips, 1);
+    CHECK_EQ(result_of(8100004019, /* traced */ false).counts.time_skips, 1);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)
