@@ -576,6 +576,50 @@ TEST(clock_stamps_that_the_only_other_store_does_not_follow_return_to_the_wall_c
     cluster_free(c);
 }
 
+/* Sets the clocks of the first `count` stores ahead by `ns`, and back after a write to region 20. */
+static void set_ahead_and_back(struct cluster *c, unsigned count, uint64_t ns)
+{
+    for (int64_t step = 1; step >= -1; step -= 2) {
+        for (unsigned i = 1; i <= count; i++)
+            step_clock(machine(c, i), step * (int64_t)ns);
+        run_for(c, 5 * SECOND);
+        CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "v"), ERR_OK);
+    }
+}
+
+/* The stores 1 and 2 share a region only with store 3. Their clocks are ahead for a while, so they keep their stamps
+ * ahead. Store 3 also shares a region with two other stores, and refuses these stamps. Both remedies in
+ * docs/troubleshooting.md must end that. */
+TEST(clock_stamps_that_stay_ahead_on_two_stores_have_a_remedy)
+{
+    const uint64_t ahead_ns = 20 * SECOND;
+    for (unsigned stops = 0; stops < 2; stops++) {
+        struct cluster *c = cluster_of(25, /* stores */ 5, /* behind_max */ 0);
+        split_at(c, 1, "k5", 20);
+        hand_over(c, 1, machine(c, 3));
+        for (unsigned i = 1; i <= 2; i++)
+            move_peer(c, 1, info_of(machine(c, i), 1).peer_id, /* next */ 300 + i, 3 + i);
+        hand_over(c, 20, machine(c, 1));
+        run_for(c, 20 * SECOND);
+        set_ahead_and_back(c, /* count */ 2, ahead_ns);
+        run_for(c, 2 * ahead_ns);
+        CHECK(info_of(machine(c, 3), 20).last < info_of(machine(c, 1), 20).last);
+        if (stops) {
+            for (unsigned i = 1; i <= 2; i++)
+                machine_stop(machine(c, i));
+            run_for(c, ahead_ns + SECOND);
+            for (unsigned i = 1; i <= 2; i++) {
+                machine_boot(machine(c, i));
+                machine_open(machine(c, i));
+            }
+        } else {
+            set_ahead_and_back(c, /* count */ 5, ahead_ns);
+        }
+        settle(c, 20, STORES_1_TO_3);
+        cluster_free(c);
+    }
+}
+
 /* The stamps of the stores that have regions are an hour ahead, because their clocks were wrong for some time. An empty
  * store has compared its clock with those of other empty stores. It must accept its first region nevertheless. */
 TEST(clock_empty_store_accepts_a_region_whose_stamps_are_ahead)
