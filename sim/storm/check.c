@@ -209,24 +209,35 @@ static bool is_settled(struct storm *s, struct reason *why)
     return true;
 }
 
+/* Returns how many snapshots the stores that are up have installed since their starts. */
+static uint64_t count_snapshots(const struct storm *s)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < s->draw.stores; i++)
+        if (storm_machine_is_up(&s->machines[i]))
+            count += region_stats(s->machines[i].regions)->snapshots_received;
+    return count;
+}
+
 void storm_check_settles(struct storm *s, const char *when)
 {
-    /* The run fails if one reason keeps the regions from being settled for `same_reason_max_ns`. While slow snapshots
-     * follow each other, the reason changes again and again, so the run also fails after `total_max_ns`. For
-     * `unaided_ns` the stores must find out themselves which replicas to delete. Then storm_change_delete_removed()
-     * tells them. */
-    static const uint64_t same_reason_max_ns = 240 * SECOND, total_max_ns = 1200 * SECOND,
+    /* The run fails after `no_progress_max_ns` without progress. Progress is another reason why the regions are not
+     * settled, or an installed snapshot: a replica may wait for many slow snapshots of other regions. The run also
+     * fails after `total_max_ns`. For `unaided_ns` the stores must find out themselves which replicas to delete. Then
+     * storm_change_delete_removed() tells them. */
+    static const uint64_t no_progress_max_ns = 240 * SECOND, total_max_ns = 1200 * SECOND,
                           unaided_ns = 20 * SECOND;
-    uint64_t began = storm_now(s), reason_since = began;
+    uint64_t began = storm_now(s), progress_at = began, previous_snapshots = 0;
     struct reason why, previous_why = { "" };
     /* a store may have noticed a disk failure late, and stopped since the last update: restarts it */
     storm_machines_update(s);
     while (!is_settled(s, &why)) {
-        uint64_t now = storm_now(s);
-        if (strcmp(why.text, previous_why.text) != 0)
-            reason_since = now;
+        uint64_t now = storm_now(s), snapshots = count_snapshots(s);
+        if (strcmp(why.text, previous_why.text) != 0 || snapshots != previous_snapshots)
+            progress_at = now;
         previous_why = why;
-        if (now - reason_since > same_reason_max_ns || now - began > total_max_ns)
+        previous_snapshots = snapshots;
+        if (now - progress_at > no_progress_max_ns || now - began > total_max_ns)
             storm_fail(s, "not at rest %s, after %llu s: %s", when,
                        (unsigned long long)((now - began) / SECOND), why.text);
         if (now - began > unaided_ns)
