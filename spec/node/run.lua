@@ -118,6 +118,8 @@ local function run(s, c, number)
   local verdict, answered = stop_load_and_check(c.load, c.dir, s)
   operations = operations + answered
   if not proof then error('void: nothing shows that the fault took effect', 0) end
+  -- a node learns of a failed flush up to a second later, so it may have exited after `heal`
+  if s.shortage then c:restart_ended() end
   for i in pairs(c.pids) do c:check_running(i) end
   return ('%s; %s; writes paused for %.1f s and worked %.1f s after the fault ended; %s; %s; %s'):format(
     proof, changes, longest_pause(c.dir), took, verdict, assertions_of(c.dir), c:wait_until_equal())

@@ -9,6 +9,7 @@
 --   nodes   4: a fourth node has joined and has no replicas
 --   with_moves   true: in every second round it runs with a fourth node, so that replicas move during the fault
 --   ends    true: the cluster cannot be used afterwards, so the next scenario gets a new one
+--   shortage   true: RocksDB may fail, and then its node exits with code 5; it is started again
 --   lasts   seconds between `begin` and `proof`; default: FAULT_S of run.lua
 --   stale_ms   the clients read values that may be this old, and the checker must find stale reads
 --
@@ -182,6 +183,7 @@ return {
   },
   {
     name = 'the disk of all nodes is full',
+    shortage = true,
     with_moves = true,
     needs = 'disk',
     begin = function(c) c:fill_disk(--[[ free_mib ]] 24) end,
@@ -195,6 +197,7 @@ return {
   },
   {
     name = 'the leader can open no more files',
+    shortage = true,
     with_moves = true,
     begin = function(c)
       c.files_max = c:open_files(c.leader) + 2
