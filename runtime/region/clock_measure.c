@@ -88,7 +88,9 @@ struct region_store_status region_offset_status(const struct region_store *rs,
 {
     struct region_store_status status = { .clock_us = env_wall(rs->env) / 1000,
                                           .certain_hlc = region_hlc_certain(rs) };
-    status.asks_time = link->asks_time;
+    /* A store that shares regions with this one reports its time in its heartbeats. But it sends none if it has removed
+     * our replicas without our knowledge. */
+    status.asks_time = link->asks_time || (link->shared && !has_recent_clock(rs, link));
     if (has_recent_clock(rs, link))
         status.ahead_us = recent_max(&link->clock) - own_offset_us(rs);
     if (has_recent_clock(rs, link) && status.ahead_us == 0)

@@ -576,6 +576,27 @@ TEST(clock_stamps_that_the_only_other_store_does_not_follow_return_to_the_wall_c
     cluster_free(c);
 }
 
+/* A store starts with a clock that is ahead, which is corrected before it reaches another store. Its only replica was
+ * removed meanwhile, so no store sends it heartbeats. It must ask for their time. Otherwise it would keep its stamps
+ * ahead, and the others would never answer whether it is a member (storm seed 8700004961). */
+TEST(clock_store_whose_replicas_were_all_removed_asks_for_the_time)
+{
+    struct cluster *c = cluster_of(26, /* stores */ 4, /* behind_max */ 0);
+    struct machine *away = machine(c, 4);
+    change_one(c, 1, RAFT_CC_LEARNER, NEW_PEER, away->id);
+    settle(c, 1, STORES_1_TO_4);
+    away->isolated = true;
+    change_one(c, 1, RAFT_CC_REMOVE, NEW_PEER, /* store */ 0);
+    restart_with_clock(away, (int64_t)(2 * SECOND));
+    run_for(c, 5 * SECOND);
+    step_clock(away, -(int64_t)(2 * SECOND));
+    run_for(c, SECOND);
+    CHECK_EQ(info_of(away, 1).id, 1);
+    away->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    cluster_free(c);
+}
+
 /* Sets the clocks of the first `count` stores ahead by `ns`, and back after a write to region 20. */
 static void set_ahead_and_back(struct cluster *c, unsigned count, uint64_t ns)
 {

@@ -86,7 +86,7 @@ struct region_store_status {
     /* the sender's hybrid logical clock at the end of the batch or, while its wall clock may be wrong, the last stamp
      * that it has made or accepted */
     uint64_t certain_hlc;
-    /* the sender compares its clock with the receiver's, although they share no region: it needs a batch in return */
+    /* the sender compares its clock with the receiver's, which may send it no heartbeats: it needs a batch in return */
     bool asks_time;
     uint64_t starts; /* how many times the sender was started */
 };
