@@ -52,15 +52,22 @@ static void find_only_voter(void *user, const struct region_info *info)
     *found = *found || (only && info->peer_count > 0);
 }
 
+bool storm_has_only_voter(const struct storm_machine *m)
+{
+    bool found = false;
+    region_each(m->regions, find_only_voter, &found);
+    return found;
+}
+
 void storm_clock_end_time_alone(struct storm_machine *m)
 {
     struct storm *s = m->storm;
-    bool trusts_its_clock = m->is_alone && storm_now(s) - m->booted_ns >= TRUSTS_ITS_CLOCK_NS,
-         has_only_voter = false;
+    /* a store counts this time in checks of its clock, so it may end one check earlier */
+    uint64_t check_ns = (s->draw.region.max_offset_ms / 4 + 1) * MS;
+    bool trusts_its_clock =
+        m->is_alone && storm_now(s) - m->booted_ns + check_ns >= TRUSTS_ITS_CLOCK_NS;
     m->is_alone = false;
-    if (trusts_its_clock)
-        region_each(m->regions, find_only_voter, &has_only_voter);
-    if (!has_only_voter)
+    if (!trusts_its_clock || !storm_has_only_voter(m))
         return;
     uint64_t stamp_ns = hlc_physical(region_hlc_certain(m->regions)) * MS,
              now_ns = env_wall(sim_world_env(s->home));

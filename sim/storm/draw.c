@@ -209,6 +209,7 @@ void storm_draw(struct storm *s)
     d->loses_a_store = d->moves && storm_chance(s, 40 * PERCENT);
     /* derived from the seed, not drawn: another random number would change all later choices of every seed */
     d->single_replicas = !d->loses_a_store && s->seed % 5 == 4;
+    d->starts_ahead = d->single_replicas && s->seed % 100 == 4;
     d->unfit_stores = !d->loses_a_store && s->seed % 4 == 3;
     d->keys = (unsigned)storm_random(s, 12, STORM_KEYS_MAX);
     d->clients = (unsigned)storm_random(s, 3, STORM_CLIENTS_MAX);

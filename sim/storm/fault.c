@@ -139,6 +139,18 @@ static void set_clock(struct storm *s, struct storm_machine *m)
     }
 }
 
+/* Restarts the machine without network, and with a clock that is an hour ahead (clock.c). set_clock() does that too,
+ * but only in one of thousands of runs to a store with the only voter of a region. */
+static void start_alone_and_ahead(struct storm *s, struct storm_machine *m)
+{
+    static const uint64_t alone_ns = 6 * SECOND;
+    storm_trace(s, "fault", "s%u starts alone, with a clock that is an hour ahead",
+                (unsigned)m->id);
+    storm_clock_set(m, (int64_t)(3600 * SECOND), alone_ns);
+    isolate(s, m, alone_ns);
+    storm_fault_crash(m, /* lasts_ns */ 5 * MS);
+}
+
 /* Causes a fault on the machine, unless the machine is down. `lasts_ns` 0: the fault lasts for a random time. */
 static void inject(struct storm *s, enum storm_fault fault, struct storm_machine *m,
                    uint64_t lasts_ns)
@@ -146,6 +158,10 @@ static void inject(struct storm *s, enum storm_fault fault, struct storm_machine
     uint64_t ns = lasts_ns != 0 ? lasts_ns : storm_random_scaled(s, 5 * MS, s->draw.fault_max_ns);
     if (m == NULL || !storm_machine_is_up(m))
         return;
+    if (s->draw.starts_ahead && !s->clock_was_wrong && storm_has_only_voter(m)) {
+        start_alone_and_ahead(s, m);
+        return;
+    }
     switch (fault) {
     case STORM_CRASH:
         storm_fault_crash(m, lasts_ns);

@@ -64,6 +64,8 @@ struct storm_draw {
     bool loses_a_store;   /* a store is lost after the storm (lose.c) */
     bool unfit_stores;    /* stores are unfit to lead after the storm (unfit.c) */
     bool single_replicas; /* regions often have a single replica */
+    /* the first store with the only voter of a region that gets a fault starts with a clock that is far ahead */
+    bool starts_ahead;
     /* stores must find out themselves that a replica was removed, if another member can tell them */
     bool unaided;
     /* members fall behind by more than a log segment, and get the entries in large appends */
@@ -385,6 +387,8 @@ void storm_clock_boot(struct storm_machine *m);
 /* Called before a store receives a message or stops. A store that has received no message since its start may have
  * made stamps of the future with a wrong clock. If it has, records in `stamps_ahead_ns` how far ahead they are. */
 void storm_clock_end_time_alone(struct storm_machine *m);
+/* Returns true if the store, which must be up, has the only voter of a region. */
+bool storm_has_only_voter(const struct storm_machine *m);
 /* Sets all clocks ahead by `stamps_ahead_ns` in total, so that no recorded stamp is in the future any more. */
 void storm_clock_skip_ahead(struct storm *s);
 

@@ -47,10 +47,11 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
     CHECK(result_of(98000860, /* traced */ false).counts.snapshots > 0);
 }
 
-/* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). */
+/* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). If a change
+ * of the regions alters the run, take another seed that ends in 04: about one in twelve of them skips time. */
 TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 {
-    CHECK_EQ(result_of(8100004019, /* traced */ false).counts.time_skips, 1);
+    CHECK_EQ(result_of(1504, /* traced */ false).counts.time_skips, 1);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)
