@@ -171,7 +171,7 @@ void raft_vote_handle_request(struct raft *r, const struct raft_msg *m);
 void raft_vote_reject(struct raft *r, const struct raft_msg *m);
 /* Handles a message to a candidate or pre-candidate. */
 void raft_vote_step(struct raft *r, const struct raft_msg *m);
-/* Sets a higher commit index that no leader has sent. A committed configuration change may change who votes. So a
+/* Sets a higher commit index that no leader has sent. A committed configuration change may change the voters. So a
  * candidate steps down if it commits one, and campaigns again when the change is applied. */
 void raft_vote_raise_commit(struct raft *r, raft_index index);
 /* Learns the commit index from a vote request or a response to one, of any term. Without this, a group might

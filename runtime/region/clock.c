@@ -28,7 +28,7 @@
 /* How long a store that has just started waits for the clocks of others, before it makes stamps without them. */
 #define COMPARE_NS   UINT64_C(3000000000)
 #define WATCH_MAX_NS UINT64_C(1000000000) /* longest time between two checks of the clocks */
-/* How long a store whose stamps are ahead waits for another store to follow them. */
+/* How long a store with stamps that are ahead waits for another store to continue from them. */
 #define FOLLOW_NS UINT64_C(3000000000)
 /* A store that has compared its clock with others in the last minute does not trust a jump of its wall clock. The clock
  * may jump while the machine hangs, or while the last shared region moves away. */
@@ -155,9 +155,10 @@ static bool wall_is_better(const struct region_store *rs, const struct region_cl
 
 /* Returns the time of the stamps that most stores have if these are far ahead of the wall clock; else 0.
  *
- * Of two stores, one with such stamps is enough: the other one should follow. But that one may compare its clock with
- * more stores, and then does not. So a store that is ahead alone waits only FOLLOW_NS. Then it returns to its wall
- * clock, whose time will reach its stamps. Otherwise the other store would refuse its messages for ever. */
+ * If this store has such stamps and only one partner, the partner should continue from them. But a partner that
+ * compares its clock with more stores does not, and refuses this store's messages. So this store waits only
+ * FOLLOW_NS. Then it uses its wall clock again. The partner accepts its messages when the wall clocks have reached the
+ * stamps. */
 static uint64_t common_stamps_ms(struct region_store *rs, uint64_t wall_ms,
                                  const struct region_clock_survey *survey)
 {

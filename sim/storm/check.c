@@ -224,7 +224,7 @@ void storm_check_settles(struct storm *s, const char *when)
     /* The run fails after `no_progress_max_ns` without progress. Progress is another reason why the regions are not
      * settled, or an installed snapshot: a replica may wait for many slow snapshots of other regions. The run also
      * fails after `total_max_ns`. For `unaided_ns` the stores must find out themselves which replicas to delete. Then
-     * storm_change_delete_removed() tells them. */
+     * storm_change_delete_removed() reports these replicas to them. */
     static const uint64_t no_progress_max_ns = 240 * SECOND, total_max_ns = 1200 * SECOND,
                           unaided_ns = 20 * SECOND;
     uint64_t began = storm_now(s), progress_at = began, previous_snapshots = 0;
