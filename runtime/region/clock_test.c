@@ -571,6 +571,8 @@ TEST(clock_stamps_that_the_only_other_store_does_not_follow_return_to_the_wall_c
         run_for(c, SECOND);
     }
     step_clock(ahead, -STEPS * STEP_MS * (int64_t)MS);
+    run_for(c, 2 * SECOND); /* store 2 still waits for store 3 to continue from its stamps */
+    CHECK(hlc_physical(region_hlc(ahead->regions)) > env_wall(ahead->env) / MS + STEP_MS);
     run_for(c, 10 * SECOND);
     CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "v"), ERR_OK);
     cluster_free(c);
