@@ -51,7 +51,8 @@ struct cluster {
     bool lost[MACHINES + 1][MACHINES + 1]; /* [a][b]: messages from a to b are lost */
     /* messages arrive in the order in which they were sent */
     bool in_order;
-    uint64_t withheld; /* batches that offer a snapshot of this region are lost; 0: none */
+    uint64_t withheld;   /* batches that offer a snapshot of this region are lost; 0: none */
+    uint64_t unreported; /* batches that report a removal from this region are lost; 0: none */
     struct prng prng;
     uint64_t seed;
     struct list on_the_way; /* struct parcel: batches that were sent and have not arrived */
@@ -94,15 +95,18 @@ static inline uint64_t slow_delay(struct machine *to, size_t len)
     return to->busy_until - now;
 }
 
-static inline bool offers_snapshot(const struct buf *body, uint64_t region)
+/* Returns true if the batch has a message of this type about the region. `region` 0: returns false. */
+static inline bool has_message(const struct buf *body, uint64_t region, int type)
 {
+    if (region == 0)
+        return false;
     struct region_batch_reader reader = { 0 };
     struct region_message m;
     struct err e = { 0 };
     bool found = false;
     CHECK_OK(region_batch_open(&reader, buf_bytes(body), &e), e);
     while (!found && region_batch_next(&reader, &m, &e) == ERR_OK)
-        found = m.region_id == region && m.raft.type == RAFT_MSG_SNAP;
+        found = m.region_id == region && m.raft.type == type;
     region_batch_reader_free(&reader);
     return found;
 }
@@ -114,7 +118,8 @@ static inline void transport_send(void *user, uint64_t store, struct buf *body)
     struct machine *m = user;
     struct machine *to = machine(m->cluster, store);
     if (to->world == NULL || m->cluster->lost[m->id][store] ||
-        (m->cluster->withheld != 0 && offers_snapshot(body, m->cluster->withheld))) {
+        has_message(body, m->cluster->withheld, RAFT_MSG_SNAP) ||
+        has_message(body, m->cluster->unreported, REGION_MSG_REMOVED)) {
         buf_free(body);
         return;
     }

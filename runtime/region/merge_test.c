@@ -658,4 +658,83 @@ TEST(merge_fence_is_removed_if_both_survivors_got_a_snapshot)
     cluster_free(c);
 }
 
+/* Store `m` merges region 30 into region 20. Store `f` misses the merge, and loses the rows of region 30 by a damaged
+ * snapshot file. Store `g` acknowledges the merge, but does not learn that it is committed. Both end up isolated. */
+static void merge_while_one_loses_the_right_region(struct cluster *c, struct machine *m,
+                                                   struct machine *f, struct machine *g)
+{
+    struct err e = { 0 };
+    hand_over(c, 20, m);
+    hand_over(c, 30, m);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    f->isolated = true;
+    write_until_behind(c, f, 30, "k7");
+    f->isolated = false;
+    settle(c, 30, STORES_1_TO_3);
+    sim_world_stall_lane(f->world, ENV_LANE_BULK, 60 * SECOND); /* so that nothing is flushed */
+    merge_start(c, 20, 30);
+    run_for(c, 20 * MS);
+    damage_snapshot(f);
+    f->isolated = true;
+    machine_open(f);
+    CHECK_EQ(info_of(f, 30).id, 0);
+    struct put puts[20]; /* so that `f` will need a snapshot of region 20 */
+    for (int i = 0; i < 20; i++) {
+        put_start(m, &puts[i], "k4", "v", SECOND);
+        run_for(c, MS);
+    }
+    wait_for(c, &puts[19]);
+    raft_index last = info_of(m, 20).last;
+    for (int i = 0; i < 100000 && info_of(g, 20).last <= last; i++)
+        run_for(c, MS / 20);
+    c->lost[m->id][g->id] = true;
+    run_for(c, 100 * MS);
+    g->isolated = true;
+    CHECK(info_of(m, 30).id == 0 && info_of(g, 30).fenced);
+    CHECK_OK(storage_flush(m->store, &e), e);
+    CHECK_OK(storage_maintain(m->store, &e), e);
+    region_log_trim_tick(m->regions);
+}
+
+/* Store `f` gets the left region by a snapshot while it has lost the right one, so it sees no merge that it could have
+ * missed. Later `g` sends it the old right region. That region must stay fenced, or writes to it would be lost. */
+TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
+{
+    struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
+    struct err e = { 0 };
+    put_many(leader(c), 10);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    run_for(c, 2 * SECOND);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
+    merge_while_one_loses_the_right_region(c, m, f, g);
+    c->unreported = 30; /* so that `f` does not learn that the region has ended */
+    f->isolated = false;
+    wait_for_snapshot(c, f);
+    move_peer(c, 20, info_of(g, 20).peer_id, /* next */ 500, /* store */ 4);
+    split_at(c, 20, "k6", 40);
+    run_for(c, 3 * SECOND);
+    remove_peer(c, 40, info_of(f, 40).peer_id);
+    /* after this merge, the meta of region 20 no longer names region 30 */
+    split_at(c, 20, "k5", 50);
+    run_for(c, 3 * SECOND);
+    merge_start(c, 20, 50);
+    wait_until_removed(c, 50);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    run_for(c, 3 * SECOND);
+    /* as the placement driver would */
+    region_removed(g->regions, 20, info_of(g, 20).peer_id, info_of(m, 20).conf_ver);
+    m->isolated = true;
+    g->isolated = false;
+    for (int i = 0; i < WAIT_STEPS && info_of(f, 30).id == 0; i++)
+        run_for(c, 100 * MS);
+    CHECK(info_of(f, 30).fenced);
+    bool was_written = write_to_merged_region(c, f, g);
+    m->isolated = c->lost[m->id][g->id] = false;
+    c->unreported = 0;
+    run_for(c, 300 * SECOND);
+    CHECK_STR(get_now(c, leader_of(c, 40), "k7"), was_written ? "new" : "v");
+    cluster_free(c);
+}
+
 TEST_MAIN()

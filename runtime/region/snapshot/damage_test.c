@@ -873,4 +873,64 @@ TEST(snapshot_invalid_part_does_not_stop_the_store)
     cluster_free(c);
 }
 
+/* Writes to region 1 until the log of store `m` has begun many new segments. Returns how many of them it still has. */
+static uint64_t segments_after_many_writes(struct cluster *c, struct machine *m)
+{
+    struct storage_stats stats;
+    struct err e = { 0 };
+    for (int i = 0; i < 20; i++) {
+        put_big(c, leader(c), 300 << 10);
+        run_for(c, SECOND);
+        CHECK_OK(storage_flush(m->store, &e), e);
+        run_for(c, 2 * SECOND);
+    }
+    storage_stats(m->store, &stats);
+    return stats.segments;
+}
+
+/* A store loses the rows of region 20 by a damaged snapshot file, but keeps its log. While the store is away, its peer
+ * is removed, or the region is merged. No snapshot of the region will come, so the store must delete that log. Otherwise
+ * it could never free a segment again. */
+TEST(snapshot_damage_of_a_replica_that_is_removed_does_not_keep_the_log)
+{
+    for (unsigned merges = 0; merges < 2; merges++) {
+        struct cluster *c = cluster_of(250, /* stores */ 3, /* behind_max */ 20);
+        struct machine *f = follower(c, 1);
+        put_many(leader(c), 50);
+        split_at(c, 1, "k5", 20);
+        settle(c, 20, STORES_1_TO_3);
+        f->isolated = true;
+        write_until_behind(c, f, 20, "k7");
+        f->isolated = false;
+        settle(c, 20, STORES_1_TO_3);
+        sim_world_stall_lane(f->world, ENV_LANE_BULK, 60 * SECOND); /* so that nothing is flushed */
+        CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
+        uint64_t peer = info_of(f, 20).peer_id;
+        if (merges)
+            merge_start(c, 1, 20);
+        run_for(c, 20 * MS);
+        f->isolated = true;
+        damage_snapshot(f);
+        machine_open(f);
+        if (!merges)
+            remove_peer(c, 20, peer);
+        run_for(c, 2 * SECOND);
+        write_until_behind(c, f, 1, "k1");
+        f->isolated = false;
+        settle(c, 1, STORES_1_TO_3);
+        CHECK(segments_after_many_writes(c, f) <= 3);
+        CHECK(list_empty(&f->regions->snapshots.installs));
+        CHECK_EQ(region_stats(f->regions)->missing_regions, 0);
+        restart(f, SIM_CRASH_LOSE);
+        CHECK(!region_uninit_has_lost_rows(f->regions, 20));
+        if (!merges) { /* the region can return */
+            change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 300, f->id);
+            settle(c, 20, STORES_1_TO_3);
+        }
+        settle(c, 1, STORES_1_TO_3);
+        compare(c, merges ? 1 : 20);
+        cluster_free(c);
+    }
+}
+
 TEST_MAIN()

@@ -21,12 +21,13 @@
 enum stage {
     RETIRING,
     LOGGING,
+    ENDING, /* the file is damaged, and the peer was removed since: its tombstone is being logged */
     WAITING, /* until no other region has the snapshot's keys; only before the store serves */
     WRITING,
     SERVING,
     REMOVING_FILE, /* the snapshot's file is being deleted */
     /* The installation cannot continue: another region still has some of the snapshot's keys, or the snapshot's file is
-     * damaged. It ends when another snapshot arrives, or continues when the keys are free. */
+     * damaged. It continues when the keys are free, or ends when another snapshot arrives or the peer is removed. */
     SUSPENDED,
 };
 /* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
@@ -45,6 +46,7 @@ struct region_install {
     /* id of a right neighbour that was merged into this region, if this store has lost its rows. The installation
      * writes its tombstone. 0: none. */
     uint64_t lost_right;
+    struct region_tombstone gone;   /* what the stage ENDING logs */
     struct region_range *range;     /* reserves the region's keys until SERVING */
     struct buf end;                 /* the end key of `range` */
     struct raft_hs old_hs;          /* hard state of the older replica */
@@ -115,6 +117,16 @@ static bool job_ended(struct region_install *install)
     return install->rc == ERR_OK && !install->rs->closing && !install->rs->stats.store_failed;
 }
 
+/* Like job_ended(), for a job that writes to the log. Also returns false if the disk is full: then nothing was written,
+ * and advance_install() starts the job again. */
+static bool log_job_ended(struct region_install *install)
+{
+    bool is_full = install->rc == ERR_DISK_FULL;
+    if (is_full)
+        install->rc = ERR_OK;
+    return job_ended(install) && !is_full;
+}
+
 /* Returns the installation of the region, if it has not passed stage `up_to`. NULL: there is none. */
 static struct region_install *find_install(const struct region_store *rs, uint64_t region,
                                            enum stage up_to)
@@ -122,6 +134,18 @@ static struct region_install *find_install(const struct region_store *rs, uint64
     list_for_each(node, &rs->snapshots.installs) {
         struct region_install *install = container_of(node, struct region_install, node);
         if (install->offer.meta.id == region && install->stage <= up_to)
+            return install;
+    }
+    return NULL;
+}
+
+/* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
+static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
+{
+    list_for_each(node, &rs->snapshots.installs) {
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->offer.meta.id == region &&
+            (install->stage == WAITING || install->stage == SUSPENDED))
             return install;
     }
     return NULL;
@@ -157,12 +181,7 @@ static void compact_run(struct env_job *job)
 static void cleanup_done(struct env_job *job)
 {
     struct region_install *install = container_of(job, struct region_install, job);
-    /* On a full disk the record COMPACT was not logged. The installation stays, and advance_install() starts the job
-     * again. */
-    bool again = install->rc == ERR_DISK_FULL;
-    if (again)
-        install->rc = ERR_OK;
-    if (job_ended(install) && !again)
+    if (log_job_ended(install))
         install_free(install);
 }
 
@@ -431,8 +450,8 @@ static void log_run(struct env_job *job)
     install->rc = write_records(install);
 }
 
-/* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. */
-static void forget_merged(struct region_store *rs, uint64_t region)
+/* Forgets the log and the snapshot of a region whose rows are lost on this store. Its tombstone is in the log. */
+static void forget_lost(struct region_store *rs, uint64_t region)
 {
     struct region_log_state logged = region_uninit_take(rs, region);
     region_log_state_free(&logged);
@@ -444,10 +463,7 @@ static void forget_merged(struct region_store *rs, uint64_t region)
 static void log_done(struct env_job *job)
 {
     struct region_install *install = container_of(job, struct region_install, job);
-    bool again = install->rc == ERR_DISK_FULL; /* nothing was written: try again every second */
-    if (again)
-        install->rc = ERR_OK;
-    if (!job_ended(install) || again)
+    if (!log_job_ended(install))
         return;
     /* the log names the new file now, so older ones can go */
     region_install_forget(install->rs, install->offer.meta.id);
@@ -455,7 +471,7 @@ static void log_done(struct env_job *job)
         if (install->replaced[k].id != install->offer.meta.id)
             region_install_forget(install->rs, install->replaced[k].id);
     if (install->lost_right != 0)
-        forget_merged(install->rs, install->lost_right);
+        forget_lost(install->rs, install->lost_right);
     start_writing(install);
 }
 
@@ -468,7 +484,7 @@ static void keep_later_entries(struct region_install *install)
                                   log->base_term, &log->nruns);
     if (log->nruns == 0)
         return;
-    log->last = log->runs[log->nruns - 1].last;
+    log->last = log->last_change = log->runs[log->nruns - 1].last;
     raft_index commit = install->old_hs.commit < log->last ? install->old_hs.commit : log->last;
     if (commit > log->hs.commit)
         log->hs.commit = commit;
@@ -594,6 +610,68 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
         start_logging(install);
 }
 
+/* Returns true if the region may be fenced when its installation has ended. */
+static bool may_be_fenced(const struct region_install *install)
+{
+    return install->stage == RETIRING || /* `logged` is not known yet */
+           install->offer.meta.fence.by != 0 || region_log_state_has_change(&install->logged);
+}
+
+bool region_install_may_be_merged(const struct region *left)
+{
+    list_for_each(node, &left->rs->snapshots.installs) {
+        const struct region_install *install = container_of(node, struct region_install, node);
+        const struct region_snapshot_offer *o = &install->offer;
+        if ((install->stage < SERVING || install->stage == SUSPENDED) &&
+            o->meta.id != left->meta.id && may_be_fenced(install) &&
+            region_merge_is_possible(left, &o->meta, o->hlc))
+            return true;
+    }
+    return false;
+}
+
+/* ---- ENDING ------------------------------------------------------------------------------- */
+
+/* Logs the tombstone, which also deletes the region's log. The engine has nothing of the replica any more. */
+static void end_run(struct env_job *job)
+{
+    struct region_install *install = container_of(job, struct region_install, job);
+    const struct region_tombstone *gone = &install->gone;
+    storage_records_reset(install->records);
+    install->rc = storage_records_peer_removed(install->records, install->offer.meta.id, gone->peer,
+                                               gone->conf_ver, gone->version);
+    if (install->rc == ERR_OK)
+        install->rc = storage_sync(install->rs->store, install->records, &install->error);
+}
+
+static void end_done(struct env_job *job)
+{
+    struct region_install *install = container_of(job, struct region_install, job);
+    if (!log_job_ended(install))
+        return;
+    install->stage = SUSPENDED; /* region_install_forget() ends it from this stage */
+    forget_lost(install->rs, install->offer.meta.id);
+}
+
+void region_install_removed(struct region_store *rs, uint64_t region, raft_id peer,
+                            uint64_t conf_ver)
+{
+    struct region_install *install = find_waiting(rs, region);
+    if (install == NULL || !install->damaged || install->offer.peer != peer ||
+        conf_ver <= install->offer.meta.conf_ver || region_install_is_busy(rs, region))
+        return;
+    bool merged = conf_ver == REGION_ENDED;
+    /* The version of the merge is unknown. The greatest one before the next recovery says that it is later than every
+     * version of this region (right_is_known_lost() in apply_admin.c). */
+    uint64_t version = install->offer.meta.version | (merged ? UINT32_MAX : 0);
+    install->gone = (struct region_tombstone){ merged ? REGION_ENDED : peer, conf_ver, version };
+    region_tombstone_add(rs, region, install->gone);
+    logger_info(rs->log, "a replica without rows was removed from its region: deleting its log",
+                logger_u64("region", region), logger_u64("peer", peer));
+    install->stage = ENDING;
+    run_job(install, rs->lanes.log, end_run, end_done);
+}
+
 /* ---- Periodic work ------------------------------------------------------------------------ */
 
 /* Returns true if the log no longer needs the record SNAPSHOT: the snapshot's rows are durable, and this store has
@@ -680,6 +758,8 @@ static void advance_install(struct region_install *install)
         return;
     if (install->stage == LOGGING)
         run_job(install, rs->lanes.log, log_run, log_done);
+    else if (install->stage == ENDING)
+        run_job(install, rs->lanes.log, end_run, end_done);
     else if (install->stage == WRITING)
         start_writing(install);
     else if (install->stage == SUSPENDED && may_resume(install))
@@ -805,18 +885,6 @@ bool region_install_waits_for(const struct region_store *rs, const struct region
             return true;
     }
     return false;
-}
-
-/* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
-static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
-{
-    list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *install = container_of(node, struct region_install, node);
-        if (install->offer.meta.id == region &&
-            (install->stage == WAITING || install->stage == SUSPENDED))
-            return install;
-    }
-    return NULL;
 }
 
 /* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys.
