@@ -696,17 +696,16 @@ static void merge_while_one_loses_the_right_region(struct cluster *c, struct mac
     region_log_trim_tick(m->regions);
 }
 
-/* Store `f` gets the left region by a snapshot while it has lost the right one, so it sees no merge that it could have
- * missed. Later `g` sends it the old right region. That region must stay fenced, or writes to it would be lost. */
-TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
+/* Store `f` gets region 20 by a snapshot while it has lost region 30, which was merged. Then `g` sends it the old
+ * region 30. By then the keys belong to region 40, which is not on `f`. `m` ends up isolated. */
+static void return_merged_region(struct cluster *c, struct machine *m, struct machine *f,
+                                 struct machine *g)
 {
-    struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
     struct err e = { 0 };
-    put_many(leader(c), 10);
+    put_many(m, 10);
     split_at(c, 1, "k3", 20);
     split_at(c, 20, "k6", 30);
     run_for(c, 2 * SECOND);
-    struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
     merge_while_one_loses_the_right_region(c, m, f, g);
     c->unreported = 30; /* so that `f` does not learn that the region has ended */
     f->isolated = false;
@@ -729,12 +728,51 @@ TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
     for (int i = 0; i < WAIT_STEPS && info_of(f, 30).id == 0; i++)
         run_for(c, 100 * MS);
     CHECK(info_of(f, 30).fenced);
+}
+
+/* The region that has returned must stay fenced, or writes to it would be lost. */
+TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
+{
+    struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+    return_merged_region(c, m, f, g);
     bool was_written = write_to_merged_region(c, f, g);
     m->isolated = c->lost[m->id][g->id] = false;
     c->unreported = 0;
     run_for(c, 300 * SECOND);
     CHECK_STR(get_now(c, leader_of(c, 40), "k7"), was_written ? "new" : "v");
     cluster_free(c);
+}
+
+/* Store `f` removes the merged region; with `is_replaced`, a snapshot of region 40 does. Until the tombstone is
+ * durable, a crash would restore the region. So for that long `f` must remember that it may have missed the merge. */
+TEST(merge_doubt_stays_until_the_tombstone_of_the_right_region_is_durable)
+{
+    for (unsigned is_replaced = 0; is_replaced < 2; is_replaced++) {
+        struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
+        struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+        struct err e = { 0 };
+        return_merged_region(c, m, f, g);
+        m->isolated = false;
+        run_for(c, 5 * SECOND);
+        CHECK_OK(storage_flush(f->store, &e), e);
+        run_for(c, 3 * SECOND);
+        region_find(f->regions, 30)->merge.not_needed_by = 20;
+        g->isolated = true; /* so that region 30 has nothing to log */
+        sim_world_stall_lane(f->world, ENV_LANE_LOG, 20 * SECOND);
+        if (is_replaced)
+            change_one(c, 40, RAFT_CC_LEARNER, /* peer */ 600, f->id);
+        else
+            region_removed(f->regions, 30, info_of(f, 30).peer_id, REGION_ENDED);
+        run_for(c, 10 * SECOND);
+        CHECK(info_of(f, 30).id == 0 && list_empty(&f->regions->retired));
+        /* The stalled lane also stops the periodic work. On a full disk that work would go on. */
+        region_install_tick(f->regions);
+        CHECK(region_find(f->regions, 20)->merge.snapshot_hlc != 0);
+        run_for(c, 20 * SECOND);
+        CHECK_EQ(region_find(f->regions, 20)->merge.snapshot_hlc, 0);
+        cluster_free(c);
+    }
 }
 
 TEST_MAIN()

@@ -26,7 +26,8 @@ struct region_removal {
     /* A step that has failed because of a shortage, for example of disk space or descriptors. It is repeated in the
      * next second. NULL: none. */
     void (*retry_step)(struct region_removal *removal);
-    bool warned; /* a shortage was logged */
+    bool is_durable; /* no crash can undo the removal any more */
+    bool warned;     /* a shortage was logged */
     struct env_job job;
     err_t rc;
     struct err error;
@@ -136,6 +137,7 @@ static void clear_done(struct env_job *job)
 
 static void start_clearing(struct region_removal *removal)
 {
+    removal->is_durable = true;
     removal->rs->bulk_writes++;
     removal->error = (struct err){ 0 };
     removal->job = (struct env_job){ .run = clear_run, .done = clear_done };
@@ -216,6 +218,19 @@ void region_remove(struct region *r, uint64_t conf_ver)
     }
     region_tombstone_add(rs, r->meta.id, gone);
     region_retire(r, replica_retired, removal);
+}
+
+bool region_remove_may_be_merged(const struct region *left)
+{
+    list_for_each(node, &left->rs->removals) {
+        const struct region_removal *removal = container_of(node, struct region_removal, node);
+        /* `records` is NULL while the replica is in rs->retired. `ended`: this store has applied the merge. */
+        if (removal->records != NULL && !removal->is_durable && !removal->meta.ended &&
+            removal->tombstone.peer == REGION_ENDED &&
+            region_merge_is_possible(left, &removal->meta, /* right_hlc */ 0))
+            return true;
+    }
+    return false;
 }
 
 void region_remove_tick(struct region_store *rs)

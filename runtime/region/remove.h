@@ -46,6 +46,8 @@ bool region_tombstone_has(const struct region_store *rs, uint64_t region, raft_i
  * neighbour. `conf_ver` is the version of the configuration that no longer has the replica. For a merged region it is
  * the region's last `conf_ver`, or REGION_ENDED if another store has reported the merge. */
 void region_remove(struct region *r, uint64_t conf_ver);
+/* Returns true if a crash would restore a region that is being removed, and that may have been merged into `left`. */
+bool region_remove_may_be_merged(const struct region *left);
 /* every second: tries again what a full disk or a lack of descriptors has prevented */
 void region_remove_tick(struct region_store *rs);
 /* Called while the store opens. Returns true if the region was merged or its peer on this store was removed, but the

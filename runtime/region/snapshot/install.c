@@ -439,21 +439,34 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
         start_logging(install);
 }
 
-/* Returns true if the region may be fenced when its installation has ended. */
-static bool may_be_fenced(const struct region_install *install)
+/* ---- Merges that this store may have missed ----------------------------------------------- */
+
+/* Returns true if the region of an unfinished installation may have been merged into `left`. */
+static bool brings_merged(const struct region_install *install, const struct region *left)
 {
-    return install->stage == RETIRING || /* `logged` is not known yet */
-           install->offer.meta.fence.by != 0 || region_log_state_has_change(&install->logged);
+    const struct region_snapshot_offer *o = &install->offer;
+    bool is_unfinished = install->stage < SERVING || install->stage == SUSPENDED;
+    bool may_be_fenced = install->stage == RETIRING || /* `logged` is not known yet */
+                         o->meta.fence.by != 0 || region_log_state_has_change(&install->logged);
+    return is_unfinished && may_be_fenced && o->meta.id != left->meta.id &&
+           region_merge_is_possible(left, &o->meta, o->hlc);
+}
+
+/* Returns true if a crash would restore a replaced region that may have been merged into `left`. */
+static bool replaces_merged(const struct region_install *install, const struct region *left)
+{
+    for (unsigned k = 0; install->stage <= LOGGING && k < install->replaced_count; k++)
+        if (install->replaced[k].id != install->offer.meta.id &&
+            region_merge_is_possible(left, &install->replaced[k], /* right_hlc */ 0))
+            return true;
+    return false;
 }
 
 bool region_install_may_be_merged(const struct region *left)
 {
     list_for_each(node, &left->rs->snapshots.installs) {
         const struct region_install *install = container_of(node, struct region_install, node);
-        const struct region_snapshot_offer *o = &install->offer;
-        if ((install->stage < SERVING || install->stage == SUSPENDED) &&
-            o->meta.id != left->meta.id && may_be_fenced(install) &&
-            region_merge_is_possible(left, &o->meta, o->hlc))
+        if (brings_merged(install, left) || replaces_merged(install, left))
             return true;
     }
     return false;
@@ -461,7 +474,7 @@ bool region_install_may_be_merged(const struct region *left)
 
 /* ---- ENDING ------------------------------------------------------------------------------- */
 
-/* Logs the tombstone, which also deletes the region's log. The engine has nothing of the replica any more. */
+/* Logs the tombstone, which also deletes the region's log. */
 static void end_run(struct env_job *job)
 {
     struct region_install *install = container_of(job, struct region_install, job);
@@ -482,11 +495,19 @@ static void end_done(struct env_job *job)
     forget_lost(install->rs, install->offer.meta.id);
 }
 
+/* Returns true if a suspended installation can never continue, and the engine has no older replica of its region. The
+ * file may be damaged without the store knowing it: a start reads the file only if its keys are free. */
+static bool is_hopeless(const struct region_install *install)
+{
+    return install->stage == SUSPENDED && install->cleared == install->replaced_count &&
+           (install->damaged || region_install_is_outdated(install->rs, &install->offer.meta));
+}
+
 void region_install_removed(struct region_store *rs, uint64_t region, raft_id peer,
                             uint64_t conf_ver)
 {
     struct region_install *install = find_waiting(rs, region);
-    if (install == NULL || !install->damaged || install->offer.peer != peer ||
+    if (install == NULL || !is_hopeless(install) || install->offer.peer != peer ||
         conf_ver <= install->offer.meta.conf_ver || region_install_is_busy(rs, region))
         return;
     bool merged = conf_ver == REGION_ENDED;

@@ -6,7 +6,7 @@
 enum stage {
     RETIRING,
     LOGGING,
-    ENDING, /* the file is damaged, and the peer was removed since: its tombstone is being logged */
+    ENDING, /* the peer was removed while the installation was SUSPENDED: its tombstone is being logged */
     WAITING, /* until no other region has the snapshot's keys; only before the store serves */
     WRITING,
     SERVING,

@@ -149,10 +149,12 @@ static uint64_t segments_after_many_writes(struct cluster *c, struct machine *m)
 
 /* A store loses the rows of region 20 by a damaged snapshot file, but keeps its log. While the store is away, its peer
  * is removed, or the region is merged. No snapshot of the region will come, so the store must delete that log.
- * Otherwise it could never free a segment again. */
+ * Otherwise it could never free a segment again. With `restarts`, the store learns of the merge only after another
+ * start, at which it does not read the file. */
 TEST(snapshot_damage_of_a_replica_that_is_removed_does_not_keep_the_log)
 {
-    for (unsigned merges = 0; merges < 2; merges++) {
+    for (unsigned variant = 0; variant < 3; variant++) {
+        bool merges = variant > 0, restarts = variant == 2;
         struct cluster *c = cluster_of(250, /* stores */ 3, /* behind_max */ 20);
         struct machine *f = follower(c, 1);
         put_many(leader(c), 50);
@@ -175,8 +177,12 @@ TEST(snapshot_damage_of_a_replica_that_is_removed_does_not_keep_the_log)
             remove_peer(c, 20, peer);
         run_for(c, 2 * SECOND);
         write_until_behind(c, f, 1, "k1");
+        c->unreported = restarts ? 20 : 0;
         f->isolated = false;
         settle(c, 1, STORES_1_TO_3);
+        if (restarts)
+            restart(f, SIM_CRASH_LOSE);
+        c->unreported = 0;
         CHECK(segments_after_many_writes(c, f) <= 3);
         CHECK(list_empty(&f->regions->snapshots.installs));
         CHECK_EQ(region_stats(f->regions)->missing_regions, 0);
