@@ -14,11 +14,6 @@ struct region_log_state {
 /* Copies the fields of `group` that describe the region's log into `logged`. */
 void region_log_state_copy(struct region_log_state *logged,
                            const struct storage_region_state *group);
-/* Returns true if an entry in the log may be administrative. */
-static inline bool region_log_state_has_change(const struct region_log_state *logged)
-{
-    return logged->last_change > logged->base;
-}
 /* Frees logged->runs. NULL and {0} are allowed. */
 void region_log_state_free(struct region_log_state *logged);
 /* Returns the state in the form in which storage_each_region() passes it. Its `runs` still belong to `logged`. The

@@ -47,9 +47,8 @@ static void release_entries(struct region *r, bool log_is_long)
         /* A learner without rows needs a snapshot. Raft offers one only if the log lacks entry 1, so entry 1 is
          * dropped. */
         (void)!raft_compacted(r->raft, 1);
-    /* This replica was made from a snapshot, whose record SNAPSHOT is still in the log. No entries are released until
-     * snapshot/install.c has removed this record. */
-    if (r->merge.snapshot_hlc != 0)
+    /* no entries are released until snapshot/install.c has removed the record SNAPSHOT */
+    if (r->log.has_snapshot)
         return;
     if (release_to == 0 || !raft_term_of(r->raft, release_to, &term) ||
         raft_compacted(r->raft, release_to) != ERR_OK)

@@ -544,50 +544,6 @@ TEST(merge_fence_stays_if_the_left_region_ends_during_a_start)
     cluster_free(c);
 }
 
-/* Store `f` gets region 20 by a snapshot whose meta does not record the last merge. The log of its right neighbour,
- * region 30, has a write (`split`: a split) that `f` cannot apply for a long time. Region 20 may have merged with
- * region 30 only if the log of region 30 has a fence, and there is none. So region 20 must release its log entries
- * without waiting for region 30. */
-static void check_log_release(bool split)
-{
-    struct cluster *c = cluster_of(1780, MEMBERS, /* behind_max */ 10);
-    struct err e = { 0 };
-    put_many(leader(c), 10);
-    split_at(c, 1, "k3", 20);
-    split_at(c, 20, "k6", 30);
-    run_for(c, 2 * SECOND);
-    struct machine *m = leader_of(c, 20), *f = follower(c, 20);
-    hand_over(c, 30, m);
-    settle(c, 20, STORES_1_TO_3);
-    run_for(c, 2 * SECOND);
-    region_find(m->regions, 20)->meta.unmerged_since = 0; /* as in data of the first release */
-    f->isolated = true;
-    write_until_behind(c, f, 20, "k4");
-    /* all entries are applied in the APPLY lane, which will stall */
-    f->regions->config.apply_inline_bytes = 0;
-    sim_world_stall_lane(f->world, ENV_LANE_APPLY, 100 * SECOND);
-    f->isolated = false;
-    if (split)
-        split_at(c, 30, "k8", 40);
-    else
-        CHECK_EQ(put_now(c, leader_of(c, 30), "k7", "v"), ERR_OK);
-    for (int i = 0; i < 3000 && region_stats(f->regions)->snapshots_received == 0; i++)
-        run_for(c, 10 * MS);
-    CHECK_EQ(region_stats(f->regions)->snapshots_received, 1);
-    CHECK_OK(storage_flush(f->store, &e), e);
-    run_for(c, 5 * SECOND);
-    CHECK(info_of(f, 30).applied < info_of(f, 30).last);
-    /* while this is not 0, region 20 releases no log entries */
-    CHECK_EQ(region_find(f->regions, 20)->merge.snapshot_hlc, 0);
-    cluster_free(c);
-}
-
-TEST(merge_unapplied_entry_of_a_neighbour_does_not_keep_the_log_from_being_released)
-{
-    check_log_release(/* split */ false);
-    check_log_release(/* split */ true);
-}
-
 /* After a recovery of region 1, the placement driver gives ids above a multiple of 2^40. So the ids of an old and a new
  * region may differ only in their high bits. Region 1 merges with such an old region, and later with the new one. If
  * its meta confused the two, the new region would stay fenced for ever. */
@@ -730,49 +686,51 @@ static void return_merged_region(struct cluster *c, struct machine *m, struct ma
     CHECK(info_of(f, 30).fenced);
 }
 
-/* The region that has returned must stay fenced, or writes to it would be lost. */
+/* The region that has returned must stay fenced, or writes to it would be lost. With `restarts`, `f` starts again when
+ * its log no longer has the snapshot of region 20. */
 TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
 {
-    struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
-    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
-    return_merged_region(c, m, f, g);
-    bool was_written = write_to_merged_region(c, f, g);
-    m->isolated = c->lost[m->id][g->id] = false;
-    c->unreported = 0;
-    run_for(c, 300 * SECOND);
-    CHECK_STR(get_now(c, leader_of(c, 40), "k7"), was_written ? "new" : "v");
-    cluster_free(c);
-}
-
-/* Store `f` removes the merged region; with `is_replaced`, a snapshot of region 40 does. Until the tombstone is
- * durable, a crash would restore the region. So for that long `f` must remember that it may have missed the merge. */
-TEST(merge_doubt_stays_until_the_tombstone_of_the_right_region_is_durable)
-{
-    for (unsigned is_replaced = 0; is_replaced < 2; is_replaced++) {
+    for (unsigned restarts = 0; restarts < 2; restarts++) {
         struct cluster *c = cluster_of(1745, /* stores */ 4, /* behind_max */ 10);
         struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
-        struct err e = { 0 };
         return_merged_region(c, m, f, g);
-        m->isolated = false;
-        run_for(c, 5 * SECOND);
-        CHECK_OK(storage_flush(f->store, &e), e);
-        run_for(c, 3 * SECOND);
-        region_find(f->regions, 30)->merge.not_needed_by = 20;
-        g->isolated = true; /* so that region 30 has nothing to log */
-        sim_world_stall_lane(f->world, ENV_LANE_LOG, 20 * SECOND);
-        if (is_replaced)
-            change_one(c, 40, RAFT_CC_LEARNER, /* peer */ 600, f->id);
-        else
-            region_removed(f->regions, 30, info_of(f, 30).peer_id, REGION_ENDED);
-        run_for(c, 10 * SECOND);
-        CHECK(info_of(f, 30).id == 0 && list_empty(&f->regions->retired));
-        /* The stalled lane also stops the periodic work. On a full disk that work would go on. */
-        region_install_tick(f->regions);
-        CHECK(region_find(f->regions, 20)->merge.snapshot_hlc != 0);
-        run_for(c, 20 * SECOND);
-        CHECK_EQ(region_find(f->regions, 20)->merge.snapshot_hlc, 0);
+        CHECK(!region_find(f->regions, 20)->log.has_snapshot);
+        if (restarts)
+            restart(f, SIM_CRASH_LOSE);
+        bool was_written = write_to_merged_region(c, f, g);
+        m->isolated = c->lost[m->id][g->id] = false;
+        c->unreported = 0;
+        run_for(c, 300 * SECOND);
+        CHECK_STR(get_now(c, leader_of(c, 40), "k7"), was_written ? "new" : "v");
         cluster_free(c);
     }
+}
+
+/* Store `f` has merged a region that it got by a snapshot, and crashes before it logs the tombstone. The tombstone that
+ * its start makes must have the stamp of that snapshot. */
+TEST(merge_tombstone_that_a_start_makes_has_the_stamp_of_the_snapshot)
+{
+    struct cluster *c = cluster_of(1747, MEMBERS, /* behind_max */ 10);
+    struct machine *f = follower(c, 1);
+    struct err e = { 0 };
+    put_many(leader(c), 10);
+    split_at(c, 1, "k5", 20);
+    settle(c, 20, STORES_1_TO_3);
+    f->isolated = true;
+    write_until_behind(c, f, 20, "k7");
+    f->isolated = false;
+    settle(c, 20, STORES_1_TO_3);
+    write_and_flush(c, 20, "k7", /* away */ NULL);
+    uint64_t stamp = region_find(f->regions, 20)->merge.snapshot_hlc;
+    CHECK(stamp != 0 && !region_find(f->regions, 20)->log.has_snapshot);
+    merge_start(c, 1, 20);
+    for (int i = 0; i < 100000 && info_of(f, 20).id != 0; i++)
+        run_for(c, MS / 20);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    restart(f, SIM_CRASH_LOSE);
+    const struct region_tombstone *t = map_get_u64(&f->regions->tombstones, 20);
+    CHECK(t != NULL && t->missed_until == stamp);
+    cluster_free(c);
 }
 
 TEST_MAIN()

@@ -26,8 +26,7 @@ struct region_removal {
     /* A step that has failed because of a shortage, for example of disk space or descriptors. It is repeated in the
      * next second. NULL: none. */
     void (*retry_step)(struct region_removal *removal);
-    bool is_durable; /* no crash can undo the removal any more */
-    bool warned;     /* a shortage was logged */
+    bool warned; /* a shortage was logged */
     struct env_job job;
     err_t rc;
     struct err error;
@@ -137,7 +136,6 @@ static void clear_done(struct env_job *job)
 
 static void start_clearing(struct region_removal *removal)
 {
-    removal->is_durable = true;
     removal->rs->bulk_writes++;
     removal->error = (struct err){ 0 };
     removal->job = (struct env_job){ .run = clear_run, .done = clear_done };
@@ -153,7 +151,7 @@ static void log_run(struct env_job *job)
     storage_records_reset(removal->records);
     removal->rc =
         storage_records_peer_removed(removal->records, removal->meta.id, removal->tombstone.peer,
-                                     removal->tombstone.conf_ver, removal->tombstone.version);
+                                     removal->tombstone.missed_until, removal->tombstone.version);
     if (removal->rc == ERR_OK)
         removal->rc = storage_sync(removal->rs->store, removal->records, &removal->error);
 }
@@ -200,13 +198,10 @@ void region_remove(struct region *r, uint64_t conf_ver)
 {
     struct region_store *rs = r->rs;
     bool merged = r->meta.ended || conf_ver == REGION_ENDED;
-    /* If this store got the region by a snapshot, it may have missed a merge of the region with its right neighbour.
-     * The tombstone records this doubt as conf_ver REGION_ENDED. While the store starts, region_merge_may_be_missed()
-     * does not see all regions. So during a start, every region that came by a snapshot is in doubt. */
-    bool from_snapshot_at_start = rs->recovery.running && r->merge.snapshot_hlc != 0;
-    if (merged && (from_snapshot_at_start || region_merge_may_be_missed(r)))
-        conf_ver = REGION_ENDED;
     struct region_tombstone gone = { merged ? REGION_ENDED : r->peer, conf_ver, r->meta.version };
+    /* a replica that this store has merged itself has applied all entries after its snapshot */
+    if (merged && conf_ver != REGION_ENDED)
+        gone.missed_until = r->merge.snapshot_hlc;
     struct region_removal *removal = removal_new(rs, gone);
     if (r->range != NULL) {
         removal->range = r->range;
@@ -218,19 +213,6 @@ void region_remove(struct region *r, uint64_t conf_ver)
     }
     region_tombstone_add(rs, r->meta.id, gone);
     region_retire(r, replica_retired, removal);
-}
-
-bool region_remove_may_be_merged(const struct region *left)
-{
-    list_for_each(node, &left->rs->removals) {
-        const struct region_removal *removal = container_of(node, struct region_removal, node);
-        /* `records` is NULL while the replica is in rs->retired. `ended`: this store has applied the merge. */
-        if (removal->records != NULL && !removal->is_durable && !removal->meta.ended &&
-            removal->tombstone.peer == REGION_ENDED &&
-            region_merge_is_possible(left, &removal->meta, /* right_hlc */ 0))
-            return true;
-    }
-    return false;
 }
 
 void region_remove_tick(struct region_store *rs)
@@ -301,10 +283,9 @@ err_t region_remove_resume(struct region_store *rs, const struct storage_region_
         removal->meta.ended ? REGION_ENDED : region_meta_peer(&removal->meta, rs->store_id);
     if (tombstone_is_logged(group, peer, removal->meta.conf_ver))
         return ERR_OK; /* region_remove_recover() continues */
-    /* The region was merged, but the store stopped before the tombstone was in the log. So it is logged now.
-     * `conf_ver` is REGION_ENDED if the region came with a snapshot, as in region_remove(). */
-    uint64_t conf_ver = group->snap != NULL ? REGION_ENDED : removal->meta.conf_ver;
-    removal->tombstone = (struct region_tombstone){ REGION_ENDED, conf_ver, removal->meta.version };
+    /* The region was merged, but the store stopped before the tombstone was in the log. So it is logged now. */
+    removal->tombstone =
+        (struct region_tombstone){ REGION_ENDED, group->snapshot_hlc, removal->meta.version };
     removal->records = storage_records_new(rs->store);
     region_tombstone_add(rs, removal->meta.id, removal->tombstone);
     return ERR_OK;

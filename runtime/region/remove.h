@@ -14,9 +14,10 @@ struct region_tombstone {
     /* REGION_ENDED: the region was merged, so none of its peers returns. There is one exception: `flotilla recover` may
      * bring the region back from a store that has missed the merge. */
     raft_id peer;
-    /* The region's `conf_ver` at the removal. REGION_ENDED: the region was merged into its left neighbour. Before that,
-     * it may have taken over its right neighbour in a merge that this store has missed (merge.c). */
-    uint64_t conf_ver;
+    /* Of a merged region: up to this stamp, the region may have taken over its right neighbour in a merge that this
+     * store has missed (merge.c). REGION_ENDED: at any time. Of a removed peer, and in records of the first release:
+     * the region's `conf_ver`, which is below all stamps. */
+    uint64_t missed_until;
     /* the region's last version on this store, or the version of the region into which it was merged; 0: not known */
     uint64_t version;
 };
@@ -43,11 +44,9 @@ bool region_tombstone_has(const struct region_store *rs, uint64_t region, raft_i
                           uint64_t conf_ver);
 
 /* Starts to delete the replica: its log, and its rows unless a merge on this store has given them to the left
- * neighbour. `conf_ver` is the version of the configuration that no longer has the replica. For a merged region it is
- * the region's last `conf_ver`, or REGION_ENDED if another store has reported the merge. */
+ * neighbour. `conf_ver` is the version of the configuration that no longer has the replica. It is REGION_ENDED if
+ * another store has reported that the region was merged. */
 void region_remove(struct region *r, uint64_t conf_ver);
-/* Returns true if a crash would restore a region that is being removed, and that may have been merged into `left`. */
-bool region_remove_may_be_merged(const struct region *left);
 /* every second: tries again what a full disk or a lack of descriptors has prevented */
 void region_remove_tick(struct region_store *rs);
 /* Called while the store opens. Returns true if the region was merged or its peer on this store was removed, but the

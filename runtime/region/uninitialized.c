@@ -82,14 +82,6 @@ bool region_uninit_has_log(const struct region_store *rs, uint64_t region)
     return any;
 }
 
-bool region_uninit_may_be_fenced(const struct region_store *rs)
-{
-    map_for_each(entry, &rs->uninit)
-        if (region_log_state_has_change(&((const struct region_uninit *)entry->value)->logged))
-            return true;
-    return false;
-}
-
 /* Returns the term of entry `index`, or 0 if the log ends before it. `index` must be at least the log's base. */
 static raft_term term_at(const struct region_log_state *logged, raft_index index)
 {

@@ -31,6 +31,4 @@ bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t 
 bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region);
 /* Returns true if the log has entries of an uninitialized replica of this region (0: of any region). */
 bool region_uninit_has_log(const struct region_store *rs, uint64_t region);
-/* Returns true if the log of any uninitialized replica may have a fence. */
-bool region_uninit_may_be_fenced(const struct region_store *rs);
 void region_uninit_close(struct region_store *rs);

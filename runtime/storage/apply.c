@@ -222,29 +222,27 @@ err_t apply_snapshot(struct apply *apply, uint64_t region, const struct layout_a
     return ERR_OK;
 }
 
-void apply_split_history(struct apply *apply, uint64_t region, struct bytes history)
+void apply_region_row(struct apply *apply, uint64_t region, enum layout_state kind,
+                      struct bytes value)
 {
     uint8_t key[9];
-    layout_raft_state_key(region, LAYOUT_SPLIT_HISTORY, key);
-    if (history.len > 0)
-        apply->ops->put(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), history);
+    layout_raft_state_key(region, kind, key);
+    if (value.len > 0)
+        apply->ops->put(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), value);
     else
         apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
 }
 
 err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct err *e)
 {
-    uint8_t key[9];
     struct layout_apply_state *state = next_state_of(apply, region);
     if (state == NULL)
         return err_set(e, ERR_NOMEM, "no memory for the store's regions");
-    layout_raft_state_key(region, LAYOUT_META, key);
-    if (meta.len > 0) {
-        apply->ops->put(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key), meta);
+    apply_region_row(apply, region, LAYOUT_META, meta);
+    if (meta.len > 0)
         return ERR_OK;
-    }
-    apply->ops->del(apply->batch, ENGINE_RAFT_STATE, bytes_from(key, sizeof key));
-    apply_split_history(apply, region, /* delete */ (struct bytes){ 0 });
+    apply_region_row(apply, region, LAYOUT_SPLIT_HISTORY, /* delete */ (struct bytes){ 0 });
+    apply_region_row(apply, region, LAYOUT_SNAPSHOT_HLC, /* delete */ (struct bytes){ 0 });
     *state = (struct layout_apply_state){ 0 }; /* index 0 makes put_state() delete it */
     return ERR_OK;
 }

@@ -58,11 +58,12 @@ MUST_USE err_t apply_advance(struct apply *apply, uint64_t region, raft_index in
  * the region. */
 MUST_USE err_t apply_snapshot(struct apply *apply, uint64_t region,
                               const struct layout_apply_state *state, struct err *e);
-/* Writes the region's meta (range, epoch and peers). An empty `meta` means that the region was removed: its meta, its
- * split history and its apply state are deleted. */
+/* Writes the region's meta (range, epoch and peers). An empty `meta` means that the region was removed: all its rows in
+ * family `raft_state` are deleted. */
 MUST_USE err_t apply_meta(struct apply *apply, uint64_t region, struct bytes meta, struct err *e);
-/* Writes the region's split history, or deletes it if `history` is empty. */
-void apply_split_history(struct apply *apply, uint64_t region, struct bytes history);
+/* Writes one of the region's rows in family `raft_state`, or deletes it if `value` is empty. */
+void apply_region_row(struct apply *apply, uint64_t region, enum layout_state kind,
+                      struct bytes value);
 MUST_USE err_t apply_commit(struct apply *apply, struct err *e);
 size_t apply_bytes(const struct apply *apply); /* size of the batch so far */
 /* Writes `batch`, which imports or deletes rows of `region` (rows.h), as the next engine batch. Call it between two

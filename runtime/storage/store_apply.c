@@ -35,7 +35,7 @@ struct command_with_result {
 /* New metadata of a region. */
 struct meta {
     uint64_t region;
-    enum layout_state kind; /* LAYOUT_META or LAYOUT_SPLIT_HISTORY */
+    enum layout_state kind; /* LAYOUT_META, LAYOUT_SPLIT_HISTORY or LAYOUT_SNAPSHOT_HLC */
     size_t offset, len;     /* position of the metadata in `meta_bytes` */
 };
 
@@ -184,6 +184,13 @@ err_t storage_apply_split_history(struct storage_apply *apply, uint64_t region,
                                   struct bytes history)
 {
     return add_meta(apply, region, LAYOUT_SPLIT_HISTORY, history);
+}
+
+err_t storage_apply_snapshot_hlc(struct storage_apply *apply, uint64_t region, uint64_t hlc)
+{
+    uint8_t value[8], *at = value;
+    put_u64_be(&at, hlc);
+    return add_meta(apply, region, LAYOUT_SNAPSHOT_HLC, bytes_from(value, sizeof value));
 }
 
 err_t storage_apply_snapshot(struct storage_apply *apply, uint64_t region, raft_index index,
@@ -377,7 +384,7 @@ static err_t apply_batch(struct storage *store, struct storage_apply *apply, str
         if (meta->kind == LAYOUT_META)
             rc = apply_meta(store->apply, meta->region, bytes, e);
         else
-            apply_split_history(store->apply, meta->region, bytes);
+            apply_region_row(store->apply, meta->region, meta->kind, bytes);
     }
     return rc == ERR_OK ? apply_commit(store->apply, e) : rc;
 }

@@ -188,6 +188,20 @@ static err_t read_state(struct storage *store, uint64_t id, enum layout_state ki
     return rc == ERR_NOT_FOUND ? ERR_OK : rc;
 }
 
+/* Reads what storage_apply_snapshot_hlc() has recorded; 0: nothing. */
+static err_t read_snapshot_hlc(struct storage *store, uint64_t id, uint64_t *ret, struct err *e)
+{
+    struct buf row = { 0 };
+    err_t rc = read_state(store, id, LAYOUT_SNAPSHOT_HLC, &row, e);
+    struct bytes in = buf_bytes(&row);
+    *ret = 0;
+    if (rc == ERR_OK && in.len > 0 && !take_u64_be(&in, ret))
+        rc = err_set(e, ERR_CORRUPTION, "the snapshot stamp of region %llu is malformed",
+                     (unsigned long long)id);
+    buf_free(&row);
+    return rc;
+}
+
 static void to_pending_snapshot(const struct wal_index_snapshot *from,
                                 struct storage_pending_snapshot *snap)
 {
@@ -273,14 +287,18 @@ static err_t visit_region(void *user, struct storage *store, uint64_t id, struct
 {
     struct visitor *visitor = user;
     struct store_region_view view;
+    uint64_t snapshot_hlc = 0;
     err_t rc = read_state(store, id, LAYOUT_META, &visitor->meta, e);
     if (rc == ERR_OK)
         rc = read_state(store, id, LAYOUT_SPLIT_HISTORY, &visitor->split_history, e);
+    if (rc == ERR_OK)
+        rc = read_snapshot_hlc(store, id, &snapshot_hlc, e);
     if (rc != ERR_OK)
         return rc;
     store_region_state(store, id, &view);
     view.state.meta = buf_bytes(&visitor->meta);
     view.state.split_history = buf_bytes(&visitor->split_history);
+    view.state.snapshot_hlc = snapshot_hlc;
     view.state.tail = (struct storage_unapplied){ .rest = unapplied_of(&store->unapplied, id) };
     return visitor->each(visitor->user, &view.state, e);
 }

@@ -803,4 +803,21 @@ TEST(a_removed_region_is_deleted_from_the_engine)
     fixture_free(&fixture);
 }
 
+TEST(stamp_of_a_snapshot_stays_until_its_region_is_removed)
+{
+    struct fixture fixture = open_store(1);
+    struct err e = { 0 };
+    const char *metas[] = { "first", "changed", /* removed */ "", "created again" };
+    for (unsigned i = 0; i < 4; i++) {
+        struct storage_apply *apply = storage_apply_new(fixture.store);
+        if (i == 0)
+            CHECK_EQ(storage_apply_snapshot_hlc(apply, 9, 12345), ERR_OK);
+        CHECK_EQ(storage_apply_meta(apply, 9, BYTES(metas[i])), ERR_OK);
+        CHECK_OK(storage_apply_run(fixture.store, apply, &e), e);
+        storage_apply_free(apply);
+        CHECK_EQ(fixture_region_state(&fixture, 9).snapshot_hlc, i < 2 ? 12345 : 0);
+    }
+    fixture_free(&fixture);
+}
+
 TEST_MAIN()

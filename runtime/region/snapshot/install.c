@@ -11,12 +11,57 @@
  * it waits until no other region has the snapshot's keys (WAITING), and repeats WRITING. The Raft core never installs a
  * snapshot itself: a replica is opened with the snapshot as the base of its log, and with the hard state of the older
  * replica, so that no vote is forgotten. */
-#include "install.h"
+#include "region_int.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 #include "base/container.h"
+
+enum stage {
+    RETIRING,
+    LOGGING,
+    WAITING, /* until no other region has the snapshot's keys; only before the store serves */
+    WRITING,
+    SERVING,
+    REMOVING_FILE, /* the snapshot's file is being deleted */
+    /* The installation cannot continue: another region still has some of the snapshot's keys, or the snapshot's file is
+     * damaged. It ends when another snapshot arrives, or continues when the keys are free. */
+    SUSPENDED,
+};
+/* The steps of WRITING. DELETE_REPLACED: each job deletes one replaced replica. DELETE_OLD: deletes all rows that are
+ * left in the snapshot's range. */
+enum step { DELETE_REPLACED, DELETE_OLD, WRITE_ROWS, WRITE_META, DONE };
+
+struct region_install {
+    struct list node; /* rs->snapshots.installs */
+    struct region_store *rs;
+    enum stage stage;
+    enum step step;
+    struct region_snapshot_offer offer;
+    struct region_meta *replaced; /* metas of the replaced replicas */
+    /* number of replicas in `replaced`; how many of them are deleted; how many still have running jobs */
+    unsigned replaced_count, cleared, retiring;
+    /* id of a right neighbour that was merged into this region, if this store has lost its rows. The installation
+     * writes its tombstone. 0: none. */
+    uint64_t lost_right;
+    struct region_range *range;     /* reserves the region's keys until SERVING */
+    struct buf end;                 /* the end key of `range` */
+    struct raft_hs old_hs;          /* hard state of the older replica */
+    struct region_log_state logged; /* state of the region's log when the installation ends */
+    uint64_t offset;                /* position of the next part in the file */
+    /* the file is damaged: the rows written so far are deleted again */
+    bool damaged;
+    bool in_shortage;     /* it waits for disk space or another resource that has run out */
+    uint64_t progress_at; /* rs->ticks of its last progress */
+    struct buf rows;
+    struct storage_records *records;
+    struct storage_apply *apply;
+    bool busy;
+    struct env_job job;
+    err_t rc;
+    struct err error;
+};
 
 /* ---- Objects ------------------------------------------------------------------------------ */
 
@@ -70,16 +115,6 @@ static bool job_ended(struct region_install *install)
     return install->rc == ERR_OK && !install->rs->closing && !install->rs->stats.store_failed;
 }
 
-/* Like job_ended(), for a job that writes to the log. Also returns false if the disk is full: then nothing was written,
- * and advance_install() starts the job again. */
-static bool log_job_ended(struct region_install *install)
-{
-    bool is_full = install->rc == ERR_DISK_FULL;
-    if (is_full)
-        install->rc = ERR_OK;
-    return job_ended(install) && !is_full;
-}
-
 /* Returns the installation of the region, if it has not passed stage `up_to`. NULL: there is none. */
 static struct region_install *find_install(const struct region_store *rs, uint64_t region,
                                            enum stage up_to)
@@ -87,18 +122,6 @@ static struct region_install *find_install(const struct region_store *rs, uint64
     list_for_each(node, &rs->snapshots.installs) {
         struct region_install *install = container_of(node, struct region_install, node);
         if (install->offer.meta.id == region && install->stage <= up_to)
-            return install;
-    }
-    return NULL;
-}
-
-/* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
-static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
-{
-    list_for_each(node, &rs->snapshots.installs) {
-        struct region_install *install = container_of(node, struct region_install, node);
-        if (install->offer.meta.id == region &&
-            (install->stage == WAITING || install->stage == SUSPENDED))
             return install;
     }
     return NULL;
@@ -134,7 +157,12 @@ static void compact_run(struct env_job *job)
 static void cleanup_done(struct env_job *job)
 {
     struct region_install *install = container_of(job, struct region_install, job);
-    if (log_job_ended(install))
+    /* On a full disk the record COMPACT was not logged. The installation stays, and advance_install() starts the job
+     * again. */
+    bool again = install->rc == ERR_DISK_FULL;
+    if (again)
+        install->rc = ERR_OK;
+    if (job_ended(install) && !again)
         install_free(install);
 }
 
@@ -174,6 +202,7 @@ static void open_replica(struct region_install *install)
     group.applied = o->index;
     group.applied_term = o->term;
     group.applied_hlc = o->hlc;
+    group.snapshot_hlc = o->hlc;
     group.meta = buf_bytes(&o->encoded_meta);
     region_ranges_remove(&rs->ranges, install->range);
     install->range = NULL;
@@ -185,7 +214,7 @@ static void open_replica(struct region_install *install)
     install->stage = SERVING;
     rs->stats.snapshots_received++;
     struct region *r = region_find(rs, o->meta.id);
-    r->merge.snapshot_hlc = o->hlc;
+    r->log.has_snapshot = true;
     r->splits.history = o->splits;
     send_ack(install, r);
     logger_info(rs->log, "a snapshot of a region was installed", logger_u64("region", o->meta.id),
@@ -209,6 +238,130 @@ static void suspend(struct region_install *install, const char *reason)
 }
 
 /* ---- WRITING ------------------------------------------------------------------------------ */
+
+/* Deletes the rows of a replaced replica, then its meta. If the store stops in between, its next start finds the meta,
+ * and deletes the rows again. */
+static err_t clear_replaced(struct region_install *install, const struct region_meta *m)
+{
+    struct storage *store = install->rs->store;
+    struct storage_range keys = region_meta_keys(m);
+    err_t rc = storage_delete_range(store, &keys, &install->error);
+    struct storage_apply *apply = storage_apply_new(store);
+    if (rc == ERR_OK)
+        rc = storage_apply_meta(apply, m->id, /* delete */ (struct bytes){ 0 });
+    if (rc == ERR_OK)
+        rc = storage_apply_run(store, apply, &install->error);
+    storage_apply_free(apply);
+    return rc;
+}
+
+/* Deletes all rows in the range of the snapshot. If the file is damaged, also makes the deletion durable. Otherwise a
+ * crash could bring the rows back after a snapshot with a smaller range has replaced this one. Some of these rows would
+ * then belong to no region. */
+static err_t delete_old_rows(struct region_install *install)
+{
+    struct storage_range keys = region_meta_keys(&install->offer.meta);
+    err_t rc = storage_delete_range(install->rs->store, &keys, &install->error);
+    return rc == ERR_OK && install->damaged
+               ? storage_make_durable(install->rs->store, &install->error)
+               : rc;
+}
+
+/* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.
+ * Without this check, a full disk could make the engine fail, and with it the whole store, at every start again. */
+static err_t check_room(struct region_install *install)
+{
+    const struct region_store *rs = install->rs;
+    struct storage_stats stats;
+    uint64_t file_bytes, available;
+    bool is_dir;
+    if (env_stat(rs->env, install->offer.file.path, &is_dir, &file_bytes, NULL) != ERR_OK)
+        return ERR_OK; /* region_snapshot_file_read() reports it */
+    storage_stats(rs->store, &stats);
+    uint64_t need = file_bytes - (install->offset < file_bytes ? install->offset : file_bytes) +
+                    stats.engine.memtable_bytes;
+    if (!env_disk_lacks(rs->env, rs->config.path, need, &available))
+        return ERR_OK;
+    return err_set(&install->error, ERR_DISK_FULL,
+                   "the disk has %llu bytes free, the snapshot needs %llu",
+                   (unsigned long long)available, (unsigned long long)need);
+}
+
+/* Writes the next part. Returns ERR_NOT_FOUND if there are no more parts. */
+static err_t write_next_part(struct region_install *install)
+{
+    struct storage_range keys = region_meta_keys(&install->offer.meta);
+    err_t rc = check_room(install);
+    if (rc == ERR_OK)
+        rc = region_snapshot_file_read(&install->offer.file, &install->offset, &install->rows,
+                                       &install->error);
+    return rc == ERR_OK ? storage_import(install->rs->store, &keys, buf_bytes(&install->rows),
+                                         &install->error)
+                        : rc;
+}
+
+/* Called when all rows are written: writes the applied index and the meta. From then on the replica exists also after
+ * a crash. */
+static err_t write_meta(struct region_install *install)
+{
+    struct storage *store = install->rs->store;
+    const struct region_snapshot_offer *o = &install->offer;
+    /* the first region has the system's rows, which are also in memory */
+    err_t rc = o->meta.start.len == 0 ? storage_reload(store, &install->error) : ERR_OK;
+    if (rc != ERR_OK)
+        return rc;
+    storage_apply_free(install->apply); /* may be left from an attempt that has failed */
+    install->apply = storage_apply_new(store);
+    rc = region_offer_apply(o, install->apply);
+    return rc == ERR_OK ? storage_apply_run(store, install->apply, &install->error) : rc;
+}
+
+/* Returns the step after the current one. If the file is damaged, DELETE_OLD is the last step. */
+static enum step step_after(const struct region_install *install)
+{
+    return install->damaged ? DONE : install->step + 1;
+}
+
+/* Writes the next part, and chooses the next step: WRITE_ROWS again, WRITE_META after the last part, DELETE_OLD if the
+ * file is damaged. */
+static void write_part(struct region_install *install)
+{
+    install->rc = write_next_part(install);
+    if (install->rc == ERR_OK)
+        return;
+    if (err_is_shortage(install->rc))
+        return; /* the file is not damaged: try again */
+    /* ERR_NOT_FOUND: all parts are written. Any other error is the file's fault, unless the storage has failed. */
+    install->damaged =
+        install->rc != ERR_NOT_FOUND && storage_health(install->rs->store, NULL) == ERR_OK;
+    if (install->damaged)
+        logger_error(install->rs->log,
+                     "the file of a snapshot is damaged: the region needs another one",
+                     logger_u64("region", install->offer.meta.id), logger_err(&install->error));
+    if (install->damaged || install->rc == ERR_NOT_FOUND)
+        install->rc = ERR_OK;
+    install->step = install->damaged ? DELETE_OLD : WRITE_META;
+}
+
+/* Does the current step of the stage WRITING, or a part of it: clears one replaced replica, or writes one part. */
+static void write_run(struct env_job *job)
+{
+    struct region_install *install = container_of(job, struct region_install, job);
+    if (install->step == WRITE_ROWS) {
+        write_part(install);
+        return;
+    }
+    if (install->step == DELETE_REPLACED && install->cleared < install->replaced_count) {
+        install->rc = clear_replaced(install, &install->replaced[install->cleared]);
+        install->cleared += install->rc == ERR_OK;
+        return;
+    }
+    install->rc = install->step == DELETE_REPLACED ? ERR_OK /* all of them are deleted */
+                  : install->step == DELETE_OLD    ? delete_old_rows(install)
+                                                   : write_meta(install);
+    if (install->rc == ERR_OK)
+        install->step = step_after(install);
+}
 
 static void start_writing(struct region_install *install);
 
@@ -242,7 +395,7 @@ static void start_writing(struct region_install *install)
 {
     install->stage = WRITING;
     install->rs->bulk_writes++;
-    run_job(install, install->rs->lanes.bulk, region_install_write, write_done);
+    run_job(install, install->rs->lanes.bulk, write_run, write_done);
 }
 
 /* ---- LOGGING ------------------------------------------------------------------------------ */
@@ -260,7 +413,7 @@ static err_t write_records(struct region_install *install)
     if (rc == ERR_OK)
         rc = storage_records_append(install->records, o->meta.id, install->logged.hs,
                                     /* no entries */ NULL, 0);
-    /* tombstones of the merged regions: both `peer` and `conf_ver` are REGION_ENDED (struct region_tombstone) */
+    /* tombstones of the merged regions: both `peer` and `missed_until` are REGION_ENDED (struct region_tombstone) */
     for (unsigned k = 0; k < install->replaced_count && rc == ERR_OK; k++) {
         const struct region_meta *m = &install->replaced[k];
         if (m->id != o->meta.id)
@@ -279,8 +432,8 @@ static void log_run(struct env_job *job)
     install->rc = write_records(install);
 }
 
-/* Forgets the log and the snapshot of a region whose rows are lost on this store. Its tombstone is in the log. */
-static void forget_lost(struct region_store *rs, uint64_t region)
+/* Forgets the log of a region that was merged into the installed one and whose rows are lost on this store. */
+static void forget_merged(struct region_store *rs, uint64_t region)
 {
     struct region_log_state logged = region_uninit_take(rs, region);
     region_log_state_free(&logged);
@@ -292,7 +445,10 @@ static void forget_lost(struct region_store *rs, uint64_t region)
 static void log_done(struct env_job *job)
 {
     struct region_install *install = container_of(job, struct region_install, job);
-    if (!log_job_ended(install))
+    bool again = install->rc == ERR_DISK_FULL; /* nothing was written: try again every second */
+    if (again)
+        install->rc = ERR_OK;
+    if (!job_ended(install) || again)
         return;
     /* the log names the new file now, so older ones can go */
     region_install_forget(install->rs, install->offer.meta.id);
@@ -300,7 +456,7 @@ static void log_done(struct env_job *job)
         if (install->replaced[k].id != install->offer.meta.id)
             region_install_forget(install->rs, install->replaced[k].id);
     if (install->lost_right != 0)
-        forget_lost(install->rs, install->lost_right);
+        forget_merged(install->rs, install->lost_right);
     start_writing(install);
 }
 
@@ -313,7 +469,7 @@ static void keep_later_entries(struct region_install *install)
                                   log->base_term, &log->nruns);
     if (log->nruns == 0)
         return;
-    log->last = log->last_change = log->runs[log->nruns - 1].last;
+    log->last = log->runs[log->nruns - 1].last;
     raft_index commit = install->old_hs.commit < log->last ? install->old_hs.commit : log->last;
     if (commit > log->hs.commit)
         log->hs.commit = commit;
@@ -439,103 +595,18 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
         start_logging(install);
 }
 
-/* ---- Merges that this store may have missed ----------------------------------------------- */
-
-/* Returns true if the region of an unfinished installation may have been merged into `left`. */
-static bool brings_merged(const struct region_install *install, const struct region *left)
-{
-    const struct region_snapshot_offer *o = &install->offer;
-    bool is_unfinished = install->stage < SERVING || install->stage == SUSPENDED;
-    bool may_be_fenced = install->stage == RETIRING || /* `logged` is not known yet */
-                         o->meta.fence.by != 0 || region_log_state_has_change(&install->logged);
-    return is_unfinished && may_be_fenced && o->meta.id != left->meta.id &&
-           region_merge_is_possible(left, &o->meta, o->hlc);
-}
-
-/* Returns true if a crash would restore a replaced region that may have been merged into `left`. */
-static bool replaces_merged(const struct region_install *install, const struct region *left)
-{
-    for (unsigned k = 0; install->stage <= LOGGING && k < install->replaced_count; k++)
-        if (install->replaced[k].id != install->offer.meta.id &&
-            region_merge_is_possible(left, &install->replaced[k], /* right_hlc */ 0))
-            return true;
-    return false;
-}
-
-bool region_install_may_be_merged(const struct region *left)
-{
-    list_for_each(node, &left->rs->snapshots.installs) {
-        const struct region_install *install = container_of(node, struct region_install, node);
-        if (brings_merged(install, left) || replaces_merged(install, left))
-            return true;
-    }
-    return false;
-}
-
-/* ---- ENDING ------------------------------------------------------------------------------- */
-
-/* Logs the tombstone, which also deletes the region's log. */
-static void end_run(struct env_job *job)
-{
-    struct region_install *install = container_of(job, struct region_install, job);
-    const struct region_tombstone *gone = &install->gone;
-    storage_records_reset(install->records);
-    install->rc = storage_records_peer_removed(install->records, install->offer.meta.id, gone->peer,
-                                               gone->conf_ver, gone->version);
-    if (install->rc == ERR_OK)
-        install->rc = storage_sync(install->rs->store, install->records, &install->error);
-}
-
-static void end_done(struct env_job *job)
-{
-    struct region_install *install = container_of(job, struct region_install, job);
-    if (!log_job_ended(install))
-        return;
-    install->stage = SUSPENDED; /* region_install_forget() ends it from this stage */
-    forget_lost(install->rs, install->offer.meta.id);
-}
-
-/* Returns true if a suspended installation can never continue, and the engine has no older replica of its region. The
- * file may be damaged without the store knowing it: a start reads the file only if its keys are free. */
-static bool is_hopeless(const struct region_install *install)
-{
-    return install->stage == SUSPENDED && install->cleared == install->replaced_count &&
-           (install->damaged || region_install_is_outdated(install->rs, &install->offer.meta));
-}
-
-void region_install_removed(struct region_store *rs, uint64_t region, raft_id peer,
-                            uint64_t conf_ver)
-{
-    struct region_install *install = find_waiting(rs, region);
-    if (install == NULL || !is_hopeless(install) || install->offer.peer != peer ||
-        conf_ver <= install->offer.meta.conf_ver || region_install_is_busy(rs, region))
-        return;
-    bool merged = conf_ver == REGION_ENDED;
-    /* The version of the merge is unknown. The greatest one before the next recovery says that it is later than every
-     * version of this region (right_is_known_lost() in apply_admin.c). */
-    uint64_t version = install->offer.meta.version | (merged ? UINT32_MAX : 0);
-    install->gone = (struct region_tombstone){ merged ? REGION_ENDED : peer, conf_ver, version };
-    region_tombstone_add(rs, region, install->gone);
-    logger_info(rs->log, "a replica without rows was removed from its region: deleting its log",
-                logger_u64("region", region), logger_u64("peer", peer));
-    install->stage = ENDING;
-    run_job(install, rs->lanes.log, end_run, end_done);
-}
-
 /* ---- Periodic work ------------------------------------------------------------------------ */
 
-/* Returns true if the log no longer needs the record SNAPSHOT: the snapshot's rows are durable, and this store has
- * missed no merge into the region (region_merge_may_be_missed()). Sets merge.snapshot_hlc to 0 before it returns
- * true. */
+/* Returns true if the log no longer needs the record SNAPSHOT, because the snapshot's rows are durable. From then on
+ * the replica may release entries. */
 static bool may_compact(const struct region_install *install)
 {
     struct region *r = region_find(install->rs, install->offer.meta.id);
     /* NULL: the region is being removed, which ends this installation too (region_install_forget) */
     if (r == NULL ||
-        storage_durable_index(install->rs->store, install->offer.meta.id) < install->offer.index ||
-        region_merge_may_be_missed(r))
+        storage_durable_index(install->rs->store, install->offer.meta.id) < install->offer.index)
         return false;
-    r->merge.snapshot_hlc = 0;
+    r->log.has_snapshot = false;
     return true;
 }
 
@@ -608,8 +679,6 @@ static void advance_install(struct region_install *install)
         return;
     if (install->stage == LOGGING)
         run_job(install, rs->lanes.log, log_run, log_done);
-    else if (install->stage == ENDING)
-        run_job(install, rs->lanes.log, end_run, end_done);
     else if (install->stage == WRITING)
         start_writing(install);
     else if (install->stage == SUSPENDED && may_resume(install))
@@ -637,6 +706,20 @@ void region_install_keep_all_alive(struct region_store *rs)
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
+/* Opens a replica whose snapshot is durable in the engine, although the log still has its record SNAPSHOT. */
+static err_t resume_serving(struct region_store *rs, struct storage_region_state group,
+                            uint64_t snapshot_hlc, struct err *e)
+{
+    group.snapshot_hlc = snapshot_hlc; /* the first release did not give it to the engine */
+    /* the region may have been merged, or this peer removed, after the snapshot was installed */
+    if (region_remove_is_pending(rs, &group))
+        return region_remove_resume(rs, &group, e);
+    err_t rc = region_open(rs, &group, e);
+    if (rc == ERR_OK)
+        region_find(rs, group.region)->log.has_snapshot = true;
+    return rc;
+}
+
 err_t region_install_resume(struct region_store *rs, const struct storage_region_state *group,
                             struct err *e)
 {
@@ -656,13 +739,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
     install->stage = group->applied >= o->index && !is_older_peer ? SERVING : WAITING;
     if (install->stage == SERVING) {
         region_meta_free(&old);
-        /* the region may have been merged, or this peer removed, after the snapshot was installed */
-        if (region_remove_is_pending(rs, group))
-            return region_remove_resume(rs, group, e);
-        err_t rc = region_open(rs, group, e);
-        if (rc == ERR_OK)
-            region_find(rs, o->meta.id)->merge.snapshot_hlc = o->hlc;
-        return rc;
+        return resume_serving(rs, *group, o->hlc, e);
     }
     if (old.id != 0) /* the engine still has an older replica */
         add_replaced(install, &old);
@@ -735,6 +812,18 @@ bool region_install_waits_for(const struct region_store *rs, const struct region
             return true;
     }
     return false;
+}
+
+/* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
+static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
+{
+    list_for_each(node, &rs->snapshots.installs) {
+        struct region_install *install = container_of(node, struct region_install, node);
+        if (install->offer.meta.id == region &&
+            (install->stage == WAITING || install->stage == SUSPENDED))
+            return install;
+    }
+    return NULL;
 }
 
 /* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys.

@@ -43,6 +43,8 @@ err_t region_offer_apply(const struct region_snapshot_offer *o, struct storage_a
     uint8_t splits[REGION_SPLIT_HISTORY_BYTES];
     err_t rc = storage_apply_snapshot(apply, o->meta.id, o->index, o->term, o->hlc);
     if (rc == ERR_OK)
+        rc = storage_apply_snapshot_hlc(apply, o->meta.id, o->hlc);
+    if (rc == ERR_OK)
         rc = storage_apply_split_history(
             apply, o->meta.id, region_split_history_encode(&o->splits, o->meta.version, splits));
     return rc == ERR_OK ? storage_apply_meta(apply, o->meta.id, buf_bytes(&o->encoded_meta)) : rc;

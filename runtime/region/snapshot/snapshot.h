@@ -101,12 +101,6 @@ void region_install_begin(struct region_store *rs, struct region_snapshot_offer 
 bool region_install_is_busy(const struct region_store *rs, uint64_t region);
 /* Returns true if a suspended installation ends at `key`, and will continue: no region that serves has its keys. */
 bool region_install_resumes_left_of(const struct region_store *rs, struct bytes key);
-/* Returns true if an unfinished installation brings a region that may have been merged into `left`, or replaces one
- * that a crash would restore. */
-bool region_install_may_be_merged(const struct region *left);
-/* Like region_removed(), for a replica whose snapshot is damaged or outdated: deletes its log and the file. */
-void region_install_removed(struct region_store *rs, uint64_t region, raft_id peer,
-                            uint64_t conf_ver);
 /* Deletes the region's snapshot file. Call it when the log no longer names the file. */
 void region_install_forget(struct region_store *rs, uint64_t region);
 /* Every second: retries the steps that have failed for lack of disk space or another resource, and deletes snapshot
