@@ -338,7 +338,7 @@ TEST(merge_fence_stays_if_a_snapshot_may_include_the_merge)
             restart(f, SIM_CRASH_KILL);
         }
         if (only_meta_shows_merge) { /* the stamps no longer show the merge */
-            region_find(f->regions, 20)->merge.snapshot_hlc = 0;
+            region_find(f->regions, 20)->merge.missed_until = 0;
             /* as on a store of the first release, where refused writes raise applied_hlc too */
             region_find(f->regions, 30)->applied_hlc = region_hlc(f->regions);
         }
@@ -452,8 +452,8 @@ TEST(merge_fence_is_removed_if_no_snapshot_can_include_the_merge)
     run_for(c, SECOND);
     CHECK(info_of(f, 20).fenced);
     /* as if both stores had got region 1 by a snapshot */
-    region_find(f->regions, 1)->merge.snapshot_hlc = UINT64_MAX;
-    region_find(g->regions, 1)->merge.snapshot_hlc = UINT64_MAX;
+    region_find(f->regions, 1)->merge.missed_until = UINT64_MAX;
+    region_find(g->regions, 1)->merge.missed_until = UINT64_MAX;
     run_for(c, 60 * SECOND);
     CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
     cluster_free(c);
@@ -562,12 +562,22 @@ TEST(merge_with_two_regions_whose_ids_have_the_same_low_bits)
     cluster_free(c);
 }
 
-/* Writes to region 1 until the log of its leader `m` no longer has the entries that a stopped store lacks. */
-static void leave_behind(struct cluster *c, struct machine *m)
+/* Writes the key 20 times within a few milliseconds, so that a merge makes no step meanwhile. */
+static void put_quickly(struct cluster *c, struct machine *m, const char *key)
+{
+    struct put puts[20];
+    for (int i = 0; i < 20; i++) {
+        put_start(m, &puts[i], key, "v", SECOND);
+        run_for(c, MS);
+    }
+    wait_for(c, &puts[19]);
+}
+
+/* Writes the key until the log of its leader `m` no longer has the entries that a stopped store lacks. */
+static void leave_behind(struct cluster *c, struct machine *m, const char *key)
 {
     struct err e = { 0 };
-    for (int i = 0; i < 30; i++)
-        CHECK_EQ(put_now(c, m, "k1", "v"), ERR_OK);
+    put_quickly(c, m, key);
     CHECK_OK(storage_flush(m->store, &e), e);
     CHECK_OK(storage_maintain(m->store, &e), e);
     region_log_trim_tick(m->regions);
@@ -586,6 +596,22 @@ static void wait_for_snapshot(struct cluster *c, struct machine *m)
     CHECK_EQ(region_stats(m->regions)->snapshots_received, 1);
 }
 
+/* Restarts `g` and then `f`, so that each gets a snapshot of the region with this key from its leader `m`. */
+static void send_snapshots_to_both(struct cluster *c, struct machine *m, struct machine *f,
+                                   struct machine *g, const char *key)
+{
+    stop_store(g, m);
+    leave_behind(c, m, key);
+    machine_boot(g);
+    machine_open(g);
+    stop_store(f, m);
+    wait_for_snapshot(c, g);
+    leave_behind(c, m, key);
+    machine_boot(f);
+    machine_open(f);
+    wait_for_snapshot(c, f);
+}
+
 /* The left region's meta does not record its last merge. During the fence two stores restart, one after the other, and
  * get the left region by a snapshot. Then the third store is lost. The right region must serve again. */
 TEST(merge_fence_is_removed_if_both_survivors_got_a_snapshot)
@@ -598,19 +624,33 @@ TEST(merge_fence_is_removed_if_both_survivors_got_a_snapshot)
     hand_over(c, 20, m);
     region_find(m->regions, 1)->meta.unmerged_since = 0; /* as in data of the first release */
     merge_start(c, 1, 20);
-    stop_store(g, m);
-    leave_behind(c, m);
-    machine_boot(g);
-    machine_open(g);
-    stop_store(f, m);
-    wait_for_snapshot(c, g);
-    leave_behind(c, m);
-    machine_boot(f);
-    machine_open(f);
-    wait_for_snapshot(c, f);
+    send_snapshots_to_both(c, m, f, g, "k1");
     machine_crash(m, SIM_CRASH_KILL);
     run_for(c, 60 * SECOND);
     CHECK_EQ(put_now(c, leader_of(c, 20), "k7", "new"), ERR_OK);
+    cluster_free(c);
+}
+
+/* During the fence two stores get the left region by snapshots that show no merge. Then the left region is fenced
+ * itself, which clears that record in its meta, and the third store is lost. The right region must serve again. */
+TEST(merge_fence_is_removed_if_the_left_region_is_fenced_after_its_snapshots)
+{
+    struct cluster *c = cluster_of(1731, MEMBERS, /* behind_max */ 10);
+    put_many(leader(c), 10);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    run_for(c, 3 * SECOND);
+    struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
+    hand_over(c, 20, m);
+    hand_over(c, 30, m);
+    merge_start(c, 20, 30);
+    send_snapshots_to_both(c, m, f, g, "k4");
+    propose_fence(m, /* left */ 1, /* right */ 20);
+    run_for(c, 20 * MS);
+    CHECK(info_of(m, 20).fenced && info_of(m, 30).fenced);
+    machine_crash(m, SIM_CRASH_KILL);
+    run_for(c, 120 * SECOND);
+    CHECK_EQ(put_now(c, leader_of(c, 30), "k7", "new"), ERR_OK);
     cluster_free(c);
 }
 
@@ -634,12 +674,7 @@ static void merge_while_one_loses_the_right_region(struct cluster *c, struct mac
     f->isolated = true;
     machine_open(f);
     CHECK_EQ(info_of(f, 30).id, 0);
-    struct put puts[20]; /* so that `f` will need a snapshot of region 20 */
-    for (int i = 0; i < 20; i++) {
-        put_start(m, &puts[i], "k4", "v", SECOND);
-        run_for(c, MS);
-    }
-    wait_for(c, &puts[19]);
+    put_quickly(c, m, "k4"); /* so that `f` will need a snapshot of region 20 */
     raft_index last = info_of(m, 20).last;
     for (int i = 0; i < 100000 && info_of(g, 20).last <= last; i++)
         run_for(c, MS / 20);
@@ -721,7 +756,7 @@ TEST(merge_tombstone_that_a_start_makes_has_the_stamp_of_the_snapshot)
     f->isolated = false;
     settle(c, 20, STORES_1_TO_3);
     write_and_flush(c, 20, "k7", /* away */ NULL);
-    uint64_t stamp = region_find(f->regions, 20)->merge.snapshot_hlc;
+    uint64_t stamp = region_find(f->regions, 20)->merge.missed_until;
     CHECK(stamp != 0 && !region_find(f->regions, 20)->log.has_snapshot);
     merge_start(c, 1, 20);
     for (int i = 0; i < 100000 && info_of(f, 20).id != 0; i++)

@@ -201,7 +201,7 @@ void region_remove(struct region *r, uint64_t conf_ver)
     struct region_tombstone gone = { merged ? REGION_ENDED : r->peer, conf_ver, r->meta.version };
     /* a replica that this store has merged itself has applied all entries after its snapshot */
     if (merged && conf_ver != REGION_ENDED)
-        gone.missed_until = r->merge.snapshot_hlc;
+        gone.missed_until = r->merge.missed_until;
     struct region_removal *removal = removal_new(rs, gone);
     if (r->range != NULL) {
         removal->range = r->range;

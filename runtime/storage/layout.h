@@ -13,7 +13,7 @@
  *   raft_log     region u64 | index u64             ->  an entry (unused: the write-ahead log has the entries)
  *   raft_state   region u64 | kind u8               ->  by kind: 2, apply: 1 u8 | index u64 | term u64 | hlc u64
  *                                                       3, meta; 4, split history: bytes of the region layer
- *                                                       5, the replica's last snapshot: its newest hlc u64
+ *                                                       5, snapshot stamp (state.h): hlc u64
  *
  * Numbers are big-endian, so that bytes sort like numbers. `1 u8` or `2 u8` at the start of a value is the version of
  * its format. In a key of `system`, each byte 0 is written as 0 255.

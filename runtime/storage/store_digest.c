@@ -6,7 +6,7 @@
  *   the system namespace with its history                                       system
  *   deduplication records of exactly-once writes                                sessions
  *   each region's apply state (index, term, stamp) and its metadata             raft_state, kinds 2 and 3
- *   left out, because they differ between replicas:                             raft_log; raft_state kinds 1, 4; tick
+ *   left out, because they differ between replicas:                             raft_log; other raft_state; tick
  *
  * rows.c has the digest of a single range. */
 #include "store_int.h"

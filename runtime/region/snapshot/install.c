@@ -202,7 +202,7 @@ static void open_replica(struct region_install *install)
     group.applied = o->index;
     group.applied_term = o->term;
     group.applied_hlc = o->hlc;
-    group.snapshot_hlc = o->hlc;
+    group.snapshot_hlc = region_offer_last_merge(o);
     group.meta = buf_bytes(&o->encoded_meta);
     region_ranges_remove(&rs->ranges, install->range);
     install->range = NULL;
@@ -708,9 +708,10 @@ void region_install_keep_all_alive(struct region_store *rs)
 
 /* Opens a replica whose snapshot is durable in the engine, although the log still has its record SNAPSHOT. */
 static err_t resume_serving(struct region_store *rs, struct storage_region_state group,
-                            uint64_t snapshot_hlc, struct err *e)
+                            const struct region_snapshot_offer *o, struct err *e)
 {
-    group.snapshot_hlc = snapshot_hlc; /* the first release did not give it to the engine */
+    /* the first release did not give this stamp to the engine */
+    group.snapshot_hlc = region_offer_last_merge(o);
     /* the region may have been merged, or this peer removed, after the snapshot was installed */
     if (region_remove_is_pending(rs, &group))
         return region_remove_resume(rs, &group, e);
@@ -739,7 +740,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
     install->stage = group->applied >= o->index && !is_older_peer ? SERVING : WAITING;
     if (install->stage == SERVING) {
         region_meta_free(&old);
-        return resume_serving(rs, *group, o->hlc, e);
+        return resume_serving(rs, *group, o, e);
     }
     if (old.id != 0) /* the engine still has an older replica */
         add_replaced(install, &old);

@@ -38,12 +38,17 @@ bool region_offer_restore(struct region_snapshot_offer *o, struct env *env, cons
     return o->meta.id == group->region && buf_append(&o->encoded_meta, group->snap->conf) == ERR_OK;
 }
 
+uint64_t region_offer_last_merge(const struct region_snapshot_offer *o)
+{
+    return o->meta.unmerged_since != 0 ? o->meta.unmerged_since : o->hlc;
+}
+
 err_t region_offer_apply(const struct region_snapshot_offer *o, struct storage_apply *apply)
 {
     uint8_t splits[REGION_SPLIT_HISTORY_BYTES];
     err_t rc = storage_apply_snapshot(apply, o->meta.id, o->index, o->term, o->hlc);
     if (rc == ERR_OK)
-        rc = storage_apply_snapshot_hlc(apply, o->meta.id, o->hlc);
+        rc = storage_apply_snapshot_hlc(apply, o->meta.id, region_offer_last_merge(o));
     if (rc == ERR_OK)
         rc = storage_apply_split_history(
             apply, o->meta.id, region_split_history_encode(&o->splits, o->meta.version, splits));

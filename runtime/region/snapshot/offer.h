@@ -38,6 +38,8 @@ struct bytes region_offer_encode(const struct region_snapshot_offer *o,
  * malformed. */
 bool region_offer_restore(struct region_snapshot_offer *o, struct env *env, const char *dir,
                           const struct storage_region_state *group);
+/* Returns a stamp that is not older than any merge in the snapshot. */
+uint64_t region_offer_last_merge(const struct region_snapshot_offer *o);
 /* Adds the state with which the new replica begins to an engine batch. ERR_NOMEM. */
 MUST_USE err_t region_offer_apply(const struct region_snapshot_offer *o,
                                   struct storage_apply *apply);
