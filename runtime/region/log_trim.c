@@ -50,6 +50,10 @@ static void release_entries(struct region *r, bool log_is_long)
     /* no entries are released until snapshot/install.c has removed the record SNAPSHOT */
     if (r->log.has_snapshot)
         return;
+    /* The member that knows the outcome of the merge must be able to catch up from the log. After a snapshot it would
+     * be in doubt too, and the right region would stay fenced. */
+    if (r->merge.in_doubt)
+        return;
     if (release_to == 0 || !raft_term_of(r->raft, release_to, &term) ||
         raft_compacted(r->raft, release_to) != ERR_OK)
         return;
@@ -85,6 +89,7 @@ void region_log_trim_tick(struct region_store *rs)
     uint64_t cached_bytes = 0;
     bool cache_is_full = rs->stats.cache_bytes > rs->config.cache_bytes;
     bool is_long = log_is_long(rs);
+    region_merge_find_doubts(rs);
     list_for_each(node, &rs->busy) { /* idle regions have no entries in memory */
         struct region *r = container_of(node, struct region, busy);
         if (cache_is_full && r->role != RAFT_LEADER &&
