@@ -655,14 +655,16 @@ TEST(merge_fence_is_removed_if_the_left_region_is_fenced_after_its_snapshots)
 }
 
 /* Only store `m` knows that the regions have not merged, and it is down while the left region gets many writes. When it
- * is back, it must still know. */
-TEST(merge_fence_is_removed_when_the_only_store_that_knows_returns)
+ * is back, it must still know. With `same_version`, the others know too, until they give the merge up. */
+static void check_store_that_knows_returns(bool same_version)
 {
     struct cluster *c = cluster_of(1731, MEMBERS, /* behind_max */ 10);
+    struct err e = { 0 };
     put_many(leader(c), 10);
     split_at(c, 1, "k6", 30);
-    split_at(c, 1, "k2", 10); /* so that region 20 has a greater version than region 30 */
-    split_at(c, 10, "k3", 20);
+    if (!same_version)
+        split_at(c, 1, "k2", 10);
+    split_at(c, same_version ? 1 : 10, "k3", 20);
     run_for(c, 3 * SECOND);
     struct machine *m = leader_of(c, 1), *f = follower(c, 1), *g = third_member(c, m, f);
     hand_over(c, 20, m);
@@ -671,16 +673,25 @@ TEST(merge_fence_is_removed_when_the_only_store_that_knows_returns)
     merge_start(c, 20, 30);
     send_snapshots_to_both(c, m, f, g, "k4");
     machine_crash(m, SIM_CRASH_KILL);
+    for (int i = 0; i < 3; i++) {
+        put_quickly(c, leader_of(c, 20), "k4");
+        CHECK_OK(storage_flush(f->store, &e), e);
+        CHECK_OK(storage_flush(g->store, &e), e);
+        run_for(c, SECOND);
+    }
     run_for(c, 30 * SECOND);
     CHECK(info_of(f, 30).fenced);
-    for (int i = 0; i < 40; i++) /* some fail, because the two stores pass the leadership on */
-        (void)!put_now(c, leader_of(c, 20), "k4", "v");
-    write_and_flush(c, 10, "k2", m);
     machine_boot(m);
     machine_open(m);
     run_for(c, 120 * SECOND);
     CHECK_EQ(put_now(c, leader_of(c, info_of(m, 30).id != 0 ? 30 : 20), "k7", "new"), ERR_OK);
     cluster_free(c);
+}
+
+TEST(merge_fence_is_removed_when_the_only_store_that_knows_returns)
+{
+    check_store_that_knows_returns(/* same_version */ false);
+    check_store_that_knows_returns(/* same_version */ true);
 }
 
 /* Store `m` merges region 30 into region 20. Store `f` misses the merge, and loses the rows of region 30 by a damaged
