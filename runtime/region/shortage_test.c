@@ -139,4 +139,28 @@ TEST(shortage_delays_a_snapshot_that_replaces_two_regions)
     CHECK(run > 10);
 }
 
+static void copy_reason(void *user, err_t rc, const char *why)
+{
+    err_set(user, rc, "%s", why);
+}
+
+/* A job meets a full disk, and the storage fails before that job has ended. The store must report the failure of the
+ * storage, not the harmless shortage (storm seed 18000001004). */
+TEST(shortage_is_not_reported_as_the_cause_of_another_failure)
+{
+    struct cluster *c = cluster_new(950);
+    struct machine *m = leader(c);
+    struct err e = { 0 }, reported = { 0 };
+    put_many(m, 10);
+    m->regions->config.failed = copy_reason;
+    m->regions->config.user = &reported;
+    sim_disk_plan_fault(m->disk, SIM_FAULT_SYNC, "/db", 1);
+    CHECK_EQ(storage_flush(m->store, &e), ERR_IO);
+    region_fail(m->regions, err_set(&e, ERR_DISK_FULL, "no room for a vote"), &e);
+    CHECK_EQ(reported.code, ERR_IO);
+    CHECK(strstr(reported.msg, "/store/db") != NULL);
+    machine_crash(m, SIM_CRASH_KILL);
+    cluster_free(c);
+}
+
 TEST_MAIN()
