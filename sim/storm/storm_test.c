@@ -47,11 +47,14 @@ TEST(storm_with_many_refused_snapshots_comes_to_rest)
     CHECK(result_of(98000860, /* traced */ false).counts.snapshots > 0);
 }
 
-/* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). If a change
- * of the regions alters the run, take another seed that ends in 04: about one in twelve of them skips time. */
+/* In this run a store that reaches nobody commits entries with stamps that are far ahead (clock.c). A change of
+ * the regions may alter the run. Then the next seeds that end in 04 are tried: about one in twelve skips time. */
 TEST(storm_skips_time_after_stamps_of_the_future_and_passes)
 {
-    CHECK_EQ(result_of(1504, /* traced */ false).counts.time_skips, 1);
+    uint64_t time_skips = 0;
+    for (uint64_t i = 0; i < 60 && time_skips == 0; i++)
+        time_skips = result_of(19000000104 + 100 * i, /* traced */ false).counts.time_skips;
+    CHECK_EQ(time_skips, 1);
 }
 
 TEST(storm_damages_and_delays_snapshot_files)
