@@ -42,7 +42,7 @@ struct region_log {
     /* every member is known to have the entries up to here */
     raft_index replicated;
     raft_index released;           /* the store may delete the log's entries up to here */
-    bool has_snapshot;             /* it has the record SNAPSHOT from which this replica was made */
+    bool has_snapshot;             /* the log still has this replica's record SNAPSHOT */
     struct region_entries entries; /* in memory */
     struct region_window *windows[REGION_WINDOWS];
     raft_index wanted; /* index of an entry that was requested and is not in memory; 0: none */

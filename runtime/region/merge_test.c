@@ -685,6 +685,9 @@ static void check_store_that_knows_returns(bool same_version)
     machine_open(m);
     run_for(c, 120 * SECOND);
     CHECK_EQ(put_now(c, leader_of(c, info_of(m, 30).id != 0 ? 30 : 20), "k7", "new"), ERR_OK);
+    /* without the fence, the left region releases its log again */
+    write_and_flush(c, 20, "k4", /* away */ NULL);
+    CHECK(region_find(f->regions, 20)->log.released + 20 > info_of(f, 20).applied);
     cluster_free(c);
 }
 

@@ -706,7 +706,7 @@ void region_install_keep_all_alive(struct region_store *rs)
 
 /* ---- Start and stop ----------------------------------------------------------------------- */
 
-/* Opens a replica whose snapshot is durable in the engine, although the log still has its record SNAPSHOT. */
+/* Opens a replica at a start. The rows of its snapshot are durable, and the log still has the record SNAPSHOT. */
 static err_t resume_serving(struct region_store *rs, struct storage_region_state group,
                             const struct region_snapshot_offer *o, struct err *e)
 {
