@@ -227,6 +227,10 @@ void storm_draw(struct storm *s)
     draw_region(s, &d->region);
     /* With the default limits a removed replica may hibernate for an hour, which is longer than a run. */
     d->unaided = d->region.limits.asleep_ticks != 0 && s->seed % 3 != 0;
+    /* Two hanging stores can use three slots for snapshots (region/snapshot/send.c), and a fit store needs another one.
+     * The product always has four. */
+    if (d->unfit_stores)
+        d->region.limits.snapshots_out = 0; /* the default */
     draw_delays(s);
     draw_faults(s);
     draw_services(s);
