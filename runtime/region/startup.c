@@ -68,7 +68,7 @@ static bool work_once(struct region_store *rs)
 /* ---- Data of the first release ------------------------------------------------------------ */
 
 /* Calls `visit` for each entry of the region's log after index `after`, in log order. Returns false if the log cannot
- * be read. That makes the store fail, unless it serves already and the cause is a shortage. */
+ * be read. That makes the store fail, unless it serves already and the cause is temporary. */
 static bool visit_entries(struct region *r, raft_index after,
                           void (*visit)(const struct raft_ent *ent, void *user), void *user)
 {
@@ -94,7 +94,9 @@ static bool visit_entries(struct region *r, raft_index after,
         struct raft_ent ent = region_entry_ent(entry);
         visit(&ent, user);
     }
-    if (rc != ERR_OK && (r->rs->recovery.running || !err_is_shortage(rc)))
+    /* ERR_NOT_FOUND: the LOG lane has moved the entries to another segment during the read */
+    bool is_temporary = rc == ERR_NOT_FOUND || err_is_shortage(rc);
+    if (rc != ERR_OK && (r->rs->recovery.running || !is_temporary))
         region_fail(r->rs, rc, &e);
     return rc == ERR_OK;
 }

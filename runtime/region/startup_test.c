@@ -1,6 +1,7 @@
 /* Everything that a crash takes from the engine is restored before the store serves: no region, and no half of one, is
  * lost by a restart. */
 #include "fixture_change.inc"
+#include "merge.h"
 
 /* Store B gets a snapshot of the left half from after a split, and does not have the right half yet. Store A is killed
  * before the split is durable in its engine. The other stores have deleted the log entries of the left half that A
@@ -390,6 +391,29 @@ TEST(recover_applies_a_write_after_the_fence_before_a_later_merge)
     settle(c, 1, STORES_1_TO_3);
     hand_over(c, 1, f);
     CHECK_STR(get_now(c, f, "k7"), "acknowledged");
+    cluster_free(c);
+}
+
+/* Before a merge, a store looks for such writes in its log. A read of the log finds nothing if another thread moves the
+ * entries meanwhile. The store must try again later, and not fail. The simulator runs no two threads at once, so here
+ * the entry is missing because it is not written yet. */
+TEST(recover_entry_that_is_missing_for_a_moment_does_not_stop_the_store)
+{
+    struct cluster *c = cluster_new(2263);
+    struct machine *f = follower(c, 1);
+    struct region *r = region_find(f->regions, 1);
+    put_many(leader(c), 1);
+    settle(c, 1, STORES_1_TO_3);
+    struct region_merge merge = { .index = r->applied, .term = r->hs.term };
+    f->regions->log_writer.syncing = true; /* so that no write of the log begins */
+    CHECK_EQ(put_now(c, leader(c), "k", "v"), ERR_OK);
+    run_for(c, 10 * MS);
+    struct region_entries in_memory = r->log.entries;
+    r->log.entries = (struct region_entries){ 0 };
+    CHECK_EQ(region_last_write_before_merge(r, &merge), UINT64_MAX);
+    r->log.entries = in_memory;
+    f->regions->log_writer.syncing = false;
+    CHECK(!region_stats(f->regions)->store_failed);
     cluster_free(c);
 }
 
