@@ -277,6 +277,7 @@ struct raft_read {
 
 /* What the driver has to do. Valid until raft_advance(). Parts without work are empty. */
 struct raft_ready {
+    bool postponed;    /* memory has run out or the group has stopped: all other fields are 0 */
     bool soft_changed; /* `lead` or `role` differ from the last Ready */
     raft_id lead;
     enum raft_role role;

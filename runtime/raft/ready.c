@@ -369,7 +369,7 @@ static void fill_ready(struct raft_turn *t)
 
 const struct raft_ready *raft_ready(struct raft *r)
 {
-    static const struct raft_ready nothing = { 0 };
+    static const struct raft_ready nothing = { .postponed = true };
     struct raft_log *l = &r->log;
     assert(!r->ready_out); /* raft_advance() must have ended the last Ready */
     r->ready_out = true;

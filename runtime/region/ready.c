@@ -125,6 +125,8 @@ static void request_votes(struct region *r, const struct raft_ready *rd)
 
 static void handle_ready(struct region *r, const struct raft_ready *rd)
 {
+    if (rd->postponed)
+        return;
     if (rd->soft_changed)
         role_changed(r, rd);
     r->rs->stats.committed += rd->hs.commit - r->hs.commit;

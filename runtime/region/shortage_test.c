@@ -163,4 +163,35 @@ TEST(shortage_is_not_reported_as_the_cause_of_another_failure)
     cluster_free(c);
 }
 
+/* The linker sends all calls of realloc() here (CMakeLists.txt). */
+static bool realloc_fails;
+void *__real_realloc(void *old, size_t size);
+void *__wrap_realloc(void *old, size_t size);
+
+void *__wrap_realloc(void *old, size_t size)
+{
+    return realloc_fails ? NULL : __real_realloc(old, size);
+}
+
+/* The Raft group has no memory for a Ready. The region must keep its term and its vote: it may write them to the log
+ * before the next Ready, and a store with term 0 in its log would not start again. */
+TEST(shortage_of_memory_for_a_ready_keeps_the_hard_state)
+{
+    struct cluster *c = cluster_new(951);
+    struct machine *m = leader(c);
+    struct region *r = region_find(m->regions, 1);
+    put_many(m, 10);
+    run_for(c, 100 * MS);
+    struct raft_hs before = r->hs;
+    raft_trim(r->raft);
+    raft_tick(r->raft, m->regions->config.heartbeat_ticks);
+    realloc_fails = true;
+    region_ready(r);
+    realloc_fails = false;
+    CHECK(raft_has_ready(r->raft));
+    CHECK(r->hs.term == before.term && r->hs.vote == before.vote && r->hs.commit == before.commit);
+    CHECK_EQ(put_now(c, m, "k", "v"), ERR_OK);
+    cluster_free(c);
+}
+
 TEST_MAIN()
