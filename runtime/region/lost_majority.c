@@ -307,7 +307,12 @@ static err_t add_new_region(struct region_store *rs, const struct region_sole *w
     return rc;
 }
 
-/* Adds the region's new meta to `apply`: the only replica is on this store. */
+/* Adds the region's new meta to `apply`: the only replica is on this store.
+ *
+ * The lost replicas may have merged the region with its right neighbour. So the region counts as one that may have
+ * missed a merge, and a fence from before the recovery stays (merge.c). This store had the fence of such a merge in its
+ * log, so the newest stamp that it has seen is not older than the fence. The wall clock may be wrong, and is not used.
+ * The meta gets the stamp too, so that snapshots pass it on. */
 static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                       struct storage_apply *apply)
 {
@@ -318,6 +323,8 @@ static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                                 .conf = { .n = 1, .voters = 1, .id = { w->peer } },
                                 .store = { rs->store_id },
                                 .end_unbounded = w->end_unbounded };
+    uint64_t missed_until = hlc_last(&rs->clock.hlc);
+    region_meta_record_entry(&meta, missed_until, /* merged_with */ 0);
     err_t rc = buf_append(&meta.start, w->start);
     if (rc == ERR_OK)
         rc = buf_append(&meta.end, w->end);
@@ -325,6 +332,8 @@ static err_t add_meta(struct region_store *rs, const struct region_sole *w,
         rc = region_meta_encode(&meta, &bytes);
     if (rc == ERR_OK)
         rc = storage_apply_meta(apply, w->region, buf_bytes(&bytes));
+    if (rc == ERR_OK)
+        rc = storage_apply_snapshot_hlc(apply, w->region, missed_until);
     region_meta_free(&meta);
     buf_free(&bytes);
     return rc;

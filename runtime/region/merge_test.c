@@ -3,6 +3,7 @@
 #include "merge.h"
 
 #include "fixture_change.inc"
+#include "lost_majority.h"
 
 /* Fences region `right` for a merge into region `left`, without the checks of region_merge(): as if the left region had
  * changed just after them. Store `m` leads the right region. */
@@ -782,6 +783,72 @@ TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
         CHECK_STR(get_now(c, leader_of(c, 40), "k7"), was_written ? "new" : "v");
         cluster_free(c);
     }
+}
+
+/* Lets the replica of region 20 on store `g` continue alone, as `flotilla recover` does. */
+static void recover_left_region(struct cluster *c, struct machine *g)
+{
+    struct err e = { 0 };
+    for (int i = 0; i == 0 || !region_log_is_applied(g->regions, 20); i++) {
+        CHECK(i < 100);
+        CHECK_OK(region_commit_log(g->regions, 20, info_of(g, 20).last, /* committed */ 0, &e), e);
+        env_timer_start(g->env, &g->kick, 0);
+        run_for(c, 10 * MS);
+    }
+    restart(g, SIM_CRASH_KILL);
+    struct region_info info = info_of(g, 20);
+    struct region_sole sole = { .region = 20,
+                                .peer = info.peer_id,
+                                .last = info.last,
+                                .conf_ver = UINT64_C(1) << 32,
+                                .version = UINT64_C(1) << 32,
+                                .start = info.start,
+                                .end = info.end };
+    CHECK_OK(region_make_sole(g->regions, &sole, 1, &e), e);
+    CHECK(!sole.refused);
+    restart(g, SIM_CRASH_KILL);
+}
+
+/* Region 20 is recovered on store `g`, which has missed its merge with region 30. Region 30 still has a majority, but
+ * its keys belong to region 40, which is on other stores. It must stay fenced, or writes to it would be lost. */
+TEST(merge_fence_stays_if_the_left_region_is_recovered_from_before_the_merge)
+{
+    struct cluster *c = cluster_of(1745, /* stores */ 5, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+    put_many(m, 10);
+    split_at(c, 1, "k3", 20);
+    split_at(c, 20, "k6", 30);
+    run_for(c, 2 * SECOND);
+    merge_while_one_loses_the_right_region(c, m, f, g);
+    c->unreported = 30; /* so that `f` does not learn that the region has ended */
+    f->isolated = false;
+    wait_for_snapshot(c, f);
+    move_peer(c, 20, info_of(g, 20).peer_id, /* next */ 500, /* store */ 4);
+    split_at(c, 20, "k6", 40);
+    run_for(c, 3 * SECOND);
+    move_peer(c, 40, info_of(f, 40).peer_id, /* next */ 510, /* store */ 5);
+    hand_over(c, 20, m);
+    remove_peer(c, 20, info_of(f, 20).peer_id);
+    remove_peer(c, 20, 500);
+    run_for(c, 20 * SECOND);
+    m->isolated = true; /* lost for good, with the only current replica of region 20 */
+    g->isolated = false;
+    run_for(c, 60 * SECOND);
+    CHECK(info_of(f, 30).fenced && info_of(g, 30).fenced);
+    recover_left_region(c, g);
+    run_for(c, 40 * SECOND);
+    CHECK(!write_to_merged_region(c, f, g));
+    CHECK_STR(get_now(c, leader_of(c, 40), "k7"), "v");
+
+    /* a store that gets the recovered region by a snapshot must get the same stamp */
+    region_remove(region_find(g->regions, 30), REGION_ENDED);
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 520, f->id);
+    for (int i = 0; i < WAIT_STEPS && info_of(f, 20).id == 0; i++)
+        run_for(c, 10 * MS);
+    CHECK_EQ(info_of(f, 20).peer_id, 520);
+    CHECK_EQ(region_find(f->regions, 20)->merge.missed_until,
+             region_find(g->regions, 20)->merge.missed_until);
+    cluster_free(c);
 }
 
 /* Store `f` has merged a region that it got by a snapshot, and crashes before it logs the tombstone. The tombstone that

@@ -60,7 +60,7 @@ MUST_USE err_t storage_apply_meta(struct storage_apply *apply, uint64_t region, 
 /* Sets the region's split history in the same way. Only the region layer knows its format. ERR_NOMEM. */
 MUST_USE err_t storage_apply_split_history(struct storage_apply *apply, uint64_t region,
                                            struct bytes history);
-/* Sets the snapshot stamp in the same way: no merge in the replica's last snapshot is newer than `hlc`. ERR_NOMEM. */
+/* Sets the snapshot stamp in the same way: the replica has missed no merge that is newer than `hlc`. ERR_NOMEM. */
 MUST_USE err_t storage_apply_snapshot_hlc(struct storage_apply *apply, uint64_t region,
                                           uint64_t hlc);
 /* Sets the region's apply state: index and term of the last applied entry, and the newest stamp (`hlc`, packed). Call
