@@ -310,8 +310,8 @@ static err_t add_new_region(struct region_store *rs, const struct region_sole *w
 /* Adds the region's new meta to `apply`: the only replica is on this store.
  *
  * The lost replicas may have merged the region with its right neighbour. So the region counts as one that may have
- * missed a merge, and a fence from before the recovery stays (merge.c). This store had the fence of such a merge in its
- * log, so the newest stamp that it has seen is not older than the fence. The wall clock may be wrong, and is not used.
+ * missed a merge, and a fence from before the recovery stays (merge.c). The stamp is the newest one that this store has
+ * seen, because the wall clock may be wrong. It is not older than the fence if this store was a member at that time.
  * The meta gets the stamp too, so that snapshots pass it on. */
 static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                       struct storage_apply *apply)

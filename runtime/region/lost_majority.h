@@ -8,9 +8,11 @@
  *
  * 1. The new epoch is greater than any that the lost stores can have given the region. So all other replicas of the
  *    region are known to be old, and the placement driver has them deleted.
- * 2. After a crash the store has either the old meta or the new one. With the old one the region still has no leader:
+ * 2. The region's terms also continue above 2^32. Otherwise a new entry could have the index and the term of one that a
+ *    lost leader made, and a store that still has that old entry would take it for the new one.
+ * 3. After a crash the store has either the old meta or the new one. With the old one the region still has no leader:
  *    repeat the recovery.
- * 3. If a lost store came back, its replica and other old ones could elect a second leader. So the nodes refuse this
+ * 4. If a lost store came back, its replica and other old ones could elect a second leader. So the nodes refuse this
  *    store (node/commands/recover_commands.h). */
 #pragma once
 

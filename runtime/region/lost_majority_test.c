@@ -586,4 +586,106 @@ TEST(sole_region_that_takes_over_keys_does_not_repeat_their_writes)
     cluster_free(c);
 }
 
+/* Store `late` is down while the others elect a leader and add a learner on store `b`. A power cut damages the snapshot
+ * file of `b`, which keeps only its log. Then the two other stores are lost, and the region is recovered on `late`.
+ * Returns the index of the damaged snapshot. */
+static raft_index recover_beside_an_old_log(struct cluster *c, struct machine *late,
+                                            struct machine *b)
+{
+    put_many(late, 10);
+    machine_crash(late, SIM_CRASH_KILL);
+    put_many(leader(c), 5);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 300, b->id);
+    for (int i = 0; i < WAIT_STEPS && region_stats(b->regions)->snapshots_received == 0; i++)
+        run_for(c, MS);
+    sim_world_stall_lane(b->world, ENV_LANE_BULK, 60 * SECOND); /* so that nothing is flushed */
+    for (int i = 0; i < 20; i++)
+        CHECK_EQ(put_now(c, leader(c), "k2", "old"), ERR_OK);
+    run_for(c, 20 * MS);
+    raft_index snapshot_index = info_of(b, 1).first - 1;
+    damage_snapshot(b);
+    for (uint64_t store = 1; store <= MEMBERS; store++)
+        if (store != late->id)
+            lose_store(c, store);
+    machine_open(b);
+    machine_boot(late);
+    machine_open(late);
+    run_for(c, 30 * SECOND);
+    recover(c, late, 1);
+    return snapshot_index;
+}
+
+/* The recovered region gets a replica on the store with the old log. The snapshot's last entry has an index that the
+ * old log has too. The store must not take the old entries after it for those of the new leader. */
+TEST(sole_region_is_not_joined_to_a_log_from_before_its_recovery)
+{
+    struct cluster *c = cluster_of(230, /* stores */ 4, /* behind_max */ 20);
+    struct machine *late = leader(c), *b = machine(c, 4);
+    raft_index old_snapshot = recover_beside_an_old_log(c, late, b);
+    while (info_of(leader(c), 1).last < old_snapshot + 3)
+        CHECK_EQ(put_now(c, late, "k3", "x"), ERR_OK);
+    /* the next writes are made while the snapshot is fetched */
+    sim_world_stall_lane(b->world, ENV_LANE_BULK, 2 * SECOND);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 400, b->id);
+    run_for(c, 500 * MS);
+    CHECK(!list_empty(&b->regions->snapshots.fetches));
+    CHECK_EQ(put_now(c, late, "k2", "new"), ERR_OK);
+    for (int i = 0; i < 20; i++)
+        CHECK_EQ(put_now(c, late, "k3", "x"), ERR_OK);
+    settle(c, 1, bit(late) | bit(b));
+    change_one(c, 1, RAFT_CC_VOTER, /* peer */ 400, /* store */ 0);
+    hand_over(c, 1, b);
+    CHECK_STR(get_now(c, b, "k2"), "new");
+    cluster_free(c);
+}
+
+/* The same, but the recovered region's log ends before the old log begins. The store must accept the snapshot, and keep
+ * it over a power cut. */
+TEST(sole_region_gets_a_replica_on_a_store_whose_old_log_begins_later)
+{
+    struct cluster *c = cluster_of(230, /* stores */ 4, /* behind_max */ 20);
+    struct machine *late = leader(c), *b = machine(c, 4);
+    raft_index old_snapshot = recover_beside_an_old_log(c, late, b);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 400, b->id);
+    settle(c, 1, bit(late) | bit(b));
+    CHECK(info_of(b, 1).last < old_snapshot);
+    CHECK_EQ(put_now(c, late, "k2", "new"), ERR_OK);
+    restart(b, SIM_CRASH_LOSE);
+    settle(c, 1, bit(late) | bit(b));
+    compare(c, 1);
+    cluster_free(c);
+}
+
+/* Store `other` has merged region 20, and reports that to store `late`, which has missed the merge. The report arrives
+ * only after region 20 was recovered there. It must not delete the only replica. */
+TEST(sole_region_ignores_a_late_report_of_its_merge)
+{
+    struct cluster *c = cluster_new(12);
+    put_many(leader(c), 10);
+    split_at(c, 1, "k5", 20);
+    run_for(c, 3 * SECOND);
+    struct machine *lost = leader_of(c, 1), *late = follower(c, 1),
+                   *other = third_member(c, lost, late);
+    hand_over(c, 20, lost);
+    merge_without(c, lost, late);
+    struct region_info old = info_of(late, 20);
+    struct region_message report, ask = {
+        .region_id = 20,
+        .conf_ver = old.conf_ver,
+        .version = old.version,
+        .raft = { .type = REGION_MSG_MEMBER, .from = old.peer_id, .to = old.peer_id + 1 },
+    };
+    send_message(other, lost->id, &ask);
+    CHECK(is_sent_soon(other, lost->id, 20, REGION_MSG_REMOVED, &report));
+    lose_store(c, lost->id);
+    recover_both(c, late);
+    for (int i = 0; i < 2; i++) { /* the first report only makes the store ask region 1 */
+        run_for(c, 3 * SECOND);
+        send_message(late, other->id, &report);
+    }
+    run_for(c, SECOND);
+    CHECK_EQ(info_of(late, 20).id, 20);
+    cluster_free(c);
+}
+
 TEST_MAIN()

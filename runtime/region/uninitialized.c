@@ -94,10 +94,11 @@ static raft_term term_at(const struct region_log_state *logged, raft_index index
 }
 
 bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t region,
-                                        raft_index index)
+                                        raft_index index, raft_term term)
 {
     const struct region_uninit *u = map_get_u64(&rs->uninit, region);
-    return u != NULL && index < u->logged.base;
+    /* a lower index has a later term only after `flotilla recover`, which makes the old log worthless */
+    return u != NULL && index < u->logged.base && term <= u->logged.base_term;
 }
 
 bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region)

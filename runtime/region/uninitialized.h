@@ -23,10 +23,10 @@ void region_uninit_add(struct region_store *rs, const struct storage_region_stat
 struct region_log_state region_uninit_take(struct region_store *rs, uint64_t region);
 /* Answers a candidate that requests a vote or a pre-vote in a region without rows on this store. */
 void region_uninit_vote(struct region_store *rs, uint64_t store, const struct region_message *m);
-/* Returns true if the replica's log begins so late that a snapshot at `index` would leave a gap before it. Then a later
- * snapshot is needed. */
+/* Returns true if the replica's log begins so late that a snapshot whose last entry has this index and term would leave
+ * a gap before it. Then a later snapshot is needed. */
 bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t region,
-                                        raft_index index);
+                                        raft_index index, raft_term term);
 /* Returns true if the region had a replica here whose rows are lost. */
 bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region);
 /* Returns true if the log has entries of an uninitialized replica of this region (0: of any region). */

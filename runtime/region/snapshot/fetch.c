@@ -336,7 +336,7 @@ static bool can_fetch(struct region_store *rs, const struct region_snapshot_offe
     list_for_each(node, &rs->snapshots.fetches)
         fetch_count++;
     return !rs->stats.disk_full && fetch_count < rs->config.limits.snapshots_in &&
-           !region_uninit_needs_later_snapshot(rs, o->meta.id, o->index) &&
+           !region_uninit_needs_later_snapshot(rs, o->meta.id, o->index, o->term) &&
            region_install_is_allowed(rs, &o->meta);
 }
 
