@@ -148,6 +148,25 @@ TEST(d23_replica_is_removed_only_for_a_valid_member)
     cluster_free(c);
 }
 
+/* The leader has replaced the peer on store `f` by a new one. Its offer for the new peer arrives only after the region
+ * was recovered from the old replica on `f`. That is the only replica now, so it must stay. */
+TEST(offer_from_before_a_recovery_removes_no_replica)
+{
+    struct cluster *c = cluster_new(306);
+    struct machine *m = leader(c), *f = another_machine(c, m);
+    struct raft_snap snap = { .index = 1000, .term = 1 };
+    struct buf head = { 0 };
+    f->isolated = true;
+    remove_from(c, f, f->id);
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, f->id);
+    struct region_message offer = offer_of(m, /* to */ 100, &snap, &head);
+    region_find(f->regions, 1)->meta.version = UINT64_C(1) << 32; /* as after a recovery */
+    send_message(f, m->id, &offer);
+    CHECK_EQ(info_of(f, 1).peer_id, f->id);
+    buf_free(&head);
+    cluster_free(c);
+}
+
 TEST(d29_snapshot_that_is_older_than_the_log_is_not_fetched)
 {
     struct cluster *c = cluster_new(305);

@@ -278,6 +278,8 @@ TEST(recover_commits_no_entry_for_a_snapshot_that_waits)
     CHECK_EQ(sim_disk_fault_count(f->disk, SIM_FAULT_DESCRIPTOR), 1);
     CHECK_EQ(info_of(f, 30).id, 0);
     CHECK(info_of(f, 1).committed <= info.last);
+    /* while the snapshot of region 20 waits, not even one from after a recovery may set its log back */
+    CHECK(region_uninit_needs_later_snapshot(f->regions, 20, /* index */ 1, UINT64_C(1) << 32));
     for (uint64_t id = 1; id <= 20; id += 19) { /* regions 1 and 20 */
         settle(c, id, STORES_1_TO_3);
         compare(c, id);

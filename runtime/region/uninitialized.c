@@ -97,8 +97,11 @@ bool region_uninit_needs_later_snapshot(const struct region_store *rs, uint64_t 
                                         raft_index index, raft_term term)
 {
     const struct region_uninit *u = map_get_u64(&rs->uninit, region);
-    /* a lower index has a later term only after `flotilla recover`, which makes the old log worthless */
-    return u != NULL && index < u->logged.base && term <= u->logged.base_term;
+    if (u == NULL || index >= u->logged.base)
+        return false;
+    /* A lower index has a later term only after `flotilla recover`, which makes the old log worthless. But the engine
+     * must have no older replica any more: a start would find its applied index beyond the end of the new log. */
+    return term <= u->logged.base_term || region_install_may_have_old_rows(rs, region);
 }
 
 bool region_uninit_has_lost_rows(const struct region_store *rs, uint64_t region)

@@ -816,7 +816,7 @@ bool region_install_waits_for(const struct region_store *rs, const struct region
 }
 
 /* Returns the installation of the region if it is WAITING or SUSPENDED, else NULL. */
-static struct region_install *find_waiting(struct region_store *rs, uint64_t region)
+static struct region_install *find_waiting(const struct region_store *rs, uint64_t region)
 {
     list_for_each(node, &rs->snapshots.installs) {
         struct region_install *install = container_of(node, struct region_install, node);
@@ -825,6 +825,12 @@ static struct region_install *find_waiting(struct region_store *rs, uint64_t reg
             return install;
     }
     return NULL;
+}
+
+bool region_install_may_have_old_rows(const struct region_store *rs, uint64_t region)
+{
+    const struct region_install *install = find_waiting(rs, region);
+    return install != NULL && !install->damaged;
 }
 
 /* Resumes a suspended installation. Called when a split, or the end of another installation, has freed its keys.

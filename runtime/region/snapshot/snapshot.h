@@ -128,6 +128,8 @@ bool region_install_waits_for(const struct region_store *rs, const struct region
  * is none. */
 uint64_t region_install_suspended_version(const struct region_store *rs,
                                           const struct region_meta *m);
+/* Returns true if a snapshot of the region waits for its keys, and so has not deleted the older replica yet. */
+bool region_install_may_have_old_rows(const struct region_store *rs, uint64_t region);
 /* Called when a split is about to create the region `right`. If a snapshot of that region waits to be installed,
  * takes ownership of `right` and returns true. Then the split must not create the region: the snapshot will. */
 bool region_install_take_over_split(struct region_store *rs, struct region_meta *right);
