@@ -379,7 +379,7 @@ static enum pd_report_effect handle_leader_report(struct pd_regions *t, struct p
 {
     const struct pd_region_view *reported = &report->region;
     bool newer_epoch = r == NULL || is_older(&r->view, reported);
-    /* Terms are compared only within one epoch: a region that the first release has recovered from a single replica
+    /* Terms are compared only within one epoch: a region that an earlier build has recovered from a single replica
      * has a newer epoch, and perhaps an earlier term. */
     if (r != NULL && (is_older(reported, &r->view) || (!newer_epoch && report->term < r->term)))
         return PD_REPORT_STALE;
