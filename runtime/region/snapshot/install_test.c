@@ -195,4 +195,36 @@ TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
     CHECK(seeds_killed_in_time > 0);
 }
 
+/* The engine of store `f` still has the applied index of an older replica, as it does while an installation is
+ * suspended. The next snapshot is damaged. After it, a snapshot of a recovered region may begin the log at a low index.
+ * If the engine kept the old index, a start would refuse the store because the end of its log seems lost. */
+TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
+{
+    struct cluster *c = cluster_of(2170, /* stores */ 4, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = machine(c, 4);
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct err e = { 0 };
+    char path[100] = "";
+    put_many(m, 50);
+    CHECK_EQ(storage_apply_snapshot(apply, 1, /* index */ 500, /* term */ 1, /* hlc */ 0), ERR_OK);
+    CHECK_OK(storage_apply_run(f->store, apply, &e), e);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    CHECK_OK(storage_maintain(f->store, &e), e);
+    CHECK_EQ(storage_durable_index(f->store, 1), 500);
+
+    sim_world_stall_lane(f->world, ENV_LANE_LOG, 5 * SECOND); /* the installation waits for it */
+    change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, f->id);
+    for (int i = 0; i < 4000 && !region_install_is_busy(f->regions, 1); i++)
+        run_for(c, MS);
+    f->isolated = true;
+    CHECK_OK(env_dir_list(f->env, "/store/snap", copy_path, path, &e), e);
+    CHECK_OK(sim_disk_flip_bit(f->disk, path, /* offset */ 100, /* bit */ 3), e);
+    run_for(c, 10 * SECOND);
+    CHECK(region_uninit_has_lost_rows(f->regions, 1));
+    CHECK_OK(storage_maintain(f->store, &e), e);
+    CHECK_EQ(storage_durable_index(f->store, 1), 0);
+    storage_apply_free(apply);
+    cluster_free(c);
+}
+
 TEST_MAIN()
