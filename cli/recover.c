@@ -139,6 +139,7 @@ static void add_replica(struct recovery *r, uint64_t store, const struct value *
                                    .start = value_get_bytes(v, "start", BYTES("")),
                                    .end = value_get_bytes(v, "end", (struct bytes){ 0 }),
                                    .leads = value_get_bool(v, "leads", false),
+                                   .fenced = value_get_bool(v, "fenced", false),
                                    .last = value_get_u64(v, "last", 0),
                                    .last_term = value_get_u64(v, "last_term", 0),
                                    .applied = value_get_u64(v, "applied", 0),
@@ -494,7 +495,8 @@ static void add_region(struct buf *out, const struct recover_plan *plan,
     add_text(out, text);
     add_key(out, x->start);
     add_key(out, x->end);
-    add_text(out, "\n");
+    snprintf(text, sizeof text, " fence %llu\n", (unsigned long long)plan->fence_hlc);
+    add_text(out, text);
 }
 
 /* Sends the part of the plan in `text` to a node, and empties `text`. `first`: this is the first part, so the node

@@ -288,6 +288,8 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     for (size_t i = 0; i < count; i++) {
         recover_plan_raise_epoch(ret, replicas[i].conf_ver);
         recover_plan_raise_epoch(ret, replicas[i].version);
+        if (replicas[i].fenced && replicas[i].hlc > ret->fence_hlc)
+            ret->fence_hlc = replicas[i].hlc;
     }
     uint64_t next_id = first_unused_id(greatest_id, replicas, count);
     /* the start and end keys of all replicas cut the key space into fewer ranges than this */

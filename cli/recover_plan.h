@@ -28,6 +28,7 @@ struct recover_replica {
     uint64_t conf_ver, version;
     struct bytes start, end; /* borrowed; end.data NULL: no end */
     bool leads;
+    bool fenced; /* for a merge into its left neighbour; `hlc` is the stamp of the fence */
     /* True if the replica still leads after a leader without a majority would have stepped down. That proves that it
      * has a majority. Counting the listed replicas may not show this majority: uninitialized replicas vote, but are not
      * listed. */
@@ -65,7 +66,8 @@ struct recover_plan {
     /* replicas of regions that no longer exist: newer regions have all their keys */
     const struct recover_replica **obsolete;
     size_t obsolete_count;
-    uint64_t epoch; /* the new `conf_ver` and `version` of all recovered regions */
+    uint64_t epoch;     /* the new `conf_ver` and `version` of all recovered regions */
+    uint64_t fence_hlc; /* the stamp of the newest fence of any replica; 0: none is fenced */
     /* Number of regions that are about to change: to elect a leader, to lose a leader that has no majority, to split or
      * to merge. If it is not 0, make the plan again after a moment. */
     size_t unsettled;

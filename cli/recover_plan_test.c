@@ -55,6 +55,23 @@ TEST(recover_plan_takes_the_most_advanced_log)
     recover_plan_free(&p);
 }
 
+/* A recovered region must know that it may have missed the merge of any fenced region. Other stamps do not count: a
+ * store that was cut off may have made them with a wrong clock. */
+TEST(recover_plan_has_the_stamp_of_the_newest_fence)
+{
+    struct recover_plan p;
+    struct recover_replica all[] = { replica(1, 1, 1, "", "6d", 50),
+                                     replica(2, 7, 2, "6d", "70", 40),
+                                     replica(3, 8, 2, "70", "", 40) };
+    all[0].hlc = 900;
+    all[1].hlc = 700;
+    all[2].hlc = 500;
+    all[1].fenced = all[2].fenced = true;
+    recover_plan_make(all, 3, /* greatest_id */ 0, /* fill_store */ 0, &p);
+    CHECK_EQ(p.fence_hlc, 700);
+    recover_plan_free(&p);
+}
+
 /* Returns true if the plan for these two replicas has the first one apply more of its log. */
 static bool must_apply(struct recover_replica best, struct recover_replica other)
 {

@@ -310,9 +310,8 @@ static err_t add_new_region(struct region_store *rs, const struct region_sole *w
 /* Adds the region's new meta to `apply`: the only replica is on this store.
  *
  * The lost replicas may have merged the region with its right neighbour. So the region counts as one that may have
- * missed a merge, and a fence from before the recovery stays (merge.c). The stamp is the newest one that this store has
- * seen, because the wall clock may be wrong. It is not older than the fence if this store was a member at that time.
- * The meta gets the stamp too, so that snapshots pass it on. */
+ * missed a merge, and a fence from before the recovery stays (merge.c). The stamp does not come from the wall clock,
+ * which may be wrong. The meta gets the stamp too, so that snapshots pass it on. */
 static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                       struct storage_apply *apply)
 {
@@ -323,7 +322,7 @@ static err_t add_meta(struct region_store *rs, const struct region_sole *w,
                                 .conf = { .n = 1, .voters = 1, .id = { w->peer } },
                                 .store = { rs->store_id },
                                 .end_unbounded = w->end_unbounded };
-    uint64_t missed_until = hlc_last(&rs->clock.hlc);
+    uint64_t missed_until = greater(hlc_last(&rs->clock.hlc), w->fence_hlc);
     region_meta_record_entry(&meta, missed_until, /* merged_with */ 0);
     err_t rc = buf_append(&meta.start, w->start);
     if (rc == ERR_OK)

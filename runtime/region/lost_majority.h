@@ -31,6 +31,8 @@ struct region_sole {
      * have the other keys. */
     struct bytes start, end;
     bool end_unbounded;
+    /* The stamp of the newest fence on the remaining stores; 0: they have none. This store may never have seen it. */
+    uint64_t fence_hlc;
     bool refused; /* set by region_make_sole(): the region was not changed */
 };
 

@@ -77,6 +77,7 @@ static void add_replica(void *user, const struct region_info *info)
                                    .version = info->version,
                                    .start = copy_key(r, info->start),
                                    .leads = info->leads,
+                                   .fenced = info->fenced,
                                    .last = info->last,
                                    .last_term = info->last_term,
                                    .applied = log_is_applied ? info->last : info->applied,
@@ -239,7 +240,8 @@ static void carry_out_on(struct recovery *r, struct machine *m)
                                                 .version = r->plan.epoch,
                                                 .start = x->start,
                                                 .end = x->end,
-                                                .end_unbounded = x->end.data == NULL };
+                                                .end_unbounded = x->end.data == NULL,
+                                                .fence_hlc = r->plan.fence_hlc };
     }
     reopen(m);
     CHECK_OK(region_make_sole(m->regions, wanted, n, &e), e);

@@ -785,7 +785,8 @@ TEST(merge_fence_stays_if_the_right_region_returns_by_a_snapshot)
     }
 }
 
-/* Lets the replica of region 20 on store `g` continue alone, as `flotilla recover` does. */
+/* Lets the replica of region 20 on store `g` continue alone, as `flotilla recover` does. `g` forgets its stamps first,
+ * as if it had been removed and cut off before the merge. */
 static void recover_left_region(struct cluster *c, struct machine *g)
 {
     struct err e = { 0 };
@@ -803,7 +804,9 @@ static void recover_left_region(struct cluster *c, struct machine *g)
                                 .conf_ver = UINT64_C(1) << 32,
                                 .version = UINT64_C(1) << 32,
                                 .start = info.start,
-                                .end = info.end };
+                                .end = info.end,
+                                .fence_hlc = info_of(g, 30).applied_hlc };
+    g->regions->clock.hlc.last = sole.fence_hlc - 1;
     CHECK_OK(region_make_sole(g->regions, &sole, 1, &e), e);
     CHECK(!sole.refused);
     restart(g, SIM_CRASH_KILL);

@@ -78,6 +78,7 @@ static void add_replica(void *user, const struct region_info *info)
     if (!info->end_unbounded)
         put_key(v, "end", info->end);
     value_put_bool(value_set(v, "leads"), info->leads);
+    value_put_bool(value_set(v, "fenced"), info->fenced);
     value_put_u64(value_set(v, "last"), info->last);
     value_put_u64(value_set(v, "last_term"), info->last_term);
     value_put_u64(value_set(v, "committed"), info->committed);
@@ -263,8 +264,8 @@ static bool read_key(const char *text, struct buf *ret, bool *none)
     return *none || (hex_decode(BYTES(text), ret) == ERR_OK && ret->len <= REGION_KEY_MAX);
 }
 
-/* Reads "lost STORE", "by SENDER", or "region ID peer ID last INDEX epoch CONF_VER VERSION keys START END". SENDER
- * is in hex digits, like the keys. */
+/* Reads "lost STORE", "by SENDER", or "region ID peer ID last INDEX epoch CONF_VER VERSION keys START END", which
+ * "fence STAMP" may follow. SENDER is in hex digits, like the keys. */
 static bool read_line(const char *text, struct line *ret)
 {
     char *start = malloc(strlen(text) + 1), *end = malloc(strlen(text) + 1);
@@ -280,8 +281,9 @@ static bool read_line(const char *text, struct line *ret)
     if (!good)
         good = sscanf(text,
                       "region %" SCNu64 " peer %" SCNu64 " last %" SCNu64 " epoch %" SCNu64
-                      " %" SCNu64 " keys %s %s",
-                      &s->region, &s->peer, &s->last, &s->conf_ver, &s->version, start, end) == 7 &&
+                      " %" SCNu64 " keys %s %s fence %" SCNu64,
+                      &s->region, &s->peer, &s->last, &s->conf_ver, &s->version, start, end,
+                      &s->fence_hlc) >= 7 &&
                s->region != 0 && s->peer != 0 && s->conf_ver != 0 && s->version != 0 &&
                read_key(start, &ret->start, &unused) && read_key(end, &ret->end, &s->end_unbounded);
     s->start = buf_bytes(&ret->start);

@@ -1,8 +1,10 @@
 /* The commands of flotilla recover on a node in virtual time. */
 #include "recover_commands.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "base/hlc.h"
 #include "base/test.h"
 #include "node_int.h"
 #include "sim_world/disk.h"
@@ -196,6 +198,28 @@ TEST(recovery_does_not_drop_a_replica_that_leads)
     CHECK(f->answered);
     CHECK_EQ(f->rc, ERR_FAILED_PRECONDITION);
     CHECK(region_leads(f->node->regions, REGION_SYSTEM, NULL));
+    fixture_free(f);
+}
+
+/* The plan names a fence that this store has never seen. The recovered region must get the stamp of that fence, which
+ * shows in the store's clock. */
+TEST(recovery_takes_over_the_stamp_of_a_fence)
+{
+    struct fixture *f = fixture_new();
+    struct region_info info;
+    char line[200];
+    uint64_t stamp = hlc_pack(hlc_physical(region_hlc(f->node->regions)) + 60000, 0);
+    CHECK_EQ(region_info(f->node->regions, 1, &info), ERR_OK);
+    snprintf(line, sizeof line,
+             "region 1 peer %" PRIu64 " last %" PRIu64
+             " epoch 4294967296 4294967296 keys - - fence %" PRIu64 "\n",
+             info.peer_id, info.last, stamp);
+    CHECK_EQ(send_plan(f, line, /* starts */ 0), ERR_OK);
+    f->node->restarts_to_recover = true;
+    node_close(f->node);
+    sim_world_close(f->machine);
+    start(f);
+    CHECK(region_hlc(f->node->regions) >= stamp);
     fixture_free(f);
 }
 
