@@ -255,17 +255,16 @@ static err_t clear_replaced(struct region_install *install, const struct region_
     return rc;
 }
 
-/* Deletes all rows in the range of the snapshot. If the file is damaged, leaves nothing of the region in the engine:
- * - A suspended installation may have left the applied index of an older replica, and this one will not replace it.
- * - The deletion is made durable. Otherwise a crash could bring the rows back after a snapshot with a smaller range has
- *   replaced this one. Some of these rows would then belong to no region. */
+/* Deletes all rows in the range of the snapshot, and the region's applied index: a suspended installation may have left
+ * that of an older replica. If the file is damaged, also makes the deletion durable. Otherwise a crash could bring the
+ * rows back after a snapshot with a smaller range has replaced this one. Some of these rows would then belong to no
+ * region. */
 static err_t delete_old_rows(struct region_install *install)
 {
-    struct storage_range keys = region_meta_keys(&install->offer.meta);
-    if (!install->damaged)
-        return storage_delete_range(install->rs->store, &keys, &install->error);
     err_t rc = clear_replaced(install, &install->offer.meta);
-    return rc == ERR_OK ? storage_make_durable(install->rs->store, &install->error) : rc;
+    return rc == ERR_OK && install->damaged
+               ? storage_make_durable(install->rs->store, &install->error)
+               : rc;
 }
 
 /* Returns ERR_DISK_FULL if the disk has too little space for the rest of the snapshot and the engine's memtables.

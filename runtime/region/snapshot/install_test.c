@@ -195,25 +195,44 @@ TEST(install_forgets_a_merged_region_together_with_the_log_that_needs_it)
     CHECK(seeds_killed_in_time > 0);
 }
 
-/* The engine of store `f` still has the applied index of an older replica, as it does while an installation is
- * suspended. The next snapshot is damaged. After it, a snapshot of a recovered region may begin the log at a low index.
- * If the engine kept the old index, a start would refuse the store because the end of its log seems lost. */
-TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
+/* Leaves the applied index 500 of an older replica of region 1 in the engine of store `f`, as a suspended installation
+ * does. Then makes `f` a learner. */
+static void add_learner_over_old_index(struct cluster *c, struct machine *f)
 {
-    struct cluster *c = cluster_of(2170, /* stores */ 4, /* behind_max */ 10);
-    struct machine *m = leader(c), *f = machine(c, 4);
     struct storage_apply *apply = storage_apply_new(f->store);
     struct err e = { 0 };
-    char path[100] = "";
-    put_many(m, 50);
+    put_many(leader(c), 50);
     CHECK_EQ(storage_apply_snapshot(apply, 1, /* index */ 500, /* term */ 1, /* hlc */ 0), ERR_OK);
     CHECK_OK(storage_apply_run(f->store, apply, &e), e);
+    storage_apply_free(apply);
     CHECK_OK(storage_flush(f->store, &e), e);
     CHECK_OK(storage_maintain(f->store, &e), e);
     CHECK_EQ(storage_durable_index(f->store, 1), 500);
-
     sim_world_stall_lane(f->world, ENV_LANE_LOG, 5 * SECOND); /* the installation waits for it */
     change_one(c, 1, RAFT_CC_LEARNER, /* peer */ 100, f->id);
+}
+
+/* The snapshot of a recovered region may have a lower index than an older replica. */
+TEST(install_replaces_a_greater_applied_index)
+{
+    struct cluster *c = cluster_of(2170, /* stores */ 4, /* behind_max */ 10);
+    struct machine *f = machine(c, 4);
+    add_learner_over_old_index(c, f);
+    settle(c, 1, STORES_1_TO_3 | bit(f));
+    CHECK(info_of(f, 1).applied < 500);
+    compare(c, 1);
+    cluster_free(c);
+}
+
+/* After a damaged snapshot, one of a recovered region may begin the log at a low index. If the engine kept the old
+ * applied index, a start would refuse the store because the end of its log seems lost. */
+TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
+{
+    struct cluster *c = cluster_of(2170, /* stores */ 4, /* behind_max */ 10);
+    struct machine *f = machine(c, 4);
+    struct err e = { 0 };
+    char path[100] = "";
+    add_learner_over_old_index(c, f);
     for (int i = 0; i < 4000 && !region_install_is_busy(f->regions, 1); i++)
         run_for(c, MS);
     f->isolated = true;
@@ -223,7 +242,6 @@ TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
     CHECK(region_uninit_has_lost_rows(f->regions, 1));
     CHECK_OK(storage_maintain(f->store, &e), e);
     CHECK_EQ(storage_durable_index(f->store, 1), 0);
-    storage_apply_free(apply);
     cluster_free(c);
 }
 
