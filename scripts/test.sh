@@ -47,14 +47,15 @@ run_alone() {
     done
 }
 
-# lane NAME BUDGET_SECONDS PRESET LABELS PARALLEL: builds PRESET and runs its tests with these labels, at most PARALLEL
-# at a time. Adds the results to the totals and to `report`. The label "node" marks tests with real processes.
+# lane NAME BUDGET_SECONDS PRESET TARGET LABELS PARALLEL: builds TARGET of PRESET, and runs the tests with these labels,
+# at most PARALLEL at a time. Adds the results to the totals and to `report`. The label "node" marks tests with real
+# processes.
 lane() {
-    local name=$1 budget=$2 preset=$3 labels=$4 parallel=$5 t0=$SECONDS rescued
+    local name=$1 budget=$2 preset=$3 target=$4 labels=$5 parallel=$6 t0=$SECONDS rescued
     local dir=$PWD/build/$preset note='' built tests fails skips
     echo "== lane $name: preset $preset, labels $labels, budget $budget s"
     mkdir -p "$dir"
-    if ! { cmake --preset "$preset" && cmake --build --preset "$preset" -j"$jobs"; } >"$dir/build.log" 2>&1; then
+    if ! { cmake --preset "$preset" && cmake --build "$dir" -t "$target" -j"$jobs"; } >"$dir/build.log" 2>&1; then
         tail -40 "$dir/build.log"
         failed=$((failed + 1))
         report+=("$(printf '%-8s %5d s of %4d s   THE BUILD FAILED' "$name" $((SECONDS - t0)) "$budget")")
@@ -85,10 +86,10 @@ lane() {
 
 for name in "${lanes[@]}"; do
     case $name in
-    dev) lane dev 420 dev 'unit|spec|tidy' "$jobs" ;;
-    release) lane release 420 release 'node' "$jobs" ;;
-    tsan) lane tsan 120 tsan 'threads' 1 ;;
-    fuzz) lane fuzz 240 fuzz 'fuzz' "$jobs" ;;
+    dev) lane dev 420 dev all 'unit|spec|tidy' "$jobs" ;;
+    release) lane release 420 release node_tests 'node' "$jobs" ;;
+    tsan) lane tsan 120 tsan thread_tests 'threads' 1 ;;
+    fuzz) lane fuzz 240 fuzz fuzz_programs 'fuzz' "$jobs" ;;
     *)
         echo "test: unknown lane \"$name\" (dev, release, tsan, fuzz)" >&2
         exit 2

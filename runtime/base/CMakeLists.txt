@@ -95,5 +95,4 @@ get_target_property(face layer_base FACES)
 target_include_directories(layer_test PRIVATE ${face})
 target_link_libraries(layer_test PUBLIC layer_base PkgConfig::cmocka)
 
-# The thread sanitizer (preset tsan) runs the tests that have the label "threads".
-set_tests_properties(base.hlc_test base.logger_test base.slab_test PROPERTIES LABELS "unit;threads")
+add_thread_tests(base.hlc_test base.logger_test base.slab_test)

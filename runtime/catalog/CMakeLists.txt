@@ -7,4 +7,4 @@ add_layer(catalog USES base env mvcc
   TEST_USES sim_world uv
   TESTS route_test.c record_test.c catalog_test.c save_test.c engine_test.c apply_test.c
         delta_test.c journal_test.c ensure_test.c watcher_test.c engine_threads_test.c)
-set_tests_properties(catalog.engine_threads_test PROPERTIES LABELS "unit;threads")
+add_thread_tests(catalog.engine_threads_test)

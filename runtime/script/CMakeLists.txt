@@ -10,7 +10,7 @@ add_layer(script USES base env pd LINKS PkgConfig::luajit m
           sandbox.c session.c shard.c sources.c state.c strings.c load_table.c tables.c u64.c view.c filter.c
   TESTS state_test.c host_test.c sandbox_test.c host_threads_test.c host_reload_test.c policy_test.c params_test.c
         render_test.c view_test.c filter_test.c merge_test.c merge_check_test.c shard_test.c)
-set_tests_properties(script.host_threads_test PROPERTIES LABELS "unit;threads")
+add_thread_tests(script.host_threads_test)
 embed_files(layer_script script_files ${CMAKE_SOURCE_DIR}/lua ${lua_files})
 embed_files(layer_script merge_files ${CMAKE_SOURCE_DIR}/lua/eventual ${merge_functions})
 target_include_directories(layer_script PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
