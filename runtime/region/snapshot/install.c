@@ -737,7 +737,10 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
     /* After `flotilla recover` the region may have begun with low indexes again (lost_majority.h). So the applied
      * index of an older peer does not show that the snapshot's rows are in the engine. */
     bool is_older_peer = old.id != 0 && region_meta_peer(&old, rs->store_id) != o->peer;
-    install->stage = group->applied >= o->index && !is_older_peer ? SERVING : WAITING;
+    /* Nor does the first index: a split may have written it, and the installation may have deleted rows since. */
+    bool has_rows =
+        group->applied >= o->index && group->applied > STORAGE_FIRST_INDEX && !is_older_peer;
+    install->stage = has_rows ? SERVING : WAITING;
     if (install->stage == SERVING) {
         region_meta_free(&old);
         return resume_serving(rs, *group, o, e);

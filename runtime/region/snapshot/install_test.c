@@ -245,4 +245,38 @@ TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
     cluster_free(c);
 }
 
+/* Store `f` gets a right half by a snapshot from before its first entry. A split that is applied again at a start gives
+ * the engine the same applied index, and the installation then deletes the rows first. If a crash comes at that moment,
+ * the next start must write the rows again. */
+TEST(install_at_the_first_index_is_repeated_after_a_crash)
+{
+    static const uint64_t peers[MEMBERS] = { 201, 202, 203 };
+    struct cluster *c = cluster_of(2180, MEMBERS, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+    struct err e = { 0 };
+    put_many(m, 10);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k7");
+    struct region_info whole = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&whole), encoded("k5"), 20, peers, MEMBERS, &e),
+             e);
+    env_timer_start(m->env, &m->kick, 0);
+    while (info_of(m, 20).id == 0)
+        run_for(c, MS / 20);
+    g->isolated = true; /* so the right half commits nothing until `f` has it */
+    f->isolated = false;
+    for (int i = 0; i < 1000000 && info_of(f, 20).id == 0; i++)
+        run_for(c, MS / 20);
+    CHECK_EQ(info_of(f, 20).applied, STORAGE_FIRST_INDEX);
+
+    struct storage_range keys = region_meta_keys(&region_find(f->regions, 20)->meta);
+    CHECK_OK(storage_delete_range(f->store, &keys, &e), e);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    restart(f, SIM_CRASH_LOSE);
+    g->isolated = false;
+    settle(c, 20, STORES_1_TO_3);
+    compare(c, 20);
+    cluster_free(c);
+}
+
 TEST_MAIN()
