@@ -388,3 +388,26 @@ static inline bool is_sent_soon(struct machine *from, uint64_t store, uint64_t r
     }
     return false;
 }
+
+/* The leader `m` splits region 20 from region 1. Returns when `f` has installed a snapshot of region 20 from before its
+ * first entry. Leaves `g` isolated. */
+static inline void install_right_half_at_first_index(struct cluster *c, struct machine *m,
+                                                     struct machine *f, struct machine *g)
+{
+    static const uint64_t peers[MEMBERS] = { 201, 202, 203 };
+    struct err e = { 0 };
+    put_many(m, 10);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k7");
+    struct region_info whole = info_of(m, 1);
+    CHECK_OK(region_split(m->regions, 1, epoch_of(&whole), encoded("k5"), 20, peers, MEMBERS, &e),
+             e);
+    env_timer_start(m->env, &m->kick, 0);
+    while (info_of(m, 20).id == 0)
+        run_for(c, MS / 20);
+    g->isolated = true; /* so the right half commits nothing until `f` has it */
+    f->isolated = false;
+    for (int i = 0; i < 1000000 && info_of(f, 20).id == 0; i++)
+        run_for(c, MS / 20);
+    CHECK_EQ(info_of(f, 20).applied, STORAGE_FIRST_INDEX);
+}

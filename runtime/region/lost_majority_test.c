@@ -688,4 +688,22 @@ TEST(sole_region_ignores_a_late_report_of_its_merge)
     cluster_free(c);
 }
 
+/* The recovery does not advance the applied index. The next start must not write the snapshot's old meta again. */
+TEST(sole_replica_may_be_a_snapshot_at_the_first_index)
+{
+    struct cluster *c = cluster_of(2180, MEMBERS, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+    install_right_half_at_first_index(c, m, f, g);
+    f->isolated = true;
+    lose_store(c, m->id);
+    lose_store(c, g->id);
+    run_for(c, 60 * SECOND);
+    CHECK_EQ(info_of(f, 20).last, STORAGE_FIRST_INDEX);
+    recover(c, f, 20);
+    run_for(c, 5 * SECOND);
+    CHECK_EQ(info_of(f, 20).peer_count, 1);
+    CHECK_STR(get_now(c, f, "k7"), "v");
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "region/lost_majority.h"
 
 enum stage {
     RETIRING,
@@ -721,6 +722,19 @@ static err_t resume_serving(struct region_store *rs, struct storage_region_state
     return rc;
 }
 
+/* Returns true if the engine has all rows of the snapshot. `meta` and `applied` are the region's state there. */
+static bool engine_has_rows(const struct region_store *rs, const struct region_snapshot_offer *o,
+                            const struct region_meta *meta, raft_index applied)
+{
+    /* After `flotilla recover` a region may have low indexes again, so an older peer's index says nothing. */
+    if (applied < o->index || (meta->id != 0 && region_meta_peer(meta, rs->store_id) != o->peer))
+        return false;
+    /* A split may have written the first index, and the installation may have deleted rows since. But a replica that
+     * was recovered after the snapshot had its rows, and must keep its new meta. */
+    return applied > STORAGE_FIRST_INDEX ||
+           region_recoveries(meta->conf_ver) > region_recoveries(o->meta.conf_ver);
+}
+
 err_t region_install_resume(struct region_store *rs, const struct storage_region_state *group,
                             struct err *e)
 {
@@ -734,13 +748,7 @@ err_t region_install_resume(struct region_store *rs, const struct storage_region
                        (unsigned long long)group->region);
     o->peer = region_meta_peer(&o->meta, rs->store_id);
     region_log_state_copy(&install->logged, group);
-    /* After `flotilla recover` the region may have begun with low indexes again (lost_majority.h). So the applied
-     * index of an older peer does not show that the snapshot's rows are in the engine. */
-    bool is_older_peer = old.id != 0 && region_meta_peer(&old, rs->store_id) != o->peer;
-    /* Nor does the first index: a split may have written it, and the installation may have deleted rows since. */
-    bool has_rows =
-        group->applied >= o->index && group->applied > STORAGE_FIRST_INDEX && !is_older_peer;
-    install->stage = has_rows ? SERVING : WAITING;
+    install->stage = engine_has_rows(rs, o, &old, group->applied) ? SERVING : WAITING;
     if (install->stage == SERVING) {
         region_meta_free(&old);
         return resume_serving(rs, *group, o, e);

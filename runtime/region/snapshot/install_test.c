@@ -250,25 +250,10 @@ TEST(install_of_a_damaged_snapshot_deletes_an_older_applied_index)
  * the next start must write the rows again. */
 TEST(install_at_the_first_index_is_repeated_after_a_crash)
 {
-    static const uint64_t peers[MEMBERS] = { 201, 202, 203 };
     struct cluster *c = cluster_of(2180, MEMBERS, /* behind_max */ 10);
     struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
     struct err e = { 0 };
-    put_many(m, 10);
-    f->isolated = true;
-    write_until_behind(c, f, 1, "k7");
-    struct region_info whole = info_of(m, 1);
-    CHECK_OK(region_split(m->regions, 1, epoch_of(&whole), encoded("k5"), 20, peers, MEMBERS, &e),
-             e);
-    env_timer_start(m->env, &m->kick, 0);
-    while (info_of(m, 20).id == 0)
-        run_for(c, MS / 20);
-    g->isolated = true; /* so the right half commits nothing until `f` has it */
-    f->isolated = false;
-    for (int i = 0; i < 1000000 && info_of(f, 20).id == 0; i++)
-        run_for(c, MS / 20);
-    CHECK_EQ(info_of(f, 20).applied, STORAGE_FIRST_INDEX);
-
+    install_right_half_at_first_index(c, m, f, g);
     struct storage_range keys = region_meta_keys(&region_find(f->regions, 20)->meta);
     CHECK_OK(storage_delete_range(f->store, &keys, &e), e);
     CHECK_OK(storage_flush(f->store, &e), e);
