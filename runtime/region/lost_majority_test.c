@@ -706,4 +706,25 @@ TEST(sole_replica_may_be_a_snapshot_at_the_first_index)
     cluster_free(c);
 }
 
+/* The log of the recovered replica still has the record of an older snapshot. A start must keep the stamp of the
+ * recovery. With that of the snapshot, a neighbour that was merged in between would remove its fence. */
+TEST(sole_replica_keeps_its_stamp_although_its_log_has_a_snapshot)
+{
+    struct cluster *c = cluster_of(2190, MEMBERS, /* behind_max */ 10);
+    struct machine *m = leader(c), *f = follower(c, 1), *g = third_member(c, m, f);
+    f->isolated = true;
+    write_until_behind(c, f, 1, "k1");
+    f->isolated = false;
+    settle(c, 1, STORES_1_TO_3);
+    put_many(m, 10);
+    settle(c, 1, STORES_1_TO_3);
+    uint64_t newest = info_of(f, 1).applied_hlc;
+    lose_store(c, m->id);
+    lose_store(c, g->id);
+    recover(c, f, 1);
+    CHECK(region_find(f->regions, 1)->log.has_snapshot);
+    CHECK(region_find(f->regions, 1)->merge.missed_until >= newest);
+    cluster_free(c);
+}
+
 TEST_MAIN()

@@ -711,8 +711,9 @@ void region_install_keep_all_alive(struct region_store *rs)
 static err_t resume_serving(struct region_store *rs, struct storage_region_state group,
                             const struct region_snapshot_offer *o, struct err *e)
 {
-    /* the first release did not give this stamp to the engine */
-    group.snapshot_hlc = region_offer_last_merge(o);
+    /* The first release did not give this stamp to the engine. After `flotilla recover` the engine has a newer one. */
+    if (group.snapshot_hlc < region_offer_last_merge(o))
+        group.snapshot_hlc = region_offer_last_merge(o);
     /* the region may have been merged, or this peer removed, after the snapshot was installed */
     if (region_remove_is_pending(rs, &group))
         return region_remove_resume(rs, &group, e);
