@@ -502,6 +502,8 @@ static struct storage_range all_keys(const struct region_install *install)
     struct storage_range keys = region_meta_keys(&install->offer.meta);
     for (unsigned k = 0; k < install->replaced_count; k++) {
         const struct region_meta *m = &install->replaced[k];
+        if (bytes_compare(buf_bytes(&m->start), keys.start) < 0) /* only after `flotilla recover` */
+            keys.start = buf_bytes(&m->start);
         keys.end_unbounded = keys.end_unbounded || m->end_unbounded;
         if (bytes_compare(buf_bytes(&m->end), keys.end) > 0)
             keys.end = buf_bytes(&m->end);

@@ -264,4 +264,40 @@ TEST(install_at_the_first_index_is_repeated_after_a_crash)
     cluster_free(c);
 }
 
+/* The engine of store `f` has an old meta of region 20 that begins further left, as after a suspended installation and
+ * `flotilla recover`. Region 1 has these keys now. A start that repeats the next installation must keep their rows. */
+TEST(install_deletes_no_rows_of_the_left_neighbour)
+{
+    struct cluster *c = cluster_of(2200, MEMBERS, /* behind_max */ 10);
+    struct machine *f = follower(c, 1);
+    struct storage_apply *apply = storage_apply_new(f->store);
+    struct region_meta old;
+    struct buf bytes = { 0 };
+    struct err e = { 0 };
+    CHECK_EQ(put_now(c, leader(c), "k4", "v"), ERR_OK);
+    split_at(c, 1, "k5", 20);
+    settle(c, 20, STORES_1_TO_3);
+    CHECK_EQ(region_meta_copy(&region_find(f->regions, 20)->meta, &old), ERR_OK);
+    remove_peer(c, 20, info_of(f, 20).peer_id);
+    run_for(c, 10 * SECOND);
+    buf_clear(&old.start);
+    CHECK_EQ(buf_append(&old.start, encoded("k3")), ERR_OK);
+    CHECK_EQ(region_meta_encode(&old, &bytes), ERR_OK);
+    CHECK_EQ(storage_apply_meta(apply, 20, buf_bytes(&bytes)), ERR_OK);
+    CHECK_OK(storage_apply_run(f->store, apply, &e), e);
+    CHECK_OK(storage_flush(f->store, &e), e);
+    storage_apply_free(apply);
+    region_meta_free(&old);
+    buf_free(&bytes);
+
+    change_one(c, 20, RAFT_CC_LEARNER, /* peer */ 300, f->id);
+    settle(c, 20, STORES_1_TO_3);
+    restart(f, SIM_CRASH_LOSE);
+    for (uint64_t id = 1; id <= 20; id += 19) { /* regions 1 and 20 */
+        settle(c, id, STORES_1_TO_3);
+        compare(c, id);
+    }
+    cluster_free(c);
+}
+
 TEST_MAIN()
