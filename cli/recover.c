@@ -572,18 +572,29 @@ static int restart(struct recovery *r, struct recover_store *s)
         (unsigned long long)s->id);
 }
 
+/* Starts those nodes again for which recover_plan_cuts_replica_on() returns `cuts`, one after the other. */
+static int restart_stores(struct recovery *r, bool cuts)
+{
+    int code = CLI_OK;
+    for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++) {
+        struct recover_store *s = r->stores.survivors[i];
+        if (recover_plan_cuts_replica_on(&r->plan, s->id) != cuts)
+            continue;
+        fprintf(r->cli->err, "store %llu starts again\n", (unsigned long long)s->id);
+        code = restart(r, s);
+    }
+    return code;
+}
+
 /* Sends every node its part of the plan, and then starts the nodes again, one after the other. */
 static int carry_out(struct recovery *r)
 {
     int code = CLI_OK;
     for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++)
         code = send_plan(r, r->stores.survivors[i]);
-    for (size_t i = 0; code == CLI_OK && i < r->stores.count; i++) {
-        fprintf(r->cli->err, "store %llu starts again\n",
-                (unsigned long long)r->stores.survivors[i]->id);
-        code = restart(r, r->stores.survivors[i]);
-    }
-    return code;
+    if (code == CLI_OK)
+        code = restart_stores(r, /* cuts */ true);
+    return code == CLI_OK ? restart_stores(r, /* cuts */ false) : code;
 }
 
 /* Deletes the old replicas of regions that no longer exist. Gives up after SETTLE_MS without an error: the recovered

@@ -316,6 +316,14 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
     free(known);
 }
 
+bool recover_plan_cuts_replica_on(const struct recover_plan *plan, uint64_t store)
+{
+    for (size_t i = 0; i < plan->count; i++)
+        if (plan->regions[i].cut && plan->regions[i].store == store)
+            return true;
+    return false;
+}
+
 void recover_plan_free(struct recover_plan *plan)
 {
     free(plan->regions);

@@ -83,6 +83,9 @@ void recover_plan_make(struct recover_replica *replicas, size_t count, uint64_t 
                        uint64_t fill_store, struct recover_plan *ret);
 /* Returns true if the region's replica must apply more of its log before the plan is carried out. */
 bool recover_region_must_apply(const struct recover_region *region);
+/* Returns true if the plan takes a part of an old replica on this store (rule 2). Such a store must carry out the plan
+ * before the others: a recovered neighbour may report that the replica's region was merged, which deletes it. */
+bool recover_plan_cuts_replica_on(const struct recover_plan *plan, uint64_t store);
 /* Makes the plan's epoch greater than `known`, a `conf_ver` or `version`. recover_plan_make() does so for all replicas.
  * Also call it with the epochs of the regions that the placement driver knows, because some of them may have no replica
  * left. The placement driver ignores a new region unless its version is greater than that of the region that had its

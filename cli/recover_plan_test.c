@@ -72,6 +72,17 @@ TEST(recover_plan_has_the_stamp_of_the_newest_fence)
     recover_plan_free(&p);
 }
 
+/* Store 2 has missed that region 7 was merged into region 1, and that region 1 was split again. */
+TEST(recover_plan_names_the_stores_whose_replicas_it_cuts)
+{
+    struct recover_plan p;
+    struct recover_replica all[] = { replica(1, 1, 5, "", "70", 50),
+                                     replica(2, 7, 2, "6d", "", 40) };
+    recover_plan_make(all, 2, /* greatest_id */ 0, /* fill_store */ 0, &p);
+    CHECK(recover_plan_cuts_replica_on(&p, 2) && !recover_plan_cuts_replica_on(&p, 1));
+    recover_plan_free(&p);
+}
+
 /* Returns true if the plan for these two replicas has the first one apply more of its log. */
 static bool must_apply(struct recover_replica best, struct recover_replica other)
 {

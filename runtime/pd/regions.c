@@ -319,7 +319,7 @@ static void clear_leader(struct pd_regions *t, struct pd_region *r)
     record_change(t, r);
 }
 
-/* Returns true if the region was merged into another one. A region keeps its start key as long as it exists, and each
+/* Returns true if the region was merged into another one. Only a recovery changes a region's start key, and each
  * split and merge gives the regions that take part a greater version. So the region was merged if its start key is
  * now in the range of another region with a greater version. */
 static bool was_merged(const struct pd_regions *t, const struct pd_region_view *reported)

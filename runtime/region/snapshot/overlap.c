@@ -8,7 +8,7 @@
  * the snapshot's own region, and for a replica of a region that was merged.
  *
  * A region was merged if it begins inside the snapshot's range, and has a lower version than the snapshot. The reason:
- * a region keeps its first key as long as it exists, and a region that takes a key over gets a greater version than the
+ * only a recovery changes a region's first key, and a region that takes a key over gets a greater version than the
  * key's old region.
  *
  * A merged region that begins exactly at the snapshot's first key may have to stay: its left neighbour on this store
