@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "storage/log.h"
 
 #define SERVES_WITHIN_NS (120 * SECOND)
 #define HANGS_NS         (160 * SECOND) /* longer than the changes and the check together */
@@ -197,9 +198,26 @@ static bool may_wait_for_snapshot(const struct storm_leader *l, raft_id peer)
     return false;
 }
 
+/* Returns true if the replica has a change of peers that it knows to be committed, but has not applied. */
+static bool awaits_change_of_peers(struct storm_machine *m, const struct region_info *info)
+{
+    bool found = false;
+    for (raft_index i = info->applied + 1; !found && i <= info->committed; i++) {
+        struct raft_ent ent;
+        struct buf bytes = { 0 };
+        uint32_t n = 0;
+        found = storage_entries(m->storage, info->id, i, i + 1, UINT32_MAX, 1, &bytes, &ent, &n,
+                                NULL) == ERR_OK &&
+                n == 1 && ent.type == RAFT_ENT_CONF;
+        buf_free(&bytes);
+    }
+    return found;
+}
+
 /* Returns true if the peer can do no more than one that is down, because of a hanging engine. Such an engine makes no
  * snapshot and installs none. It applies no split, so its store lacks the right half. It applies no change of peers, so
- * its replica cannot campaign, and does not know the new voters. */
+ * its replica cannot campaign, and does not know the new voters. Without a leader, no other store may know that the
+ * change is committed. */
 static bool is_stuck(struct storm *s, const struct region_info *newest,
                      const struct region_peer_info *p)
 {
@@ -209,7 +227,8 @@ static bool is_stuck(struct storm *s, const struct region_info *newest,
     bool needs_snapshot = region_info(m->regions, newest->id, &info) != ERR_OK ||
                           info.peer_id != p->id || (l != NULL && info.last + 1 < l->info.first);
     if (m->unfit == STORM_ENGINE_HANGS)
-        return needs_snapshot || info.conf_ver < newest->conf_ver;
+        return needs_snapshot || info.conf_ver < newest->conf_ver ||
+               (l == NULL && awaits_change_of_peers(m, &info));
     return l != NULL && l->machine->unfit == STORM_ENGINE_HANGS &&
            (needs_snapshot || may_wait_for_snapshot(l, p->id));
 }
