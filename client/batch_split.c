@@ -126,6 +126,12 @@ static void finish_part(struct client_op *op, const struct client_reply *reply)
         split->any_done = true;
     } else {
         client_batch_fill_part_all(batch, op->order, op->count, code);
+    }
+    if (code == FLOTILLA_OK && client_batch_has_expired(reply->body)) {
+        code = FLOTILLA_UNDETERMINED;
+        message = CLIENT_FORGOTTEN;
+    }
+    if (code != FLOTILLA_OK) {
         split->undetermined =
             split->undetermined || flotilla_error_class(code) == FLOTILLA_CLASS_UNDETERMINED;
         if (split->code == FLOTILLA_OK) {
@@ -343,6 +349,11 @@ static size_t count_expired(struct bytes response)
     while (pb_next(&response, &field))
         expired += field.number == 2 /* a CommandResult */ && is_expired(field.bytes);
     return expired;
+}
+
+bool client_batch_has_expired(struct bytes response)
+{
+    return count_expired(response) > 0;
 }
 
 /* A command of a batch, and whether its sequence number was refused as too old. */

@@ -479,6 +479,10 @@ bool client_split(struct flotilla *f, struct client_op *op);
  * numbers in its part.) */
 bool client_split_expired(struct flotilla *f, struct client_op *op,
                           const struct client_reply *reply);
+/* Returns true if the response to a batch has a write whose number was too old. If such a response is final, the batch
+ * is UNDETERMINED, with this message. */
+bool client_batch_has_expired(struct bytes response);
+#define CLIENT_FORGOTTEN "the region no longer remembers whether it did some writes of the batch"
 
 /* ---- tls.c ---- */
 

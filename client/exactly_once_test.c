@@ -434,7 +434,7 @@ static void commit_to(fake_script *first, fake_script *then, struct log *log, in
     CHECK_EQ(flotilla_batch_put(batch, 1, FLOTILLA_TEXT("a"), FLOTILLA_TEXT("v")), FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_cas_put(batch, 1, FLOTILLA_TEXT("b"), 0, FLOTILLA_TEXT("")),
              FLOTILLA_OK);
-    CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_OK);
+    CHECK_EQ(flotilla_batch_commit(db, batch, &e), want);
     CHECK_EQ(flotilla_batch_result(batch, 0, NULL), want);
     CHECK_EQ(flotilla_batch_result(batch, 1, NULL), want);
     CHECK_EQ(atomic_load(&log->count), 2);
@@ -464,7 +464,7 @@ TEST(numbers_of_a_batch_that_are_too_old_are_replaced_unless_it_is_doubtful)
 }
 
 /* Commits a batch of two writes to a server that refuses the number of the first one as too old. Returns the result of
- * the first write. */
+ * the batch, which must be that of its first write. */
 static int commit_half_expired(const char *first_key, const char *second_key, struct log *log)
 {
     struct fake s = { .scripts = { answer_first_expired_once }, .user = log };
@@ -477,9 +477,9 @@ static int commit_half_expired(const char *first_key, const char *second_key, st
              FLOTILLA_OK);
     CHECK_EQ(flotilla_batch_put(batch, 1, FLOTILLA_TEXT(second_key), FLOTILLA_TEXT("2")),
              FLOTILLA_OK);
-    CHECK_EQ(flotilla_batch_commit(db, batch, &e), FLOTILLA_OK);
+    int ret = flotilla_batch_commit(db, batch, &e);
+    CHECK_EQ(flotilla_batch_result(batch, 0, NULL), ret);
     CHECK_EQ(flotilla_batch_result(batch, 1, NULL), FLOTILLA_OK);
-    int ret = flotilla_batch_result(batch, 0, NULL);
     flotilla_batch_free(batch);
     flotilla_close(db);
     fake_stop(&s);

@@ -21,6 +21,8 @@ static void finish_public(struct client_op *op, const struct client_reply *reply
     }
     if (op->kind == FLOTILLA_OP_BATCH && r.code != FLOTILLA_OK)
         client_batch_fill_all(op->batch, r.code);
+    else if (op->kind == FLOTILLA_OP_BATCH && client_batch_has_expired(reply->body))
+        r = (struct flotilla_result){ .code = FLOTILLA_UNDETERMINED, .message = CLIENT_FORGOTTEN };
     op->done(op->user, &r);
 }
 

@@ -28,6 +28,7 @@ enum {
     PD_VERSION_PASSWORDS = 2, /* earlier stores do not know passwords */
     PD_VERSION_REVOKED = 2,   /* earlier stores accept revoked certificates */
     PD_VERSION_REPLICAS = 2,  /* earlier PD leaders give all namespaces equally many replicas */
+    PD_VERSION_REQUESTS = 3,  /* log entries say which of their commands are one request */
 };
 
 /* Returns ERR_OK if the cluster has at least this version. ERR_UPGRADE_REQUIRED: an administrator must upgrade a store,

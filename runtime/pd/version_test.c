@@ -13,9 +13,9 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
     CHECK_CONTAINS(e.msg, "store 1 runs an earlier version");
     CHECK_EQ(pd_finalize(r->pd, &f, &e), ERR_UPGRADE_REQUIRED);
-    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 2)");
+    CHECK_CONTAINS(e.msg, "store 1 runs an earlier version (1 of 3)");
     /* all stores run a new program, but the earlier one can still open their data directories */
-    r->version = 2;
+    r->version = STORAGE_VERSION;
     r->min_version = 1;
     fixture_run(r, SECOND);
     CHECK_EQ(pd_check_version(r->pd, 2, &e), ERR_UPGRADE_REQUIRED);
@@ -30,15 +30,15 @@ TEST(pd_version_grows_when_an_upgrade_is_finalized)
     r->stores[2].up = true;
     fixture_run(r, SECOND);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
-    CHECK(f.version == 1 && f.target == 2 && f.waits_for != 0);
+    CHECK(f.version == 1 && f.target == STORAGE_VERSION && f.waits_for != 0);
     fixture_run(r, SECOND);
-    CHECK_EQ(r->stores[1].require_version, 2);
+    CHECK_EQ(r->stores[1].require_version, STORAGE_VERSION);
     CHECK_EQ(pd_version(r->pd), 1); /* no store has raised its min_version yet */
-    r->min_version = 2;
+    r->min_version = STORAGE_VERSION;
     fixture_run(r, SECOND);
     CHECK_OK(pd_check_version(r->pd, 2, &e), e);
     CHECK_OK(pd_finalize(r->pd, &f, &e), e);
-    CHECK(f.version == 2 && f.target == 2 && f.waits_for == 0);
+    CHECK(f.version == STORAGE_VERSION && f.target == STORAGE_VERSION && f.waits_for == 0);
     /* the next PD leader reads the version, and need not wait for heartbeats */
     fixture_stop(r);
     fixture_start(r);

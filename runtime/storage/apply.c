@@ -683,20 +683,49 @@ static err_t add_current_value(struct apply *apply, const struct command *comman
     return rc;
 }
 
-err_t apply_deduplicated(struct apply *apply, uint64_t region, const struct command *command,
-                         uint64_t hlc, struct storage_result *result, struct err *e)
+/* Sets `c->is_new`. If that is false, `c->result` is the recorded result, or ERR_SESSION_EXPIRED. */
+static err_t recall(struct apply *apply, uint64_t region, struct command_with_result *c,
+                    struct err *e)
 {
-    bool is_new;
-    err_t rc = sessions_check(apply->sessions, region, command, &is_new, result, e);
-    if (rc != ERR_OK)
+    c->is_new = c->command.client_id == 0;
+    if (c->is_new)
+        return ERR_OK;
+    err_t rc = sessions_check(apply->sessions, region, &c->command, &c->is_new, &c->result, e);
+    if (rc == ERR_OK && !c->is_new && c->result.rc == ERR_CONFLICT && c->command.want_current)
+        rc = add_current_value(apply, &c->command, &c->result, e);
+    return rc;
+}
+
+/* Applies a command that was new when its request began, and records the result of an exactly-once write. */
+static err_t apply_new(struct apply *apply, uint64_t region, struct command_with_result *c,
+                       uint64_t hlc, struct err *e)
+{
+    /* The request may name a number twice. A floor that its own earlier writes have raised does not count. */
+    err_t rc = c->command.continues ? recall(apply, region, c, e) : ERR_OK;
+    if (rc != ERR_OK || (!c->is_new && c->result.rc != ERR_SESSION_EXPIRED))
         return rc;
-    if (!is_new)
-        return result->rc == ERR_CONFLICT && command->want_current
-                   ? add_current_value(apply, command, result, e)
-                   : ERR_OK;
-    rc = apply_command(apply, command, hlc, result, e);
-    return rc == ERR_OK ? sessions_record(apply->sessions, region, command, result, apply->batch, e)
-                        : rc;
+    rc = apply_command(apply, &c->command, hlc, &c->result, e);
+    if (rc != ERR_OK || c->command.client_id == 0)
+        return rc;
+    return sessions_record(apply->sessions, region, &c->command, &c->result, apply->batch, e);
+}
+
+err_t apply_request(struct apply *apply, uint64_t region, struct command_with_result *commands,
+                    uint32_t count, uint64_t hlc, struct err *e)
+{
+    bool expired = false;
+    err_t rc = ERR_OK;
+    for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
+        rc = recall(apply, region, &commands[i], e);
+        expired = expired || (!commands[i].is_new && commands[i].result.rc == ERR_SESSION_EXPIRED);
+    }
+    for (uint32_t i = 0; i < count && rc == ERR_OK; i++) {
+        if (commands[i].is_new && expired)
+            commands[i].result = (struct storage_result){ .rc = ERR_SESSION_EXPIRED };
+        else if (commands[i].is_new)
+            rc = apply_new(apply, region, &commands[i], hlc, e);
+    }
+    return rc;
 }
 
 err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct err *e)

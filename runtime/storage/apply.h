@@ -40,13 +40,20 @@ void apply_begin(struct apply *apply, uint32_t versioned);
  * the outcome for the client. The function itself fails only on a local error, and then the store has failed. */
 MUST_USE err_t apply_command(struct apply *apply, const struct command *command, uint64_t hlc,
                              struct storage_result *result, struct err *e);
-/* Like apply_command(), for an exactly-once write to `region`. If the region has applied this write before, the
- * function changes no row and sets `result` to the recorded result. A recorded conflict includes the key's value only
- * if the key has not changed since. ERR_SESSION_EXPIRED in `result`: the region no longer knows whether it
- * has applied the write. */
-MUST_USE err_t apply_deduplicated(struct apply *apply, uint64_t region,
-                                  const struct command *command, uint64_t hlc,
-                                  struct storage_result *result, struct err *e);
+
+/* A command, with its result. */
+struct command_with_result {
+    struct command command;
+    struct storage_result result;
+    bool is_new; /* private: the command has no result from an earlier attempt */
+};
+/* Like apply_command(), for the `count` commands of one request to `region`. An exactly-once write that the region has
+ * applied before changes no row, and gets its recorded result. A recorded conflict includes the key's value only if the
+ * key has not changed since. If the region no longer knows whether it has applied one of the writes, the request
+ * changes no row, and all of its commands without a recorded result get ERR_SESSION_EXPIRED. */
+MUST_USE err_t apply_request(struct apply *apply, uint64_t region,
+                             struct command_with_result *commands, uint32_t count, uint64_t hlc,
+                             struct err *e);
 /* At a split of `region`: copies its deduplication records to the new region `right`. */
 MUST_USE err_t apply_split(struct apply *apply, uint64_t region, uint64_t right, struct err *e);
 /* At a merge of `right` into `region`: moves the deduplication records of `right` to `region`. */

@@ -435,14 +435,14 @@ err_t command_take_entry(struct bytes *in, uint16_t *count, uint64_t *hlc, uint6
 
 err_t command_take(struct bytes *in, struct command *ret, struct err *e)
 {
-    uint8_t kind, pad;
-    uint16_t pad2;
+    uint8_t kind, continues;
+    uint16_t pad;
     uint32_t len;
     struct bytes body;
-    if (!take_u8(in, &kind) || !take_u8(in, &pad) || !take_u16(in, &pad2) || !take_u32(in, &len) ||
-        !take_bytes(in, len, &body))
+    if (!take_u8(in, &kind) || !take_u8(in, &continues) || !take_u16(in, &pad) ||
+        !take_u32(in, &len) || !take_bytes(in, len, &body))
         return err_set(e, ERR_CORRUPTION, "a log entry ends within a command");
-    if (pad != 0 || pad2 != 0)
+    if (continues > 1 || pad != 0)
         return err_set(e, ERR_UPGRADE_REQUIRED,
                        "a command in the log has flags of a later version");
     if (command_is_admin((enum command_kind)kind)) {
@@ -452,5 +452,8 @@ err_t command_take(struct bytes *in, struct command *ret, struct err *e)
         *ret = (struct command){ .kind = (enum command_kind)kind, .value = body };
         return ERR_OK;
     }
-    return command_decode((enum command_kind)kind, body, ret, e);
+    err_t rc = command_decode((enum command_kind)kind, body, ret, e);
+    if (rc == ERR_OK)
+        ret->continues = continues;
+    return rc;
 }

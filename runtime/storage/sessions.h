@@ -15,6 +15,8 @@
  *    client that has been idle for longest.
  * 3. A split copies all records to both halves, and a merge unites them. So the result of a write is always in the
  *    region that has its key.
+ * 4. The floors are looked at once for each request, before its first write (apply_request()). So a batch is never
+ *    applied in part, wherever its numbers lie, and whichever records its own writes displace.
  *
  * A region's records are read at its first exactly-once write. They stay in memory until all regions together have too
  * many. Changes are written with the engine batch that causes them. Only the apply thread may call these functions. */

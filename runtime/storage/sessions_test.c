@@ -125,6 +125,71 @@ TEST(sessions_results_that_the_client_has_are_deleted)
     regions_close(&r);
 }
 
+/* Applies `count` commands as one request, and returns how many of them have the result `rc`. */
+static unsigned write_request(struct regions *r, const struct command *commands, unsigned count,
+                              err_t rc)
+{
+    struct storage_apply *apply = storage_apply_new(r->fixture.store);
+    struct buf entry = { 0 }, body = { 0 };
+    uint32_t slot;
+    unsigned found = 0;
+    CHECK_EQ(storage_entry_begin(&entry, /* hlc */ 5, /* version */ 1), ERR_OK);
+    add_exactly_once(&entry, &commands[0]);
+    for (unsigned i = 1; i < count; i++) {
+        buf_clear(&body);
+        CHECK_EQ(command_encode(&commands[i], &body), ERR_OK);
+        CHECK_EQ(storage_entry_continue(&entry, commands[i].kind, buf_bytes(&body)), ERR_OK);
+    }
+    storage_entry_end(&entry, (uint16_t)count);
+    fixture_entry(&r->fixture, REGION, ++r->index[REGION], buf_bytes(&entry), apply, &slot);
+    for (unsigned i = 0; i < count; i++)
+        found += storage_apply_result(apply, slot, i, NULL)->rc == rc;
+    storage_apply_free(apply);
+    buf_free(&entry);
+    buf_free(&body);
+    return found;
+}
+
+/* Fills the region's table with clients 1000 and up, whose only write has the number `seq`. */
+static void fill_table(struct regions *r, unsigned clients, uint64_t seq)
+{
+    for (uint64_t client = 1000; client < 1000 + clients; client++)
+        write_one(r, REGION, cas(client, seq, "filler", 0, ""));
+}
+
+TEST(sessions_a_floor_inside_a_batch_refuses_all_of_it)
+{
+    struct regions r = regions_open(4);
+    fill_table(&r, SESSIONS_MAX + 1, /* seq */ 101); /* one is evicted: the floor is 101 */
+    struct command late[] = { cas(7, 100, "a", 0, "1"), cas(7, 101, "b", 0, "1"),
+                              cas(7, 102, "c", 0, "1") };
+    CHECK_EQ(write_request(&r, late, 3, ERR_SESSION_EXPIRED), 3);
+    for (unsigned i = 0; i < 3; i++) /* with new numbers, each still finds its key absent */
+        late[i].seq += 100;
+    CHECK_EQ(write_request(&r, late, 3, ERR_OK), 3);
+    regions_close(&r);
+}
+
+/* A hash namespace spreads a batch over several client ids. The record of the first displaces another client's. */
+TEST(sessions_an_eviction_inside_a_batch_refuses_none_of_it)
+{
+    struct regions r = regions_open(5);
+    fill_table(&r, SESSIONS_MAX, /* seq */ 500);
+    struct command batch[] = { cas(7, 600, "a", 0, "1"), cas(8, 400, "b", 0, "1") };
+    CHECK_EQ(write_request(&r, batch, 2, ERR_OK), 2);
+    CHECK_EQ(write_one(&r, REGION, batch[1]).rc, ERR_SESSION_EXPIRED); /* and not done twice */
+    regions_close(&r);
+}
+
+TEST(sessions_a_batch_that_names_a_number_twice_does_it_once)
+{
+    struct regions r = regions_open(6);
+    struct command batch[] = { cas(7, 1, "a", 0, "1"), cas(7, 1, "a", 0, "1") };
+    CHECK_EQ(write_request(&r, batch, 2, ERR_OK), 2);
+    CHECK_EQ(write_request(&r, batch, 2, ERR_OK), 2);
+    regions_close(&r);
+}
+
 /* Rows and deduplication records are written in the same engine batch. So after a power cut, the region must
  * recognize the repetition of every write that has survived. */
 TEST(sessions_survive_a_crash_with_the_rows)

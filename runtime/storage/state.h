@@ -132,6 +132,9 @@ const struct mvcc *storage_system(struct storage *store);
  * then storage_entry_end() with the number of commands. `version`: the region's epoch version. */
 MUST_USE err_t storage_entry_begin(struct buf *ret, uint64_t hlc, uint64_t version);
 MUST_USE err_t storage_entry_add(struct buf *ret, enum command_kind kind, struct bytes body);
+/* Like storage_entry_add(), for a further command of the same request. The exactly-once writes of a request expire
+ * together (sessions.h). Needs cluster version 3. */
+MUST_USE err_t storage_entry_continue(struct buf *ret, enum command_kind kind, struct bytes body);
 void storage_entry_end(struct buf *ret, uint16_t count);
 /* bytes before the commands of an entry, and before the body of each command */
 enum { STORAGE_ENTRY_HEADER = 24, STORAGE_COMMAND_HEADER = 8 };

@@ -26,12 +26,6 @@ struct item {
     uint32_t first, count;      /* its commands in apply->commands */
 };
 
-/* A command of any entry, with its result. */
-struct command_with_result {
-    struct command command;
-    struct storage_result result;
-};
-
 /* New metadata of a region. */
 struct meta {
     uint64_t region;
@@ -341,13 +335,14 @@ static err_t apply_item(struct storage *store, struct storage_apply *apply, stru
                         struct err *e)
 {
     err_t rc = ERR_OK;
-    for (uint32_t i = item->first; i < item->first + item->count && rc == ERR_OK; i++) {
-        struct command_with_result *c = &apply->commands[i];
-        rc = c->command.client_id == 0
-                 ? apply_command(store->apply, &c->command, item->hlc, &c->result, e)
-                 : apply_deduplicated(store->apply, item->region, &c->command, item->hlc,
-                                      &c->result, e);
-        apply->any_values = apply->any_values || c->result.value.data != NULL;
+    for (uint32_t done = 0, count; done < item->count && rc == ERR_OK; done += count) {
+        struct command_with_result *request = &apply->commands[item->first + done];
+        count = 1;
+        while (done + count < item->count && request[count].command.continues)
+            count++;
+        rc = apply_request(store->apply, item->region, request, count, item->hlc, e);
+        for (uint32_t i = 0; i < count; i++)
+            apply->any_values = apply->any_values || request[i].result.value.data != NULL;
     }
     if (rc == ERR_OK && item->right != 0 && item->outcome == ERR_OK)
         rc = copy_or_merge_sessions(store->apply, item, e);
@@ -509,6 +504,15 @@ err_t storage_entry_add(struct buf *ret, enum command_kind kind, struct bytes bo
         memcpy(at + COMMAND_HEADER, body.data, body.len);
     ret->len += COMMAND_HEADER + body.len;
     return ERR_OK;
+}
+
+err_t storage_entry_continue(struct buf *ret, enum command_kind kind, struct bytes body)
+{
+    size_t header = ret->len;
+    err_t rc = storage_entry_add(ret, kind, body);
+    if (rc == ERR_OK)
+        ret->data[header + 1] = 1; /* the field `continues` (command.h) */
+    return rc;
 }
 
 void storage_entry_end(struct buf *ret, uint16_t count)

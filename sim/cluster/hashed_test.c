@@ -292,6 +292,63 @@ TEST(hash_namespace_does_a_late_exactly_once_write_behind_many_others)
     sim_cluster_free(c);
 }
 
+/* Sends a batch through `node`, and does not wait for its result. */
+static void send_batch(struct sim_client *client, unsigned node, struct call *call,
+                       struct sim_client_command *commands, uint32_t count)
+{
+    *call = (struct call){ .op = { .kind = SIM_CLIENT_BATCH,
+                                   .ns = NS,
+                                   .count = count,
+                                   .commands = commands,
+                                   .timeout_ns = 60 * SECOND,
+                                   .done = call_done } };
+    sim_client_set_leader(client, node);
+    sim_client_send(client, &call->op);
+}
+
+/* A batch is overtaken by one with so many different results that some of the client's four records overflow. Then only
+ * a part of the late batch's numbers is too old. */
+TEST(hash_namespace_does_a_late_batch_whole_or_not_at_all)
+{
+    enum { LATE = 600, LATER = 1100 };
+    static struct sim_client_command commands[LATE + LATER];
+    static char keys[LATE + LATER][8];
+    struct sim_cluster *c = start(7);
+    struct region_info info;
+    struct call late, later;
+    uint8_t bucket_0[6] = { 0, 0, 0, NS };
+    unsigned leader = leader_of(c, bytes_from(bucket_0, sizeof bucket_0), &info),
+             other = (leader + 1) % NODES, found = 0;
+    struct sim_client *client = sim_cluster_client(c, other);
+    for (unsigned i = 0; i < LATE + LATER; i++) {
+        snprintf(keys[i], sizeof keys[i], "%04u", i);
+        commands[i] = (struct sim_client_command){
+            .kind = i >= LATE && i % 2 == 0 ? SIM_CLIENT_CAS : SIM_CLIENT_PUT,
+            .ns = NS,
+            .key = BYTES(keys[i]),
+            .value = BYTES("v"),
+        };
+    }
+    check_value(c, other, "0000", NULL);
+    sim_client_set_exactly_once(client, /* id */ 7);
+    sim_cluster_cut_link(c, other, leader);
+    send_batch(client, other, &late, commands, LATE);
+    sim_cluster_run(c, SECOND);
+    send_batch(client, leader, &later, commands + LATE, LATER);
+    sim_cluster_run(c, SECOND);
+    CHECK(later.done && !late.done);
+    sim_cluster_restore_links(c);
+    while (!late.done)
+        sim_cluster_run(c, MS);
+    for (unsigned i = 0; i < LATE; i++) {
+        struct call read = request(c, leader, SIM_CLIENT_GET, keys[i], "", 0);
+        found += read.op.found;
+        buf_free(&read.op.result);
+    }
+    CHECK_EQ(found % LATE, 0);
+    sim_cluster_free(c);
+}
+
 /* Creates a client that knows only this node. The caller stops it before sim_cluster_free(), and frees it after. */
 static struct sim_client *new_client_of(struct sim_cluster *c, unsigned node)
 {

@@ -421,6 +421,14 @@ static void require_version(struct node_pd_client *a, uint32_t version)
     env_work(a->lane, &a->version_job);
 }
 
+/* Tells the regions which log entries they may write. Until the first response the data directory stands for the
+ * cluster: its min_version was raised only after all stores had a program of that version. */
+static void use_version(struct node_pd_client *a)
+{
+    uint32_t version = a->answered_sent_at != 0 ? a->cluster_version : a->min_version;
+    region_store_mark_requests(a->node->regions, version >= PD_VERSION_REQUESTS);
+}
+
 /* The PD leader has accepted the heartbeat: applies the metadata in its response, and runs the operators. */
 static void handle_response(struct node_pd_client *a, struct bytes in)
 {
@@ -455,6 +463,7 @@ static void handle_response(struct node_pd_client *a, struct bytes in)
     if (changed)
         metadata_changed(a);
     a->cluster_version = a->operators.cluster_version = answer.version;
+    use_version(a);
     a->send_again = a->send_again || answer.more;
     if (a->node->disk_hangs)
         return; /* the steps below need to write to the disk, or to send reports */
@@ -790,6 +799,7 @@ err_t node_pd_client_open(struct node *n, struct node_pd_client **ret, struct er
     a->node = n;
     a->timer.fire = heartbeat_if_due;
     a->min_version = storage_ident(n->store)->min_version;
+    use_version(a);
     a->operators = (struct node_operators){ .regions = n->regions, .log = n->log };
     node_reports_init(&a->reports, env_random_u64(n->env));
     *ret = a;
