@@ -1,7 +1,7 @@
 -- Scripts see the sandbox's globals and no others (runtime/script/sandbox.c).
 std = 'luajit'
 max_line_length = 140
-local sandbox = { 'keys', 'u64' }
+local sandbox = { 'keys', 'modules', 'u64' }
 files['lua'] = { read_globals = sandbox, std = 'lua51' }
 files['lua/types'] = { ignore = { '' } }
 files['examples'] = { read_globals = sandbox, std = 'lua51' }

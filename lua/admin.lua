@@ -3,11 +3,13 @@
 -- A verb is { name, alias, role, args, doc, example, run }. `alias` is an older name, which still works. `role` is only
 -- shown by help: runtime/node/access/access.c decides who may run a verb. run(arguments, host) is called after the arguments
 -- are checked against `args` (lib/args.lua). host.call(name, arguments) sends a request to the node and returns the
--- result. A new verb needs no other change if the node already knows its requests.
+-- result. A new verb needs no other change if the node already knows its requests. It can also be a file of verbs/
+-- (lib/verb_files.lua).
 
 local args = require 'lib.args'
 local readable_key = require 'lib.readable_key'
 local decisions = require 'lib.decisions'
+local verb_files = require 'lib.verb_files'
 
 local admin = { api = 1, name = 'admin', version = '1.0.0', kind = 'admin', verbs = {} }
 
@@ -500,6 +502,8 @@ verb {
   args = {}, run = ask 'audit.verify',
 }
 
+for _, definition in ipairs(verb_files.load(admin.verbs)) do verb(definition) end
+
 -- Describes the arguments of a verb, optional ones in brackets: id=u64 [force=boolean].
 local function describe_args(schema)
   local words = {}
@@ -541,8 +545,8 @@ function admin.call(name, given, host)
   if not arguments then error(('%s: %s'):format(name, why), 0) end
   local ok, result = pcall(v.run, arguments, host)
   if ok then return result end
-  -- removes the position in this file that Lua puts before an error of the node: "admin.lua:70: NOT_FOUND: ..."
-  if type(result) == 'string' then result = result:gsub('^admin%.lua:%d+: ([%u_]+: )', '%1') end
+  -- removes the position that Lua puts before an error of the node: "admin.lua:70: NOT_FOUND: ..."
+  if type(result) == 'string' then result = result:gsub('^[^:]+%.lua:%d+: ([%u_]+: )', '%1') end
   error(result, 0)
 end
 

@@ -12,3 +12,13 @@ function u64(x)
   pool[text] = pool[text] or setmetatable({}, { __tostring = function() return text end })
   return pool[text]
 end
+
+-- Returns the names of the modules in a folder of lua/, sorted.
+function modules(folder)
+  local names = {}
+  local found = assert(io.popen(("cd lua && find '%s' -name '*.lua' 2>/dev/null"):format(folder)))
+  for path in found:lines() do names[#names + 1] = path:sub(1, -5):gsub('/', '.') end
+  found:close()
+  table.sort(names)
+  return names
+end

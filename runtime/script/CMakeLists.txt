@@ -1,4 +1,4 @@
-# Lua on a node. The scripts of lua/ are embedded as text; a node's lua_dir takes their place.
+# Lua on a node. The scripts of lua/ are embedded as text; a node's lua_dir is laid over them.
 file(GLOB_RECURSE lua_files RELATIVE ${CMAKE_SOURCE_DIR}/lua CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/*.lua)
 list(FILTER lua_files EXCLUDE REGEX "^(types|eventual)/")
 file(GLOB merge_functions RELATIVE ${CMAKE_SOURCE_DIR}/lua/eventual CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/lua/eventual/*.lua)
@@ -8,7 +8,7 @@ add_layer(script USES base env pd LINKS PkgConfig::luajit m
   FACE script.h merge.h shard.h
   SOURCES admin.c bundle.c check.c api.c namespace_function.c host.c limit.c lint.c view_objects.c marshal.c merge.c merge_check.c pairs_order.c params.c pattern.c policy.c render.c sample_view.c
           sandbox.c session.c shard.c sources.c state.c strings.c load_table.c tables.c u64.c view.c filter.c
-  TESTS state_test.c host_test.c sandbox_test.c host_threads_test.c host_reload_test.c policy_test.c params_test.c
+  TESTS state_test.c host_test.c sandbox_test.c host_threads_test.c host_reload_test.c host_folder_test.c policy_test.c params_test.c
         render_test.c view_test.c filter_test.c merge_test.c merge_check_test.c shard_test.c)
 add_thread_tests(script.host_threads_test)
 embed_files(layer_script script_files ${CMAKE_SOURCE_DIR}/lua ${lua_files})

@@ -65,6 +65,52 @@ static err_t refuse(struct script_bundle *b, const char *file, const char *field
                    (int)(len < 200 ? len : 200), (const char *)source);
 }
 
+static bool is_word_byte(struct bytes text, size_t i)
+{
+    return i < text.len && (isalnum(text.data[i]) || text.data[i] == '_');
+}
+
+/* Returns the offset of the first `word` in `text` from offset `from` on, outside of comments; `from` if there is none. */
+static size_t find_word(struct bytes text, size_t from, struct bytes word)
+{
+    bool in_comment = false;
+    for (size_t i = from; i < text.len; i++) {
+        struct bytes rest = bytes_from(text.data + i, text.len - i);
+        in_comment = text.data[i] != '\n' && (in_comment || bytes_starts_with(rest, BYTES("--")));
+        if (!in_comment && bytes_starts_with(rest, word) &&
+            (i == 0 || !is_word_byte(text, i - 1)) && !is_word_byte(text, i + word.len))
+            return i;
+    }
+    return from;
+}
+
+/* A script that checks the table from another file knows that file, but no line. It raises an error such as "verbs/a.lua:
+ * verb 'drain': unknown field 'rnu'". This function adds the line: it follows the quoted words through the file. It leaves
+ * other errors as they are. */
+static void add_line(struct script_bundle *b, err_t rc, struct err *e)
+{
+    char file[sizeof e->msg];
+    struct bytes text;
+    memcpy(file, e->msg, sizeof file);
+    char *what = strstr(file, ".lua: ");
+    if (what == NULL)
+        return;
+    what[strlen(".lua")] = '\0';
+    what += strlen(".lua: ");
+    if (!script_sources_find(b->sources, file, &text))
+        return;
+    size_t at = 0, len;
+    for (const char *open = strchr(what, '\''), *close;
+         open != NULL && (close = strchr(open + 1, '\'')) != NULL; open = strchr(close + 1, '\''))
+        at = find_word(text, at, bytes_from(open + 1, (size_t)(close - open - 1)));
+    unsigned line = 1;
+    for (size_t i = 0; i < at; i++)
+        line += text.data[i] == '\n';
+    const uint8_t *source = line_at(text, line, &len);
+    err_set(e, rc, "%s:%u: %s\n  %u | %.*s", file, line, what, line, (int)(len < 200 ? len : 200),
+            (const char *)source);
+}
+
 /* ---- Compile and lint ---------------------------------------------------------------------- */
 
 /* Compiles all files, so that syntax errors are found before any file runs. */
@@ -313,20 +359,6 @@ static const struct {
                        { "console.lua", "console", "console.lua must be of kind console" } };
 enum { REQUIRED_FILES = sizeof required_files / sizeof required_files[0] };
 
-/* Checks that no required file is missing. */
-static err_t check_required_files(struct script_bundle *b, struct err *e)
-{
-    struct bytes unused;
-    for (size_t i = 0; i < REQUIRED_FILES; i++)
-        if (!script_sources_find(b->sources, required_files[i].file, &unused))
-            return err_set(
-                e, ERR_SCRIPT,
-                "%s:1: the file is missing (a bundle has pd.lua, admin.lua and console.lua; "
-                "copy the installed ones)",
-                required_files[i].file);
-    return ERR_OK;
-}
-
 /* Checks that each required file has the right kind. */
 static err_t check_kinds(struct script_bundle *b, struct err *e)
 {
@@ -532,9 +564,7 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
                           const struct value *params, struct script_bundle *old, struct err *e)
 {
     struct loading loading = { .b = b };
-    err_t rc = check_required_files(b, e);
-    if (rc == ERR_OK)
-        rc = script_state_run(b->state, stop, compile_all, b, e);
+    err_t rc = script_state_run(b->state, stop, compile_all, b, e);
     if (rc == ERR_OK)
         rc = lint_all(b, e);
     if (rc == ERR_OK)
@@ -552,6 +582,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
         rc = dry_run(b, stop, e);
     if (rc == ERR_OK)
         rc = carry_state(b, stop, old, e);
+    if (rc != ERR_OK)
+        add_line(b, rc, e);
     return rc;
 }
 

@@ -651,8 +651,9 @@ static struct value *export_files(const struct script_host *host)
 {
     const struct script_sources *s = host->active->sources;
     struct value *list = value_new(VALUE_LIST);
-    bool embedded = strcmp(script_sources_origin(s), "embedded") == 0;
-    for (size_t i = 0; !embedded && i < script_sources_count(s); i++) {
+    for (size_t i = 0; i < script_sources_count(s); i++) {
+        if (!script_sources_is_own(s, i))
+            continue;
         struct value *file = value_add(list);
         value_put_map(file);
         value_put_text(value_set(file, "name"), script_sources_name(s, i));

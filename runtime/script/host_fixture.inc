@@ -59,6 +59,8 @@ static inline void put_scripts(struct env *env, const char *dir)
     CHECK_OK(env_mkdir(env, dir, &e), e);
     snprintf(path, sizeof path, "%s/lib", dir);
     CHECK_OK(env_mkdir(env, path, &e), e);
+    snprintf(path, sizeof path, "%s/verbs", dir);
+    CHECK_OK(env_mkdir(env, path, &e), e);
     for (size_t i = 0; i < script_sources_count(s); i++) {
         snprintf(path, sizeof path, "%s/%s", dir, script_sources_name(s, i));
         CHECK_OK(env_write_file(env, path, script_sources_text(s, i), &e), e);

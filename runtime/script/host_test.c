@@ -173,7 +173,6 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
         { "lua/pd.lua",
           "return { api = 1, name = 'pd', version = '1', kind = 'placement',\nplan = function(view) return {{ kind = 'split' }} end }",
           "pd.lua:2: plan() gave proposal 1: region" },
-        { "lua/admin.lua", NULL, "admin.lua:1: the file is missing" },
     };
     struct fixture f = open_host("lua", UNWATCHED);
     char before[65], after[65];
@@ -182,10 +181,7 @@ TEST(host_keeps_its_scripts_if_new_ones_are_broken)
         struct err e = { 0 };
         struct buf good = { 0 };
         CHECK_OK(env_read_file(f.env, cases[i].file, 1 << 20, &good, &e), e);
-        if (cases[i].text != NULL)
-            put_file(f.env, cases[i].file, cases[i].text);
-        else
-            CHECK_OK(env_remove(f.env, cases[i].file, &e), e);
+        put_file(f.env, cases[i].file, cases[i].text);
         struct answer a = reload(&f);
         CHECK(a.rc != ERR_OK);
         CHECK(!a.changed);

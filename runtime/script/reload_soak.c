@@ -71,13 +71,10 @@ int main(int argc, char **argv)
     struct bytes split_text = { 0 };
     if (mkdtemp(dir) == NULL || world_open(NULL, &world, &e) != ERR_OK)
         return 2;
-    snprintf(path, sizeof path, "%s/lib", dir);
-    mkdir(path, 0700);
     struct script_sources *sources = script_sources_embedded(NULL, (struct bytes){ 0 });
-    for (size_t i = 0; i < script_sources_count(sources); i++)
-        write_file(dir, script_sources_name(sources, i), script_sources_text(sources, i), "");
     if (!script_sources_find(sources, "split.lua", &split_text))
         return 2;
+    write_file(dir, "split.lua", split_text, "");
     /* memory_bytes, instructions, deadline_ms */
     const struct script_limits limits = { 32 << 20, 10000000, 10000 };
     const struct script_config config = { .lua_dir = dir, .policy = limits, .session = limits };
@@ -111,13 +108,9 @@ int main(int argc, char **argv)
            (unsigned long long)info.reloads, warm_kib, WARM_UP, final_kib, final_kib - warm_kib);
     script_host_close(host);
     world_close(world);
-    for (size_t i = 0; i < script_sources_count(sources); i++) {
-        snprintf(path, sizeof path, "%s/%s", dir, script_sources_name(sources, i));
-        unlink(path);
-    }
     script_sources_release(sources);
-    snprintf(path, sizeof path, "%s/lib", dir);
-    rmdir(path);
+    snprintf(path, sizeof path, "%s/split.lua", dir);
+    unlink(path);
     rmdir(dir);
     return allowed_kib > 0 && reloads > WARM_UP && final_kib - warm_kib > allowed_kib;
 }

@@ -28,7 +28,7 @@ static const char *const own_globals[] = { "_G",        "_VERSION", "bit",    "e
                                            "coroutine", "keys",     "math",   "next",
                                            "pairs",     "require",  "string", "table",
                                            "tonumber",  "tostring", "u64",    "unpack",
-                                           "xpcall",    "print",    "host" };
+                                           "xpcall",    "print",    "host",   "modules" };
 #define COUNT(list) (sizeof(list) / sizeof((list)[0]))
 
 bool script_sandbox_has_global(struct bytes name)
@@ -283,11 +283,23 @@ static int l_require(lua_State *L)
     lua_pushboolean(L, 0); /* false: the module is still running */
     lua_rawset(L, 2);
     lua_call(L, 0, 1);
-    if (lua_isnil(L, -1) || lua_isboolean(L, -1))
-        return luaL_error(L, "%s.lua: a module must return a table", name);
+    if (lua_isnil(L, -1) || lua_isboolean(L, -1)) {
+        lua_pushfstring(L, "%s.lua: a module must return a table", luaL_gsub(L, name, ".", "/"));
+        return lua_error(L);
+    }
     lua_pushvalue(L, 1);
     lua_pushvalue(L, -2);
     lua_rawset(L, 2);
+    return 1;
+}
+
+/* modules(folder): the names under which require() loads the files of a folder, sorted. */
+static int l_modules(lua_State *L)
+{
+    const struct script_sources *sources = script_state_of(L)->sources;
+    const char *folder = luaL_checkstring(L, 1);
+    script_limit_charge(L, sources != NULL ? 4 * script_sources_count(sources) : 0);
+    script_sources_push_modules(sources, L, folder);
     return 1;
 }
 
@@ -408,6 +420,7 @@ int script_sandbox_open(lua_State *L)
     put_function(L, "error", l_error);
     put_function(L, "xpcall", l_xpcall);
     put_function(L, "require", l_require);
+    put_function(L, "modules", l_modules);
     put_function(L, "print", l_print);
     script_strings_open(L);
     script_tables_open(L);

@@ -15,14 +15,18 @@ extern const size_t script_files_count;
 struct file {
     char *name;
     struct buf text;
+    bool is_own; /* false: a shipped file */
 };
 struct script_sources {
     atomic_uint owners;
     char *origin, digest[2 * DIGEST_SIZE + 1];
-    struct file files[SCRIPT_FILES_MAX];
-    size_t count;
+    struct file *files;
+    size_t count, capacity;
+    bool is_full_copy;
     char skipped[256];
 };
+
+enum { PATH_BYTES = 512 }; /* room for the name of a file in the bundle, such as "lib/args.lua" */
 
 /* ---- Creating sources ---------------------------------------------------------------------- */
 
@@ -35,14 +39,31 @@ static struct script_sources *sources_new(const char *origin)
     return s;
 }
 
-/* Adds a file. `text` is taken over. */
-static void add_file(struct script_sources *s, const char *name, struct buf text)
+/* Adds a file with a copy of `text`. */
+static void add_file(struct script_sources *s, const char *name, struct bytes text, bool is_own)
 {
-    struct file *file = &s->files[s->count++];
-    file->name = strdup(name);
-    if (file->name == NULL)
+    if (s->count == s->capacity) {
+        s->capacity = 2 * s->capacity + 32;
+        s->files = realloc(s->files, s->capacity * sizeof *s->files);
+    }
+    struct file file = { .name = strdup(name), .is_own = is_own };
+    if (s->files == NULL || file.name == NULL || buf_append(&file.text, text) != ERR_OK)
         abort();
-    file->text = text;
+    s->files[s->count++] = file;
+}
+
+/* Like script_sources_find(), but the files need not be sorted yet. */
+static bool has_file(const struct script_sources *s, const char *name)
+{
+    for (size_t i = 0; i < s->count; i++)
+        if (strcmp(s->files[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+static int compare_name(const void *name, const void *file)
+{
+    return strcmp(name, ((const struct file *)file)->name);
 }
 
 static int by_name(const void *a, const void *b)
@@ -60,10 +81,17 @@ static void add_with_length(struct digest_state *d, struct bytes b)
     digest_add(d, b);
 }
 
-/* Sorts the files by name and computes the digest: call it when all files are added. */
-static struct script_sources *sort_and_hash(struct script_sources *s)
+/* Adds the shipped files, sorts all by name and computes the digest: call it when the own files are added. */
+static struct script_sources *complete(struct script_sources *s)
 {
     struct digest_state d;
+    const char *name;
+    struct bytes text;
+    s->is_full_copy =
+        has_file(s, "pd.lua") && has_file(s, "admin.lua") && has_file(s, "console.lua");
+    for (size_t i = 0; !s->is_full_copy && script_embedded(i, &name, &text); i++)
+        if (!has_file(s, name))
+            add_file(s, name, text, /* is_own */ false);
     qsort(s->files, s->count, sizeof s->files[0], by_name);
     digest_begin(&d);
     for (size_t i = 0; i < s->count; i++) {
@@ -79,22 +107,9 @@ static struct script_sources *sort_and_hash(struct script_sources *s)
 struct script_sources *script_sources_embedded(const char *override, struct bytes text)
 {
     struct script_sources *s = sources_new("embedded");
-    for (size_t i = 0; i < script_files_count; i++) {
-        const struct embedded_file *file = &script_files[i];
-        struct buf copy = { 0 };
-        if (override != NULL && strcmp(override, file->name) == 0)
-            continue;
-        if (buf_append(&copy, bytes_from(file->begin, (size_t)(file->end - file->begin))) != ERR_OK)
-            abort();
-        add_file(s, file->name, copy);
-    }
-    if (override != NULL) {
-        struct buf copy = { 0 };
-        if (buf_append(&copy, text) != ERR_OK)
-            abort();
-        add_file(s, override, copy);
-    }
-    return sort_and_hash(s);
+    if (override != NULL)
+        add_file(s, override, text, /* is_own */ true);
+    return complete(s);
 }
 
 bool script_embedded(size_t i, const char **name, struct bytes *text)
@@ -141,7 +156,8 @@ static err_t read_file(struct reading *r, const char *name)
     if (rc != ERR_OK)
         return err_wrap(r->e, rc, "%s", name);
     r->total += text.len;
-    add_file(r->s, name, text);
+    add_file(r->s, name, buf_bytes(&text), /* is_own */ true);
+    buf_free(&text);
     if (r->total > SCRIPT_BUNDLE_MAX)
         return err_set(r->e, ERR_TOO_LARGE, "more than %d bytes of scripts", SCRIPT_BUNDLE_MAX);
     return ERR_OK;
@@ -174,12 +190,13 @@ static bool is_linked_folder(const struct reading *r, const char *name)
 static err_t read_entry(void *user, const char *name, bool is_dir)
 {
     struct reading *r = user;
-    char path_in_root[512];
+    char path_in_root[PATH_BYTES];
     if (name[0] == '.')
         return ERR_OK;
     is_dir = is_dir || (!is_script(name) && is_linked_folder(r, name));
-    bool is_editor_stubs = is_dir && r->prefix[0] == '\0' && strcmp(name, "types") == 0;
-    if (is_editor_stubs || (!is_dir && !is_script(name)))
+    bool is_not_for_nodes =
+        is_dir && r->depth == 0 && (strcmp(name, "spec") == 0 || strcmp(name, "types") == 0);
+    if (is_not_for_nodes || (!is_dir && !is_script(name)))
         return ERR_OK;
     int n = snprintf(path_in_root, sizeof path_in_root, is_dir ? "%s%s/" : "%s%s", r->prefix, name);
     if (n < 0 || (size_t)n >= sizeof path_in_root)
@@ -214,11 +231,17 @@ err_t script_sources_read(struct env *env, const char *dir, struct script_source
     struct script_sources *s = sources_new(dir);
     struct reading r = { .env = env, .s = s, .root = dir, .prefix = "", .e = e };
     err_t rc = read_folder(&r);
+    /* An empty folder may be a volume that is not mounted. A folder whose last rule was deleted still has rules/. */
+    if (rc == ERR_OK && s->count == 0 && !is_linked_folder(&r, "rules"))
+        rc =
+            err_set(e, ERR_NOT_FOUND,
+                    "the folder has no scripts (`flotilla policy new` writes some; to run only the "
+                    "shipped ones, create an empty folder rules/ in it)");
     if (rc != ERR_OK) {
         script_sources_release(s);
         return err_wrap(e, rc, "could not read the scripts in %s", dir);
     }
-    *ret = sort_and_hash(s);
+    *ret = complete(s);
     return ERR_OK;
 }
 
@@ -237,6 +260,7 @@ void script_sources_release(struct script_sources *s)
         free(s->files[i].name);
         buf_free(&s->files[i].text);
     }
+    free(s->files);
     free(s->origin);
     free(s);
 }
@@ -258,6 +282,16 @@ struct bytes script_sources_text(const struct script_sources *s, size_t i)
     return buf_bytes(&s->files[i].text);
 }
 
+bool script_sources_is_own(const struct script_sources *s, size_t i)
+{
+    return s->files[i].is_own;
+}
+
+bool script_sources_is_full_copy(const struct script_sources *s)
+{
+    return s->is_full_copy;
+}
+
 const char *script_sources_skipped(const struct script_sources *s)
 {
     return s->skipped;
@@ -275,12 +309,34 @@ const char *script_sources_digest(const struct script_sources *s)
 
 bool script_sources_find(const struct script_sources *s, const char *name, struct bytes *ret)
 {
-    for (size_t i = 0; s != NULL && i < s->count; i++)
-        if (strcmp(s->files[i].name, name) == 0) {
-            *ret = buf_bytes(&s->files[i].text);
-            return true;
+    const struct file *file =
+        s != NULL ? bsearch(name, s->files, s->count, sizeof *s->files, compare_name) : NULL;
+    if (file != NULL)
+        *ret = buf_bytes(&file->text);
+    return file != NULL;
+}
+
+void script_sources_push_modules(const struct script_sources *s, lua_State *L, const char *folder)
+{
+    size_t folder_len = strlen(folder);
+    int count = 0;
+    lua_newtable(L);
+    for (size_t i = 0; s != NULL && i < s->count; i++) {
+        const char *name = s->files[i].name;
+        if (strncmp(name, folder, folder_len) != 0 || name[folder_len] != '/')
+            continue;
+        char module[PATH_BYTES];
+        snprintf(module, sizeof module, "%.*s", (int)(strlen(name) - strlen(".lua")), name);
+        if (strchr(module, '.') != NULL) {
+            lua_pushfstring(L,
+                            "%s:1: require() cannot load a file with a second dot in its path: "
+                            "rename it, or delete it if it is a backup",
+                            name);
+            lua_error(L);
         }
-    return false;
+        luaL_gsub(L, module, "/", ".");
+        lua_rawseti(L, -2, ++count);
+    }
 }
 
 /* In the messages, `chunk + 1` is the name without its prefix, "@" or "=". */
@@ -301,7 +357,7 @@ int script_sources_compile(lua_State *L, struct bytes text, const char *chunk)
 
 int script_sources_load(const struct script_sources *s, lua_State *L, const char *module)
 {
-    char name[256], chunk[260];
+    char name[PATH_BYTES], chunk[PATH_BYTES + 1];
     struct bytes text;
     size_t n = 0;
     /* the last 5 bytes of `name` are kept for ".lua" and the NUL */

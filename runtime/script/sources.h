@@ -1,5 +1,13 @@
-/* The source files of a bundle: all .lua files of a folder, or those embedded in the program. The files never change,
- * because bundles, consoles and admin verbs on several threads share them. Each of these owners holds a reference. */
+/* The source files of a bundle: the user's own files, laid over the shipped ones, which are embedded in the program.
+ *
+ *   own        rules/eu.lua   split.lua
+ *   shipped                   split.lua   pd.lua   lib/round.lua ...
+ *   sources    rules/eu.lua   split.lua   pd.lua   lib/round.lua ...      an own file replaces the shipped one
+ *
+ * A full copy has its own pd.lua, admin.lua and console.lua. It gets no shipped files: it may be of another version.
+ *
+ * The files never change, because bundles, consoles and admin verbs on several threads share them. Each of these owners
+ * holds a reference. */
 #pragma once
 
 #include <lua.h>
@@ -10,16 +18,17 @@
 #include "env/env.h"
 
 enum {
-    SCRIPT_FILES_MAX = 128,
+    SCRIPT_FILES_MAX = 2000,     /* own files */
     SCRIPT_FILE_MAX = 512 << 10, /* bytes of a file */
-    SCRIPT_BUNDLE_MAX = 4 << 20, /* bytes of all files */
+    SCRIPT_BUNDLE_MAX = 4 << 20, /* bytes of all own files */
     SCRIPT_FOLDERS_MAX = 4,      /* how deep folders may be nested */
 };
 
 struct script_sources;
 
-/* Reads all scripts in `dir` and its folders. Symbolic links are followed. The folder types/ (stubs for editors) and
- * names that begin with a dot are left out. ERR_NOT_FOUND, ERR_TOO_LARGE, ERR_IO; the message names the file. */
+/* Reads all scripts in `dir` and its folders, and lays them over the shipped ones. Symbolic links are followed. The
+ * folders spec/ and types/ (stubs for editors) and names that begin with a dot are left out. ERR_NOT_FOUND (also if the
+ * folder is empty), ERR_TOO_LARGE, ERR_IO; the message names the file. */
 MUST_USE err_t script_sources_read(struct env *env, const char *dir, struct script_sources **ret,
                                    struct err *e);
 /* Returns true if `path` is a folder, or a symbolic link to one. */
@@ -35,6 +44,9 @@ size_t script_sources_count(const struct script_sources *s);
 /* Returns the name of file number `i`, such as "lib/args.lua". The files are sorted by name. */
 const char *script_sources_name(const struct script_sources *s, size_t i);
 struct bytes script_sources_text(const struct script_sources *s, size_t i);
+/* Returns true if file number `i` is the user's, false if it is a shipped one. */
+bool script_sources_is_own(const struct script_sources *s, size_t i);
+bool script_sources_is_full_copy(const struct script_sources *s);
 /* Returns the names of the .lua files that were skipped because they are not regular files (for example named pipes).
  * The names are separated by commas; "": there are none. */
 const char *script_sources_skipped(const struct script_sources *s);
@@ -48,6 +60,9 @@ bool script_sources_find(const struct script_sources *s, const char *name, struc
 /* Compiles a module: "lib.args" is the file lib/args.lua. Pushes the compiled function and returns 0; or pushes an
  * error text and returns non-zero: LUA_ERRRUN if there is no such file. */
 int script_sources_load(const struct script_sources *s, lua_State *L, const char *module);
+/* Pushes the sorted list of the modules in `folder` and below it: "rules" gives { "rules.eu", ... }. Raises a Lua error
+ * if require() cannot load one of them because of its name. `s` may be NULL. */
+void script_sources_push_modules(const struct script_sources *s, lua_State *L, const char *folder);
 /* Compiles a text, with results like those of script_sources_load(). Errors begin with "name:12:" if `chunk` is
  * "@name". Bytecode is refused. */
 int script_sources_compile(lua_State *L, struct bytes text, const char *chunk);

@@ -1,0 +1,121 @@
+-- Loads and checks the admin verbs of verbs/*.lua. A file returns one verb (kv.Verb), or a list of them:
+--
+--   return {
+--     name = 'store.evict', doc = 'Moves all leaders off a store.',
+--     args = { { name = 'id', type = 'u64', required = true, doc = 'the store' } },
+--     run = function(arguments, host) return host.call('store.set', { id = arguments.id, flags = { leaders = false } }) end,
+--   }
+--
+-- Errors begin with the name of the file. The node adds the line, which it finds by the quoted words of the message.
+
+local args = require 'lib.args'
+
+local verb_files = {}
+
+-- The fields of a verb and of an argument, with their Lua types.
+local VERB = { name = 'string', alias = 'string', role = 'string', doc = 'string', example = 'string', args = 'table', run = 'function' }
+local ARGUMENT = {
+  name = 'string', type = 'string', doc = 'string', required = 'boolean', default = 'any', min = 'number', max = 'number',
+  choices = 'table',
+}
+
+---@param t any
+---@param types table<string, string> the fields that `t` may have
+---@param required string[]           those that it must have
+---@return string? problem
+local function check_fields(t, types, required)
+  if type(t) ~= 'table' then return 'must be a table, not a ' .. type(t) end
+  for field, value in pairs(t) do
+    local wanted = types[field]
+    if not wanted then
+      local known = {}
+      for name in pairs(types) do known[#known + 1] = name end
+      table.sort(known)
+      return ("unknown field '%s' (there are %s)"):format(tostring(field), table.concat(known, ', '))
+    end
+    if wanted ~= 'any' and type(value) ~= wanted then return ("'%s' must be a %s, not a %s"):format(field, wanted, type(value)) end
+  end
+  for _, field in ipairs(required) do
+    if t[field] == nil then return ('the field %s is missing'):format(field) end
+  end
+end
+
+---@param t table
+---@return boolean
+local function is_list(t)
+  local count = 0
+  for _ in pairs(t) do count = count + 1 end
+  return count == #t
+end
+
+---@param list kv.VerbArgument[]
+---@return string? problem
+local function check_arguments(list)
+  if not is_list(list) then return "'args' must be a list, such as { { name = ..., type = ... } }" end
+  for i, argument in ipairs(list) do
+    local problem = check_fields(argument, ARGUMENT, { 'name', 'type' })
+    if not problem and not pcall(args.check, { { name = 'x', type = argument.type } }, { x = 1 }) then
+      problem = ("unknown type '%s' (there are string, bytes, boolean, number, integer, table, u64, ids)"):format(argument.type)
+    end
+    if problem then return ("argument '%s': %s"):format(tostring(type(argument) == 'table' and argument.name or i), problem) end
+    argument.doc = argument.doc or argument.type
+  end
+end
+
+-- The console makes a tree of the names, so a name is either a verb or a group of verbs: 'store' cannot be both.
+---@alias kv.VerbNames table<string, 'verb'|'group'>
+
+--- Adds a name to those that are in use.
+---@param names kv.VerbNames
+---@param name string
+---@return string? problem
+local function reserve(names, name)
+  if (name .. '.'):gsub('%a[%w_-]*%.', '') ~= '' then return 'a name must be words with dots between them, such as tenant.freeze' end
+  if names[name] then return ('there is already a %s with the name %s'):format(names[name], name) end
+  for dot in name:gmatch '()%.' do
+    local group = name:sub(1, dot - 1)
+    if names[group] == 'verb' then return ('%s is a verb, so no other name can begin with it'):format(group) end
+    names[group] = 'group'
+  end
+  names[name] = 'verb'
+end
+
+--- Checks a verb, and fills in the fields that it leaves out.
+---@param verb kv.Verb
+---@param names kv.VerbNames
+---@param default_name string?
+---@return string? problem
+local function complete(verb, names, default_name)
+  local problem = check_fields(verb, VERB, { 'doc', 'run', not default_name and 'name' or nil })
+  if problem then return problem end
+  verb.name, verb.args, verb.role = verb.name or default_name, verb.args or {}, verb.role or 'operator'
+  verb.example = verb.example or verb.name
+  return check_arguments(verb.args) or reserve(names, verb.name) or verb.alias and reserve(names, verb.alias)
+end
+
+--- Returns the verbs of all files in verbs/. Raises an error if one is wrong.
+---@param others kv.Verb[] the verbs that exist already
+---@return kv.Verb[]
+function verb_files.load(others)
+  local verbs, names = {}, {}
+  for _, verb in ipairs(others) do
+    reserve(names, verb.name)
+    if verb.alias then reserve(names, verb.alias) end
+  end
+  for _, module in ipairs(modules and modules 'verbs' or {}) do -- specs outside of the sandbox may have no modules()
+    local file, returned = module:gsub('%.', '/') .. '.lua', require(module)
+    if type(returned) ~= 'table' then error(file .. ': the file must return a verb, or a list of verbs', 0) end
+    local is_one = not is_list(returned)
+    for i, verb in ipairs(is_one and { returned } or returned) do
+      local default_name = is_one and module:sub(#'verbs.' + 1) or nil
+      local problem = complete(verb, names, default_name)
+      if problem then
+        error(("%s: verb '%s': %s"):format(file, tostring(type(verb) == 'table' and verb.name or default_name or i), problem), 0)
+      end
+      verbs[#verbs + 1] = verb
+    end
+  end
+  return verbs
+end
+
+return verb_files

@@ -1,0 +1,29 @@
+---@meta
+-- Type annotations for the files of a policy folder, for editors (LuaLS). A node does not load this file.
+
+--- Lists the scripts in a folder and below it: modules('rules') returns { 'rules.eu', ... }.
+---@param folder string
+---@return string[] names for require(), sorted
+function modules(folder) end
+
+---@class kv.Host
+---@field call fun(name: string, arguments: table?): any sends a request to the node; raises an error if it fails
+
+---@class kv.VerbArgument
+---@field name string
+---@field type 'string'|'bytes'|'boolean'|'number'|'integer'|'table'|'u64'|'ids'
+---@field doc? string
+---@field required? boolean
+---@field default? any
+---@field min? number
+---@field max? number
+---@field choices? any[]
+
+---@class kv.Verb an admin verb. A file of verbs/ returns one, or a list
+---@field name? string words with dots between them, such as 'tenant.freeze'; default: the name of the file
+---@field doc string one sentence for `flotilla admin help`
+---@field args? kv.VerbArgument[]
+---@field run fun(arguments: table, host: kv.Host): any gets the checked arguments; its result is printed
+---@field example? string
+---@field alias? string a second name
+---@field role? 'viewer'|'operator'|'author'|'auditor'|'admin' only shown by help: the node checks each request of `run`
