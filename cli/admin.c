@@ -246,6 +246,25 @@ static int run_admin(struct cli *cli, int argc, char **argv)
     return admin_run(cli, argc > 0 ? argv[0] : "help", &arguments);
 }
 
+/* Runs `store set ID NAME=VALUE...` and `store unset ID NAME...`. To the node, an empty value unsets a flag. */
+static int run_store_set(struct cli *cli, int argc, char **argv)
+{
+    struct value arguments = { 0 };
+    bool unsets = strcmp(cli->command->name, "store unset") == 0;
+    value_put_map(&arguments);
+    value_set_text(&arguments, "id", argv[0]);
+    struct value *flags = value_set(&arguments, "flags");
+    value_put_map(flags);
+    for (int i = 1; i < argc; i++)
+        if (unsets) {
+            value_set_text(flags, argv[i], "");
+        } else if (!add_argument(cli, flags, argv[i])) {
+            value_put_nil(&arguments);
+            return CLI_USAGE;
+        }
+    return admin_run(cli, "store.set", &arguments);
+}
+
 /* Repeats cluster.finalize until all stores have confirmed the new cluster version, for at most about 15 seconds. */
 static int run_finalize(struct cli *cli, int argc, char **argv)
 {
@@ -344,6 +363,30 @@ const struct cli_command cli_admin_commands[] = {
       .least = 1,
       .most = 1,
       VERB },
+    { .name = "store set",
+      .arguments = "ID NAME=VALUE...",
+      .summary = "set flags of a store, which placement obeys",
+      .detail =
+          "leaders=false   the store leads no region that another store can lead\n"
+          "weight=2        it gets twice the replicas and leaders of a store with the default, 1\n"
+          "maintenance=2h  for that time it gets no leaders and no new replicas, and may be down without being replaced\n"
+          "Any other name is a flag of your own, which rules see as store.flags.NAME. Flags last until they are unset.\n",
+      .examples = "flotilla store set 3 maintenance=2h\n"
+                  "flotilla store set 4 weight=2 tier=ssd\n",
+      .least = 2,
+      .most = -1,
+      .formats = true,
+      .connects = true,
+      .run = run_store_set },
+    { .name = "store unset",
+      .arguments = "ID NAME...",
+      .summary = "remove flags of a store",
+      .examples = "flotilla store unset 3 maintenance\n",
+      .least = 2,
+      .most = -1,
+      .formats = true,
+      .connects = true,
+      .run = run_store_set },
     { .name = "store drain",
       .arguments = "ID",
       .summary = "move all replicas of a store to other stores",

@@ -185,6 +185,13 @@ verb {
 }
 
 verb {
+  name = 'store.set', role = 'operator', doc = 'Sets flags of a store: leaders, weight, maintenance, or your own.',
+  example = 'store.set id=3 flags={"weight":2}',
+  args = { store, { name = 'flags', type = 'table', required = true, doc = 'values by name; an empty text unsets a flag' } },
+  run = ask 'store.set',
+}
+
+verb {
   name = 'store.drain', role = 'operator', doc = 'Moves all replicas off a store, so that it can be removed.',
   example = 'store.drain id=3', args = { store }, run = ask 'store.drain',
 }

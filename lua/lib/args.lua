@@ -2,8 +2,8 @@
 --
 --   { { name = 'limit', type = 'integer', default = 100, min = 1, max = 1000, doc = '...' }, ... }
 --
--- `type` is string, bytes, boolean, number, integer, u64 (a whole number, a u64, or decimal text), or ids (a text with
--- several u64, separated by commas or spaces). An option with `required = true` must be given.
+-- `type` is string, bytes, boolean, number, integer, table, u64 (a whole number, a u64, or decimal text), or ids (a text
+-- with several u64, separated by commas or spaces). An option with `required = true` must be given.
 
 local args = {}
 
@@ -24,7 +24,7 @@ end
 -- How error messages describe each type.
 local described = {
   string = 'text', bytes = 'text', boolean = 'true or false', number = 'a number', integer = 'a whole number',
-  u64 = 'a whole number', ids = 'comma-separated whole numbers',
+  u64 = 'a whole number', ids = 'comma-separated whole numbers', table = 'a table',
 }
 
 -- Functions that convert a value to a type. They return nil if the value does not fit the type.
@@ -45,6 +45,7 @@ local convert = {
     return is_whole(n) and n or nil
   end,
   u64 = to_u64,
+  table = function(x) return type(x) == 'table' and x or nil end,
   ids = function(x)
     local list = {}
     for word in tostring(x):gmatch '[^,%s]+' do

@@ -55,12 +55,19 @@ keys = {}
 ---@field bytes number
 ---@field ops_per_s number operations on the regions that the store leads
 
+---@class kv.Flags set by `flotilla store set`; a flag that is not set is nil
+---@field leaders? boolean false: the store leads no region that another store can lead
+---@field weight? number its share of replicas and leaders; nil counts as 1
+---@field maintenance? true while maintenance lasts
+---@field [string] boolean|number|string your own flags
+
 ---@class kv.Store
 ---@field id kv.U64
 ---@field address string
 ---@field state 'up'|'suspect'|'down'|'draining'|'removed' suspect: its clock is wrong, so it serves no requests
 ---@field last_heartbeat_ms number since the last heartbeat of the store
 ---@field labels table<string, string>
+---@field flags kv.Flags
 ---@field capacity_bytes number
 ---@field available_bytes number
 ---@field regions number replicas on the store, as the leaders of the regions report them

@@ -40,11 +40,13 @@ static err_t load_store(void *user, uint64_t id, struct bytes value, struct err 
     struct pd_store_status *s = pd_stores_add(&pd->stores, &store, env_now(pd->env));
     struct pb_field f;
     s->saved = true;
+    rc = pd_flags_read(value, &s->flags, e);
+    s->saved_flags = s->flags;
     /* The row also says how long the store has been silent under former PD leaders. */
     while (pb_next(&value, &f))
         if (f.number == PD_ROW_STORE_SILENCE && f.type == PB_VARINT)
             s->silent_before_ms = s->saved_silence_ms = f.value;
-    return ERR_OK;
+    return rc;
 }
 
 /* Restores a region's cooldown from its row. The row has the end of the cooldown, as a time of the hybrid logical

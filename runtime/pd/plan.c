@@ -50,6 +50,7 @@ static size_t view_stores(struct pd *pd, bool with_gateways)
             continue;
         struct pd_store_view *v = &pd->store_views[n++];
         *v = pd_stores_view(pd->stores.items[i], env_now(pd->env));
+        pd_flags_view(pd, &pd->stores.items[i]->saved_flags, v);
         struct pd_store_load load = pd_regions_store_load(&pd->regions, v->id);
         v->region_count = load.regions;
         v->leader_count = load.leaders;

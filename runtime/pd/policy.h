@@ -68,6 +68,14 @@ struct pd_region_view {
 struct pd_label {
     const char *key, *value; /* "zone", "a" */
 };
+/* A flag of a store (flags.h). The values of the other kinds are zero. */
+struct pd_flag {
+    char name[32];
+    enum { PD_FLAG_BOOLEAN, PD_FLAG_NUMBER, PD_FLAG_TEXT } kind;
+    bool boolean;
+    double number;
+    char text[64];
+};
 struct pd_store_view {
     uint64_t id;
     const char *address;
@@ -90,6 +98,10 @@ struct pd_store_view {
     /* The store knows the true time within an interval of this length. The interval grows when stamps run ahead of the
      * store's clock. 0: not known. */
     uint64_t uncertainty_ms;
+    const struct pd_flag *flags; /* sorted by name; without `maintenance` */
+    size_t flag_count;
+    bool no_leaders;         /* the flag `leaders` is false */
+    uint64_t maintenance_ms; /* time left of the flag `maintenance`; 0: none */
 };
 struct pd_view {
     /* physical part of the hybrid logical clock: the only clock of a policy */

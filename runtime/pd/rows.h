@@ -2,7 +2,7 @@
  *
  *   !pd|numbers              pd.NumberBound: the bound of allocated ids (ids.h)
  *   !pd|version              pd.ClusterVersion
- *   !pd|store| id be64       pd.Store, and PD_ROW_STORE_SILENCE
+ *   !pd|store| id be64       pd.Store, and the fields PD_ROW_STORE_*
  *   !pd|region| id be64      kv.Region with the newest reported epoch, and PD_ROW_REGION_COOLDOWN
  *   !pd|move| region be64    pd.Directive
  *   !pd|token| hash be64     a join token (tokens.c); `hash`: the first 8 bytes of the hash of its secret
@@ -40,6 +40,8 @@ enum { PD_ROW_REGION_COOLDOWN = 100 };
 /* The row of a store is a pd.Store with one more field, a varint with this number: for how many ms the store had sent
  * no heartbeat when the row was written. It is absent if the store was up. Earlier versions ignore the field. */
 enum { PD_ROW_STORE_SILENCE = 100 };
+/* Two more fields have its flags (flags.h): a packed map (base/value.h), and a fixed64 with the end of maintenance. */
+enum { PD_ROW_STORE_FLAGS = 101, PD_ROW_STORE_MAINTENANCE = 102 };
 
 /* Changes of rows that are written together; {0} is empty. `bytes`: length of all their keys and values. */
 struct pd_rows {

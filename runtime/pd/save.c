@@ -58,6 +58,7 @@ static void add_stores(struct pd *pd, struct pd_rows *rows)
         buf_clear(&value);
         pd_store_put(&value, &s->store);
         pb_append_u64(&value, PD_ROW_STORE_SILENCE, s->saved_silence_ms);
+        pd_flags_put(&value, &s->flags);
         pd_rows_put(rows, PD_ROW_STORE, s->store.id, buf_bytes(&value));
         s->saved = true;
     }

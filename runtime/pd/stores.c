@@ -173,9 +173,12 @@ bool pd_stores_mark_durable(struct pd_stores *t)
     bool changed = false;
     for (size_t i = 0; i < t->count; i++) {
         struct pd_store_status *s = t->items[i];
-        changed = changed || (s->saved && s->saved_state != s->store.desired_state);
-        if (s->saved)
-            s->saved_state = s->store.desired_state;
+        if (!s->saved || (s->saved_state == s->store.desired_state && !s->has_new_flags))
+            continue;
+        s->saved_state = s->store.desired_state;
+        s->saved_flags = s->flags;
+        s->has_new_flags = false;
+        changed = true;
     }
     return changed;
 }

@@ -10,6 +10,7 @@
  * is refused for good: it lacks the votes and log entries that the first directory has acknowledged. */
 #pragma once
 
+#include "pd/flags.h"
 #include "pd/heartbeat.h"
 
 /* A store without a heartbeat for this long is "down". Policies decide when its replicas are replaced. */
@@ -19,6 +20,9 @@ struct pd_store_status {
     struct pd_store store;
     bool saved; /* its row is up to date, or will be after the write under way */
     enum pd_desired_state saved_state; /* as in its row; policies see only this state */
+    struct pd_flags flags,
+        saved_flags;    /* as requested, and as in its row; policies see the latter */
+    bool has_new_flags; /* the two may differ */
     /* env_now() at its last heartbeat; before the first one in this session: when it was added to the table */
     uint64_t last_heartbeat;
     bool has_reported; /* it has sent a heartbeat in this session */
@@ -61,7 +65,7 @@ MUST_USE err_t pd_stores_handle_heartbeat(struct pd_stores *t, const struct pd_h
 MUST_USE err_t pd_stores_set_desired_state(struct pd_stores *t, uint64_t id,
                                            enum pd_desired_state state, struct err *e);
 /* Call this after a successful write: the rows of all stores whose `saved` is set are durable. Returns true if the
- * desired state in one of these rows has changed. */
+ * desired state or the flags in one of these rows have changed. */
 bool pd_stores_mark_durable(struct pd_stores *t);
 bool pd_stores_is_up(const struct pd_store_status *s, uint64_t now);
 /* Returns for how many ms the store has sent no heartbeat. Silence in earlier PD sessions counts only if the store is

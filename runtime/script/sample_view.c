@@ -12,6 +12,10 @@
 static const struct pd_label east[] = LABELS("east", "e1"), west[] = LABELS("west", "w1"),
                              west_too[] = LABELS("west", "w2"), south[] = LABELS("south", "s1");
 
+static const struct pd_flag flags[] = { { "leaders", PD_FLAG_BOOLEAN, .boolean = false },
+                                        { "tier", PD_FLAG_TEXT, .text = "ssd" },
+                                        { "weight", PD_FLAG_NUMBER, .number = 2 } };
+
 /* Returns a store. Its last heartbeat is a day old if the store is down. */
 static struct pd_store_view store(uint64_t id, const char *state, const struct pd_label *labels)
 {
@@ -56,6 +60,9 @@ err_t script_view_sample(struct view **ret)
     struct pd_store_view stores[] = { store(1, "up", east), store(2, "up", west),
                                       store(3, "down", south), store(4, "up", west_too),
                                       store(5, "draining", south) };
+    stores[3].flags = flags;
+    stores[3].flag_count = sizeof flags / sizeof *flags;
+    stores[3].no_leaders = true;
     const struct pd_peer_view healthy[] = { voter(1, 1, LEADER), voter(2, 2, FOLLOWER) },
                               damaged[] = { voter(3, 1, LEADER),
                                             voter(4, 2, FOLLOWER),

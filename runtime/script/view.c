@@ -1,6 +1,6 @@
 /* A view is one block of memory with these arrays. Each has the items of all stores or of all regions.
  *
- *   stores | regions | peers | samples | labels | expected | summaries | store_indexes | ids | texts, keys */
+ *   stores | regions | peers | samples | labels | flags | expected | summaries | store_indexes | ids | texts, keys */
 #include "view.h"
 
 #include <stdlib.h>
@@ -27,7 +27,7 @@ struct view {
 /* ---- Copying ------------------------------------------------------------------------------- */
 
 struct sizes {
-    size_t peers, samples, labels, bytes; /* `bytes`: size of all texts and keys */
+    size_t peers, samples, labels, flags, bytes; /* `bytes`: size of all texts and keys */
 };
 
 static size_t text_size(const char *text)
@@ -43,6 +43,7 @@ static struct sizes measure(const struct pd_view *v)
         const struct pd_store_view *store = &v->stores[i];
         s.bytes += text_size(store->address) + text_size(store->state);
         s.labels += store->label_count;
+        s.flags += store->flag_count;
         for (size_t k = 0; k < store->label_count; k++)
             s.bytes += text_size(store->labels[k].key) + text_size(store->labels[k].value);
     }
@@ -64,6 +65,7 @@ struct parts {
     struct pd_peer_view *peers;
     struct bytes *samples;
     struct pd_label *labels;
+    struct pd_flag *flags;
     char *bytes;
 };
 
@@ -97,6 +99,7 @@ static size_t lay_out(struct view *view, const struct pd_view *from, const struc
     p->peers = reserve_bytes(view, &used, s->peers * sizeof *p->peers);
     p->samples = reserve_bytes(view, &used, s->samples * sizeof *p->samples);
     p->labels = reserve_bytes(view, &used, s->labels * sizeof *p->labels);
+    p->flags = reserve_bytes(view, &used, s->flags * sizeof *p->flags);
     to->expected = reserve_bytes(view, &used, from->store_count * sizeof *to->expected);
     to->summaries = reserve_bytes(view, &used, from->region_count * sizeof *to->summaries);
     to->store_indexes = reserve_bytes(view, &used, s->peers * sizeof *to->store_indexes);
@@ -131,6 +134,9 @@ static void copy_store(struct parts *p, const struct pd_store_view *from)
     *to = *from;
     to->address = copy_text(p, from->address);
     to->state = copy_text(p, from->state);
+    to->flags = p->flags;
+    for (size_t i = 0; i < from->flag_count; i++)
+        *p->flags++ = from->flags[i];
     to->labels = p->labels;
     for (size_t i = 0; i < from->label_count; i++) {
         const char *key = copy_text(p, from->labels[i].key);

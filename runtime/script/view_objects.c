@@ -202,6 +202,27 @@ static void push_labels(lua_State *L, struct view *view, size_t index)
     }
 }
 
+static void push_flags(lua_State *L, struct view *view, size_t index)
+{
+    const struct pd_store_view *s = &script_view_pd(view)->stores[index];
+    script_limit_charge(L, s->flag_count);
+    lua_createtable(L, 0, (int)s->flag_count);
+    for (size_t i = 0; i < s->flag_count; i++) {
+        const struct pd_flag *f = &s->flags[i];
+        if (f->kind == PD_FLAG_BOOLEAN)
+            lua_pushboolean(L, f->boolean);
+        else if (f->kind == PD_FLAG_NUMBER)
+            lua_pushnumber(L, f->number);
+        else
+            lua_pushstring(L, f->text);
+        lua_setfield(L, -2, f->name);
+    }
+    if (s->maintenance_ms > 0) {
+        lua_pushboolean(L, true);
+        lua_setfield(L, -2, "maintenance");
+    }
+}
+
 /* Pushes what the store at `index` will hold when all directives are done (kv.Expected in lua/types/kv.lua). */
 static void push_expected(lua_State *L, struct view *view, size_t index)
 {
@@ -227,6 +248,7 @@ static const struct field store_fields[] = {
     { "regions", COUNT, AT(region_count) },
     { "leaders", COUNT, AT(leader_count) },
     { "labels", COMPUTED, 0, push_labels },
+    { "flags", COMPUTED, 0, push_flags },
     { "last_heartbeat_ms", COUNT, AT(heartbeat_age_ms) },
     { "incoming", COUNT32, AT(incoming) },
     { "outgoing", COUNT32, AT(outgoing) },

@@ -509,6 +509,7 @@ static const struct command_row {
     { "namespace.create", PD_RIGHT_OPERATE, true },
     { "namespace.alter", PD_RIGHT_OPERATE, true },
     { "assertion.reindex", PD_RIGHT_OPERATE, true },
+    { "store.set", PD_RIGHT_OPERATE, true },
     { "store.drain", PD_RIGHT_OPERATE, true },
     { "store.serve", PD_RIGHT_OPERATE, true },
     { "store.remove", PD_RIGHT_OPERATE, true },

@@ -38,6 +38,7 @@ static const struct {
     { "namespace.list", node_cluster_namespaces, READS },
     { "namespace.alter", node_cluster_alter_namespace, CHANGES },
     { "store.list", node_cluster_stores, READS },
+    { "store.set", node_cluster_set_flags, CHANGES },
     { "store.drain", node_cluster_drain, CHANGES },
     { "store.serve", node_cluster_serve, CHANGES },
     { "store.remove", node_cluster_remove, CHANGES },

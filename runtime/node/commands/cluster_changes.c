@@ -9,6 +9,7 @@
 #include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
+#include "pd/flags.h"
 #include "pd/version.h"
 
 /* ---- Namespaces --------------------------------------------------------------------------- */
@@ -69,6 +70,15 @@ NODE_CLUSTER_COMMAND(alter_namespace)
 }
 
 /* ---- Stores ------------------------------------------------------------------------------- */
+
+NODE_CLUSTER_COMMAND(set_flags)
+{
+    uint64_t id = value_get_u64(arguments, "id", 0);
+    *durable = true;
+    value_put_map(ret);
+    value_set_u64(ret, "id", id);
+    return pd_flags_set(n->pd, id, value_get(arguments, "flags"), ret, e);
+}
 
 static err_t set_desired_state(struct node *n, const struct value *arguments,
                                enum pd_desired_state wanted, struct value *ret, bool *durable,

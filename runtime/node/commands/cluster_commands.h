@@ -47,6 +47,7 @@ NODE_CLUSTER_COMMAND(cert_revoked);
 
 /* cluster_changes.c: change something */
 NODE_CLUSTER_COMMAND(alter_namespace);
+NODE_CLUSTER_COMMAND(set_flags);
 NODE_CLUSTER_COMMAND(drain);
 NODE_CLUSTER_COMMAND(serve);
 NODE_CLUSTER_COMMAND(remove);

@@ -5,6 +5,7 @@
 #include "cluster_commands.h"
 
 #include "node_int.h"
+#include "pd/flags.h"
 
 enum {
     REGIONS_BYTES = 128 << 10, /* in a page: about 2,000 regions, encoded in half a millisecond */
@@ -33,6 +34,7 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     value_put_map(labels);
     for (size_t i = 0; i < s->label_count; i++)
         value_set_text(labels, s->labels[i].key, s->labels[i].value);
+    pd_flags_describe(s, v);
 }
 
 static void put_moves(struct value *list, const struct pd_view *view)

@@ -10,6 +10,7 @@
 #include "monitoring/region_health.h"
 #include "node_int.h"
 #include "pd/check_proposal.h"
+#include "pd/flags.h"
 
 /* ROWS_MAX is so large because scripts of the first release request up to that many regions at once, and never a second
  * page. With three peers each, that many regions fit into a script's memory. */
@@ -120,6 +121,7 @@ static void put_store(struct value *v, const struct pd_store_view *s)
     set_number(v, "last_heartbeat_ms", (double)s->heartbeat_age_ms);
     set_number(v, "incoming", s->incoming);
     set_number(v, "outgoing", s->outgoing);
+    pd_flags_describe(s, v);
 }
 
 NODE_CLUSTER_COMMAND(stores)
