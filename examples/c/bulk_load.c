@@ -2,6 +2,8 @@
  *
  *     ./bulk_load 127.0.0.1:7700 100000
  *
+ * A batch is not a transaction: with versioned writes, a conflict would not undo the other rows.
+ *
  * A batch is one request and one log entry on the server, so its rows share one sync. While one batch waits for the
  * disk, others are sent. If the outcome of a batch is UNDETERMINED, this program sends it again. That is safe only
  * because these puts are idempotent. The library cannot know this, so it does not retry by itself. */

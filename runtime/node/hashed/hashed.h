@@ -55,8 +55,8 @@ bool node_hashed_has_any(const struct node_hashed *h, const struct region_write 
 struct bytes node_hashed_encode(uint32_t ns, uint32_t buckets, struct bytes key,
                                 uint8_t to[4 + COMMAND_KEY_MAX]);
 
-/* Runs commands for any namespaces except eventual ones. The commands for one region are done together or not at all.
- * UNDETERMINED: some may be done and others not. */
+/* Runs commands for any namespaces except eventual ones. The commands for one region are one log entry. Each has
+ * its own result, and a conflict does not undo the others. UNDETERMINED: some may be done and others not. */
 void node_hashed_write(struct node_hashed *h, struct region_write *w);
 /* Like node_hashed_write(), but for rows of a backup, whose keys already begin with their buckets. */
 void node_hashed_write_rows(struct node_hashed *h, struct region_write *w);
