@@ -112,8 +112,8 @@ static int run_sim(struct cli *cli, int argc, char **argv)
         return list_faults(cli);
     if (!parse_number(cli, "seed", UINT64_MAX, &seed, &code) ||
         !parse_number(cli, "seeds", 1u << 30, &seeds, &code) ||
-        !parse_number(cli, "nodes", SIM_CLUSTER_NODES_MAX, &nodes, &code) ||
-        !parse_number(cli, "joiners", SIM_CLUSTER_NODES_MAX, &joiners, &code) ||
+        !parse_number(cli, "nodes", SIM_CLUSTER_FOUNDERS_MAX, &nodes, &code) ||
+        !parse_number(cli, "joiners", SIM_CLUSTER_FOUNDERS_MAX, &joiners, &code) ||
         !parse_number(cli, "minutes", 100000, &minutes, &code) ||
         !parse_number(cli, "seconds", 6000000, &seconds, &code) ||
         !parse_number(cli, "jobs", 64, &jobs, &code))

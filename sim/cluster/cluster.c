@@ -279,16 +279,33 @@ static err_t write_with_folders(struct env *env, const char *path, struct bytes 
     return rc == ERR_OK ? env_write_file(env, path, text, e) : rc;
 }
 
+/* Returns a sim_world on the machine's disk. A node that is down has none, so it gets a temporary one. */
+static struct sim_world *open_disk(struct machine *m)
+{
+    free_crashed(m);
+    return m->world != NULL ? m->world : sim_world_add(m->cluster->base_world, m->disk);
+}
+
+static void close_disk(const struct machine *m, struct sim_world *world)
+{
+    if (world != m->world)
+        sim_world_close(world);
+}
+
 err_t sim_cluster_write_file(struct sim_cluster *c, unsigned node, const char *path,
                              struct bytes text, struct err *e)
 {
-    struct machine *m = &c->machines[node];
-    free_crashed(m);
-    /* a node that is down has no sim_world, so a temporary one writes to its disk */
-    struct sim_world *world = m->world != NULL ? m->world : sim_world_add(c->base_world, m->disk);
+    struct sim_world *world = open_disk(&c->machines[node]);
     err_t rc = write_with_folders(sim_world_env(world), path, text, e);
-    if (world != m->world)
-        sim_world_close(world);
+    close_disk(&c->machines[node], world);
+    return rc;
+}
+
+err_t sim_cluster_remove_file(struct sim_cluster *c, unsigned node, const char *path, struct err *e)
+{
+    struct sim_world *world = open_disk(&c->machines[node]);
+    err_t rc = env_remove(sim_world_env(world), path, e);
+    close_disk(&c->machines[node], world);
     return rc;
 }
 
@@ -646,6 +663,7 @@ struct sim_cluster *sim_cluster_new(const struct sim_cluster_config *config)
     struct sim_cluster *c = calloc(1, sizeof *c);
     assert(c != NULL && config->nodes >= 1 && config->nodes <= SIM_CLUSTER_NODES_MAX &&
            config->joiners < config->nodes && config->clients <= SIM_CLUSTER_CLIENTS_MAX);
+    assert(config->nodes - config->joiners <= SIM_CLUSTER_FOUNDERS_MAX);
     c->config = *config;
     prng_seed(&c->prng, config->seed);
     c->base_world = sim_world_new(config->seed, NULL);

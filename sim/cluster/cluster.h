@@ -18,7 +18,12 @@
 #include "node/node.h"
 #include "sim_world/world.h"
 
-enum { SIM_CLUSTER_NODES_MAX = 9, SIM_CLUSTER_CLIENTS_MAX = 8, SIM_CLUSTER_FRAME_MIN = 64 << 10 };
+enum {
+    SIM_CLUSTER_NODES_MAX = SIM_CLIENT_ENDPOINTS_MAX,
+    SIM_CLUSTER_FOUNDERS_MAX = 9, /* nodes that are not joiners */
+    SIM_CLUSTER_CLIENTS_MAX = 8,
+    SIM_CLUSTER_FRAME_MIN = 64 << 10,
+};
 
 struct sim_cluster_config {
     uint64_t seed;
@@ -71,6 +76,9 @@ struct config *sim_cluster_node_config(struct sim_cluster *c, unsigned node);
 /* Writes a file to the node's disk and creates missing folders. The node may be up or down. */
 err_t sim_cluster_write_file(struct sim_cluster *c, unsigned node, const char *path,
                              struct bytes text, struct err *e);
+/* Removes a file from the node's disk. The node may be up or down. */
+err_t sim_cluster_remove_file(struct sim_cluster *c, unsigned node, const char *path,
+                              struct err *e);
 /* Starts the node now if it is down. After an error it stays down and is restarted later. The first start of a joiner
  * only begins here: sim_cluster_run() continues it. */
 err_t sim_cluster_start(struct sim_cluster *c, unsigned node, struct err *e);

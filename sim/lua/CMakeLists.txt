@@ -5,14 +5,16 @@ get_target_property(sight layer_sim_cluster INCLUDE_DIRECTORIES)
 get_target_property(script_face layer_script FACES)
 get_target_property(cluster_face layer_sim_cluster FACES)
 target_include_directories(simcore PRIVATE ${sight} ${script_face} ${cluster_face})
-target_link_libraries(simcore PRIVATE layer_sim_cluster layer_node layer_script PkgConfig::luajit)
+target_link_libraries(simcore PRIVATE layer_sim_cluster layer_node layer_script PkgConfig::luajit m)
 target_link_options(simcore PRIVATE -Wl,--exclude-libs,ALL -Wl,--as-needed)
 set(modules ${CMAKE_BINARY_DIR}/lua)
 set_target_properties(simcore PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${modules}/flotilla)
 file(MAKE_DIRECTORY ${modules}/flotilla)
 file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim.lua ${modules}/flotilla/sim.lua SYMBOLIC)
+file(CREATE_LINK ${CMAKE_CURRENT_SOURCE_DIR}/sim ${modules}/flotilla/sim SYMBOLIC)
 install(TARGETS simcore LIBRARY DESTINATION lib/lua/5.1/flotilla COMPONENT server) # LuaJIT looks here on every distribution
 install(FILES sim.lua DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
+install(DIRECTORY sim DESTINATION ${CMAKE_INSTALL_DATADIR}/lua/5.1/flotilla COMPONENT server)
 
 # Specs of policies on simulated clusters (spec/sim). With a sanitizer, its runtime must be loaded before luajit.
 find_program(BUSTED busted)

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,7 @@ struct load {
     uint64_t sent, end;
     unsigned in_flight;
     struct buf value;
+    double *weights; /* with `plan.zipf`: element i is the total weight of the keys 0 to i */
     struct slot slots[SLOTS];
 };
 
@@ -52,12 +54,41 @@ static void send_op(struct load *l, struct slot *s, uint64_t number)
     s->load = l;
     s->busy = true;
     s->op = (struct sim_client_op){ .kind = reads ? SIM_CLIENT_GET : SIM_CLIENT_PUT,
+                                    .ns = l->plan.ns,
                                     .key = BYTES(s->key),
                                     .value = buf_bytes(&l->value),
                                     .timeout_ns = timeout_ns,
                                     .done = op_done };
     l->in_flight++;
     sim_client_send(l->client, &s->op);
+}
+
+static double *sum_zipf_weights(uint64_t keys, double exponent)
+{
+    double *weights = calloc(keys, sizeof *weights), sum = 0;
+    assert(weights != NULL);
+    for (uint64_t i = 0; i < keys; i++) {
+        sum += pow((double)(i + 1), -exponent);
+        weights[i] = sum;
+    }
+    return weights;
+}
+
+/* Returns the index of the next operation's key, from 0. */
+static uint64_t next_key(struct load *l)
+{
+    if (l->weights == NULL)
+        return l->sent++ % l->plan.keys;
+    uint64_t low = 0, high = l->plan.keys - 1;
+    double drawn = prng_unit(&l->prng) * l->weights[high];
+    while (low < high) {
+        uint64_t middle = (low + high) / 2;
+        if (l->weights[middle] > drawn)
+            high = middle;
+        else
+            low = middle + 1;
+    }
+    return low;
 }
 
 /* Sends the next operation of the load, unless all slots are busy. */
@@ -74,7 +105,7 @@ static void send_next(struct env_timer *timer)
         l->counts.skipped++;
         return;
     }
-    send_op(l, s, l->plan.first + l->sent++ % l->plan.keys);
+    send_op(l, s, l->plan.first + next_key(l));
 }
 
 struct load *load_new(struct env *env, struct sim_client *client, const struct load_plan *plan)
@@ -85,6 +116,8 @@ struct load *load_new(struct env *env, struct sim_client *client, const struct l
     l->client = client;
     l->plan = *plan;
     prng_seed(&l->prng, plan->seed);
+    if (plan->zipf > 0)
+        l->weights = sum_zipf_weights(plan->keys, plan->zipf);
     if (plan->value_bytes > 0) {
         uint8_t *room = buf_reserve(&l->value, plan->value_bytes);
         assert(room != NULL);
@@ -116,5 +149,6 @@ void load_stop(struct load *l)
 void load_free(struct load *l)
 {
     buf_free(&l->value);
+    free(l->weights);
     free(l);
 }

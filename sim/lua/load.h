@@ -6,10 +6,16 @@
 
 #include "sim_cluster/client.h"
 
+enum { LOAD_ZIPF_KEYS_MAX = 1000000 };
+
 struct load_plan {
     char prefix[64]; /* keys are "<prefix>000001" and so on */
     /* number of the first key, and number of keys; after the last key the load starts again with the first */
     uint64_t first, keys;
+    /* 0: the keys are used in turn. Else they are drawn, the n-th with a weight of 1 / n^zipf; needs `keys` of at most
+     * LOAD_ZIPF_KEYS_MAX */
+    double zipf;
+    uint32_t ns; /* the namespace; 0: "default" */
     uint64_t interval_ns, length_ns;
     uint32_t value_bytes, reads_percent;
     uint64_t seed;

@@ -24,7 +24,7 @@
 #define MS     UINT64_C(1000000)
 #define SECOND UINT64_C(1000000000)
 #define META   "flotilla.simcore"
-enum { LOADS_MAX = 64, TIMEOUT_S = 30 };
+enum { LOADS_MAX = 1024, TIMEOUT_S = 30 };
 static const uint64_t DISK_BYTES = UINT64_C(1) << 40;
 enum { CLIENT_OPS, CLIENT_LOAD, CLIENTS }; /* the cluster's clients: one for op(), one for load() */
 
@@ -52,6 +52,14 @@ static unsigned node_argument(lua_State *L, int at)
     return (unsigned)n - 1;
 }
 
+/* Returns argument `at`, which is in seconds, in nanoseconds. */
+static uint64_t duration_argument(lua_State *L, int at)
+{
+    double seconds = luaL_checknumber(L, at);
+    luaL_argcheck(L, seconds >= 0 && seconds <= 1e7, at, "expected seconds from 0 to 1e7");
+    return (uint64_t)(seconds * (double)SECOND);
+}
+
 static int push_error(lua_State *L, err_t rc, const char *why)
 {
     lua_pushnil(L);
@@ -66,9 +74,7 @@ static int push_error(lua_State *L, err_t rc, const char *why)
 static int l_run(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
-    double seconds = luaL_checknumber(L, 2);
-    luaL_argcheck(L, seconds >= 0 && seconds <= 1e7, 2, "expected seconds from 0 to 1e7");
-    sim_cluster_run(self->c, (uint64_t)(seconds * (double)SECOND));
+    sim_cluster_run(self->c, duration_argument(L, 2));
     return 0;
 }
 
@@ -190,6 +196,33 @@ static int l_write(lua_State *L)
         sim_cluster_write_file(self->c, node_argument(L, 2), path, bytes_from(text, len), &e);
     lua_pushboolean(L, 1);
     return rc == ERR_OK ? 1 : push_error(L, rc, e.msg);
+}
+
+/* remove(node, path) -> true: removes a file from the node's disk, if it is there. */
+static int l_remove(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    struct err e = { 0 };
+    err_t rc = sim_cluster_remove_file(self->c, node_argument(L, 2), luaL_checkstring(L, 3), &e);
+    lua_pushboolean(L, 1);
+    return rc == ERR_OK || rc == ERR_NOT_FOUND ? 1 : push_error(L, rc, e.msg);
+}
+
+/* slow(node, seconds): every sync of the node's disk takes so much longer. */
+static int l_slow(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    sim_disk_set_sync_delay(sim_cluster_disk(self->c, node_argument(L, 2)),
+                            duration_argument(L, 3));
+    return 0;
+}
+
+/* advance_clock(node, seconds): the node's wall clock is so far ahead of the one of now(). */
+static int l_advance_clock(lua_State *L)
+{
+    struct lua_cluster *self = check_cluster(L);
+    sim_cluster_set_wall_offset(self->c, node_argument(L, 2), (int64_t)duration_argument(L, 3));
+    return 0;
 }
 
 /* start(node) -> true: starts the node, and allows it to restart after an exit. */
@@ -352,8 +385,8 @@ static void sync_op_done(struct sim_client_op *op)
     container_of(op, struct sync_op, op)->done = true;
 }
 
-/* op("put", key, value) and op("delete", key) return true. op("get", key) returns the value, or false if there is none.
- * After an error, all return nil, code, text. */
+/* op(kind, key, value, namespace id or nil): "put" and "delete" return true. "get" returns the value, or false if there
+ * is none. After an error, all return nil, code, text. */
 static int l_op(lua_State *L)
 {
     static const char *const kinds[] = { "put", "get", "delete", NULL };
@@ -365,6 +398,7 @@ static int l_op(lua_State *L)
     const char *key = luaL_checklstring(L, 3, &key_len),
                *value = luaL_optlstring(L, 4, "", &value_len);
     struct sync_op request = { .op = { .kind = kind_of[kind],
+                                       .ns = (uint32_t)luaL_optinteger(L, 5, 0),
                                        .key = bytes_from(key, key_len),
                                        .value = bytes_from(value, value_len),
                                        .timeout_ns = TIMEOUT_S * SECOND,
@@ -396,7 +430,8 @@ static double number_field(lua_State *L, const char *name, double min, double ma
     return x;
 }
 
-/* load{ prefix, first, keys, rate, seconds, bytes, reads }: all fields are required. Returns the number of the load. */
+/* load{ prefix, first, keys, zipf, namespace, rate, seconds, bytes, reads }: all fields are required; `namespace` is an
+ * id. Returns the number of the load. */
 static int l_load(lua_State *L)
 {
     struct lua_cluster *self = check_cluster(L);
@@ -405,6 +440,8 @@ static int l_load(lua_State *L)
     struct load_plan plan = {
         .first = (uint64_t)number_field(L, "first", 0, 1e9),
         .keys = (uint64_t)number_field(L, "keys", 1, 1e9),
+        .zipf = number_field(L, "zipf", 0, 10),
+        .ns = (uint32_t)number_field(L, "namespace", 0, UINT32_MAX),
         .interval_ns = (uint64_t)((double)SECOND / number_field(L, "rate", 1e-3, 1e5)),
         .length_ns = (uint64_t)(number_field(L, "seconds", 0, 1e6) * (double)SECOND),
         .value_bytes = (uint32_t)number_field(L, "bytes", 0, 1 << 20),
@@ -413,6 +450,8 @@ static int l_load(lua_State *L)
     };
     if (prefix == NULL || strlen(prefix) >= sizeof plan.prefix)
         return luaL_error(L, "load: prefix must be a text of at most 63 bytes");
+    if (plan.zipf > 0 && plan.keys > LOAD_ZIPF_KEYS_MAX)
+        return luaL_error(L, "load: with zipf, keys must be at most %d", LOAD_ZIPF_KEYS_MAX);
     if (self->load_count == LOADS_MAX)
         return luaL_error(L, "load: more than %d in one cluster", LOADS_MAX);
     snprintf(plan.prefix, sizeof plan.prefix, "%s", prefix);
@@ -422,14 +461,27 @@ static int l_load(lua_State *L)
     return 1;
 }
 
+static struct load *load_argument(lua_State *L, int at)
+{
+    struct lua_cluster *self = check_cluster(L);
+    lua_Integer i = luaL_checkinteger(L, at);
+    luaL_argcheck(L, i >= 1 && i <= (lua_Integer)self->load_count, at, "unknown load");
+    return self->loads[i - 1];
+}
+
+/* load_stop(number): the load starts no more operations. */
+static int l_load_stop(lua_State *L)
+{
+    load_stop(load_argument(L, 2));
+    return 0;
+}
+
 /* load_result(number) -> ended, done, failed, undetermined, skipped */
 static int l_load_result(lua_State *L)
 {
-    struct lua_cluster *self = check_cluster(L);
-    lua_Integer i = luaL_checkinteger(L, 2);
-    luaL_argcheck(L, i >= 1 && i <= (lua_Integer)self->load_count, 2, "unknown load");
-    const struct load_counts *n = load_counts(self->loads[i - 1]);
-    lua_pushboolean(L, load_ended(self->loads[i - 1]));
+    const struct load *load = load_argument(L, 2);
+    const struct load_counts *n = load_counts(load);
+    lua_pushboolean(L, load_ended(load));
     lua_pushnumber(L, (double)n->done);
     lua_pushnumber(L, (double)n->failed);
     lua_pushnumber(L, (double)n->undetermined);
@@ -499,6 +551,9 @@ static const luaL_Reg methods[] = {
     { "now", l_now },
     { "hash", l_hash },
     { "write", l_write },
+    { "remove", l_remove },
+    { "slow", l_slow },
+    { "advance_clock", l_advance_clock },
     { "start", l_start },
     { "configure", l_configure },
     { "kill", l_kill },
@@ -512,6 +567,7 @@ static const luaL_Reg methods[] = {
     { "call", l_call },
     { "op", l_op },
     { "load", l_load },
+    { "load_stop", l_load_stop },
     { "load_result", l_load_result },
     { "close", l_close },
     { NULL, NULL },

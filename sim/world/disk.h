@@ -108,6 +108,8 @@ void sim_disk_report(const struct sim_disk *disk, FILE *to);
 void sim_disk_set_capacity(struct sim_disk *disk, uint64_t bytes);
 /* Sets how much longer an operation takes with SIM_FAULT_STALL; the default is 1 s of virtual time. */
 void sim_disk_set_stall_ns(struct sim_disk *disk, uint64_t ns);
+/* Makes the disk slow: every sync of a file takes `ns` longer. The default is 0. */
+void sim_disk_set_sync_delay(struct sim_disk *disk, uint64_t ns);
 
 /* ---- Reading and damaging files ----
  *

@@ -168,6 +168,8 @@ err_t disk_sync(struct disk_inode *inode, const char *path, struct err *e)
     if (rc != ERR_OK)
         return rc;
     disk_take_time(disk, path, SYNC_NS);
+    if (disk->sync_delay_ns > 0 && disk->host.elapsed != NULL)
+        disk->host.elapsed(disk->host.user, disk->sync_delay_ns);
     if (disk_inject(disk, SIM_FAULT_LIE, path))
         return ERR_OK;
     if (disk_inject(disk, SIM_FAULT_SYNC, path)) {

@@ -76,6 +76,11 @@ void sim_disk_set_stall_ns(struct sim_disk *disk, uint64_t ns)
     disk->stall_ns = ns;
 }
 
+void sim_disk_set_sync_delay(struct sim_disk *disk, uint64_t ns)
+{
+    disk->sync_delay_ns = ns;
+}
+
 size_t sim_disk_open_files(const struct sim_disk *disk)
 {
     return disk->open_files;

@@ -25,6 +25,5 @@ return function(options)
   end
   config.params = merged
   config.policies = config.policies or 'lua'
-  config.seed = (config.seed or 1) + (tonumber(os.getenv 'SEED') or 0)
   return sim.cluster(config)
 end

@@ -1,0 +1,62 @@
+-- Assertions on a cluster. One that fails raises an error which describes the cluster. Each begins with
+-- c:assert_policy_works(), so none holds only because the policy does not run.
+
+---@class Sim.Cluster
+local cluster = require 'flotilla.sim.cluster'
+
+--- Fails if a script was refused or a plan has failed, unless the spec has looked at that error with c:policy() or
+--- c:decisions(). c:settle() and c:close() check this too.
+function cluster:assert_policy_works()
+  self:_finish_reload()
+  self:copy_decisions()
+  self:_raise_unseen_failure()
+end
+
+--- Fails unless there are rules, they are in force, and no region violates one. Does not wait: call c:settle() first.
+function cluster:assert_rules_hold()
+  self:assert_policy_works()
+  local answer, broken = self:_rules(), {}
+  if not answer.in_force then self:_fail 'the rules are not in force yet: call c:settle() first' end
+  if #answer.rules == 0 then self:_fail 'there are no rules: give sim.cluster() the option `rules` or `policies`' end
+  for _, rule in ipairs(answer.rules) do
+    local problem = (rule.problem or '') ~= '' and rule.problem or nil
+    if problem or not rule.holds then
+      broken[#broken + 1] = ("rule '%s' does not hold: %s"):format(rule.name, problem or ('%d regions violate it'):format(rule.regions))
+    end
+  end
+  if #broken > 0 then self:_fail(table.concat(broken, '\n')) end
+end
+
+--- Advances time, and fails if anything is proposed meanwhile.
+---@param seconds? number  default: 600
+function cluster:assert_at_rest(seconds)
+  self:assert_policy_works()
+  local began, known = self:now(), #self.recorded
+  local deadline = began + (seconds or 600)
+  repeat
+    self:run(math.min(1, deadline - self:now()))
+    self:_raise_unseen_failure()
+    for i = known + 1, #self.recorded do
+      local first = self.recorded[i].proposals[1]
+      if first then
+        self:_fail(('not at rest: after %.0f s, %s of region %d: %s'):format(first.at - began, first.kind, first.region, first.reason))
+      end
+    end
+    known = #self.recorded
+  until deadline - self:now() <= 1e-6
+end
+
+--- Fails if c:moves(since) is above `limit`. Proposals that the PD leader has not recorded count as moves.
+---@param limit integer
+---@param since? number
+function cluster:assert_moves_at_most(limit, since)
+  self:assert_policy_works()
+  local moves, unrecorded = self:moves(since), 0
+  for _, decision in ipairs(self.recorded) do
+    if decision.at >= (since or 0) then unrecorded = unrecorded + (decision.left_out or 0) end
+  end
+  if moves > limit then self:_fail(('%d moves, but at most %d are expected'):format(moves, limit)) end
+  if moves + unrecorded > limit then
+    self:_fail(('%d moves, and %d proposals that were not recorded: lower pd.proposals_max'):format(moves, unrecorded))
+  end
+end

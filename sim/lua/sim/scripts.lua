@@ -1,0 +1,110 @@
+-- The scripts of the nodes: saving them while the cluster runs, whether the nodes accept them, and their admin verbs.
+
+local core = require 'flotilla.simcore'
+local tables = require 'flotilla.sim.tables'
+---@class Sim.Cluster
+local cluster = require 'flotilla.sim.cluster'
+
+cluster.LUA_DIR = '/lua' -- folder on the nodes' disks
+local RELOAD_SECONDS = 2 -- so long after a script was saved, every node has accepted or refused it
+
+-- ---- Files ----------------------------------------------------------------------------------------------------
+
+-- Makes one file on the node's disk what `self.scripts` says.
+local function install(self, node, name)
+  local path, text = cluster.LUA_DIR .. '/' .. name, rawget(self.scripts, name)
+  local ok, _, why
+  if text then ok, _, why = self.core:write(node, path, text) else ok, _, why = self.core:remove(node, path) end
+  if not ok then error(why, 0) end
+end
+
+function cluster:_install_scripts(node)
+  for _, names in ipairs { self.deleted, self.scripts } do
+    for _, name in ipairs(tables.sorted_keys(names)) do install(self, node, name) end
+  end
+end
+
+--- Saves or deletes a script on all nodes, as an administrator would. Nodes that are up reload their scripts, and
+--- c:policy() shows the result. The others get the change when they start.
+---@param name string   such as 'rules/eu.lua'
+---@param text string?  nil: deletes the file
+function cluster:script(name, text)
+  if not name:match '%.lua$' then error(("nodes load only files that end in .lua, not '%s'"):format(name), 2) end
+  if not text and not rawget(self.scripts, name) then error(("there is no script '%s' to delete"):format(name), 2) end
+  self.scripts[name], self.deleted[name] = text, not text or nil
+  for _, node in ipairs(self:_running_nodes()) do install(self, node, name) end
+  self.edited_at, self.verbs = self:now(), nil
+end
+
+-- ---- Reloads --------------------------------------------------------------------------------------------------
+
+--- Returns the result of `policy.list`: which scripts are in use (`digest`, `generation`, `policies`), and `last_error`.
+--- The spec has then looked at that error.
+---@return table
+function cluster:policy() return self:ask 'policy.list' end
+
+-- Returns why the nodes have refused their scripts; nil if they have accepted them.
+function cluster:_refusal()
+  local node = self:_running_nodes()[1]
+  local list = node and self.core:call(node, 'policy.list')
+  return list and list.last_error
+end
+
+-- Records it if the nodes refuse a script that was saved. Called whenever time has advanced, because the next edit
+-- clears the error.
+function cluster:_watch_reload()
+  if not self.edited_at then return end
+  self:_record_failure('the policy is refused', self:_refusal())
+  if self:now() >= self.edited_at + RELOAD_SECONDS then self.edited_at = nil end
+end
+
+-- Advances time until the nodes have accepted or refused the scripts that were saved.
+function cluster:_finish_reload()
+  while self.edited_at do self:run(1) end
+end
+
+-- Returns the result of `policy.rules`.
+function cluster:_rules()
+  local ok, rules = pcall(self._request, self, 'policy.rules')
+  if not ok and not rules:find 'UNIMPLEMENTED' then error(rules, 0) end
+  return ok and rules or { in_force = true, rules = {} }
+end
+
+-- ---- Verbs ----------------------------------------------------------------------------------------------------
+
+local function to_id(x)
+  local id = tonumber(x)
+  return assert(id and id % 1 == 0 and id >= 0 and id, 'an id must be a whole number')
+end
+
+-- Loads admin.lua, which implements the verbs of `flotilla admin`. A verb waits for its requests, and a simulated node
+-- has no thread that could wait. So verbs run in the spec's Lua state, with stand-ins for the globals of the sandbox.
+local function load_verbs(files)
+  local scope, loaded = setmetatable({ u64 = to_id, keys = { INF = {} } }, { __index = _G }), {}
+  function scope.require(name)
+    local path = name:gsub('%.', '/') .. '.lua'
+    if loaded[name] == nil then
+      local text = files[path] or error(("there is no module '%s'"):format(name), 2)
+      loaded[name] = setfenv(assert(loadstring(text, '@' .. path)), scope)(name)
+    end
+    return loaded[name]
+  end
+  function scope.modules(folder)
+    local names = {}
+    for _, some in ipairs { core.scripts(), files } do
+      for path in pairs(some) do
+        if path:sub(1, #folder + 1) == folder .. '/' then names[path:gsub('%.lua$', ''):gsub('/', '.')] = true end
+      end
+    end
+    return tables.sorted_keys(names)
+  end
+  return scope.require 'admin'
+end
+
+--- Runs a verb, for example c:admin('store.drain', { id = 2 }): one of `flotilla admin help`, or of the spec's scripts.
+---@param verb string
+---@param arguments? table
+function cluster:admin(verb, arguments)
+  self.verbs = self.verbs or load_verbs(self.scripts)
+  return self.verbs.call(verb, arguments, { call = function(name, given) return self:ask(name, given) end })
+end
