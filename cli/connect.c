@@ -43,9 +43,9 @@ int cli_error(struct cli *cli, const struct flotilla_error *error)
     }
     if (is_verb_missing(cli, error))
         hint =
-            "\nthe node runs an earlier version, or lua_dir has outdated scripts: copy admin.lua, "
-            "console.lua and the missing files of lib/ from share/flotilla/lua of the node's "
-            "version";
+            "\nthe node runs an earlier version, or lua_dir has outdated scripts: delete its admin.lua and "
+            "console.lua, or copy admin.lua, console.lua and the missing files of lib/ and verbs/ from "
+            "share/flotilla/lua of the node's version";
     return cli_fail(cli, code, "%s%s", error->message, hint);
 }
 

@@ -1,39 +1,79 @@
-/* flotilla policy check: checks a script as a node would, but without a node. */
-#include "text.h"
+/* flotilla policy check: checks scripts as a node would, but without a node. */
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "config/load.h"
+#include "config_file.h"
 #include "script/script.h"
+#include "text.h"
 #include "uv/world.h"
 
-static int run_check(struct cli *cli, int argc, char **argv)
+/* Checks a folder or a file with the limits and parameters of `config`. */
+static int check(struct cli *cli, const char *path, const struct config *config)
 {
-    (void)argc;
+    const struct script_limits limits = { .memory_bytes = config->policy.memory_bytes,
+                                          .instructions = config->policy.instructions };
     struct world *world;
     struct err e = { 0 };
     struct buf report = { 0 };
     if (world_open(/* config */ NULL, &world, &e) != ERR_OK)
         return cli_fail(cli, CLI_FAILED, "%s", e.msg);
-    err_t rc = script_check_file(world_env(world), argv[0], &report, &e);
+    struct value *params = config_load_params(config);
+    err_t rc = script_check(world_env(world), path, &limits, params, &report, &e);
     text_print(cli->out, buf_bytes(&report));
-    if (report.len > 0 && report.data[report.len - 1] != '\n')
-        fputc('\n', cli->out);
     int code = CLI_OK;
-    if (rc == ERR_NOT_FOUND || rc == ERR_IO)
-        code = cli_fail(cli, CLI_FAILED, "%s", e.msg);
-    else if (rc != ERR_OK)
-        code = cli_fail(cli, CLI_NO, "%s", e.msg);
+    if (rc != ERR_OK)
+        code =
+            cli_fail(cli, rc == ERR_NOT_FOUND || rc == ERR_IO ? CLI_FAILED : CLI_NO, "%s", e.msg);
+    value_free(params);
     buf_free(&report);
     world_close(world);
     return code;
 }
 
+static int run_check(struct cli *cli, int argc, char **argv)
+{
+    const char *config_path = cli_given(cli, "config");
+    char here[PATH_MAX], whole[2 * PATH_MAX];
+    struct config config;
+    config_defaults(&config);
+    int code = config_path != NULL ? config_file_read(cli, config_path, &config) : CLI_OK;
+    if (code != CLI_OK)
+        return code;
+    const char *path = argc > 0 ? argv[0] : config_path != NULL ? config.policy.lua_dir : ".";
+    if (path[0] == '\0' && argc == 0)
+        return cli_usage(cli, "%s sets no policy.lua_dir: name the folder to check", config_path);
+    /* the name of its folder tells whether a file is a rule or a verb */
+    struct stat status;
+    if (strchr(path, '/') == NULL && stat(path, &status) == 0 && S_ISREG(status.st_mode) &&
+        realpath(".", here) != NULL) {
+        snprintf(whole, sizeof whole, "%s/%s", here, path);
+        path = whole;
+    }
+    return check(cli, path, &config);
+}
+
+static const struct cli_option check_options[] = {
+    { "config", 'c', "FILE", "a node's config: its policy.params and limits apply" },
+    { 0 },
+};
+
 const struct cli_command cli_policy_commands[] = {
     { .name = "policy check",
-      .arguments = "FILE",
-      .summary = "check a script without a node",
+      .arguments = "[DIR|FILE]",
+      .summary = "check scripts without a node",
       .detail =
-          "Compiles the script in the sandbox, checks its fields, and runs it on a small made-up cluster. Exits with 1 if a node\n"
-          "would refuse the script, and says where and why.\n",
-      .examples = "flotilla policy check lua/split.lua\n",
-      .least = 1,
+          "Loads the folder as a node loads its policy.lua_dir: compiles the scripts in the sandbox, checks their fields, and runs\n"
+          "them on a small made-up cluster. Exits with 1 if a node would refuse them, and says where and why. Lists the copies of\n"
+          "shipped files. The default is the lua_dir of --config, else the current folder.\n"
+          "\n"
+          "A FILE is checked alone with the shipped scripts, or with its folder if that is a full copy of them.\n",
+      .examples =
+          "flotilla policy check policy\nflotilla policy check --config /etc/flotilla/node.lua\n"
+          "flotilla policy check policy/rules/eu.lua\n",
+      .options = check_options,
       .most = 1,
       .run = run_check },
     { 0 },

@@ -91,10 +91,10 @@ groups:
           summary: "The placement policy fails on {{ $labels.instance }}."
           help: "flotilla policy decisions says why."
       - alert: FlotillaScriptsRefused
-        expr: increase(flotilla_script_reload_failures_total[15m]) > 0
+        expr: flotilla_script_refused == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has refused new scripts; the old ones run on."
+          summary: "{{ $labels.instance }} refuses the scripts in its lua_dir; the last good ones run, if there are any."
           help: "flotilla policy list says why."
       - alert: FlotillaCertificateExpires
         expr: flotilla_certificate_expiry_timestamp_seconds - time() < 7 * 86400

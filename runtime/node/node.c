@@ -536,6 +536,7 @@ static err_t open_scripts(struct node *n, struct err *e)
     const struct config *config = &n->config;
     struct script_config c = {
         .lua_dir = config->policy.lua_dir[0] != 0 ? config->policy.lua_dir : NULL,
+        .data_dir = config->data_dir,
         .policy = { config->policy.memory_bytes, config->policy.instructions,
                     config->policy.deadline_ms },
         .session = { config->policy.session_memory_bytes, config->policy.session_instructions,

@@ -559,6 +559,30 @@ static err_t dry_run(struct script_bundle *b, const struct script_stop *stop, st
     return rc;
 }
 
+/* Sets b->warning if no script has loaded a file of rules/ or verbs/, as happens with copies of earlier versions. */
+static int find_unused(lua_State *L)
+{
+    struct script_bundle *b = lua_touserdata(L, 1);
+    lua_getfield(L, LUA_REGISTRYINDEX, "script.modules");
+    for (size_t i = 0; i < script_sources_count(b->sources) && b->warning[0] == '\0'; i++) {
+        const char *name = script_sources_name(b->sources, i);
+        bool is_verb = bytes_starts_with(BYTES(name), BYTES("verbs/"));
+        if (!script_sources_is_own(b->sources, i) ||
+            !(is_verb || bytes_starts_with(BYTES(name), BYTES("rules/"))))
+            continue;
+        const char *dotted = luaL_gsub(L, name, "/", ".");
+        lua_pushlstring(L, dotted, strlen(dotted) - strlen(".lua"));
+        lua_rawget(L, 2);
+        if (lua_isnil(L, -1))
+            snprintf(
+                b->warning, sizeof b->warning,
+                "%.200s has no effect, because no script loads it: delete the folder's copies of %s",
+                name, is_verb ? "admin.lua and console.lua" : "the shipped scripts");
+        lua_settop(L, 2);
+    }
+    return 0;
+}
+
 /* Compiles, lints, loads and configures the scripts, and makes a dry run. Stops at the first error. */
 static err_t check_bundle(struct script_bundle *b, const struct script_stop *stop,
                           const struct value *params, struct script_bundle *old, struct err *e)
@@ -580,6 +604,8 @@ static err_t check_bundle(struct script_bundle *b, const struct script_stop *sto
         rc = carry_state(b, stop, /* old */ NULL, e);
     if (rc == ERR_OK)
         rc = dry_run(b, stop, e);
+    if (rc == ERR_OK)
+        rc = script_state_run(b->state, stop, find_unused, b, e);
     if (rc == ERR_OK)
         rc = carry_state(b, stop, old, e);
     if (rc != ERR_OK)

@@ -21,6 +21,9 @@ struct script_bundle {
     /* Lua instructions that the dry run has used, and number of its proposals; `policy check` shows both */
     uint64_t check_instructions;
     size_t check_proposals;
+    char warning[400]; /* for people: what will not work as the user expects; "": nothing */
+    /* The bundle only stands in for scripts that cannot be loaded: it has verbs and consoles, but its plans fail. */
+    bool is_stand_in;
     /* All scripts that have a schema (the fields api, name, version, kind), including admin.lua and console.lua. */
     struct script_policy_info policies[32];
     size_t policy_count;

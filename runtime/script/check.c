@@ -1,14 +1,13 @@
-/* `policy check FILE`: checks one file like a reload would, without a node. */
+/* `flotilla policy check`: builds a bundle as a node does, and describes it for people. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bundle.h"
 #include "script.h"
 
-/* Lower than the default limits of a node, so that a node accepts every script that passes. */
-static const struct script_limits check_limits = { /* memory_bytes */ 32 << 20,
-                                                   /* instructions */ 20000000,
-                                                   /* no deadline */ 0 };
+enum { PATH_BYTES = 4200 };
+
+#define SAY(report, ...) (buf_printf(report, __VA_ARGS__) == ERR_OK ? (void)0 : abort())
 
 static const struct script_policy_info *info_of(const struct script_bundle *b, const char *file)
 {
@@ -18,32 +17,132 @@ static const struct script_policy_info *info_of(const struct script_bundle *b, c
     return NULL;
 }
 
-err_t script_check_file(struct env *env, const char *path, struct buf *report, struct err *e)
+static bool find_shipped(const char *file, struct bytes *ret)
 {
-    const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
-    size_t len = strlen(name);
-    struct script_bundle *b = NULL;
-    struct buf text = { 0 };
-    if (len <= 4 || strcmp(name + len - 4, ".lua") != 0)
-        return err_set(e, ERR_INVALID_ARGUMENT, "%s: a script's name must end with .lua", path);
-    err_t rc = env_read_file(env, path, SCRIPT_FILE_MAX, &text, e);
-    if (rc == ERR_OK) {
-        /* `name` is the preferred file: if it has a placement policy, the dry run uses that instead of pd.lua */
-        rc = script_bundle_build(script_sources_embedded(name, buf_bytes(&text)), &check_limits,
-                                 /* stop */ NULL, /* generation */ 1, name, /* params */ NULL,
-                                 /* old */ NULL, &b, e);
+    const char *name;
+    for (size_t i = 0; script_embedded(i, &name, ret); i++)
+        if (strcmp(name, file) == 0)
+            return true;
+    return false;
+}
+
+/* ---- A folder ------------------------------------------------------------------------------ */
+
+enum role { ADDED, REPLACES, SAME }; /* of an own file, compared with the shipped ones */
+
+/* Appends a line with the own files that have this role, if there are any. */
+static void list_files(const struct script_sources *s, enum role role, const char *title,
+                       struct buf *report)
+{
+    enum { ADDED_SHOWN = 20 };
+    size_t count = 0;
+    for (size_t i = 0; i < script_sources_count(s); i++) {
+        const char *name = script_sources_name(s, i);
+        struct bytes shipped;
+        enum role found = !find_shipped(name, &shipped)                     ? ADDED
+                          : bytes_equal(shipped, script_sources_text(s, i)) ? SAME
+                                                                            : REPLACES;
+        if (!script_sources_is_own(s, i) || found != role)
+            continue;
+        if (count++ == 0)
+            SAY(report, "  %s:", title);
+        if (role != ADDED || count <= ADDED_SHOWN)
+            SAY(report, " %s", name);
     }
+    if (role == ADDED && count > ADDED_SHOWN)
+        SAY(report, " and %zu more", count - ADDED_SHOWN);
+    if (count > 0)
+        SAY(report, "\n");
+}
+
+static void describe_folder(const struct script_bundle *b, const char *dir, struct buf *report)
+{
+    const struct script_sources *s = b->sources;
+    SAY(report, "%s: ok; dry run: %zu proposals, %llu instructions\n  digest: %s\n", dir,
+        b->check_proposals, (unsigned long long)b->check_instructions, script_sources_digest(s));
+    list_files(s, ADDED, "own files", report);
+    list_files(s, REPLACES, "replace shipped files, and differ from them", report);
+    list_files(s, SAME, "the same as shipped files, so delete them", report);
+    if (script_sources_is_full_copy(s))
+        SAY(report,
+            "note: with pd.lua, admin.lua and console.lua this is a full copy, which gets no shipped "
+            "files.\nTo get rules, own verbs and what upgrades improve, delete every copy above that "
+            "you have not changed.\n");
+    if (script_sources_skipped(s)[0] != '\0')
+        SAY(report, "warning: skipped, because they are not regular files: %s\n",
+            script_sources_skipped(s));
+}
+
+/* ---- One file ------------------------------------------------------------------------------ */
+
+/* Returns the name that the file at `path` has in a bundle: "rules/eu.lua", "lib/round.lua" or "pd.lua". It is the end
+ * of `path`. */
+static const char *name_in_bundle(const char *path)
+{
+    const char *slash = strrchr(path, '/'), *folder = slash;
+    struct bytes unused;
+    if (slash == NULL)
+        return path;
+    while (folder > path && folder[-1] != '/')
+        folder--;
+    bool has_folder = bytes_starts_with(BYTES(folder), BYTES("rules/")) ||
+                      bytes_starts_with(BYTES(folder), BYTES("verbs/")) ||
+                      find_shipped(folder, &unused);
+    return has_folder ? folder : slash + 1;
+}
+
+/* Reads the sources with which the file is checked: the shipped scripts, or the full copy to which it belongs. */
+static err_t read_with_file(struct env *env, const char *path, const char *name,
+                            struct script_sources **ret, struct err *e)
+{
+    char dir[PATH_BYTES];
+    struct buf text = { 0 };
+    size_t len = strlen(name);
+    err_t rc = env_read_file(env, path, SCRIPT_FILE_MAX, &text, e);
+    snprintf(dir, sizeof dir, "%.*s.", (int)(name - path), path);
+    if (rc == ERR_OK && (len <= 4 || strcmp(name + len - 4, ".lua") != 0))
+        rc = err_set(e, ERR_INVALID_ARGUMENT, "%s: a script's name must end with .lua", path);
+    if (rc == ERR_OK && script_sources_has_full_copy(env, dir))
+        rc = script_sources_read(env, dir, ret, e);
+    else if (rc == ERR_OK)
+        *ret = script_sources_embedded(name, buf_bytes(&text));
     buf_free(&text);
+    return rc;
+}
+
+static void describe_file(const struct script_bundle *b, const char *name, struct buf *report)
+{
+    const struct script_policy_info *info = info_of(b, name);
+    if (info != NULL)
+        SAY(report, "%s: ok: %s %s, kind %s; dry run: %zu proposals, %llu instructions\n", name,
+            info->name, info->version, info->kind, b->check_proposals,
+            (unsigned long long)b->check_instructions);
+    else if (strchr(name, '/') == NULL)
+        SAY(report, "%s: ok: a module without a policy of its own\n", name);
+    else
+        SAY(report, "%s: ok\n", name);
+}
+
+err_t script_check(struct env *env, const char *path, const struct script_limits *limits,
+                   const struct value *params, struct buf *report, struct err *e)
+{
+    struct script_sources *sources = NULL;
+    struct script_bundle *b = NULL;
+    /* if the file has a placement policy, the dry run uses that instead of pd.lua */
+    const char *file = script_sources_is_folder(env, path) ? NULL : name_in_bundle(path);
+    err_t rc = file != NULL ? read_with_file(env, path, file, &sources, e)
+                            : script_sources_read(env, path, &sources, e);
+    if (rc == ERR_OK)
+        rc = script_bundle_build(sources, limits, /* stop */ NULL, /* generation */ 1, file, params,
+                                 /* old */ NULL, &b, e);
     if (rc != ERR_OK)
         return rc;
-    const struct script_policy_info *info = info_of(b, name);
-    err_t report_rc =
-        info != NULL
-            ? buf_printf(report,
-                         "%s: ok: %s %s, kind %s; dry run: %zu proposals, %llu instructions\n",
-                         name, info->name, info->version, info->kind, b->check_proposals,
-                         (unsigned long long)b->check_instructions)
-            : buf_printf(report, "%s: ok: a module without a policy of its own\n", name);
+    if (file != NULL)
+        describe_file(b, file, report);
+    else
+        describe_folder(b, path, report);
+    if (b->warning[0] != '\0')
+        SAY(report, "warning: %s\n", b->warning);
     script_bundle_free(b);
-    return report_rc;
+    return ERR_OK;
 }

@@ -1,6 +1,6 @@
 /* The script host runs the active bundle, replaces it, and runs tasks on script threads. A reload:
  *
- *   build, check (script thread) -> replace the active bundle (loop) -> free the old bundle (script thread)
+ *   build, check, save (script thread) -> replace the active bundle (loop) -> free the old bundle (script thread)
  *
  * A plan that was queued before the replacement still uses the old bundle. That is safe: the job that frees the old
  * bundle runs on the same thread, after the plan. */
@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/container.h"
+#include "last_good.h"
 #include "policy.h"
 #include "session.h"
 
@@ -99,7 +100,10 @@ static void plan_run(struct script_task *task)
 {
     struct plan_task *p = container_of(task, struct plan_task, task);
     uint64_t begin = env_now(task->host->env);
-    script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
+    if (p->bundle->is_stand_in)
+        p->plan.pd = (struct pd_plan){ .rc = ERR_SCRIPT, .error = p->bundle->warning, .notes = "" };
+    else
+        script_policy_plan(p->bundle, &task->stop, p->view, &p->plan);
     p->plan.pd.elapsed_ns = env_now(task->host->env) - begin;
     /* copied, because the bundle may be freed before done() runs */
     p->memory_bytes = p->bundle->state->memory;
@@ -187,17 +191,16 @@ struct script_reload {
     struct script_reload_waiter *waiting; /* callers that get the result */
     uint64_t generation;
     char skipped[256]; /* names that were left out (script_sources_skipped) */
-    err_t rc;
+    err_t rc, save_rc; /* `save_rc`: of saving the scripts as the last good ones */
     struct err e;
 };
 
 static void restart_watches(struct script_host *host);
 
-/* `rc` is the result of the last reload. If that reload has exceeded its deadline, schedules a retry with exponential
- * backoff: the scripts may be correct, and the machine was just too busy. */
-static void schedule_retry(struct script_host *host, err_t rc)
+/* Schedules another reload with exponential backoff, or resets the backoff. */
+static void schedule_retry(struct script_host *host, bool is_needed)
 {
-    if (rc != ERR_DEADLINE_EXCEEDED) {
+    if (!is_needed) {
         host->retry_ms = 0;
         return;
     }
@@ -206,6 +209,26 @@ static void schedule_retry(struct script_host *host, err_t rc)
         host->retry_ms = SCRIPT_RETRY_MAX_MS;
     if (!env_timer_active(&host->debounce))
         env_timer_start(host->env, &host->debounce, host->retry_ms * MS);
+}
+
+/* Saves the scripts of `b`, which the host has just accepted, as the last good ones. Without a lua_dir there are none
+ * to keep. Blocks. */
+static err_t save_last_good(const struct script_host *host, const struct script_bundle *b,
+                            struct err *e)
+{
+    const char *dir = host->config.data_dir;
+    if (dir == NULL)
+        return ERR_OK;
+    return host->lua_dir != NULL
+               ? script_last_good_save(host->env, dir, b->sources, host->config.params, e)
+               : script_last_good_remove(host->env, dir, e);
+}
+
+/* The scripts run all the same: a full disk must not keep out the policy that relieves it. */
+static void log_failed_save(const struct script_host *host, const struct err *e)
+{
+    logger_error(host->log, "could not save the scripts as the last good ones, trying again soon",
+                 logger_err(e));
 }
 
 /* Reads the scripts on the policy thread, and builds a new bundle if they have changed. */
@@ -224,12 +247,15 @@ static void reload_run(struct script_task *task)
     snprintf(r->skipped, sizeof r->skipped, "%s", script_sources_skipped(sources));
     if (strcmp(script_sources_digest(sources), script_sources_digest(r->old->sources)) == 0 &&
         strcmp(script_sources_origin(sources), script_sources_origin(r->old->sources)) == 0) {
-        script_sources_release(sources);
-        return; /* the same scripts from the same place: nothing to build */
+        script_sources_release(
+            sources); /* the same scripts from the same place: nothing to build */
+    } else {
+        r->rc = script_bundle_build(sources, &host->config.policy, &task->stop, r->generation,
+                                    /* preferred */ NULL, host->config.params, r->old, &r->built,
+                                    &r->e);
     }
-    r->rc =
-        script_bundle_build(sources, &host->config.policy, &task->stop, r->generation,
-                            /* preferred */ NULL, host->config.params, r->old, &r->built, &r->e);
+    if (r->rc == ERR_OK)
+        r->save_rc = save_last_good(host, r->built != NULL ? r->built : r->old, &r->e);
 }
 
 static void reload_start(struct script_host *host);
@@ -270,6 +296,8 @@ static void log_active_scripts(const struct script_host *host)
                 logger_text("digest", script_sources_digest(b->sources)),
                 logger_text("source", script_sources_origin(b->sources)),
                 logger_u64("generation", b->generation));
+    if (b->warning[0] != '\0')
+        logger_warn(host->log, "scripts need attention", logger_text("warning", b->warning));
     /* checks->replicas 0 turns the warnings off */
     for (size_t i = 0; checks->replicas != 0 && i < b->policy_count; i++)
         for (size_t k = 0; k < sizeof params / sizeof *params; k++) {
@@ -292,7 +320,10 @@ static void reload_done(struct script_task *task)
     struct script_reload *r = container_of(task, struct script_reload, task);
     struct script_host *host = task->host;
     bool changed = r->built != NULL;
-    err_t rc = r->rc;
+    /* after a deadline the scripts may be correct, and the machine was just too busy */
+    bool retry = r->rc == ERR_DEADLINE_EXCEEDED || r->save_rc != ERR_OK;
+    if (r->save_rc != ERR_OK)
+        log_failed_save(host, &r->e);
     if (r->rc != ERR_OK) {
         host->failures++;
         snprintf(host->last_error, sizeof host->last_error, "%s", r->e.msg);
@@ -321,7 +352,7 @@ static void reload_done(struct script_task *task)
     free(r);
     if (host->closing)
         return;
-    schedule_retry(host, rc);
+    schedule_retry(host, retry);
     if (host->waiting != NULL)
         reload_start(host);
 }
@@ -493,31 +524,78 @@ static err_t load_dir(struct script_host *host, struct err *e)
     return rc;
 }
 
-/* Called when the scripts in lua_dir have failed to load with the error `e`. Loads the embedded scripts instead, so
- * that the node can still serve its data. */
-static err_t fall_back_to_embedded(struct script_host *host, struct err *e)
+/* Loads the files of `saved`, the last good scripts. */
+static err_t load_saved(struct script_host *host, const struct value *saved,
+                        const struct value *params, struct err *e)
 {
-    struct err why = { 0 };
-    host->failures++;
-    snprintf(host->last_error, sizeof host->last_error, "%s", e->msg);
-    logger_error(host->log, "scripts of lua_dir refused, the embedded ones run",
-                 logger_text("dir", host->lua_dir), logger_text("error", e->msg));
-    if (load_embedded(host, host->config.params, &why) == ERR_OK)
-        return ERR_OK;
-    logger_error(host->log, "policy.params refused, the embedded scripts run with their defaults",
-                 logger_text("error", why.msg));
-    return load_embedded(host, /* params */ NULL, e);
+    struct script_sources *sources = NULL;
+    err_t rc = script_sources_import("last good", value_get(saved, "files"), &sources, e);
+    if (rc == ERR_OK)
+        rc = script_bundle_build(sources, &host->config.policy, /* stop */ NULL, /* generation */ 1,
+                                 /* preferred */ NULL, params, /* old */ NULL, &host->active, e);
+    return rc;
 }
 
-/* Loads the scripts of lua_dir when the node starts. If there is no lua_dir, or its scripts are wrong, loads the
- * embedded ones. */
+/* Loads the last good scripts: with the parameters of the config or, if these do not fit, with those that they had.
+ * ERR_NOT_FOUND: there are none. */
+static err_t load_last_good(struct script_host *host, struct err *e)
+{
+    struct value *saved = NULL;
+    err_t rc = host->config.data_dir != NULL
+                   ? script_last_good_read(host->env, host->config.data_dir, &saved, e)
+                   : ERR_NOT_FOUND;
+    if (rc == ERR_OK && load_saved(host, saved, host->config.params, e) != ERR_OK &&
+        (rc = load_saved(host, saved, value_get(saved, "params"), &(struct err){ 0 })) == ERR_OK)
+        snprintf(host->active->warning, sizeof host->active->warning,
+                 "the last good scripts run with their last parameters: %.300s", e->msg);
+    value_free(saved);
+    return rc;
+}
+
+/* Called when the scripts in lua_dir have failed to load with the error `e`. Loads the last good ones instead, or else
+ * the embedded ones, so that the node can still serve its data. These make no plans if the node has had other scripts. */
+static err_t fall_back(struct script_host *host, struct err *e)
+{
+    struct err why = { 0 }, unfit = { 0 };
+    host->failures++;
+    snprintf(host->last_error, sizeof host->last_error, "%s", e->msg);
+    err_t last_good = load_last_good(host, &why), rc = ERR_OK;
+    if (last_good == ERR_OK) {
+        logger_error(host->log, "scripts of lua_dir refused, the last good ones run",
+                     logger_text("dir", host->lua_dir), logger_text("error", e->msg));
+        return ERR_OK;
+    }
+    logger_error(host->log, "scripts of lua_dir refused, the embedded ones run",
+                 logger_text("dir", host->lua_dir), logger_text("error", e->msg));
+    if (load_embedded(host, host->config.params, &unfit) != ERR_OK) {
+        logger_error(host->log,
+                     "policy.params refused, the embedded scripts run with their defaults",
+                     logger_text("error", unfit.msg));
+        rc = load_embedded(host, /* params */ NULL, e);
+    }
+    if (rc == ERR_OK && last_good != ERR_NOT_FOUND) {
+        host->active->is_stand_in = true;
+        snprintf(host->active->warning, sizeof host->active->warning,
+                 "no policy runs until lua_dir is corrected, because the last good scripts do not "
+                 "load either: %.250s",
+                 why.msg);
+    }
+    return rc;
+}
+
+/* Loads the scripts of lua_dir when the node starts. If there is no lua_dir, loads the embedded ones. */
 static err_t load_first_bundle(struct script_host *host, struct err *e)
 {
     host->generation = 1;
     err_t rc =
         host->lua_dir != NULL ? load_dir(host, e) : load_embedded(host, host->config.params, e);
+    struct err why = { 0 };
+    if (rc == ERR_OK && save_last_good(host, host->active, &why) != ERR_OK) {
+        log_failed_save(host, &why);
+        schedule_retry(host, true);
+    }
     if (rc != ERR_OK && host->lua_dir != NULL)
-        rc = fall_back_to_embedded(host, e);
+        rc = fall_back(host, e);
     if (rc == ERR_OK || rc == ERR_INVALID_ARGUMENT)
         return rc; /* INVALID_ARGUMENT: policy.params are wrong, as `e` says already */
     return err_wrap(e, rc, "the embedded scripts do not load (is policy.memory_bytes too small?)");
@@ -626,6 +704,8 @@ static struct value *describe_bundle(const struct script_host *host)
     value_put_number(value_set(v, "loaded_at_ms"), (double)host->loaded_at_ms);
     if (host->last_error[0] != '\0')
         value_put_text(value_set(v, "last_error"), host->last_error);
+    if (b->warning[0] != '\0')
+        value_put_text(value_set(v, "warning"), b->warning);
     struct value *list = value_set(v, "policies");
     value_put_list(list);
     for (size_t i = 0; i < b->policy_count; i++) {
@@ -649,16 +729,8 @@ static struct value *describe_bundle(const struct script_host *host)
  * if the embedded scripts run. */
 static struct value *export_files(const struct script_host *host)
 {
-    const struct script_sources *s = host->active->sources;
     struct value *list = value_new(VALUE_LIST);
-    for (size_t i = 0; i < script_sources_count(s); i++) {
-        if (!script_sources_is_own(s, i))
-            continue;
-        struct value *file = value_add(list);
-        value_put_map(file);
-        value_put_text(value_set(file, "name"), script_sources_name(s, i));
-        value_put_bytes(value_set(file, "text"), script_sources_text(s, i));
-    }
+    script_sources_export(host->active->sources, list);
     return list;
 }
 

@@ -10,6 +10,7 @@ struct fixture {
     struct sim_world *world;
     struct env *env;
     struct script_host *host;
+    const char *data_dir; /* for the last good scripts; may be NULL */
 };
 
 /* memory_bytes, instructions, deadline_ms */
@@ -78,6 +79,7 @@ static inline err_t try_host(struct fixture *f, const char *dir, bool watch, con
     if (params != NULL)
         CHECK_OK(value_from_json(BYTES(params), &tree, e), *e);
     const struct script_config config = { .lua_dir = dir,
+                                          .data_dir = f->data_dir,
                                           .policy = limits,
                                           .session = limits,
                                           .sessions_max = 4,

@@ -4,11 +4,13 @@
 /* Makes a world with the folder "own", which has empty folders for rules, verbs, specs and other modules. */
 static struct fixture open_folder(void)
 {
-    static const char *const dirs[] = { "own", "own/rules", "own/verbs", "own/spec", "own/mine" };
+    static const char *const dirs[] = { "data",      "own",      "own/rules",
+                                        "own/verbs", "own/spec", "own/mine" };
     struct err e = { 0 };
     struct fixture f = open_world(NULL);
     for (size_t i = 0; i < sizeof dirs / sizeof *dirs; i++)
         CHECK_OK(env_mkdir(f.env, dirs[i], &e), e);
+    f.data_dir = "data";
     CHECK_OK(try_host(&f, "own", UNWATCHED, NULL, &e), e);
     return f;
 }
@@ -142,6 +144,100 @@ TEST(a_broken_verb_is_refused_with_file_and_line)
     put_file(f.env, "own/verbs/a.b.lua", "return {}");
     CHECK_CONTAINS(reload(&f).text,
                    "verbs/a.b.lua:1: require() cannot load a file with a second dot");
+    close_host(&f);
+}
+
+/* ---- The last good scripts ------------------------------------------------------------------ */
+
+/* Opens a host whose policy, unlike the shipped one, does not split a large region. */
+static struct fixture open_holding(void)
+{
+    struct fixture f = open_folder();
+    put_file(f.env, "own/pd.lua", holding_policy);
+    reload_ok(&f);
+    return f;
+}
+
+/* Restarts the host, and returns its first plan for a large region. */
+static struct planned restart(struct fixture *f, const char *dir, const char *params)
+{
+    struct err e = { 0 };
+    struct pd_view view = large_region_view();
+    script_host_close(f->host);
+    CHECK_OK(try_host(f, dir, UNWATCHED, params, &e), e);
+    return plan(f, &view);
+}
+
+static void check_holds(struct planned p)
+{
+    CHECK_STR(p.error, "");
+    CHECK_EQ(p.count, 0);
+}
+
+TEST(a_refused_edit_and_restarts_keep_the_last_good_scripts)
+{
+    struct fixture f = open_holding();
+    struct script_bundle_info info;
+    put_file(f.env, "own/pd.lua", "typo");
+    CHECK(reload(&f).rc != ERR_OK);
+    check_holds(restart(&f, "own", NULL));
+    check_holds(restart(&f, "own", NULL));
+    script_get_bundle_info(f.host, &info);
+    CHECK_STR(info.source, "last good");
+    CHECK_CONTAINS(info.last_error, "pd.lua:1:");
+    CHECK_CONTAINS(admin(&f, "policy.export", "{}").text, "name = 'hold'");
+    check_holds(restart(&f, "not mounted", NULL));
+    check_holds(restart(&f, "own", NULL));
+    put_file(f.env, "own/pd.lua", holding_policy);
+    reload_ok(&f);
+    script_get_bundle_info(f.host, &info);
+    CHECK_STR(info.source, "own");
+    CHECK_STR(info.last_error, "");
+    close_host(&f);
+}
+
+TEST(a_wrong_parameter_and_a_restart_keep_the_last_good_parameters)
+{
+    struct fixture f = open_folder();
+    check_holds(restart(&f, "own", "{\"split\":{\"max_bytes\":2147483648}}"));
+    check_holds(restart(&f, "own", "{\"split\":{\"max_byte\":1}}"));
+    CHECK_CONTAINS(admin(&f, "policy.list", "{}").text, "run with their last parameters");
+    close_host(&f);
+}
+
+TEST(no_policy_runs_if_the_last_good_scripts_are_damaged)
+{
+    struct fixture f = open_holding();
+    put_file(f.env, "own/pd.lua", "typo");
+    put_file(f.env, "data/SCRIPTS", "damaged");
+    CHECK_CONTAINS(restart(&f, "own", NULL).error, "no policy runs until lua_dir is corrected");
+    CHECK_EQ(admin(&f, "status", "{}").rc, ERR_OK);
+    put_file(f.env, "own/pd.lua", holding_policy);
+    reload_ok(&f);
+    struct pd_view view = large_region_view();
+    check_holds(plan(&f, &view));
+    close_host(&f);
+}
+
+TEST(a_start_without_a_folder_forgets_the_last_good_scripts)
+{
+    struct fixture f = open_holding();
+    CHECK_EQ(restart(&f, NULL, NULL).count, 1);
+    CHECK_EQ(restart(&f, "not mounted", NULL).count, 1);
+    close_host(&f);
+}
+
+TEST(scripts_that_could_not_be_saved_run_and_are_saved_later)
+{
+    struct err e = { 0 };
+    struct fixture f = open_folder();
+    CHECK_OK(env_mkdir(f.env, "data/SCRIPTS.tmp", &e), e); /* so that this file cannot be written */
+    put_file(f.env, "own/pd.lua", holding_policy);
+    reload_ok(&f);
+    CHECK_OK(env_remove(f.env, "data/SCRIPTS.tmp", &e), e);
+    while (sim_world_turn(f.world))
+        ;
+    check_holds(restart(&f, "not mounted", NULL));
     close_host(&f);
 }
 

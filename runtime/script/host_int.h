@@ -28,7 +28,8 @@ enum {
     SCRIPT_ADMIN_LANES = 16,  /* how many admin verbs run at the same time; further ones wait */
     SCRIPT_DEBOUNCE_MS = 100, /* a reload starts when no file has changed for this time */
     SCRIPT_CHANGES_MS = 1000, /* if files change all the time, a reload starts after this time */
-    /* A reload that has exceeded its deadline is retried after this pause. It doubles with each retry. */
+    /* A reload that has exceeded its deadline, or could not save its scripts, is retried after this pause. It doubles
+     * with each retry. */
     SCRIPT_RETRY_MS = 1000,
     SCRIPT_RETRY_MAX_MS = 60000
 };
@@ -67,7 +68,7 @@ struct script_host {
     struct env_timer debounce; /* starts a reload after changes of files, or after retry_ms */
     /* time (env_now) of the first change of a file since the last reload began; 0: none */
     uint64_t first_change;
-    /* pause before the next attempt if the last reload has exceeded its deadline; else 0 */
+    /* pause before the next attempt if the last reload has exceeded its deadline, or could not save; else 0 */
     uint32_t retry_ms;
     /* `generation`: number of the active bundle, from 1. `failures`: how many times scripts could not be loaded. */
     uint64_t generation, reloads, failures, loaded_at_ms;

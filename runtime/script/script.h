@@ -58,6 +58,8 @@ void script_call_node(struct script_host *host, const char *who, const char *nam
 
 struct script_config {
     const char *lua_dir; /* NULL: the scripts embedded in the program */
+    const char
+        *data_dir; /* keeps the last good scripts; must outlive the host. NULL: they are not kept */
     /* `policy`: for policies; `session`: for consoles and admin verbs */
     struct script_limits policy, session;
     uint32_t sessions_max; /* 0: no limit */
@@ -71,9 +73,9 @@ struct script_config {
     struct pd_repair_config checks;
 };
 
-/* Loads the first bundle. If the scripts in lua_dir are wrong, logs the error and loads the embedded scripts: with
- * `params` or, if these do not fit, with the default parameters. ERR_INVALID_ARGUMENT: lua_dir is not set, and `params`
- * do not fit the embedded scripts. */
+/* Loads the first bundle. If the scripts in lua_dir are wrong, logs the error and loads the last good ones; if there
+ * never were any, the embedded ones. ERR_INVALID_ARGUMENT: lua_dir is not set, and `params` do not fit the embedded
+ * scripts. */
 MUST_USE err_t script_host_open(struct env *env, struct logger *log,
                                 const struct script_config *config, struct script_host **ret,
                                 struct err *e);
@@ -88,14 +90,14 @@ void script_reload(struct script_host *host,
                    void *user);
 /* Returns name ("lib/args.lua") and text of embedded file number `i`. False: there is no such file. */
 bool script_embedded(size_t i, const char **name, struct bytes *text);
-/* Checks one file as a reload would, without a node (`flotilla policy check`). Blocks. Appends the result to `report`,
- * as text for people. */
-MUST_USE err_t script_check_file(struct env *env, const char *path, struct buf *report,
-                                 struct err *e);
+/* Checks a folder or one file as a node would, without a node (`flotilla policy check`). `params` may be NULL. Blocks.
+ * Appends the result to `report`, as text for people. */
+MUST_USE err_t script_check(struct env *env, const char *path, const struct script_limits *limits,
+                            const struct value *params, struct buf *report, struct err *e);
 
 struct script_bundle_info {
     char digest[65];    /* BLAKE2b-256 of the bundle, hex */
-    const char *source; /* "embedded" or the directory */
+    const char *source; /* "embedded", "last good" or the directory */
     /* `generation`: number of the active bundle, from 1; `reloads`: how many times a new bundle has replaced the active
      * one; `failures`: how many times one was refused */
     uint64_t generation, reloads, failures, loaded_at_ms;

@@ -28,6 +28,10 @@ struct script_sources {
 
 enum { PATH_BYTES = 512 }; /* room for the name of a file in the bundle, such as "lib/args.lua" */
 
+/* The files that make a folder a full copy. */
+static const char *const main_files[] = { "pd.lua", "admin.lua", "console.lua" };
+enum { MAIN_FILES = sizeof main_files / sizeof *main_files };
+
 /* ---- Creating sources ---------------------------------------------------------------------- */
 
 static struct script_sources *sources_new(const char *origin)
@@ -87,8 +91,9 @@ static struct script_sources *complete(struct script_sources *s)
     struct digest_state d;
     const char *name;
     struct bytes text;
-    s->is_full_copy =
-        has_file(s, "pd.lua") && has_file(s, "admin.lua") && has_file(s, "console.lua");
+    s->is_full_copy = true;
+    for (size_t i = 0; i < MAIN_FILES; i++)
+        s->is_full_copy = s->is_full_copy && has_file(s, main_files[i]);
     for (size_t i = 0; !s->is_full_copy && script_embedded(i, &name, &text); i++)
         if (!has_file(s, name))
             add_file(s, name, text, /* is_own */ false);
@@ -120,6 +125,46 @@ bool script_embedded(size_t i, const char **name, struct bytes *text)
     *name = file->name;
     *text = bytes_from(file->begin, (size_t)(file->end - file->begin));
     return true;
+}
+
+void script_sources_export(const struct script_sources *s, struct value *ret)
+{
+    value_put_list(ret);
+    for (size_t i = 0; i < s->count; i++) {
+        if (!s->files[i].is_own)
+            continue;
+        struct value *file = value_add(ret);
+        value_put_map(file);
+        value_set_text(file, "name", s->files[i].name);
+        value_put_bytes(value_set(file, "text"), buf_bytes(&s->files[i].text));
+    }
+}
+
+static bool is_script(const char *name)
+{
+    size_t len = strlen(name);
+    return len > 4 && strcmp(name + len - 4, ".lua") == 0;
+}
+
+err_t script_sources_import(const char *origin, const struct value *files,
+                            struct script_sources **ret, struct err *e)
+{
+    struct script_sources *s = sources_new(origin);
+    bool ok = files != NULL && files->kind == VALUE_LIST && files->count <= SCRIPT_FILES_MAX;
+    for (size_t i = 0; ok && i < files->count; i++) {
+        char name[PATH_BYTES] = "";
+        struct bytes given = value_get_bytes(&files->items[i], "name", BYTES(""));
+        if (given.len > 0 && given.len < sizeof name)
+            memcpy(name, given.data, given.len);
+        ok = is_script(name) && !has_file(s, name);
+        add_file(s, name, value_get_bytes(&files->items[i], "text", BYTES("")), /* is_own */ true);
+    }
+    if (!ok) {
+        script_sources_release(s);
+        return err_set(e, ERR_DATA_LOSS, "the list of scripts is damaged");
+    }
+    *ret = complete(s);
+    return ERR_OK;
 }
 
 /* ---- Reading a folder ---------------------------------------------------------------------- */
@@ -163,10 +208,16 @@ static err_t read_file(struct reading *r, const char *name)
     return ERR_OK;
 }
 
-static bool is_script(const char *name)
+bool script_sources_has_full_copy(struct env *env, const char *dir)
 {
-    size_t len = strlen(name);
-    return len > 4 && strcmp(name + len - 4, ".lua") == 0;
+    char path[4200];
+    bool is_dir, has_all = true;
+    uint64_t size;
+    for (size_t i = 0; has_all && i < MAIN_FILES; i++) {
+        snprintf(path, sizeof path, "%s/%s", dir, main_files[i]);
+        has_all = env_stat(env, path, &is_dir, &size, NULL) == ERR_OK;
+    }
+    return has_all;
 }
 
 bool script_sources_is_folder(struct env *env, const char *path)
@@ -234,7 +285,7 @@ err_t script_sources_read(struct env *env, const char *dir, struct script_source
     /* An empty folder may be a volume that is not mounted. A folder whose last rule was deleted still has rules/. */
     if (rc == ERR_OK && s->count == 0 && !is_linked_folder(&r, "rules"))
         rc =
-            err_set(e, ERR_NOT_FOUND,
+            err_set(e, ERR_SCRIPT,
                     "the folder has no scripts (`flotilla policy new` writes some; to run only the "
                     "shipped ones, create an empty folder rules/ in it)");
     if (rc != ERR_OK) {

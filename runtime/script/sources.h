@@ -15,6 +15,7 @@
 #include "base/buf.h"
 #include "base/embed.h"
 #include "base/err.h"
+#include "base/value.h"
 #include "env/env.h"
 
 enum {
@@ -27,12 +28,19 @@ enum {
 struct script_sources;
 
 /* Reads all scripts in `dir` and its folders, and lays them over the shipped ones. Symbolic links are followed. The
- * folders spec/ and types/ (stubs for editors) and names that begin with a dot are left out. ERR_NOT_FOUND (also if the
- * folder is empty), ERR_TOO_LARGE, ERR_IO; the message names the file. */
+ * folders spec/ and types/ (stubs for editors) and names that begin with a dot are left out. ERR_SCRIPT: the folder
+ * is empty. ERR_NOT_FOUND, ERR_TOO_LARGE, ERR_IO: the message names the file. */
 MUST_USE err_t script_sources_read(struct env *env, const char *dir, struct script_sources **ret,
                                    struct err *e);
 /* Returns true if `path` is a folder, or a symbolic link to one. */
 bool script_sources_is_folder(struct env *env, const char *path);
+/* Returns true if the folder has the three files that make it a full copy. */
+bool script_sources_has_full_copy(struct env *env, const char *dir);
+/* Sets `ret` to the own files: a list of { name, text }. */
+void script_sources_export(const struct script_sources *s, struct value *ret);
+/* Lays the files of such a list over the shipped ones. `files` may be NULL. ERR_DATA_LOSS: it is no such list. */
+MUST_USE err_t script_sources_import(const char *origin, const struct value *files,
+                                     struct script_sources **ret, struct err *e);
 /* Returns the embedded files. If `override` is not NULL, the file with this name has the content `text` instead; if
  * there is no such file, it is added. */
 struct script_sources *script_sources_embedded(const char *override, struct bytes text);
@@ -50,7 +58,7 @@ bool script_sources_is_full_copy(const struct script_sources *s);
 /* Returns the names of the .lua files that were skipped because they are not regular files (for example named pipes).
  * The names are separated by commas; "": there are none. */
 const char *script_sources_skipped(const struct script_sources *s);
-/* Returns "embedded" or the directory. */
+/* Returns "embedded", the directory, or the origin of an import. */
 const char *script_sources_origin(const struct script_sources *s);
 /* Returns the BLAKE2b-256 hash of names and contents, in hex. */
 const char *script_sources_digest(const struct script_sources *s);

@@ -67,6 +67,9 @@ struct value *node_info_status(struct node *n, const struct value *arguments)
         script_get_bundle_info(n->scripts, &b);
         put_text(v, "scripts", b.digest);
         put_text(v, "scripts_from", b.source);
+        b.last_error[strcspn(b.last_error, "\n")] = '\0'; /* without the quoted line */
+        if (b.last_error[0] != '\0')
+            put_text(v, "scripts_refused", b.last_error);
     }
     return v;
 }

@@ -275,6 +275,8 @@ static void add_scripts(const struct node *n, const struct metrics_sink *s)
           (double)b.generation);
     counter(s, "flotilla_script_reloads_total", "reloads that activated other scripts", b.reloads);
     counter(s, "flotilla_script_reload_failures_total", "reloads refused", b.failures);
+    gauge(s, "flotilla_script_refused", "1 while the scripts in lua_dir are refused",
+          b.last_error[0] != '\0');
 }
 
 static void add_process(struct node *n, const struct metrics_sink *s)

@@ -145,6 +145,20 @@ static void check_certificates(struct alerts *a)
                  "help cert user");
 }
 
+static void check_scripts(struct alerts *a)
+{
+    struct bytes why = value_get_bytes(a->view->node, "scripts_refused", BYTES(""));
+    struct bytes source = value_get_bytes(a->view->node, "scripts_from", BYTES(""));
+    char text[700];
+    if (why.len == 0)
+        return;
+    snprintf(text, sizeof text,
+             "This node refuses the scripts in its lua_dir, and runs the %s ones: %.*s",
+             bytes_equal(source, BYTES("embedded")) ? "embedded" : "last good", (int)why.len,
+             (const char *)why.data);
+    add_alert(a, WARNING, text, "Correct them, and load them:", "policy reload");
+}
+
 static void check_node(struct alerts *a)
 {
     struct bytes why = value_get_bytes(a->view->node, "not_ready", BYTES(""));
@@ -154,6 +168,7 @@ static void check_node(struct alerts *a)
                  (const char *)why.data);
         add_alert(a, ERROR, text, "Its log says more:", "admin log.tail lines=50 -o raw");
     }
+    check_scripts(a);
     check_certificates(a);
 }
 

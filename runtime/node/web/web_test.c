@@ -333,6 +333,18 @@ TEST(web_alerts_name_an_upgrade_that_is_not_finalized)
     fixture_free(&f);
 }
 
+TEST(web_alerts_name_scripts_that_are_refused)
+{
+    struct fixture f = fixture_new();
+    publish_healthy_regions(&f);
+    struct value *node = parse(node_json);
+    value_set_text(node, "scripts_refused", "rules/eu.lua:3: typo");
+    web_put(f.web, WEB_NODE, node);
+    check_alert(&f, "runs the last good ones: rules/eu.lua:3: typo",
+                "flotilla policy reload -e 127.0.0.1:7701");
+    fixture_free(&f);
+}
+
 /* Sets after how many days the node's certificate and authority expire, and requests /api/cluster. */
 static void publish_expiry(struct fixture *f, double certificate_days, double authority_days)
 {
